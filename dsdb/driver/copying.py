@@ -56,7 +56,7 @@ _CSV_ALONE = frozenset({"quote", "escape", "delimiter"})
 _ROW = re.compile(r"\bRow (\d+) of what was given")
 
 
-class CopyConnection(Protocol):
+class Connection(Protocol):
     """The methods of a connection that COPY uses."""
 
     @property
@@ -95,7 +95,7 @@ def read_copy(sql: str) -> "DriverCopy":
             raise
 
 
-def run_copy(connection: CopyConnection, sql: str, pipe: IO[bytes] | IO[str] | None, progress: Callable[[int], None] | None = None) -> int:
+def run_copy(connection: Connection, sql: str, pipe: IO[bytes] | IO[str] | None, progress: Callable[[int], None] | None = None) -> int:
     """Run a COPY, and return the number of rows.  pipe: the file object for STDIN or STDOUT.  Raises DatabaseError."""
     copy = read_copy(sql)
     name = copy.file if copy.file is not None else "STDIN" if copy.is_from else "STDOUT"
@@ -142,14 +142,14 @@ def run_copy(connection: CopyConnection, sql: str, pipe: IO[bytes] | IO[str] | N
         return copy_in(connection, copy.table, copy.columns, files, reading_options(files[0], plain), rejection, progress, **how)[0]
 
 
-def _selection(connection: CopyConnection, copy: "DriverCopy") -> str:
+def _selection(connection: Connection, copy: "DriverCopy") -> str:
     """Return the query of a COPY … TO."""
     if copy.query:
         return copy.query
     return f"SELECT {', '.join(map(quoted, copy.columns or _without_generated(connection, copy.table))) or '*'} FROM {copy.table}"
 
 
-def _without_generated(connection: CopyConnection, table: str) -> tuple[str, ...]:
+def _without_generated(connection: Connection, table: str) -> tuple[str, ...]:
     """Return the columns of a table that COPY takes by default, if that is not all: it leaves out generated ones."""
     found = connection.run_statement(
         "SELECT attname, attgenerated <> '' AS is_generated FROM pg_catalog.pg_attribute "
@@ -162,7 +162,7 @@ def _without_generated(connection: CopyConnection, table: str) -> tuple[str, ...
 
 
 def _copy_as_postgres(
-    connection: CopyConnection, copy: "DriverCopy", pipe: IO[bytes] | IO[str] | None, progress: Callable[[int], None] | None
+    connection: Connection, copy: "DriverCopy", pipe: IO[bytes] | IO[str] | None, progress: Callable[[int], None] | None
 ) -> int:
     from dsdb.files.postgres_copy import PostgresRows, write_rows
 
@@ -185,7 +185,7 @@ def _copy_as_postgres(
         return _copied(connection, f"{copy_text(copy.table, names)}{form.values}", PostgresRows(files, form, names), progress)
 
 
-def _detected_options(connection: CopyConnection, sql: str, copy: "DriverCopy", file: Location) -> dict[str, str]:
+def _detected_options(connection: Connection, sql: str, copy: "DriverCopy", file: Location) -> dict[str, str]:
     """Detect the format of STDIN by its first rows.  Raises ProgrammingError."""
     known = _columns_of(connection, copy.table)
     types = {column.name: column.type for column in known}
@@ -232,7 +232,7 @@ class RejectOptions(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def copy_in(
-    connection: CopyConnection,
+    connection: Connection,
     table: str,
     columns: Sequence[str],
     files: Sequence[Location],
@@ -283,7 +283,7 @@ def copy_in(
             rejects.close()
 
 
-def _copied(connection: CopyConnection, text: str, source: Source, progress: Callable[[int], None] | None) -> int:
+def _copied(connection: Connection, text: str, source: Source, progress: Callable[[int], None] | None) -> int:
     result = connection.run_statement(text, (), (Given(source, progress=progress),)).next_result()
     assert result is not None, "a statement has a result"
     return result.row_count or 0
@@ -299,7 +299,7 @@ def _add_place(error: DataError | IntegrityError, source: "TextSource | TypedSou
         error.message = f"{place.file}, line {place.line}: {error.message}"
 
 
-def _columns_of(connection: CopyConnection, table: str) -> list[WantedColumn]:
+def _columns_of(connection: Connection, table: str) -> list[WantedColumn]:
     described = connection.run_statement(f"SELECT * FROM {table} LIMIT 0", ()).next_result()
     assert described is not None, "a query has a result"
     listed = connection.run_statement(f"SHOW COLUMNS FROM {table}", ()).next_result()
@@ -312,7 +312,7 @@ def _columns_of(connection: CopyConnection, table: str) -> list[WantedColumn]:
     return [column._replace(zone=zone) if column.name in zoned else column for column in columns]
 
 
-def _session_zone(connection: CopyConnection) -> str:
+def _session_zone(connection: Connection) -> str:
     shown = connection.run_statement("SHOW timezone", ()).next_result()
     assert isinstance(shown, Inline | Streamed), "SHOW has a result"
     [zone] = [value for batch in _batches(shown) for value in batch.column(0).to_pylist()]
@@ -379,7 +379,7 @@ class TypedSource(TableSource):
 
 
 def copy_out(
-    connection: CopyConnection,
+    connection: Connection,
     select: str,
     file: Location | None,
     pipe: Sink | None,

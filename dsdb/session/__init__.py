@@ -5,8 +5,7 @@ and writes a client's connection, `native` and `postgres` speak the two protocol
 """
 
 from dsdb.session.limits import SessionLimits
-from dsdb.session.port import StatementPort
 from dsdb.session.server import SessionServer
 from dsdb.session.session import SessionStatistics
 
-__all__ = ["SessionLimits", "SessionServer", "SessionStatistics", "StatementPort"]
+__all__ = ["SessionLimits", "SessionServer", "SessionStatistics"]

@@ -1,13 +1,9 @@
-"""A session's connection: bypasses trio for plain sockets, and uses trio's methods for all other streams.
-
-For a small statement, trio's send costs a turn of its scheduler, and its receive a system call that finds nothing.  So a plain socket is
-written directly, with trio only when the socket is full.  It is read only after trio has reported it readable.
+"""A session's connection: a TCP stream is read and written without a turn of trio's scheduler, and any other by trio's methods.
 
 Invariants:
 - `receive` lets other tasks run.
 """
 
-import os
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from functools import partial
@@ -19,7 +15,6 @@ from dsdb.env.network import TcpStream
 from dsdb.session.limits import SessionLimits
 
 _LINGER_STEPS = 10
-_HAS_SOCKET_FILES = os.name == "posix"
 
 
 class Link:
@@ -28,32 +23,15 @@ class Link:
     def __init__(self, stream: trio.abc.Stream, *, read_bytes: int) -> None:
         self.stream = stream
         self._read_bytes = read_bytes
-        # The socket's file number, or −1 if the stream is not a plain socket (TLS, memory).
-        self._file = stream.socket.fileno() if _HAS_SOCKET_FILES and isinstance(stream, trio.SocketStream) else -1
         self.receive: Callable[[], Awaitable[bytes]] = self._receive
         """Returns the bytes that have arrived, b"" at the end.  Raises BrokenResourceError, ClosedResourceError, OSError."""
-        self.send_nowait: Callable[[bytes], int] = self._send_nowait
+        self.send_nowait: Callable[[bytes], int] = lambda _: 0
         """Sends what the stream takes without waiting, and returns the number of bytes.  Raises BrokenResourceError."""
         if type(stream) is TcpStream:
             self.receive, self.send_nowait = partial(stream.receive, read_bytes), stream.send_nowait
 
     async def _receive(self) -> bytes:
-        if self._file < 0:
-            return bytes(await self.stream.receive_some(self._read_bytes))
-        while True:
-            await trio.lowlevel.wait_readable(self._file)
-            try:
-                return os.read(self._file, self._read_bytes)
-            except BlockingIOError:
-                continue
-
-    def _send_nowait(self, data: bytes) -> int:
-        try:
-            return 0 if self._file < 0 else os.write(self._file, data)
-        except BlockingIOError:
-            return 0
-        except OSError as error:
-            raise trio.BrokenResourceError(str(error)) from error
+        return bytes(await self.stream.receive_some(self._read_bytes))
 
     async def send_parts(self, parts: Sequence[bytes | pa.Buffer]) -> None:
         """Send several buffers in order, without copying them together if the stream supports that.  Raises BrokenResourceError."""

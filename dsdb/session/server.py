@@ -25,7 +25,6 @@ from dsdb.session.link import read_some, send_last
 from dsdb.session.log_ins import ANYBODY, Client, LogIns, Prove, RoleSource
 from dsdb.session.native.answer import final_error
 from dsdb.session.native.handshake import accept_native
-from dsdb.session.port import StatementPort
 from dsdb.session.postgres.handshake import accept_postgres
 from dsdb.session.running_statements import RunningStatements
 from dsdb.session.session import NEVER, Session, SessionStatistics
@@ -43,6 +42,7 @@ from dsdb.sql.session.commands.settings import begin_settings
 from dsdb.sql.session.context.execution import StatementServices
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.session.state.statement_slots import StatementSlots
+from dsdb.sql.statements.executor import StatementExecutor
 
 _LOG = logging.getLogger(__name__)
 
@@ -57,7 +57,7 @@ class SessionServer:
 
     def __init__(
         self,
-        executor: StatementPort,
+        executor: StatementExecutor,
         *,
         node_id: int,
         server_version: str = f"dsdb {__version__}",

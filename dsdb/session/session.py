@@ -23,7 +23,6 @@ import trio
 from dsdb.protocol.errors import ProtocolError
 from dsdb.session.limits import SessionLimits
 from dsdb.session.log_ins import ANYBODY, Client, LogIns, Prove
-from dsdb.session.port import StatementPort
 from dsdb.session.running_statements import RunningStatements
 from dsdb.session.slow_statements import SLOW_S, STATEMENT_CHARS_MAX
 from dsdb.sql.errors import (
@@ -47,6 +46,7 @@ from dsdb.sql.session.context.execution import StatementServices
 from dsdb.sql.session.state.client_inputs import NO_INPUTS
 from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.session.state.session_state import SessionState
+from dsdb.sql.statements.executor import StatementExecutor
 
 _LOG = logging.getLogger(__name__)
 
@@ -133,7 +133,7 @@ class Session:
 
     def __init__(
         self,
-        executor: StatementPort,
+        executor: StatementExecutor,
         running: "RunningStatements[Session]",
         limits: SessionLimits,
         counters: Counters,

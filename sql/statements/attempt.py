@@ -162,7 +162,7 @@ def _all(_: Case) -> bool:
 
 
 _BEFORE: list[_Duty] = [
-    (_all, "execution.text, execution.tables = statement.text, cached.tables\nexecution.plan = cached.plan"),
+    (_all, "execution.text, execution.tables = statement.text, cached.tables\nexecution.plan = plan = cached.plan"),
     (lambda case: case.is_alone, "session.now = session.statement_began = now"),
     (lambda case: case.is_alone and case.reads_past, "session.reads_past = True"),
     (lambda case: case.is_alone and not case.reads_past, "session.reads_past = False"),
@@ -213,20 +213,24 @@ execution.parameters = await {2}(cached, parameters, last, execution) if is_heav
     ),
 ]
 _RUN: list[_Duty] = [
-    (lambda case: not case.may_run_together, "result = await cached.plan.run(execution)"),
+    (lambda case: not case.may_run_together, "result = await plan.run(execution)"),
     (
         lambda case: case.may_run_together,
         """has_runs = session.next_runs and {0}(statement, execution.services)
-result = await ({1}(cached, execution, last).run() if has_runs else cached.plan.run(execution))""",
+result = await ({1}(cached, execution, last).run() if has_runs else plan.run(execution))""",
         *(may_run_together, ExecuteMany),
     ),
     # Foreign keys and AFTER triggers see all rows of the statement, and may fail it.  So may a lost lock.
     (lambda case: not case.is_plain_read, "await {0}(execution)", finish_statement),
     (lambda case: case.is_plain_read, "if session.locks.claims:\n    await {0}(execution)", finish_statement),
     # The lease of the catalogue must cover the commit, or the read timestamp.
-    (lambda case: case.is_alone and not case.is_plain_read, "if (work := {0}(execution)) is not None:\n    await work", commit_statement),
-    (lambda case: case.is_alone and case.is_plain_read and case.is_reading, "await execution.check_lease()"),
-    (lambda case: case.is_in_block, "if is_held:\n    await {0}(execution)", keep_catalog),
+    (lambda case: case.is_alone and not case.is_plain_read, "if work := {0}(execution, plan):\n    await work", commit_statement),
+    (lambda case: case.is_alone and case.is_plain_read and case.is_reading and case.reads_past, "await execution.check_lease()"),
+    (
+        lambda case: case.is_alone and case.is_plain_read and case.is_reading and not case.reads_past,
+        "if (ts := execution.txn.read_ts) is None or ts > attempt.leased.lease_expiration:\n    await execution.check_lease()",
+    ),
+    (lambda case: case.is_in_block, "if is_held:\n    await {0}(execution, transaction, plan)", keep_catalog),
     # An attempt whose commit fails leaves no entry in the audit log.  The statement that switches the log on may be its first entry.
     (
         _all,
@@ -248,7 +252,7 @@ session.end_local_settings()""",
     (lambda case: case.is_query, "execution.services.movable.pop(execution, None)"),
 ]
 _FOR_CLIENT = "if result.batches is not None or result.notices or attempt.notices:\n    {0}(result, execution, {1})"
-_NOTE_USE = "(work := {0}(execution, is_held)) is not None:\n    await work"
+_NOTE_USE = "(work := {0}(execution, transaction, plan, is_held)) is not None:\n    await work"
 _LAST: list[_Duty] = [
     (lambda case: case.is_in_block, _FOR_CLIENT, _prepare_for_client, True),
     (lambda case: not case.is_in_block, _FOR_CLIENT, _prepare_for_client, False),
@@ -261,10 +265,14 @@ _LAST: list[_Duty] = [
     # snapshot of its own, because that cannot rely on a lock of the transaction.
     (
         lambda case: case.is_recorded and case.has_snapshot and not case.has_effects,
-        "if transaction.journal.has_statements:\n    {0}(execution, transaction, result)",
+        "if transaction.journal.has_statements:\n    {0}(execution, transaction, plan, result)",
         record_result,
     ),
-    (lambda case: case.is_recorded and (case.has_effects or not case.has_snapshot), "{0}(execution, transaction, result)", record_result),
+    (
+        lambda case: case.is_recorded and (case.has_effects or not case.has_snapshot),
+        "{0}(execution, transaction, plan, result)",
+        record_result,
+    ),
 ]
 
 

@@ -12,8 +12,8 @@ from dsdb.env.network import TcpNetwork
 from dsdb.node.connections import OPENING_S, OPENINGS_MAX, ConnectionDispatcher
 from dsdb.rpc import Registry, RpcServer
 from dsdb.rpc.frames import RPC_MAGIC, FrameKind, FrameReader, encode_frame
-from dsdb.session.port import StatementPort
 from dsdb.session.server import SessionServer
+from dsdb.sql.statements.executor import StatementExecutor
 from tests.sim.network import SimNetwork
 from tests.sim.simulated_time import run_in_simulated_time
 
@@ -22,7 +22,7 @@ PORT = Address("10.0.0.1", 7432)
 
 def _dispatcher() -> ConnectionDispatcher:
     # These tests open no sessions.
-    executor = cast(StatementPort, SimpleNamespace(prepare_in_thread=None))
+    executor = cast(StatementExecutor, SimpleNamespace(prepare_in_thread=None))
     return ConnectionDispatcher(RpcServer(Registry()), SessionServer(executor, node_id=1), None)
 
 

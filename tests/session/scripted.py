@@ -1,4 +1,4 @@
-"""A statement port whose statements name their own effect, and a node that consists of a listener and sessions."""
+"""An executor whose statements name their own effect, and a node that consists of a listener and sessions."""
 
 import threading
 from collections.abc import AsyncIterator, Callable, Sequence
@@ -9,7 +9,7 @@ import pyarrow as pa
 import trio
 from sqlglot import exp
 
-from dsdb.session import SessionLimits, SessionServer, StatementPort
+from dsdb.session import SessionLimits, SessionServer
 from dsdb.sql import errors
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.ports.transaction_status import Begin
@@ -19,6 +19,7 @@ from dsdb.sql.session.state.journal import Journal
 from dsdb.sql.session.state.open_transaction import OpenTransaction
 from dsdb.sql.session.state.result import Notice, Parameter, Result
 from dsdb.sql.session.state.session_state import SessionState
+from dsdb.sql.statements.executor import StatementExecutor
 from dsdb.sql.types.sql_type import BIGINT, TEXT, SqlType, TypeName
 from tests.sql.local_txn import LocalStore
 
@@ -131,7 +132,7 @@ class Node:
     """A listener with sessions, in a thread of its own."""
 
     def __init__(
-        self, limits: SessionLimits | None = None, *, node_id: int = 1, port: int = 0, executor: StatementPort | None = None
+        self, limits: SessionLimits | None = None, *, node_id: int = 1, port: int = 0, executor: StatementExecutor | None = None
     ) -> None:
         self.executor = ScriptedExecutor()
         self.server = SessionServer(executor or self.executor, node_id=node_id, limits=limits)

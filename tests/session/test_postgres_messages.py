@@ -27,12 +27,31 @@ def array(item_id: int, *items: bytes) -> bytes:
     return struct.pack(">iiiii", 1, 0, item_id, len(items), 1) + b"".join([struct.pack(">i", len(item)) + item for item in items])
 
 
+def again(value: str | None) -> bytes:
+    return bind(value, name="q") + execute() + SYNC
+
+
 def counted(rows: int) -> str:
     return f"T count:20, D {rows}, C SELECT 1, Z I"
 
 
 STEPS = [
     (query("CREATE TABLE t (a INT, s TEXT, v INT[])"), "C CREATE TABLE, Z I"),
+    # A statement that repeats with the same bytes notices each change of the session in between.
+    (parse("SELECT 6 / $1::int", "q") + SYNC, "1, Z I"),
+    *[(again("2"), "2, D 3, C SELECT 1, Z I")] * 3,
+    (again(None), "2, D NULL, C SELECT 1, Z I"),
+    (query("BEGIN; SELECT 1 / 0"), "C BEGIN, E 22012, Z E"),
+    (again("2"), "E 25P02, Z E"),
+    (query("ROLLBACK; DEALLOCATE q"), "C ROLLBACK, C DEALLOCATE, Z I"),
+    (again("2"), "E 26000, Z I"),
+    (parse("SELECT 8 / $1::int", "q") + SYNC, "1, Z I"),
+    (again("2"), "2, D 4, C SELECT 1, Z I"),
+    (query("CREATE TABLE again (a INT)"), "C CREATE TABLE, Z I"),
+    *[(parse("SELECT a FROM again") + RUN + SYNC, "1, 2, C SELECT 0, Z I")] * 3,
+    (RUN + SYNC, "2, C SELECT 0, Z I"),
+    (query("DROP TABLE again"), "C DROP TABLE, Z I"),
+    (parse("SELECT a FROM again") + RUN + SYNC, "E 42P01, Z I"),
     # A failed Parse, and a Query, drop the unnamed statement.
     (parse("INSERT INTO t VALUES (1)") + RUN + SYNC, "1, 2, C INSERT 0 1, Z I"),
     (parse("SELEC") + SYNC + RUN + SYNC, "E 42601, Z I, E 26000, Z I"),

@@ -39,13 +39,16 @@ PART_BYTES = 128 << 10
 """Rows, or bytes of their columns, that are encoded in one step: some milliseconds of work."""
 
 
-class CopyConnection(Protocol):
-    """The methods of a connection that COPY uses."""
+class Connection(Protocol):
+    """The methods of a connection that COPY, streams and calls of functions use."""
 
     session: Session
 
     async def run_statement(self, statement: ParsedStatement, parameters: tuple[Parameter, ...], is_last: bool) -> Result:
         """Run a statement."""
+
+    async def commit_implicit(self, running_id: int) -> None:
+        """Commit the implicit transaction."""
 
     def queue(self, data: bytes) -> None:
         """Queue encoded messages."""
@@ -66,7 +69,7 @@ class CopyConnection(Protocol):
 class CopyServer:
     """Runs the COPY statements of a connection."""
 
-    def __init__(self, connection: CopyConnection, limits: SessionLimits) -> None:
+    def __init__(self, connection: Connection, limits: SessionLimits) -> None:
         self._connection = connection
         self._limits = limits
 
@@ -154,7 +157,7 @@ def _text_row(writer: RowWriter, values: Sequence[bytes | None]) -> bytes:
 class ClientRows:
     """The rows that a client sends for COPY (`dsdb.sql.session.state.client_inputs.InputStream`)."""
 
-    def __init__(self, connection: CopyConnection, form: CopyFormat, columns: Sequence[ResultColumn]) -> None:
+    def __init__(self, connection: Connection, form: CopyFormat, columns: Sequence[ResultColumn]) -> None:
         names = [column.name for column in columns]
         self._reader: RowReader | BinaryRowReader
         if form.is_binary:

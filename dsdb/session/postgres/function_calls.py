@@ -5,16 +5,16 @@ Invariants:
 """
 
 from functools import partial
-from typing import Any, Protocol
+from typing import Any
 
 from dsdb.protocol.postgres.messages import FunctionCall, function_result
+from dsdb.session.postgres.copying import Connection
 from dsdb.session.postgres.parameters import decoded_parameters
 from dsdb.session.postgres.portals import OpenRows
 from dsdb.session.postgres.prepared import Prepared
-from dsdb.session.session import Session
 from dsdb.sql.errors import FeatureNotSupportedError, ProtocolViolationError, UndefinedFunctionError
 from dsdb.sql.parse.parser import ParsedStatement
-from dsdb.sql.session.state.result import Parameter, Result
+from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.sql_type import OID
 
@@ -25,25 +25,10 @@ _FIRST_OWN_OID = 16_384
 """Functions from this oid on are those of users, which may change."""
 
 
-class CallConnection(Protocol):
-    """The methods of a connection that a call uses."""
-
-    session: Session
-
-    async def run_statement(self, statement: ParsedStatement, parameters: tuple[Parameter, ...], is_last: bool) -> Result:
-        """Run a statement."""
-
-    async def commit_implicit(self, running_id: int) -> None:
-        """Commit the implicit transaction."""
-
-    def queue_rows(self, data: bytes) -> None:
-        """Queue encoded rows.  Raises OutOfMemoryError."""
-
-
 class FunctionCalls:
     """Answers the calls of one connection."""
 
-    def __init__(self, connection: CallConnection, running_id: int) -> None:
+    def __init__(self, connection: Connection, running_id: int) -> None:
         """running_id: the number of a call as a running statement."""
         self._connection, self._session, self._running_id = connection, connection.session, running_id
         self._run = partial(connection.run_statement, is_last=True)

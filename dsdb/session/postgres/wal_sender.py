@@ -20,7 +20,7 @@ import trio
 from dsdb.protocol.postgres.messages import COPY_DONE, CopyData, CopyFail
 from dsdb.protocol.postgres.replication_messages import COPY_BOTH, StandbyStatus, data_messages, decode_replies, keepalive
 from dsdb.publishing import CommitStream, Messages, VersionsGoneError
-from dsdb.session.postgres.copying import CopyConnection
+from dsdb.session.postgres.copying import Connection
 from dsdb.sql.catalog.jobs.replication_slots import Slot
 from dsdb.sql.errors import ObjectInUseError, QueryCanceledError, SqlConnectionError, SqlError
 from dsdb.sql.ports.cluster import SenderInfo
@@ -45,7 +45,7 @@ class WalSender:
     """One run of START_REPLICATION.  position: where `stream` begins."""
 
     def __init__(
-        self, connection: CopyConnection, services: Services, slots: Slots, slot: Slot, stream: CommitStream, position: Timestamp
+        self, connection: Connection, services: Services, slots: Slots, slot: Slot, stream: CommitStream, position: Timestamp
     ) -> None:
         self._connection, self._session, self._services = connection, connection.session, services
         self._slots, self._stream = slots, stream

@@ -129,7 +129,7 @@ async def check_locked(changes: Changes, execution: Execution) -> None:
 
 
 async def commit_change(edit: Callable[[CatalogEditor], Awaitable[T]], execution: Execution, committed: Callable[[], None]) -> T:
-    """Outside a block: check the rights for an edit, lock what it changes, and publish it.  Raises as `CatalogSource.change` does."""
+    """Outside a block: check the rights for an edit, lock what it changes, and publish it.  Raises as `CatalogLeases.change` does."""
     checked_edit = checked(edit, execution.session)
 
     async def locked_edit(editor: CatalogEditor) -> T:

@@ -12,6 +12,7 @@ import pyarrow as pa
 import trio
 
 from dsdb.sql.bind.context.synchronous_calls import CallCompiler
+from dsdb.sql.catalog.leases import CatalogLeases
 from dsdb.sql.catalog.temporary import LiveSchemas
 from dsdb.sql.duckdb.engine.python_pool import WorkerPool
 from dsdb.sql.duckdb.engine.query_engine import QueryEngine
@@ -28,7 +29,6 @@ from dsdb.sql.resources.slices import WorkPacer
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema
 from dsdb.sql.sequences.client import IssuerRoute, Sequences
 from dsdb.sql.session.context.catalog_cache import CatalogCache
-from dsdb.sql.session.context.catalog_source import CatalogSource
 from dsdb.sql.session.state.conflicts import RecentCommits, ReplayCounters
 from dsdb.sql.session.state.epoch import NodeEpochs
 from dsdb.sql.session.state.holdable_batches import HoldableBatches
@@ -68,7 +68,7 @@ class JobRunner(Protocol):
 class Services:
     """The services of one node."""
 
-    catalogs: CatalogSource
+    catalogs: CatalogLeases
     begin: TransactionStart
     runner: StageRunner
     engine: QueryEngine

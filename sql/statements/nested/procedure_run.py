@@ -139,7 +139,8 @@ class ProcedureRun:
         if not commit:
             await self._transactions.end(session)
             return ()
-        if (checking := note_use(self._execution, is_held=False)) is not None:
+        assert self._execution.plan is not None, "it is running"
+        if (checking := note_use(self._execution, transaction, self._execution.plan, is_held=False)) is not None:
             await checking
         has_changes = transaction.has_written or transaction.draft is not None or transaction.txn.channel_commands is not None
         await self._transactions.commit(session)

@@ -23,11 +23,11 @@ from dsdb.sql.bind.context.session import names_of
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.draft import check_used
+from dsdb.sql.catalog.leases import CatalogLeases
 from dsdb.sql.errors import SerializationError, SqlError, UniqueViolationError
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.cursors import CloseStatement, FetchStatement
 from dsdb.sql.ports.transactions import DeadlineExceededError, Isolation, KeyExistsError, StatementRetryError, TransactionRetryError
-from dsdb.sql.session.context.catalog_source import CatalogSource
 from dsdb.sql.session.context.execution import Execution, StatementServices
 from dsdb.sql.session.context.port_failures import FencedTableError, check_unfenced
 from dsdb.sql.session.locks.advisory import ADVISORY_FUNCTIONS
@@ -195,7 +195,7 @@ class BlockAttempts:
         return transaction.shown_catalog or transaction.catalog
 
 
-def _move_to(catalog: Catalog, transaction: OpenTransaction, base: Catalog, catalogs: CatalogSource) -> None:
+def _move_to(catalog: Catalog, transaction: OpenTransaction, base: Catalog, catalogs: CatalogLeases) -> None:
     """Move a transaction from its catalogue to a held one, or release that and raise FencedTableError, SerializationError."""
     try:
         check_unfenced(transaction.used, catalog, transaction.txn)

@@ -9,12 +9,12 @@ from collections.abc import Awaitable
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_rows import read_version
 from dsdb.sql.catalog.draft import check_used
+from dsdb.sql.catalog.leases import CatalogLeases
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.temporary import shared_tables
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.ports.transactions import DeadlineExceededError, Isolation, PortError
-from dsdb.sql.session.context.catalog_source import CatalogSource
 from dsdb.sql.session.context.execution import Execution, Plan
 from dsdb.sql.session.context.port_failures import to_sql_error
 from dsdb.sql.session.state.conflicts import shortened
@@ -24,15 +24,15 @@ from dsdb.storage.timestamp import from_milliseconds
 
 LEASE_MARGIN = from_milliseconds(3_000)
 """A lease that lasts so much longer than a recent timestamp counts as valid without a fresh one."""
+_READ_COMMITTED = Isolation.READ_COMMITTED
 
 
-async def keep_catalog(execution: Execution) -> None:
+async def keep_catalog(execution: Execution, transaction: OpenTransaction, plan: Plan) -> None:
     """Give a transaction the catalogue of its first statement that needs one."""
-    transaction, attempt, plan = execution.session.transaction, execution.attempt, execution.plan
-    assert transaction is not None, "only in a block"
-    assert plan is not None, "it has run"
-    has_kept = attempt.nesting is not None and attempt.nesting.has_left_catalog
-    if not has_kept and (plan.is_reading or plan.is_writing or execution.draft is not None):
+    attempt = execution.attempt
+    if (attempt.nesting is None or not attempt.nesting.has_left_catalog) and (
+        plan.is_reading or plan.is_writing or execution.draft is not None
+    ):
         # This version is still held, so it was valid at the read timestamp of the whole transaction.
         read_ts = execution.txn.read_ts
         if not _needs_no_timestamp(transaction, execution, plan) if read_ts is None else read_ts > attempt.leased.lease_expiration:
@@ -51,7 +51,7 @@ def _needs_no_timestamp(transaction: OpenTransaction, execution: Execution, plan
     A commit of writes checks the catalogue exactly.
     """
     txn = execution.txn
-    if txn.isolation is not Isolation.READ_COMMITTED or execution.draft is not None:
+    if txn.isolation is not _READ_COMMITTED or execution.draft is not None:
         return False
     # A cursor or a portal may read later, and needs its snapshot now.
     has_all_rows = isinstance(plan, QueryPlan) and not execution.session.portal_rows_max
@@ -65,7 +65,7 @@ async def _check_is_newest(execution: Execution) -> None:
     A dump would describe the old version of that table, and could not read it.
     """
     txn = execution.txn
-    if txn.isolation is not Isolation.READ_COMMITTED:
+    if txn.isolation is not _READ_COMMITTED:
         read_ts = await txn.read_timestamp()
         # The statement may have moved behind a fence, or past the change, while it waited for the timestamp.
         kept = execution.attempt.version_at(read_ts)
@@ -77,26 +77,23 @@ def follow_moves(transaction: OpenTransaction, execution: Execution) -> None:
     """Give a transaction the version that its first statement held at the read timestamp.  Raises DeadlineExceededError, SqlErrors."""
     attempt, txn = execution.attempt, transaction.txn
     # Under READ COMMITTED the next statement takes the present version anyway.
-    if attempt.left and transaction.catalog is not None and txn.read_ts is not None and txn.isolation is not Isolation.READ_COMMITTED:
+    if attempt.left and transaction.catalog is not None and txn.read_ts is not None and txn.isolation is not _READ_COMMITTED:
         catalog = attempt.version_at(txn.read_ts)
         execution.draft = None if execution.draft is None else execution.draft.onto(catalog)
         transaction.use_catalog(catalog)
 
 
-def note_use(execution: Execution, is_held: bool) -> Awaitable[None] | None:
+def note_use(execution: Execution, transaction: OpenTransaction, plan: Plan, is_held: bool) -> Awaitable[None] | None:
     """Add to a transaction what a statement and its nested ones have used.  Raises SerializationError.
 
     is_held: the statement has begun with the present catalogue.
     """
-    transaction, attempt, plan = execution.session.transaction, execution.attempt, execution.plan
-    assert transaction is not None, "only in a block"
-    assert plan is not None, "it has run"
+    attempt = execution.attempt
     nesting, has_newer_reads = attempt.nesting, execution.has_locked and not is_held
-    is_query = not plan.is_writing and not execution.has_locked and execution.draft is transaction.draft
-    if transaction.txn.isolation is not Isolation.READ_COMMITTED:
+    if transaction.txn.isolation is not _READ_COMMITTED:
         if nesting is not None or not transaction.used.issuperset(execution.tables):
             transaction.used |= shared_tables(execution.used_tables, execution.catalog)
-    elif not is_query or nesting is not None:
+    elif plan.is_writing or execution.has_locked or execution.draft is not transaction.draft or nesting is not None:
         # The commit checks no plain read.
         locked = execution.session.locks.locked_tables()
         if not (locked <= transaction.used and attempt.written <= transaction.used):
@@ -108,14 +105,16 @@ def note_use(execution: Execution, is_held: bool) -> Awaitable[None] | None:
         transaction.written |= attempt.written
         transaction.writers |= dict.fromkeys(attempt.written, shortened(execution.text))
     transaction.draft = execution.draft
-    transaction.has_rows |= plan.is_reading or plan.is_writing
-    transaction.has_written |= plan.is_writing
+    if plan.is_writing:
+        transaction.has_rows = transaction.has_written = True
+    elif plan.is_reading:
+        transaction.has_rows = True
     if not has_newer_reads or transaction.catalog is None:
         return None
     return check_catalog_after_locks(execution.session, transaction, transaction.catalog, execution.services.catalogs)
 
 
-async def check_catalog_after_locks(session: SessionState, transaction: OpenTransaction, catalog: Catalog, catalogs: CatalogSource) -> None:
+async def check_catalog_after_locks(session: SessionState, transaction: OpenTransaction, catalog: Catalog, catalogs: CatalogLeases) -> None:
     """Check the catalogue again after locks have moved the read timestamp forward.  Raises SerializationError."""
     present = await newest_catalog(catalogs)
     # This node no longer holds an older version, so its lease no longer counts.
@@ -129,14 +128,14 @@ async def check_catalog_after_locks(session: SessionState, transaction: OpenTran
     transaction.use_catalog(newer)
 
 
-async def newest_catalog(catalogs: CatalogSource) -> Catalog:
+async def newest_catalog(catalogs: CatalogLeases) -> Catalog:
     """Return the newest catalogue of this node, without holding it."""
     catalog = catalogs.acquire_nowait() or await catalogs.acquire()
     catalogs.release(catalog)
     return catalog
 
 
-async def client_error(error: PortError, session: SessionState, catalogs: CatalogSource) -> SqlError:
+async def client_error(error: PortError, session: SessionState, catalogs: CatalogLeases) -> SqlError:
     """Return the client's error for a failure outside any plan."""
     catalog = await newest_catalog(catalogs)
     return to_sql_error(error, catalog, Access(catalog, session.current_user))

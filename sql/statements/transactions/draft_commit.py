@@ -30,7 +30,7 @@ PAUSE_S = 0.02
 async def commit_with_draft(
     session: SessionState, transaction: OpenTransaction, draft: CatalogDraft, services: Services, committed: Callable[[], None]
 ) -> None:
-    """Commit a transaction's draft and rows, and call `committed`.  Raises as `CatalogSource.commit_draft` does."""
+    """Commit a transaction's draft and rows, and call `committed`.  Raises as `CatalogLeases.commit_draft` does."""
     txn, base, timeout_s = transaction.txn, transaction.catalog, session.settings.lock_timeout_s
     assert base is not None, "a draft is one of something"
 

@@ -31,10 +31,9 @@ def is_recorded(plan: Plan) -> bool:
     return type(plan) is not PreparePlan and (plan.is_reading or plan.is_writing or may_notify)
 
 
-def record_result(execution: Execution, transaction: OpenTransaction, result: Result) -> None:
+def record_result(execution: Execution, transaction: OpenTransaction, plan: Plan, result: Result) -> None:
     """Record a statement that has succeeded, and whose plan `is_recorded`."""
-    session, step, plan, journal = execution.session, execution.attempt.step, execution.plan, transaction.journal
-    assert plan is not None, "it has run"
+    session, step, journal = execution.session, execution.attempt.step, transaction.journal
     if step is None or step.calls.is_replay or not journal.is_open:
         return
     if not (plan.is_reading or plan.is_writing or transaction.txn.channel_commands is not None):

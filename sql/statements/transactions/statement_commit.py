@@ -10,10 +10,8 @@ from dsdb.sql.session.state.conflicts import shortened
 from dsdb.sql.statements.transactions.notifications import changing_channels, notify_alone
 
 
-def commit_statement(execution: Execution) -> Awaitable[None] | None:
+def commit_statement(execution: Execution, plan: Plan) -> Awaitable[None] | None:
     """End a statement's transaction.  Raises DeadlineExceededError, PortError, SqlErrors."""
-    plan = execution.plan
-    assert plan is not None, "it has run"
     if execution.txn.channel_commands is not None:
         return _commit_with_channels(execution, plan)
     return _commit_writes(execution) if plan.is_writing else execution.check_lease() if plan.is_reading else None

@@ -12,9 +12,8 @@ from contextlib import asynccontextmanager
 import trio
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.leases import FENCE_MS
+from dsdb.sql.catalog.leases import FENCE_MS, CatalogLeases
 from dsdb.sql.errors import SqlError
-from dsdb.sql.session.context.catalog_source import CatalogSource
 
 EXTEND_S = FENCE_MS / 1000 / 3
 """Time between two extensions of a fence."""
@@ -23,10 +22,10 @@ _OPEN_S = 5.0
 
 
 @asynccontextmanager
-async def fencing_tables(tables: Sequence[TableDescriptor], owner: bytes, catalogs: CatalogSource) -> AsyncIterator[None]:
+async def fencing_tables(tables: Sequence[TableDescriptor], owner: bytes, catalogs: CatalogLeases) -> AsyncIterator[None]:
     """Fence tables against the writes of all transactions except the owner's while the body runs.  They may have changed since.
 
-    Raises what `CatalogSource.fence` raises.
+    Raises what `CatalogLeases.fence` raises.
     """
     if not tables:
         yield
@@ -54,7 +53,7 @@ async def fencing_tables(tables: Sequence[TableDescriptor], owner: bytes, catalo
         raise
 
 
-async def _extend(tables: Sequence[TableDescriptor], owner: bytes, catalogs: CatalogSource) -> None:
+async def _extend(tables: Sequence[TableDescriptor], owner: bytes, catalogs: CatalogLeases) -> None:
     while True:
         await trio.sleep(EXTEND_S)
         try:
