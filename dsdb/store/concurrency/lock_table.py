@@ -479,9 +479,9 @@ class LockTable:
     def _free(self, attempt: AttemptId, keys: Collection[bytes]) -> None:
         """Remove an attempt from the holders of keys."""
         self._count -= len(keys)
+        if self._queues:
+            self._changed += filter(self._queues.__contains__, keys)
         for key in keys:
-            if key in self._queues:
-                self._changed.append(key)
             if len(holders := self._holders.pop(key)) > 1:
                 self._holders[key] = tuple([other for other in holders if other != attempt])
 

@@ -63,6 +63,9 @@ TURN_RANGES = 256
 PROMPT_BYTES_MAX = 128 * 1024
 """More bytes than this are synced in the disk thread, even if the disk has been fast with less."""
 
+_CONFIG = EntryKind.CONFIG
+_WITH_EVENTS = (SplitCommand, MergeStepCommand, MergeCommand, ChecksumCommand)
+
 _Unsynced: TypeAlias = tuple[dict[RangeId, StableMark], list[Addressed]]
 """What the next sync makes durable, and the messages that leave after it."""
 
@@ -478,29 +481,24 @@ class RaftLoop:
         """Apply committed entries, up to the first that needs data which this batch has yet to write."""
         machine, batch = replica.machine, self._batch
         machine.begin_batch()
-        has_changed = False
-        last = 0
-        while queue:
+        last, is_last = 0, False
+        while queue and not is_last:
             if batch.size_bytes > TURN_CHANGES and (batch.size_bytes > TURN_BYTES or len(batch) > TURN_CHANGES):
                 self._has_more = True
                 break
             entry = queue[0]
-            checksum: ChecksumCommand | None = None
-            if entry.kind is EntryKind.CONFIG:
+            if entry.kind is _CONFIG:
                 self._apply_config(replica, entry)
             elif not entry.data:
-                machine.advance(batch, entry.index, entry.term)
+                machine.advance(entry.index, entry.term)
                 replica.take_proposal(entry.index, entry.term)
                 if entry.term == replica.raft.term and replica.is_leader:
                     self._after_write.append(partial(self._events.on_lease_started, replica, entry.term))
             else:
-                proposal = replica.take_proposal(entry.index, entry.term)
-                if proposal is not None:
-                    command = proposal.command
-                else:
-                    command = machine.command_in_parts(entry.index) or decode_command(entry.data)
+                proposal = replica.take_proposal(entry.index, entry.term) if replica.pending else None
+                command = proposal.command if proposal else machine.command_in_parts(entry.index) or decode_command(entry.data)
                 try:
-                    must_wait = has_changed and machine.needs_written_state(command)
+                    must_wait = last > 0 and machine.needs_written_state(command)
                     if must_wait or apply_part(replica, batch, entry, command):
                         self._has_more = self._has_more or not must_wait
                         if proposal is not None:
@@ -517,25 +515,20 @@ class RaftLoop:
                     self._halt_damaged(replica, entry, proposal, error)
                     queue.clear()
                     break
-                if isinstance(command, (SplitCommand, MergeStepCommand, MergeCommand)):
-                    self._note_bounds(replica, command, result, entry.term)
+                if isinstance(command, _WITH_EVENTS):
+                    self._note_events(replica, command, result, entry.term)
+                    # The batch is written without later entries, because a checksum must not include them.
+                    is_last = type(command) is ChecksumCommand
                 if proposal is not None:
                     self._unwritten.append((replica, proposal))
                     self._after_write.append(partial(replica.finish, proposal, result))
-                checksum = command if type(command) is ChecksumCommand else None
-            queue.popleft()
-            has_changed = True
-            last = entry.index
-            if checksum is not None:
-                # Write this batch without later entries, because the checksum must not include them.
-                self._after_write.append(partial(self._events.on_checksum, replica, checksum))
-                break
+            last = queue.popleft().index
             if replica.is_destroyed:
                 queue.clear()
                 return
         if queue:
             self._dirty.add(replica.range_id)
-        if not has_changed:
+        if not last:
             return
         machine.put_applied(batch)
         if machine.provisional.committed:
@@ -559,8 +552,13 @@ class RaftLoop:
         if replica.raft.has_ready:
             self._dirty.add(replica.range_id)
 
-    def _note_bounds(self, replica: Replica, command: SplitCommand | MergeStepCommand | MergeCommand, result: Result, term: int) -> None:
-        """Have the store act on a split or a step of a merge, if the command had an effect."""
+    def _note_events(
+        self, replica: Replica, command: SplitCommand | MergeStepCommand | MergeCommand | ChecksumCommand, result: Result, term: int
+    ) -> None:
+        """Have the store act on a checksum, and on a split or a step of a merge that had an effect."""
+        if isinstance(command, ChecksumCommand):
+            self._after_write.append(partial(self._events.on_checksum, replica, command))
+            return
         if is_error(result):
             return
         if isinstance(command, SplitCommand):

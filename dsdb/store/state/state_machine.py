@@ -184,7 +184,7 @@ class StateMachine:
             return True
         return isinstance(command, (ClearSpanCommand, CollectGarbageCommand, SplitCommand, MergeCommand, RollBackBlockCommand))
 
-    def advance(self, batch: WriteBatch, index: int, term: int, *, size_delta: int = 0, closed: Timestamp = MIN_TIMESTAMP) -> None:
+    def advance(self, index: int, term: int, size_delta: int = 0, closed: Timestamp = MIN_TIMESTAMP) -> None:
         """Record an entry as applied.  After the last entry of a batch, call `put_applied`."""
         before = self.applied
         closed = max(before.closed, closed)
@@ -210,11 +210,8 @@ class StateMachine:
         if isinstance(command, CARRIERS) and command.cleanup and command.lease_term == term and not merging.is_frozen(self.state):
             self._apply_cleanup(batch, command.cleanup)
         if isinstance(command, CommitCommand):
-            done = 0
-            if self.parts is not None:
-                done = self.parts.done if self.parts.index == index else 0
-                self.parts = None
-            result, delta = self._apply_commit(batch, term, command, done)
+            parts, self.parts = self.parts, None
+            result, delta = self._apply_commit(batch, term, command, parts.done if parts and parts.index == index else 0)
             closed = command.closed if command.lease_term == term else closed
         elif isinstance(command, (ChangeReplicasCommand, BecomeOnlyMemberCommand)):
             raise AssertionError(f"a membership change outside of a CONFIG entry, at {index}")
@@ -226,7 +223,7 @@ class StateMachine:
                 closed = command.block.closed if isinstance(command, LayChangesCommand) else command.closed
         else:
             result = self._apply_other(batch, index, command)
-        self.advance(batch, index, term, size_delta=delta, closed=closed)
+        self.advance(index, term, delta, closed)
         return result
 
     def refusal(self, term: int, command: IntentCommand | OtherCommand) -> KvErrorDetail | None:
@@ -359,7 +356,7 @@ class StateMachine:
     ) -> Result:
         """Adopt a membership with its descriptor, as `config_entries` found them."""
         self._put_state(batch, descriptor=descriptor, membership=membership, mark=self.state.mark if mark is None else mark)
-        self.advance(batch, index, term)
+        self.advance(index, term)
         return ChangeReplicasReply(descriptor)
 
     # ---- Changes of the state, and the commands of transactions ----
