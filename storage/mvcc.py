@@ -23,6 +23,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import groupby, repeat
 from operator import add, itemgetter
+from types import MappingProxyType
 from typing import Protocol
 
 from msgspec.structs import astuple
@@ -264,36 +265,39 @@ def put_many(batch: WriteBatch, keys: Sequence[bytes], ts: Timestamp, values: Se
     batch.put_many(DELTA, list(map(add, keys, repeat(suffix))), [TOMBSTONE if value is None else VALUE + value for value in values])
 
 
-def put_intent(batch: WriteBatch, key: bytes, intent: Intent) -> None:
-    """Write the intent of a key, and replace any other."""
-    batch.put(DELTA, key + INTENT_SUFFIX, INTENT + encode_intent(intent))
+def put_intents(batch: WriteBatch, intents: Mapping[bytes, Intent]) -> None:
+    """Write the intents of keys, and replace any others."""
+    stored = map(add, repeat(INTENT), map(encode_intent, intents.values()))
+    batch.put_many(DELTA, list(map(add, intents, repeat(INTENT_SUFFIX))), list(stored))
 
 
-def remove_intent(batch: WriteBatch, key: bytes) -> None:
-    """Remove the intent of a key."""
-    batch.delete(DELTA, key + INTENT_SUFFIX)
-
-
-def resolve_intent(
+def resolve_intents(
     reader: Reader,
     batch: WriteBatch,
-    key: bytes,
+    keys: Sequence[bytes],
     attempt_id: bytes,
     commit_ts: Timestamp | None,
-    unwritten: Mapping[bytes, Intent | None] | None = None,
-) -> Intent | None:
-    """Resolve an attempt's intent: replace it by a version at `commit_ts`, or remove it if that is None (aborted).  Returns the intent.
+    known: Mapping[bytes, Intent | None] = MappingProxyType({}),
+) -> tuple[list[bytes], dict[bytes, Intent]]:
+    """Resolve an attempt's intents: replace them by versions at `commit_ts`, or remove them if that is None (aborted).
 
-    An intent above `commit_ts` is not part of the commit, and is removed.  So is one that was rolled back.
-    unwritten: the intents that the batch itself writes or removes.
+    An intent above `commit_ts` is not part of the commit, and is removed.  So is one that was rolled back.  known: intents that need
+    not be read, or that the batch itself writes or removes.  Returns the keys that had an intent, and the intents that left no version.
     """
-    intent = unwritten[key] if unwritten and key in unwritten else get_intent(reader, key)
-    if intent is None or intent.attempt_id != attempt_id:
-        return None
-    remove_intent(batch, key)
-    if commit_ts is not None and intent.ts <= commit_ts and not intent.is_rolled_back:
-        put(batch, key, commit_ts, intent.value)
-    return intent
+    values: dict[bytes, bytes | None] = {}
+    discarded: dict[bytes, Intent] = {}
+    for key in keys:
+        intent = known[key] if key in known else get_intent(reader, key)
+        if intent is not None and intent.attempt_id == attempt_id:
+            if commit_ts is None or intent.ts > commit_ts or intent.is_rolled_back:
+                discarded[key] = intent
+            else:
+                values[key] = intent.value
+    if resolved := [*values, *discarded]:
+        batch.delete_many(DELTA, list(map(add, resolved, repeat(INTENT_SUFFIX))))
+    if values and commit_ts is not None:
+        put_many(batch, list(values), commit_ts, list(values.values()))
+    return resolved, discarded
 
 
 def clear(batch: WriteBatch, span: Span) -> None:

@@ -51,6 +51,14 @@ class RecordedBatch(msgspec.Struct, eq=False):
         self.deleted[family].append(key)
         self.size_bytes += len(key)
 
+    def delete_many(self, family: Family, keys: Sequence[bytes]) -> None:
+        """Remove keys."""
+        values = self.puts[family]
+        for key in filter(values.__contains__, keys):
+            del values[key]
+        self.deleted[family] += keys
+        self.size_bytes += sum(map(len, keys))
+
     def delete_range(self, family: Family, start: bytes, end: bytes) -> None:
         """Remove all keys of [start, end)."""
         if start < end:
@@ -68,8 +76,7 @@ class RecordedBatch(msgspec.Struct, eq=False):
         for span in self.spans:
             batch.delete_range(*span)
         for family, keys in self.deleted.items():
-            for key in keys:
-                batch.delete(family, key)
+            batch.delete_many(family, keys)
         for family, values in self.puts.items():
             batch.put_many(family, list(values), list(values.values()))
         for freed in self.freed:

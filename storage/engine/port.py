@@ -97,6 +97,9 @@ class WriteBatch(Protocol):
     def delete(self, family: Family, key: bytes) -> None:
         """Remove a key, if it exists."""
 
+    def delete_many(self, family: Family, keys: Sequence[bytes]) -> None:
+        """Remove keys."""
+
     def delete_range(self, family: Family, start: bytes, end: bytes) -> None:
         """Remove all keys of [start, end)."""
 

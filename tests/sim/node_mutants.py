@@ -306,15 +306,16 @@ def intents_are_resolved_before_the_record(patch: pytest.MonkeyPatch) -> None:
 
 def late_intents_become_versions(patch: pytest.MonkeyPatch) -> None:
     """An intent above the commit timestamp becomes a second version at its own timestamp (rule 21)."""
-    resolve = mvcc.resolve_intent
+    resolve = mvcc.resolve_intents
 
-    def all_of_them(reader: Any, batch: Any, key: bytes, attempt_id: bytes, commit_ts: Timestamp | None, unwritten: Any) -> Any:
-        intent = resolve(reader, batch, key, attempt_id, commit_ts, unwritten)
-        if intent is not None and commit_ts is not None and intent.ts > commit_ts:
-            mvcc.put(batch, key, intent.ts, intent.value)
-        return intent
+    def all_of_them(reader: Any, batch: Any, keys: Any, attempt_id: bytes, commit_ts: Timestamp | None, known: Any) -> Any:
+        resolved, discarded = resolve(reader, batch, keys, attempt_id, commit_ts, known)
+        for key, intent in discarded.items():
+            if commit_ts is not None and intent.ts > commit_ts:
+                mvcc.put(batch, key, intent.ts, intent.value)
+        return resolved, discarded
 
-    patch.setattr(mvcc, "resolve_intent", all_of_them)
+    patch.setattr(mvcc, "resolve_intents", all_of_them)
 
 
 def tables_are_emptied_without_a_fence(patch: pytest.MonkeyPatch) -> None:

@@ -361,11 +361,12 @@ class Hooks:
 
             return wrapped
 
-        def resolve_intent(original: Any) -> Any:
-            def wrapped(reader: Any, batch: Any, key: Any, attempt: Any, commit_ts: Any, unwritten: Any) -> Any:
-                intent = original(reader, batch, key, attempt, commit_ts, unwritten)
-                self._count("intent of nothing resolved", intent is not None and intent.is_rolled_back and commit_ts is not None)
-                return intent
+        def resolve_stored(original: Any) -> Any:
+            def wrapped(reader: Any, batch: Any, keys: Any, attempt: Any, commit_ts: Any, known: Any) -> Any:
+                resolved, discarded = original(reader, batch, keys, attempt, commit_ts, known)
+                for intent in discarded.values():
+                    self._count("intent of nothing resolved", intent.is_rolled_back and commit_ts is not None)
+                return resolved, discarded
 
             return wrapped
 
@@ -378,7 +379,7 @@ class Hooks:
 
         self.wrap(intents, "_push_pending", push_pending)
         self.wrap(intents, "prewrite", prewrite)
-        self.wrap(mvcc, "resolve_intent", resolve_intent)
+        self.wrap(mvcc, "resolve_intents", resolve_stored)
         self.wrap(FlushedWrites, "_lay", acted)
         self.wrap(FlushedCommit, "_commit_record", acted)
 

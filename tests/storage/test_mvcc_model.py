@@ -72,7 +72,7 @@ def fill(engine: Engine, versions: Mapping[tuple[bytes, Timestamp], bytes | None
     for (key, ts), value in versions.items():
         mvcc.put(batch, key, ts, value)
     for key, (attempt_id, ts, value) in intents.items():
-        mvcc.put_intent(batch, key, intent_of(attempt_id, ts, value))
+        mvcc.put_intents(batch, {key: intent_of(attempt_id, ts, value)})
     engine.write(batch)
 
 
@@ -173,7 +173,7 @@ def test_intents_of_a_committed_attempt_read_as_if_resolved(
     fill(engine, {at: value for at, value in versions.items() if at[0] not in theirs or at[1] < commit_ts}, theirs)
     batch = engine.new_batch()
     for key in nothing.intersection(theirs):
-        mvcc.put_intent(batch, key, msgspec.structs.replace(intent_of(*theirs[key]), is_rolled_back=True))
+        mvcc.put_intents(batch, {key: msgspec.structs.replace(intent_of(*theirs[key]), is_rolled_back=True)})
     engine.write(batch)
 
     def found(committed: Mapping[bytes, Timestamp]) -> tuple[list[bytes | None], list[tuple[bytes, bytes]], list[object]]:
@@ -185,8 +185,7 @@ def test_intents_of_a_committed_attempt_read_as_if_resolved(
 
     before = found({OTHER: commit_ts})
     batch = engine.new_batch()
-    for key in theirs:
-        mvcc.resolve_intent(engine, batch, key, OTHER, commit_ts)
+    mvcc.resolve_intents(engine, batch, list(theirs), OTHER, commit_ts)
     engine.write(batch)
     assert before == found({})
 
@@ -288,7 +287,7 @@ def test_resolving_an_intent_agrees_with_the_model(
     fill(engine, versions, intents)
     batch = engine.new_batch()
     is_own = key in intents and intents[key][0] == OWN
-    assert (mvcc.resolve_intent(engine, batch, key, OWN, commit_ts) is not None) is is_own
+    assert mvcc.resolve_intents(engine, batch, [key], OWN, commit_ts)[0] == [key] * is_own
     engine.write(batch)
     if is_own:
         _, at, value = intents[key]
@@ -337,11 +336,11 @@ def mvcc_get_under(engine: Engine, key: bytes, ts: Timestamp) -> Version | None:
     if own is None:
         return mvcc.get(engine, key, View(ts))
     batch = engine.new_batch()
-    mvcc.remove_intent(batch, key)
+    mvcc.resolve_intents(engine, batch, [key], own.attempt_id, None)
     engine.write(batch)
     version = mvcc.get(engine, key, View(ts))
     batch = engine.new_batch()
-    mvcc.put_intent(batch, key, own)
+    mvcc.put_intents(batch, {key: own})
     engine.write(batch)
     return version
 
@@ -370,15 +369,13 @@ def test_reads_ignore_an_own_intent_that_writes_nothing(
     rows = list(mvcc.scan(engine, Span(b"", KEY_MAX), View(ts), reverse=reverse))
     batch = engine.new_batch()
     for key in keys:
-        mvcc.put_intent(batch, key, Intent(OWN, b"anchor", Timestamp(1), ts, 7, None, is_rolled_back=True))
+        mvcc.put_intents(batch, {key: Intent(OWN, b"anchor", Timestamp(1), ts, 7, None, is_rolled_back=True)})
     engine.write(batch)
     assert mvcc.get_many(engine, KEYS, View(ts, OWN)) == plain
     found = list(mvcc.scan(engine, Span(b"", KEY_MAX), View(ts, OWN), reverse=reverse))
     assert [pair for chunk in found for pair in zip(*chunk)] == [pair for chunk in rows for pair in zip(*chunk)]
     batch = engine.new_batch()
-    for key in keys:
-        intent = mvcc.resolve_intent(engine, batch, key, OWN, Timestamp(ts + 1))
-        assert intent is not None
+    assert list(mvcc.resolve_intents(engine, batch, list(keys), OWN, Timestamp(ts + 1))[1]) == list(keys)
     engine.write(batch)
     assert mvcc.get_many(engine, KEYS, View(ts)) == plain
 

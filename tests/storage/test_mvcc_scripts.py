@@ -65,7 +65,7 @@ def put(engine: Engine, arguments: Arguments) -> list[str]:
 def put_intent(engine: Engine, arguments: Arguments) -> list[str]:
     batch = engine.new_batch()
     ts = timestamp(arguments)
-    mvcc.put_intent(batch, key(arguments), Intent(arguments["attempt"].encode(), key(arguments), ts, ts, 1, value(arguments)))
+    mvcc.put_intents(batch, {key(arguments): Intent(arguments["attempt"].encode(), key(arguments), ts, ts, 1, value(arguments))})
     engine.write(batch)
     return []
 
@@ -73,7 +73,7 @@ def put_intent(engine: Engine, arguments: Arguments) -> list[str]:
 def resolve(engine: Engine, arguments: Arguments) -> list[str]:
     batch = engine.new_batch()
     commit_ts = timestamp(arguments, "commit") if "commit" in arguments else None
-    found = mvcc.resolve_intent(engine, batch, key(arguments), arguments["attempt"].encode(), commit_ts)
+    found, _ = mvcc.resolve_intents(engine, batch, [key(arguments)], arguments["attempt"].encode(), commit_ts)
     engine.write(batch)
     return ["resolved" if found else "no intent of this attempt"]
 

@@ -75,7 +75,7 @@ class IntentScanner:
             if key[-_SUFFIX_BYTES:] == _INTENT_SUFFIX:
                 intent = get_intent(engine, key[:-_SUFFIX_BYTES])
                 assert intent is not None, key
-                intents.lay(key[:-_SUFFIX_BYTES], intent.ts)
+                intents.lay((key[:-_SUFFIX_BYTES],), intent.ts)
         if not keys:
             intents.is_complete = True
             return None

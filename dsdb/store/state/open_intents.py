@@ -11,6 +11,9 @@ Sans-I/O.
 """
 
 import heapq
+from collections.abc import Sequence
+from itertools import repeat
+from operator import attrgetter
 
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp, after
@@ -26,6 +29,8 @@ KEPT_MAX, KEPT_BYTES_MAX = 2_048, 1_024
 """Intents of small commits that a range keeps whole, and the size of their values."""
 FEW = 256
 """Looking through so many intents costs about as much as the beginning of a scan."""
+
+_value_of = attrgetter("value")
 
 
 class OpenIntents:
@@ -45,17 +50,19 @@ class OpenIntents:
         """The number of intents, or UNKNOWN."""
         return len(self._at) if self.is_complete else UNKNOWN
 
-    def lay(self, key: bytes, ts: Timestamp, intent: Intent | None = None) -> None:
-        """Add an intent, which replaces an earlier one on the same key."""
-        if intent is not None and not intent.sequence and len(self.kept) < KEPT_MAX and len(intent.value or b"") <= KEPT_BYTES_MAX:
-            self.kept[key] = intent
+    def lay(self, keys: Sequence[bytes], ts: Timestamp, intents: Sequence[Intent] = ()) -> None:
+        """Add the intents of one command, which replace earlier ones on the same keys."""
+        has_room = intents and not intents[0].sequence and len(self.kept) + len(keys) <= KEPT_MAX
+        if has_room and max(map(len, filter(None, map(_value_of, intents))), default=0) <= KEPT_BYTES_MAX:
+            self.kept.update(zip(keys, intents))
         else:
-            self.kept.pop(key, None)
-        if self._at.get(key) != ts:
-            self._at[key] = ts
-            heapq.heappush(self._by_ts, (ts, key))
-            if len(self._by_ts) > 2 * len(self._at) + HEAP_SLACK:
-                self._by_ts = sorted([(at, of) for of, at in self._at.items()])
+            for key in filter(self.kept.__contains__, keys):
+                del self.kept[key]
+        self._at.update(zip(keys, repeat(ts)))
+        for entry in zip(repeat(ts), keys):
+            heapq.heappush(self._by_ts, entry)
+        if len(self._by_ts) > 2 * len(self._at) + HEAP_SLACK:
+            self._by_ts = sorted([(at, of) for of, at in self._at.items()])
 
     def drop(self, *keys: bytes) -> None:
         """Remove resolved intents."""
@@ -100,6 +107,6 @@ class OpenIntents:
         """Move the intents at or above a key to a new set, for the right side of a split."""
         moved = OpenIntents(is_complete=self.is_complete)
         for key, ts in [(key, ts) for key, ts in self._at.items() if key >= start]:
-            moved.lay(key, ts)
+            moved.lay((key,), ts)
             self.drop(key)
         return moved

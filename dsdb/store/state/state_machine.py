@@ -12,8 +12,9 @@ Invariants:
 """
 
 import heapq
-from collections.abc import Callable, Mapping, Sequence
-from types import MappingProxyType
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
+from itertools import chain, repeat
 from typing import Any, TypeAlias, assert_never, get_args
 
 import msgspec
@@ -478,32 +479,21 @@ class StateMachine:
                     self._record(batch, attempt, Outcome(record.first_ts, record.ts if record.status is TxnStatus.COMMITTED else None))
 
     def _apply_prewrite(self, batch: WriteBatch, command: PrewriteCommand) -> tuple[Result, int]:
-        meta, ts, older = command.meta, command.ts, dict(command.older)
         if command.replaced:
-            self.provisional.take_back(batch, meta.attempt, command.replaced)
-        return PrewriteReply(ts), self._lay(batch, meta, ts, command.keys, command.values, command.sequence, older, command.nothing)
+            self.provisional.take_back(batch, command.meta.attempt, command.replaced)
+        intents = _intents(command.meta, command.ts, command.sequence, command.values)
+        for at, older in command.older:
+            intents[at] = msgspec.structs.replace(intents[at], older=older)
+        for at in command.nothing:
+            intents[at] = msgspec.structs.replace(intents[at], is_rolled_back=True)
+        self._lay(batch, command.keys, command.ts, intents)
+        return PrewriteReply(command.ts), _version_bytes(command.keys, command.values)
 
-    def _lay(
-        self,
-        batch: WriteBatch,
-        meta: TxnMeta,
-        ts: Timestamp,
-        keys: Sequence[bytes],
-        values: Sequence[bytes | None],
-        sequence: int = 0,
-        older: Mapping[int, tuple[tuple[int, bytes | None], ...]] = MappingProxyType({}),
-        nothing: Sequence[int] = (),
-    ) -> int:
-        """Put intents into the batch.  Returns by how many bytes the range has grown."""
-        attempt, anchor, first_ts, start_ts = meta.attempt, meta.anchor, meta.first_ts, meta.start_ts
-        for at, (key, value) in enumerate(zip(keys, values)):
-            is_rolled_back = bool(nothing) and at in nothing
-            kept = older.get(at, ()) if older else ()
-            intent = mvcc.Intent(attempt, anchor, first_ts, ts, sequence, value, start_ts, is_rolled_back, kept)
-            mvcc.put_intent(batch, key, intent)
-            self._unwritten[key] = intent
-            self.intents.lay(key, ts, intent)
-        return _version_bytes(keys, values)
+    def _lay(self, batch: WriteBatch, keys: Sequence[bytes], ts: Timestamp, intents: Sequence[mvcc.Intent]) -> None:
+        if laid := dict(zip(keys, intents)):
+            mvcc.put_intents(batch, laid)
+            self._unwritten |= laid
+            self.intents.lay(keys, ts, intents)
 
     def _apply_begin(self, batch: WriteBatch, command: BeginTxnCommand) -> RecordReply:
         meta = command.meta
@@ -525,7 +515,8 @@ class StateMachine:
             self._put_record(batch, meta.attempt, record)
             if command.floor is not None and command.floor > self.state.floor:
                 self._raise_floor(batch, command.floor)
-            size = self._lay(batch, meta, ts, command.laid, command.values)
+            self._lay(batch, command.laid, ts, _intents(meta, ts, 0, command.values))
+            size = _version_bytes(command.laid, command.values)
         return record.reply(has_keys=False), size
 
     def _apply_end(self, batch: WriteBatch, command: EndTxnCommand) -> tuple[Result, int]:
@@ -556,22 +547,18 @@ class StateMachine:
 
     def _resolve(self, batch: WriteBatch, attempt: AttemptId, keys: Sequence[bytes], commit_ts: Timestamp | None) -> int:
         """Resolve intents.  Returns by how many bytes the range has grown, which is negative for writes that are rolled back."""
-        size, resolved, unwritten, kept = 0, [], self._unwritten, self.intents.kept
-        for key in keys:
-            intent = mvcc.resolve_intent(self._engine, batch, key, attempt, commit_ts, unwritten if key in unwritten else kept)
-            if intent is None:
-                continue
-            unwritten[key] = None
-            resolved.append(key)
-            if commit_ts is None or intent.ts > commit_ts or intent.is_rolled_back:
-                size -= _version_bytes((key,), (intent.value,))
-            if intent.is_rolled_back and commit_ts is not None:
-                self.voided.append((key, commit_ts))
+        known = dict(chain(_among(self.intents.kept, keys), _among(self._unwritten, keys)))
+        resolved, discarded = mvcc.resolve_intents(self._engine, batch, keys, attempt, commit_ts, known)
+        self._unwritten |= dict.fromkeys(resolved)
         self.intents.drop(*resolved)
         self.writes += len(keys)
-        if size:
-            batch.note_freed(Family.DELTA, min(keys), max(keys) + b"\xff", -size)
-        return size
+        if not discarded:
+            return 0
+        if commit_ts is not None:
+            self.voided += [(key, commit_ts) for key, intent in discarded.items() if intent.is_rolled_back]
+        size = _version_bytes(list(discarded), [intent.value for intent in discarded.values()])
+        batch.note_freed(Family.DELTA, min(keys), max(keys) + b"\xff", size)
+        return -size
 
     def _put_record(self, batch: WriteBatch, attempt: AttemptId, record: TxnRecord) -> TxnRecord:
         self.records[attempt] = record
@@ -591,6 +578,16 @@ class StateMachine:
         moved = self.intents.hand_over(start)
         self.applied = msgspec.structs.replace(self.applied, intents=self.intents.count)
         return moved
+
+
+def _intents(meta: TxnMeta, ts: Timestamp, sequence: int, values: Sequence[bytes | None]) -> list[mvcc.Intent]:
+    return list(map(partial(mvcc.Intent, meta.attempt, meta.anchor, meta.first_ts, ts, sequence), values, repeat(meta.start_ts)))
+
+
+def _among(intents: Mapping[bytes, mvcc.Intent | None], keys: Sequence[bytes]) -> Iterator[tuple[bytes, mvcc.Intent | None]]:
+    """Return the entries of those keys that have one."""
+    found = list(filter(intents.__contains__, keys))
+    return zip(found, map(intents.__getitem__, found))
 
 
 def _version_bytes(keys: Sequence[bytes], values: Sequence[bytes | None]) -> int:

@@ -113,7 +113,7 @@ def test_a_reader_of_an_old_snapshot_does_not_change_later_answers(world: World)
 def test_cached_rows_do_not_hide_an_intent(world: World) -> None:
     world.numbers()
     batch = world.engine.new_batch()
-    mvcc.put_intent(batch, KEYS[7], Intent(b"other", b"anchor", Timestamp(1), Timestamp(world.ts), 1, None))
+    mvcc.put_intents(batch, {KEYS[7]: Intent(b"other", b"anchor", Timestamp(1), Timestamp(world.ts), 1, None)})
     world.engine.write(batch)
     for _ in range(2):
         with pytest.raises(IntentsFoundError):
@@ -123,7 +123,7 @@ def test_cached_rows_do_not_hide_an_intent(world: World) -> None:
 def test_segments_beside_an_intent_are_cached(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     world.put({KEYS[3]: 3, KEYS[12]: 4})
     batch = world.engine.new_batch()
-    mvcc.put_intent(batch, KEYS[7], Intent(b"other", b"anchor", Timestamp(1), Timestamp(world.ts + 9), 1, None))
+    mvcc.put_intents(batch, {KEYS[7]: Intent(b"other", b"anchor", Timestamp(1), Timestamp(world.ts + 9), 1, None)})
     world.engine.write(batch)
     counts = merge_counts(world, monkeypatch)
     next(counts)

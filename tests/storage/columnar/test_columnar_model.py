@@ -157,13 +157,13 @@ class History:
                     self.clock += 1
                     intent = Intent(attempt, b"anchor", Timestamp(1), Timestamp(self.clock), 1, value_of(number))
                     self.intents[key] = intent
-                    self.both(lambda _, batch: mvcc.put_intent(batch, key, intent))
+                    self.both(lambda _, batch: mvcc.put_intents(batch, {key: intent}))
             case "resolve", key, is_commit:
                 if key in self.intents:
                     self.clock += 1
                     attempt = self.intents.pop(key).attempt_id
                     ts = Timestamp(self.clock) if is_commit else None
-                    self.both(lambda engine, batch: mvcc.resolve_intent(engine, batch, key, attempt, ts))
+                    self.both(lambda engine, batch: mvcc.resolve_intents(engine, batch, [key], attempt, ts))
             case "fold", back, blocks_max, rows_max, versions_max:
                 self._fold(back, blocks_max, rows_max, versions_max)
             case "fold all", rows_max, versions_max:
@@ -532,7 +532,7 @@ def test_an_undecided_write_stops_readers_of_changes_before_later_keys() -> None
     """A reader that stopped in between missed the write, and so did change streams and incremental backups."""
     engine = MemoryEngine()
     batch = engine.new_batch()
-    mvcc.put_intent(batch, b"a", Intent(OTHER, b"a", Timestamp(1), Timestamp(5), 1, b"new"))
+    mvcc.put_intents(batch, {b"a": Intent(OTHER, b"a", Timestamp(1), Timestamp(5), 1, b"new")})
     for key in (b"a", b"b"):
         mvcc.put(batch, key, Timestamp(3), b"old")
     engine.write(batch)

@@ -101,13 +101,13 @@ class Table:
     def lay(self, number: int, attempt: bytes, *, deletes: bool) -> None:
         if (key := key_of(number)) not in self.intents:
             intent = self.intents[key] = Intent(attempt, b"", Timestamp(1), self.tick(), 1, None if deletes else codec.encode((number,)))
-            self.write(lambda _, batch: mvcc.put_intent(batch, key, intent))
+            self.write(lambda _, batch: mvcc.put_intents(batch, {key: intent}))
 
     def resolve(self, *, commits: bool) -> None:
         if self.intents:
             key, intent = self.intents.popitem()
             ts = self.tick() if commits else None
-            self.write(lambda engine, batch: mvcc.resolve_intent(engine, batch, key, intent.attempt_id, ts))
+            self.write(lambda engine, batch: mvcc.resolve_intents(engine, batch, [key], intent.attempt_id, ts))
 
     def fold(self, back: int = 0, rows_max: int = 1024) -> None:
         limit = min([self.clock - back, *(intent.ts - 1 for intent in self.intents.values())])

@@ -169,7 +169,7 @@ def test_the_rows_of_block_intents_are_read_as_single_intents(seed: int) -> None
         for engine in (twins.plain, twins.engine)[: 1 + is_single]:
             batch = engine.new_batch()
             for key, value in values.items():
-                mvcc.put_intent(batch, key, replace(intent.intent, value=value))
+                mvcc.put_intents(batch, {key: replace(intent.intent, value=value)})
             engine.write(batch)
     reader = WithIntents(twins.blocks, intents)
     rows, plain = FoldedRows(Blocks(reader, ColumnCache())), DeltaRows(twins.plain)

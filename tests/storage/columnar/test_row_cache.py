@@ -41,7 +41,7 @@ class CachedTable(Table):
     def lay(self, number, attempt, *, deletes, sequence=0):
         if (key := key_of(number)) not in self.intents:
             intent = self.intents[key] = Intent(attempt, b"", 1, self.tick(), sequence, None if deletes else codec.encode((number,)))
-            self.write(lambda _, batch: mvcc.put_intent(batch, key, intent))
+            self.write(lambda _, batch: mvcc.put_intents(batch, {key: intent}))
 
 
 def outcome(read, *arguments):
