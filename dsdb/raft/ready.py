@@ -53,8 +53,8 @@ class Ready(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """The effects of the calls since the last Ready.  It never changes."""
 
     hard_state: HardState | None = None
-    """Write it together with `entries`, in one batch.  A change of the commit index alone needs no write: the applied index, which the
-    store writes with the state, is a lower bound."""
+    """Write it together with `entries`, in one batch.  A new commit index needs a write only if it may cover a membership change.
+    Otherwise the applied index, which the store writes with the state, will do as a lower bound."""
 
     snapshot: SnapshotMetadata | None = None
     """Install the snapshot data that the store holds for this index, durably, before all other effects of this Ready.  It replaces the

@@ -17,7 +17,7 @@ Invariants:
 Not here: block intents, which the engine does not show; the lease and the latches, which a read checks first.  For the event loop only.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from itertools import repeat, starmap
 
@@ -74,7 +74,8 @@ class RowCache:
 
     def peek(self, keys: Sequence[bytes]) -> list[Newest | None]:
         """Return the states of keys, as far as they are cached."""
-        return list(map(self._recent.get, keys, map(self._older.get, keys)))
+        recent_or: Callable[[bytes, Newest | None], Newest | None] = self._recent.get
+        return list(map(recent_or, keys, map(self._older.get, keys)))
 
     def newest(self, keys: Sequence[bytes], since: Timestamp = MIN_TIMESTAMP, *, has_blocks: bool = True) -> list[Newest]:
         """Return the states of keys, in the same order, and cache them.  since, has_blocks: as for `point_reads.newest`."""

@@ -43,6 +43,8 @@ class TimestampCache:
         """Start keys of the segments, ascending.  A segment ends where the next one starts."""
         self._readings: list[Reading | None] = []
         """The newest read in each segment; None: none above the low water."""
+        self._spans_ts = MIN_TIMESTAMP
+        """No segment has a higher timestamp."""
 
     def raise_low(self, ts: Timestamp) -> None:
         """Mark every key as read at `ts`."""
@@ -77,6 +79,8 @@ class TimestampCache:
         if end == start + b"\x00":
             self.note_keys((start,), ts, attempt)
             return
+        if ts > self._spans_ts:
+            self._spans_ts = ts
         starts, readings, reading = self._starts, self._readings, (ts, attempt)
         first, last = bisect_left(starts, start), bisect_right(starts, end)
         new_starts = [start]
@@ -122,7 +126,7 @@ class TimestampCache:
             readings += map(self._older.get, keys)
         # Visit only the segments that have keys: a row and its index entries may have thousands of segments between them.
         starts, at = self._starts, 0
-        while starts and at < len(keys):
+        while self._spans_ts >= ts and at < len(keys):
             following = bisect_right(starts, keys[at])
             if following:
                 readings.append(self._readings[following - 1])

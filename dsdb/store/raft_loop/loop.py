@@ -442,8 +442,10 @@ class RaftLoop:
                 self.outbox.add(self._addressed(replica, ready.messages))
             if ready.messages_after_sync:
                 # Earlier turns or this one may have written data that is not durable yet.
-                send = self._held.extend if self._needs_sync or self._is_syncing else self.outbox.add
-                send(self._addressed(replica, ready.messages_after_sync))
+                if self._needs_sync or self._is_syncing:
+                    self._held += self._addressed(replica, ready.messages_after_sync)
+                else:
+                    self.outbox.add(self._addressed(replica, ready.messages_after_sync))
             if ready.committed:
                 if not replica.machine.is_damaged or replica.is_installing:
                     self._to_apply[range_id] += ready.committed
@@ -483,6 +485,7 @@ class RaftLoop:
         machine.begin_batch()
         last, is_last = 0, False
         while queue and not is_last:
+            # Counting the changes takes longer, and each has some bytes.
             if batch.size_bytes > TURN_CHANGES and (batch.size_bytes > TURN_BYTES or len(batch) > TURN_CHANGES):
                 self._has_more = True
                 break
