@@ -82,10 +82,6 @@ class Registry:
     def __init__(self) -> None:
         self.handlers: dict[int, Handler] = {}
 
-    def get(self, number: int) -> Handler | None:
-        """Return the handler of a method."""
-        return self.handlers.get(number)
-
     def serve_calls(
         self,
         method: Method[RequestT, ReplyT],
