@@ -30,6 +30,8 @@ def supports(tree: Tree, parameters: Set[str], lazy_recursions: Set[str]) -> boo
     """
     rewritten: list[Relational] = []
     for node in relations_in(tree):
+        if isinstance(node, Modify):
+            return False
         if isinstance(node, CommonTable) and node.recursion and (node.recursion.keyed_type or node.name in lazy_recursions):
             return False
         if isinstance(node, Select):

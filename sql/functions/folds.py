@@ -57,6 +57,8 @@ def _adding(type_: SqlType) -> tuple[Callable[[list[Any]], Any], SqlType]:
 
 def total(types: Sequence[SqlType], result: SqlType) -> Fold:
     """Make sum()."""
+    if result.is_integer:
+        return of_values(sum)  # no table has enough small integers to overflow a BIGINT
     add, wide = _adding(types[0])
     narrow = cast_function(wide, result) or (lambda value: value)
     return of_values(lambda values: narrow(add(values)))

@@ -18,6 +18,7 @@ import enum
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
+from operator import attrgetter
 from typing import NamedTuple, Protocol, Self, TypeAlias, TypeVar
 
 import msgspec
@@ -32,6 +33,8 @@ from dsdb.storage.datum import Datum
 ChangeInput: TypeAlias = "Callable[[Relational], Relational]"
 """Replaces a query by a query, an item by an item, and a query of WITH by one."""
 ChangeScalar: TypeAlias = Callable[[Scalar], Scalar]
+
+_item_of, _value_of = attrgetter("item"), attrgetter("value")
 
 
 class _Node:
@@ -165,12 +168,12 @@ class Block(_Node):
     @property
     def items(self) -> "list[Item]":
         """The operands of its FROM."""
-        return [] if self.first is None else [self.first, *[join.item for join in self.joins]]
+        return [] if self.first is None else [self.first, *map(_item_of, self.joins)]
 
     @property
     def values(self) -> list[Scalar]:
         """The scalars of its outputs."""
-        return [output.value for output in self.outputs]
+        return [*map(_value_of, self.outputs)]
 
     @property
     def item_columns(self) -> list[str]:
@@ -236,7 +239,7 @@ class Select(Block):
     @property
     def counts(self) -> list[Scalar]:
         """Its LIMIT and OFFSET, as far as it has them."""
-        return [count for count in (self.limit, self.offset) if count is not None]
+        return [*filter(None, (self.limit, self.offset))]
 
     @property
     def is_plain(self) -> bool:

@@ -79,7 +79,9 @@ def simplified(step: RowStep, columns: Sequence[str]) -> RowStep:
     """Return a `Convert` in place of a step that only picks some columns."""
     if not isinstance(step, Compute) or step.keeps_row or None in (names := list(map(column_of, step.scalars))):
         return step
-    return Convert(picker(list(map(positions_of(columns).__getitem__, filter(None, names)))), step.columns)
+    return Convert(
+        tuple if tuple(names) == columns else picker([*map(positions_of(columns).__getitem__, filter(None, names))]), step.columns
+    )
 
 
 def is_quick(scalars: Sequence[Scalar], columns: Sequence[str]) -> bool:

@@ -1,4 +1,4 @@
-"""The ordered list of rewrites.  All rules run on a node, in their order, and then on the nodes below it.
+"""The ordered list of rewrites.  The rules that a node triggers run on it, in their order, and then on the nodes below it.
 
 So a condition that a rule has pushed into a view meets all rules there.  `RULES_AFTERWARDS` run on a node when those below it are done.
 
@@ -10,14 +10,17 @@ Invariants:
 Not here: the choices that depend on costs, such as which side drives a sub-query (`dsdb.sql.plan.tree`).
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from itertools import repeat
 from typing import TypeAlias
 
 import msgspec
 
+from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.ir.relational import Query, Relational, TableInput
-from dsdb.sql.ir.rewriting import find_relations, with_children
+from dsdb.sql.ir.relational import Block, Derived, Query, Relational, Select, TableInput, ValuesList
+from dsdb.sql.ir.rewriting import find_relations, relations_in, with_children
+from dsdb.sql.ir.scalars import MIRRORED, ColumnRef, Comparison, Constant, Parameter
 from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.plan.rewrites.conditions import derive_from_disjunctions, fold_known_values, normalise_conditions
 from dsdb.sql.plan.rewrites.context import Context
@@ -27,48 +30,54 @@ from dsdb.sql.plan.rewrites.nesting import inline_common_tables, join_compared_r
 from dsdb.sql.plan.rewrites.numbering import limit_numbered_rows
 from dsdb.sql.plan.rewrites.outer_rows import note_outer_rows
 from dsdb.sql.plan.rewrites.unused import remove_unused_clauses, remove_unused_columns, remove_unused_joins
+from dsdb.sql.types.sql_type import BOOL
 
 Rule: TypeAlias = Callable[[Relational, Context], Relational]
 """Returns a node that gives the same rows; the node itself if it has nothing to change."""
 
-RULES: Sequence[Rule] = (
+_WITH, _SUB_QUERIES, _DERIVED, _JOINS, _CLAUSES, _FILTERS = (1 << at for at in range(6))
+"""What a node may have: WITH; sub-queries; a query or VALUES in FROM; joins; WHERE or HAVING; a table with filters that are not plain."""
+_CONDITIONS = _JOINS | _CLAUSES | _FILTERS
+
+RULES: Sequence[tuple[Rule, int]] = (
     # First, so that the other rules see all tables and conditions of a block together.
-    inline_common_tables,
-    join_compared_rows,
-    merge_sub_queries,
+    (inline_common_tables, _WITH),
+    (join_compared_rows, _SUB_QUERIES),
+    (merge_sub_queries, _DERIVED),
     # Before the normal form, which the remaining branch of a CASE then gets too.
-    fold_known_values,
+    (fold_known_values, _CONDITIONS),
     # The later rules, and the constraints of spans, know only this form.
-    normalise_conditions,
+    (normalise_conditions, _CONDITIONS),
     # A branch that remains of an OR may be all that the next rules need.
-    rule_out_contradictions,
+    (rule_out_contradictions, _CONDITIONS),
     # Conditions reach only the tables that no outer join extends.
-    make_joins_inner,
-    derive_from_disjunctions,
-    imply_equalities,
-    push_filters,
-    remove_unused_clauses,
+    (make_joins_inner, _JOINS),
+    (derive_from_disjunctions, _CLAUSES),
+    (imply_equalities, _JOINS),
+    (push_filters, _JOINS | _CLAUSES),
+    (remove_unused_clauses, _SUB_QUERIES),
     # They use the conditions that had to stay.
-    limit_numbered_rows,
-    imply_not_null,
+    (limit_numbered_rows, _DERIVED),
+    (imply_not_null, _JOINS | _CLAUSES),
     # Last, because a pushed condition no longer uses the columns of its item.
-    remove_unused_joins,
-    remove_unused_columns,
+    (remove_unused_joins, _JOINS),
+    (remove_unused_columns, _DERIVED),
 )
-RULES_AFTERWARDS: Sequence[Rule] = (
+RULES_AFTERWARDS: Sequence[tuple[Rule, int]] = (
     # Conditions from several places meet at a table, and may contradict each other only there.
-    remove_empty_joins,
+    (remove_empty_joins, _CONDITIONS | _DERIVED),
 )
 
 
 def rewrite(query: WholeQuery, assumptions: Assumptions, *, uses_indexes: bool) -> WholeQuery:
-    """Return a statement's query in its normal form.  It has copies of the tables that it still reads, with their new filters."""
+    """Return a statement's query in its normal form.  Unless that is the query itself, it has copies of the tables that it still reads."""
+    own = {source.input_name: source for source in query.sources}
+    if not query.effects.has_volatile and not any(map(_features, relations_in(query.tree), repeat(own))):
+        return query
     context = Context(query, assumptions, uses_indexes=uses_indexes)
     done: dict[Relational, Relational] = {}
 
     def visit(node: Relational) -> Relational:
-        if isinstance(node, TableInput) and not (source := context.sources[node.name]).filters and source.policy is None:
-            return node  # rules change only the conditions of a table
         if node not in done:
             done[node] = _applied(RULES_AFTERWARDS, with_children(_applied(RULES, node, context), visit), context)
         return done[node]
@@ -80,10 +89,32 @@ def rewrite(query: WholeQuery, assumptions: Assumptions, *, uses_indexes: bool) 
     return msgspec.structs.replace(query, tree=tree, sources=sources, names=context.names)
 
 
-def _applied(rules: Sequence[Rule], node: Relational, context: Context) -> Relational:
-    for rule in rules:
-        node, before = rule(node, context), node
-        if rule is make_joins_inner and node is not before:
-            # The sub-query of a join that has become inner can now be merged.
-            return _applied(rules, node, context)
+def _applied(rules: Sequence[tuple[Rule, int]], node: Relational, context: Context) -> Relational:
+    features = _features(node, context.sources)
+    for rule, triggers in rules:
+        if features & triggers and (new := rule(node, context)) is not node:
+            if rule is make_joins_inner:
+                # The sub-query of a join that has become inner can now be merged.
+                return _applied(rules, new, context)
+            node, features = new, _features(new, context.sources)
     return node
+
+
+def _features(node: Relational, sources: Mapping[str, BaseSource]) -> int:
+    """Return what a node has of the things that rules change."""
+    found = _SUB_QUERIES * bool(node.sub_queries) | _WITH * bool(isinstance(node, Query) and node.ctes)
+    table = node
+    if isinstance(node, Block):
+        found |= _JOINS * bool(node.joins) | _CLAUSES * bool(isinstance(node, Select) and (node.where or node.having))
+        found |= _DERIVED * (not {Derived, ValuesList}.isdisjoint(map(type, node.items)))
+        table = node.first or node
+    if not isinstance(table, TableInput):
+        return found
+    source, tested = sources[table.name], set()
+    for each in source.filters:
+        # A plain filter compares a column with a value, and no other filter tests that column.
+        subject, value = each.operands if isinstance(each, Comparison) and each.operator in MIRRORED else (None, None)
+        if not isinstance(subject, ColumnRef) or subject.name in tested or type(value) not in (Constant, Parameter) or subject.type == BOOL:
+            return found | _FILTERS
+        tested.add(subject.name)
+    return found | _FILTERS * (source.policy is not None)

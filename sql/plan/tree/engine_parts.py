@@ -176,13 +176,13 @@ def adaptive(by_rows: Operator, in_engine: Callable[[], EngineQuery], scope: Sco
         return by_rows if executor is Executor.ROWS else in_engine()
     operators = walk_plan(by_rows)
     scans = [each for each in operators if isinstance(each, Scan)]
-    if any(scan.nearest is not None and scan.nearest.is_correlated for scan in scans):
+    if [scan for scan in scans if scan.nearest is not None and scan.nearest.is_correlated]:
         # The engine would compare each outer row with all rows.
         return by_rows
-    are_listed = all(scan.access.is_point and not scan.access.has_array for scan in scans)
+    are_listed = not [scan for scan in scans if not scan.access.is_point or scan.access.has_array]
     is_cheap = by_rows.estimate.cost <= ENGINE_COST or len(scans) == 1
     are_listed &= all(each.estimate.is_single for each in operators if isinstance(each, PartitionScan))
-    is_bounded = not any(isinstance(each, RecursiveUnion | ProjectSet | Window | EngineQuery | VirtualScan) for each in operators)
+    is_bounded = {RecursiveUnion, ProjectSet, Window, EngineQuery, VirtualScan}.isdisjoint(map(type, operators))
     if are_listed and is_cheap and is_bounded:
         return by_rows
     budget = int(round(_engine_cost(by_rows, scope), -2))

@@ -124,7 +124,7 @@ class _LeafPlans:
     def __init__(self, source: BaseSource, scope: Scope, request: Request, columns: Sequence[str]) -> None:
         self._source, self._scope, self._request, self._columns = source, scope, request, columns
         self._known: dict[int, list[_Known]] = {}
-        self._by_key: tuple[Project, Scan] | None = None
+        self._by_key: tuple[Operator, Scan] | None = None
         """The sample's plan if it reads whole keys.  It serves all leaves that store their rows alike."""
 
     @property
@@ -138,7 +138,7 @@ class _LeafPlans:
         inner = planning.of_partition(planning.assumptions, planning.options.statistics_of)
         plan = self._planned(leaf, inner, self._request)
         planning.statistics.update(inner.statistics)
-        if isinstance(plan, Project) and isinstance(scan := plan.source, Scan) and scan.access.is_point and scan.index is None:
+        if isinstance(scan := plan.source if isinstance(plan, Project) else plan, Scan) and scan.access.is_point and scan.index is None:
             self._by_key = None if scan.access.branches else (plan, scan)
         return plan
 
@@ -157,9 +157,8 @@ class _LeafPlans:
     def _new(self, leaf: TableDescriptor, assumptions: Assumptions, statistics_of: StatisticsOf) -> _Known:
         replace = msgspec.structs.replace
         if self._by_key is not None and storage_of(leaf) == storage_of((scan := self._by_key[1]).table):
-            return _Known(
-                replace(self._by_key[0], source=replace(scan, table=leaf, access=replace(scan.access, table=leaf))), assumptions, ()
-            )
+            own = replace(scan, table=leaf, access=replace(scan.access, table=leaf))
+            return _Known(own if self._by_key[0] is scan else replace(self._by_key[0], source=own), assumptions, ())
         inner = self._scope.planning.of_partition(assumptions, statistics_of)
         try:
             plan = self._planned(leaf, inner, self._request)

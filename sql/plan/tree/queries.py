@@ -32,7 +32,7 @@ from dsdb.sql.ir.relational import (
     ValuesList,
 )
 from dsdb.sql.ir.rewriting import find_relations, with_columns
-from dsdb.sql.ir.scalars import CellValue, column_for, column_of, with_sorted_values
+from dsdb.sql.ir.scalars import Cast, CellValue, ColumnRef, Constant, Parameter, column_for, column_of, with_sorted_values
 from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.plan.operators import (
     CteScan,
@@ -58,7 +58,7 @@ from dsdb.sql.plan.tree.results import distinct
 from dsdb.sql.plan.tree.scalars import appended, filtered, plan_scalar, projected, with_scalars
 from dsdb.sql.plan.tree.scans import may_match_index, plan_scan
 from dsdb.sql.plan.tree.scope import ALL_ROWS, WHOLE, EngineOnlyError, Executor, NoOrderError, Options, Planning, Request, Scope, WithQuery
-from dsdb.sql.plan.tree.writes import access_by_keys, inserts_one_row, plan_write, with_snapshot
+from dsdb.sql.plan.tree.writes import plan_write, with_snapshot
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.statistics.table import TableStatistics
 
@@ -78,28 +78,18 @@ class Tree(NamedTuple):
 def plan_tree(query: WholeQuery, options: Options) -> Tree:
     """Rewrite and plan the query of a statement.  Raises FeatureNotSupportedError."""
     assumptions = Assumptions(options.values)
-    # These writes leave no choice of a form, a path or an executor, so their first run skips the rewrites and the search.
-    is_settled = inserts_one_row(query) or access_by_keys(query) is not None
-    query = query if is_settled else rewrite(query, assumptions, uses_indexes=options.uses_indexes)
+    query = rewrite(query, assumptions, uses_indexes=options.uses_indexes)
     planning = Planning([query.tree], query.sources, options._replace(values=None), assumptions, plan_query)
     planning.types.update({name: column.type for name, column in zip(query.tree.columns, query.columns)} | planning.types)
-    root = _plan_settled(query, planning.scope()) if is_settled else plan_query(query.tree, planning.scope(), Request(), query.columns)
+    root = plan_query(query.tree, planning.scope(), Request(), query.columns)
     root = with_snapshot(root, query) if planning.write_count or query.effects.routines else root
     planning.finish()
     return Tree(root, tuple(planning.statistics.values()), assumptions, query.names)
 
 
-def _plan_settled(query: WholeQuery, scope: Scope) -> Operator:
-    node, tree = query.modify, query.tree
-    assert node is not None, "a write"
-    assert isinstance(tree, Select), tree
-    source = _plan_values(node.source, scope) if isinstance(node.source, ValuesList) else plan_scan(query.sources[0], scope, Request())
-    return projected(plan_write(node, source, scope), tree.outputs, scope, keeps_source=tree.is_star)
-
-
 def plan_query(node: Query | Item, scope: Scope, request: Request, columns: tuple[ResultColumn, ...] | None = None) -> Operator:
     """Plan a query or an item of FROM.  columns: of the result, if it is the whole statement.  Raises EngineOnlyError, NoOrderError."""
-    if set(scope.read_present(node)) == {True}:
+    if scope.reads_past and set(scope.read_present(node)) == {True}:
         source = msgspec.structs.replace(scope, reads_past=False).plan(node, request)
         return ReadPresent(columns=source.columns, estimate=source.estimate, source=source)
     if scope.is_trial or not scope.suits_engine(node):
@@ -144,6 +134,8 @@ def _by_rows(node: Query | Item, scope: Scope, request: Request) -> Operator:
             return _plan_reference(node, scope, request)
         case Expansion():
             return plan_expansion(node, scope, request)
+        case Select(first=first) if first is not None and not (request.conditions or request.order) and _only_projects(node):
+            return projected(scope.plan(first, Request(rows=request.rows)), node.outputs, scope, keeps_source=node.is_star)
         case Select() if not scope.is_trial and (plan := _plan_effects(node, scope, request)) is not None:
             return plan
         case Select() | Compound() if node.ctes:
@@ -161,6 +153,12 @@ def _by_rows(node: Query | Item, scope: Scope, request: Request) -> Operator:
             return filtered(_plan_values(node, scope), request.conditions, scope)
         case _:
             assert_never(node)
+
+
+def _only_projects(select: Select) -> bool:
+    """Tell whether a SELECT has no clause but one item in FROM, and no call or sub-query.  So there is nothing to choose."""
+    has_clauses = select.joins or select.where or not select.is_plain
+    return not has_clauses and {ColumnRef, Constant, Parameter, Cast}.issuperset(map(type, select.scalar_nodes))
 
 
 def _plan_values(node: ValuesList, scope: Scope) -> Operator:

@@ -23,13 +23,12 @@ from dsdb.sql.ir.scalars import (
     Scalar,
     SortKey,
     column,
-    column_of,
     comparison,
     is_constant,
     with_sorted_values,
 )
 from dsdb.sql.plan.estimates.selectivity import guessed_share
-from dsdb.sql.plan.operators import Append, Estimate, Filter, NextValues, Operator, PlannedQuery, Project, Subplan
+from dsdb.sql.plan.operators import Append, Estimate, Filter, NextValues, Operator, PlannedQuery, Project, Scan, Subplan
 from dsdb.sql.plan.tree.scope import ALL_ROWS, EngineOnlyError, Order, Request, Scope
 from dsdb.sql.types.sql_type import BIGINT
 
@@ -138,13 +137,17 @@ def filtered(source: Operator, conditions: Sequence[Scalar], scope: Scope) -> Op
 
 def projected(source: Operator, outputs: Sequence[tuple[str, Scalar]], scope: Scope, *, keeps_source: bool = False) -> Operator:
     """Return a plan that computes bound outputs, each with its name, for the rows of another."""
-    if keeps_source and not outputs:
+    unchanged = [name for name, value in outputs if type(value) is ColumnRef and value.name == name]
+    is_whole_row = isinstance(source, Scan) and len(unchanged) == len(outputs) and tuple(unchanged) == source.columns
+    if (not outputs) if keeps_source else is_whole_row:
         return source
     if not keeps_source and scope.planning.only_numbers and not source.estimate.is_single:
         source, outputs = _numbered(source, outputs, scope)
     known = frozenset(source.columns)
-    values = tuple([value if column_of(value) in known else plan_scalar(value, known, scope) for _, value in outputs])
-    columns = (*(source.columns if keeps_source else ()), *(name for name, _ in outputs))
+    values = tuple(
+        [value if type(value) is ColumnRef and value.name in known else plan_scalar(value, known, scope) for _, value in outputs]
+    )
+    columns = (*(source.columns if keeps_source else ()), *[name for name, _ in outputs])
     return Project(columns=columns, estimate=with_scalars(source.estimate, values), source=source, values=values, keeps_source=keeps_source)
 
 

@@ -7,7 +7,7 @@ from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.ir.properties import with_reducing_nodes
 from dsdb.sql.ir.relational import Compound, Derived, Expansion, Modify, Relational, Select, TableInput, ValuesList
 from dsdb.sql.ir.rewriting import find_relations, nodes_in, relations_in
-from dsdb.sql.ir.scalars import routine_of
+from dsdb.sql.ir.scalars import Call
 from dsdb.sql.plan.access.spans import KeyAccess, key_access
 from dsdb.sql.plan.operators import Adaptive, Locking, Mutate, Operator, Snapshot
 from dsdb.sql.plan.tree.effects import locking_scan
@@ -55,12 +55,6 @@ def _is_plain(query: WholeQuery) -> bool:
     return all(map(is_immediate, [*node.values, *tree.values]))
 
 
-def inserts_one_row(query: WholeQuery) -> bool:
-    """Tell whether a statement only inserts one row of values."""
-    source = query.modify and query.modify.source
-    return isinstance(source, ValuesList) and not source.columns and _is_plain(query)
-
-
 def access_by_keys(query: WholeQuery) -> KeyAccess | None:
     """Return the access of a statement that only updates or deletes the rows at whole primary keys; None for other statements."""
     if query.modify is None or len(query.sources) != 1 or write_of(query.modify).command not in (UPDATE, DELETE):
@@ -79,7 +73,8 @@ def _has_inner_query(node: Relational) -> bool:
 
 
 def _calls_volatile(tree: Relational) -> bool:
-    return any(called is not None and called.routine.volatility == "v" for called in map(routine_of, with_reducing_nodes(nodes_in(tree))))
+    calls = [node.routine for node in with_reducing_nodes(nodes_in(tree)) if isinstance(node, Call) and node.routine is not None]
+    return any(called.routine.volatility == "v" for called in calls)
 
 
 def with_snapshot(root: Operator, query: WholeQuery) -> Operator:

@@ -18,11 +18,11 @@ TABLES = """
 """
 JOIN = "SELECT c.name, o.total, l.item FROM customer c JOIN orders o ON o.customer_id = c.id JOIN line l ON l.order_id = o.id"
 BUDGETS = {
-    "SELECT name FROM customer WHERE id = 7": 1_060,
-    "SELECT id, total FROM orders WHERE customer_id = 7": 1_280,
+    "SELECT name FROM customer WHERE id = 7": 900,
+    "SELECT id, total FROM orders WHERE customer_id = 7": 1_130,
     "UPDATE orders SET total = 3 WHERE id = 7 RETURNING day": 1_320,
-    f"{JOIN} WHERE o.id = 7": 3_150,
-    f"{JOIN} WHERE c.id = 7 ORDER BY l.n": 3_920,
+    f"{JOIN} WHERE o.id = 7": 3_080,
+    f"{JOIN} WHERE c.id = 7 ORDER BY l.n": 3_850,
 }
 COUNTED = ("sqlglot", *[f"dsdb.sql.{name}" for name in ("parse", "bind", "ir", "plan", "types", "execute")])
 
