@@ -526,11 +526,6 @@ class PlannedQuery(Scalar, frozen=True, eq=False):
         return self.subplan
 
 
-def subplan_of(node: Scalar) -> Subplan | None:
-    """Return the plan of a sub-query; None for other nodes."""
-    return node.subplan if isinstance(node, PlannedQuery) else None
-
-
 def subplans_in(node: Scalar) -> list[Subplan]:
     """Return the plans of the sub-queries in a scalar."""
     return [part.subplan for part in own_nodes(node) if isinstance(part, PlannedQuery)]

@@ -22,9 +22,9 @@ from typing import Any, TypeAlias
 import msgspec
 
 from dsdb.sql.execute.operators.long_values import LongValuesTest, Work, counted_rows, evaluate_long, long_values_test
-from dsdb.sql.ir.evaluate import OPERANDS_MAX, ScalarWriter
+from dsdb.sql.ir.evaluate import OPERANDS_MAX, ScalarWriter, is_fixed
 from dsdb.sql.ir.relational import own_nodes
-from dsdb.sql.ir.scalars import And, Call, ColumnRef, Scalar, coalesce_of, column_of, connected, constant
+from dsdb.sql.ir.scalars import And, Call, Cast, ColumnRef, Scalar, coalesce_of, column_of, connected, constant
 from dsdb.sql.plan.operators import Arguments
 from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.table.table_rows import Row, picker
@@ -119,7 +119,7 @@ def _evaluated(steps: Sequence[RowStep], kinds: Any) -> list[Scalar]:
 def _compile_loop(columns: Sequence[str], steps: Sequence[RowStep]) -> Work:
     """Compile the function that takes a batch through some steps."""
     source = Source("loop", "items, parameters")
-    source.line("made = []")
+    source.line("made, known = [], {}")
     with source.block("for item in items"):
         source.line(f"made.append({_RowWriter(source, 'item', columns).through(steps)})")
     source.line("return made")
@@ -127,12 +127,28 @@ def _compile_loop(columns: Sequence[str], steps: Sequence[RowStep]) -> Work:
     return work
 
 
+class _LoopWriter(ScalarWriter):
+    """Evaluates a part that is the same for all rows only for the first row that needs it, and keeps its value in `known`."""
+
+    is_in_loop = False
+
+    def _operation(self, node: Scalar) -> str:
+        if not (self.is_in_loop and isinstance(node, Call | Cast) and is_fixed(node) and self._are_parameters([node])):
+            return super()._operation(node)
+        self.is_in_loop, key = False, repr(self.source.local("part"))
+        with self.source.block(f"if {key} not in known"):
+            self.source.line(f"known[{key}] = {super()._operation(node)}")
+        self.is_in_loop = True
+        return self.source.assign(f"known[{key}]")
+
+
 class _RowWriter:
     """Writes the steps of one item.  The present row is the concatenation of the tuples in `ScalarWriter.rows`."""
 
     def __init__(self, source: Source, item: str, columns: Sequence[str], arguments: Mapping[int, str] | None = None) -> None:
         self._source, self.columns = source, columns
-        self._scalars = ScalarWriter(source, [(item, positions_of(columns))])
+        self._scalars = _LoopWriter(source, [(item, positions_of(columns))])
+        self._scalars.is_in_loop = True
         self._scalars.arguments.update(arguments or {})
 
     def through(self, steps: Sequence[RowStep]) -> str:

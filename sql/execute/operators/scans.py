@@ -210,10 +210,9 @@ class ScanReader:
 
     def keys_of_rows(self, entries: Pairs, run: Run) -> list[bytes]:
         """Do what `row_keys` does for the result of `read`."""
-        if not (size := self._key_bytes):
+        if not self._key_bytes:
             return self.row_keys(map(_value_of, entries), run.values)
-        prefix = self._rows.prefix
-        return [prefix + key[-size:] for key, _ in entries]
+        return [*map(self._rows.prefix.__add__, map(itemgetter(slice(-self._key_bytes, None)), map(itemgetter(0), entries)))]
 
     async def located(self, run: Run) -> Sequence[Any]:
         """Return the keys or spans, of any number and size.  Up to SPANS_MAX cost nothing: the engine would not read them faster."""
@@ -265,7 +264,7 @@ class ScanReader:
 
     async def read(self, spans: Sequence[Span], limit: int, run: Run, only_keys: bool = False) -> Sequence[Pairs]:
         """Read the first rows or entries of each span."""
-        how = limit, self.scan.is_backwards, only_keys or self._is_blind
+        how = limit, self.scan.is_backwards, only_keys or self._is_blind or self._key_bytes > 0
         found = await run.reader.scan_many([*map(_span_scan, map(add, zip(spans), repeat(how)))])
         count = sum(map(len, found))
         if self._count_read is not None:

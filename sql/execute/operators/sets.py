@@ -9,15 +9,13 @@ from functools import partial
 from itertools import chain, repeat
 from operator import add, itemgetter
 
-import msgspec
-
 from dsdb.sql.execute.operators.batching import RUNS_MAX, Lockstep, fill_once
 from dsdb.sql.execute.operators.groups import sorting
 from dsdb.sql.execute.operators.long_values import may_lengthen
 from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.pulling import PulledRows
 from dsdb.sql.execute.operators.read_ahead import is_plain
-from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, RowsFrom, Run, collect, give
+from dsdb.sql.execute.operators.run import ALL, READ_ROWS, Consumer, Producer, RowsFrom, Run, collect, give
 from dsdb.sql.execute.operators.steps import SeenRows, equality_key
 from dsdb.sql.ir.scalars import ColumnRef, Scalar, SortKey
 from dsdb.sql.plan.operators import Append, CteScan, Filter, Limit, Operator, Project, RecursiveUnion, Scan, SetOperation, With
@@ -151,8 +149,8 @@ def compile_with(with_: With, compile_: Compiler) -> Producer:
     async def produce(run: Run, consume: Consumer, wanted: int) -> int:
         async with AsyncExitStack() as begun:
             for name, query, is_recursive in queries:
-                reader = _stepwise if is_recursive else partial(_on_demand, begun) if name in with_.lazy else _once
-                run = _with_rows(run, name, reader(query, run))
+                is_lazy = is_recursive or name in with_.lazy
+                run = _with_rows(run, name, _on_demand(query, run, begun, is_recursive) if is_lazy else _once(query, run))
             wanted = await source(run, consume, wanted)
             for name in reversed(with_.writes):
                 await run.ctes[name](run, 0, ALL)
@@ -185,39 +183,24 @@ def _once(query: Producer, defining: Run) -> RowsFrom:
     return rows
 
 
-def _on_demand(begun: AsyncExitStack, query: Producer, defining: Run) -> RowsFrom:
-    """Return the function that continues a query with effects as far as its readers want.  begun: stops the query at the end."""
-    found: HeldRows[Row] = HeldRows("the rows that the statement reads need")
+def _on_demand(query: Producer, defining: Run, begun: AsyncExitStack, is_recursive: bool) -> RowsFrom:
+    """Return the function that continues a query as far as its readers want: it has effects, or a LIMIT may be all that ends it.
+
+    begun: stops the query at the end.
+    """
+    found: HeldRows[Row] = HeldRows("the rows of the recursive query need" if is_recursive else READ_ROWS)
     source: PulledRows | None = None
 
     async def rows(reading: Run, had: int, wanted: int) -> Sequence[Row]:
         nonlocal source
-        if had == len(found):
-            source = source or await begun.enter_async_context(PulledRows(query, _as_defined(reading, defining)))
-            found.take(await source.next(wanted))
-        return found[had:]
-
-    return rows
-
-
-def _stepwise(recursion: Producer, defining: Run) -> RowsFrom:
-    """Return the function that continues a recursion as far as its readers want, because a LIMIT may be all that ends it."""
-    found: HeldRows[Row] = HeldRows("the rows of the recursive query need")
-    progress: dict[object, object] = {}
-    has_ended = False
-
-    async def rows(reading: Run, had: int, wanted: int) -> Sequence[Row]:
-        nonlocal has_ended
-        goal = ALL if wanted > ALL // 2 else had + 1
-
-        async def take(batch: Sequence[Row]) -> int:
-            found.take(batch)
-            return goal - len(found)
-
-        if had == len(found) and not has_ended:
+        if source is None:
             run = _as_defined(reading, defining)
-            run.local = progress
-            has_ended = await recursion(run, take, goal - had) > 0 or has_ended
+            if type(run.reader) is Lockstep:
+                run.reader = defining.reader  # so the other runs wait, and none of them continues the query meanwhile
+            source = await begun.enter_async_context(PulledRows(query, run))
+        is_whole = is_recursive and wanted > ALL // 2
+        while (had == len(found) or is_whole) and (more := await source.next(wanted)):
+            found.take(more)
         return found[had:]
 
     return rows
@@ -235,34 +218,19 @@ def compile_cte_scan(scan: CteScan, compile_: Compiler) -> Producer:
     return produce
 
 
-class _Recursion(msgspec.Struct):
-    """The progress of a recursive query.  newest: the rows of the last step; None before the first."""
-
-    seen: SeenRows
-    newest: Sequence[Row] | None = None
-
-
 def compile_recursive_union(union: RecursiveUnion, compile_: Compiler) -> Producer:
-    """Compile a recursive query.  It gives each step as one batch, and continues where its last call with the same `Run.local` stopped."""
+    """Compile a recursive query.  It gives each step as one batch."""
     start, step, key_of = compile_.rows(union.source), compile_.rows(union.step), equality_key(union.types)
 
-    def step_over(newest: Sequence[Row], run: Run) -> Run:
-        async def rows(reading: Run, had: int, wanted: int) -> Sequence[Row]:
-            return () if had else newest
-
-        return _with_rows(run, union.name, rows)
-
     async def produce(run: Run, consume: Consumer, wanted: int) -> int:
-        state: _Recursion = run.local.setdefault(union, _Recursion(SeenRows(key_of)))
-        while wanted > 0 and ((before := state.newest) is None or before):
-            if run.meter.spend(len(before or ()) + int(RUN_COST)):
+        async def newest(reading: Run, had: int, wanted: int) -> Sequence[Row]:
+            return () if had else rows
+
+        seen, rows = SeenRows(key_of), await start(run, ALL)
+        while (rows := seen.new(rows) if union.is_distinct else rows) and (wanted := await consume(rows)) > 0:
+            if run.meter.spend(len(rows) + int(RUN_COST)):
                 await run.pause()
-            made = await (start(run, ALL) if before is None else step(step_over(before, run), ALL))
-            if state.newest is before:
-                state.newest = made = state.seen.new(made) if union.is_distinct else made
-            else:
-                made = []  # another run that is in lockstep with this one was first
-            wanted = await consume(made)
+            rows = await step(_with_rows(run, union.name, newest), ALL)
         return wanted
 
     return produce

@@ -125,7 +125,7 @@ class Activation:
         """Return a value that is not NULL as clients see it."""
         if type_.is_text:
             return str(value)
-        if type_ != type_.shown:
+        if type_ != type_.shown or (type(value) in _NESTED and not self.frame.has_short_items(value)):
             return str(await self.frame.convert(value, type_, TEXT))
         with in_formats(self.frame.execution.session.settings.formats):
             return text_printer(type_)(value)

@@ -27,7 +27,7 @@ CREATE VIEW names AS SELECT id, name FROM users UNION ALL SELECT id, 'post' FROM
 """
 
 LISTS = ("RULES", "RULES_AFTERWARDS")
-NAMES = list(dict.fromkeys(rule.__name__ for order in LISTS for rule in getattr(rules, order)))
+NAMES = list(dict.fromkeys(rule.__name__ for order in LISTS for rule, _ in getattr(rules, order)))
 
 EFFECTS = [
     ("inline_common_tables", "rows", "WITH w AS (SELECT * FROM posts) SELECT stars FROM w WHERE id = 3", "Index Cond: (id = 3)"),
@@ -213,7 +213,7 @@ async def outputs(executor, statements):
 def without(monkeypatch, name):
     assert name in NAMES
     for order in LISTS:
-        monkeypatch.setattr(rules, order, [rule for rule in getattr(rules, order) if rule.__name__ != name])
+        monkeypatch.setattr(rules, order, [each for each in getattr(rules, order) if each[0].__name__ != name])
 
 
 @pytest.mark.parametrize(("name", "executor", "query", "part"), EFFECTS, ids=[each[0] for each in EFFECTS])
@@ -343,7 +343,7 @@ def affected(expected):
         for name in NAMES:
             patch.setattr(rules, name, watched(getattr(rules, name)))
         for order in LISTS:
-            patch.setattr(rules, order, [getattr(rules, rule.__name__) for rule in getattr(rules, order)])
+            patch.setattr(rules, order, [(getattr(rules, rule.__name__), triggers) for rule, triggers in getattr(rules, order)])
         assert [sorted(each.splitlines()) for each in trio.run(outputs, "rows", queries())] == [expected[query] for query in QUERIES]
     return found
 

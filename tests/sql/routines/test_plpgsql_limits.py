@@ -7,6 +7,7 @@ import trio
 
 from dsdb.sql.errors import OutOfMemoryError, ProgramLimitError, SqlError, StatementTooComplexError
 from dsdb.sql.execute.operators import batching
+from dsdb.sql.resources import worker_thread
 from dsdb.sql.resources.memory_budget import ACCOUNT
 from dsdb.sql.routines.plpgsql import body
 from dsdb.sql.session.state.result import Notice
@@ -188,3 +189,22 @@ def test_a_body_is_compiled_again_only_if_its_types_change(monkeypatch: pytest.M
         assert len(parsed) == 2
 
     with_database(scenario)
+
+
+@pytest.mark.parametrize("turns", [1, 200])
+@pytest.mark.parametrize(("type_", "value"), [("text[]", "ARRAY[s]"), ("text[]", "ARRAY[[s]]"), ("record", "ROW(ARRAY[s])")])
+def test_a_long_item_of_a_short_array_is_not_evaluated_on_the_event_loop(type_: str, value: str, turns: int, monkeypatch) -> None:
+    async def scenario(run: Run, _: Run) -> None:
+        body = (
+            f"FOR i IN 1..{turns} LOOP IF i = {turns} THEN s := repeat('x', 100000); END IF; a := {value}; n := length(a::text); END LOOP"
+        )
+        await run(f"DO $$ DECLARE s text := 'x'; a {type_}; n int; BEGIN {body}; END $$")
+
+    async def noted(kind, function):
+        results.append(await in_thread(kind, function))
+        return results[-1]
+
+    results, in_thread = [], worker_thread._run
+    monkeypatch.setattr(worker_thread, "_run", noted)
+    with_database(scenario)
+    assert any(isinstance(rows, list) and type(rows[0][0]) is int and rows[0][0] > 100_000 for rows in results)
