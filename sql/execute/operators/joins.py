@@ -98,7 +98,7 @@ class _Lookup:
         count, size = 1, max(wanted, RUNS_MAX)
         if not self._is_point:
             count = self._limit or min(max(int(4 * self._expected), BATCHED_ROWS_MAX), READ_ROWS_MAX)
-            size = min(size, LOOKED_UP_ROWS_MAX // count)
+            size = min(RUNS_MAX, LOOKED_UP_ROWS_MAX // count)
             if min(self._expected, count) > 2 * wanted:
                 count, size = self._limit or min(count, max(wanted, SPAN_ROWS_MIN)), 1
         for at in range(0, len(rows), size):

@@ -5,6 +5,8 @@
                  a skipped column: first find its values, one request each
     a search     the next keys from inverted indexes ─▶ get the rows ─▶ conditions
 
+A scan reads only keys if it needs no values: for a long OFFSET, for a consumer that counts, and for entries that end with their row's key.
+
 Invariants:
 - The transaction records what a scan has read, also of an index.  So a concurrent insert of a matching row is a conflict.
 - An ordered scan gives its rows in key order, also if they lie in several spans or buckets.

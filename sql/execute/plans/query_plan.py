@@ -95,7 +95,7 @@ class CompiledTree:
 
         if self.trials is not None or self.in_engine is not None:
             return in_engine if self.trials is None else self.trials.rows
-        return partial(self.short, wanted=ALL) if self.short is not None else partial(collect, self.whole)
+        return partial(collect, self.whole) if (short := self.short) is None else lambda run: short(run, ALL)
 
     @cached_property
     def whole(self) -> Producer:

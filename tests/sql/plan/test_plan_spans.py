@@ -18,6 +18,7 @@ from dsdb.sql.plan.access.spans import SPANS_MAX, KeyAccess, key_access, skippin
 from dsdb.sql.table.table_rows import primary_key, rows_of
 from dsdb.sql.types.sql_type import INT, TEXT, SqlType, TypeName
 from dsdb.storage.datum import Datum
+from dsdb.storage.keys import joined_spans
 
 CHAR3 = SqlType(TypeName.CHAR, length=3)
 COLUMNS: tuple[tuple[str, SqlType], ...] = (("a", INT), ("b", INT), ("c", TEXT), ("d", INT), ("e", CHAR3))
@@ -180,6 +181,8 @@ def test_spans_and_remaining_condition_select_the_same_rows(parts: list[str], ta
     access = key_access(table, conjuncts_of(whole), POSITIONS)
     spans = access.spans(())
     assert all(not span.is_empty for span in spans)
+    found = list(access.finder()(()))
+    assert found == [span.start for span in spans] if access.is_point else joined_spans(found) == joined_spans(spans)
     skipping = skipping_access(ConstraintReader(table, POSITIONS), access)
     if skipping is not None:
         present = {row[access.next_position] for row in ROWS}
