@@ -19,5 +19,5 @@ Invariants:
 
 Folders: `format` encodes a block, `caches` keeps decoded data, `blocks` reads and writes one block, `scans` reads an index, `folding`
 maintains blocks, `nearest` searches vectors.  Start with `format.directory_entry`, `blocks.block`, `scans.regions` and `folding.fold`.
-`rows` is the interface for reads of rows, and `row_cache` keeps the newest ones.
+`rows` is the interface for reads of rows, and `row_cache` and `span_cache` keep the newest ones.
 """

@@ -23,8 +23,9 @@ from dsdb.storage.columnar.caches.dead_spans import DeadSpans, KnownDeadSpans
 from dsdb.storage.columnar.row_cache import RowCache
 from dsdb.storage.columnar.scans import row_scan
 from dsdb.storage.columnar.scans.skipping import Skipping
-from dsdb.storage.columnar.span_cache import ROWS_MAX, VALUE_BYTES_MAX, FirstRows, SpanCache
+from dsdb.storage.columnar.span_cache import ROWS_AHEAD, ROWS_MAX, VALUE_BYTES_MAX, FirstRows, SpanCache
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, Reader
+from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import IntentsFoundError, KeyState, Newest, View
@@ -194,13 +195,24 @@ class CachedRows:
         found = self._spans.first_rows(span, view.ts, reverse, rows_max, only_keys)
         if found is not None and found[2] <= bytes_max:
             return found
-        keys, values, size, is_over = found = _first_rows(self._stored, span, view, reverse, rows_max, bytes_max, only_keys)
-        if len(keys) <= ROWS_MAX and size <= VALUE_BYTES_MAX and self._spans.is_due(span[reverse]):
-            done, step = span if is_over else cut_after(span, keys[-1], reverse)[0], -1 if reverse else 1
-            with suppress(IntentsFoundError):
-                if not any(self._stored.changes(done, view.ts, _ALL_CHANGES)):
-                    self._spans.keep(done, view.ts, keys[::step], values[::step], only_keys)
+        found = _first_rows(self._stored, span, view, reverse, rows_max, bytes_max, only_keys)
+        if len(found[0]) <= ROWS_MAX and found[2] <= VALUE_BYTES_MAX and self._spans.is_due(span[not reverse]):
+            # The scan does not need further rows, so it must not fail for them.
+            with suppress(IntentsFoundError, CorruptionError):
+                self._keep(span, view, reverse, found, only_keys)
         return found
+
+    def _keep(self, span: Span, view: View, reverse: bool, found: FirstRows, only_keys: bool) -> None:
+        """Cache the first rows of a span, or some more, unless their part of it has changed since the view.  Raises IntentsFoundError."""
+        (keys, values, _, is_over), step = found, -1 if reverse else 1
+        if not is_over and len(keys) < ROWS_AHEAD:
+            # Only one chunk, because very many deleted rows may follow.
+            more_keys, more_values = next(self._stored.scan(span, view, reverse=reverse, chunk_rows=ROWS_AHEAD, only_keys=only_keys))
+            if len(more_keys) > len(keys) and sum(map(len, more_values)) <= VALUE_BYTES_MAX:
+                keys, values = tuple(more_keys), tuple(more_values)
+        done = span if is_over else cut_after(span, keys[-1], reverse)[0]
+        if not any(self.changes(done, view.ts, _ALL_CHANGES)):
+            self._spans.keep(done, view.ts, keys[::step], values[::step], only_keys)
 
 
 def _first_rows(rows: Rows, span: Span, view: View, reverse: bool, rows_max: int, bytes_max: int, only_keys: bool) -> FirstRows:

@@ -1,6 +1,6 @@
-"""The span cache of a store: the rows of short spans that are scanned again and again.
+"""The span cache of a store: the rows of short spans that are scanned again and again, or that lie just ahead of a series of scans.
 
-    scan ──▶ an entry has its rows, and is not above its timestamp? ── no ──▶ delta, blocks ── third time ──▶ check, and keep the rows
+    scan ──▶ an entry has its rows, and is not above its timestamp? ── no ──▶ delta, blocks ── due? ──▶ read on, check, and keep the rows
     engine.write ──▶ note_write ─┬─ a version or an intent within an entry ──▶ drop the entry
                                  └─ a block, or a deleted span ─────────────▶ drop all entries
 
@@ -33,9 +33,13 @@ BYTES_MAX = 8 << 20
 ROWS_MAX, VALUE_BYTES_MAX = 256, 64 << 10
 """Of one entry.  Beside more rows, the start of a scan costs little."""
 SCANS_BEFORE = 3
-"""Scans of a span after which its rows are kept.  The check for that costs as much as one more."""
-SCANS_BETWEEN = 16
-"""Scans after which they are kept again, so that a span which changes often is seldom checked."""
+"""Scans towards one bound after which their rows are kept.  That costs as much as a few more."""
+SCANS_BETWEEN = 64
+"""Scans after which rows are kept again.  So spans that change often, and scans from random keys, waste little."""
+SCANS_FOR_HIT = 8
+"""A scan that the cache has served counts as so many of these."""
+ROWS_AHEAD = 64
+"""Rows that are kept of a scan with a lower limit.  The scans of a join often begin a little after each other."""
 COUNTED_MAX = 16_384
 """Spans whose scans are counted; beyond that the counts start again."""
 _ENTRY_BYTES, _ROW_BYTES = 500, 90
@@ -63,7 +67,7 @@ class SpanCache:
         """Start and end of the first entry, of the second, and so on.  So a key lies in an entry if an odd number are not above it."""
         self._entries: list[_Entry] = []
         self._scans_left: dict[bytes, int] = {}
-        """The bound at which scans begin → the scans that are left until their rows are kept."""
+        """The bound towards which scans go → the scans that are left until their rows are kept."""
 
     def first_rows(self, span: Span, ts: Timestamp, reverse: bool, rows_max: int, only_keys: bool) -> FirstRows | None:
         """Return the first rows of a span at a timestamp, if an entry has them."""
@@ -79,17 +83,19 @@ class SpanCache:
             low, high = (high - rows_max, high) if reverse else (low, low + rows_max)
         elif start < bounds[place - 1] or bounds[place] < end:
             return None
+        if (bound := start if reverse else end) in self._scans_left:
+            self._scans_left[bound] -= SCANS_FOR_HIT
         keys, values = entry.keys[low:high], entry.values[low:high]
         size = sum(map(len, values))
         return (keys[::-1], values[::-1], size, is_over) if reverse else (keys, values, size, is_over)
 
     def is_due(self, bound: bytes) -> bool:
-        """Count a scan that began at a bound and missed the cache, and tell whether its rows should be kept."""
+        """Count a scan towards a bound that has missed the cache, and tell whether its rows should be kept."""
         if len(self._scans_left) >= COUNTED_MAX:
             self._scans_left.clear()
         left = self._scans_left.get(bound, SCANS_BEFORE) - 1
-        self._scans_left[bound] = left or SCANS_BETWEEN
-        return not left
+        self._scans_left[bound] = left if left > 0 else SCANS_BETWEEN
+        return left <= 0
 
     def keep(self, span: Span, ts: Timestamp, keys: tuple[bytes, ...], values: tuple[bytes, ...], only_keys: bool) -> None:
         """Keep all rows (ascending) of a span that has no intent and no version above `ts`, in place of the entries that overlap it."""

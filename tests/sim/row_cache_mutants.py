@@ -125,6 +125,7 @@ PLANTS = (
     cached_rows_pass_every_refresh,
 )
 MUTANTS = (
+    Mutant(cached_spans_miss_writes, ("split", "transfer")),
     Mutant(cached_rows_miss_versions, ("split", "transfer")),
     Mutant(cached_rows_miss_intents, ("split", "transfer")),
     Mutant(cached_rows_keep_resolved_intents, ("split", "transfer")),

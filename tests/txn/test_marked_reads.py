@@ -13,6 +13,7 @@ from dsdb.sql.ports.stages import LeafStage, TableScan
 from dsdb.sql.ports.transactions import SpanScan, TransactionRetryError
 from dsdb.storage.keys import TABLE_PREFIX, Span
 from dsdb.storage.versions import own_write
+from dsdb.store.requests.local_reads import LocalReads
 from dsdb.txn import KvTransaction
 from tests.flow.test_listed_keys import LAYOUT, encode
 from tests.seeds import counts
@@ -154,8 +155,12 @@ def test_scans_share_one_request_for_each_range_and_conflict_only_where_they_rea
         router, sent = cluster.of(cluster.hosts[0]).router, []
         begin_at = router.begin_at
         monkeypatch.setattr(router, "begin_at", lambda entry, request, limit_s: sent.append(request) or begin_at(entry, request, limit_s))
-        txn = cluster.begin()
-        assert [key for [(key, _)] in await txn.scan_many(scans)] == [KEYS[0], KEYS[3], KEYS[7], KEYS[10]]
+        for is_local in True, False:
+            txn = cluster.begin()
+            with monkeypatch.context() as patch:
+                if not is_local:
+                    patch.setattr(LocalReads, "scan", lambda *_: None)
+                assert [key for [(key, _)] in await txn.scan_many(scans)] == [KEYS[0], KEYS[3], KEYS[7], KEYS[10]]
         assert [len(request.more) for request in sent if isinstance(request, ScanRequest) and request.attempt == txn.attempt] == [1, 1]
         for changed, is_read in ((KEYS[4], False), (KEYS[9], False), (KEYS[3], True), (KEYS[10], True)):
             txn = cluster.begin()

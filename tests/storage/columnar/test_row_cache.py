@@ -107,6 +107,7 @@ def run(seed):
 def eager_caches(monkeypatch):
     monkeypatch.setattr(span_cache, "SCANS_BEFORE", 1)
     monkeypatch.setattr(span_cache, "SCANS_BETWEEN", 1)
+    monkeypatch.setattr("dsdb.storage.columnar.rows.ROWS_AHEAD", 4)
     monkeypatch.setattr(row_cache, "MISSES_BEFORE", 2)
     monkeypatch.setattr(row_cache, "EVICTED_AT_ONCE", 1)
 
@@ -152,6 +153,21 @@ def test_neighbours_and_scanned_spans_need_no_seek_while_others_change(monkeypat
         monkeypatch.setattr(table.engine, name, None)
     assert (table.cached.get_many(KEYS[:12], view), table.cached.first_rows(span, view, False, 100, 999, False)) == expected
     assert table.cached.first_rows(Span(KEYS[0], KEYS[7]), view, True, 2, 999, False)[0] == (KEYS[6], KEYS[5])
+
+
+def test_a_series_of_scans_from_ascending_keys_reads_ahead_and_random_ones_seldom_do(monkeypatch):
+    monkeypatch.undo()
+    table, scans = CachedTable(), []
+    table.put(range(2_000))
+    scan = table.stored.scan
+    table.stored.scan = lambda *arguments, **options: scans.append(options["chunk_rows"]) or scan(*arguments, **options)
+    for numbers, rows_max in (range(300), 500), (range(1_999, 400, -16), 100 + 3 * span_cache.ROWS_AHEAD):
+        for number in numbers:
+            found = table.cached.first_rows(Span(key_of(number), key_of(2_000)), View(table.clock), False, 1, 999, True)
+            assert found[0] == (key_of(number),)
+        assert sum(scans) <= rows_max
+        assert len(scans) <= (15 if numbers.step == 1 else 103)
+        scans.clear()
 
 
 def test_a_refused_write_changes_no_cached_row(tmp_path: Path, monkeypatch):
