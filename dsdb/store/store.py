@@ -199,7 +199,7 @@ class Store(LoopEvents):
     def _add(self, replica: Replica) -> None:
         self._replicas[replica.range_id] = replica
         self._context.to_clean_up.add(replica.range_id)
-        self.local_reads.forget_replicas()
+        self.local_reads.note_replica(replica)
 
     # ---- Running ----
 
@@ -344,7 +344,7 @@ class Store(LoopEvents):
 
     def on_descriptor(self, replica: Replica) -> None:
         """Pass on a new applied descriptor."""
-        self.local_reads.forget_replicas()
+        self.local_reads.note_replica(replica)
         self._context.note_applied(replica.range_id)
         self.ticker.on_descriptor(replica)
         self.closed_timestamps.note_change(replica.range_id)
@@ -413,7 +413,7 @@ class Store(LoopEvents):
         def end() -> None:
             log.info("range %d: replica %d was removed from store %d", replica.range_id, replica.replica_id, self.identity.store_id)
             self._replicas.pop(replica.range_id, None)
-            self.local_reads.forget_replicas()
+            self.local_reads.note_replica(replica)
             self._context.to_report.add(replica.range_id)
             self._loop.forget(replica.range_id)
             self.ticker.forget(replica.range_id)

@@ -9,7 +9,7 @@ Invariants:
 - The index of replicas may be out of date, because each call checks the descriptor of the replica that it finds.
 """
 
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
 
 from dsdb.kv.descriptor import RangeDescriptor
@@ -41,8 +41,21 @@ class LocalReads:
         self._ordered: list[Replica | None] = []
         """None for the keys below the first start, and then the replica of each start."""
 
+    def note_replica(self, replica: Replica) -> None:
+        """Update the index after a replica was added or removed, or has got a descriptor.  A store may have very many."""
+        start, is_here = replica.descriptor.start_key, self._replicas.get(replica.range_id) is replica
+        low, high = bisect_left(self._starts, start), bisect_right(self._starts, start)
+        found = self._ordered[low + 1 : high + 1]
+        is_new = is_here and not found and replica not in self._ordered
+        if self._starts and (is_new or (not is_here and found == [replica])):
+            # `descriptors_from` may still use the old list.
+            self._starts[low:high], self._ordered = [start] if is_new else [], [*self._ordered]
+            self._ordered[low + 1 : high + 1] = [replica] if is_new else []
+        elif not is_here or replica not in found:
+            self.forget_replicas()
+
     def forget_replicas(self) -> None:
-        """Rebuild the index at its next use, because a replica was added or removed, or has other keys."""
+        """Rebuild the index at its next use."""
         self._starts, self._ordered = [], []
 
     def _index(self) -> list[bytes]:
@@ -54,7 +67,7 @@ class LocalReads:
         """Yield the applied descriptors of the replicas here that end after a key, by start key."""
         first, ordered = bisect_right(self._starts or self._index(), key), self._ordered
         for replica in map(ordered.__getitem__, range(first, len(ordered))):
-            if replica is not None and replica.descriptor.end_key > key:
+            if replica is not None and replica.descriptor.end_key > key and self._replicas.get(replica.range_id) is replica:
                 yield replica.descriptor
 
     def _serving(self, key: bytes) -> Replica | None:
