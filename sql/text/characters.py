@@ -17,6 +17,12 @@ split_at_blanks = re.compile(f"[^{BLANKS}]+").findall
 """Returns the words of a text."""
 
 
+def or_non_ascii(members: str) -> str:
+    """Return a regular expression's class of some ASCII characters and all others.  It is negated, because a range compiles slowly."""
+    others = re.sub(f"[{members}]", "", bytes(range(128)).decode())
+    return f"[^{re.escape(others)}]"
+
+
 def is_digits(text: str) -> bool:
     """Tell whether a text has only the digits 0 to 9, and at least one."""
     return text.isascii() and text.isdigit()

@@ -18,12 +18,14 @@ from itertools import accumulate, chain
 
 import msgspec
 
+from dsdb.sql.text.characters import or_non_ascii
+
 SCANNED_CHARS_MAX = 16_384
 """Longest text whose literals are split off."""
 LITERALS_MAX = 256
 """The scan ends after so many literals."""
 
-_WORD = r"[\w$\x80-\U0010ffff]"
+_WORD = or_non_ascii("A-Za-z0-9_$")
 _SKIPPED = rf"""
     [^'"$0-9/\-]++ | "[^"]*+" | (?<=(?<!{_WORD})[eE])'(?:[^'\\]++|''|\\.)*'
   | --[^\n\r]*+ | - | /\*(?:[^*/]++|\*(?!/)|/(?!\*))*\*/ | /(?!\*)

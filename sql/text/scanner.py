@@ -23,6 +23,7 @@ from functools import cache
 from typing import NamedTuple
 
 from dsdb.sql.errors import CharacterError, InvalidEscapeError, SqlError, SqlSyntaxError
+from dsdb.sql.text.characters import or_non_ascii
 
 MASKED_STRING = "'#*'"
 """Pattern of a string in a masked text."""
@@ -30,8 +31,8 @@ MASKED_NAME = r'(?:"#+"|[^\W\d][\w$]*)'
 """Pattern of a name in a masked text, with or without quotes."""
 
 _OPENING = re.compile(r"""['"$]|--|/\*""")
-_IN_WORD = re.compile(r"[A-Za-z0-9_$\x80-\U0010ffff]")
-_DOLLAR_TAG = re.compile(r"\$(?:[A-Za-z_\x80-\U0010ffff][A-Za-z0-9_\x80-\U0010ffff]*+)?\$")
+_IN_WORD = re.compile(or_non_ascii("A-Za-z0-9_$"))
+_DOLLAR_TAG = re.compile(rf"\$(?:{or_non_ascii('A-Za-z_')}{or_non_ascii('A-Za-z0-9_')}*+)?\$")
 _LINE_COMMENT = re.compile(r"--[^\n\r]*+")
 _COMMENT_SIGN = re.compile(r"/\*|\*/")
 _SPACE = re.compile(r"\s*+")

@@ -15,20 +15,21 @@ from dsdb.sql.functions.json import path
 from dsdb.sql.functions.json.path import Items, Predicate, Run, Step
 from dsdb.sql.functions.json.path_methods import TIME_METHODS
 from dsdb.sql.functions.times.from_char import template_kinds
-from dsdb.sql.text.characters import BLANKS, ascii_lower, is_digits
+from dsdb.sql.text.characters import BLANKS, ascii_lower, is_digits, or_non_ascii
 from dsdb.sql.types.sql_type import NUMERIC
 from dsdb.sql.types.text_format import parse_text
 from dsdb.sql.types.times.time_zone import TimeZone
 
 _DIGITS = r"[0-9](?:_?[0-9])*"
-_LETTER = r"A-Za-z_\x01-\x08\x0e-\x1f\x7f-\U0010ffff"
-"""The characters that are no signs, digits or blanks."""
+_LETTER = r"A-Za-z_\x01-\x08\x0e-\x1f\x7f"
+"""The ASCII characters that are no signs, digits or blanks."""
+_IN_WORD = or_non_ascii(f"0-9{_LETTER}")
 _TOKEN = re.compile(
     r'\s*(?:(?P<string>"(?:[^"\\]|\\.)*")|(?P<based>0[xX][0-9a-fA-F](?:_?[0-9a-fA-F])*|0[oO][0-7](?:_?[0-7])*|0[bB][01](?:_?[01])*)'
     rf"|(?P<number>(?:(?:0|[1-9](?:_?[0-9])*)(?:\.(?:{_DIGITS})?)?|\.{_DIGITS})(?:[eE][+-]?{_DIGITS})?)"
-    rf'|(?P<variable>\$(?:[0-9{_LETTER}]+|"(?:[^"\\]|\\.)*"))'
+    rf'|(?P<variable>\$(?:{_IN_WORD}+|"(?:[^"\\]|\\.)*"))'
     r"|(?P<sign>==|!=|<>|<=|>=|&&|\|\||\*\*|[-+*/%<>!()\[\]{}.,?@$])"
-    rf"|(?P<word>[{_LETTER}][0-9{_LETTER}]*))",
+    rf"|(?P<word>{or_non_ascii(_LETTER)}{_IN_WORD}*))",
     re.DOTALL | re.ASCII,
 )
 _ESCAPE = re.compile(r"\\(?:x([0-9a-fA-F]{2})|u([0-9a-fA-F]{4})|u\{([0-9a-fA-F]{1,6})\}|(.))", re.DOTALL)

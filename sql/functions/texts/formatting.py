@@ -11,7 +11,7 @@ from dsdb.sql.functions.memory_limits import check_length
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.texts.strings import quote_literal
-from dsdb.sql.text.characters import ascii_lower
+from dsdb.sql.text.characters import ascii_lower, or_non_ascii
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.builtin.numeric import EXACT
 from dsdb.sql.types.engine_operands import PrintedCall
@@ -105,7 +105,7 @@ def _engine_format(call: PrintedCall) -> str:
     return f"{_ENGINE_FORMAT}({call.operands[0]}, concat('', {', '.join(map(_encoded, call.operands[1:])) or chr(39) * 2}))"
 
 
-_NAME = re.compile(r'\s*(?:"((?:[^"]|"")*)"|([A-Za-z_\x80-\U0010ffff][\w$\x80-\U0010ffff]*))\s*', re.ASCII)
+_NAME = re.compile(rf'\s*(?:"((?:[^"]|"")*)"|({or_non_ascii("A-Za-z_")}{or_non_ascii("A-Za-z0-9_$")}*))\s*', re.ASCII)
 _CAPITALS = {capital: capital + 32 for capital in range(ord("A"), ord("Z") + 1)}
 
 

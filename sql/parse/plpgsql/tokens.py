@@ -15,10 +15,11 @@ from typing import NamedTuple
 from dsdb.sql.errors import ProgramLimitError, SqlSyntaxError
 from dsdb.sql.parse.plpgsql.syntax import Name, Sql
 from dsdb.sql.resources.limits import BODY_CHARS_MAX
+from dsdb.sql.text.characters import or_non_ascii
 from dsdb.sql.text.scanner import check_closed, masked, parts_of, unquoted
 
 _TOKEN = re.compile(
-    r"""(?P<WORD>[A-Za-z_\x80-\U0010ffff][\w$\x80-\U0010ffff]*+|\$\d++)|(?P<QUOTED>"\#*+")|(?P<STRING>'\#*+')"""
+    rf"""(?P<WORD>{or_non_ascii("A-Za-z_")}{or_non_ascii("A-Za-z0-9_$")}*+|\$\d++)|(?P<QUOTED>"\#*+")|(?P<STRING>'\#*+')"""
     r"|(?P<NUMBER>\d++(?:\.(?!\.)\d*+)?(?:[eE][+-]?\d++)?)|(?P<SIGN>:=|::|\.\.|<<|>>|=>|[^ \t\n\r\f])"
 )
 _RESERVED = frozenset(
