@@ -68,6 +68,7 @@ class Case(NamedTuple):
     is_plain_read: bool
     is_pure: bool
     """Whether it is a plain read without volatile calls."""
+    is_only_tree: bool
     is_reading: bool
     is_always_serializable: bool
     changes_tables: bool
@@ -126,10 +127,6 @@ async def _plan_and_run(
             execution.release_catalog()
         raise
     return await attempt(cached, execution, statement, parameters, now)
-
-
-def _is_heavy(cached: CachedPlan, parameters: Sequence[Parameter]) -> bool:
-    return cached.is_long or are_heavy([*map(value_of_parameter, parameters)])
 
 
 async def _heavy_values(cached: CachedPlan, parameters: Sequence[Parameter], last: tuple[Datum, ...], execution: Execution) -> object:
@@ -204,16 +201,22 @@ else:
     # Other plans look tables up while they run, so they cannot move to a later catalogue.
     (lambda case: case.is_query, "if execution.holds_catalog:\n    execution.services.movable[execution] = cached.dependencies"),
     (_all, "session.caller.reader = {0}(execution)\nlast = session.statement_began, now, session.caller.number", StatementReader),
-    (lambda case: not case.may_be_heavy, "{0}(False)\nexecution.parameters = cached.values(parameters, last)", mark_statement),
+    # A parameter without a declared type may be heavy, so these need no conversion.
+    (
+        lambda case: not case.may_be_heavy,
+        "{0}(False)\nexecution.parameters = (*map({1}, parameters), *cached.literals, *last)",
+        *(mark_statement, value_of_parameter),
+    ),
     (
         lambda case: case.may_be_heavy,
-        """{0}(is_heavy := {1}(cached, parameters))
+        """{0}(is_heavy := cached.is_long or {1}([*map({3}, parameters)]))
 execution.parameters = await {2}(cached, parameters, last, execution) if is_heavy else cached.values(parameters, last)""",
-        *(mark_statement, _is_heavy, _heavy_values),
+        *(mark_statement, are_heavy, _heavy_values, value_of_parameter),
     ),
 ]
 _RUN: list[_Duty] = [
-    (lambda case: not case.may_run_together, "result = await plan.run(execution)"),
+    (lambda case: case.is_only_tree, "result = await plan.run_tree(execution)"),
+    (lambda case: not (case.is_only_tree or case.may_run_together), "result = await plan.run(execution)"),
     (
         lambda case: case.may_run_together,
         """has_runs = session.next_runs and {0}(statement, execution.services)
@@ -287,11 +290,12 @@ def _compose(cached: CachedPlan, statement: ParsedStatement, scope: Scope) -> At
         is_query=isinstance(plan, QueryPlan),
         is_plain_read=cached.is_plain_read,
         is_pure=cached.is_plain_read and isinstance(plan, QueryPlan) and not plan.query.effects.has_volatile,
+        is_only_tree=type(plan) is QueryPlan and plan.is_only_tree,
         is_reading=plan.is_reading,
         is_always_serializable=is_always_serializable(statement),
         changes_tables=bool(cached.changed),
         may_run_together=is_in_block and only_writes(statement),
-        may_be_heavy=cached.is_long or cached.may_be_heavy,
+        may_be_heavy=cached.is_long or cached.may_be_heavy or cached.converts is not None,
         is_recorded=is_in_block and is_recorded(plan),
         has_effects=not isinstance(plan, QueryPlan) or plan.has_effects,
         needs_block=is_alone and statement.as_of is None and cached.attempts.needs_block,

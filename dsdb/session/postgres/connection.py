@@ -395,49 +395,46 @@ class PostgresConnection(ClientConnection[ClientMessage]):
 
     async def _run_request(self, message: Run) -> type | None:
         """Handle the messages of a Run.  Return Bind if those after the Bind have returned to the inbox."""
-        state, session, form = self._state, self.session, message.form
-        if (portal := self._bind_again(form, message.values)) is None:
+        state, session, form, portal = self._state, self.session, message.form, None
+        # Parse and Bind do the same as the last time, unless the state of the session has a say.
+        if form.bound is not None and not (self._is_implicit or state.cursors.by_name or self._inbox_bytes > BYTES_MAX):
+            prepared, decode = form.bound
+            has_failed = state.transaction is not None and state.transaction.status is _FAILED
+            if not has_failed and state.prepared.get(form.bind.statement) is prepared.described:
+                try:
+                    portal = Portal(prepared, decode(message.values, prepared, state.settings, []), form.bind.result_formats)
+                except (SqlError, ClockWordError):
+                    pass
+        if portal is not None:
             if form.parse is not None:
-                await self._parse(form.parse)
-            portal = await self._bind(replace(form.bind, values=message.values), QUERY)
-            if self._is_implicit or session.is_interrupted or not portal.prepared.is_planned:
-                self._inbox.extendleft((Sync(), form.execute))
-                return Bind
-            portal.is_described = form.execute.is_described
-            self._note_bound(form, portal.prepared)
+                self._statements.by_name[""], self._unchecked = portal.prepared, (portal.prepared, self._outbox, len(self._outbox))
+                self._outbox.append(PARSE_COMPLETE)
+            self._portals[""] = portal
+            self._outbox.append(BIND_COMPLETE)
+        elif (portal := await self._parse_and_bind(message)) is None:
+            return Bind
         session.begin_statement(QUERY, portal.prepared.text)
-        session.parameters, self._has_run = portal.parameters, True
-        statement: Any = portal.prepared.statement
-        result = await session.executor.run(state, statement, portal.parameters)
+        session.parameters, portal.is_described, self._has_run = portal.parameters, form.execute.is_described, True
+        result = await session.executor.run(state, portal.prepared.statement, portal.parameters)  # type: ignore[arg-type]
         if result.notices:
             self.queue(b"".join(map(notice_response, result.notices)))
         tag = await self._answer(result, portal.binary, portal)
         self._outbox.append(command_complete(tag))
         return None
 
-    def _note_bound(self, form: RunForm, prepared: Prepared) -> None:
-        """Keep the statement and the decoder of a Run, unless the next one may mean another statement or other types."""
+    async def _parse_and_bind(self, message: Run) -> Portal | None:
+        """Handle the first messages of a Run.  Return its portal; None if the others must come one by one, and are in the inbox."""
+        form = message.form
+        if form.parse is not None:
+            await self._parse(form.parse)
+        portal = await self._bind(replace(form.bind, values=message.values), QUERY)
+        if self._is_implicit or self.session.is_interrupted or not (prepared := portal.prepared).is_planned:
+            self._inbox.extendleft((Sync(), form.execute))
+            return None
+        # The next Run of this form must mean the same statement, with the same types.
         is_same = form.parse is None if form.bind.statement else form.parse is not None and not form.parse.name and not prepared.described
         if is_same and not prepared.needs_catalog and len(prepared.text) <= CACHED_BYTES_MAX and prepared.parameters <= VALUES_MAX:
             form.bound = prepared, decoder(form.bind.formats, prepared)
-
-    def _bind_again(self, form: RunForm, values: tuple[bytes | None, ...]) -> Portal | None:
-        """Do the Parse and the Bind of a Run as the last time.  Return None, without an effect, if the session's state has a say."""
-        if form.bound is None or self._is_implicit or self._inbox_bytes > BYTES_MAX:
-            return None
-        state, (prepared, decode) = self._state, form.bound
-        has_failed = state.transaction is not None and state.transaction.status is _FAILED
-        if has_failed or state.cursors.by_name or state.prepared.get(form.bind.statement) is not prepared.described:
-            return None
-        try:
-            parameters = decode(values, prepared, state.settings, [])
-        except (SqlError, ClockWordError):
-            return None
-        if form.parse is not None:
-            self._statements.by_name[""], self._unchecked = prepared, (prepared, self._outbox, len(self._outbox))
-            self._outbox.append(PARSE_COMPLETE)
-        self._outbox.append(BIND_COMPLETE)
-        portal = self._portals[""] = Portal(prepared, parameters, form.bind.result_formats, form.execute.is_described)
         return portal
 
     async def _parse(self, message: Parse) -> None:

@@ -128,9 +128,9 @@ class Portal(msgspec.Struct):
     prepared: Prepared
     parameters: tuple[Parameter, ...]
     binary: tuple[bool, ...]
-    is_described: bool = False
     tag: str | None = None
     cursor: Cursor | None = None
+    is_described: bool = False
     has_rows: bool = False
 
 

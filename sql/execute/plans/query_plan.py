@@ -122,6 +122,8 @@ class QueryPlan:
         self.is_reading = any(shows_catalog(table) if is_virtual(table) else not is_given(table) for table in tables)
         self.is_reading |= query.effects.has_routines or query.effects.has_domains or not OF_SNAPSHOTS.isdisjoint(calls)
         self._is_of_catalog = bool(tables) and all(map(is_virtual, tables)) and not query.effects.writes
+        self.is_only_tree = not (self.has_effects or self._needs_values)
+        """Whether `run` is the same as `run_tree`."""
         self._cut_plans: dict[object, tuple[CompiledTree, Assumptions, CutPlan | None]] = {}
         """By `_tree_key` and the isolation, each with the tree whose statistics it shares."""
         self._limited: dict[int, QueryPlan] = {}
@@ -164,18 +166,18 @@ class QueryPlan:
 
     def _known_tree(self, execution: Execution) -> CompiledTree | None:
         """Return the operators of an earlier run with similar values, unless statistics have changed since."""
-        services, trees = execution.services, self._trees.get(_tree_key(execution), [])
+        services, trees = execution.services, self._trees.get(_tree_key(execution)) or []
         if services.growth.awaited and awaited_tables(self.query, services.growth):
             return None
-        for at, tree in enumerate(trees):
+        for tree in trees:
             if not tree.assumptions.observed or tree.assumptions.hold_for(execution.parameters):
                 if tree.checked_in != services.epochs.number:
                     if any(services.statistics.of(table) is not known for table, known in tree.statistics):
-                        del trees[at]
+                        trees.remove(tree)
                         return None
                     tree.checked_in = services.epochs.number
-                if at:
-                    trees.insert(0, trees.pop(at))
+                if tree is not trees[0]:
+                    trees.insert(0, trees.pop(trees.index(tree)))
                 return tree
         return None
 
@@ -183,15 +185,16 @@ class QueryPlan:
         """Run it as a statement."""
         if execution.session.portal_rows_max and self.has_effects and execution.outermost is None and not execution.attempt.is_replay:
             return self.first_part(execution, execution.session.portal_rows_max)
-        return (self.result if self._needs_values else self._result)(execution, is_statement=True)
+        return (self.result if self._needs_values else self.run_tree)(execution, is_statement=True)
 
     async def result(self, execution: Execution, *, is_statement: bool = False) -> Result:
         """Run it.  is_statement: nothing follows it, so a query in the engine, which may be long, need not delay schema changes."""
         if self._needs_values:
             await self.fetch_values(execution)
-        return await self._result(execution, is_statement=is_statement)
+        return await self.run_tree(execution, is_statement=is_statement)
 
-    async def _result(self, execution: Execution, tree: CompiledTree | None = None, *, is_statement: bool) -> Result:
+    async def run_tree(self, execution: Execution, tree: CompiledTree | None = None, *, is_statement: bool = True) -> Result:
+        """Run its operators, once it has its values.  is_statement: as for `result`."""
         if self._is_of_catalog and is_statement and is_statement_heavy() and are_short(execution.parameters, execution.text):
             # Tools list thousands of oids.  A thread for each lookup would cost far more than the lookup.
             mark_statement(False)
@@ -229,10 +232,10 @@ class QueryPlan:
         tree = self._known_tree(execution) or await self.tree(execution)
         if not tree.root.estimate.is_single:
             if (limited := self._with_limit(count)) is not None:
-                return await limited._result(execution, is_statement=True)
+                return await limited.run_tree(execution)
             if self.has_effects:
                 return self._of_rows(await collect(tree.whole, begin_run(execution), count))
-        return await self._result(execution, tree, is_statement=True)
+        return await self.run_tree(execution, tree)
 
     def _with_limit(self, count: int) -> "QueryPlan | None":
         if count not in self._limited and count <= LIMITED_ROWS_MAX and (limited := with_limit(self.query, count)) is not None:
@@ -260,7 +263,7 @@ class QueryPlan:
         is_single = (self._known_tree(execution) or await self.tree(execution)).root.estimate.is_single
         rest = None if is_single and count else await self._on_demand(execution)
         if rest is None:
-            return await self._result(execution, is_statement=True)
+            return await self.run_tree(execution)
         result = self._of_rows(await rest.take(count, execution))
         result.rest = None if rest.is_over else rest
         return result
@@ -312,7 +315,7 @@ class QueryPlan:
 
     def _of_rows(self, rows: list[Row]) -> Result:
         # A query without columns has one for the engine.
-        return Result(f"SELECT {len(rows)}", columns=self.columns, rows=rows if self.columns else [()] * len(rows), row_count=len(rows))
+        return Result(f"SELECT {len(rows)}", self.columns, rows if self.columns else [()] * len(rows), None, len(rows))
 
     async def table(self, execution: Execution) -> pa.Table:
         """Run it to its end, and return its rows as a table."""
