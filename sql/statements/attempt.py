@@ -19,6 +19,7 @@ from functools import cache
 from typing import Any, NamedTuple, TypeAlias
 
 from dsdb.sql.bind.context.effects import is_always_serializable, only_writes
+from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.functions.arrays.search import forget_hashed_arrays
 from dsdb.sql.functions.call_record import RUNNING_CALLS
@@ -96,8 +97,11 @@ def run_attempt(
     session, catalog = execution.session, execution.catalog
     try:
         cached = planner.known_plan(session, statement, parameters, catalog) if session.epoch.catalog is catalog else None
-    except Exception:
-        cached = None  # the error recurs where the catalogue is released after it
+    except SqlError:
+        cached = None  # it recurs below, where errors are completed
+    except BaseException:
+        execution.release_catalog()
+        raise
     if cached is None or (attempt := cached.attempts.get(scope)) is None:
         return _plan_and_run(planner, execution, statement, parameters, now, scope)
     running: Coroutine[Any, Any, Result] = attempt(cached, execution, statement, parameters, now)
