@@ -34,6 +34,10 @@ QUERIES = {
     "SELECT u.id FROM posts p LEFT JOIN users u ON u.name = p.editor WHERE p.id IN (8, 250) ORDER BY p.id": [(4,), (None,)],
     """SELECT name FROM posts p LEFT JOIN posts q ON q.id = p.parent LEFT JOIN users u ON u.tenant = p.tenant AND u.id = q.author
         WHERE p.id BETWEEN 8 AND 10 ORDER BY p.id""": [("u2",), ("u3",), (None,)],
+    """SELECT name FROM users u WHERE tenant = 1 AND id BETWEEN 2 AND 4
+        AND EXISTS (SELECT FROM posts p WHERE p.author = u.id AND p.editor <> 'u9' AND p.parent < 5)""": [("u5",)],
+    """SELECT (SELECT editor FROM posts p WHERE p.author = u.id ORDER BY parent DESC, editor LIMIT 1) FROM users u
+        WHERE tenant = 1 AND id >= 2 ORDER BY id LIMIT 2""": [("u8",), ("u10",)],
 }
 
 

@@ -8,6 +8,7 @@ Invariants:
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator
 from itertools import islice
+from operator import itemgetter
 from typing import Protocol
 
 from msgspec.structs import replace
@@ -86,7 +87,8 @@ class ReadAheadServer:
         rows = [given + (first.decode(value) if first.nulls else ()) for key, value in first_rows if value and key.startswith(first.prefix)]
         found = ReadAhead()
         for prefix, positions, encode_key, decode, nulls, is_scan in steps:
-            keys = [b"" if None in (values := [row[at] for at in positions]) else encode_key(values, prefix) for row in rows]
+            columns = [map(itemgetter(at), rows) for at in positions]
+            keys = [b"" if None in values else encode_key(values, prefix) for values in zip(*columns)]
             (self._scan if is_scan else self._read)(sorted(set(filter(None, keys))), ts, attempt, found)
             if sum(map(len, filter(None, found.values.values()))) > BYTES_MAX:
                 return None

@@ -7,7 +7,7 @@ Invariants:
 - Stored expressions are bound when the statement is planned, so an invalid one fails before any row is written.
 """
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Container, Iterable, Mapping, Sequence
 from functools import partial
 from typing import NamedTuple, Protocol
 
@@ -267,12 +267,17 @@ class RowConstraints:
         """Return the positions of columns that a statement sets, with those of the generated columns."""
         return frozenset([*positions, *self.generators])
 
-    def emit(self, source: Source) -> None:
-        """Write the statements that check the variable `row`, with `parameters`.  They raise NotNullViolationError, CheckViolationError."""
+    def emit(self, source: Source, changeable: Container[int]) -> None:
+        """Write the statements that check the variable `row`, with `parameters`.  They raise NotNullViolationError, CheckViolationError.
+
+        changeable: positions of the columns that may differ from those of a stored row.
+        """
         if self._domains:
             source.line(f"for test in {source.bind(self._domains, 'domains')}: test(row, parameters)")
-        if self.required:
-            nulls = " or ".join([f"row[{source.bind(at, 'at')}] is None" for at in self.required])
+        columns = self._table.columns
+        # A stored row may have NULL in a column that a schema change is adding, or making NOT NULL.
+        if tested := [at for at in self.required if at in changeable or columns[at].nullable or columns[at].hidden]:
+            nulls = " or ".join([f"row[{source.bind(at, 'at')}] is None" for at in tested])
             source.line(f"if {nulls}: raise {source.bind(self._null_error, 'null_error')}(row)")
         if self._checks:
             with source.block(f"for name, holds in {source.bind(self._checks, 'checks')}"):

@@ -10,35 +10,28 @@ matching during the wait stays locked.  A serializable transaction keeps all the
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import nullcontext, suppress
 from operator import itemgetter
-from typing import Any, TypeAlias, TypeVar
+from typing import Any, TypeAlias
 
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.transactions import ConcurrentUpdateError, Isolation, LockStrength, RowLockedError, RowWait
 from dsdb.sql.session.context.execution import Execution
 from dsdb.storage.datum import Datum
 
-T = TypeVar("T")
-Match: TypeAlias = Callable[[dict[bytes, bytes]], Awaitable[dict[bytes, T]]]
-"""Takes stored rows by their keys, and returns something for each that satisfies the conditions, in the same order."""
+Match: TypeAlias = Callable[[dict[bytes, bytes]], Awaitable[dict[bytes, bytes]]] | None
+"""Takes stored rows by their keys, and returns those that satisfy the conditions, in the same order; None without conditions."""
 _value_of = itemgetter(1)
 
 
 async def lock_matching(
-    execution: Execution,
-    keys: Sequence[bytes],
-    match: Match[T],
-    strength: LockStrength,
-    wait: RowWait = RowWait.WAIT,
-    *,
-    has_conditions: bool = True,
-) -> dict[bytes, T]:
-    """Lock the matching rows among some keys, and return what `match` has made of them.  Raises PortError, and what `match` raises."""
+    execution: Execution, keys: Sequence[bytes], match: Match, strength: LockStrength, wait: RowWait = RowWait.WAIT
+) -> dict[bytes, bytes]:
+    """Lock the matching rows among some keys, and return them.  Raises PortError, and what `match` raises."""
     ahead, strength_ahead = execution.locked_ahead
     txn = execution.txn
     if ahead and strength_ahead >= strength and ahead.issuperset(keys):
-        return await match(present(keys, await txn.get(keys)))
+        return await _matching(present(keys, await txn.get(keys)), match)
     # Without a snapshot and conditions, any row at the key matches.  So the wait for a hot row needs no further requests.
-    is_certain = not has_conditions and wait is RowWait.WAIT and len(keys) == 1 and txn.read_ts is None
+    is_certain = match is None and wait is RowWait.WAIT and len(keys) == 1 and txn.read_ts is None
     first_wait = RowWait.IF_PRESENT if is_certain and txn.isolation is Isolation.READ_COMMITTED else RowWait.NOWAIT
     mark = txn.savepoint()
     try:
@@ -47,7 +40,9 @@ async def lock_matching(
         except (RowLockedError, ConcurrentUpdateError):
             await txn.unlock(keys, mark)
             return await _wait_for_matching(execution, keys, match, strength, wait)
-        matching = await match(present(keys, map(_value_of, locked)))
+        matching = present(keys, map(_value_of, locked))
+        if match is not None:
+            matching = await match(matching)
         # Outside a block the transaction ends with the statement.
         if len(matching) < len(keys) and execution.is_in_block:
             await txn.unlock([key for key in keys if key not in matching], mark)
@@ -57,15 +52,15 @@ async def lock_matching(
 
 
 async def _wait_for_matching(
-    execution: Execution, keys: Sequence[bytes], match: Match[T], strength: LockStrength, wait: RowWait
-) -> dict[bytes, T]:
+    execution: Execution, keys: Sequence[bytes], match: Match, strength: LockStrength, wait: RowWait
+) -> dict[bytes, bytes]:
     txn = execution.txn
     # If the statement has no timestamp yet, it takes one with the lock.  An earlier one would cost a request while others wait.
     with txn.nested_statement() if txn.read_ts is None else nullcontext(), txn.unrecorded():
         stored = await txn.get(keys)
-    wanted = list(await match(present(keys, stored)))
+    wanted = list(await _matching(present(keys, stored), match))
     # SKIP LOCKED gives no value for rows that others have locked.
-    return await match(present(wanted, map(_value_of, await execution.lock(wanted, wait, strength)))) if wanted else {}
+    return await _matching(present(wanted, map(_value_of, await execution.lock(wanted, wait, strength))), match) if wanted else {}
 
 
 async def lock_ahead(
@@ -84,14 +79,14 @@ async def lock_ahead(
             keys += keys_of(parameters)
     strength = execution.write_strength(deletes=deletes)
     if execution.is_weak and not inserts:
-        keys = list(await lock_matching(execution, keys, _as_stored, strength))
+        keys = list(await lock_matching(execution, keys, None, strength))
     else:
         await execution.lock(keys, strength=strength)
     execution.locked_ahead = frozenset(keys), strength
 
 
-async def _as_stored(stored: dict[bytes, bytes]) -> dict[bytes, bytes]:
-    return stored
+async def _matching(stored: dict[bytes, bytes], match: Match) -> dict[bytes, bytes]:
+    return stored if match is None else await match(stored)
 
 
 def present(keys: Sequence[bytes], values: Iterable[bytes | None]) -> dict[bytes, bytes]:

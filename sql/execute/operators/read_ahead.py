@@ -1,8 +1,10 @@
-"""Tells the transaction which lookups follow the first read of a scan or a join, so that one message can bring all rows.
+"""Tells the transaction which lookups follow the first read of a plan, so that one message can bring all rows.
 
     NestedLoop ◀─ NestedLoop ◀─ Scan of an index      step 0: its entries; step 1: their rows
         │             └─ Scan by a whole key          step 2
         └─ Scan of a prefix of an index               step 3: its entries; step 4: their rows
+
+A correlated sub-query in a condition or an output counts as the inner plan of a join.
 
 Invariants:
 - The operators run as they would without it.  A wrong or missing step costs time, and changes no result.
@@ -10,14 +12,16 @@ Invariants:
 
 from collections.abc import Callable, Sequence
 from functools import cached_property, partial
+from itertools import chain
 from typing import NamedTuple, TypeAlias
 
 import msgspec
 
 from dsdb.sql.execute.operators.pipeline import Pipeline
 from dsdb.sql.ir.evaluate import Evaluator, leaf_of
+from dsdb.sql.ir.relational import SubQueryKind
 from dsdb.sql.ir.scalars import Parameter
-from dsdb.sql.plan.operators import Arguments, HashJoin, NestedLoop, Operator, Scan
+from dsdb.sql.plan.operators import Aggregate, Arguments, Filter, HashJoin, Limit, NestedLoop, Operator, Project, Scan, Sort, subplans_in
 from dsdb.sql.table.table_rows import TableRows, rows_of
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.key_codec import KeyCodec
@@ -26,6 +30,8 @@ from dsdb.storage.errors import ValueRangeError
 
 SPAN_ROWS_MAX = 24
 """An inner scan is read ahead if its span is expected to have at most this many rows."""
+LIMITED_ROWS_MAX = 4
+"""The same for a scan without conditions that may stop at its first rows."""
 SHARE_MIN = 0.25
 """If a scan's conditions are expected to keep a smaller share of several rows, the joins after it are not read ahead."""
 
@@ -39,8 +45,14 @@ class _Column(NamedTuple):
 
 _Source: TypeAlias = _Column | Evaluator
 """Gives a column of a key its value."""
-_Joined: TypeAlias = tuple[Operator, Arguments | None]
-"""The side of a join that is read second, and what it gets from the first."""
+
+
+class _Joined(NamedTuple):
+    """The side of a join that is read second.  arguments: what it gets from the first.  may_stop: only its first rows are wanted."""
+
+    inner: Operator
+    arguments: Arguments | None
+    may_stop: bool = False
 
 
 def write_read_ahead(operator: Operator, pipeline: Pipeline) -> None:
@@ -56,13 +68,25 @@ def compile_lookups(operator: Operator) -> Callable[[Sequence[Datum]], Lookups |
     """Compile the function from the parameters to the lookups that follow an operator's first read; None if there are none."""
     first: Operator = operator
     joins: list[_Joined] = []
-    while isinstance(first, NestedLoop):
-        joins, first = [(first.inner, first.arguments), *joins], first.source
+    while isinstance(first, NestedLoop | Filter | Project) and (inner := _inner_plans(first)) is not None:
+        joins, first = [*inner, *joins], first.source
     if type(first) is HashJoin:
-        joins, first = [(first.source, None), *joins], first.inner
+        joins, first = [_Joined(first.source, None), *joins], first.inner
+    elif isinstance(first, Limit) and first.offset is None:
+        first = first.source  # a scan below it reads about as many rows as it gives
     if not isinstance(first, Scan) or not is_plain(first) or not (joins or (first.index is not None and not first.is_covering)):
         return None
     return _LookupPlan(first, joins).lookups_for
+
+
+def _inner_plans(operator: NestedLoop | Filter | Project) -> list[_Joined] | None:
+    """Return the plans that an operator runs for each row; None if it may drop many rows before."""
+    if isinstance(operator, NestedLoop):
+        return [_Joined(operator.inner, operator.arguments)]
+    subplans = list(map(subplans_in, operator.conditions if isinstance(operator, Filter) else operator.values))
+    if isinstance(operator, Filter) and not all(subplans):
+        return None
+    return [_Joined(each.plan, each.arguments, each.kind is SubQueryKind.EXISTS) for each in chain(*subplans) if each.arguments.columns]
 
 
 def is_plain(scan: Scan) -> bool:
@@ -82,11 +106,11 @@ class _LookupPlan:
 
     def lookups_for(self, parameters: Sequence[Datum]) -> Lookups | None:
         """Return the lookups of a run; None if there are none."""
-        chain, codec, given = self._compiled
+        encoded, codec, given = self._compiled
         if len(self._steps) < 2:
             return None
         try:
-            return Lookups(chain, codec.encode([value((), parameters) for value in given]) if given else b"")
+            return Lookups(encoded, codec.encode([value((), parameters) for value in given]) if given else b"")
         except ValueRangeError:
             return None
 
@@ -104,20 +128,24 @@ class _LookupPlan:
             needed = tuple([rows.layout.columns[position] for step, position in columns if step == number])
             is_scan = len(parts) < len(rows.key_codec.columns)
             steps.append(Step(rows.prefix, parts, (rows.layout, *rows.table.layouts) if needed else (), needed, is_scan))
-        chain = Chain(tuple(given.values()), tuple(steps))
-        return msgspec.msgpack.encode(chain), given_codec(chain.given), list(given)
+        kinds = tuple(given.values())
+        return msgspec.msgpack.encode(Chain(kinds, tuple(steps))), given_codec(kinds), list(given)
 
     def _find_steps(self) -> None:
         self._add_scan(self._first, ())
         share = self._first.share
-        for inner, arguments in self._joins:
+        for whole, arguments, may_stop in self._joins:
+            inner = whole
+            while isinstance(inner, Project | Filter | Limit | Sort | Aggregate):
+                may_stop, inner = isinstance(inner, Limit) or (may_stop and isinstance(inner, Project | Filter)), inner.source
             if not isinstance(inner, Scan) or (share < SHARE_MIN and not self._first.access.is_single):
                 return
-            if is_plain(inner) and _is_short(inner) and _has_plain_keys(rows_of(inner.access.table)):
+            rows_max = LIMITED_ROWS_MAX if may_stop and not inner.conditions else SPAN_ROWS_MAX
+            if is_plain(inner) and _is_short(inner, rows_max) and _has_plain_keys(rows_of(inner.access.table)):
                 sources = [source for (value,) in inner.access.equal if (source := self._source_of(value, arguments)) is not None]
                 if len(sources) == len(inner.access.equal):
                     self._add_scan(inner, sources)
-            share *= inner.share
+            share *= inner.share if inner is whole else min(whole.estimate.rows, 1.0)
 
     def _add_scan(self, scan: Scan, key: Sequence[_Source]) -> None:
         self._steps.append((rows_of(scan.access.table), key))
@@ -136,12 +164,12 @@ class _LookupPlan:
         return self._columns.get(arguments.columns[place]) if place < len(arguments.columns) else None
 
 
-def _is_short(scan: Scan) -> bool:
+def _is_short(scan: Scan, rows_max: int) -> bool:
     """Tell whether a scan reads one key, or the few rows that begin with some values."""
     access = scan.access
     is_prefix = bool(access.equal) and all(len(values) == 1 for values in access.equal)
     is_bounded = access.is_bounded or access.branches
-    return access.is_single or (is_prefix and not is_bounded and scan.estimate.rows <= SPAN_ROWS_MAX * scan.share)
+    return access.is_single or (is_prefix and not is_bounded and scan.estimate.rows <= rows_max * scan.share)
 
 
 def _has_plain_keys(rows: TableRows) -> bool:

@@ -14,7 +14,7 @@ Invariants:
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import cached_property, partial
 from itertools import chain, compress, repeat
 from operator import add, itemgetter
@@ -30,7 +30,7 @@ from dsdb.sql.execute.operators.pipeline import Batch, Compiler, Flow, Pipeline
 from dsdb.sql.execute.operators.read_ahead import write_read_ahead
 from dsdb.sql.execute.operators.row_loops import Convert, Keep, write_conditions
 from dsdb.sql.execute.operators.run import ALL, BATCH_ROWS_MAX, Consumer, Producer, Run
-from dsdb.sql.execute.operators.steps import filtering, through
+from dsdb.sql.execute.operators.steps import Step, filtering, through
 from dsdb.sql.ir.evaluate import ScalarWriter
 from dsdb.sql.plan.access.spans import SPANS_MAX
 from dsdb.sql.plan.operators import ReadPresent, Scan
@@ -87,11 +87,8 @@ def write_scan(scan: Scan, pipeline: Pipeline, flow: Flow, count_read: Callable[
         return
     is_blind = flow.is_blind and not (scan.conditions or scan.entry_conditions or scan.search or scan.access.is_point)
     reader, source = ScanReader(scan, count_read, is_blind=is_blind), pipeline.source
-    if scan.lock is not None and scan.search is None and scan.access.is_point:
-        rows = source.assign(f"await {source.bind(_LockingScan(scan, reader, pipeline.compile).rows, 'locked')}(run)", "rows")
-        pipeline.give(Batch(rows, scan.columns), flow, is_short=scan.access.is_single)
-        return
-    passing = through(Keep(scan.conditions), scan.columns, pipeline, flow)
+    is_locking = scan.lock is not None and scan.search is None and scan.access.is_point
+    passing = flow if is_locking else through(Keep(scan.conditions), scan.columns, pipeline, flow)
 
     def decode(batch: Batch) -> None:
         source.line(f"if sum(map(len, {batch.items})) > {BYTES_MAX}: {source.bind(note_large, 'note_large')}({batch.items}, run)")
@@ -119,8 +116,11 @@ def _write_keys(reader: ScanReader, pipeline: Pipeline, flow: Flow) -> None:
         flow.take(Batch(source.assign(f"await {own}.rows_at({own}.row_keys({batch.items}, run.values), run)", "stored"), ()))
 
     with source.block(f"if {(keys := source.assign(_located(reader, own, source), 'keys'))}"):
-        stored = source.assign(f"[*filter(None, await run.reader.get({keys}))]", "stored")
-        source.line(f"{own}.counter.note(run.execution, 1, len({stored}))")
+        if reader.scan.lock is None:
+            stored = source.assign(f"[*filter(None, await run.reader.get({keys}))]", "stored")
+            source.line(f"{own}.counter.note(run.execution, 1, len({stored}))")
+        else:
+            stored = source.assign(f"await {source.bind(_LockingScan(reader, pipeline.compile).stored, 'lock')}({keys}, run)", "stored")
         pipeline.give(Batch(stored, ()), Flow(look_up, flow.wanted) if reader.looks_up else flow, is_short=reader.scan.access.is_single)
 
 
@@ -349,50 +349,42 @@ class ScanReader:
 
 
 class _LockingScan:
-    """Locks the rows at whole primary keys as it reads them."""
+    """Locks the rows at whole primary keys as it reads them.  The conditions decide on the locks, so it tests them itself."""
 
-    def __init__(self, scan: Scan, reader: ScanReader, compile_: Compiler) -> None:
+    def __init__(self, reader: ScanReader, compile_: Compiler) -> None:
+        scan = reader.scan
         assert scan.lock is not None, "the caller has checked it"
         self._scan, self._wait, self._reader = scan, scan.lock, reader
         self._passing = filtering(scan.conditions, scan.columns, compile_) if scan.conditions else None
-        self._keys = reader.find
 
-    async def rows(self, run: Run) -> list[Row]:
-        """Return the rows that satisfy the conditions."""
-        scan, reader, execution, strength = self._scan, self._reader, run.execution, self._scan.strength
-        keys = self._keys(run.values) if reader.finds_at_once and not run.meter.is_heavy else await reader.located(run)
-        if not keys:
-            return []
-        is_weak, has_conditions = execution.is_weak, self._passing is not None
-        if scan.is_for_write and execution.next_parameters and not (is_weak and has_conditions):
-            await lock_ahead(execution, self._keys, deletes=strength is LockStrength.UPDATE)
-        if is_weak:
-            found = await lock_matching(execution, keys, partial(self._matching, run), strength, self._wait, has_conditions=has_conditions)
-            locked: Collection[bytes] = found
+    async def stored(self, keys: Sequence[bytes], run: Run) -> list[bytes]:
+        """Return the stored rows that satisfy the conditions."""
+        scan, execution = self._scan, run.execution
+        match = None if self._passing is None else partial(self._matching, self._passing, run)
+        if execution.next_parameters and scan.is_for_write and not (match and execution.is_weak):
+            await lock_ahead(execution, self._reader.find, deletes=scan.strength is LockStrength.UPDATE)
+        if execution.is_weak:
+            locked = found = await lock_matching(execution, keys, match, scan.strength, self._wait)
         else:
             if scan.is_for_write:
-                values = await execution.get_for_update(keys, deletes=strength is LockStrength.UPDATE)
+                locked = present(keys, await execution.get_for_update(keys, deletes=scan.strength is LockStrength.UPDATE))
             else:
                 # SKIP LOCKED gives no value for rows that others have locked.
-                values = list(map(_value_of, await execution.lock(keys, self._wait, strength)))
-            locked = stored = present(keys, values)
-            found = await self._matching(run, stored)
+                locked = present(keys, map(_value_of, await execution.lock(keys, self._wait, scan.strength)))
+            found = locked if match is None else await match(locked)
         if not scan.is_for_write:
-            execution.txn.rely_on_locks(locked, strength)
-        reader.counter.note(execution, 1, len(locked))
-        return list(found.values())
+            execution.txn.rely_on_locks(locked, scan.strength)
+        self._reader.counter.note(execution, 1, len(locked))
+        return [*found.values()]
 
-    async def _matching(self, run: Run, stored: dict[bytes, bytes]) -> dict[bytes, Row]:
-        """Return the rows that satisfy the conditions."""
-        keys, values, found = list(stored), list(stored.values()), dict[bytes, Row]()
-        if sum(map(len, values)) > BYTES_MAX:
-            note_large(values, run)
-        for at in range(0, len(keys), BATCH_ROWS_MAX):
+    async def _matching(self, passing: Step, run: Run, stored: dict[bytes, bytes]) -> dict[bytes, bytes]:
+        pairs, found = [*stored.items()], dict[bytes, bytes]()
+        if sum(map(len, stored.values())) > BYTES_MAX:
+            note_large([*stored.values()], run)
+        for at in range(0, len(pairs), BATCH_ROWS_MAX):
             if at:
                 await run.pause()
-            rows = list(map(self._reader.decode, values[at : at + BATCH_ROWS_MAX]))
-            pairs: Iterable[tuple[bytes, Row]] = zip(keys[at : at + BATCH_ROWS_MAX], rows)
-            if self._passing is not None:
-                pairs = compress(pairs, map(set(map(id, await self._passing(rows, run))).__contains__, map(id, rows)))
-            found.update(pairs)
+            some = pairs[at : at + BATCH_ROWS_MAX]
+            rows = [*map(self._reader.decode, map(_value_of, some))]
+            found.update(compress(some, map(set(map(id, await passing(rows, run))).__contains__, map(id, rows))))
         return found

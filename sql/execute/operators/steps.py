@@ -16,6 +16,7 @@ from dsdb.sql.execute.operators.calls_ahead import CallsAhead, shared_calls
 from dsdb.sql.execute.operators.expressions import Awaited, AwaitingWriter, has_effects
 from dsdb.sql.execute.operators.long_values import long_values_test, may_lengthen, next_batch_size
 from dsdb.sql.execute.operators.pipeline import Batch, Compiler, Flow, Pipeline
+from dsdb.sql.execute.operators.read_ahead import write_read_ahead
 from dsdb.sql.execute.operators.row_loops import Compute, Convert, Keep, is_quick, positions_of, simplified, write_conditions, write_steps
 from dsdb.sql.execute.operators.run import ALL, Run
 from dsdb.sql.functions.casts import comparison_key
@@ -204,6 +205,8 @@ def write_values(values: Values, pipeline: Pipeline, flow: Flow) -> None:
 def write_filter(filter_: Filter, pipeline: Pipeline, flow: Flow) -> None:
     """Write a filter."""
     conditions, columns = filter_.conditions, filter_.source.columns
+    if not all(map(is_immediate, conditions)):
+        write_read_ahead(filter_, pipeline)
     if has_effects(conditions):
         flow = through(Keep([each for each in conditions if not is_immediate(each)]), columns, pipeline, flow, is_lazy=True)
         conditions = tuple(filter(is_immediate, conditions))
@@ -218,6 +221,8 @@ def project_step(project: Project) -> Compute:
 def write_project(project: Project, pipeline: Pipeline, flow: Flow) -> None:
     """Write a projection."""
     columns, source = project.source.columns, pipeline.source
+    if not all(isinstance(node, ColumnRef) or is_immediate(node) for node in project.values):
+        write_read_ahead(project, pipeline)
     computing = through(project_step(project), columns, pipeline, flow, is_lazy=True)
     if not may_lengthen(project.values):
         pipeline.write(project.source, computing)

@@ -13,6 +13,8 @@ Invariants:
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import partial
+from itertools import chain
+from operator import itemgetter
 from typing import TypeAlias
 
 import trio
@@ -63,9 +65,8 @@ class PointRuns:
         """
         runs: list[Run] = []
         with suppress(SqlError):
-            for parameters in part:
-                runs.append((parameters, self._keys_of(parameters)))
-        keys = [key for _, named in runs for key in named]
+            runs += zip(part, map(self._keys_of, part))  # keeps those before an error
+        keys = [*chain.from_iterable(map(itemgetter(1), runs))]
         stored: dict[bytes, bytes | None] = dict.fromkeys(keys)
         if execution.is_weak:
             strength = execution.write_strength(deletes=self._deletes)

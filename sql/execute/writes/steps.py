@@ -111,7 +111,8 @@ class CompiledWrite:
     def _later(self, action: Action, *, is_move: bool = False) -> Iterator[tuple[Phase, WriteStep]]:
         write, triggers, command = self.write, self.triggers, action.command
         # A BEFORE trigger may change any column.
-        changeable = range(len(write.names)) if triggers is not None and UPDATE in triggers.before_row else self.positions
+        is_all_new = command == INSERT or (triggers is not None and UPDATE in triggers.before_row)
+        changeable = range(len(write.names)) if is_all_new else self.positions
         # Triggers see the defaults and numbers.  They may change any value, so all checks follow them.
         if triggers is not None and command in triggers.before_row:
             yield Phase.COMPLETE, _BeforeTriggers(triggers, command)
@@ -122,7 +123,7 @@ class CompiledWrite:
         for check in action.new_checks:
             yield Phase.CHECK, _Require(self.scalars([check.scalar], self.columns), check.error)
         if command != DELETE:
-            yield Phase.CHECK, _Constraints(write.rules, write.target)
+            yield Phase.CHECK, _Constraints(write.rules, write.target, changeable)
         if command != DELETE and write.bounds is not None:
             yield Phase.CHECK, _WithinBounds(write, write.bounds)
         # WITH CHECK OPTION follows the table's constraints, and does not concern a row that ON CONFLICT skips.
@@ -282,11 +283,12 @@ class _Require(ColumnStep):
 class _Constraints(_OfRules):
     """Checks domains, NOT NULL and CHECK.  They are one step, so that the first wrong row raises its error."""
 
-    def __init__(self, rules: RowConstraints, target: WriteTarget) -> None:
+    def __init__(self, rules: RowConstraints, target: WriteTarget, changeable: Collection[int]) -> None:
         super().__init__(rules, rules.conditions, target)
+        self._changeable = changeable
 
     def emit(self, code: RowCode) -> None:
-        self._rules.emit(code.for_each_row(1 + len(self._evaluated)))
+        self._rules.emit(code.for_each_row(1 + len(self._evaluated)), self._changeable)
 
     async def columns(self, olds: Batch | None, rows: Batch, writing: Writing) -> Batch:
         failures = [rows.column(position).is_null() for position in self._rules.required if rows.column(position).null_count]

@@ -12,6 +12,7 @@ import re
 import struct
 from collections.abc import Callable, Sequence
 from decimal import ROUND_HALF_UP, Context, Decimal, InvalidOperation
+from functools import lru_cache
 from typing import Any
 
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, NumericOutOfRangeError
@@ -80,7 +81,7 @@ class _Numeric(TypeDefinition):
         )
 
     def fitter(self, type_: SqlType, *, explicit: bool) -> Conversion | None:
-        return None if declared_digits(type_) is None else lambda value: fit_decimal(value, type_)
+        return None if declared_digits(type_) is None else _rounder(type_)
 
     def sizes(self, type_: SqlType) -> TypeSizes:
         precision, scale = declared_digits(type_) or (None, None)
@@ -149,31 +150,41 @@ def fit_decimal(value: Decimal, type_: SqlType) -> Decimal:
 
     Raises: NumericOutOfRangeError.
     """
-    digits = declared_digits(type_)
+    if declared_digits(type_) is not None:
+        return _rounder(type_)(value)
     if not value.is_finite():
-        if digits is None:
-            return Decimal("NaN") if value.is_nan() else value
-        if value.is_nan():
-            hint = "A column of type numeric, without precision, can hold it."
-            raise FeatureNotSupportedError(f"NaN is not supported in {type_}", hint=hint)
-        raise NumericOutOfRangeError("numeric field overflow", detail=f"A field of type {type_} cannot hold an infinite value.")
-    if digits is None:
-        exponent = value.as_tuple().exponent
-        assert isinstance(exponent, int)
-        if value.adjusted() >= DIGITS_MAX or -exponent > DIGITS_MAX:
-            raise NumericOutOfRangeError("value overflows numeric format")
-        value = value.quantize(_ONE, context=EXACT) if exponent > 0 else value
-        return value if value else value.copy_abs()  # there is no negative zero
-    precision, scale = digits
-    try:
-        rounded = value.quantize(Decimal((0, (1,), -scale)), context=EXACT)
-    except InvalidOperation:
-        raise _overflow(precision, scale) from None
-    if rounded and rounded.adjusted() >= precision - scale:
-        raise _overflow(precision, scale)
-    if scale < 0:
-        return fit_decimal(rounded, NUMERIC)
-    return rounded if rounded else abs(rounded)
+        return Decimal("NaN") if value.is_nan() else value
+    exponent = value.as_tuple().exponent
+    assert isinstance(exponent, int)
+    if value.adjusted() >= DIGITS_MAX or -exponent > DIGITS_MAX:
+        raise NumericOutOfRangeError("value overflows numeric format")
+    value = value.quantize(_ONE, context=EXACT) if exponent > 0 else value
+    return value if value else value.copy_abs()  # there is no negative zero
+
+
+@lru_cache(maxsize=1_024)
+def _rounder(type_: SqlType) -> Callable[[Decimal], Decimal]:
+    """Return what `fit_decimal` does for NUMERIC(p, s)."""
+    precision, scale = declared_digits(type_) or (DIGITS_MAX, 0)
+    unit, whole_digits = Decimal((0, (1,), -scale)), precision - scale
+
+    def fit(value: Decimal) -> Decimal:
+        if not value.is_finite():
+            if value.is_nan():
+                hint = "A column of type numeric, without precision, can hold it."
+                raise FeatureNotSupportedError(f"NaN is not supported in {type_}", hint=hint)
+            raise NumericOutOfRangeError("numeric field overflow", detail=f"A field of type {type_} cannot hold an infinite value.")
+        try:
+            rounded = EXACT.quantize(value, unit)
+        except InvalidOperation:
+            raise _overflow(precision, scale) from None
+        if rounded and rounded.adjusted() >= whole_digits:
+            raise _overflow(precision, scale)
+        if scale < 0:
+            return fit_decimal(rounded, NUMERIC)
+        return rounded if rounded else abs(rounded)
+
+    return fit
 
 
 def _overflow(precision: int, scale: int) -> NumericOutOfRangeError:
