@@ -3,12 +3,16 @@
 from __future__ import annotations  # each plan makes closures, which would evaluate and keep theirs
 
 import operator
+from bisect import bisect_left
+from collections import defaultdict
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AsyncExitStack
 from functools import partial
-from itertools import chain
+from itertools import accumulate, chain, compress, repeat
 from operator import itemgetter
 from typing import Any
+
+import msgspec
 
 from dsdb.sql.execute.operators.batching import RUNS_MAX, for_each
 from dsdb.sql.execute.operators.pipeline import OPERATORS_MAX, Compiler, Expansion, Flow, Pipeline
@@ -216,14 +220,22 @@ def compile_merge_join(join: MergeJoin, compile_: Compiler) -> Producer:
     return partial(_CompiledHashJoin(join, compile_).merge, join)
 
 
+class _HashTable(msgspec.Struct):
+    """The inner rows.  numbers: of those with each key that has no NULL.  matched: of those that a full join has used."""
+
+    rows: Sequence[Row]
+    numbers: Mapping[object, Sequence[int]]
+    matched: set[int]
+
+
 class _CompiledHashJoin:
     def __init__(self, join: HashJoin, compile_: Compiler) -> None:
         self._kind = join.kind
         self._source, self._inner = compile_(join.source), compile_(join.inner)
         self._source_keys = projecting([ours for ours, _ in join.keys], join.source.columns, compile_)
         self._inner_keys = projecting([theirs for _, theirs in join.keys], join.inner.columns, compile_)
-        key_of = equality_key([(ours if comparison_key(ours.type, only_equality=True) else theirs).type for ours, theirs in join.keys])
-        self._keys_of: Callable[[Sequence[Row]], list[object]] = lambda rows: [None if None in row else key_of(row) for row in rows]
+        types = [(ours if comparison_key(ours.type, only_equality=True) else theirs).type for ours, theirs in join.keys]
+        self._key_of = equality_key(types)
         self._passing = filtering(join.conditions, join.columns, compile_) if join.conditions else None
         self._no_source, self._no_inner = (None,) * len(join.source.columns), (None,) * len(join.inner.columns)
 
@@ -232,17 +244,18 @@ class _CompiledHashJoin:
         others = await collect(self._inner, run)
         if not others and self._kind is JoinKind.INNER:
             return wanted
-        numbers, matched = await self._hashed(others, run), set[int]()
+        table = await self._hashed(others, run)
 
         async def take(rows: Sequence[Row]) -> int:
             nonlocal wanted
-            wanted = await self._probe(rows, others, numbers, matched, run, consume, wanted)
+            wanted = await self._probe(rows, table, run, consume, wanted)
             return wanted
 
         await self._source(run, take, wanted)
         if self._kind is not JoinKind.FULL or wanted <= 0:
             return wanted
-        return await give([self._no_source + other for number, other in enumerate(others) if number not in matched], run, consume, wanted)
+        unmatched = [self._no_source + other for number, other in enumerate(others) if number not in table.matched]
+        return await give(unmatched, run, consume, wanted)
 
     async def merge(self, join: MergeJoin, run: Run, consume: Consumer, wanted: int) -> int:
         """Give the joined rows of sorted sides: join each batch of the source with the inner rows from its first key to its last."""
@@ -262,62 +275,47 @@ class _CompiledHashJoin:
                 others = [other for other in others if not is_before(other[theirs], keys[0])]
                 while not (others and is_before(keys[-1], others[-1][theirs])) and (more := await inner.next(len(rows))):
                     others += [other for other in more if not is_before(other[theirs], keys[0])]
-            wanted = await self._probe(rows, others, await self._hashed(others, run), set(), run, consume, wanted)
+            wanted = await self._probe(rows, await self._hashed(others, run), run, consume, wanted)
             return wanted
 
         async with AsyncExitStack() as stack:
             return await self._source(run, take, wanted)
 
-    async def _hashed(self, others: Sequence[Row], run: Run) -> dict[object, list[int]]:
-        """Return the numbers of the inner rows with each key."""
-        numbers: dict[object, list[int]] = {}
+    async def _hashed(self, others: Sequence[Row], run: Run) -> _HashTable:
+        numbers: defaultdict[object, list[int]] = defaultdict(list)
         for begin in range(0, len(others), BATCH_ROWS_MAX):
-            for number, key in enumerate(self._keys_of(await self._inner_keys(others[begin : begin + BATCH_ROWS_MAX], run)), begin):
-                numbers.setdefault(key, []).append(number)
+            for number, values in enumerate(await self._inner_keys(others[begin : begin + BATCH_ROWS_MAX], run), begin):
+                if None not in values:
+                    numbers[self._key_of(values)].append(number)
             if begin:
                 await run.pause()
-        numbers.pop(None, None)
-        return numbers
+        return _HashTable(others, numbers, set())
 
-    async def _probe(
-        self,
-        rows: Sequence[Row],
-        others: Sequence[Row],
-        numbers: Mapping[object, Sequence[int]],
-        matched: set[int],
-        run: Run,
-        consume: Consumer,
-        wanted: int,
-    ) -> int:
-        """Give the joined rows for a batch of the source."""
-        part: list[tuple[Row, Sequence[int]]] = []
-        size, last = 0, len(rows) - 1
-        for at, key in enumerate(self._keys_of(await self._source_keys(rows, run))):
-            part.append((rows[at], own := numbers.get(key, ())))
-            size += len(own)
-            if size >= BATCH_ROWS_MAX or at == last:
-                if run.meter.spend(size // 2):
-                    await run.pause()
-                if (wanted := await give(await self._matches(part, others, matched, run), run, consume, wanted)) <= 0:
-                    break
-                part, size = [], 0
+    async def _probe(self, rows: Sequence[Row], table: _HashTable, run: Run, consume: Consumer, wanted: int) -> int:
+        """Give the joined rows for a batch of the source, in parts that have about a batch of pairs."""
+        found: list[Any] = [*map(table.numbers.get, map(self._key_of, await self._source_keys(rows, run)), repeat(()))]
+        at, pairs = 0, [0, *accumulate(map(len, found))]
+        while at < len(rows) and wanted > 0:
+            end = min(bisect_left(pairs, pairs[at] + BATCH_ROWS_MAX), len(rows))
+            if run.meter.spend((pairs[end] - pairs[at]) // 2):
+                await run.pause()
+            at, wanted = end, await give(await self._matches(rows[at:end], found[at:end], table, run), run, consume, wanted)
         return wanted
 
-    async def _matches(
-        self, part: Sequence[tuple[Row, Sequence[int]]], others: Sequence[Row], matched: set[int], run: Run
-    ) -> Sequence[Row]:
-        """Join rows with the inner rows of some numbers.  matched: gets the numbers of those that a full join has used."""
-        pairs = [row + others[number] for row, own in part for number in own]
+    async def _matches(self, rows: Sequence[Row], found: Sequence[Sequence[int]], table: _HashTable, run: Run) -> Sequence[Row]:
+        """Join each row with the inner rows of some numbers."""
+        others = table.rows
+        pairs = [row + others[number] for row, own in compress(zip(rows, found), found) for number in own]
         passed = pairs if self._passing is None or not pairs else await self._passing(pairs, run)
         if self._kind is JoinKind.INNER:
             return passed
         ids, unseen, joined = set(map(id, passed)), iter(pairs), list[Row]()
-        for row, own in part:
+        for row, own in zip(rows, found):
             before = len(joined)
             for number, pair in zip(own, unseen):
                 if id(pair) in ids:
                     joined.append(pair)
-                    matched.add(number)
+                    table.matched.add(number)
             if len(joined) == before:
                 joined.append(row + self._no_inner)
         return joined
