@@ -14,6 +14,7 @@ from functools import partial
 
 from dsdb.sql.errors import NthValueError
 from dsdb.sql.functions import decimals, folds
+from dsdb.sql.functions.aggregates.ordered_sets import fold_percentile
 from dsdb.sql.functions.operators import divide_interval
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import FunctionKind, define
@@ -89,9 +90,9 @@ def _define_sums() -> None:
 
 def _define_ordered_sets() -> None:
     # The expression in WITHIN GROUP (ORDER BY …) counts as the last argument when the overload is chosen.
+    _aggregate("percentile_cont(float8, float8) -> float8", "see `ordered_sets`", fold=folds.plain(partial(fold_percentile, True)))
+    _aggregate("percentile_disc(float8, any) -> any", "see `ordered_sets`", fold=folds.plain(partial(fold_percentile, False)))
     for signature in (
-        "percentile_cont(float8, float8) -> float8",
-        "percentile_disc(float8, any) -> any",
         "mode(any) -> any since=2",
         "PERCENTILES_CONT(float8[], float8) -> float8[]",
         "PERCENTILES_DISC(float8[], any) -> anyarray",

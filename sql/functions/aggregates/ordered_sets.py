@@ -1,4 +1,4 @@
-"""Prints mode, percentile_cont and percentile_disc for the engine.
+"""Prints mode, percentile_cont and percentile_disc for the engine, and folds single percentiles for the row executor.
 
 The engine's own functions order values as they are, and take a flat list of fractions without NULL.  So values that have a sort key are
 paired with it, and the results for other arrays of fractions are put into their places afterwards.  Python takes the fractions that
@@ -6,7 +6,7 @@ are not constant, and interpolates intervals.
 """
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -109,6 +109,11 @@ def _interpolated(values: list[Any], fraction: float) -> Any:
         return low + (high - low) * share if share else low
     months, days, clock = scale_interval((high[0] - low[0], high[1] - low[1], high[2] - low[2]), share)
     return low[0] + months, low[1] + days, low[2] + clock
+
+
+def fold_percentile(is_continuous: bool, rows: Sequence[Sequence[Any]]) -> Any:
+    """Fold sorted rows, each with the fraction and a value."""
+    return _percentiles(_interpolated if is_continuous else _discrete, rows[0][0], tuple([value for _, value in rows])) if rows else None
 
 
 _engine_of_intervals = engine_rule("percentiles of intervals", strict_maker(lambda *_: partial(_percentiles, _interpolated)))

@@ -12,8 +12,13 @@ Not here: the fields of the SQL templates (`general`), merging the results of se
 
 import math
 from fractions import Fraction
+from functools import partial
+from operator import mul
+from typing import Any
 
+from dsdb.sql.errors import NumericOutOfRangeError
 from dsdb.sql.functions.decimals import precision_and_scale
+from dsdb.sql.functions.folds import of_values, plain
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import FunctionKind, define
 from dsdb.sql.types.engine_operands import PrintedCall
@@ -45,11 +50,30 @@ def _spread(moments: str, name: str) -> float | None:
     """Return a variance or standard deviation from the moments of one or more sets of rows, written one after another."""
     numbers = [int(word) for word in moments.split()]
     count, total, highs, mixed, lows = (sum(numbers[place::6]) for place in range(1, 6))
-    freedom = count if name.endswith("_pop") else count - 1
-    if not freedom:
+    return _of_deviations(name, count, Fraction(count * ((highs << 64) + (mixed << 33) + lows) - total * total, count * 100 ** numbers[0]))
+
+
+def _of_deviations(name: str, count: int, squares: Fraction | float) -> float | None:
+    """Return one of SPREADS.  squares: the sum of the squared deviations from the mean."""
+    if not (freedom := count if name.endswith("_pop") else count - 1):
         return None
-    variance = Fraction(count * ((highs << 64) + (mixed << 33) + lows) - total * total, count * freedom * 100 ** numbers[0])
-    return math.sqrt(variance) if name.startswith("stddev") else float(variance)
+    return math.sqrt(squares / freedom) if name.startswith("stddev") else float(squares / freedom)
+
+
+def _exact_spread(name: str, values: list[Any]) -> float | None:
+    exact = values if type(values[0]) is int else [*map(Fraction, values)]
+    return _of_deviations(name, len(exact), sum(map(mul, exact, exact)) - Fraction(sum(exact) ** 2, len(exact)))
+
+
+def _float_spread(name: str, values: list[float]) -> float | None:
+    """Compute as the engine does [Welford, 1962].  Raises NumericOutOfRangeError."""
+    mean = squares = 0.0
+    for count, value in enumerate(values, 1):
+        before, mean = mean, mean + (value - mean) / count
+        squares += (value - mean) * (value - before)
+    if not math.isfinite(squares) and all(map(math.isfinite, values)):
+        raise NumericOutOfRangeError("value out of range: overflow")
+    return _of_deviations(name, len(values), squares if math.isfinite(squares) else math.nan)
 
 
 _SPREAD = define_udf("spread", [TEXT, TEXT], DOUBLE, _spread)
@@ -69,10 +93,12 @@ def _define_spreads() -> None:
     # Users cannot call the functions with names in upper case.  The binder chooses EXACT_… by `is_exact_spread`.
     define("MOMENTS(each) -> text", engine=_engine_moments, **fields)
     for name, engine in SPREADS.items():
-        define(f"{name}(float8) -> float8", engine=f"({engine}({{d}}{_finite('{0}')}){{c}} + sum({{0}} - {{0}}){{c}})", **fields)
+        of_floats = f"({engine}({{d}}{_finite('{0}')}){{c}} + sum({{0}} - {{0}}){{c}})"
+        define(f"{name}(float8) -> float8", engine=of_floats, fold=plain(of_values(partial(_float_spread, name))), **fields)
         define(
             f"EXACT_{name.upper()}(each) -> float8",
             engine=lambda call, name=name: engine_exact_spread(name, _engine_moments(call)),
+            fold=plain(of_values(partial(_exact_spread, name))),
             **fields,
         )
 

@@ -1,13 +1,16 @@
 """Plans aggregates and window functions over the rows of a plan.
 
-The row executor lacks statistical and ordered-set aggregates, and RANGE with an offset.  Usually the engine then runs the whole query.
+The row executor lacks regressions, some ordered-set aggregates, and RANGE with an offset.  Usually the engine then runs the whole query.
 If the rows come from a write or from calls with effects, it gets these rows, and runs only this step (`EngineStep`).
 """
 
 from collections.abc import Mapping, Sequence
+from typing import Any
 
 from dsdb.sql.bind.queries.group_by import GROUPING, grouping_sets
 from dsdb.sql.functions import FunctionKind
+from dsdb.sql.functions.aggregates.general import OF_ARRAYS
+from dsdb.sql.ir.evaluate import compile_scalar
 from dsdb.sql.ir.properties import has_volatile, is_same
 from dsdb.sql.ir.relational import GroupElement, group_keys
 from dsdb.sql.ir.rewriting import column_names, columns_in
@@ -31,7 +34,7 @@ def aggregated(
     sets = tuple([frozenset(column_names(each)) for each in grouping_sets(group)])
     # Each grouping set evaluates the arguments again.
     is_repeated = len(sets) > 1 and any(map(has_volatile, aggregates.values()))
-    if is_repeated or not all(map(_is_by_rows, aggregates.values())):
+    if is_repeated or not all(_is_by_rows(call, scope) for call in aggregates.values()):
         if given:
             raise NoOrderError
         return engine_step(source, {**keys, **aggregates}, scope, group)
@@ -55,7 +58,7 @@ def windowed(source: Operator, windows: Mapping[str, AggregateCall], scope: Scop
     given: their order before, by the first keys of the first window.  Raises EngineOnlyError.
     """
     left, order = dict(windows), list(given)
-    if not all(_is_by_rows(node) and _suits_rows(node, scope) for node in windows.values()):
+    if not all(_is_by_rows(node, scope) and _suits_rows(node, scope) for node in windows.values()):
         used = {
             name: scope.planning.column(name) for name in source.columns if name in scope.planning.used and name in scope.planning.types
         }
@@ -110,7 +113,12 @@ def _have_same_keys(one: AggregateCall, other: AggregateCall) -> bool:
     return ours == theirs and is_same(left, right, may_miss=True)
 
 
-def _is_by_rows(call: AggregateCall) -> bool:
+def _is_by_rows(call: AggregateCall, scope: Scope) -> bool:
+    if call.name in OF_ARRAYS and call.overload.fold is not None:
+        # A wrong fraction is an error even without rows, where a fold would not see it.
+        assumptions, fraction = scope.planning.assumptions, call.arguments[0]
+        value: Any = compile_scalar(fraction, {}) if assumptions.knows(fraction) else None
+        return value is not None and bool(assumptions.observe(lambda given: (found := value((), given)) is not None and 0 <= found <= 1))
     is_own = call.overload.key == GROUPING or call.reduction is not None
     return is_own or call.overload.fold is not None or call.overload.kind is FunctionKind.WINDOW
 

@@ -42,6 +42,9 @@ QUERIES = [
     "SELECT id FROM parent p WHERE NOT EXISTS (SELECT FROM child WHERE parent_id = p.kind) ORDER BY id",
     "SELECT id FROM child WHERE parent_id = 7 UNION ALL SELECT id FROM parent UNION ALL SELECT size FROM child ORDER BY 1 LIMIT 500",
     "SELECT kind, sum(100 / (id - 3)) FILTER (WHERE id <> 3), count(DISTINCT id / 50) FROM parent GROUP BY ROLLUP (kind) ORDER BY 1, 2",
+    "SELECT kind, stddev(id), var_pop(id::numeric(5, 2)), round(variance(id / 3.0::float8)::numeric, 6) FROM parent GROUP BY 1 ORDER BY 1",
+    "SELECT percentile_cont(0.25) WITHIN GROUP (ORDER BY kind DESC), percentile_disc(0.5) WITHIN GROUP (ORDER BY kind) FROM parent",
+    "SELECT p.id, c.id FROM parent p FULL JOIN child c ON c.parent_id = p.kind AND c.size <> 9 ORDER BY 1, 2",
     "WITH RECURSIVE r(n) AS (SELECT 1 UNION ALL SELECT c.size + 1 FROM r JOIN child c ON c.id = n WHERE n < 30) "
     "SELECT id, EXISTS (SELECT FROM r WHERE n = kind) FROM parent ORDER BY id",
 ]

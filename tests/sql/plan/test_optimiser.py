@@ -69,7 +69,7 @@ CASES = [
         30,
     ),
     ("SELECT count(*) FROM events WHERE amount < 'Infinity' AND id = 1.0", "events_pkey", 1),
-    ("SELECT stddev(kind) FROM events WHERE author = 9", "events_author_idx", 5),
+    ("SELECT covar_pop(kind, id) FROM events WHERE author = 9", "events_author_idx", 5),
     ("SELECT id FROM events WHERE 1 = 0", "One-Time Filter", 0),
 ]
 """A query, a part of its plan, and the most rows that it may read."""
@@ -138,8 +138,10 @@ IN_ENGINE = [
 @pytest.mark.long
 def test_the_engine_reads_a_table_by_the_optimisers_path():
     async def work(run):
-        # The row executor has no standard deviation, and the engine must scan `details`.
-        join = "SELECT e.id, e.note, (SELECT round(stddev(size)::numeric, 3) FROM details) FROM events e, details d WHERE size % 900 = 0"
+        # The row executor has no correlation, and the engine must scan `details`.
+        join = (
+            "SELECT e.id, e.note, (SELECT round(corr(size, size)::numeric, 3) FROM details) FROM events e, details d WHERE size % 900 = 0"
+        )
         for condition, part, count in IN_ENGINE:
             query = f"{join} AND ({condition}) ORDER BY 1"
             plan = await run(f"EXPLAIN (ANALYZE, COSTS OFF) {query}")
@@ -155,7 +157,7 @@ def test_the_engine_reads_a_table_by_the_optimisers_path():
 @pytest.mark.long
 def test_the_engine_sees_the_transactions_own_writes_through_found_keys():
     async def work(run):
-        query = "SELECT sum(kind), max((SELECT stddev(size) FROM details)) > 0 FROM events, details WHERE author = 7 AND size = 1"
+        query = "SELECT sum(kind), max((SELECT covar_pop(size, size) FROM details)) > 0 FROM events, details WHERE author = 7 AND size = 1"
         await run("BEGIN; UPDATE events SET author = 7, kind = 100 WHERE id = 1; DELETE FROM events WHERE id = 35")
         assert "Keys of t" in await run(f"EXPLAIN ANALYZE {query}")
         assert (await run(query)).splitlines()[1].startswith("103")
