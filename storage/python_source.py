@@ -20,7 +20,7 @@ LINES_MAX = 120
 """A longer function is continued in others.  Python compiles this many lines in some milliseconds, and holds the GIL meanwhile."""
 DEPTH_MAX = 14
 """So is a function with more levels of indentation.  Python allows 20 nested loops and `try` statements."""
-UNROLLED_MAX = 24
+UNROLLED_MAX = 6
 """A function handles more items than this in a loop, because compiling an expression for each would take milliseconds."""
 TEXTS_MAX = 4_096
 """Compiled texts in the cache.  The oldest is evicted."""
@@ -78,18 +78,15 @@ class Source:
         """Return the expression of a sequence that has a result for each item of another one, such as each value of a row.
 
         forms: a tuple for each item.  All expressions call the item {0}, and its form's fields {1}, {2} and so on.
-        An item's result is that of the first case whose test holds.  Unless the items are many, each gets only the cases of its form.
+        An item's result is that of the first case that its form has, and whose test holds.  The text depends only on the number of items.
         """
+        text = "".join([f"{value} if {{{field}}} and {test} else " for field, test, value in cases]) + otherwise
         if len(forms) > UNROLLED_MAX:
-            names = ["item", *[f"field{at}" for at in range(1, len(forms[0]) + 1)]]
-            text = "".join([f"{value} if {names[field]} and {test} else " for field, test, value in cases]) + otherwise
-            return f"[{text.format(*names)} for item, {tuple_of(names[1:])} in zip({items}, {self.bind(forms, 'forms')})]"
-        results, given = [], [self.local("item") for _ in forms]
+            fields = [f"field{at}" for at in range(len(forms[0]))]
+            return f"[{text.format('item', *fields)} for item, {tuple_of(fields)} in zip({items}, {self.bind(forms, 'forms')})]"
+        given = [self.local("item") for _ in forms]
         self.line(f"{tuple_of(given)} = {items}")
-        for item, form in zip(given, forms):
-            text = "".join([f"{value} if {test} else " for field, test, value in cases if form[field - 1]]) + otherwise
-            results.append(text.format(item, *[self.bind(field, "field") for field in form]))
-        return tuple_of(results)
+        return tuple_of([text.format(item, *[self.bind(field, "field") for field in form]) for item, form in zip(given, forms)])
 
     def block(self, header: str) -> "Source":
         """Begin a compound statement, as in `with source.block("if rows"):`."""
