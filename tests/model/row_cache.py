@@ -1,8 +1,8 @@
-"""A model of the row cache (rule 60): three stores apply the logs of their ranges, each at its own pace, and answer reads of one key.
+"""A model of the row cache and the span cache (rule 60): three stores apply the logs of their ranges at their own pace, and answer reads.
 
-Ranges split, leases move, replicas are removed or catch up by Raft snapshots, and a store collects old versions without telling its cache.
-The cache knows nothing of all this: it only sees what its engine writes.  Each answer must equal that of a store without a cache, which has
-applied every command.  Compare `dsdb/storage/columnar/row_cache.py`.
+Ranges split, leases move, replicas are removed or catch up by Raft snapshots, and a store collects old versions without telling its caches.
+The caches know nothing of all this: they only see what their engine writes.  Each answer must equal that of a store without caches, which
+has applied every command.  Compare `row_cache.py` and `span_cache.py` in `dsdb/storage/columnar`.
 """
 
 import random
@@ -21,6 +21,10 @@ RULES = {
     "cached_followers": "all this holds also while the store has no lease",
     "cached_intent_read": "a read or refresh asks the engine if the entry has an intent",
     "cached_past_read": "... or a version above its timestamp",
+    "span_written": "any write within a cached span drops it",
+    "span_replaced": "... and so does a deleted span",
+    "span_checked": "a span is kept only without intents and newer versions",
+    "span_past_read": "... and answers no scan below the one that found its rows",
 }
 
 
@@ -64,14 +68,28 @@ class Engine:
 
 
 class Store(Engine):
-    """An engine with a cache."""
+    """An engine with both caches."""
 
     def __init__(self, off: frozenset[str]) -> None:
         super().__init__()
         self.off = off
         self.cache: dict[int, Entry] = {}
+        self.spans: dict[range, tuple[int, list[object]]] = {}
+        """The timestamp of a scan, and its rows."""
+
+    def drop_spans(self, keys: range, rule: str) -> None:
+        self.spans = {span: found for span, found in self.spans.items() if rule in self.off or set(span).isdisjoint(keys)}
+
+    def scan(self, span: range, ts: int) -> list[object]:
+        if span in self.spans and (self.spans[span][0] <= ts or "span_past_read" in self.off):
+            return self.spans[span][1]
+        rows = [self.read(key, ts) for key in span]
+        if "intent" not in rows and ("span_checked" in self.off or not any(self.has_changed(key, ts) for key in span)):
+            self.spans[span] = ts, rows
+        return rows
 
     def note(self, command: Command) -> None:
+        self.drop_spans(command.keys, "span_written")
         for key in [key for key in command.keys if key in self.cache]:
             entry, kind = self.cache[key], command.kind
             if kind in ("put", "commit") and "cached_versions" not in self.off:
@@ -86,6 +104,7 @@ class Store(Engine):
 
     def replace(self, keys: range, source: Engine) -> None:
         """Delete a span, and copy it from another engine."""
+        self.drop_spans(keys, "span_replaced")
         for key in keys:
             self.versions[key], self.intents[key] = list(source.versions[key]), source.intents[key]
             if "cached_spans" not in self.off:
@@ -137,6 +156,8 @@ class CachedStores:
         """Read at the leaseholder, or at a replica for which it has vouched (rule 34)."""
         store, key = self.stores[at if rg.applied[at] == len(rg.log) else rg.holder], self.rng.choice(rg.keys)
         ts = max(self.threshold, self.ts - self.rng.choice((0, 0, 10)))
+        if store.scan(rg.keys, ts) != [self.truth.read(each, ts) for each in rg.keys]:
+            raise Broken("a scan has a wrong result")
         entry = store.entry(key, ts)
         if (store.read(key, ts) if entry is None else entry.value) != self.truth.read(key, ts):
             raise Broken("a read has a wrong result")

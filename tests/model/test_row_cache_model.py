@@ -1,4 +1,4 @@
-"""A row cache changes no answer with all rules, and does without any one of them."""
+"""The caches of rows change no answer with all rules, and do without any one of them."""
 
 import pytest
 

@@ -130,6 +130,12 @@ def stages_lay_unread_keys(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(ParallelCommit, "_check_absent", forget)
 
 
+def local_reads_need_no_lease(patch: pytest.MonkeyPatch) -> None:
+    """A gateway reads at its own node's replica, although another one has the lease (rule 2)."""
+    holds_lease = Replica.holds_lease
+    patch.setattr(Replica, "holds_lease", lambda self, now: sys._getframe(1).f_code.co_name == "_serving" or holds_lease(self, now))
+
+
 class AllPassable(dict[bytes, Timestamp]):
     """Lets reads ignore the intents of every attempt."""
 
@@ -198,6 +204,7 @@ MUTANTS = (
     Mutant(nothing_is_noted_where_nothing_was_resolved, ("echo",)),
     Mutant(prewrites_do_not_check, ("splits", "transfer"), ("claims",), seconds=12.0),
     Mutant(stages_lay_unread_keys, ("splits", "transfer"), ("claims",), seconds=12.0),
+    Mutant(local_reads_need_no_lease, ("transfer",), ("lists", "bank"), seconds=12.0),
     Mutant(followers_read_past_intents, ("orphan", "gateway"), ("bank",) * 2 + ("auditors",) * 4),
     Mutant(spans_are_vouched_for_and_not_noted, ("delays",)),
     Mutant(replicas_do_not_wait_for_what_was_vouched_for, ("delays",)),

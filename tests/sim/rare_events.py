@@ -30,6 +30,7 @@ from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.statements import executor
 from dsdb.storage import mvcc
+from dsdb.storage.columnar.span_cache import SpanCache
 from dsdb.store.evaluation import evaluate, intents
 from dsdb.store.evaluation.intents import PushWait
 from dsdb.store.load import key_sample
@@ -184,6 +185,8 @@ class Hooks:
         interval_s = min(0.15, closed_lag_s * 3)
         limits: dict[str, Any] = {"closed_lag_s": closed_lag_s, "closed_interval_s": interval_s, **(FOLDING if folds else {"folds": False})}
         self.wrap(parts, "StoreConfig", lambda original: partial(original, skipped_min=2, **limits))
+        # The clients write too often for a span to be cached otherwise.
+        self.wrap(SpanCache, "is_due", lambda _: lambda *_: True)
         self._wrap_folding()
         self._wrap_splits(splits_soon)
         self._wrap_records()

@@ -9,9 +9,10 @@ from msgspec.structs import replace
 
 from dsdb.storage.columnar import row_cache, rows, span_cache
 from dsdb.storage.columnar.row_cache import RowCache
+from dsdb.storage.columnar.span_cache import SpanCache
 from dsdb.storage.engine.batch import RecordedBatch
 from dsdb.storage.engine.port import Family
-from dsdb.storage.timestamp import MIN_TIMESTAMP
+from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP
 from dsdb.storage.versions import INTENT_SUFFIX, View
 from dsdb.store import Store
 from tests.sim.protocol_mutants import Mutant
@@ -69,6 +70,18 @@ def cached_spans_miss_blocks(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(span_cache, "_INDEX", None)
 
 
+def cached_spans_outlive_their_span(patch: pytest.MonkeyPatch) -> None:
+    """The rows of a span stay cached when it is cleared, as before a Raft snapshot."""
+    note_write = SpanCache.note_write
+    patch.setattr(SpanCache, "note_write", lambda self, batch: batch.spans or note_write(self, batch))
+
+
+def cached_spans_answer_for_the_past(patch: pytest.MonkeyPatch) -> None:
+    """A scan gets the cached rows of a span although they were found above its timestamp."""
+    first_rows = SpanCache.first_rows
+    patch.setattr(SpanCache, "first_rows", lambda self, span, _, *rest: first_rows(self, span, MAX_TIMESTAMP, *rest))
+
+
 def spans_are_cached_unchecked(patch: pytest.MonkeyPatch) -> None:
     """The rows of a span are kept although it has newer versions or intents."""
     patch.setattr(rows, "_ALL_CHANGES", View(MIN_TIMESTAMP))
@@ -113,6 +126,8 @@ def cached_rows_follow_only_the_leaseholder(patch: pytest.MonkeyPatch) -> None:
 PLANTS = (
     cached_spans_miss_writes,
     cached_spans_miss_blocks,
+    cached_spans_outlive_their_span,
+    cached_spans_answer_for_the_past,
     spans_are_cached_unchecked,
     cached_rows_miss_versions,
     cached_rows_miss_intents,
@@ -125,7 +140,7 @@ PLANTS = (
     cached_rows_pass_every_refresh,
 )
 MUTANTS = (
-    Mutant(cached_spans_miss_writes, ("split", "transfer")),
+    Mutant(cached_spans_miss_writes, ("split", "transfer"), ("lists", "lists"), seconds=12.0),
     Mutant(cached_rows_miss_versions, ("split", "transfer")),
     Mutant(cached_rows_miss_intents, ("split", "transfer")),
     Mutant(cached_rows_keep_resolved_intents, ("split", "transfer")),
