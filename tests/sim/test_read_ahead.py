@@ -66,6 +66,19 @@ def test_a_lookup_join_is_one_message() -> None:
         run(test)
 
 
+def test_a_join_after_a_sort_gets_the_rows_of_its_index_entries_with_them() -> None:
+    async def test(client: Session, _: Session) -> None:
+        users = "SELECT id FROM users WHERE tenant = 1 AND id IN (2, 3, 4) ORDER BY name DESC LIMIT 2"
+        query = f"SELECT count(editor) FROM ({users}) u JOIN posts p ON p.author = u.id"
+        await client.execute(query)
+        before = read()
+        assert await client.execute(query) == [(6,)]
+        assert kinds_of(read() - before, MESSAGES)["kv"] == 2
+
+    with counting() as read:
+        run(test)
+
+
 def test_own_writes_hide_rows_that_were_read_ahead() -> None:
     async def test(client: Session, _: Session) -> None:
         assert await client.execute("BEGIN", "UPDATE users SET name = 'own' WHERE name = 'u7'", AUTHOR) == [("own",)]

@@ -16,10 +16,10 @@ Not here: running an expansion by rows (`operators.ProjectSet`), and in the engi
 from dataclasses import replace
 
 from dsdb.sql.bind.queries.state import QueryState
-from dsdb.sql.ir.properties import has_set_calls, is_same, is_set_call, is_window_call
+from dsdb.sql.ir.properties import has_set_calls, is_same, is_set_call, is_volatile, is_window_call
 from dsdb.sql.ir.relational import Expansion, Item, Join, Output, Select, SubQuery, filler, outputs_of
-from dsdb.sql.ir.rewriting import column_names, rewritten, rewritten_by_level
-from dsdb.sql.ir.scalars import ColumnRef, Scalar, column, column_for, sorted_values
+from dsdb.sql.ir.rewriting import column_names, nodes_in, rewritten, rewritten_by_level
+from dsdb.sql.ir.scalars import ColumnRef, Scalar, column, column_for, routine_of, sorted_values
 
 
 class Expansions:
@@ -40,7 +40,10 @@ class Expansions:
         depth = max((at + 1 for at, level in enumerate(self.levels) if not needed.isdisjoint(level)), default=0)
         if depth == len(self.levels):
             self.levels.append({})
-        name = next((name for name, known in self.levels[depth].items() if is_same(known, call)), None) or self._state.engine_name()
+        # Pure calls give the same rows whether or not they share a column.  So their literals, such as arrays of rows, stay parameters.
+        is_pure = not any(is_volatile(part) or routine_of(part) is not None or isinstance(part, SubQuery) for part in nodes_in(call))
+        same = (name for name, known in self.levels[depth].items() if (known == call if is_pure else is_same(known, call)))
+        name = next(same, None) or self._state.engine_name()
         self.levels[depth][name] = call
         return column(name, call.type, nullable=True)
 

@@ -17,7 +17,7 @@ import msgspec
 from dsdb.sql.execute.operators.batching import RUNS_MAX, for_each
 from dsdb.sql.execute.operators.pipeline import OPERATORS_MAX, Compiler, Expansion, Flow, Pipeline
 from dsdb.sql.execute.operators.pulling import PulledRows
-from dsdb.sql.execute.operators.read_ahead import is_plain, write_read_ahead
+from dsdb.sql.execute.operators.read_ahead import compile_lookups, is_plain, write_read_ahead
 from dsdb.sql.execute.operators.row_loops import Convert, Keep, Match, RowStep, argument_terms, is_quick, positions_of, simplified
 from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Collected, Consumer, Producer, Run, collect, give
 from dsdb.sql.execute.operators.scans import BATCHED_ROWS_MAX, READ_ROWS_MAX, SPAN_ROWS_MIN, Pairs, ScanReader, note_large
@@ -86,6 +86,7 @@ class _Lookup:
         self.match = Match((Convert(self._reader.decode, scan.columns), *steps), join.arguments, unmatched)
         self._expected = scan.estimate.rows / max(scan.share, 1e-9)
         """The rows of a span."""
+        self._lookups_for = compile_lookups(scan)
         source = Source("find_all", "rows, parameters")
         source.line("places = []")
         with source.block("for row in rows"):
@@ -110,6 +111,8 @@ class _Lookup:
             if run.meter.spend(int(len(part) * RUN_COST)):
                 await run.pause()
             places = await run_in_thread(self._find, part, run.values) if run.meter.is_heavy else self._find(part, run.values)
+            if self._lookups_for is not None:
+                run.execution.txn.expect_lookups(partial(self._lookups_for, ()))
             if self._is_point:
                 wanted = await consume(await self._by_keys(part, places, run))
             else:

@@ -121,8 +121,9 @@ def test_a_shared_plan_has_the_outcome_of_the_exact_text(seed: int, monkeypatch:
         "SELECT id FROM t WHERE id = ANY (ARRAY[{0}, 1]) AND n <> ALL ('{{{0}, 5}}') AND n IN (SELECT unnest(ARRAY[{0}]::int[])) OR n = $1",
         "INSERT INTO t (id, data) VALUES ({0}, '\"" + "x" * 2_000 + "{0}\"') RETURNING id + $1",
         "SELECT " + ", ".join(f"name AS name_{at}" for at in range(80)) + " FROM t WHERE id = {0} AND n = $1",
+        "INSERT INTO t (id, n) SELECT * FROM unnest(('{{{0}}}'::int2[])::bigint[], ('{{{0}}}'::int2[])::bigint[]) RETURNING $1",
     ],
-    ids=range(8),
+    ids=range(9),
 )
 def test_new_literals_need_no_parser_no_binder_and_no_thread(shape: str, monkeypatch: pytest.MonkeyPatch) -> None:
     async def main() -> None:
