@@ -126,7 +126,7 @@ class _ByScan(_ByValues):
 
 
 class _InLeaves(_ByValues):
-    def __init__(self, writer: TableWriter, leaves: Leaves, positions: Sequence[int], identity: Sequence[int]) -> None:
+    def __init__(self, writer: TableWriter, leaves: Leaves[CompiledWrite], positions: Sequence[int], identity: Sequence[int]) -> None:
         super().__init__(writer, positions, identity)
         self._leaves = leaves
         self._is_routed = leaves.keys.positions <= {positions[number] for number in identity}

@@ -6,7 +6,7 @@ Invariants:
 
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import Generic, Protocol, TypeVar
 
 import msgspec
 
@@ -17,6 +17,7 @@ from dsdb.sql.bind.writes.partition_keys import PartitionKeys
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
+from dsdb.sql.execute.operators.run import Run
 from dsdb.sql.execute.writes.late_writes import LateWrites
 from dsdb.sql.execute.writes.step_forms import Phase, WriteSteps
 from dsdb.sql.execute.writes.writing import Writing
@@ -25,14 +26,26 @@ from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table.partitions.tree import PartitionTree
 from dsdb.sql.table.table_rows import Row, picker
 
-if TYPE_CHECKING:
-    from dsdb.sql.execute.writes.steps import CompiledWrite
+
+class LeafSteps(Protocol):
+    """The part of `CompiledWrite` that this module needs."""
+
+    write: Write
+
+    def beginning(self, *, reads_first: bool = False) -> Callable[[Run], Writing]:
+        """See `CompiledWrite.beginning`."""
+
+    def later_steps(self, action: Action, *, is_move: bool = False) -> WriteSteps:
+        """See `CompiledWrite.later_steps`."""
 
 
-class Leaf:
+_CompiledT = TypeVar("_CompiledT", bound=LeafSteps)
+
+
+class Leaf(Generic[_CompiledT]):
     """The write to one leaf."""
 
-    def __init__(self, compiled: "CompiledWrite", tree: PartitionTree, row_id: tuple[SequenceDefault, ...]) -> None:
+    def __init__(self, compiled: _CompiledT, tree: PartitionTree, row_id: tuple[SequenceDefault, ...]) -> None:
         self.compiled, self.table, self._row_id = compiled, compiled.write.table, row_id
         self.places = tree.places(self.table)
         self.row_of = picker(self.places)
@@ -71,17 +84,17 @@ class Leaf:
         return part
 
 
-class Leaves:
+class Leaves(Generic[_CompiledT]):
     """The leaves of one write.  compile_: compiles the write to a leaf."""
 
-    def __init__(self, write: Write, keys: PartitionKeys, compile_: Callable[[Write], "CompiledWrite"]) -> None:
+    def __init__(self, write: Write, keys: PartitionKeys, compile_: Callable[[Write], _CompiledT]) -> None:
         self.write, self.keys, self._compile = write, keys, compile_
-        self._known = LateWrites[Leaf]()
+        self._known = LateWrites[Leaf[_CompiledT]]()
 
-    def of(self, table: TableDescriptor, execution: Execution) -> Leaf:
+    def of(self, table: TableDescriptor, execution: Execution) -> Leaf[_CompiledT]:
         """Return the write to a leaf.  Raises SqlErrors."""
         return self._known.get(table.table_id, execution, partial(self._bound, table))
 
-    def _bound(self, table: TableDescriptor, binder: StatementBinder) -> Leaf:
+    def _bound(self, table: TableDescriptor, binder: StatementBinder) -> Leaf[_CompiledT]:
         tree = self.keys.tree
         return Leaf(self._compile(bind_leaf_write(self.write, tree, table, binder)), tree, row_id_of(table, binder))

@@ -11,6 +11,7 @@ from dsdb.sql.execute.writes.leaves import Leaf, Leaves
 from dsdb.sql.execute.writes.on_conflict import OnConflict
 from dsdb.sql.execute.writes.routing import check_stays, stays, within_bounds
 from dsdb.sql.execute.writes.step_forms import Phase, WriteSteps
+from dsdb.sql.execute.writes.steps import CompiledWrite
 from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.table.table_rows import Row
@@ -21,11 +22,11 @@ class RoutedConflict:
 
     has_columns = False
 
-    def __init__(self, leaves: Leaves, insert: WriteSteps) -> None:
+    def __init__(self, leaves: Leaves[CompiledWrite], insert: WriteSteps) -> None:
         self._leaves = leaves
         self.propose, rest = insert.cut(Phase.COMPLETE)
         self.is_row_by_row = rest.is_row_by_row
-        self._known: WeakKeyDictionary[Leaf, OnConflict] = WeakKeyDictionary()
+        self._known: WeakKeyDictionary[Leaf[CompiledWrite], OnConflict] = WeakKeyDictionary()
 
     async def write(self, rows: Sequence[Row], writing: Writing) -> list[Row]:
         """Insert rows, or update those that they conflict with.  Return all written rows, for RETURNING in the given order."""
@@ -41,7 +42,7 @@ class RoutedConflict:
         writing.count += len(written)
         return written
 
-    async def _in_leaf(self, leaf: Leaf, rows: Sequence[Row], writing: Writing) -> list[Row]:
+    async def _in_leaf(self, leaf: Leaf[CompiledWrite], rows: Sequence[Row], writing: Writing) -> list[Row]:
         if leaf not in self._known:
             self._known[leaf] = OnConflict(None, leaf.compiled, leaf.compiled.later_steps(leaf.action(0, INSERT)))
         conflict, part, width = self._known[leaf], leaf.part_of(writing), len(leaf.places)
@@ -58,6 +59,6 @@ class RoutedConflict:
             made.append((*chain.from_iterable(self._whole(leaf, each) for each in versions[:3]), *row[3 * width :]))
         return made
 
-    def _whole(self, leaf: Leaf, row: Row) -> Row:
+    def _whole(self, leaf: Leaf[CompiledWrite], row: Row) -> Row:
         """Return the row of the partitioned table, or only NULLs for a version that does not exist."""
         return leaf.whole_row(row) if any(value is not None for value in row) else (None,) * len(self._leaves.write.names)

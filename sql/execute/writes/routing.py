@@ -15,6 +15,7 @@ Invariants:
 
 from collections.abc import Sequence
 from itertools import compress
+from typing import Any
 
 import numpy as np
 import pyarrow as pa
@@ -58,7 +59,7 @@ async def descended(tree: PartitionTree, operands: Sequence[pa.Array], goal: int
     return np.concatenate(found)
 
 
-def check_stays(leaves: Leaves, leaf: Leaf, row: Row) -> None:
+def check_stays(leaves: Leaves[Any], leaf: Leaf[Any], row: Row) -> None:
     """Check that the BEFORE INSERT triggers of a leaf have left a row within its bounds.  Raises FeatureNotSupportedError."""
     if not stays(leaves, leaf, row):
         raise FeatureNotSupportedError(
@@ -67,7 +68,7 @@ def check_stays(leaves: Leaves, leaf: Leaf, row: Row) -> None:
         )
 
 
-def stays(leaves: Leaves, leaf: Leaf, row: Row) -> bool:
+def stays(leaves: Leaves[Any], leaf: Leaf[Any], row: Row) -> bool:
     """Tell whether a changed row of a leaf still belongs there."""
     whole, bounds = leaf.whole_row(row), leaves.write.bounds
     return leaves.keys.tree.descend(leaves.keys.values(whole, ())).table_id == leaf.table.table_id and (
@@ -87,7 +88,7 @@ def _has_generated(tree: PartitionTree) -> bool:
 class Route(ColumnStep):
     """The step for one action."""
 
-    def __init__(self, leaves: Leaves, action: Action, *, is_row_by_row: bool, shares_table: bool) -> None:
+    def __init__(self, leaves: Leaves[Any], action: Action, *, is_row_by_row: bool, shares_table: bool) -> None:
         write, keys = leaves.write, leaves.keys
         self._leaves, self._write, self._keys, self._command = leaves, write, keys, action.command
         self._number = next(at for at, each in enumerate(write.actions) if each is action)
@@ -118,7 +119,7 @@ class Route(ColumnStep):
                 made.update(zip(places, await self._in_leaf(leaf, self._command, own_olds, own, writing)))
         return [made[at] for at in sorted(made)]
 
-    async def _in_leaf(self, leaf: Leaf, command: str, olds: Rows, rows: Rows, writing: Writing) -> Rows:
+    async def _in_leaf(self, leaf: Leaf[Any], command: str, olds: Rows, rows: Rows, writing: Writing) -> Rows:
         """Run all steps of a command in a leaf.  Return rows of the partitioned table."""
         complete, rest = leaf.steps(self._number, command)
         rows = await complete.rows(olds, rows, part := leaf.part_of(writing))
@@ -126,13 +127,13 @@ class Route(ColumnStep):
             check_stays(self._leaves, leaf, rows[0])
         return await self._finished(leaf, rest, olds, rows, part)
 
-    async def _finished(self, leaf: Leaf, steps: WriteSteps, olds: Rows, rows: Rows, part: Writing) -> Rows:
+    async def _finished(self, leaf: Leaf[Any], steps: WriteSteps, olds: Rows, rows: Rows, part: Writing) -> Rows:
         assert part.whole is not None, "a part"
         rows = await steps.rows(olds, rows, part) if rows else rows
         part.whole.waiting[part] = None
         return list(map(leaf.whole_row, rows))
 
-    async def _updated(self, leaf: Leaf, olds: Rows, rows: Rows, writing: Writing) -> Rows:
+    async def _updated(self, leaf: Leaf[Any], olds: Rows, rows: Rows, writing: Writing) -> Rows:
         """Update rows of a leaf, which they may leave."""
         complete, rest = leaf.steps(self._number, UPDATE)
         rows = await complete.rows(olds, rows, part := leaf.part_of(writing))
