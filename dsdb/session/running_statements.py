@@ -23,8 +23,8 @@ class RunningStatements(Generic[S]):
         """Those that run a statement, or have done so since the last sweep."""
         self.limited: dict[S, None] = {}
         """Those that a timeout may end between two statements."""
-        self.ended = 0
-        """Statements since the start."""
+        self.begun = self.ended = 0
+        """Statements since the start.  Each run of an executemany counts as begun."""
         self.sweep_asleep: trio.Event | None = None
         """Wakes the sweep; None while that is awake."""
         self.latencies: deque[float] = deque(maxlen=LATENCIES_MAX)

@@ -98,11 +98,10 @@ class SessionServer:
         self._session_ended = trio.Event()
 
     def statistics(self) -> SessionStatistics:
-        """Return the number of sessions and statements."""
-        running = sum([bool(session.running_id) for session in self.running.sessions])
-        return SessionStatistics(
-            sessions=len(self._sessions), running=running, statements=running + sum(self.running.outcomes.latencies().counts)
-        )
+        """Return the number of sessions and statements.  Any thread may call it."""
+        # The event loop changes the dictionary meanwhile, and `list` copies it in one step.
+        running = sum(bool(session.running_id) for session in list(self.running.sessions))
+        return SessionStatistics(sessions=len(self._sessions), running=running, statements=self.running.begun)
 
     def count_statements(self) -> tuple[int, int]:
         """Return two totals: all statements that have ended, and those of the busiest session between each two calls."""

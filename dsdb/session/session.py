@@ -329,6 +329,7 @@ class Session:
         self.running_id, state.has_committed = running_id, False
         self._text = state.query_text = text
         self._began = self._now()
+        self._running_statements.begun += 1
         if state.transaction is not None:
             self.times.idle_in_transaction_s += self._began - self._idle_since
         if state.memory.taken_bytes or state.memory.earlier_bytes:
@@ -381,6 +382,7 @@ class Session:
             running.outcomes.recent.append(seconds)
         elif runs:
             running.outcomes.recent += [seconds / runs] * runs
+            running.begun += runs - 1
         if runs:
             running.statistics.record(state.login_user, state.database, self._text, seconds, self._has_failed, now, runs, self.parameters)
             if seconds >= state.settings.logged_from_s or seconds > SLOW_S:

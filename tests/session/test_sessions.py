@@ -121,6 +121,40 @@ def test_the_statements_of_the_busiest_session_are_counted() -> None:
     run_with(test)
 
 
+def test_a_statement_counts_from_its_start_and_for_each_run() -> None:
+    async def test(gateway: Gateway) -> None:
+        session, totals = await gateway.server.open(user="u", database="d", settings={}), []
+        # The console's own queries have no runs.
+        for runs in (1, 0, 3):
+            session.begin_statement(1, "point $1")
+            totals.append(gateway.server.statistics().statements)
+            session.runs = runs
+            session.end_statement()
+            totals.append(gateway.server.statistics().statements)
+        assert totals == [1, 1, 2, 2, 3, 5]
+
+    run_with(test)
+
+
+def test_a_session_may_begin_a_statement_while_another_thread_takes_statistics() -> None:
+    async def test(gateway: Gateway) -> None:
+        session = await gateway.server.open(user="u", database="d", settings={})
+
+        class SwitchingThreads:
+            """A session that lets the event loop run while the thread looks at it."""
+
+            @property
+            def running_id(self) -> int:
+                trio.from_thread.run_sync(session.begin_statement, 1, "point $1")
+                return 1
+
+        gateway.server.running.sessions[switching := SwitchingThreads()] = None
+        assert (await trio.to_thread.run_sync(gateway.server.statistics)).running == 1
+        del gateway.server.running.sessions[switching]
+
+    run_with(test, sweep_seconds=PATIENCE_S)
+
+
 def test_a_session_from_hello_to_bye() -> None:
     async def test(gateway: Gateway) -> None:
         client = gateway.connect()
