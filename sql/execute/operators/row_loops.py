@@ -17,6 +17,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
+from operator import itemgetter
 from typing import Any, TypeAlias
 
 import msgspec
@@ -76,12 +77,12 @@ def positions_of(columns: Sequence[str]) -> dict[str, int]:
 
 
 def simplified(step: RowStep, columns: Sequence[str]) -> RowStep:
-    """Return a `Convert` in place of a step that only picks some columns."""
+    """Return a `Convert` in place of a step that only picks some columns.  The rows may have further values after `columns`."""
     if not isinstance(step, Compute) or step.keeps_row or None in (names := list(map(column_of, step.scalars))):
         return step
-    return Convert(
-        tuple if tuple(names) == columns else picker([*map(positions_of(columns).__getitem__, filter(None, names))]), step.columns
-    )
+    places = [*map(positions_of(columns).__getitem__, filter(None, names))]
+    # A slice of a whole tuple makes no copy.
+    return Convert(itemgetter(slice(len(places))) if tuple(names) == columns else picker(places), step.columns)
 
 
 def is_quick(scalars: Sequence[Scalar], columns: Sequence[str]) -> bool:

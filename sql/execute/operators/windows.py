@@ -51,7 +51,7 @@ def compile_window(window: Window, compile_: Compiler) -> Producer:
     source, sort, own = compile_.producer(operands.write), sorter(order, positions), itemgetter(slice(len(columns)))
     run_of, types = run_key(keys, positions, range(window.presorted)), [key.type for key in keys]
     partition_of, peers_of = equality_key(types[:width], positions[:width]), equality_key(types, positions)
-    calls = [_compile_call(node, columns, compile_) for node in window.calls]
+    calls = [_compile_call(node, operands.columns, compile_) for node in window.calls]
 
     def partitions(rows: Sequence[Row]) -> list[Partition]:
         found = []

@@ -132,6 +132,19 @@ def test_a_limit_keeps_later_partitions_and_lookups_from_failing(connection) -> 
     assert connection.execute(joined).fetchall() == [(121,), (122,), (123,)]
 
 
+def test_window_functions_get_only_their_arguments_beside_computed_keys(connection) -> None:
+    connection.execute("""
+        CREATE TABLE numbers (x int PRIMARY KEY); INSERT INTO numbers VALUES (1), (2), (3);
+        CREATE TABLE pairs (a int PRIMARY KEY, b int); INSERT INTO pairs VALUES (1, 1), (2, 2), (3, 1);
+        CREATE TABLE flags (flag bool PRIMARY KEY); INSERT INTO flags VALUES (false), (true)""")
+    for query, rows in (
+        ("SELECT x, lag(x) OVER (ORDER BY x * 2) FROM numbers", [(1, None), (2, 1), (3, 2)]),
+        ("SELECT a, lead(a, b) OVER (ORDER BY a * 2) FROM pairs", [(1, 2), (2, None), (3, None)]),
+        ("SELECT flag, count(*) FILTER (WHERE flag) OVER (ORDER BY flag::int + 1) FROM flags", [(False, 0), (True, 1)]),
+    ):
+        assert connection.execute(f"{query} ORDER BY 1").fetchall() == rows, query
+
+
 def test_explain_shows_the_code(connection) -> None:
     lines = [line for (line,) in connection.execute("EXPLAIN (CODE) SELECT v + 1 FROM n WHERE id = 1").fetchall()]
     assert "n_pkey" in lines[0]
