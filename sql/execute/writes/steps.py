@@ -111,8 +111,8 @@ class CompiledWrite:
     def _later(self, action: Action, *, is_move: bool = False) -> Iterator[tuple[Phase, WriteStep]]:
         write, triggers, command = self.write, self.triggers, action.command
         # A BEFORE trigger may change any column.
-        is_all_new = command == INSERT or (triggers is not None and UPDATE in triggers.before_row)
-        changeable = range(len(write.names)) if is_all_new else self.positions
+        may_change_any_column = triggers is not None and UPDATE in triggers.before_row
+        changeable = range(len(write.names)) if may_change_any_column else self.positions
         # Triggers see the defaults and numbers.  They may change any value, so all checks follow them.
         if triggers is not None and command in triggers.before_row:
             yield Phase.COMPLETE, _BeforeTriggers(triggers, command)
@@ -123,7 +123,7 @@ class CompiledWrite:
         for check in action.new_checks:
             yield Phase.CHECK, _Require(self.scalars([check.scalar], self.columns), check.error)
         if command != DELETE:
-            yield Phase.CHECK, _Constraints(write.rules, write.target, changeable)
+            yield Phase.CHECK, _Constraints(write.rules, write.target, range(len(write.names)) if command == INSERT else changeable)
         if command != DELETE and write.bounds is not None:
             yield Phase.CHECK, _WithinBounds(write, write.bounds)
         # WITH CHECK OPTION follows the table's constraints, and does not concern a row that ON CONFLICT skips.

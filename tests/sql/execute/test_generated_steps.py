@@ -7,6 +7,7 @@ import pytest
 import dsdb
 from dsdb.driver.connection import Connection
 from dsdb.sql.execute.writes import foreign_keys, referring_rows, steps
+from dsdb.sql.execute.writes.writing import Writing
 from dsdb.txn.writes import TxnWrites
 
 INDEXED = [f"c{number}" for number in range(30)]
@@ -53,6 +54,21 @@ def test_an_upsert_that_stores_early_does_not_read_its_own_rows(db: Connection, 
     earlier = "SELECT n FROM early e WHERE e.id = excluded.id / 9 + 1"
     db.execute(f"INSERT INTO early (id) VALUES {values} ON CONFLICT (id) DO UPDATE SET n = ({earlier}) + 1")
     assert db.execute("SELECT DISTINCT n FROM early").fetchall() == [(1,)]
+
+
+@pytest.mark.parametrize(("table", "action"), [("skipping", "NOTHING"), ("updating", "UPDATE SET n = 1")])
+def test_an_upsert_stores_its_rows_at_the_limit_of_bytes(db: Connection, monkeypatch: pytest.MonkeyPatch, table: str, action: str) -> None:
+    store, pending = Writing.store, []
+
+    def recording(writing: Writing, known=()):
+        pending.append(len(writing.writes))
+        return store(writing, known)
+
+    monkeypatch.setattr(steps, "PENDING_BYTES_MAX", 0)
+    monkeypatch.setattr(Writing, "store", recording)
+    db.execute(f"CREATE TABLE {table} (id int PRIMARY KEY, n int)")
+    assert db.execute(f"INSERT INTO {table} SELECT generate_series(1, 20), 0 ON CONFLICT (id) DO {action}").rowcount == 20
+    assert max(pending) == 1
 
 
 def test_a_kept_action_follows_the_catalogue_and_the_session(db: Connection) -> None:
