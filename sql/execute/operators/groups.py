@@ -100,7 +100,7 @@ def run_key(keys: Sequence[Scalar], positions: Sequence[int], presorted: Sequenc
 def _write_held(operands: Operands, run_of: Callable[[Row], object] | None, pipeline: Pipeline, flow: Flow) -> None:
     """Write the code that gives the rows of a source as `in_runs` does."""
     if run_of is None:
-        flow.take(Batch(pipeline.collect(operands.write, _HELD_ROWS, is_blind=flow.is_blind), operands.columns))
+        flow.take(Batch(pipeline.collect(operands.write, _HELD_ROWS, only_counts=flow.only_counts), operands.columns))
     else:
         pipeline.push(partial(in_runs, pipeline.compile.producer(operands.write), run_of), operands.columns, flow)
 
@@ -141,8 +141,8 @@ def write_aggregate(aggregate: Aggregate, pipeline: Pipeline, flow: Flow) -> Non
         pipeline.line(f"if run.meter.spend(len({rows}) * {pipeline.bind(len(calls), 'calls')}): await run.pause()")
         pipeline.give(Batch(rows, aggregate.columns), flow, is_short=len(sets) == 1 and not aggregate.keys)
 
-    is_blind = not aggregate.keys and not any(call.operands for call in calls)
-    _write_held(operands, run_key(aggregate.keys, positions, aggregate.presorted), pipeline, Flow(take, flow.wanted, None, is_blind))
+    only_counts = not aggregate.keys and not any(call.operands for call in calls)
+    _write_held(operands, run_key(aggregate.keys, positions, aggregate.presorted), pipeline, Flow(take, flow.wanted, None, only_counts))
 
 
 def _grouping(

@@ -53,13 +53,13 @@ class Flow(NamedTuple):
 
     take: writes its code for a batch, which may be empty.  wanted: the variable that this code sets to the rows that it still wants.
     skipped: a variable with the rows that it will drop unseen.  A source may drop them itself, and subtracts them from both variables.
-    is_blind: it only counts the rows, so their values may be NULL.
+    only_counts: the consumer reads no value of the rows, so a source may give NULLs.
     """
 
     take: Callable[[Batch], None]
     wanted: str
     skipped: str | None = None
-    is_blind: bool = False
+    only_counts: bool = False
 
 
 Write: TypeAlias = Callable[["Pipeline", Flow], None]
@@ -144,7 +144,7 @@ class Pipeline:
 
         self.write(operator.source, Flow(take, flow.wanted))
 
-    def collect(self, write: Write, what: str = READ_ROWS, *, most: str | None = None, is_blind: bool = False) -> str:
+    def collect(self, write: Write, what: str = READ_ROWS, *, most: str | None = None, only_counts: bool = False) -> str:
         """Write the code that gathers some rows, and return their variable.  what: as in `Collected`.  most: that many suffice."""
         found, wanted = self.state("[]", "found"), self.state(most or str(ALL), "wanted")
 
@@ -156,7 +156,7 @@ class Pipeline:
             if most is not None:
                 self.line(f"{wanted} = {most} - len({found})")
 
-        write(self, Flow(take, wanted, is_blind=is_blind))
+        write(self, Flow(take, wanted, only_counts=only_counts))
         return found
 
     def rows(self, batch: Batch) -> str:

@@ -85,8 +85,8 @@ def write_scan(scan: Scan, pipeline: Pipeline, flow: Flow, count_read: Callable[
     if scan.nearest is not None:
         pipeline.push(compile_nearest(scan, scan.nearest, pipeline.compile), scan.columns, flow)
         return
-    is_blind = flow.is_blind and not (scan.conditions or scan.entry_conditions or scan.search or scan.access.is_point)
-    reader, source = ScanReader(scan, count_read, is_blind=is_blind), pipeline.source
+    only_counts = flow.only_counts and not (scan.conditions or scan.entry_conditions or scan.search or scan.access.is_point)
+    reader, source = ScanReader(scan, count_read, only_counts=only_counts), pipeline.source
     is_locking = scan.lock is not None and scan.search is None and scan.access.is_point
     passing = flow if is_locking else through(Keep(scan.conditions), scan.columns, pipeline, flow)
 
@@ -166,14 +166,14 @@ def _counter_of(scan: Scan) -> ScanCounter:
 class ScanReader:
     """The reads of a scan, which its generated code calls."""
 
-    def __init__(self, scan: Scan, count_read: Callable[[int], None] | None = None, *, is_blind: bool = False) -> None:
+    def __init__(self, scan: Scan, count_read: Callable[[int], None] | None = None, *, only_counts: bool = False) -> None:
         self.scan, self._count_read, access = scan, count_read, scan.access
         self._entries = rows_of(access.table)
         """The codec of the rows or entries in the spans."""
         self._rows, self.counter = rows_of(scan.table), _counter_of(scan)
-        self._is_blind, self.looks_up = is_blind, scan.index is not None and not scan.is_covering and not is_blind
+        self._only_counts, self.looks_up = only_counts, scan.index is not None and not scan.is_covering and not only_counts
         self.decode: Callable[[bytes], Row] = {b"": (None,) * len(scan.columns)}.__getitem__
-        if not is_blind:
+        if not only_counts:
             self.decode = (self._entries if scan.is_covering else self._rows).decoder(scan.wanted)
         self._key_bytes = self._bytes_of_row_key() if self.looks_up else 0
         has_several = not (access.is_point or access.has_one_span)
@@ -227,7 +227,7 @@ class ScanReader:
         return found[::-1] if self._is_reversed else found
 
     async def next(self, progress: _Progress, wanted: int, skipped: int, run: Run) -> list[bytes]:
-        """Read on, and return the stored rows, but for the first ones that the consumer would skip."""
+        """Read the next batch, and return its stored rows.  skipped: the number of rows that an OFFSET still drops; they are left out."""
         spans, is_first = progress.spans, not progress.count
         is_one = len(spans) == 1 and not self._is_merged
         is_skipping = skipped >= SKIPPED_ROWS_MIN and is_one
@@ -246,7 +246,7 @@ class ScanReader:
         pairs = pairs[skipped:] if skipped else pairs
         if self.looks_up:
             return await self.rows_at(self.keys_of_rows(pairs, run), run)
-        return [b""] * len(pairs) if self._is_blind else [*map(_value_of, pairs)]
+        return [b""] * len(pairs) if self._only_counts else [*map(_value_of, pairs)]
 
     def _count(self, progress: _Progress, wanted: int, run: Run) -> int:
         """Return how many rows to read next."""
@@ -266,7 +266,7 @@ class ScanReader:
 
     async def read(self, spans: Sequence[Span], limit: int, run: Run, only_keys: bool = False) -> Sequence[Pairs]:
         """Read the first rows or entries of each span."""
-        how = limit, self.scan.is_backwards, only_keys or self._is_blind or self._key_bytes > 0
+        how = limit, self.scan.is_backwards, only_keys or self._only_counts or self._key_bytes > 0
         found = await run.reader.scan_many([*map(_span_scan, map(add, zip(spans), repeat(how)))])
         count = sum(map(len, found))
         if self._count_read is not None:

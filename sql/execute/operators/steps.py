@@ -106,8 +106,8 @@ def through(step: Keep | Compute, columns: Sequence[str], pipeline: Pipeline, fl
     if is_quick(step.scalars, columns):
         simple = simplified(step, columns)
         only_picks = isinstance(simple, Convert)
-        is_blind = (only_picks and flow.is_blind) or (not keeps_row and not column_names(step.scalars))
-        return Flow(lambda batch: flow.take(batch.then(simple)), flow.wanted, flow.skipped if only_picks else None, is_blind)
+        only_counts = (only_picks and flow.only_counts) or (not keeps_row and not column_names(step.scalars))
+        return Flow(lambda batch: flow.take(batch.then(simple)), flow.wanted, flow.skipped if only_picks else None, only_counts)
     results = (*(columns if keeps_row else ()), *(step.columns if isinstance(step, Compute) else ()))
 
     def take_all(batch: Batch) -> None:
@@ -293,4 +293,4 @@ def write_limit(limit: Limit, pipeline: Pipeline, flow: Flow) -> None:
         source.line(f"{wanted} = {demand}")
 
     with source.block(f"if {left}"):
-        pipeline.write(limit.source, Flow(take, wanted, skipped, flow.is_blind))
+        pipeline.write(limit.source, Flow(take, wanted, skipped, flow.only_counts))

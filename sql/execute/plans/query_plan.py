@@ -243,7 +243,10 @@ class QueryPlan:
         return self._limited.get(count)
 
     async def first_rows_of_each(self, execution: Execution, runs: Sequence[Sequence[Datum]]) -> list[list[Row] | None]:
-        """Run a query without effects for several lists of parameters in lockstep, as far as their first rows.  None: it takes more."""
+        """Run a query without effects for several lists of parameters in lockstep, and return at least the first row of each run.
+
+        A run's result is None if the caller must run it alone, as when it needs the engine.
+        """
         if self._needs_values or self._makes_long_values:
             return [None] * len(runs)
         tree = await self.tree(execution)

@@ -105,7 +105,7 @@ class ReferringRows:
             row_keys, stored = await self._candidates(values, execution, rows_max)
             if changes and 0 < len(row_keys) <= CHILDREN_LOCKED_MAX:
                 stored = await execution.get_for_update(row_keys)
-            return await self._tested(keys, row_keys, stored, txn, rows_max)
+            return await self._rows_referring_to(keys, row_keys, stored, txn, rows_max)
         locked, mark = set[bytes](), txn.savepoint()
         try:
             for _ in range(SEARCHES_MAX):
@@ -114,7 +114,7 @@ class ReferringRows:
                 with txn.checked():
                     row_keys, stored = await self._candidates(values, execution, rows_max)
                     is_read_by_locks = read_ts is not None and self._is_exact and not locked and 0 < len(row_keys) <= KEYS_READ_MAX
-                    rows = [] if is_read_by_locks else await self._tested(keys, row_keys, stored, txn, rows_max)
+                    rows = [] if is_read_by_locks else await self._rows_referring_to(keys, row_keys, stored, txn, rows_max)
                 new = row_keys if is_read_by_locks else sorted(set(map(self._rows.key, rows)) - locked)
                 if not new or (len(rows) > LOCKED_ROWS_MAX and not changes):
                     return rows
@@ -124,7 +124,7 @@ class ReferringRows:
                     for begin in range(0, len(new), KEYS_READ_MAX):
                         stored = await execution.get_unique(new[begin : begin + KEYS_READ_MAX], strength)
                 if read_ts is not None and txn.read_ts == read_ts:
-                    return await self._tested(keys, new, stored, txn, rows_max) if is_read_by_locks else rows
+                    return await self._rows_referring_to(keys, new, stored, txn, rows_max) if is_read_by_locks else rows
                 # The holders of their locks may have changed these rows, so the commit must not check this search.
                 txn.rollback_to(mark)
                 locked.update(new)
@@ -132,7 +132,7 @@ class ReferringRows:
             txn.release(mark)
         raise StatementRetryError("other transactions changed the referring rows too often")
 
-    async def _tested(
+    async def _rows_referring_to(
         self, keys: Container[object], row_keys: Sequence[bytes], stored: Sequence[bytes | None], txn: Transaction, rows_max: int | None
     ) -> list[Row]:
         """Return those of some candidates that refer to some keys.  stored: their values; empty if they have yet to be read."""

@@ -46,7 +46,7 @@ from dsdb.sql.table.table_rows import Row
 from dsdb.sql.table.writer import CHECKED_KEYS_MAX, IndexEntries, TableWriter
 
 MOVING = 0
-"""Stands for the leaf of updated rows that leave theirs."""
+"""Replaces the id of a leaf for the rows that an UPDATE moves to another leaf."""
 
 _WriteLeaf: TypeAlias = "Callable[[int, pa.Table, Writing], Awaitable[None]]"
 """Takes the id of a leaf, and all its rows."""
@@ -134,12 +134,13 @@ class Writing(msgspec.Struct, eq=False):
     changes: TableChanges | None = None
     """Within `by_columns`: takes the batches."""
     whole: "Writing | None" = None
-    """Of a leaf's part in the write to a partitioned table: that write."""
+    """The write to the partitioned table, if this is the write to one of its leaves."""
     parts: "dict[int, Writing]" = {}
+    """The writes to the leaves of a partitioned table, by the ids of the leaves."""
     waiting: "dict[Writing, None]" = {}
-    """Of such a write: its parts by the ids of their leaves, and those that have rows to store."""
+    """The parts that have rows to store."""
     spooled: Spooled | None = None
-    """Within its `by_columns`: takes the batches."""
+    """Takes the batches of a partitioned table within `by_columns`."""
     _is_watched: bool = False
     """Whether a trigger has run statements.  Then each row is stored immediately, so that its error comes before the next trigger."""
 
