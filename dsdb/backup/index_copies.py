@@ -25,7 +25,7 @@ from dsdb.sql.catalog.descriptors import IndexState, TableDescriptor
 from dsdb.sql.catalog.temporary import TemporaryRows, is_listed, list_rows, unlist
 from dsdb.sql.errors import CannotConnectNowError, FeatureNotSupportedError, ObjectNotInStateError
 from dsdb.sql.execute.operators import bulk_limits
-from dsdb.sql.execute.writes.block_ingest import open_blocks
+from dsdb.sql.execute.writes.block_ingest import BlockIngest
 from dsdb.sql.execute.writes.ordered_rows import Ordered, values_of
 from dsdb.sql.ports.cluster import ImportJob
 from dsdb.sql.ports.stages import LeafStage
@@ -205,8 +205,9 @@ class IndexCopies:
         async def singles(few: Ordered) -> None:
             await _put(txn, few.keys, values_of(target, few.batch()))
 
+        out = BlockIngest(target, txn.block_writer(target.layout), singles, trio.lowlevel.checkpoint, services.engine.spill_directory)
         async with (
-            open_blocks(target, txn.block_writer(target.layout), singles, trio.lowlevel.checkpoint, services.engine.spill_directory) as out,
+            out.opened(),
             aclosing(services.runner.run(stage, self._past)) as batches,  # type: ignore[type-var]  # an async generator, always
         ):
             async for batch in batches:

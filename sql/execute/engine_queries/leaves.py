@@ -11,7 +11,8 @@ Invariants:
 """
 
 import contextlib
-from collections.abc import Awaitable, Callable, Sequence
+from collections import defaultdict
+from collections.abc import Sequence
 
 import msgspec
 import pyarrow as pa
@@ -24,7 +25,7 @@ from dsdb.sql.plan.explain.report import QueryReport
 from dsdb.sql.plan.runs.semi_joins import join_keys
 from dsdb.sql.plan.runs.stages import exchange_stage, leaf_schema, leaf_stage, repartition_stage
 from dsdb.sql.plan.runs.strategy import BroadcastTooLargeError, GatherLeaves
-from dsdb.sql.ports.stages import NO_REPORTS
+from dsdb.sql.ports.stages import LeafStage
 from dsdb.sql.ports.transactions import StageRunner, Transaction
 from dsdb.sql.resources.worker_thread import run_in_thread_if_heavy
 from dsdb.storage.datum import Datum
@@ -33,54 +34,31 @@ SENT_BYTES_MAX = 48 << 20
 """Rows that are broadcast to a leaf, at most: one request holds them all."""
 
 
-async def gather(
-    strategy: GatherLeaves,
-    parameters: Sequence[Datum],
-    txn: Transaction,
-    runner: StageRunner,
-    spool: Spool,
-    report: QueryReport | None,
-) -> dict[str, pa.Table]:
-    """Run leaves; return what the gateway's query reads, by input name.
-
-    Raises OutOfMemoryError beyond what the spool takes, BroadcastTooLargeError, ExchangeBrokenError, SqlErrors, PortError.
-    """
-    return await _Gathering(strategy, parameters, txn, runner, spool, report).run()
-
-
-class _Gathering:
+class Gathering(msgspec.Struct, eq=False):
     """One run of a plan's leaves."""
 
-    def __init__(
-        self,
-        strategy: GatherLeaves,
-        parameters: Sequence[Datum],
-        txn: Transaction,
-        runner: StageRunner,
-        spool: Spool,
-        report: QueryReport | None,
-    ) -> None:
-        leaves = strategy.plan.leaves
-        self._strategy = strategy
-        self._leaves = {leaf.input_name: leaf for leaf in leaves}
-        self._parameters = parameters
-        self._txn = txn
-        self._runner = runner
-        self._spool = spool
-        self._report = report
-        self._stages = dict(strategy.stages)
-        """By leaf; the stage of a leaf that needs keys or rows of others is made anew once these are there."""
-        self._done = {name: trio.Event() for name in self._leaves}
-        self._gathered: dict[str, pa.Table] = {}
-        self._failures: list[Exception] = []
-        self._sent: set[str] = set()
-        """Leaves whose rows another one joins: the gateway's query does not read them."""
-        self._met = {leaf.partial.hash_join.source for leaf in leaves if leaf.partial is not None and leaf.partial.hash_join is not None}
-        """Leaves whose rows are repartitioned together with those of another one, which runs them."""
+    strategy: GatherLeaves
+    parameters: Sequence[Datum]
+    txn: Transaction
+    runner: StageRunner
+    spool: Spool
+    report: QueryReport
+    _stages: dict[str, LeafStage] = {}
+    """By leaf; the stage of a leaf that needs keys or rows of others is made anew once these are there."""
+    _done: defaultdict[str, trio.Event] = msgspec.field(default_factory=lambda: defaultdict(trio.Event))
+    _gathered: dict[str, pa.Table] = {}
+    _failures: list[Exception] = []
+    _sent: set[str] = set()
+    """Leaves whose rows another one joins: the gateway's query does not read them."""
 
     async def run(self) -> dict[str, pa.Table]:
+        """Run the leaves; return what the gateway's query reads, by input name.
+
+        Raises OutOfMemoryError beyond what the spool takes, BroadcastTooLargeError, ExchangeBrokenError, SqlErrors, PortError.
+        """
+        self._stages |= self.strategy.stages
         async with trio.open_nursery() as nursery:
-            for leaf in self._leaves.values():
+            for leaf in self.strategy.plan.leaves:
                 nursery.start_soon(self._gather_caught, leaf, nursery.cancel_scope)
         if self._failures:
             raise self._failures[0]
@@ -96,8 +74,8 @@ class _Gathering:
         self._done[leaf.input_name].set()
 
     async def _gather(self, leaf: LeafPlan) -> None:
-        name, schema = leaf.input_name, leaf_schema(leaf)
-        edges = self._strategy.semi_joins.get(name, ())
+        name, schema, other = leaf.input_name, leaf_schema(leaf), _hash_joined(leaf)
+        edges = self.strategy.semi_joins.get(name, ())
         beside = () if leaf.partial is None else leaf.partial.broadcast
         if self._stages[name].scan.spans:
             for source in (*(edge.source for edge in edges), *beside):
@@ -107,50 +85,41 @@ class _Gathering:
             # No rows match, or there is nothing to join them with.
             self._gathered[name] = schema.empty_table()
             return
-        sides = {other: self._gathered[other] for other in beside if other in self._gathered}
+        sides = {each: self._gathered[each] for each in beside if each in self._gathered}
         if sum(table.nbytes for table in sides.values()) > SENT_BYTES_MAX:
             raise BroadcastTooLargeError(name)
         self._sent.update(beside)
-        if keys or (sides and not self._meets(leaf)):
+        if keys or (sides and other is None):
             # The planner has decided whether the scan computes calls.
             known = nothing_known if self._stages[name].calls else None
             self._stages[name] = await run_in_thread_if_heavy(
-                leaf_stage, leaf, self._parameters, keys=keys, beside=sides, statistics_of=known
+                leaf_stage, leaf, self.parameters, keys=keys, beside=sides, statistics_of=known
             )
-        if name in self._met:
-            return
-        with self._spool.part(schema) as part:
+        if name in map(_hash_joined, self.strategy.plan.leaves):
+            return  # the other leaf of the join runs it
+        with self.spool.part(schema) as part:
 
             async def take(batch: pa.RecordBatch) -> None:
                 await part.add(batch.cast(schema) if batch.schema != schema else batch)
 
             if leaf.partial is not None and leaf.partial.partitioning is not None:
-                reports = NO_REPORTS if self._report is None else {name: self._report.stage(name)}
-                await self._runner.exchange(
-                    await run_in_thread_if_heavy(repartition_stage, leaf, self._parameters), self._txn, take, reports
-                )
-            elif self._meets(leaf):
-                await self._exchange(leaf, sides, take)
+                exchange = await run_in_thread_if_heavy(repartition_stage, leaf, self.parameters)
+                await self.runner.exchange(exchange, self.txn, take, {name: self.report.stage(name)})
+            elif other is not None:
+                # If the other leaf is gathered already, it has no rows to join.
+                if other not in self._gathered:
+                    [joined] = [each for each in self.strategy.plan.leaves if each.input_name == other]
+                    reports = {each: self.report.stage(each) for each in (name, other)}
+                    exchange = await run_in_thread_if_heavy(exchange_stage, leaf, joined, self._stages[other], self.parameters, sides)
+                    await self.runner.exchange(exchange, self.txn, take, reports)
             else:
-                told = None if self._report is None else self._report.stage(name)
-                stage = msgspec.structs.replace(self._stages[name], is_partial=True)
-                async with contextlib.aclosing(self._runner.run(stage, self._txn, told)) as stream:  # type: ignore[type-var]
+                told, stage = self.report.stage(name), msgspec.structs.replace(self._stages[name], is_partial=True)
+                async with contextlib.aclosing(self.runner.run(stage, self.txn, told)) as stream:  # type: ignore[type-var]
                     async for batch in stream:
                         await take(batch)
             self._gathered[name] = part.table()
 
-    @staticmethod
-    def _meets(leaf: LeafPlan) -> bool:
-        return leaf.partial is not None and leaf.partial.hash_join is not None
 
-    async def _exchange(self, leaf: LeafPlan, sides: dict[str, pa.Table], take: Callable[[pa.RecordBatch], Awaitable[None]]) -> None:
-        """Join a leaf with another one by hash; sides: rows of the other leaves that it joins."""
-        assert leaf.partial is not None
-        assert leaf.partial.hash_join is not None
-        other = leaf.partial.hash_join.source
-        if other in self._gathered:
-            # It has no rows, so there is nothing to join.
-            return
-        reports = NO_REPORTS if self._report is None else {name: self._report.stage(name) for name in (leaf.input_name, other)}
-        stage = await run_in_thread_if_heavy(exchange_stage, leaf, self._leaves[other], self._stages[other], self._parameters, sides)
-        await self._runner.exchange(stage, self._txn, take, reports)
+def _hash_joined(leaf: LeafPlan) -> str | None:
+    """Return the name of the leaf whose rows are repartitioned together with those of a leaf, if there is one."""
+    return None if leaf.partial is None or leaf.partial.hash_join is None else leaf.partial.hash_join.source

@@ -16,8 +16,9 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import aclosing
 from functools import partial
-from typing import Protocol, TypeAlias
+from typing import TypeAlias
 
+import msgspec
 import pyarrow as pa
 import trio
 
@@ -26,24 +27,29 @@ from dsdb.sql.duckdb.engine.column_calls import with_calls
 from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.sql.duckdb.large_values import large_values_as_tables
 from dsdb.sql.errors import NumericOutOfRangeError
-from dsdb.sql.execute.engine_queries.leaves import gather
+from dsdb.sql.execute.engine_queries.leaves import Gathering
 from dsdb.sql.execute.engine_queries.local_semi_joins import reduce_scans
-from dsdb.sql.execute.engine_queries.stream import as_result, stream_leaf
-from dsdb.sql.plan.engine.select import ChangesInput, GivenInput, LeafPlan, SelectPlan, streamed_changes
-from dsdb.sql.plan.estimates.estimate import StatisticsOf, nothing_known
+from dsdb.sql.execute.engine_queries.query_inputs import ChangeInputs
+from dsdb.sql.ir.scalars import ColumnRef
+from dsdb.sql.plan.engine.select import GivenInput, LeafPlan, SelectPlan, streamed_changes
+from dsdb.sql.plan.estimates.estimate import nothing_known
+from dsdb.sql.plan.estimates.selectivity import StatisticsOf
 from dsdb.sql.plan.explain.report import QueryReport
-from dsdb.sql.plan.runs.stages import gateway_sql, local_sql, scan_name
+from dsdb.sql.plan.runs.late_materialisation import KeysFirst
+from dsdb.sql.plan.runs.stages import gateway_sql, leaf_schema, local_sql, scan_name
 from dsdb.sql.plan.runs.strategy import BroadcastTooLargeError, GatherLeaves, RunLocally, Strategy, StreamLeaf, choose_strategy, fallback
 from dsdb.sql.plan.runs.text_codes import NOT_ENCODED, EncodedScans, encode_texts, find_encodable
+from dsdb.sql.ports.stages import LeafStage, StageReport
 from dsdb.sql.ports.transactions import ExchangeBrokenError, StageRunner, Transaction
 from dsdb.sql.resources.memory_budget import tied
 from dsdb.sql.resources.worker_thread import run_in_thread_if_heavy
 from dsdb.sql.rows.client_tables import GivenTable
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, batch_of_rows
 from dsdb.sql.session.state.result import Result
-from dsdb.sql.table.table_rows import Row
+from dsdb.sql.table.table_rows import Row, rows_of
 from dsdb.storage.columnar.scans.engine_scan import SELECTED
 from dsdb.storage.datum import Datum
+from dsdb.storage.keys import point_span
 
 STREAMED_BATCH_ROWS = 16_384
 """Rows of a batch of a result that the gateway computed."""
@@ -52,140 +58,150 @@ VirtualRows: TypeAlias = Callable[[TableDescriptor, Sequence[int]], Awaitable[Se
 """Gives the rows of a virtual table, with the columns at some positions."""
 
 
-class ChangesReader(Protocol):
-    """Reads the changes of tables."""
-
-    def batches(self, use: ChangesInput) -> AsyncIterator[pa.RecordBatch]:
-        """Yield all columns of the changes, in key order."""
-
-    async def table(self, use: ChangesInput) -> pa.Table:
-        """Return the columns that the query uses."""
-
-
-class QueryRun:
+class QueryRun(msgspec.Struct, eq=False):
     """One run of a query."""
 
-    def __init__(
-        self,
-        parameters: Sequence[Datum],
-        txn: Transaction,
-        runner: StageRunner,
-        engine: QueryEngine,
-        *,
-        virtual_rows: VirtualRows | None = None,
-        given: Sequence[GivenTable] = (),
-        changes: ChangesReader | None = None,
-        statistics_of: StatisticsOf = nothing_known,
-        report: QueryReport | None = None,
-        count: Callable[[LeafPlan, int], None] = lambda *_: None,
-    ) -> None:
-        """Take what it needs beside its plan.
-
-        parameters: the statement's, then the statement values (`STATEMENT_VALUES`); virtual_rows: needed if the plan reads virtual tables;
-        given: tables that came with the statement; changes: needed if it reads changes of tables; report: is told what was done;
-        count: is told each leaf that has run, and the rows that it has read.
-        """
-        self._parameters = parameters
-        self._txn = txn
-        self._runner = runner
-        self._engine = engine
-        self._virtual_rows = virtual_rows
-        self._given = given
-        self._changes = changes
-        self._statistics_of = statistics_of
-        self._report, self._is_explained = report or QueryReport(), report is not None
-        self._count = count
+    parameters: Sequence[Datum]
+    """The statement's, then the statement values (`STATEMENT_VALUES`)."""
+    txn: Transaction
+    runner: StageRunner
+    engine: QueryEngine
+    virtual_rows: VirtualRows | None = None
+    """Needed if the plan reads virtual tables."""
+    given: Sequence[GivenTable] = ()
+    """Tables that came with the statement."""
+    changes: ChangeInputs | None = None
+    """Needed if the plan reads changes of tables."""
+    statistics_of: StatisticsOf = nothing_known
+    report: QueryReport = msgspec.field(default_factory=QueryReport)
+    is_explained: bool = False
+    """Whether the report also gets the engine's time and the sizes of its inputs."""
+    count: Callable[[LeafPlan, int], None] = lambda *_: None
+    """Is told each leaf that has run, and the rows that it has read."""
 
     async def result(self, plan: SelectPlan, strategy: Strategy | None = None) -> Result:
         """Run a plan; strategy: one that was chosen for it already.  Raises SqlErrors; of a streamed result the batches raise them."""
-        strategy = strategy or await choose_strategy(plan, self._parameters, self._runner, self._statistics_of)
+        strategy = strategy or await choose_strategy(plan, self.parameters, self.runner, self.statistics_of)
         if isinstance(strategy, StreamLeaf):
             return Result("SELECT", columns=plan.columns, batches=self._streamed(strategy))
-        if (use := streamed_changes(plan)) is not None and self._changes is not None:
-            return Result("SELECT", columns=plan.columns, batches=self._changes.batches(use))
+        if (use := streamed_changes(plan)) is not None and self.changes is not None:
+            return Result("SELECT", columns=plan.columns, batches=self.changes.batches(use))
         table = await self._table(plan, strategy)
         return Result("SELECT", columns=plan.columns, batches=batches_of(table), row_count=table.num_rows)
 
     async def _streamed(self, strategy: StreamLeaf) -> AsyncIterator[pa.RecordBatch]:
-        leaf, given = strategy.plan.leaves[0], 0
-        told = self._report.stage(leaf.input_name)
+        """Yield the batches of a leaf that computes the result, cut to LIMIT and OFFSET."""
+        plan, stage, limit, offset = strategy.plan, strategy.stage, strategy.limit, strategy.offset or 0
+        leaf, schema, given = plan.leaves[0], arrow_schema(plan.columns), 0
+        told = self.report.stage(leaf.input_name)
         try:
-            async with aclosing(stream_leaf(strategy, self._txn, self._runner, told)) as batches:  # type: ignore[type-var]
-                async for batch in batches:
-                    given += batch.num_rows
-                    yield batch
+            if limit != 0 and stage.scan.spans and strategy.keys_first is not None:
+                stage = await self._of_found_keys(stage, strategy.keys_first, told)
+            if limit == 0 or not stage.scan.spans:
+                return
+            async with aclosing(self.runner.run(stage, self.txn, told)) as stream:  # type: ignore[type-var]
+                async for batch in stream:
+                    rows = batch.slice(offset) if limit is None else batch.slice(offset).slice(0, limit - given)
+                    offset, given = max(offset - batch.num_rows, 0), given + rows.num_rows
+                    if rows.num_rows and not plan.columns:
+                        yield rows.select([])
+                    elif rows.num_rows:
+                        arrays = rows.columns
+                        if stage.sql is None:
+                            # The scan gives its columns in its own order, each once.
+                            arrays = [rows.column(value.name) for _, value in leaf.outputs or () if isinstance(value, ColumnRef)]
+                        yield pa.RecordBatch.from_arrays(_as_result(arrays, schema), schema=schema)
+                    if given == limit:
+                        return
         finally:
             # A fragment that is stopped early reports nothing.
-            self._count(leaf, max(told.rows_read, given))
+            self.count(leaf, max(told.rows_read, given))
+
+    async def _of_found_keys(self, stage: LeafStage, first: KeysFirst, report: StageReport) -> LeafStage:
+        """Find the keys of the matching rows, and return the stage that reads these rows alone; the stage itself if there are too many."""
+        rows, schema, found = rows_of(first.leaf.table), leaf_schema(first.leaf), list[bytes]()
+        async with aclosing(self.runner.run(first.stage, self.txn, report)) as batches:  # type: ignore[type-var]
+            async for batch in batches:
+                found += rows.keys_of(batch.cast(schema).columns)
+                if len(found) > first.keys_max:
+                    return stage
+        report.is_late_materialised = True
+        spans = tuple([point_span(key) for key in sorted(found)])
+        return msgspec.structs.replace(stage, scan=msgspec.structs.replace(stage.scan, spans=spans, bounds=()))
 
     async def _table(self, plan: SelectPlan, strategy: RunLocally | GatherLeaves) -> pa.Table:
         inputs = await self._virtual_inputs(plan)
-        inputs |= {use.input_name: _given_rows(use, self._given[use.place]) for use in plan.given}
+        inputs |= {use.input_name: _given_rows(use, self.given[use.place]) for use in plan.given}
         for changes in plan.changes:
-            assert self._changes is not None, "the caller of a query over changes reads them"
-            inputs[changes.input_name] = await self._changes.table(changes)
+            assert self.changes is not None, "the caller of a query over changes reads them"
+            inputs[changes.input_name] = await self.changes.table(changes)
         encoded = NOT_ENCODED
         if isinstance(strategy, RunLocally):
             scanned = await self._scan(strategy)
             if scanned is None:
                 strategy = await self._fallback(strategy, None, plan)
             else:
-                reduced = await reduce_scans(strategy.plan, self._parameters, scanned, self._engine)
+                reduced = await reduce_scans(strategy.plan, self.parameters, scanned, self.engine)
                 encoded = await _encode_groups(strategy.plan, reduced)
                 inputs |= encoded.tables
                 for leaf in strategy.plan.leaves:
                     if calls := strategy.calls.get(leaf.input_name):
-                        inputs[scan_name(leaf)] = await with_calls(inputs[scan_name(leaf)], calls, self._engine.threads)
-                printed = partial(local_sql, strategy.printed, self._parameters, encoded.tables, SELECTED, encoded=tuple(encoded.texts))
+                        inputs[scan_name(leaf)] = await with_calls(inputs[scan_name(leaf)], calls, self.engine.threads)
+                printed = partial(local_sql, strategy.printed, self.parameters, encoded.tables, SELECTED, encoded=tuple(encoded.texts))
         if isinstance(strategy, GatherLeaves):
             strategy, gathered = await self._gather(strategy, plan)
             inputs |= gathered
-            printed = partial(gateway_sql, strategy.plan, self._parameters)
+            printed = partial(gateway_sql, strategy.plan, self.parameters)
         for leaf in strategy.plan.leaves:
-            self._count(leaf, self._report.stage(leaf.input_name).rows_read)
+            self.count(leaf, self.report.stage(leaf.input_name).rows_read)
         begun = time.perf_counter()
-        table = await _run(self._engine, printed, inputs)
-        if self._is_explained:
-            self._report.is_local = isinstance(strategy, RunLocally)
-            self._report.engine_s = time.perf_counter() - begun
-            self._report.gathered_rows = {name: rows.num_rows for name, rows in inputs.items()}
-            self._report.gathered_bytes = sum(rows.nbytes for rows in inputs.values())
+        table = await _run(self.engine, printed, inputs)
+        if self.is_explained:
+            self.report.is_local = isinstance(strategy, RunLocally)
+            self.report.engine_s = time.perf_counter() - begun
+            self.report.gathered_rows = {name: rows.num_rows for name, rows in inputs.items()}
+            self.report.gathered_bytes = sum(rows.nbytes for rows in inputs.values())
         if not plan.columns:
             return table.select([])
         schema = arrow_schema(plan.columns)
         arrays = [encoded.result(place, array) for place, array in enumerate(table.columns)]
-        return tied(pa.Table.from_arrays(as_result(arrays, schema), schema=schema), table)
+        return tied(pa.Table.from_arrays(_as_result(arrays, schema), schema=schema), table)
 
     async def _scan(self, strategy: RunLocally) -> dict[str, pa.Table] | None:
         """Scan the tables of a query at this node; None if they are too large, or it has not all of them any more."""
         leaves = strategy.plan.leaves
-        told = [self._report.stage(leaf.input_name) for leaf in leaves]
-        bytes_max = self._engine.exchange_bytes_max
-        tables = await self._runner.read_local(strategy.scans, self._txn, bytes_max=bytes_max, reports=told)
+        told = [self.report.stage(leaf.input_name) for leaf in leaves]
+        bytes_max = self.engine.exchange_bytes_max
+        tables = await self.runner.read_local(strategy.scans, self.txn, bytes_max=bytes_max, reports=told)
         return None if tables is None else dict(zip(map(scan_name, leaves), tables, strict=True))
 
     async def _gather(self, strategy: GatherLeaves, plan: SelectPlan) -> tuple[GatherLeaves, dict[str, pa.Table]]:
         """Run the leaves, once more without a distributed join if that breaks off; say by which strategy they ran."""
-        spool = self._engine.spool()
+        spool = self.engine.spool()
         try:
-            gathered = await gather(strategy, self._parameters, self._txn, self._runner, spool, self._report)
+            gathered = await Gathering(strategy, self.parameters, self.txn, self.runner, spool, self.report).run()
         except (BroadcastTooLargeError, ExchangeBrokenError) as error:
-            strategy, spool = await self._fallback(strategy, error, plan), self._engine.spool()
-            gathered = await gather(strategy, self._parameters, self._txn, self._runner, spool, self._report)
-        self._report.bytes_in_files = spool.file_bytes
+            strategy, spool = await self._fallback(strategy, error, plan), self.engine.spool()
+            gathered = await Gathering(strategy, self.parameters, self.txn, self.runner, spool, self.report).run()
+        self.report.bytes_in_files = spool.file_bytes
         return strategy, gathered
 
     async def _fallback(self, failed: Strategy, error: Exception | None, plan: SelectPlan) -> GatherLeaves:
-        return await fallback(failed, error, plan, self._parameters, self._runner, self._statistics_of)
+        return await fallback(failed, error, plan, self.parameters, self.runner, self.statistics_of)
 
     async def _virtual_inputs(self, plan: SelectPlan) -> dict[str, pa.Table]:
         inputs: dict[str, pa.Table] = {}
         for virtual in plan.virtual:
-            assert self._virtual_rows is not None, "the caller of a query over virtual tables gives their rows"
+            assert self.virtual_rows is not None, "the caller of a query over virtual tables gives their rows"
             columns = [ResultColumn(engine_name, virtual.table.columns[position].type) for engine_name, position in virtual.columns]
-            rows = await self._virtual_rows(virtual.table, [position for _, position in virtual.columns])
+            rows = await self.virtual_rows(virtual.table, [position for _, position in virtual.columns])
             inputs[virtual.input_name] = pa.Table.from_batches([batch_of_rows(rows, columns)])
         return inputs
+
+
+def _as_result(arrays: list[pa.Array | pa.ChunkedArray], schema: pa.Schema) -> list[pa.Array | pa.ChunkedArray]:
+    """Cast the engine's arrays to the types of the result; they differ in width at most."""
+    return [array if array.type == field.type else array.cast(field.type) for array, field in zip(arrays, schema)]
 
 
 def _given_rows(use: GivenInput, given: GivenTable) -> pa.Table:

@@ -66,7 +66,8 @@ async def run_strategy(
         given=given or execution.session.inputs.tables,
         changes=ChangeInputs(execution),
         statistics_of=services.statistics.of,
-        report=report,
+        report=report or QueryReport(),
+        is_explained=report is not None,
         count=partial(_count_leaf, execution),
     )
     return await run.result(stages, strategy)

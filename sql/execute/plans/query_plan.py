@@ -7,8 +7,7 @@ Invariants:
 - A run takes only a tree whose assumptions about the parameters hold.  Another is planned beside it.
 """
 
-from collections.abc import AsyncGenerator, Callable, Coroutine, Sequence
-from contextlib import aclosing
+from collections.abc import Callable, Coroutine, Sequence
 from functools import cached_property, partial
 from operator import call
 from typing import Any, TypeAlias
@@ -23,7 +22,7 @@ from dsdb.sql.catalog.virtual.system_tables import is_virtual, shows_catalog
 from dsdb.sql.execute.engine_queries.select import batches_of
 from dsdb.sql.execute.operators.batching import Lockstep
 from dsdb.sql.execute.operators.engine import Trials, engine_result
-from dsdb.sql.execute.operators.engine_runs import gathered, row_parts, table_of
+from dsdb.sql.execute.operators.engine_runs import gathered, table_of
 from dsdb.sql.execute.operators.expressions import compile_awaited, compile_single_value
 from dsdb.sql.execute.operators.next_values import with_nextval, without_nextval
 from dsdb.sql.execute.operators.on_demand import CutPlan, RowsOnDemand, cut_plan
@@ -335,21 +334,3 @@ class QueryPlan:
         if not execution.is_alone or self.has_effects:
             return await self.table(execution)
         return await self.table(execution.within(execution.services.begin(read_ts=await execution.txn.read_timestamp())))
-
-    async def parts(self, execution: Execution) -> AsyncGenerator[list[Row], None]:
-        """Run it to its end, then yield its rows in parts.  So the caller may write between two parts without affecting the query."""
-        result = await self.result(execution)
-        if result.rows is not None:
-            yield result.rows
-            return
-        async with aclosing(row_parts(await table_of(result, execution), self.columns)) as parts:
-            async for part in parts:
-                yield part
-
-    async def rows(self, execution: Execution) -> list[Row]:
-        """Run it, and return its rows.  Raises OutOfMemoryError."""
-        rows: HeldRows[Row] = HeldRows("the rows that the statement reads need")
-        async with aclosing(self.parts(execution)) as parts:
-            async for part in parts:
-                rows.take(part)
-        return rows

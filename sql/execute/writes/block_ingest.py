@@ -46,51 +46,24 @@ SingleRows: TypeAlias = Callable[[Ordered], Awaitable[None]]
 """Stores rows that are in no block."""
 
 
-@asynccontextmanager
-async def open_blocks(
-    rows: TableRows,
-    block_writer: BlockWriter | None,
-    singles: SingleRows,
-    flush: Callable[[], Awaitable[None]],
-    spill_directory: Path,
-    *,
-    times_gathered: int = 1,
-    is_unique: bool = True,
-    deletes: bool = False,
-) -> AsyncIterator["BlockIngest"]:
-    """Begin to write blocks.  Without a `block_writer`, all rows go to `singles`.
+class BlockIngest:
+    """Sorts the changes of one index, and writes them as blocks.  Without a `block_writer`, all rows go to `singles`.
 
     flush: stores earlier writes of the transaction; times_gathered: how many times GATHER_ROWS are sorted together; is_unique: two rows
     with one key are an error, otherwise one of them is written; deletes: keys may be deleted.
     """
-    failed: Exception | None = None
-    async with trio.open_nursery() as nursery:
-        ingest = BlockIngest(rows, block_writer, singles, nursery, flush, spill_directory, times_gathered, is_unique, deletes)
-        try:
-            yield ingest
-        except (SqlError, PortError) as error:
-            # Raise it outside the nursery, which would wrap it in an ExceptionGroup.
-            failed = error
-        finally:
-            ingest.close()
-    if failed is not None:
-        raise failed
-
-
-class BlockIngest:
-    """Sorts the changes of one index, and writes them as blocks.  See `open_blocks`."""
 
     def __init__(
         self,
         rows: TableRows,
         block_writer: BlockWriter | None,
         singles: SingleRows,
-        nursery: trio.Nursery,
         flush: Callable[[], Awaitable[None]],
         spill_directory: Path,
-        times_gathered: int,
-        is_unique: bool,
-        deletes: bool,
+        *,
+        times_gathered: int = 1,
+        is_unique: bool = True,
+        deletes: bool = False,
     ) -> None:
         self._rows = rows
         self._gather_rows_max = bulk_limits.GATHER_ROWS * times_gathered
@@ -98,7 +71,6 @@ class BlockIngest:
         self._spill_directory = spill_directory
         self._block_writer = block_writer
         self._singles = singles
-        self._nursery = nursery
         self._is_unique, self._deletes = is_unique, deletes
         self._block_slots = trio.Semaphore(BLOCKS_IN_FLIGHT_MAX)
         self._holding = Holding()
@@ -114,6 +86,21 @@ class BlockIngest:
         self._runs: Runs | None = None
         self._may_spill = block_writer is not None or deletes
         """Whether rows may wait in the file."""
+
+    @asynccontextmanager
+    async def opened(self) -> AsyncIterator["BlockIngest"]:
+        """Let it write blocks in the background.  Its other methods need this context."""
+        failed: Exception | None = None
+        async with trio.open_nursery() as self._nursery:
+            try:
+                yield self
+            except (SqlError, PortError) as error:
+                # Raise it outside the nursery, which would wrap it in an ExceptionGroup.
+                failed = error
+            finally:
+                self._close_runs()
+        if failed is not None:
+            raise failed
 
     async def write(self, rows: pa.RecordBatch, action: RowAction = RowAction.INSERT) -> None:
         """Gather rows.  Write them when there are enough for some blocks.  Raises SqlErrors, PortError."""
@@ -168,7 +155,7 @@ class BlockIngest:
             ordered = await self._run_file_work(partial(of_span, self._rows, self._runs, span, drops_duplicates=not self._is_unique))
             if ordered.keys:
                 await self._write_sorted(ordered, sum(column.nbytes for column in ordered.columns))
-        self.close()
+        self._close_runs()
 
     async def _in_thread(self, work: Callable[[], T]) -> T:
         return work() if self._block_writer is None else await self._block_writer.run_in_thread(work)
@@ -180,8 +167,7 @@ class BlockIngest:
         except OSError as error:
             raise temporary_file_error("for sorting rows", error) from error
 
-    def close(self) -> None:
-        """Close the file of runs, if there is one."""
+    def _close_runs(self) -> None:
         runs, self._runs = self._runs, None
         if runs is not None:
             runs.close()

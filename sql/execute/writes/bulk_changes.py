@@ -21,7 +21,7 @@ import trio
 
 from dsdb.sql.catalog.descriptors import IndexState
 from dsdb.sql.execute.operators import bulk_limits
-from dsdb.sql.execute.writes.block_ingest import BlockIngest, open_blocks
+from dsdb.sql.execute.writes.block_ingest import BlockIngest
 from dsdb.sql.execute.writes.ordered_rows import Ordered, duplicate, values_of
 from dsdb.sql.session.context.execution import LOCKED_ROWS_MAX, Execution
 from dsdb.sql.table.column_changes import differing, only_columns
@@ -60,7 +60,7 @@ async def open_changes(
     async with AsyncExitStack() as opened:
         indexes = []
         for index in (writer.primary, *writer.secondary):
-            ingest = open_blocks(
+            ingest = BlockIngest(
                 index.rows,
                 execution.txn.block_writer(index.rows.layout),
                 partial(_write_singles, index, execution, reads_first),
@@ -70,7 +70,7 @@ async def open_changes(
                 is_unique=index.is_unique,
                 deletes=deletes or bool(index.moved_by(positions)),
             )
-            indexes.append(_IndexChanges(index, await opened.enter_async_context(ingest), positions))
+            indexes.append(_IndexChanges(index, await opened.enter_async_context(ingest.opened()), positions))
         yield TableChanges(writer.table.table_id, indexes, execution, had_flushed=execution.txn.has_flushed)
         for each in indexes:
             await each.ingest.finish()

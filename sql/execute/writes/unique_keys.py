@@ -75,20 +75,16 @@ async def _refuse(index: TableRows, entry: Row, txn: Transaction) -> NoReturn:
 
 
 async def _duplicates(index: TableRows, spans: Sequence[Span], execution: Execution) -> list[Row]:
+    """Return an entry of each span that has several."""
     found: list[Row] = []
     for begin in range(0, len(spans), SPANS_READ_MAX):
         some = spans[begin : begin + SPANS_READ_MAX]
         if execution.is_weak:
             await execution.get_unique(sorted([span.start for span in some]))
         with execution.txn.checked():
-            found += await duplicates_in(index, some, execution.txn)
+            scanned = await execution.txn.scan_many([SpanScan(span, 2) for span in some])
+        found += [index.decode(entries[0][1]) for entries in scanned if len(entries) > 1]
     return found
-
-
-async def duplicates_in(index: TableRows, spans: Sequence[Span], txn: Transaction) -> list[Row]:
-    """Return an entry of each span that has several."""
-    scanned = await txn.scan_many([SpanScan(span, 2, False) for span in spans]) if spans else []
-    return [index.decode(entries[0][1]) for entries in scanned if len(entries) > 1]
 
 
 async def all_duplicates(index: TableRows, txn: Transaction, *, limit: float = math.inf) -> list[Row]:

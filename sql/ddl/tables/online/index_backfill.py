@@ -24,7 +24,7 @@ from dsdb.sql.ddl.tables.online.chunks import ChunkRunner, in_thread, read_rows,
 from dsdb.sql.ddl.tables.online.violations import error_of_old_row
 from dsdb.sql.errors import UniqueViolationError
 from dsdb.sql.execute.operators import bulk_limits
-from dsdb.sql.execute.writes.block_ingest import open_blocks
+from dsdb.sql.execute.writes.block_ingest import BlockIngest
 from dsdb.sql.execute.writes.ordered_rows import Ordered, add_run, in_order, of_span
 from dsdb.sql.execute.writes.sorted_runs import Runs
 from dsdb.sql.ports.transactions import Transaction
@@ -113,7 +113,7 @@ async def _write_span(txn: Transaction, *, rows: TableRows, ordered: Ordered, se
     if writer is None or len(ordered.keys) < LOADED_ROWS_MIN:
         await singly(ordered)
         return
-    async with open_blocks(rows, writer, singly if is_block else _leave_out, txn.flush, services.engine.spill_directory) as blocks:
+    async with BlockIngest(rows, writer, singly if is_block else _leave_out, txn.flush, services.engine.spill_directory).opened() as blocks:
         await blocks.write_ordered(ordered, _size(ordered))
         await blocks.finish()
 
