@@ -15,7 +15,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from dsdb.sql.catalog.descriptors import IndexState
-from dsdb.sql.execute.writes.leaves import Leaves
+from dsdb.sql.execute.writes.routing import Leaves
 from dsdb.sql.execute.writes.steps import CompiledWrite
 from dsdb.sql.ports.stages import LeafStage
 from dsdb.sql.resources.slices import pause, slices

@@ -14,18 +14,28 @@ from typing import TypeAlias
 import pyarrow as pa
 
 from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.queries.from_clause import base_source
+from dsdb.sql.bind.queries.security_barriers import lift_policy_queries
+from dsdb.sql.bind.queries.whole_query import query_state
 from dsdb.sql.bind.writes.implied_writes import bind_load
 from dsdb.sql.bind.writes.target_table import WriteTarget
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.policies import INSERT
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.operators.engine_runs import row_parts
 from dsdb.sql.execute.operators.run import begin_run
 from dsdb.sql.execute.plans.compiler import compile_operator
-from dsdb.sql.execute.plans.row_policy import RowPolicy
 from dsdb.sql.execute.writes.bulk_changes import batches_of, open_changes
 from dsdb.sql.execute.writes.column_casts import BatchConverter, of_row
 from dsdb.sql.execute.writes.step_forms import Phase, WriteSteps
 from dsdb.sql.execute.writes.steps import CompiledWrite
+from dsdb.sql.ir.rewriting import with_queries
+from dsdb.sql.ir.scalars import Scalar
+from dsdb.sql.plan.assumptions import Assumptions
+from dsdb.sql.plan.tree.queries import plan_query
+from dsdb.sql.plan.tree.scalars import plan_scalar
+from dsdb.sql.plan.tree.scope import Executor, Options, Planning
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, rows_of_batch
 from dsdb.sql.rows.staged_import import NUMBER, staged_table
@@ -36,6 +46,25 @@ from dsdb.sql.types.sql_type import stored_type
 Batches: TypeAlias = AsyncGenerator[pa.RecordBatch, None]
 
 
+class _RowPolicy:
+    """The condition of the policies for INSERT, for a table whose policies concern the user.  Raises SqlErrors."""
+
+    def __init__(self, table: TableDescriptor, binder: StatementBinder) -> None:
+        self._state = query_state(binder.catalog, binder.database.database_id, binder.context)
+        source = base_source(self._state, table)
+        with binder.formats():
+            condition = self._state.row_policy(source, (INSERT,), of_new_rows=True)
+        assert condition is not None, "the caller has checked that the policies concern the user"
+        condition = with_queries(condition, lift_policy_queries(self._state))
+        self._condition, self.columns = condition, list(source.positions)
+
+    def planned(self, execution: Execution) -> Scalar:
+        """Return the condition, with plans for its sub-queries."""
+        options = Options(Executor.AUTO, execution.may_use_indexes(), False, execution.services.statistics.of, None)
+        scope = Planning([self._condition], self._state.sources, options, Assumptions(None), plan_query).scope()
+        return plan_scalar(self._condition, self.columns, scope)
+
+
 class Load:
     """A bound load of the columns at some positions.  changed: as for `bind_load`; such rows meet no policy.  Raises SqlErrors."""
 
@@ -43,7 +72,7 @@ class Load:
         self, target: WriteTarget, binder: StatementBinder, positions: Sequence[int], changed: Collection[int] | None = None
     ) -> None:
         self._columns = [target.table.columns[at] for at in positions]
-        self._policy = RowPolicy(target.table, binder) if changed is None and binder.access.is_filtered(target.table) else None
+        self._policy = _RowPolicy(target.table, binder) if changed is None and binder.access.is_filtered(target.table) else None
         self._bound = bind_load(target, binder, positions, changed=changed, policy_names=self._policy.columns if self._policy else ())
         self._compiled: tuple[CompiledWrite, WriteSteps] | None = None
 

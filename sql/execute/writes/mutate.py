@@ -38,8 +38,7 @@ from dsdb.sql.execute.operators.run import ALL, Run, with_counted
 from dsdb.sql.execute.writes.bulk_changes import batches_of
 from dsdb.sql.execute.writes.key_groups import KeySorter, keys_in_pieces
 from dsdb.sql.execute.writes.many_upserts import ManyUpserts, MovedKeyError
-from dsdb.sql.execute.writes.on_conflict import OnConflict
-from dsdb.sql.execute.writes.routed_conflicts import RoutedConflict
+from dsdb.sql.execute.writes.on_conflict import OnConflict, RoutedConflict
 from dsdb.sql.execute.writes.source_rows import SourceRows, is_in_memory
 from dsdb.sql.execute.writes.step_forms import ROW_BY_ROW_COST, Condition, WriteSteps
 from dsdb.sql.execute.writes.steps import CompiledWrite

@@ -30,9 +30,8 @@ from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.run import Run
 from dsdb.sql.execute.writes.column_casts import ColumnConverter, assignment
 from dsdb.sql.execute.writes.column_values import ColumnValues
-from dsdb.sql.execute.writes.leaves import Leaves
 from dsdb.sql.execute.writes.referring_rows import checking_lock
-from dsdb.sql.execute.writes.routing import Route, descended, within_bounds
+from dsdb.sql.execute.writes.routing import Leaves, Route, descended, within_bounds
 from dsdb.sql.execute.writes.step_forms import Batch, ColumnStep, Condition, Phase, RowCode, Rows, Scalars, WriteStep, WriteSteps
 from dsdb.sql.execute.writes.triggers import TableTriggers, compile_triggers
 from dsdb.sql.execute.writes.writing import Writing
