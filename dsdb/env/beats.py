@@ -39,7 +39,7 @@ async def sleep_until(deadline: float) -> None:
 
 
 async def wait_at_most(seconds: float, signal: Pending[None]) -> None:
-    """Wait until a Pending is settled, but only for a short time.  It is of no use afterwards.  Other tasks always get to run."""
+    """Wait for a Pending, for a short time.  The timeout may settle `signal`, so do not reuse it.  Other tasks always get to run."""
     if signal.is_settled:
         await trio.lowlevel.checkpoint()
     elif (poller := current_poller()) is None:

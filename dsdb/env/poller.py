@@ -3,7 +3,7 @@
     trio runs its tasks ─▶ poll: end of a turn ─▶ epoll ─▶ readers ─▶ end of the turn ─▶ timers ─┬▶ trio runs its tasks
                                                     ▲                                            │
                                                     └─ no task, deadline or other file is ready ─┘
-    end of a turn: woken tasks ─▶ soon calls ─▶ sends
+    end of a turn: woken tasks ─▶ deferred calls ─▶ sends
 
 In trio, a received message costs a task switch and a system call that registers the socket again.  Together they cost more than handling
 a small message.  The poller registers a socket once, edge-triggered, reads it, and hands the bytes to its reader
@@ -14,7 +14,7 @@ Where these do not exist, and in simulations, there is no poller, and tasks do t
 
 Invariants:
 - Callbacks run in trio's thread between two batches of tasks, and in no task.  They must not wait.
-- The loop never blocks while a woken task, a soon call or a buffered send is pending.
+- The loop never blocks while a woken task, a deferred call or a buffered send is pending.
 - A reader is called once per turn of the loop at most, so one busy socket cannot starve the others.
 """
 
@@ -53,7 +53,7 @@ RECEIVE_BYTES_MORE = 256 * 1024
 SESSIONS_TURN_S = 0.0001
 """With `answers_nodes_first`, no further session of a turn begins after this time, …"""
 WRITES_TURN_S = 0.003
-"""… or after this one while a soon call is pending, so that writes still share a turn of the Raft loop."""
+"""… or after this one while a deferred call is pending, so that writes still share a turn of the Raft loop."""
 
 
 _NO_OUTCOME: Any = None
@@ -170,7 +170,7 @@ class Poller:
         """Calls a function after the tasks or readers that run now, without their context variables.  It must not raise."""
         self._sends: deque[Callable[[], None]] = deque()
         self.send_soon = self._sends.append
-        """Calls a function that sends buffered bytes, after the soon calls.  It must not raise, and must not wake a task."""
+        """Calls a function that sends buffered bytes, after the deferred calls.  It must not raise, and must not wake a task."""
         self._timers: list[tuple[float, int, Pending[None]]] = [(math.inf, -1, Pending())]
         """A heap, by trio's time.  It is never empty."""
         self._timer_numbers = itertools.count()
@@ -226,7 +226,7 @@ class Poller:
             for file, flags in self._epoll.poll(0 if timeout < 0 or soon or woken or tasks or postponed else timeout, events_max):
                 if file not in watches:
                     others.append((file, flags))
-                elif self.answers_nodes_first and (watch := watches[file]).is_of_session():
+                elif self.answers_nodes_first and (watch := watches[file]).is_read_by_task():
                     postponed[watch] = postponed.get(watch, 0) | flags
                 else:
                     watches[file].notify(flags)
@@ -253,7 +253,7 @@ class Poller:
         self._finish_turn()
 
     def _finish_turn(self) -> None:
-        """Continue the woken tasks, make the soon calls, and send."""
+        """Continue the woken tasks, make the deferred calls, and send."""
         direct = self.direct
         if direct.woken:
             direct.run_woken()
@@ -316,7 +316,7 @@ class Watch:
         self._writer = current_task()
         await trio.lowlevel.wait_task_rescheduled(self._abort_write)
 
-    def is_of_session(self) -> bool:
+    def is_read_by_task(self) -> bool:
         """Say whether the reader is a task, as that of a session is.  Functions read the messages of nodes."""
         return self._take is None and self._reader is not None
 

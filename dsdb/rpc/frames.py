@@ -81,8 +81,8 @@ class FrameReader:
         """Gets the kind, method id, call id and payload of each frame.  The payload may be kept."""
         self.on_oneway_part: Callable[[], object] = lambda: None
         """Called when bytes have arrived that leave a one-way message incomplete."""
-        self.goes_on = True
-        """The result of `take` before the end of the stream.  `handle` may reset it."""
+        self.keeps_reading = True
+        """`handle` sets it to False to pause reading."""
         self.was_heard = True
         """Bytes have arrived since this was last reset."""
         self._rest = bytearray()
@@ -108,7 +108,7 @@ class FrameReader:
                 break
             self.handle(kind, method_id, call_id, bytes(data[payload_begin:end]))
             if end == size:
-                return self.goes_on
+                return self.keeps_reading
             begin = end
         self._rest += memoryview(data)[begin:]
         return self._wait_for_more(received)
@@ -122,7 +122,7 @@ class FrameReader:
             self._needed_bytes = 4 + length
             if kind == ONEWAY:
                 self.on_oneway_part()
-        return self.goes_on and bool(received)
+        return self.keeps_reading and bool(received)
 
     def feed(self, data: bytes | bytearray) -> list[Frame]:
         """Return the frames that these bytes complete, for a caller that has set no `handle`.  Raises FrameError."""

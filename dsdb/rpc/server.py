@@ -207,13 +207,13 @@ class _Connection:
             if self._tunnel is not None:
                 await self._serve_tunnel(*self._tunnel)
                 return
-            if self._frames.goes_on:
+            if self._frames.keeps_reading:
                 return
             while self._chunks:
                 upload, chunk = self._chunks.popleft()
                 with suppress(trio.BrokenResourceError):  # the consumer failed, and its error is on the way to the caller
                     await (upload.aclose() if chunk is None else upload.send(chunk))
-            self._frames.goes_on = True
+            self._frames.keeps_reading = True
 
     def _handle(self, kind: int, method_id: int, call_id: int, payload: bytes) -> None:
         """Handle a frame, and answer it if that needs no wait."""
@@ -265,7 +265,7 @@ class _Connection:
             self._upload, chunks = trio.open_memory_channel[bytes](CHUNKS_IN_FLIGHT_MAX)
             self._nursery.start_soon(self._serve_upload, handler, request, chunks, call_id)
         elif handler.method.kind is MethodKind.TUNNEL:
-            self._tunnel, self._frames.goes_on = (handler, request, call_id), False
+            self._tunnel, self._frames.keeps_reading = (handler, request, call_id), False
         else:
             raise FrameError(f"method {handler.method.name} does not take a frame of kind {kind}")
 
@@ -281,7 +281,7 @@ class _Connection:
             raise FrameError(f"a frame of kind {kind} is an answer, but nothing was asked")
         elif self._upload is not None:
             self._chunks.append((self._upload, payload if kind == FrameKind.CHUNK else None))
-            self._frames.goes_on = False
+            self._frames.keeps_reading = False
             if kind == FrameKind.END:
                 self._upload = None
 

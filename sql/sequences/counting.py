@@ -51,7 +51,7 @@ class Counting(msgspec.Struct, frozen=True, array_like=True):
         return islice(chain(values, chain.from_iterable(repeat(self._cycle()))), count) if self.is_cyclic else iter(values)
 
     def values(self, position: Position, count: int) -> list[int]:
-        """Return them as a list."""
+        """Return the next `count` values as a list."""
         return [*self.following(position, count)]
 
     def _cycle(self) -> range:

@@ -64,8 +64,9 @@ class Deadlines:
         return any(self._queues.values())
 
     def sweep(self, now: float) -> None:
-        """Fail the waiters whose time is over."""
-        for queue in self._queues.values():
-            while queue and (queue[0][0] <= now or queue[0][1].is_settled):
+        """Fail the waiters whose time is over.  Drop the settled ones, because a proposal holds its command's rows."""
+        for wait_s, queue in self._queues.items():
+            while queue and queue[0][0] <= now:
                 _, waiter, detail = queue.popleft()
                 waiter.fail(detail)
+            self._queues[wait_s] = deque([entry for entry in queue if not entry[1].is_settled])

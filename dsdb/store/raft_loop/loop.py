@@ -485,7 +485,7 @@ class RaftLoop:
         machine.begin_batch()
         last, is_last = 0, False
         while queue and not is_last:
-            # Counting the changes takes longer, and each has some bytes.
+            # A batch has fewer changes than bytes, so a small one needs no count of its changes.
             if batch.size_bytes > TURN_CHANGES and (batch.size_bytes > TURN_BYTES or len(batch) > TURN_CHANGES):
                 self._has_more = True
                 break

@@ -94,7 +94,9 @@ class CompiledTree:
 
         if self.trials is not None or self.in_engine is not None:
             return in_engine if self.trials is None else self.trials.rows
-        return partial(collect, self.whole) if (short := self.short) is None else lambda run: short(run, ALL)
+        if (short := self.short) is None:
+            return partial(collect, self.whole)
+        return lambda run: short(run, ALL)
 
     @cached_property
     def whole(self) -> Producer:
