@@ -564,8 +564,8 @@ class TxnReads(TxnWrites, eq=False):
             self._buffer.marks.remove(mark)
 
     @property
-    def newest(self) -> Self:
-        """The transaction itself, also through a `reader`."""
+    def unmarked(self) -> Self:
+        """The transaction itself, whose reads see all its writes.  A `reader` returns the transaction behind it."""
         return self
 
     def changes(

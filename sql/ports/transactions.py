@@ -240,7 +240,7 @@ class Transaction(Protocol):
         """
 
     @property
-    def newest(self) -> "Transaction":
+    def unmarked(self) -> "Transaction":
         """The transaction itself, whose reads see all its writes, also if this is a `reader`."""
 
     def changes(

@@ -31,13 +31,13 @@ FirstRows: TypeAlias = tuple[tuple[bytes, ...], tuple[bytes, ...], int, bool]
 BYTES_MAX = 8 << 20
 """A fuller cache is emptied."""
 ROWS_MAX, VALUE_BYTES_MAX = 256, 64 << 10
-"""Of one entry.  Beside more rows, the start of a scan costs little."""
+"""Limits of a scan whose rows are cached.  A longer scan spends most of its time on its rows, so the cache would save little."""
 SCANS_BEFORE = 3
-"""Scans towards one bound after which their rows are kept.  That costs as much as a few more."""
+"""The cache keeps rows after this many scans towards the same bound, because keeping them costs as much as a few scans."""
 SCANS_BETWEEN = 64
-"""Scans after which rows are kept again.  So spans that change often, and scans from random keys, waste little."""
+"""It keeps them again only after this many further scans.  This limits the cost of changing spans and of scans from random keys."""
 SCANS_FOR_HIT = 8
-"""A scan that the cache has served counts as so many of these."""
+"""Each cache hit shortens that wait by this many scans."""
 ROWS_AHEAD = 64
 """Rows that are kept of a scan with a lower limit.  The scans of a join often begin a little after each other."""
 COUNTED_MAX = 16_384

@@ -287,7 +287,7 @@ class LocalTransaction:
         return rows[:limit]
 
     @property
-    def newest(self):
+    def unmarked(self):
         return self
 
     def has_written_row(self, key: bytes) -> bool:

@@ -427,7 +427,7 @@ def bound_of_writes(
     """Return a lower bound for the writes (0 if `ts` is high enough), the timestamp of each key's newest version, and the first key that
     exists and must be absent.  Raises IntentConflict.
 
-    low: the oldest read that the caller compares with these timestamps.  They may be 0 instead of lying at or below it.
+    low: the oldest read that the caller compares with these timestamps.  A timestamp at or below `low` may be returned as 0.
     """
     absent = set(map(key_of, filter(_must_be_absent, writes)))
     states = dict(zip(keys, replica.rows.key_states(keys, min(low, before(ts)), absent)))

@@ -145,7 +145,7 @@ class ManyUpserts:
 
     async def _lock(self, proposed: pa.Table) -> None:
         """Lock the keys that will be inserted and the rows that will be updated, as they are at the resulting read timestamp."""
-        txn = self._execution.txn.newest
+        txn = self._execution.txn.unmarked
         for _ in range(SEARCHES_MAX):
             read_ts = await txn.read_timestamp()
             await lock_in_order(self._keys_to_lock(proposed), LockStrength.NO_KEY_UPDATE, self._execution)
@@ -158,7 +158,7 @@ class ManyUpserts:
         return self._update is not None and self._arbiters[0].is_primary
 
     async def _keys_to_lock(self, proposed: pa.Table) -> AsyncGenerator[list[bytes], None]:
-        txn, runner = self._execution.txn.newest, self._execution.services.runner
+        txn, runner = self._execution.txn.unmarked, self._execution.services.runner
         for arbiter in self._sought:
             async with aclosing(self._groups(proposed, arbiter)) as parts:
                 async for groups in parts:
@@ -188,7 +188,7 @@ class ManyUpserts:
 
     async def _existing(self, arbiter: IndexEntries, keys: list[bytes]) -> AsyncGenerator[StoredRows, None]:
         """Yield the rows that have some keys of an arbiter.  For DO NOTHING, only their places count."""
-        txn, runner = self._execution.txn.newest, self._execution.services.runner
+        txn, runner = self._execution.txn.unmarked, self._execution.services.runner
         async with aclosing(stored_rows(arbiter.rows, keys, runner, txn, keys_only=self._update is None)) as parts:
             if arbiter.is_primary or self._update is None:
                 async for stored in parts:

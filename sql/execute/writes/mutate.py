@@ -253,7 +253,7 @@ class _Mutation:
     async def _by_columns(self, found: pa.Table, writing: Writing) -> None:
         write, execution = self._write, writing.run.execution
         choices = await (self._merge_choices if write.command == MERGE else self._first_of_each_row)(found, writing)
-        if self._only_inserts and write.is_statement and execution.txn is execution.txn.newest:
+        if self._only_inserts and write.is_statement and execution.txn is execution.txn.unmarked:
             # Like COPY, a long load delays no schema change.
             await execution.check_and_release_catalog()
         async with writing.by_columns(deletes=write.deletes):

@@ -162,7 +162,7 @@ class OnConflict:
         left = [at for at, own in enumerate(keys) if taken.isdisjoint(own)]
         arbiters, kept = list(map(ExclusionArbiter, self._exclusions)), list[int]()
         for arbiter in arbiters:
-            await arbiter.read([rows[at] for at in left], writing.run.execution.txn.newest, writing.run.execution)
+            await arbiter.read([rows[at] for at in left], writing.run.execution.txn.unmarked, writing.run.execution)
         for number, at in enumerate(left):
             if taken.isdisjoint(keys[at]) and not any(arbiter.refuses(number) for arbiter in arbiters):
                 taken.update(keys[at])
@@ -186,13 +186,13 @@ class OnConflict:
         if self._is_by_primary:
             existing = await self._rows_at([*wanted], execution, is_locking and updates)
             return dict(zip(existing, existing)), existing
-        owners = await _owners(wanted, execution.txn.newest)
+        owners = await _owners(wanted, execution.txn.unmarked)
         found = sorted(set(filter(None, owners.values())))
         return owners, await self._rows_at(found, execution, is_locking) if updates and found else {}
 
     async def _rows_at(self, keys: list[bytes], execution: Execution, is_locking: bool, absent: Sequence[bytes] = ()) -> dict[bytes, Row]:
         """Return the newest rows at some primary keys.  absent: further keys to lock."""
-        txn, stored = execution.txn.newest, await execution.get_for_update([*keys, *absent]) if is_locking else None
+        txn, stored = execution.txn.unmarked, await execution.get_for_update([*keys, *absent]) if is_locking else None
         if stored is None or txn is not execution.txn:
             stored = await txn.get(keys)
         return dict(zip(compress(keys, stored), map(self._target.rows.decode, filter(None, stored))))
@@ -204,7 +204,7 @@ class OnConflict:
 
         So DO NOTHING does not hold up the users of an existing row, and DO UPDATE locks a row before its entries, as other writes do.
         """
-        txn = execution.txn.newest
+        txn = execution.txn.unmarked
         for _ in range(SEARCHES_MAX):
             with txn.unrecorded():
                 owners = await _owners(wanted, txn)

@@ -12,7 +12,7 @@ cannot exist are left to the commit in a block too: a hidden row id, and a key t
 
 Invariants:
 - Two rows that claim the same unique key raise 23505.
-- Under a `Snapshot`, operators see the rows as they were before the statement.  Constraints read `Transaction.newest`.
+- Under a `Snapshot`, operators see the rows as they were before the statement.  Constraints read `Transaction.unmarked`.
 - A row is replaced or deleted only as it is stored, so its index entries are those of the old row.  If a nested statement has changed it
   since the source was read, the write fails with 27000.
 """
@@ -282,7 +282,7 @@ class Writing(msgspec.Struct, eq=False):
         rows = self.writer.rows
         for begin in range(0, len(olds), CHECKED_KEYS_MAX):
             some = olds[begin : begin + CHECKED_KEYS_MAX]
-            for old, stored in zip(some, await self.run.execution.txn.newest.get(list(map(rows.key, some)))):
+            for old, stored in zip(some, await self.run.execution.txn.unmarked.get(list(map(rows.key, some)))):
                 if stored is None or rows.value(rows.decode(stored)) != rows.value(old):
                     verb = "deleted" if self.deleted_count and self.writes.get(rows.key(old), b"") is None else "updated"
                     raise TriggeredChangeError(

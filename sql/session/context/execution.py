@@ -247,11 +247,11 @@ class Execution(msgspec.Struct, eq=False):
     async def get_unique(self, keys: Sequence[bytes], strength: LockStrength = LockStrength.NO_KEY_UPDATE) -> list[bytes | None]:
         """Read keys of unique indexes for a constraint.  Below SERIALIZABLE, lock them first, and return the newest rows."""
         if not self.is_weak:
-            return await self.txn.newest.get(keys)
+            return await self.txn.unmarked.get(keys)
         self.unique_keys_locked += len(keys)
         with self.txn.checked():
             if self.unique_keys_locked > LOCKED_ROWS_MAX:
-                return await self.txn.newest.get(keys)
+                return await self.txn.unmarked.get(keys)
             return [value for _, value in await self.lock(keys, strength=strength)]
 
     def note_edited(self, editor: CatalogEditor) -> None:
