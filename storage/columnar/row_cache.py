@@ -42,7 +42,7 @@ NEIGHBOURS_MAX = 256
 MISSES_BEFORE = 8
 """Reads of single neighbours after which all are loaded."""
 NEIGHBOUR_BYTES_MAX = 1024
-"""The neighbours of a larger row are not loaded."""
+"""A larger row does not load its neighbours, and is not kept as one."""
 COUNTED_MAX = 4096
 """Groups of neighbours whose misses are counted; beyond that the counts start again."""
 _ENTRY_BYTES, _INTENT_BYTES = 220, 400
@@ -110,7 +110,8 @@ class RowCache:
             # The read does not need these rows, so it must not fail for them.
             with suppress(CorruptionError):
                 keys = point_reads.keys_around(self._blocks, key, prefix_span(key[:-1]), NEIGHBOURS_MAX)
-                self._keep(point_reads.newest(self._blocks, sorted(set(keys).difference(self._recent).difference(self._older))))
+                loaded = point_reads.newest(self._blocks, sorted(set(keys).difference(self._recent).difference(self._older)))
+                self._keep({other: state for other, state in loaded.items() if len(state.value or b"") <= NEIGHBOUR_BYTES_MAX})
 
     def _keep(self, states: Mapping[bytes, Newest]) -> None:
         """Add keys that are not cached, and drop others if the cache is full."""

@@ -155,6 +155,16 @@ def test_neighbours_and_scanned_spans_need_no_seek_while_others_change(monkeypat
     assert table.cached.first_rows(Span(KEYS[0], KEYS[7]), view, True, 2, 999, False)[0] == (KEYS[6], KEYS[5])
 
 
+def test_large_neighbours_are_not_cached(monkeypatch):
+    monkeypatch.setattr(row_cache, "NEIGHBOUR_BYTES_MAX", len(codec.encode((0,))))
+    table, large = CachedTable(), codec.encode((7,)) * 2
+    table.load(range(12))
+    table.write(lambda _, batch: mvcc.put(batch, KEYS[7], table.tick(), large))
+    table.cached.newest(KEYS[:1])
+    table.cached.newest(KEYS[5:6])
+    assert [state is not None for state in table.row_cache.peek(KEYS[6:9])] == [True, False, True]
+
+
 def test_a_series_of_scans_from_ascending_keys_reads_ahead_and_random_ones_seldom_do(monkeypatch):
     monkeypatch.undo()
     table, scans = CachedTable(), []
