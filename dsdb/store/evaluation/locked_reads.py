@@ -83,26 +83,15 @@ def read_locked(replica: Replica, request: LockedReadRequest, locked: Sequence[b
     if not keys:
         return LockedReadReply(ts, (None,) * len(request.keys), tuple(locked), is_borrowed=is_borrowed)
     check_served(replica, keys)
-    newest, values, has_intents = newest_values(replica, keys, ts, request.attempt, is_sharing)
+    newest, values = read_newest(replica, keys, ts, request.attempt, is_sharing, at_ts=not (request.write_modes or is_borrowed))
+    if values is None:
+        return NewerReply(newest)
     if request.write_modes:
         return LockedReadReply(ts, (None,) * len(request.keys), tuple(locked), newest=newest)
-    threshold = replica.machine.state.threshold
     if is_borrowed:
-        ts = max(ts, newest, threshold)
+        ts = max(ts, newest, replica.machine.state.threshold)
         # The commit reads a present key again (rule 38).  An entry for it would only bump the writers of the row.
         replica.cache.note_keys([key for key, value in zip(keys, values) if value is None] if is_sharing else keys, ts, request.attempt)
-    elif is_sharing and (has_intents or newest > ts):
-        at_ts = evaluate.read_keys(replica, keys, ts, request.attempt, None)
-        if any((old is None) != (new is None) for old, new in zip(at_ts, values)):
-            return NewerReply(newest)
-        values = at_ts
-    elif newest > ts:
-        return NewerReply(newest)
-    elif ts < threshold:
-        raise KvError(BelowThreshold(threshold))
-    else:
-        # The newest version of every key lies at or below `ts`, so it is the one at `ts`.
-        replica.cache.note_keys(keys, ts, request.attempt)
     found = tuple(values if keys is request.keys else map(dict(zip(keys, values)).get, request.keys))
     sent = first_values(found) if request.may_cut and len(found) > 1 else found
     return LockedReadReply(ts, sent, tuple(locked[: len(sent)]), is_borrowed=is_borrowed)
@@ -127,12 +116,13 @@ def free_further(replica: Replica, request: LockedReadRequest, ts: Timestamp) ->
     return keys, max([in_blocks, *[state.ts for key, state in states.items() if key <= keys[-1]]])
 
 
-def newest_values(
-    replica: Replica, keys: Sequence[bytes], ts: Timestamp, attempt: AttemptId, is_sharing: bool
-) -> tuple[Timestamp, list[bytes | None], bool]:
-    """Return the timestamp of the newest version of some keys, their newest values, and whether they may have intents.
+def read_newest(
+    replica: Replica, keys: Sequence[bytes], ts: Timestamp, attempt: AttemptId, is_sharing: bool, *, at_ts: bool = True
+) -> tuple[Timestamp, list[bytes | None] | None]:
+    """Return the timestamp of the newest version of keys (ascending) that the replica serves, and their values.
 
-    is_sharing: for a lock FOR KEY SHARE.  Raises Blocked, IntentConflict, KvError.
+    is_sharing: for a lock FOR KEY SHARE.  at_ts: record the read at `ts`, or return no values if a newer version matters to the lock.
+    Otherwise return the newest values, and record nothing.  Raises Blocked, IntentConflict, KvError.
     """
     # Wait also for a write above `ts`: after it, this read would have to be repeated.
     if (latch := replica.latches.blocking_keys(keys, MAX_TIMESTAMP)) is not None:
@@ -168,4 +158,14 @@ def newest_values(
         met = provisional.foreign_at([key for key, value in zip(keys, values) if value is None], attempt)
     if met:
         raise IntentConflict(met, ts, is_write=True)
-    return newest, values, has_intents
+    if not at_ts:
+        return newest, values
+    if is_sharing and (has_intents or newest > ts):
+        older = evaluate.read_keys(replica, keys, ts, attempt, None)
+        return newest, None if any((old is None) != (new is None) for old, new in zip(older, values)) else older
+    if newest > ts:
+        return newest, None
+    if ts < replica.machine.state.threshold:
+        raise KvError(BelowThreshold(replica.machine.state.threshold))
+    replica.cache.note_keys(keys, ts, attempt)
+    return newest, values

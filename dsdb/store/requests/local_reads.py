@@ -6,6 +6,7 @@
 Invariants:
 - A call never waits and never fails.  A request meets the same obstacle, and waits for it or reports it.
 - A call that returns None has taken no lock.  It may have recorded reads, which can only bump a writer.
+- A range counts only the calls that it has served as load, because a request follows the others.
 - The index of replicas may be out of date, because each call checks the descriptor of the replica that it finds.
 """
 
@@ -23,7 +24,7 @@ from dsdb.storage.timestamp import Timestamp
 from dsdb.storage.versions import View
 from dsdb.store.concurrency.lock_table import Hold
 from dsdb.store.evaluation.evaluate import EvaluationBlocked, read_keys, scan_span
-from dsdb.store.evaluation.locked_reads import newest_values
+from dsdb.store.evaluation.locked_reads import read_newest
 from dsdb.store.replica.replica import Replica
 from dsdb.store.shared.context import StoreContext
 
@@ -71,7 +72,7 @@ class LocalReads:
                 yield replica.descriptor
 
     def _serving(self, key: bytes) -> Replica | None:
-        """Return the replica that serves a key at this moment, and count a request there."""
+        """Return the replica that serves a key at this moment."""
         place = bisect_right(self._starts or self._index(), key)
         replica = self._ordered[place]
         if replica is None or not replica.holds_lease(self._now()):
@@ -79,7 +80,6 @@ class LocalReads:
         descriptor = replica.machine.state.descriptor
         if not descriptor.start_key <= key < descriptor.end_key:
             return None
-        replica.requests += 1
         self._context.requests += 1
         if replica.load is None:
             self._context.to_measure.add(replica.range_id)
@@ -89,19 +89,21 @@ class LocalReads:
         """Read a few keys, in any order and in any ranges, as a ReadRequest does."""
         if (replica := self._serving(min(keys))) is None:
             return None
-        end = replica.machine.state.descriptor.end_key
-        own = keys if max(keys) < end else list(filter(end.__gt__, keys))
-        if replica.sample is not None:
-            replica.sample.note_keys(own)
+        own, end, found = keys, replica.machine.state.descriptor.end_key, None
+        if max(keys) >= end:
+            # The later ranges come first, so that no key is read unless this store serves them all.
+            own, others = list(filter(end.__gt__, keys)), list(filter(end.__le__, keys))
+            if (rest := self.read(others, ts, attempt, sequence)) is None:
+                return None
+            found = dict(zip(others, rest))
         try:
             values = read_keys(replica, own, ts, attempt, sequence)
         except _OBSTACLES:
             return None
-        if own is keys:
-            return values
-        others = list(filter(end.__le__, keys))
-        rest = self.read(others, ts, attempt, sequence)
-        return None if rest is None else list(map(dict(zip([*own, *others], values + rest)).__getitem__, keys))
+        replica.requests += 1
+        if replica.sample is not None:
+            replica.sample.note_keys(own)
+        return values if found is None else list(map((found | dict(zip(own, values))).__getitem__, keys))
 
     def scan(
         self, span: Span, ts: Timestamp, attempt: AttemptId | None, sequence: int | None, rows_max: int, reverse: bool, only_keys: bool
@@ -110,30 +112,32 @@ class LocalReads:
         replica = self._serving(span.start)
         if replica is None or replica.machine.state.descriptor.end_key < span.end:
             return None
-        if replica.sample is not None:
-            replica.sample.note_scan(span, rows_max, reverse)
         config, view = self._context.config, View(ts, attempt, replica.passable, replica.committed, sequence)
         rows_max = min(rows_max, config.scan_rows_max)
         try:
-            return scan_span(replica, span, attempt, view, rows_max, config.scan_read_bytes_max, reverse, only_keys)[0]
+            reply, _ = scan_span(replica, span, attempt, view, rows_max, config.scan_read_bytes_max, reverse, only_keys)
         except _OBSTACLES:
             return None
+        replica.requests += 1
+        if replica.sample is not None:
+            replica.sample.note_scan(span, rows_max, reverse)
+        return reply
 
     def lock(
         self, keys: Sequence[bytes], ts: Timestamp, attempt: AttemptId, start_ts: Timestamp, mode: LockMode, savepoint: int
     ) -> list[bytes | None] | None:
-        """Lock and read free keys (ascending) of one range whose newest versions lie at or below `ts`, as a LockedReadRequest does."""
-        replica, is_sharing = self._serving(keys[0]), mode is _KEY_SHARE
+        """Lock and read free keys (ascending) of one range at `ts`, as a LockedReadRequest does."""
+        replica = self._serving(keys[0])
         if replica is None or replica.machine.state.descriptor.end_key <= keys[-1] or not replica.locks.is_free_for(attempt, keys, mode):
             return None
-        if replica.sample is not None:
-            replica.sample.note_keys(keys)
         try:
-            newest, values, has_intents = newest_values(replica, keys, ts, attempt, is_sharing)
+            _, values = read_newest(replica, keys, ts, attempt, mode is _KEY_SHARE)
         except _OBSTACLES:
             return None
-        if newest > ts or ts < replica.machine.state.threshold or (has_intents and is_sharing):
+        if values is None:
             return None
-        replica.cache.note_keys(keys, ts, attempt)
         replica.locks.lock_free(keys, Hold((start_ts, attempt), mode, savepoint, self._now(), None, True))
+        replica.requests += 1
+        if replica.sample is not None:
+            replica.sample.note_keys(keys)
         return values

@@ -136,7 +136,7 @@ class RequestServer:
         start = self._starters.get(type(request))
         if start is None and not isinstance(request, _SERVED_AT_ONCE):
             return None
-        replica = self.replica(request.range_id, request)
+        replica = self.replica(request.range_id)
         started: Started = None
         try:
             if start is not None:
@@ -160,6 +160,8 @@ class RequestServer:
             raise self._context.on_unreadable(request.range_id, error) from error
         if started is None:
             replica.requests -= 1  # `serve` counts it again
+        elif replica.sample is not None:
+            replica.sample.note(request)
         return started
 
     async def serve(self, request: Request) -> Reply:

@@ -232,8 +232,8 @@ class TxnLocks(msgspec.Struct, eq=False):
     """Start of the transaction.  The first lock sets it, and later attempts inherit it."""
     _noted: dict[bytes, None] = {}
     """The first PASSED_KEYS_MAX keys or more that it has asked for in each range, in this order.  They lead to the locks after a split."""
-    _crowded: dict[RangeId, tuple[int, bytes]] = {}
-    """Once it has so many keys in all: for each range that it asks, the number of noted keys, and the lowest key."""
+    _counts_by_range: dict[RangeId, tuple[int, bytes]] = {}
+    """For each range, the number of noted keys and the lowest key.  Empty until the attempt has asked for PASSED_KEYS_MAX keys."""
     is_large: bool = False
     """It has asked for more locks in a range than it has noted."""
     final_ts: Timestamp | None = None
@@ -459,8 +459,8 @@ class TxnLocks(msgspec.Struct, eq=False):
         count = 0
         if len(self._noted) + len(keys) > PASSED_KEYS_MAX:
             range_id, first_keys = entry.desc.range_id, islice(self._noted, PASSED_KEYS_MAX)
-            count, lowest = self._crowded.get(range_id) or (len(entry.keys_among(sorted(first_keys))), keys[0])
-            self._crowded[range_id] = count + len(set(keys).difference(self._noted)), min(lowest, keys[0])
+            count, lowest = self._counts_by_range.get(range_id) or (len(entry.keys_among(sorted(first_keys))), keys[0])
+            self._counts_by_range[range_id] = count + len(set(keys).difference(self._noted)), min(lowest, keys[0])
         is_noted = count < PASSED_KEYS_MAX or all(map(self._noted.__contains__, keys))
         self.is_large = self.is_large or not is_noted
         self._note(keys if is_noted else (), mode, savepoint)
@@ -472,7 +472,7 @@ class TxnLocks(msgspec.Struct, eq=False):
 
     def keys_besides(self, written: Container[bytes]) -> list[bytes]:
         """Return the noted keys (ascending) that are not written.  The outcome of a commit follows only written keys through a split."""
-        keys = {*self._noted, *[lowest for _, lowest in self._crowded.values()]} if self._crowded else self._noted
+        keys = {*self._noted, *[lowest for _, lowest in self._counts_by_range.values()]} if self._counts_by_range else self._noted
         return sorted(filterfalse(written.__contains__, keys))
 
     async def _ask(self, entry: CachedRange, request: LockedReadRequest, timeout_s: float | None) -> Reply:
@@ -484,8 +484,6 @@ class TxnLocks(msgspec.Struct, eq=False):
 
         deadline_s = max(self._sender.budget_s, 2 * WAIT_S)
         first = router.begin_at(entry, request if left_s >= WAIT_S else replace(request, wait_s=left_s), deadline_s)
-        if first is not None and not isinstance(first.answer, Pending):
-            return first.answer
 
         def make(desc: RangeDescriptor) -> LockedReadRequest:
             if left_s >= WAIT_S and desc.range_id == request.range_id:
@@ -565,7 +563,7 @@ class TxnLocks(msgspec.Struct, eq=False):
         if not self._noted:
             return
         keys = self.noted_keys() if unreleased is None else unreleased
-        self._noted, self._crowded, self.granted = {}, {}, {}
+        self._noted, self._counts_by_range, self.granted = {}, {}, {}
         for key, released in self._heartbeats.end(self, keys).items():
             # A write shall not take longer because its foreign keys have locked parents.
             if released not in self._unlocking and (unreleased is None or self.is_large or key in self._strong):

@@ -1,11 +1,14 @@
 """Reads by plain calls return what requests would, or leave the read to a request."""
 
+import random
+
 import trio
 
 from dsdb.kv.ids import RangeId
 from dsdb.kv.lock_requests import LockMode
-from dsdb.kv.requests import BumpReply, SplitRequest, Write
+from dsdb.kv.requests import BumpReply, ReadRequest, SplitRequest, Write
 from dsdb.storage.keys import Span
+from dsdb.store.load.key_sample import KeySample
 from tests.store.requests.test_store_requests import TABLES, A, B, C, Desk, on_one_store
 
 
@@ -52,5 +55,47 @@ def test_calls_follow_a_split() -> None:
         assert local.lock([A, C], ts, attempt, ts, LockMode.UPDATE, 0) is None
         assert local.lock([B, C], ts, attempt, ts, LockMode.UPDATE, 0) == [None, b"c"]
         assert [range_id for range_id, _ in desk.store.locks()] == [8, 8]
+
+    on_one_store(body)
+
+
+def test_a_read_of_keys_beyond_the_served_ranges_reads_none(monkeypatch) -> None:
+    async def body(desk: Desk) -> None:
+        local, attempt = desk.store.local_reads, desk.cluster.new_attempt()
+        await desk.store.serve(desk.commit(Write(A, b"a"), Write(B, b"b")))
+        await desk.store.serve(SplitRequest(TABLES, B, RangeId(8)))
+        await desk.cluster.wait_leaseholder(RangeId(8))
+        left, right = desk.store._replicas[TABLES], desk.store._replicas[RangeId(8)]
+        before = left.requests, left.read_bytes
+        with monkeypatch.context() as patch:
+            holds_lease = type(right).holds_lease
+            patch.setattr(type(right), "holds_lease", lambda replica, now: replica is not right and holds_lease(replica, now))
+            # The end of a range is the first key of the next one.
+            assert local.read([A, B], desk.now(), attempt, None) is None
+            assert local.read([C, A], desk.now(), attempt, None) is None
+            assert (left.requests, left.read_bytes) == before
+            assert local.read([A], desk.now(), attempt, None) == [b"a"]
+
+    on_one_store(body)
+
+
+def test_only_the_try_that_is_served_counts_as_load() -> None:
+    async def body(desk: Desk) -> None:
+        local, attempt, replica = desk.store.local_reads, desk.cluster.new_attempt(), desk.store._replicas[TABLES]
+        disk = desk.cluster.disks[desk.store.identity.store_id]
+        await desk.store.serve(desk.commit(Write(A, b"old")))
+        disk.hold()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(desk.store.serve, desk.commit(Write(A, b"new")))
+            await trio.sleep(0.01)
+            ts, before, replica.sample = desk.now(), replica.requests, KeySample(random.Random(0))
+            assert local.read([A], ts, attempt, None) is None
+            assert local.scan(Span(A, C), ts, attempt, None, 10, False, False) is None
+            assert local.lock([A], ts, attempt, ts, LockMode.UPDATE, 0) is None
+            assert desk.store.try_start(ReadRequest(TABLES, (A,), ts, attempt)) is None
+            assert (replica.requests - before, len(replica.sample)) == (0, 0)
+            assert local.read([B], ts, attempt, None) == [None]
+            assert (replica.requests - before, len(replica.sample)) == (1, 1)
+            disk.let_go()
 
     on_one_store(body)
