@@ -133,7 +133,7 @@ class BackupSchedules(JobRunner[BackupSchedule]):
         try:
             owner = catalog.role_by_id(schedule.owner_id)
         finally:
-            self._services.catalogs.release(catalog)
+            self._services.catalogs.release(catalog.edition)
         if owner is None:
             raise UndefinedObjectError("the owner of the schedule was dropped")
         session = SessionState(database=schedule.database, user=owner.name)

@@ -142,6 +142,8 @@ class NodeLease:
         """Is set, and replaced, with each new edition."""
         self._users: list[int] = []
         """The edition of each running statement."""
+        self.release: Callable[[int], None] = self._users.remove
+        """Ends a statement's use of an edition."""
         self._expirations: dict[int, Timestamp] = {}
         """Edition → end of its lease, of the earlier editions that may be in use under an unexpired lease."""
         self._row: LeaseRow | None = None
@@ -190,10 +192,6 @@ class NodeLease:
         while (catalog := self.acquire_nowait()) is None:
             await self.renew()
         return catalog
-
-    def release(self, catalog: Catalog) -> None:
-        """End a statement's use of a catalogue."""
-        self._users.remove(catalog.edition)
 
     def resume(self, catalog: Catalog) -> bool:
         """Take a given version, such as one that was released for a while.  Return False if it is outdated and must not be used."""

@@ -71,7 +71,7 @@ async def find_types(services: Services, session: SessionState, oids: Sequence[i
     try:
         return _types(session.temporary.shown_in(held), session, oids)
     finally:
-        catalogs.release(held)
+        catalogs.release(held.edition)
 
 
 def _types(catalog: Catalog, session: SessionState, oids: Sequence[int]) -> list[SqlType]:

@@ -307,7 +307,7 @@ class StatementExecutor:
             if error.sqlstate[:2] not in CATALOG_ERROR_CLASSES or not await catalogs.has_expired(held):
                 raise
         finally:
-            catalogs.release(held)
+            catalogs.release(held.edition)
         await catalogs.renew()
         return await self.describe(session, statement, types)
 

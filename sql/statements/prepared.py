@@ -164,7 +164,7 @@ async def _arguments(
         bound = [bind_argument(node, number, type_, binder) for number, (node, type_) in enumerate(zip(call.arguments, wanted), start=1)]
     finally:
         if held is not None:
-            services.catalogs.release(held)
+            services.catalogs.release(held.edition)
     began = services.now()
     now = began if transaction is None else transaction.now
     given = [parameter.value for parameter in parameters]

@@ -417,7 +417,7 @@ class SchemaClients:
             if await txn.read_timestamp() <= catalog.lease_expiration:
                 raise
         finally:
-            leases.release(catalog)
+            leases.release(catalog.edition)
 
     async def check(self, nodes: list[Node]) -> None:
         """Check everything after all clients have stopped.  Raises Violation."""

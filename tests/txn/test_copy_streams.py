@@ -66,7 +66,7 @@ async def key_of(cluster: Cluster, number: int) -> bytes:
     """Return the key of a row of table t."""
     catalogs = cluster.of(cluster.hosts[0]).executor._services.catalogs
     catalog = await catalogs.acquire()
-    catalogs.release(catalog)
+    catalogs.release(catalog.edition)
     [table] = [table for database in catalog.databases() for table in catalog.tables(database.database_id) if table.name == "t"]
     return rows_of(table).key_of([number])
 

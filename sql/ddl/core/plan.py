@@ -191,7 +191,7 @@ async def wait_for_change(table: TableDescriptor, execution: Execution, give_up_
     catalogs, polls = execution.services.catalogs, 0
     while True:
         catalog = await catalogs.acquire()
-        catalogs.release(catalog)
+        catalogs.release(catalog.edition)
         found = catalog.table_by_id(table.table_id)
         if found is None or table.pending[0].job_id not in [pending.job_id for pending in found.pending]:
             return

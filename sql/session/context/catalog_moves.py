@@ -105,7 +105,7 @@ def _move(execution: Execution, newest: Catalog) -> None:
     if not attempt.is_waiting:
         catalogs = execution.services.catalogs
         catalogs.resume(newest)
-        catalogs.release(held)
+        catalogs.release(held.edition)
     if not attempt.left:
         left = [HeldVersion(held, MIN_TIMESTAMP, newest.known_from)]
     else:

@@ -213,7 +213,7 @@ class Execution(msgspec.Struct, eq=False):
         if not self.holds_catalog:
             return await waiting
         catalogs, attempt = self.services.catalogs, self.attempt
-        catalogs.release(attempt.leased)
+        catalogs.release(attempt.leased.edition)
         attempt.is_waiting, is_present = True, False
         try:
             found = await waiting
@@ -293,7 +293,7 @@ class Execution(msgspec.Struct, eq=False):
         """Release the catalogue: at the end of the statement, or before a schema change that would wait for it."""
         if self.holds_catalog:
             self.holds_catalog = False
-            self.services.catalogs.release(self.attempt.leased)
+            self.services.catalogs.release(self.attempt.leased.edition)
 
 
 class Plan(Protocol):

@@ -212,7 +212,7 @@ async def present_catalog(execution: Execution) -> Catalog:
     # A change in one commit may have committed just before, without locks.
     await catalogs.wait_for_promised()
     await catalogs.renew_if_old()
-    catalogs.release(present := await catalogs.acquire())
+    catalogs.release((present := await catalogs.acquire()).edition)
     return execution.session.temporary.shown_in(present)
 
 

@@ -202,6 +202,6 @@ def _move_to(catalog: Catalog, transaction: OpenTransaction, base: Catalog, cata
         check_used(transaction.used, transaction.written, base, catalog, owner=transaction.txn.describe().attempt)
         transaction.draft = None if transaction.draft is None else transaction.draft.onto(catalog)
     except BaseException:
-        catalogs.release(catalog)
+        catalogs.release(catalog.edition)
         raise
     transaction.use_catalog(catalog)

@@ -131,7 +131,7 @@ async def check_catalog_after_locks(session: SessionState, transaction: OpenTran
 async def newest_catalog(catalogs: CatalogLeases) -> Catalog:
     """Return the newest catalogue of this node, without holding it."""
     catalog = catalogs.acquire_nowait() or await catalogs.acquire()
-    catalogs.release(catalog)
+    catalogs.release(catalog.edition)
     return catalog
 
 

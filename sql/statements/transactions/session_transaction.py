@@ -486,7 +486,7 @@ class SessionTransactions:
             except WriteBlockedError:
                 pass  # wait without the catalogue, which the other transaction may want to change
             finally:
-                catalogs.release(catalog)
+                catalogs.release(catalog.edition)
             if fenced is None:
                 await transaction.txn.lock_writes(session.settings.lock_timeout_s)
                 await transaction.txn.confirm_locks()

@@ -32,7 +32,7 @@ async def fencing_tables(tables: Sequence[TableDescriptor], owner: bytes, catalo
         return
     await catalogs.renew()
     catalog = await catalogs.acquire()
-    catalogs.release(catalog)
+    catalogs.release(catalog.edition)
     present = [found for table in tables if (found := catalog.table_by_id(table.table_id)) is not None]
     failed: SqlError | None = None
     try:

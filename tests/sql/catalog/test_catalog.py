@@ -60,7 +60,7 @@ def test_a_statement_after_the_change_sees_it() -> None:
     async def scenario() -> None:
         _, leases = await new_catalogue()
         before = await leases.acquire()
-        leases.release(before)
+        leases.release(before.edition)
         await leases.change(adding("one"), committed=ignore)
         after = await leases.acquire()
         assert after.database("one") is not None
@@ -89,12 +89,12 @@ def test_a_change_waits_until_no_node_uses_the_version_before_the_last() -> None
             # New statements use the new version, but the change returns only when no statement uses the old one.
             new = await other.acquire()
             while new.version == old.version:
-                other.release(new)
+                other.release(new.edition)
                 await trio.sleep(0.001)
                 new = await other.acquire()
             assert done == []
-            other.release(new)
-            other.release(old)
+            other.release(new.edition)
+            other.release(old.edition)
         assert done == ["one"]
 
     trio.run(scenario)
@@ -168,7 +168,7 @@ def test_only_a_lease_in_use_is_renewed(is_used: bool) -> None:
         async with trio.open_nursery() as nursery:
             await nursery.start(leases.run)
             first = await leases.acquire()
-            leases.release(first)
+            leases.release(first.edition)
             before = first.lease_expiration
             leases._is_used = is_used
             await trio.sleep(10)

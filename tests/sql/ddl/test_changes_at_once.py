@@ -277,7 +277,7 @@ def test_a_node_that_stops_gives_up_its_lease() -> None:
         with trio.move_on_after(0.5):
             await lease.give_up()
         assert (await leases_at(nodes[0]))[key]
-        lease.release(held)
+        lease.release(held.edition)
         await node.ended.wait()
         assert key not in await leases_at(nodes[0])
         assert held.lease_expiration == 0
@@ -296,7 +296,7 @@ def test_a_node_does_not_renew_its_lease_while_an_answer_waits(monkeypatch: pyte
         async with trio.open_nursery() as nursery:
             nursery.start_soon(a.run, "CREATE TABLE u (n INT)")
             await trio.sleep(1)
-            lease.release(held)
+            lease.release(held.edition)
         assert renewals.count(lease) <= 1
 
     simulate(body)

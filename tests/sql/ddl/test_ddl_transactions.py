@@ -160,7 +160,7 @@ async def _late_writer(one: Client, two: Client) -> None:
         late = store.begin()
         late.put(_row_key(one, 3), b"late")
         await late.commit(deadline=catalog.lease_expiration)
-        leases.release(catalog)
+        leases.release(catalog.edition)
     assert outcome == ['could not serialize access: row (3) of "t" was changed by another transaction']
     assert (await load_catalog(store.begin())).fences == {}
 
@@ -250,7 +250,7 @@ async def _cancelled(one: Client, two: Client) -> None:
 
     async def let_go() -> None:
         await trio.sleep(0.2)
-        two.database.catalogs.release(held)
+        two.database.catalogs.release(held.edition)
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(let_go)

@@ -344,7 +344,7 @@ def test_a_table_stays_closed_longer_than_the_time_limit_of_its_fence(monkeypatc
     async def scenario(one: Client, two: Client) -> None:
         catalogs, store = one.database.catalogs, one.database.store
         catalog = await catalogs.acquire()
-        catalogs.release(catalog)
+        catalogs.release(catalog.edition)
         [table] = catalog.tables(1)
 
         async def use() -> None:

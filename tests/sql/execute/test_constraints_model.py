@@ -132,7 +132,7 @@ def ordered(rows: list[Row]) -> list[Row]:
 async def check_indexes(database: LocalDatabase) -> None:
     """Compare the entries of all indexes with the rows of their tables."""
     catalog = await database.catalogs.acquire()
-    database.catalogs.release(catalog)
+    database.catalogs.release(catalog.edition)
     for table in catalog.tables(1):
         rows = [rows_of(table).decode(value) for _, value in await database.store.begin().scan(rows_of(table).span)]
         positions = {column.column_id: position for position, column in enumerate(table.columns)}

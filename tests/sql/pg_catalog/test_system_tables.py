@@ -64,7 +64,7 @@ def test_locks_show_their_rows() -> None:
         ]
         catalog_keys = [primary_key(table, values) for table, values in zip(tables, ([42], [7, "x y"], [-1])) if table is not None]
         cluster.held_locks = [*map(lock, catalog_keys), lock(b"\x03odd", range_id=1, waiters=4)]
-        database.catalogs.release(catalog)
+        database.catalogs.release(catalog.edition)
         columns = "range_id, database_name, table_name, key, waiters"
         assert await rows(database, f"SELECT {columns} FROM system.locks ORDER BY waiters, 2, 3") == [
             (2, "defaultdb", "one", "(42)", 0),
@@ -143,7 +143,7 @@ def test_virtual_tables_need_neither_the_oracle_nor_a_lease(monkeypatch: pytest.
         await database.run(SessionState(), "CREATE TABLE t (id INT PRIMARY KEY)")
         catalog = database.catalogs.acquire_nowait()
         assert catalog is not None
-        database.catalogs.release(catalog)
+        database.catalogs.release(catalog.edition)
         catalog.lease_expiration = MIN_TIMESTAMP
         monkeypatch.setattr(LocalTransaction, "read_timestamp", unreachable)
         for name in SYSTEM_TABLES:

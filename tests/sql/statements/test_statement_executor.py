@@ -129,7 +129,7 @@ def test_steady_writes_do_not_disturb_the_query_of_a_new_table(kind: str) -> Non
         table = catalog.table(FIRST_DATABASE_ID, "t")
         assert table is not None
         codec, written = rows_of(table), 0
-        database.catalogs.release(catalog)
+        database.catalogs.release(catalog.edition)
 
         def write(txn: LocalTransaction) -> None:
             nonlocal written

@@ -157,7 +157,7 @@ class OnlineChunks:
         finally:
             if txn.has_flushed:
                 await txn.rollback()
-            catalogs.release(catalog)
+            catalogs.release(catalog.edition)
 
 
 def positions_in(table: TableDescriptor, expressions: Iterable[str]) -> list[int]:

@@ -327,7 +327,7 @@ class OnlineChange:
     async def _do(self, work: Work, table: TableDescriptor) -> None:
         """Do some work of the next step.  Raises SqlErrors, ChangeGoneError."""
         catalog = await self._catalogs.acquire()
-        self._catalogs.release(catalog)
+        self._catalogs.release(catalog.edition)
         database = catalog.descriptor("database", table.database_id)
         assert database is not None, "a table is in a database"
 
