@@ -11,7 +11,6 @@ Invariants:
 
 import contextlib
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Protocol
 
 import msgspec
 import trio
@@ -24,6 +23,7 @@ from dsdb.kv.errors import KvError
 from dsdb.kv.ids import NodeId, node_of_attempt
 from dsdb.node.cluster.node_directory import Directory
 from dsdb.rpc import Method, MethodKind, Peers, RpcError
+from dsdb.session.server import SessionServer
 from dsdb.sql.ports.cluster import (
     PIDS_OF_NODE,
     AuditEvent,
@@ -121,34 +121,6 @@ class CancelReply(msgspec.Struct, frozen=True, kw_only=True):
     is_found: bool
 
 
-class Sessions(Protocol):
-    """The sessions of this node.  now_us: the node's wall clock in microseconds."""
-
-    def open_transactions(self, now_us: int) -> list[OpenTransactionInfo]:
-        """Describe open transactions, and statements that run outside a transaction."""
-
-    def describe(self, now_us: int) -> list[SessionInfo]:
-        """Describe all sessions."""
-
-    def describe_slow(self, now_us: int) -> list[SlowStatementInfo]:
-        """Describe the slowest statements of the last hour."""
-
-    def describe_statements(self, now_us: int) -> list[StatementInfo]:
-        """Describe the statements that the node has run, by form."""
-
-    def reset_statements(self) -> None:
-        """Forget them."""
-
-    def count_times(self) -> None:
-        """Add the times of the open sessions to the node's counters."""
-
-    def count_of(self, user: str) -> int:
-        """Count the sessions of a user."""
-
-    def cancel(self, session_id: int, *, is_ended: bool, secret: int | None = None) -> bool:
-        """Cancel a session's statement, or end the session.  Return whether the session exists."""
-
-
 ACTIVITY: Method[ActivityRequest, ActivityReply] = Method(43, "activity", MethodKind.CALL, ActivityRequest, ActivityReply)
 CANCEL: Method[CancelRequest, CancelReply] = Method(62, "cancel session", MethodKind.CALL, CancelRequest, CancelReply)
 
@@ -163,7 +135,7 @@ class Activity:
         self,
         *,
         node_id: NodeId,
-        sessions: Callable[[], Sessions],
+        sessions: Callable[[], SessionServer],
         history: Callable[[], tuple[LoadSample, ...]],
         store: Store,
         clock: Clock,
@@ -195,7 +167,7 @@ class Activity:
         """Return the rows of this node."""
         now_us = self._clock.wall_ms() * 1000
         if request.resets_statements:
-            self._sessions().reset_statements()
+            self._sessions().running.statistics.reset()
         if request.counts is not None:
             self._sessions().count_times()
         transactions = self._sessions().open_transactions(now_us) if request.transactions else []
@@ -207,8 +179,10 @@ class Activity:
             is_cut=max(len(transactions), len(locks), len(sessions)) > ROWS_MAX,
             tasks=tuple([task for task in self._tasks.reports() if task.failures]) if request.tasks else (),
             sessions=tuple(sessions[:ROWS_MAX]),
-            slow_statements=tuple(self._sessions().describe_slow(now_us)) if request.slow_statements else (),
-            statements=tuple(self._sessions().describe_statements(now_us)) if request.statements else (),
+            slow_statements=tuple(self._sessions().running.slow_statements.describe(self._node_id, now_us))
+            if request.slow_statements
+            else (),
+            statements=tuple(self._sessions().running.statistics.describe(self._node_id, now_us)) if request.statements else (),
             audit=self._audit.recent() if request.audit else (),
             waits=tuple(self._waits()[:ROWS_MAX]) if request.waits else (),
             writer=None if request.writer_of is None else self.commits.writer(*request.writer_of),

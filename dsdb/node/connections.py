@@ -14,7 +14,6 @@ Invariants:
 """
 
 import logging
-from typing import Protocol
 
 import trio
 
@@ -23,21 +22,13 @@ from dsdb.env.network import TcpStream
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.env.tls import TlsStream, UntrustedError, accept_tls, linger
 from dsdb.protocol.frames import SQL_MAGIC_PREFIX
-from dsdb.protocol.postgres.messages import (
-    ACCEPTS_TLS,
-    POSTGRES_GSS,
-    POSTGRES_TLS,
-    REFUSES_ENCRYPTION,
-    error_response,
-    is_cancel_request,
-    is_postgres,
-)
+from dsdb.protocol.postgres.messages import ACCEPTS_TLS, POSTGRES_GSS, POSTGRES_TLS, REFUSES_ENCRYPTION, is_cancel_request, is_postgres
 from dsdb.rpc import RpcServer
 from dsdb.rpc.frames import RPC_MAGIC
+from dsdb.session.accept import send_final_error, serve_client
 from dsdb.session.limits import SessionLimits
-from dsdb.session.link import send_last
 from dsdb.session.log_ins import Client
-from dsdb.session.native.answer import final_error
+from dsdb.session.server import SessionServer
 from dsdb.sql.errors import InvalidAuthorizationError, SqlError
 from dsdb.sql.ports.cluster import Encryption
 from dsdb.tls.credentials import NodeCredentials
@@ -60,21 +51,11 @@ _UNKNOWN_PROTOCOL = (
 )
 
 
-class Sessions(Protocol):
-    """Takes the connections of clients."""
-
-    async def serve(self, stream: NodeStream, first_bytes: bytes, *, client: Client) -> None:
-        """Serve one connection until it ends."""
-
-    async def refuse(self, stream: NodeStream, error: SqlError, data: bytes) -> None:
-        """Send a client the reason why it gets no session.  data: the bytes that the caller has read."""
-
-
 class ConnectionDispatcher:
     """Accepts connections and hands each to its protocol."""
 
     def __init__(
-        self, rpc: RpcServer, sessions: Sessions, credentials: NodeCredentials | None, tasks: BackgroundTasks | None = None
+        self, rpc: RpcServer, sessions: SessionServer, credentials: NodeCredentials | None, tasks: BackgroundTasks | None = None
     ) -> None:
         self._tasks = tasks or BackgroundTasks()
         self._rpc = rpc
@@ -159,10 +140,10 @@ class ConnectionDispatcher:
                     ends=getattr(stream, "ends", ()),
                     encryption=Encryption(*stream.describe()) if isinstance(stream, TlsStream) else None,
                 )
-                await self._sessions.serve(stream, data, client=client)
+                await serve_client(self._sessions, stream, data, client=client)
             else:
                 self._log_refusal(stream, refused.message)
-                await self._sessions.refuse(stream, refused, data)
+                await send_final_error(stream, refused, data, self._sessions.limits)
         else:
             await self._refuse_unknown_protocol(stream, data)
 
@@ -211,7 +192,7 @@ class ConnectionDispatcher:
 
 async def refuse_client(stream: NodeStream, error: SqlError, first_bytes: bytes) -> None:
     """Send a client that gets no session an error in its protocol."""
-    await send_last(stream, error_response(error, is_fatal=True) if is_postgres(first_bytes) else final_error(error), SessionLimits())
+    await send_final_error(stream, error, first_bytes, SessionLimits())
 
 
 async def read_opening(stream: NodeStream, first_bytes: bytes = b"", *, has_tls: bool) -> bytes:

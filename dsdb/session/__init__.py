@@ -1,7 +1,7 @@
 """A gateway's sessions: each connects one client to the statement executor.
 
-Start with `server`, which accepts the sessions of a node, then `session`, which is one of them without its protocol.  `connection` reads
-and writes a client's connection, `native` and `postgres` speak the two protocols, and `limits` has all limits.
+Start with `accept`, which takes a client's connection, and `server`, which has the sessions of a node.  `session` is one of them without
+its protocol, `connection` reads and writes its bytes, `native` and `postgres` speak the two protocols, and `limits` has all limits.
 """
 
 from dsdb.session.limits import SessionLimits

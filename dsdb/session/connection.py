@@ -28,7 +28,6 @@ import pyarrow as pa
 import trio
 
 from dsdb.protocol.errors import ProtocolError
-from dsdb.session.limits import SessionLimits
 from dsdb.session.link import Link
 from dsdb.session.session import Session
 from dsdb.sql.errors import ProtocolViolationError, SqlError
@@ -56,10 +55,10 @@ class ClientGoneError(Exception):
 class ClientConnection(abc.ABC, Generic[Message]):
     """One client's connection, after its handshake."""
 
-    def __init__(self, stream: trio.abc.Stream, session: Session, limits: SessionLimits, *, inbox: deque[Message]) -> None:
-        self._link = Link(stream, read_bytes=limits.read_bytes)
+    def __init__(self, stream: trio.abc.Stream, session: Session, *, inbox: deque[Message]) -> None:
+        self._link = Link(stream, read_bytes=session.limits.read_bytes)
         self.session = session
-        self._limits = limits
+        self._limits = session.limits
         session.watch = self._watch
         self._listener = session.state.listener
         # Messages that were read and wait for their turn.
@@ -98,17 +97,13 @@ class ClientConnection(abc.ABC, Generic[Message]):
         """Queue the answer to a statement that was interrupted."""
 
     @abc.abstractmethod
-    async def _send_final_error(self, error: SqlError) -> None:
-        """Send the error that ends the session."""
-
-    @abc.abstractmethod
     def _queue_notification(self, notification: Notification) -> None:
         """Queue a notification for the client."""
 
     # The connection's own task.
 
-    async def run(self) -> None:
-        """Serve the session until either side ends it.  A cancellation ends it without a message."""
+    async def run(self) -> SqlError | None:
+        """Serve the session until either side ends it.  Return the error that ends it, if the client can still get that."""
         try:
             async with trio.open_nursery() as nursery:
                 self._nursery = nursery
@@ -117,12 +112,11 @@ class ClientConnection(abc.ABC, Generic[Message]):
         finally:
             self._requests.close()
             self._answers.close()
-            self.session.times.is_abandoned = self._is_at_end
+            self.session.is_abandoned = self._is_at_end
             await self.session.end()
         if self._fault is not None:
             self.session.ending = self._fault if isinstance(self._fault, SqlError) else ProtocolViolationError(str(self._fault))
-        if self.session.ending is not None and not self._is_sending and not self._is_at_end:
-            await self._send_final_error(self.session.ending)
+        return None if self._is_sending or self._is_at_end else self.session.ending
 
     async def _serve_session(self, nursery: trio.Nursery) -> None:
         """Serve until the session ends, then cancel the watcher."""
@@ -180,13 +174,6 @@ class ClientConnection(abc.ABC, Generic[Message]):
             self._answers.cover_or_fail(size, WAITING_ROWS)
         self._outbox.append(data)
         self._outbox_bytes = size
-
-    async def _wait_for_room(self) -> None:
-        """Wait until the connection takes more bytes.  Raises ClientGoneError."""
-        try:
-            await self._link.stream.wait_send_all_might_not_block()
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
-            raise ClientGoneError from None
 
     async def _flush_whole(self) -> None:
         """Send the queued frames while a statement runs.  A cancellation must not split a frame, and a stuck client must not block

@@ -8,12 +8,13 @@ Not here: HTTP, and who may log in (`dsdb.node.http`).
 """
 
 from collections.abc import Sequence
+from contextlib import aclosing
 
 import msgspec
 import trio
 
-from dsdb.session.native.answer import closing
-from dsdb.session.session import Admission, Session
+from dsdb.session.server import SessionServer
+from dsdb.session.session import Session
 from dsdb.session.web_client import APPLICATION, WebClient, checkable
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.resources.memory_budget import Holding
@@ -86,8 +87,8 @@ class ConsoleAnswer(msgspec.Struct, kw_only=True):
 class ConsoleText:
     """One text, which another task may cancel."""
 
-    def __init__(self, admission: Admission, request: ConsoleRequest, client: WebClient) -> None:
-        self._admission = admission
+    def __init__(self, server: SessionServer, request: ConsoleRequest, client: WebClient) -> None:
+        self._server = server
         self._request = request
         self._client = client
         self._session: Session | None = None
@@ -109,8 +110,8 @@ class ConsoleText:
         is_read_only = self._request.is_own or self._request.is_explained
         settings = {"application_name": APPLICATION, "default_transaction_read_only": "on" if is_read_only else "off"}
         try:
-            user, client, prove = await checkable(self._admission.log_ins, self._client)
-            session = await self._admission.open(user=user, database=self._request.database, settings=settings, client=client, prove=prove)
+            user, client, prove = await checkable(self._server.log_ins, self._client)
+            session = await self._server.open(user=user, database=self._request.database, settings=settings, client=client, prove=prove)
         except SqlError as error:
             answer.error = described(error)
             return answer
@@ -123,7 +124,7 @@ class ConsoleText:
         finally:
             with trio.CancelScope(shield=True):
                 await session.end()
-            self._admission.remove(session)
+            self._server.remove(session)
         answer.elapsed_ms = round((trio.current_time() - began) * 1000, 1)
         return answer
 
@@ -164,13 +165,12 @@ class ConsoleText:
         )
         if result.batches is None:
             await self._add_rows(answer, result.rows or [], result.columns)
-            self._cover_answer()
-            return answer
-        async with closing(result.batches) as batches:
-            async for batch in batches:
-                await self._add_rows(answer, rows_of_batch(batch, result.columns), result.columns)
-                if answer.is_cut:
-                    break
+        else:
+            async with aclosing(result.batches) as batches:  # type: ignore[type-var]
+                async for batch in batches:
+                    await self._add_rows(answer, rows_of_batch(batch, result.columns), result.columns)
+                    if answer.is_cut:
+                        break
         self._cover_answer()
         return answer
 

@@ -62,8 +62,7 @@ async def send_last(stream: trio.abc.Stream, data: bytes, limits: SessionLimits)
 
 
 async def read_some(stream: trio.abc.Stream, limits: SessionLimits) -> bytes:
-    """Return bytes of a handshake; b"" if the connection has ended or broken."""
-    try:
-        return bytes(await stream.receive_some(limits.read_bytes))
-    except (trio.BrokenResourceError, trio.ClosedResourceError):
-        return b""
+    """Return bytes of a handshake.  Raises BrokenResourceError, also if the client has left, and ClosedResourceError."""
+    if not (data := await stream.receive_some(limits.read_bytes)):
+        raise trio.BrokenResourceError("the client has left")
+    return bytes(data)

@@ -147,9 +147,9 @@ Prove = Callable[[ServerExchange], Awaitable[None]]
 
 
 class LogIns:
-    """Checks the log-ins at a node.  source: None for tests of sessions alone, where everybody may log in."""
+    """Checks the log-ins at a node."""
 
-    def __init__(self, source: RoleSource | None) -> None:
+    def __init__(self, source: RoleSource) -> None:
         self.source = source
         self.owner_token = ""
         """As in `NodeConfig`."""
@@ -166,7 +166,8 @@ class LogIns:
                 f"the certificate is of user {client.user}, and the session asks for user {user}",
                 hint="Name the user of the certificate, as in dsdb://USER@host:7432/database.",
             )
-        catalog = await self._catalog()
+        await self.source.renew()
+        catalog = self.source.roles()
         if client.needs_password:
             role = await self._check_password(catalog, user, client, prove)
         elif catalog is None:
@@ -180,9 +181,9 @@ class LogIns:
     async def check_database(self, name: str, role: RoleDescriptor) -> CatalogSnapshot | None:
         """Refuse a database that does not exist, or that a role may not use.  Raises SqlErrors.
 
-        Return the catalogue, for the settings of both; None if there is no source.
+        Return the catalogue, for the settings of both; None if the node has never read it.
         """
-        catalog = None if self.source is None else self.source.roles()
+        catalog = self.source.roles()
         if catalog is None:
             return None
         database = catalog.database(name)
@@ -196,22 +197,15 @@ class LogIns:
 
     async def check_limit(self, role: RoleDescriptor, database: DatabaseDescriptor | None) -> None:
         """Refuse a session that is open already, if its role or its database has too many.  Raises TooManyConnectionsError."""
-        if role.is_superuser or self.source is None:
+        if role.is_superuser:
             return
         if 0 <= role.connections_max < await self.source.count_sessions(role.name):
             raise TooManyConnectionsError(f'too many connections for role "{role.name}"')
         if database is not None and 0 <= database.connections_max < await self.source.count_sessions_in(database.name):
             raise TooManyConnectionsError(f'too many connections for database "{database.name}"')
 
-    async def _catalog(self) -> CatalogSnapshot | None:
-        """Return the present catalogue, an old one in an outage, or None if the node has never read it."""
-        if self.source is None:
-            return None
-        await self.source.renew()
-        return self.source.roles()
-
     async def _check_password(self, catalog: CatalogSnapshot | None, user: str, client: Client, prove: Prove | None) -> RoleDescriptor:
-        if catalog is None or self.source is None or prove is None:
+        if catalog is None or prove is None:
             raise CannotConnectNowError("passwords cannot be checked now", hint="Log in with a certificate, or try again.")
         secret = await self.source.secret()
         await self._failed.wait(user, client.host)

@@ -2,7 +2,7 @@
 
     run      one task: checks running statements every `sweep_seconds`, for timeouts and to read their Cancels; without any it sleeps until
              an idle session exceeds a timeout
-    serve    one task per connection: handshake ▸ open ▸ connection.run
+    open     logs a client in, after its handshake (`accept`)
     drain    ends idle sessions at once with 57P01, the others after their statement or at the end of the grace period
 
 Invariants:
@@ -10,7 +10,6 @@ Invariants:
 - A statement that follows another within one sweep costs the server nothing.
 """
 
-import logging
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 
@@ -18,23 +17,16 @@ import trio
 
 from dsdb import __version__
 from dsdb.env import beats
-from dsdb.protocol.frames import MAGIC_BYTES
-from dsdb.protocol.postgres.messages import error_response, is_postgres
 from dsdb.session.limits import SessionLimits
-from dsdb.session.link import read_some, send_last
 from dsdb.session.log_ins import ANYBODY, Client, LogIns, Prove, RoleSource
-from dsdb.session.native.answer import final_error
-from dsdb.session.native.handshake import accept_native
-from dsdb.session.postgres.handshake import accept_postgres
-from dsdb.session.running_statements import RunningStatements
-from dsdb.session.session import NEVER, Session, SessionStatistics
+from dsdb.session.session import NEVER, RunningStatements, Session, SessionStatistics
 from dsdb.session.web_client import APPLICATION
 from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.errors import CannotConnectNowError, SqlError, TooManyConnectionsError
 from dsdb.sql.locks.session_locks import SessionLocks
 from dsdb.sql.ports.audit import AuditSink
-from dsdb.sql.ports.cluster import PIDS_OF_NODE, OpenTransactionInfo, SessionInfo, SlowStatementInfo, StatementInfo, process_id
+from dsdb.sql.ports.cluster import PIDS_OF_NODE, OpenTransactionInfo, SessionInfo, process_id
 from dsdb.sql.ports.counters import SESSION_PID, Counters
 from dsdb.sql.replication.slots import check_may_replicate
 from dsdb.sql.resources.memory_budget import ACCOUNT, MemoryBudget
@@ -43,8 +35,6 @@ from dsdb.sql.session.context.execution import StatementServices
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.session.state.statement_slots import StatementSlots
 from dsdb.sql.statements.executor import StatementExecutor
-
-_LOG = logging.getLogger(__name__)
 
 FOLDED_MIN = 256
 """The sweep moves the times of statements into their histogram once there are so many."""
@@ -62,10 +52,9 @@ class SessionServer:
         node_id: int,
         server_version: str = f"dsdb {__version__}",
         limits: SessionLimits | None = None,
-        roles: RoleSource | None = None,
+        roles: RoleSource,
         audit: AuditSink | None = None,
     ) -> None:
-        """roles: None for tests of sessions alone, in which everybody may log in without a password."""
         self.log_ins = LogIns(roles)
         self._audit = audit
         self.node_id = node_id
@@ -84,14 +73,14 @@ class SessionServer:
         """The services for replication connections; None if the node has none."""
         self.counters = Counters(lambda: 0)
         """The node replaces them with its own."""
-        self.running = RunningStatements[Session]()
+        self.running = RunningStatements()
         self._ended_by_busiest = 0
         # In the order in which they began.
         self._sessions: dict[Session, None] = {}
         self._by_pid: dict[int, Session] = {}
         self._next_session_id = 1
-        # Accepted connections, including those that have not sent a Hello.
-        self._admitted = 0
+        self.connections = 0
+        """Accepted connections, including those that have not sent a Hello."""
         self._is_draining = False
         # The reason to refuse new sessions while the node keeps running.
         self._refusal: str | None = None
@@ -111,49 +100,18 @@ class SessionServer:
         return self.running.ended, self._ended_by_busiest
 
     def open_transactions(self, now_us: int) -> list[OpenTransactionInfo]:
-        """Return the open transactions, and the statements that run outside one, by session.
-
-        now_us: the wall clock.
-        """
+        """Return the open transactions, and the statements that run outside one, by session.  now_us: the wall clock."""
         found = [session.describe(self.node_id, now_us) for session in self._sessions]
         return [info for info in found if info is not None]
 
     def describe(self, now_us: int) -> list[SessionInfo]:
-        """Return all sessions.
-
-        now_us: the wall clock.
-        """
+        """Return all sessions.  now_us: the wall clock."""
         return [session.info(self.node_id, now_us) for session in self._sessions]
-
-    def describe_slow(self, now_us: int) -> list[SlowStatementInfo]:
-        """Return the slowest statements of the last hour.
-
-        now_us: the wall clock.
-        """
-        return self.running.slow_statements.describe(self.node_id, now_us)
-
-    def describe_statements(self, now_us: int) -> list[StatementInfo]:
-        """Return the statements since the start, by form.
-
-        now_us: the wall clock.
-        """
-        return self.running.statistics.describe(self.node_id, now_us)
-
-    def reset_statements(self) -> None:
-        """Reset the statistics of statements."""
-        self.running.statistics.reset()
 
     def count_times(self) -> None:
         """Add the times of the open sessions to the node's counters."""
         for session in self._sessions:
-            self._count_times(session)
-
-    def _count_times(self, session: Session, *, has_ended: bool = False) -> None:
-        if session.times.database_id is not None:
-            counts = self.counters.of_database(session.times.database_id)
-            session.times.move_to(counts, trio.current_time())
-            if has_ended:
-                session.times.count_end(counts, session.ending)
+            session.count_times()
 
     def number_sessions_from(self, restarted_ms: int) -> None:
         """Choose the first session id by the time of a restart; 0 stands for the first start.
@@ -211,52 +169,11 @@ class SessionServer:
         """Count the sessions of a user."""
         return sum(session.state.login_user == user for session in self._sessions)
 
-    async def serve(self, stream: trio.abc.Stream, first_bytes: bytes = b"", *, client: Client = ANYBODY) -> None:
-        """Serve one connection until it ends, and close it.
-
-        first_bytes: bytes that were already read, part of the magic or more.
-        """
-        async with stream:
-            # Beyond twice the number of sessions, even a refusal costs too much.
-            if self._admitted >= 2 * self.limits.sessions_max:
-                return
-            self._admitted += 1
-            try:
-                await self._serve_admitted(stream, first_bytes, client)
-            finally:
-                self._admitted -= 1
-
-    async def refuse(self, stream: trio.abc.Stream, error: SqlError, data: bytes) -> None:
-        """Send a client the reason why it gets no session.  data: the bytes that the caller has read.  The caller closes the connection."""
-        await send_last(stream, error_response(error, is_fatal=True) if is_postgres(data) else final_error(error), self.limits)
-
-    async def _serve_admitted(self, stream: trio.abc.Stream, data: bytes, client: Client) -> None:
-        deadline = trio.current_time() + self.limits.handshake_seconds
-        with trio.move_on_at(deadline) as scope:
-            while len(data) < MAGIC_BYTES:
-                more = await read_some(stream, self.limits)
-                if not more:
-                    return
-                data += more
-        if scope.cancelled_caught:
-            return
-        greet = accept_postgres if is_postgres(data) else accept_native
-        connection = await greet(stream, data, self, client=client, deadline=deadline)
-        if connection is None:
-            return
-        try:
-            await connection.run()
-        except Exception:
-            # The root of a session's task: a bug ends this session, not the node.
-            _LOG.exception("session %d ended by an internal error", connection.session.session_id)
-        finally:
-            self.remove(connection.session)
-
     def remove(self, session: Session) -> None:
         """Forget a session that has ended."""
         if session in self._sessions:
             del self._sessions[session]
-            self._count_times(session, has_ended=True)
+            session.count_times(has_ended=True)
         self._by_pid.pop(session.state.pid, None)
         self.running.sessions.pop(session, None)
         self.running.limited.pop(session, None)
@@ -298,7 +215,7 @@ class SessionServer:
         port, has_tls = client.ends[1][1] if client.ends else 0, "off" if client.encryption is None else "on"
         session.state.own_constants = {"max_connections": str(self.limits.sessions_max), "port": str(port), "ssl": has_tls}
         if found is not None:
-            session.times.database_id = found.database_id
+            session.database_id = found.database_id
             self.counters.of_database(found.database_id).sessions += 1
         return session
 

@@ -13,18 +13,18 @@ Not here: reading and answering a client's messages (`connection`), and the swee
 """
 
 import logging
-from collections.abc import Callable, Mapping, Sequence
+from collections import deque
+from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Protocol
 
 import msgspec
 import trio
 
 from dsdb.protocol.errors import ProtocolError
 from dsdb.session.limits import SessionLimits
-from dsdb.session.log_ins import ANYBODY, Client, LogIns, Prove
-from dsdb.session.running_statements import RunningStatements
-from dsdb.session.slow_statements import SLOW_S, STATEMENT_CHARS_MAX
+from dsdb.session.slow_statements import SLOW_S, STATEMENT_CHARS_MAX, SlowStatements
+from dsdb.session.statement_outcomes import StatementOutcomes
+from dsdb.session.statement_statistics import StatementStatistics
 from dsdb.sql.errors import (
     AdminShutdownError,
     IdleInTransactionError,
@@ -40,9 +40,8 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.ports.cluster import Encryption, OpenTransactionInfo, SenderInfo, SessionInfo
-from dsdb.sql.ports.counters import Counters, DatabaseCounts
+from dsdb.sql.ports.counters import Counters
 from dsdb.sql.ports.transaction_status import TransactionStatus
-from dsdb.sql.session.context.execution import StatementServices
 from dsdb.sql.session.state.client_inputs import NO_INPUTS
 from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.session.state.session_state import SessionState
@@ -51,42 +50,14 @@ from dsdb.sql.statements.executor import StatementExecutor
 _LOG = logging.getLogger(__name__)
 
 NEVER = float("inf")
+LATENCIES_MAX = 1_024
+"""Latencies that are kept for their reader."""
 _IDLE_STATES = {
     TransactionStatus.NONE: "idle",
     TransactionStatus.ACTIVE: "idle in transaction",
     TransactionStatus.FAILED: "idle in transaction (aborted)",
 }
 """The state of a session between statements, in PostgreSQL's words."""
-
-
-class SessionTimes:
-    """A session's times that pg_stat_database has not counted yet.  A running statement or pause counts at its end."""
-
-    __slots__ = ("_counted_at", "active_s", "database_id", "idle_in_transaction_s", "is_abandoned")
-
-    def __init__(self, now: float) -> None:
-        self.database_id: int | None = None
-        """None if the node did not know the catalogue at the log-in."""
-        self.active_s = self.idle_in_transaction_s = 0.0
-        self.is_abandoned = False
-        """Whether the connection has ended without a Bye or Terminate."""
-        self._counted_at = now
-
-    def move_to(self, counts: DatabaseCounts, now: float) -> None:
-        """Add the times to those of the database."""
-        counts.session_s += now - self._counted_at
-        counts.active_s += self.active_s
-        counts.idle_in_transaction_s += self.idle_in_transaction_s
-        self._counted_at, self.active_s, self.idle_in_transaction_s = now, 0.0, 0.0
-
-    def count_end(self, counts: DatabaseCounts, error: SqlError | None) -> None:
-        """Count why the session has ended."""
-        if isinstance(error, AdminShutdownError | ShutdownError):
-            counts.killed += 1
-        elif error is not None:
-            counts.fatal += 1
-        elif self.is_abandoned:
-            counts.abandoned += 1
 
 
 class SessionStatistics(msgspec.Struct, frozen=True, kw_only=True):
@@ -97,35 +68,29 @@ class SessionStatistics(msgspec.Struct, frozen=True, kw_only=True):
     statements: int
 
 
-class Admission(Protocol):
-    """Opens sessions for clients of all protocols."""
+class RunningStatements:
+    """The statements of a node's sessions: those that run, for the server's sweep, and the records of those that have ended."""
 
-    limits: SessionLimits
-    log_ins: LogIns
-    node_id: int
-    server_version: str
-    publisher: StatementServices | None
+    def __init__(self) -> None:
+        self.sessions: dict[Session, None] = {}
+        """Those that run a statement, or have done so since the last sweep."""
+        self.limited: dict[Session, None] = {}
+        """Those that a timeout may end between two statements."""
+        self.begun = self.ended = 0
+        """Statements since the start.  Each run of an executemany counts as begun."""
+        self.sweep_asleep: trio.Event | None = None
+        """Wakes the sweep; None while that is awake."""
+        self.latencies: deque[float] = deque(maxlen=LATENCIES_MAX)
+        """Seconds of the latest statements, and lags of the event loop between them.  Their reader clears them."""
+        self.slow_statements = SlowStatements()
+        self.statistics = StatementStatistics()
+        self.outcomes = StatementOutcomes()
 
-    async def open(
-        self, *, user: str, database: str, settings: Mapping[str, str], client: Client = ANYBODY, prove: Prove | None = None
-    ) -> "Session":
-        """Log a user in, and open a session.  Raises SqlError if the node refuses the user, the session or a setting.
-
-        prove: exchanges the proofs of a password, and may raise BrokenResourceError.
-        """
-
-    def remove(self, session: "Session") -> None:
-        """Forget a session that has ended."""
-
-    async def cancel_by_key(self, pid: int, secret: int) -> None:
-        """Cancel the statement of the session with this process id and secret, at any node, if there is one."""
-
-    def statistics(self) -> SessionStatistics:
-        """Return the number of sessions and statements."""
-
-
-def _watch_nothing() -> None:
-    """Do nothing: no connection serves the session yet."""
+    def wake_sweep(self) -> None:
+        """Wake the sweep, if it sleeps."""
+        if self.sweep_asleep is not None:
+            self.sweep_asleep.set()
+            self.sweep_asleep = None
 
 
 class Session:
@@ -134,7 +99,7 @@ class Session:
     def __init__(
         self,
         executor: StatementExecutor,
-        running: "RunningStatements[Session]",
+        running: RunningStatements,
         limits: SessionLimits,
         counters: Counters,
         *,
@@ -145,7 +110,7 @@ class Session:
         self.executor = executor
         self.state = state
         self._running_statements, self.counters = running, counters
-        self._limits = limits
+        self.limits = limits
         self.running_id = 0
         """The number that the protocol gives to the running statement, 0 if none runs."""
         # The statement's start and deadline in trio's time.
@@ -168,7 +133,12 @@ class Session:
         self._opened = self._now()
         # Start of the wait for the next statement.
         self._idle_since = self._opened
-        self.times = SessionTimes(self._opened)
+        # The times since `_counted_at`, which pg_stat_database has not counted yet.  A running statement or pause counts at its end.
+        self._counted_at, self._active_s, self._idle_in_transaction_s = self._opened, 0.0, 0.0
+        self.database_id: int | None = None
+        """None if the node did not know the catalogue at the log-in."""
+        self.is_abandoned = False
+        """Whether the connection has ended without a Bye or Terminate."""
         self.encryption: Encryption | None = None
         self.sender: SenderInfo | None = None
         """Its progress, while it streams from a replication slot."""
@@ -186,7 +156,7 @@ class Session:
         """If set, no further statement starts, and the session ends with this error."""
         self.is_pipeline_cancelled = False
         """A cancel request has come since the current pipeline began, so its remaining statements must not run."""
-        self.watch: Callable[[], None] = _watch_nothing
+        self.watch: Callable[[], None] = lambda: None
         """Starts to read the connection while a statement runs."""
         state.locks.end_session = partial(self.end_with, at_once=True)
 
@@ -201,7 +171,7 @@ class Session:
     def limit_last_send(self) -> None:
         """If the session was interrupted to end, wait only briefly for a client that does not take the rest of a message."""
         if self.ending is not None and self.is_interrupted:
-            self.send_scope.deadline = min(self.send_scope.deadline, self._now() + self._limits.linger_seconds)
+            self.send_scope.deadline = min(self.send_scope.deadline, self._now() + self.limits.linger_seconds)
 
     def shut_down(self, *, at_once: bool) -> None:
         """End the session with 57P01, at once or after its statement."""
@@ -220,13 +190,13 @@ class Session:
     def sweep(self, now: float) -> None:
         """Stop the running statement after its timeout.  If it has run for a while, start to read the connection."""
         if not self.running_id:
-            self.is_swept = now - self._idle_since < self._limits.sweep_seconds
+            self.is_swept = now - self._idle_since < self.limits.sweep_seconds
         elif now >= self._transaction_deadline:
             self._end_long_transaction()
         elif now >= self._deadline:
             self._deadline = NEVER
             self.interrupt(QueryCanceledError("canceling statement due to statement timeout"))
-        elif now - self._began >= self._limits.watch_seconds:
+        elif now - self._began >= self.limits.watch_seconds:
             self.watch()
 
     @property
@@ -261,9 +231,24 @@ class Session:
         if self.running_id:
             self.interrupt(QueryCanceledError("canceling statement due to user request"))
 
+    def count_times(self, *, has_ended: bool = False) -> None:
+        """Add its times to those of its database; at its end also the reason for that."""
+        if self.database_id is None:
+            return
+        counts, now = self.counters.of_database(self.database_id), self._now()
+        counts.session_s += now - self._counted_at
+        counts.active_s += self._active_s
+        counts.idle_in_transaction_s += self._idle_in_transaction_s
+        self._counted_at, self._active_s, self._idle_in_transaction_s = now, 0.0, 0.0
+        if has_ended and isinstance(self.ending, AdminShutdownError | ShutdownError):
+            counts.killed += 1
+        elif has_ended:
+            counts.fatal += self.ending is not None
+            counts.abandoned += self.ending is None and self.is_abandoned
+
     @property
     def _shown_statement(self) -> str:
-        return without_passwords(self._text[: self._limits.shown_statement_chars_max])
+        return without_passwords(self._text[: self.limits.shown_statement_chars_max])
 
     def info(self, node_id: int, now_us: int) -> SessionInfo:
         """Return a description of the session.  now_us: the wall clock."""
@@ -331,7 +316,7 @@ class Session:
         self._began = self._now()
         self._running_statements.begun += 1
         if state.transaction is not None:
-            self.times.idle_in_transaction_s += self._began - self._idle_since
+            self._idle_in_transaction_s += self._began - self._idle_since
         if state.memory.taken_bytes or state.memory.earlier_bytes:
             state.memory.begin_statement()
         if timeout_ms or state.settings.statement_timeout_ms or state.settings.transaction_timeout_ms:
@@ -374,7 +359,7 @@ class Session:
         self.running_id, state.inputs = 0, NO_INPUTS
         now = self._idle_since = self._now()
         seconds = now - self._began
-        self.times.active_s += seconds
+        self._active_s += seconds
         self.ended += 1
         running.ended += 1
         running.latencies.append(seconds)
@@ -388,7 +373,7 @@ class Session:
             if seconds >= state.settings.logged_from_s or seconds > SLOW_S:
                 self._record_slow(seconds)
         self.parameters, self._has_failed, self.runs = (), False, 1
-        self._text = self._text[: self._limits.shown_statement_chars_max]
+        self._text = self._text[: self.limits.shown_statement_chars_max]
         if state.settings.limits_pauses:
             if state.transaction is not None:
                 self._time_transaction(now)

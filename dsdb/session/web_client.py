@@ -40,7 +40,6 @@ async def log_in(log_ins: LogIns, web: WebClient) -> str:
     """Check a password, and return a token.  Raises as `LogIns.check`."""
     role = await log_ins.check(*await checkable(log_ins, web))
     source = log_ins.source
-    assert source is not None, "every node knows its roles"
     expires_s = source.now_us() // 1_000_000 + TOKEN_S
     return f"{urlsafe_b64encode(role.name.encode()).decode()}.{expires_s}.{await _signature(source, role.name, expires_s)}"
 
@@ -52,20 +51,16 @@ async def checkable(log_ins: LogIns, web: WebClient) -> tuple[str, Client, Prove
     return await _user_of(log_ins.source, web.token) if web.token else web.user, ANYBODY, None
 
 
-async def _user_of(source: RoleSource | None, token: str) -> str:
+async def _user_of(source: RoleSource, token: str) -> str:
     name, _, rest = token.partition(".")
     expires, _, signature = rest.partition(".")
     try:
         user, expires_s = urlsafe_b64decode(name).decode(), int(expires)
     except ValueError:
         user, expires_s = "", 0
-    if source is not None:
-        await source.renew()
-    if (
-        source is None
-        or expires_s <= source.now_us() // 1_000_000
-        or not hmac.compare_digest((await _signature(source, user, expires_s)).encode(), signature.encode())
-    ):
+    await source.renew()
+    has_expired = expires_s <= source.now_us() // 1_000_000
+    if has_expired or not hmac.compare_digest((await _signature(source, user, expires_s)).encode(), signature.encode()):
         raise InvalidAuthorizationError("the log-in has expired", hint="Log in again.")
     role = _role(source, user)
     if role is not None and role.valid_until is not None and source.now_us() >= role.valid_until:

@@ -14,6 +14,7 @@ from dsdb.rpc import Registry, RpcServer
 from dsdb.rpc.frames import RPC_MAGIC, FrameKind, FrameReader, encode_frame
 from dsdb.session.server import SessionServer
 from dsdb.sql.statements.executor import StatementExecutor
+from tests.session.scripted import NoRoles
 from tests.sim.network import SimNetwork
 from tests.sim.simulated_time import run_in_simulated_time
 
@@ -23,7 +24,7 @@ PORT = Address("10.0.0.1", 7432)
 def _dispatcher() -> ConnectionDispatcher:
     # These tests open no sessions.
     executor = cast(StatementExecutor, SimpleNamespace(prepare_in_thread=None))
-    return ConnectionDispatcher(RpcServer(Registry()), SessionServer(executor, node_id=1), None)
+    return ConnectionDispatcher(RpcServer(Registry()), SessionServer(executor, node_id=1, roles=NoRoles()), None)
 
 
 def test_a_busy_node_serves_a_client_that_connected_before_many_silent_ones() -> None:

@@ -2,6 +2,7 @@
 
 import threading
 from collections.abc import AsyncIterator, Callable, Sequence
+from functools import partial
 from types import TracebackType
 from typing import Any
 
@@ -10,6 +11,7 @@ import trio
 from sqlglot import exp
 
 from dsdb.session import SessionLimits, SessionServer
+from dsdb.session.accept import serve_client
 from dsdb.sql import errors
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.ports.transaction_status import Begin
@@ -24,6 +26,16 @@ from dsdb.sql.types.sql_type import BIGINT, TEXT, SqlType, TypeName
 from tests.sql.local_txn import LocalStore
 
 NUMBER = (ResultColumn("n", BIGINT),)
+
+
+class NoRoles:
+    """The roles of a node that has read no catalogue, so that everybody may log in."""
+
+    def roles(self) -> None:
+        return None
+
+    async def renew(self) -> None:
+        pass
 
 
 class ScriptedExecutor:
@@ -135,7 +147,7 @@ class Node:
         self, limits: SessionLimits | None = None, *, node_id: int = 1, port: int = 0, executor: StatementExecutor | None = None
     ) -> None:
         self.executor = ScriptedExecutor()
-        self.server = SessionServer(executor or self.executor, node_id=node_id, limits=limits)
+        self.server = SessionServer(executor or self.executor, node_id=node_id, roles=NoRoles(), limits=limits)
         self.port = port
         self._ready = threading.Event()
         self._stopping = trio.Event()
@@ -148,7 +160,7 @@ class Node:
         with self._scope:
             async with trio.open_nursery() as nursery:
                 await nursery.start(self.server.run)
-                listeners = await nursery.start(trio.serve_tcp, self.server.serve, self.port)
+                listeners = await nursery.start(trio.serve_tcp, partial(serve_client, self.server), self.port)
                 self.port = listeners[0].socket.getsockname()[1]
                 self._ready.set()
 

@@ -7,9 +7,11 @@ from functools import partial
 import pytest
 import trio
 import trio.testing
+from scripted import NoRoles
 
 from dsdb.protocol.postgres.frames import message
 from dsdb.session import SessionLimits, SessionServer
+from dsdb.session.accept import serve_client
 from tests.session.postgres_client import COPY_DONE, SYNC, Client, bind, describe, execute, parse, query, text
 from tests.sql.conformance import LocalDatabase
 
@@ -26,7 +28,7 @@ class Gateway:
 
     def connect(self) -> Client:
         near, far = trio.testing.memory_stream_pair()
-        self._nursery.start_soon(self.server.serve, far)
+        self._nursery.start_soon(serve_client, self.server, far)
         return Client(near)
 
 
@@ -39,7 +41,7 @@ def run_with(test: Callable[[Gateway], Awaitable[None]], *, memory_bytes_max: in
                 limits = SessionLimits(
                     linger_seconds=0.05, given_bytes_max=1 << 20, request_bytes_max=1 << 20, memory_bytes_max=memory_bytes_max
                 )
-                gateway = Gateway(nursery, SessionServer(database.executor, node_id=1, limits=limits))
+                gateway = Gateway(nursery, SessionServer(database.executor, node_id=1, roles=NoRoles(), limits=limits))
                 await nursery.start(gateway.server.run)
                 await test(gateway)
                 nursery.cancel_scope.cancel()

@@ -2,12 +2,13 @@
 
 import logging
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Any
 
 import pytest
 import trio
 import trio.testing
-from scripted import ScriptedExecutor
+from scripted import NoRoles, ScriptedExecutor
 
 from dsdb.protocol.frames import SQL_MAGIC, FrameReader
 from dsdb.protocol.messages import (
@@ -31,6 +32,7 @@ from dsdb.protocol.messages import (
     encode_message,
 )
 from dsdb.session import SessionLimits, SessionServer
+from dsdb.session.accept import serve_client
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.types.sql_type import TypeName
 
@@ -72,13 +74,13 @@ class Gateway:
 
     def __init__(self, nursery: trio.Nursery, limits: SessionLimits) -> None:
         self.executor = ScriptedExecutor()
-        self.server = SessionServer(self.executor, node_id=7, limits=limits)
+        self.server = SessionServer(self.executor, node_id=7, roles=NoRoles(), limits=limits)
         self._nursery = nursery
         self.clients: list[Client] = []
 
     def connect(self) -> Client:
         near, far = trio.testing.memory_stream_pair()
-        self._nursery.start_soon(self.server.serve, far)
+        self._nursery.start_soon(serve_client, self.server, far)
         self.clients.append(Client(near))
         return self.clients[-1]
 
@@ -87,7 +89,7 @@ class Gateway:
             await trio.sleep(0.01)
 
     async def connect_tcp(self) -> Client:
-        listeners = await self._nursery.start(trio.serve_tcp, self.server.serve, 0)
+        listeners = await self._nursery.start(trio.serve_tcp, partial(serve_client, self.server), 0)
         self.clients.append(Client(await trio.open_tcp_stream(*listeners[0].socket.getsockname()[:2])))
         return self.clients[-1]
 
@@ -213,7 +215,7 @@ def test_the_magic_bytes_may_come_in_pieces() -> None:
     async def test(gateway: Gateway) -> None:
         near, far = trio.testing.memory_stream_pair()
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(gateway.server.serve, far, SQL_MAGIC[:3])
+            nursery.start_soon(serve_client, gateway.server, far, SQL_MAGIC[:3])
             client = Client(near)
             await near.send_all(SQL_MAGIC[3:5])
             await trio.testing.wait_all_tasks_blocked()

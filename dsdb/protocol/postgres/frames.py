@@ -35,7 +35,7 @@ class MessageReader:
         self.bytes_to_drop = 0
         """Bytes of a dropped message that have not arrived yet."""
         self.whole_bytes_max = message_bytes_max
-        """Bytes up to this size begin with a message and have none that is too large, so the reader need not see them; -1 within one."""
+        """The largest read that the caller may decode by itself; -1 while this reader is in the middle of a message."""
         self.announced_bytes = 0
         """Size of the incomplete message; 0 if there is none, or its length is unknown."""
 

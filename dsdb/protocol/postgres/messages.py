@@ -152,7 +152,7 @@ class RunForm(msgspec.Struct, eq=False):
     """Without its values."""
     execute: Execute
     start: tuple[bytes, int, bytes]
-    """The bytes before the Bind's length; how many of all bytes that does not count; and those between it and the values."""
+    """The bytes before the Bind's length field, the size of the request minus that length, and the bytes from there to the values."""
     tail: bytes
     """The bytes after the values."""
     layout: struct.Struct

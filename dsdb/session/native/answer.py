@@ -5,13 +5,13 @@ many rows      Schema, Batch …           split into messages of about `batch_b
 SqlError       ErrorMessage
 """
 
-import contextlib
 from collections.abc import AsyncIterator, Iterator
+from contextlib import aclosing
 
 import msgspec
 import pyarrow as pa
 
-from dsdb.protocol.messages import RELEASED_LAST_TYPE, SESSION_STREAM, Column, ErrorMessage, Rows, Schema, encode_columns, encode_message
+from dsdb.protocol.messages import RELEASED_LAST_TYPE, Column, ErrorMessage, Rows, Schema, encode_columns, encode_message
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.functions.casts import cast_function
 from dsdb.sql.ports.transaction_status import TransactionStatus
@@ -62,7 +62,7 @@ def with_known_types(result: Result, last_type: int) -> Result:
         return [tuple([value if value is None or cast is None else cast(value) for cast, value in zip(casts, row)]) for row in rows]
 
     async def batches(given: AsyncIterator[pa.RecordBatch]) -> AsyncIterator[pa.RecordBatch]:
-        async with closing(given):
+        async with aclosing(given):  # type: ignore[type-var]
             async for batch in given:
                 yield batch_of_rows(converted(rows_of_batch(batch, result.columns)), columns)
 
@@ -81,7 +81,7 @@ def _with_flat_arrays(result: Result) -> Result:
         raise refusal
 
     async def batches(given: AsyncIterator[pa.RecordBatch]) -> AsyncIterator[pa.RecordBatch]:
-        async with closing(given):
+        async with aclosing(given):  # type: ignore[type-var]
             async for batch in given:
                 if any(headers_in(batch.column(at)) for at in places):
                     raise refusal
@@ -153,17 +153,6 @@ async def chain(first: list[pa.RecordBatch], rest: AsyncIterator[pa.RecordBatch]
         yield batch
 
 
-@contextlib.asynccontextmanager
-async def closing(batches: AsyncIterator[pa.RecordBatch]) -> AsyncIterator[AsyncIterator[pa.RecordBatch]]:
-    """Close an iterator at the end, so that a distributed query stops on all nodes when its reader stops."""
-    try:
-        yield batches
-    finally:
-        close = getattr(batches, "aclose", None)
-        if close is not None:
-            await close()
-
-
 def error_message(stream: int, error: SqlError, transaction: TransactionStatus = TransactionStatus.NONE) -> ErrorMessage:
     """Return the message for an error that the user caused."""
     return ErrorMessage(
@@ -180,8 +169,3 @@ def error_message(stream: int, error: SqlError, transaction: TransactionStatus =
         constraint=error.constraint,
         context=error.context,
     )
-
-
-def final_error(error: SqlError) -> bytes:
-    """Encode the error that ends the session."""
-    return encode_message(error_message(SESSION_STREAM, error))

@@ -10,6 +10,7 @@ Not here: the exchange of messages (`dsdb.protocol.messages`), reading beside a 
 
 from collections import deque
 from collections.abc import AsyncIterator, Sequence
+from contextlib import aclosing
 
 import msgspec
 import pyarrow as pa
@@ -41,20 +42,7 @@ from dsdb.protocol.messages import (
 from dsdb.protocol.messages import Notification as NotificationMessage
 from dsdb.protocol.states import NodeSide, SessionPhase
 from dsdb.session.connection import WAITING_ROWS, ClientConnection, ClientGoneError
-from dsdb.session.limits import SessionLimits
-from dsdb.session.link import send_last
-from dsdb.session.native.answer import (
-    LAST_TYPE,
-    ArrowMessages,
-    chain,
-    closing,
-    error_message,
-    final_error,
-    once,
-    rows_frame,
-    schema_message,
-    with_known_types,
-)
+from dsdb.session.native.answer import LAST_TYPE, ArrowMessages, chain, error_message, once, rows_frame, schema_message, with_known_types
 from dsdb.session.native.inputs import InputReader
 from dsdb.session.native.runs import Runs
 from dsdb.session.session import Session
@@ -72,17 +60,9 @@ class NativeConnection(ClientConnection[ClientMessage]):
     """A connection that speaks the native protocol, after its Hello."""
 
     def __init__(
-        self,
-        stream: trio.abc.Stream,
-        session: Session,
-        limits: SessionLimits,
-        *,
-        reader: FrameReader,
-        side: NodeSide,
-        inbox: deque[ClientMessage],
-        last_type: int,
+        self, stream: trio.abc.Stream, session: Session, reader: FrameReader, side: NodeSide, inbox: deque[ClientMessage], last_type: int
     ) -> None:
-        super().__init__(stream, session, limits, inbox=inbox)
+        super().__init__(stream, session, inbox=inbox)
         self._state = session.state
         self._reader = reader
         self._side = side
@@ -158,9 +138,6 @@ class NativeConnection(ClientConnection[ClientMessage]):
         self._input_reader = self._rows_scope = None
         self._is_pipeline_failed = True
         self._queue(self._error(running_id, error))
-
-    async def _send_final_error(self, error: SqlError) -> None:
-        await send_last(self._link.stream, final_error(error), self._limits)
 
     async def _run_text(self, message: Execute) -> None:
         parameters = await run_in_thread(parameters_of, message) if are_heavy(message.values) else parameters_of(message)
@@ -267,7 +244,7 @@ class NativeConnection(ClientConnection[ClientMessage]):
         assert result.batches is not None
         first: list[pa.RecordBatch] = []
         held = held_bytes = 0
-        async with closing(result.batches) as batches:
+        async with aclosing(result.batches) as batches:  # type: ignore[type-var]
             async for batch in batches:
                 first.append(batch)
                 held += batch.num_rows
@@ -286,7 +263,7 @@ class NativeConnection(ClientConnection[ClientMessage]):
         arrow = ArrowMessages(arrow_schema(result.columns))
         self._queue(schema_message(stream, result.columns))
         self._watch()
-        async with closing(batches):
+        async with aclosing(batches):  # type: ignore[type-var]
             # A statement that writes finishes its writes before its rows stream.
             with trio.CancelScope() as self._rows_scope:
                 async for batch in batches:
@@ -340,24 +317,20 @@ class NativeConnection(ClientConnection[ClientMessage]):
         for frame in self._reader.receive(data):
             message = decode_client_message(frame)
             self._side.receive(message)
-            if type(message) is Execute or not self._take_out_of_band(message):
+            if type(message) is Credit:
+                if message.stream == self.session.running_id and message.credit_bytes > 0:
+                    self._credit_bytes += message.credit_bytes
+                    self._credit_given.set()
+            elif type(message) is Cancel:
+                self._cancel(message)
+            elif type(message) is TableBatch or type(message) is TableEnd:
+                self._receive_input(message)
+            else:
                 self._inbox.append(message)
                 self._inbox_bytes += len(frame)
         # The client sends no more rows of tables than it has credit for.
         announced = self._reader.announced_bytes
         self._announced_bytes = 0 if announced and self._reader.begins_with(TABLE_BATCH) else announced
-
-    def _take_out_of_band(self, message: ClientMessage) -> bool:
-        """Handle a message for a statement that runs or waits.  Return False for others."""
-        if type(message) is Credit:
-            self._add_credit(message)
-        elif type(message) is Cancel:
-            self._cancel(message)
-        elif type(message) is TableBatch or type(message) is TableEnd:
-            self._receive_input(message)
-        else:
-            return False
-        return True
 
     def _cancel(self, message: Cancel) -> None:
         stream, running = message.stream, self.session.running_id
@@ -369,11 +342,6 @@ class NativeConnection(ClientConnection[ClientMessage]):
             self.session.is_pipeline_cancelled = True
             if running:
                 self.session.interrupt(QueryCanceledError("canceling statement due to user request"))
-
-    def _add_credit(self, message: Credit) -> None:
-        if message.stream == self.session.running_id and message.credit_bytes > 0:
-            self._credit_bytes += message.credit_bytes
-            self._credit_given.set()
 
 
 def parameters_of(message: Execute) -> list[Parameter]:

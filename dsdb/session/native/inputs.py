@@ -31,7 +31,7 @@ from dsdb.storage.errors import ValueRangeError
 
 
 class InputReader:
-    """Reads the tables of the running statement.
+    """Reads the tables of the running statement.  It is the `InputStream` of COPY, whose table is the last.
 
     allow: lets the client send this many more bytes.
     """
@@ -44,8 +44,9 @@ class InputReader:
         self._arrived = trio.Event()
         # Bytes that were read but not yet returned to the client as credit.  The client starts with less credit than the window.
         self._taken_bytes = limits.input_window_bytes - INPUT_BYTES
-        self._ended = 0
         self._holding = Holding()
+        self.columns: Columns = ()
+        self.is_begun = False
 
     def put(self, message: TableBatch | TableEnd) -> None:
         """Add a message that has arrived."""
@@ -61,12 +62,13 @@ class InputReader:
             if not table.number and not table.name:
                 if place != len(self._tables) - 1:
                     raise ProtocolViolationError("the input of COPY must follow all other tables")
-                return inputs_of(tuple(tables), RowStream(self, place, columns))
+                self.columns = columns
+                return inputs_of(tuple(tables), self)
             if any(sql_type == NUMERIC for _, sql_type in columns):
                 raise FeatureNotSupportedError("a given table has a column of numeric without precision", hint="Give it one.")
             schema = _schema_of(columns)
             batches: list[pa.RecordBatch] = []
-            async with aclosing(self.batches(place, columns)) as given:  # type: ignore[type-var]  # an async generator, always
+            async with aclosing(self._batches(place, columns)) as given:  # type: ignore[type-var]  # an async generator, always
                 async for batch in given:
                     kept_bytes += batch.nbytes
                     if kept_bytes > self._limits.given_bytes_max:
@@ -80,7 +82,13 @@ class InputReader:
             tables.append(GivenTable(number=table.number, name=table.name, columns=columns, table=whole))
         return inputs_of(tuple(tables), None)
 
-    async def batches(self, place: int, columns: Columns) -> AsyncIterator[pa.RecordBatch]:
+    def batches(self) -> AsyncIterator[pa.RecordBatch]:
+        """Return the rows of COPY.  Call it once."""
+        assert not self.is_begun, "a stream is read once"
+        self.is_begun = True
+        return self._batches(len(self._tables) - 1, self.columns)
+
+    async def _batches(self, place: int, columns: Columns) -> AsyncIterator[pa.RecordBatch]:
         """Yield the batches of a table.  Raises SqlError."""
         schema = _schema_of(columns)
         rows = 0
@@ -91,7 +99,6 @@ class InputReader:
             message = self._waiting.popleft()
             assert message.table == place, "tables come in order"
             if isinstance(message, TableEnd):
-                self._ended += 1
                 if message.failure:
                     raise QueryCanceledError(f"the client could not send the rest of its rows: {message.failure}")
                 if message.rows != rows:
@@ -108,22 +115,6 @@ class InputReader:
         if self._taken_bytes >= self._limits.input_window_bytes // 4 and not is_at_end:
             taken, self._taken_bytes = self._taken_bytes, 0
             await self._allow(taken)
-
-
-class RowStream:
-    """The rows that COPY reads (`dsdb.sql.session.state.client_inputs.InputStream`)."""
-
-    def __init__(self, rows: InputReader, place: int, columns: Columns) -> None:
-        self.columns = columns
-        self.is_begun = False
-        self._rows = rows
-        self._place = place
-
-    def batches(self) -> AsyncIterator[pa.RecordBatch]:
-        """Return the rows.  Call it once."""
-        assert not self.is_begun, "a stream is read once"
-        self.is_begun = True
-        return self._rows.batches(self._place, self.columns)
 
 
 def _columns_of(table: TableInput) -> Columns:

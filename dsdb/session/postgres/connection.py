@@ -26,6 +26,7 @@ from msgspec.structs import replace
 from dsdb.protocol.errors import ProtocolError
 from dsdb.protocol.postgres.frames import MessageReader
 from dsdb.protocol.postgres.messages import (
+    AUTHENTICATION_OK,
     BIND_COMPLETE,
     CACHED_BYTES_MAX,
     CLOSE_COMPLETE,
@@ -61,9 +62,7 @@ from dsdb.protocol.postgres.messages import (
 from dsdb.protocol.postgres.states import STEADY, Phase, ServerSide
 from dsdb.protocol.postgres.transcoding import for_client, from_client
 from dsdb.session.connection import ClientConnection, ClientGoneError
-from dsdb.session.limits import SessionLimits
-from dsdb.session.link import send_last
-from dsdb.session.postgres.copying import CopyServer
+from dsdb.session.postgres.copying import run_copy
 from dsdb.session.postgres.function_calls import FunctionCalls
 from dsdb.session.postgres.parameters import decoded_parameters, decoder, slow_parameters
 from dsdb.session.postgres.portals import PART_ROWS, PORTALS_MAX, OpenRows, Portal, describe_rows, fetch_statement, row_form
@@ -116,14 +115,13 @@ _REPORTED = (
 class PostgresConnection(ClientConnection[ClientMessage]):
     """A connection that speaks PostgreSQL's protocol, after its Startup."""
 
-    def __init__(self, stream: trio.abc.Stream, session: Session, limits: SessionLimits, *, reader: MessageReader) -> None:
-        super().__init__(stream, session, limits, inbox=deque())
+    def __init__(self, stream: trio.abc.Stream, session: Session, reader: MessageReader) -> None:
+        super().__init__(stream, session, inbox=deque())
         self._state = session.state
         self._state.is_postgres_client = True
         session.allow_listening()
         self._reader = reader
         self._side = ServerSide()
-        self._copying = CopyServer(self, limits)
         self._statements = PreparedStatements(self._state)
         self._portals: dict[str, Portal] = {}
         self._forms: dict[bytes, RunForm] = {}
@@ -152,13 +150,9 @@ class PostgresConnection(ClientConnection[ClientMessage]):
             NotUtf8: self._refuse,
         }
 
-    def all_settings(self) -> bytes:
-        """Encode the settings that a client is told when it connects."""
-        return reported_settings(self._state.settings)
-
-    def begin(self, handshake: bytes, data: bytes) -> None:
-        """Queue the answer to the Startup, and take the bytes that followed it."""
-        self.queue(handshake + _IDLE)
+    def begin(self, key: bytes, data: bytes) -> None:
+        """Queue the answer to the Startup, and take the bytes that followed it.  key: the session's BackendKeyData."""
+        self.queue(AUTHENTICATION_OK + reported_settings(self._state.settings) + key + _IDLE)
         try:
             self._take(data)
         except ProtocolError as error:
@@ -223,7 +217,12 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         return kind
 
     async def _refuse(self, message: TooLarge | NotUtf8) -> None:
-        raise self._too_large(message) if isinstance(message, TooLarge) else CharacterError(message.reason)
+        if isinstance(message, NotUtf8):
+            raise CharacterError(message.reason)
+        raise ProgramLimitError(
+            f"a message of {message.size_bytes} bytes is too large: a node takes at most {self._limits.request_bytes_max} bytes at once",
+            hint="Send the rows in several statements or pieces, or a large value in parts.",
+        )
 
     async def _fail_parse(self, error: SqlError) -> None:
         """If an error is in the text of the statement that Parse has not checked, take back the answers since, so that Parse fails."""
@@ -237,12 +236,6 @@ class PostgresConnection(ClientConnection[ClientMessage]):
             if found.sqlstate == error.sqlstate:
                 del outbox[answers:]
                 self._statements.remove("")
-
-    def _too_large(self, message: TooLarge) -> ProgramLimitError:
-        return ProgramLimitError(
-            f"a message of {message.size_bytes} bytes is too large: a node takes at most {self._limits.request_bytes_max} bytes at once",
-            hint="Send the rows in several statements or pieces, or a large value in parts.",
-        )
 
     async def _finish(self) -> None:
         """End the implicit transaction of a Query or a Sync, and queue ReadyForQuery."""
@@ -272,9 +265,6 @@ class PostgresConnection(ClientConnection[ClientMessage]):
             self.queue(error_response(error))
         self._side.fail(is_extended=running_id == _EXTENDED)
         self._owes_ready = running_id != _EXTENDED
-
-    async def _send_final_error(self, error: SqlError) -> None:
-        await send_last(self._link.stream, error_response(error, is_fatal=True), self._limits)
 
     # Running statements.
 
@@ -344,7 +334,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         for statement in statements:
             left -= 1
             if isinstance(statement, CopyCommand):
-                tag = await self._copying.run(statement, is_last=not left)
+                tag = await run_copy(self, statement, is_last=not left)
             else:
                 result = await self.run_statement(statement, (), not left)
                 tag = await self._answer(result, (result.is_binary,))
@@ -396,7 +386,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
     async def _run_request(self, message: Run) -> type | None:
         """Handle the messages of a Run.  Return Bind if those after the Bind have returned to the inbox."""
         state, session, form, portal = self._state, self.session, message.form, None
-        # Parse and Bind do the same as the last time, unless the state of the session has a say.
+        # Reuse the last Parse and Bind of this form, unless a transaction, a cursor or a large value needs their checks.
         if form.bound is not None and not (self._is_implicit or state.cursors.by_name or self._inbox_bytes > BYTES_MAX):
             prepared, decode = form.bound
             has_failed = state.transaction is not None and state.transaction.status is _FAILED
@@ -535,7 +525,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         self.session.begin_statement(_EXTENDED, prepared.text)
         is_last = bool(self._inbox) and type(self._inbox[0]) is Sync
         if isinstance(prepared.statement, CopyCommand):
-            self.queue(command_complete(await self._copying.run(prepared.statement, is_last=is_last)))
+            self.queue(command_complete(await run_copy(self, prepared.statement, is_last=is_last)))
             return
         if portal.tag is None and not message.rows_max:
             assert prepared.statement is not None, "a cursor has a tag"
@@ -576,7 +566,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         portal.tag, portal.has_rows = result.tag, result.has_rows
         if not portal.is_described:
             result = await _as_described(result, portal.prepared)
-        if portal.is_described:
+        else:
             self.queue(describe_rows(result.columns if result.has_rows else None, portal.binary))
         if result.has_rows:
             # The tag of a query that is read in steps counts the rows of the last step.
@@ -610,7 +600,10 @@ class PostgresConnection(ClientConnection[ClientMessage]):
 
         The client may read its rows as slowly as it likes.  This waits until the kernel takes more of them, and can be cancelled meanwhile.
         """
-        await self._wait_for_room()
+        try:
+            await self._link.stream.wait_send_all_might_not_block()
+        except (trio.BrokenResourceError, trio.ClosedResourceError):
+            raise ClientGoneError from None
         await self._flush_whole()
 
     async def begin_rows(self) -> None:
@@ -626,10 +619,8 @@ class PostgresConnection(ClientConnection[ClientMessage]):
                 is_handled = self._is_handled(message)
             except ProtocolError as error:
                 raise ProtocolViolationError(str(error)) from None
-            if isinstance(message, TooLarge):
-                raise self._too_large(message)
-            if isinstance(message, NotUtf8):
-                raise CharacterError(message.reason)
+            if isinstance(message, TooLarge | NotUtf8):
+                await self._refuse(message)
             if is_handled:
                 return message
             if not self._side.is_open:

@@ -15,7 +15,6 @@ from dsdb.protocol.postgres.binary_rows import HEADER, TRAILER, BinaryRowReader
 from dsdb.protocol.postgres.copy_rows import RowReader, RowWriter, copy_messages
 from dsdb.protocol.postgres.frames import HEAD_BYTES
 from dsdb.protocol.postgres.messages import COPY_DONE, ClientMessage, CopyData, CopyFail, copy_data, copy_response, copy_row
-from dsdb.session.limits import SessionLimits
 from dsdb.session.postgres.portals import OpenRows
 from dsdb.session.session import Session
 from dsdb.sql.catalog.object_ids import descriptor_id
@@ -66,88 +65,83 @@ class Connection(Protocol):
         """Return the next message with rows, or their end."""
 
 
-class CopyServer:
-    """Runs the COPY statements of a connection."""
+async def run_copy(connection: Connection, command: CopyCommand, *, is_last: bool) -> str:
+    """Run a COPY, and return its tag.  is_last: no other statement of the same transaction follows.  Raises SqlError."""
+    session = connection.session
+    if (encoding := session.state.settings.encoding) is not None and not command.format.names_encoding:
+        if command.format.is_binary and command.is_from:
+            raise FeatureNotSupportedError("the texts of a binary COPY are UTF-8", hint="Set client_encoding to UTF8.")
+        command = msgspec.structs.replace(command, format=msgspec.structs.replace(command.format, encoding=encoding.codec))
+    if command.is_from:
+        return await _copy_from(connection, command, is_last)
+    with session.counters.showing(Progress(Command.COPY_TO, session.state.database)) as progress:
+        return await _copy_to(connection, command, is_last, progress)
 
-    def __init__(self, connection: Connection, limits: SessionLimits) -> None:
-        self._connection = connection
-        self._limits = limits
 
-    async def run(self, command: CopyCommand, *, is_last: bool) -> str:
-        """Run a COPY, and return its tag.  is_last: no other statement of the same transaction follows.  Raises SqlError."""
-        session = self._connection.session
-        if (encoding := session.state.settings.encoding) is not None and not command.format.names_encoding:
-            if command.format.is_binary and command.is_from:
-                raise FeatureNotSupportedError("the texts of a binary COPY are UTF-8", hint="Set client_encoding to UTF8.")
-            command = msgspec.structs.replace(command, format=msgspec.structs.replace(command.format, encoding=encoding.codec))
-        if command.is_from:
-            return await self._copy_from(command, is_last)
-        with session.counters.showing(Progress(Command.COPY_TO, session.state.database)) as progress:
-            return await self._copy_to(command, is_last, progress)
+async def _copy_from(connection: Connection, command: CopyCommand, is_last: bool) -> str:
+    session = connection.session
+    (statement,) = await session.executor.prepare_in_thread(command.statement)
+    columns = (await session.executor.describe(session.state, statement, ())).columns or ()
+    stream = ClientRows(connection, command.format, columns)
+    connection.queue(copy_response(is_from_client=True, columns=len(columns), is_binary=command.format.is_binary))
+    await connection.begin_rows()
+    session.state.inputs = inputs_of((), stream)
+    return (await connection.run_statement(statement, (), is_last=is_last)).tag
 
-    async def _copy_from(self, command: CopyCommand, is_last: bool) -> str:
-        connection, session = self._connection, self._connection.session
-        (statement,) = await session.executor.prepare_in_thread(command.statement)
-        columns = (await session.executor.describe(session.state, statement, ())).columns or ()
-        stream = ClientRows(connection, command.format, columns)
-        connection.queue(copy_response(is_from_client=True, columns=len(columns), is_binary=command.format.is_binary))
-        await connection.begin_rows()
-        session.state.inputs = inputs_of((), stream)
-        return (await connection.run_statement(statement, (), is_last=is_last)).tag
 
-    async def _copy_to(self, command: CopyCommand, is_last: bool, progress: Progress) -> str:
-        connection, session = self._connection, self._connection.session
-        found = await session.executor.prepare_in_thread(command.selection)
-        if len(found) != 1:
-            raise SqlSyntaxError("COPY ... TO takes one query")
-        if not command.query and not command.columns:
-            columns = (await session.executor.describe(session.state, found[0], ())).columns or ()
-            if any(column.is_generated for column in columns):
-                names = ", ".join([quoted_name(column.name) for column in columns if not column.is_generated])
-                found = await session.executor.prepare_in_thread(f"SELECT {names} FROM {command.table}")
-        is_binary = command.format.is_binary
-        result = await connection.run_statement(found[0], (), is_last=is_last)
-        rows = OpenRows(result, session.state.settings, (is_binary,), is_utf8=not is_binary)
-        try:
-            if not result.has_rows:
-                raise SqlSyntaxError("COPY ... TO takes a query that gives rows")
-            if not command.query and rows.columns and rows.columns[0].relation:
-                progress.table_id = descriptor_id(rows.columns[0].relation)
-            writer = RowWriter(command.format, [column.name for column in rows.columns])
-            connection.queue(copy_response(is_from_client=False, columns=len(rows.columns), is_binary=is_binary))
-            encode = copy_row if is_binary else partial(_text_row, writer)
-            if command.format.has_header:
-                connection.queue(copy_data(writer.header()))
-            if result.batches is not None and rows.columns and not is_binary and command.format.encoding == "utf-8":
-                return await self._send_batches(result.batches, [column.type for column in rows.columns], writer, progress)
-            while part := await rows.next_part(self._limits.output_bytes):
-                lines = [encode(rows.values(row)) for row in part]
-                if is_binary and not progress.rows:
-                    # Clients expect the header in one message with the first row.
-                    lines[0] = copy_data(HEADER + lines[0][HEAD_BYTES:])
-                connection.queue_rows(b"".join(lines))
-                progress.rows += len(part)
-                await connection.send()
-        finally:
-            await rows.close()
-        if is_binary:
-            connection.queue(copy_data(TRAILER if progress.rows else HEADER + TRAILER))
-        connection.queue(COPY_DONE)
-        return f"COPY {progress.rows}"
+async def _copy_to(connection: Connection, command: CopyCommand, is_last: bool, progress: Progress) -> str:
+    session = connection.session
+    found = await session.executor.prepare_in_thread(command.selection)
+    if len(found) != 1:
+        raise SqlSyntaxError("COPY ... TO takes one query")
+    if not command.query and not command.columns:
+        columns = (await session.executor.describe(session.state, found[0], ())).columns or ()
+        if any(column.is_generated for column in columns):
+            names = ", ".join([quoted_name(column.name) for column in columns if not column.is_generated])
+            found = await session.executor.prepare_in_thread(f"SELECT {names} FROM {command.table}")
+    is_binary = command.format.is_binary
+    result = await connection.run_statement(found[0], (), is_last=is_last)
+    rows = OpenRows(result, session.state.settings, (is_binary,), is_utf8=not is_binary)
+    try:
+        if not result.has_rows:
+            raise SqlSyntaxError("COPY ... TO takes a query that gives rows")
+        if not command.query and rows.columns and rows.columns[0].relation:
+            progress.table_id = descriptor_id(rows.columns[0].relation)
+        writer = RowWriter(command.format, [column.name for column in rows.columns])
+        connection.queue(copy_response(is_from_client=False, columns=len(rows.columns), is_binary=is_binary))
+        encode = copy_row if is_binary else partial(_text_row, writer)
+        if command.format.has_header:
+            connection.queue(copy_data(writer.header()))
+        if result.batches is not None and rows.columns and not is_binary and command.format.encoding == "utf-8":
+            return await _send_batches(connection, result.batches, [column.type for column in rows.columns], writer, progress)
+        while part := await rows.next_part(session.limits.output_bytes):
+            lines = [encode(rows.values(row)) for row in part]
+            if is_binary and not progress.rows:
+                # Clients expect the header in one message with the first row.
+                lines[0] = copy_data(HEADER + lines[0][HEAD_BYTES:])
+            connection.queue_rows(b"".join(lines))
+            progress.rows += len(part)
+            await connection.send()
+    finally:
+        await rows.close()
+    if is_binary:
+        connection.queue(copy_data(TRAILER if progress.rows else HEADER + TRAILER))
+    connection.queue(COPY_DONE)
+    return f"COPY {progress.rows}"
 
-    async def _send_batches(
-        self, batches: AsyncIterator[pa.RecordBatch], types: Sequence[SqlType], writer: RowWriter, progress: Progress
-    ) -> str:
-        """Send the rows of a large result and their end, and return the tag."""
-        connection = self._connection
-        async for batch in batches:
-            rows = min(PART_ROWS, PART_BYTES * batch.num_rows // (batch.nbytes + 1) + 1)
-            for begin in range(0, batch.num_rows, rows):
-                connection.queue_rows(copy_messages(batch.slice(begin, rows), types, connection.session.state.settings.formats, writer))
-                await connection.send()
-            progress.rows += batch.num_rows
-        connection.queue(COPY_DONE)
-        return f"COPY {progress.rows}"
+
+async def _send_batches(
+    connection: Connection, batches: AsyncIterator[pa.RecordBatch], types: Sequence[SqlType], writer: RowWriter, progress: Progress
+) -> str:
+    """Send the rows of a large result and their end, and return the tag."""
+    async for batch in batches:
+        rows = min(PART_ROWS, PART_BYTES * batch.num_rows // (batch.nbytes + 1) + 1)
+        for begin in range(0, batch.num_rows, rows):
+            connection.queue_rows(copy_messages(batch.slice(begin, rows), types, connection.session.state.settings.formats, writer))
+            await connection.send()
+        progress.rows += batch.num_rows
+    connection.queue(COPY_DONE)
+    return f"COPY {progress.rows}"
 
 
 def _text_row(writer: RowWriter, values: Sequence[bytes | None]) -> bytes:

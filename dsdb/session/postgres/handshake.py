@@ -28,24 +28,17 @@ from dsdb.protocol.postgres.messages import (
     challenge,
     decode_first,
     decode_mechanism,
-    error_response,
     negotiate_version,
     offer_mechanisms,
 )
 from dsdb.protocol.postgres.replication_commands import physical_replication
-from dsdb.session.link import read_some, send_last
+from dsdb.session.link import read_some
 from dsdb.session.log_ins import Client
 from dsdb.session.postgres.connection import PostgresConnection
 from dsdb.session.postgres.replication import ReplicationConnection
-from dsdb.session.session import Admission, Session
-from dsdb.sql.errors import (
-    FeatureNotSupportedError,
-    InvalidAuthorizationError,
-    InvalidParameterError,
-    ProtocolViolationError,
-    SqlError,
-    SqlSyntaxError,
-)
+from dsdb.session.server import SessionServer
+from dsdb.session.session import Session
+from dsdb.sql.errors import FeatureNotSupportedError, InvalidAuthorizationError, InvalidParameterError, SqlError, SqlSyntaxError
 from dsdb.sql.passwords.scram import BOUND, PLAIN, ServerExchange
 from dsdb.sql.types.builtin.boolean import BOOLEANS
 
@@ -60,36 +53,16 @@ _OPTION_WORD = re.compile(r"(?:\\.?|[^\s\\])+", re.ASCII | re.DOTALL)
 _ESCAPED = re.compile(r"\\(.?)", re.DOTALL)
 
 
-async def accept_postgres(
-    stream: trio.abc.Stream, data: bytes, admission: Admission, *, client: Client, deadline: float
-) -> PostgresConnection | None:
-    """Do the handshake.  Return None if the client is refused, only cancels a statement, disconnects, or is too slow.
-
-    data: the bytes that have been read; deadline: for the whole handshake, in trio's time.
-    """
-    try:
-        with trio.move_on_at(deadline):
-            return await _open(stream, data, admission, client)
-    except ProtocolError as error:
-        await send_last(stream, error_response(ProtocolViolationError(str(error)), is_fatal=True), admission.limits)
-    except SqlError as error:
-        await send_last(stream, error_response(error, is_fatal=True), admission.limits)
-    except (trio.BrokenResourceError, trio.ClosedResourceError):
-        pass
-    return None
-
-
-async def _open(stream: trio.abc.Stream, data: bytes, admission: Admission, client: Client) -> PostgresConnection | None:
+async def accept_postgres(stream: trio.abc.Stream, data: bytes, server: SessionServer, client: Client) -> PostgresConnection | None:
+    """Log a client in; None if it only cancels.  data: its first bytes.  Raises SqlError, ProtocolError, BrokenResourceError."""
     while True:
-        first, data = await _read_first(stream, data, admission)
+        first, data = await _read_first(stream, data, server)
         if not isinstance(first, EncryptionRequest):
             break
         # The node's port has offered TLS already, if the node has certificates.
         await stream.send_all(REFUSES_ENCRYPTION)
     if isinstance(first, CancelRequest):
-        await admission.cancel_by_key(first.pid, first.secret)
-        return None
-    if first is None:
+        await server.cancel_by_key(first.pid, first.secret)
         return None
     unknown = [name for name in first.parameters if name.startswith("_pq_.")]
     if first.minor or unknown:
@@ -97,23 +70,22 @@ async def _open(stream: trio.abc.Stream, data: bytes, admission: Admission, clie
     name = first.parameters.get("user", "")
     if not name:
         raise InvalidAuthorizationError("no PostgreSQL user name specified in startup packet")
-    client = msgspec.structs.replace(client, is_replication=_is_replication(first.parameters.get("replication", "false"), admission))
+    client = msgspec.structs.replace(client, is_replication=_is_replication(first.parameters.get("replication", "false"), server))
     database = first.parameters.get("database") or name
-    session = await _log_in(stream, data, admission, client, user=name, database=database, settings=_settings(first.parameters))
+    session = await _log_in(stream, data, server, client, user=name, database=database, settings=_settings(first.parameters))
     session.cancel_secret = secrets.randbits(32)
-    reader = MessageReader(message_bytes_max=admission.limits.request_bytes_max, droppable=bytes(DROPPABLE.keys()))
-    if client.is_replication and admission.publisher is not None:
-        connection: PostgresConnection = ReplicationConnection(stream, session, admission.limits, reader, admission.publisher)
+    reader = MessageReader(message_bytes_max=server.limits.request_bytes_max, droppable=bytes(DROPPABLE.keys()))
+    if client.is_replication and server.publisher is not None:
+        connection: PostgresConnection = ReplicationConnection(stream, session, reader, server.publisher)
     else:
-        connection = PostgresConnection(stream, session, admission.limits, reader=reader)
-    handshake = [AUTHENTICATION_OK, connection.all_settings(), backend_key(session.state.pid, session.cancel_secret)]
-    connection.begin(b"".join(handshake), b"" if client.needs_password else data)
+        connection = PostgresConnection(stream, session, reader)
+    connection.begin(backend_key(session.state.pid, session.cancel_secret), b"" if client.needs_password else data)
     return connection
 
 
-def _is_replication(value: str, admission: Admission) -> bool:
+def _is_replication(value: str, server: SessionServer) -> bool:
     """Tell whether the parameter `replication` asks for logical replication.  Raises SqlErrors for what the node does not offer."""
-    if value == "database" and admission.publisher is None:
+    if value == "database" and server.publisher is None:
         raise FeatureNotSupportedError("replication connections are not supported")
     if value != "database" and value.lower() not in BOOLEANS:
         raise InvalidParameterError(f'invalid value for parameter "replication": "{value}"', hint="Write database.")
@@ -123,9 +95,9 @@ def _is_replication(value: str, admission: Admission) -> bool:
 
 
 async def _log_in(
-    stream: trio.abc.Stream, data: bytes, admission: Admission, client: Client, *, user: str, database: str, settings: dict[str, str]
+    stream: trio.abc.Stream, data: bytes, server: SessionServer, client: Client, *, user: str, database: str, settings: dict[str, str]
 ) -> Session:
-    """Open the session.  data: bytes after the Startup.  Raises as `Admission.open` does."""
+    """Open the session.  data: bytes after the Startup.  Raises as `SessionServer.open` does."""
     requires_quorum = BOOLEANS.get(settings.pop(_REQUIRE_QUORUM, "on").lower())
     if requires_quorum is None:
         raise InvalidParameterError(f'parameter "{_REQUIRE_QUORUM}" requires a Boolean value')
@@ -134,28 +106,25 @@ async def _log_in(
 
     async def prove(exchange: ServerExchange) -> None:
         nonlocal is_authenticated
-        await _prove(stream, data, admission, exchange)
+        await _prove(stream, data, server, exchange)
         is_authenticated = True
 
     try:
-        return await admission.open(user=user, database=database, settings=settings, client=client, prove=prove)
+        return await server.open(user=user, database=database, settings=settings, client=client, prove=prove)
     except SqlError as error:
         if is_authenticated and error.sqlstate not in _NO_SESSIONS:
             await stream.send_all(AUTHENTICATION_OK)
         raise
 
 
-async def _prove(stream: trio.abc.Stream, data: bytes, admission: Admission, exchange: ServerExchange) -> None:
+async def _prove(stream: trio.abc.Stream, data: bytes, server: SessionServer, exchange: ServerExchange) -> None:
     """Let a client prove its password.  data: bytes after the Startup."""
     reader = MessageReader(message_bytes_max=STARTUP_BYTES_MAX)
 
     async def answer() -> bytes:
         found = reader.receive(data)
         while not found:
-            more = await read_some(stream, admission.limits)
-            if not more:
-                raise trio.BrokenResourceError("the client has left, maybe to ask for a password")
-            found = reader.receive(more)
+            found = reader.receive(await read_some(stream, server.limits))
         if len(found) > 1 or found[0][0] != PASSWORD_MESSAGE:
             raise ProtocolError("expected SASL response")
         return found[0][1]
@@ -167,8 +136,8 @@ async def _prove(stream: trio.abc.Stream, data: bytes, admission: Admission, exc
     await stream.send_all(challenge(exchange.final(decode_text(await answer())), is_final=True))
 
 
-async def _read_first(stream: trio.abc.Stream, data: bytes, admission: Admission) -> tuple[FirstMessage | None, bytes]:
-    """Return the client's first message, None if it disconnects, and the bytes after it."""
+async def _read_first(stream: trio.abc.Stream, data: bytes, server: SessionServer) -> tuple[FirstMessage, bytes]:
+    """Return the client's first message, and the bytes after it."""
     while True:
         if len(data) >= _LENGTH_BYTES:
             length = int.from_bytes(data[:_LENGTH_BYTES], "big")
@@ -176,10 +145,7 @@ async def _read_first(stream: trio.abc.Stream, data: bytes, admission: Admission
                 raise ProtocolError("invalid length of startup packet")
             if len(data) >= length:
                 return decode_first(data[_LENGTH_BYTES:length]), data[length:]
-        more = await read_some(stream, admission.limits)
-        if not more:
-            return None, b""
-        data += more
+        data += await read_some(stream, server.limits)
 
 
 def _settings(parameters: Mapping[str, str]) -> dict[str, str]:

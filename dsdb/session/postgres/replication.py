@@ -18,7 +18,6 @@ from dsdb.protocol.postgres.replication_commands import (
     parse_replication_command,
 )
 from dsdb.publishing import CommitStream, VersionsGoneError
-from dsdb.session.limits import SessionLimits
 from dsdb.session.postgres.connection import QUERY, PostgresConnection
 from dsdb.session.postgres.wal_sender import WalSender
 from dsdb.session.session import Session
@@ -49,10 +48,8 @@ _SLOT_COLUMNS = tuple([ResultColumn(name, TEXT) for name in ("slot_name", "consi
 class ReplicationConnection(PostgresConnection):
     """A replication connection, after its Startup."""
 
-    def __init__(
-        self, stream: trio.abc.Stream, session: Session, limits: SessionLimits, reader: MessageReader, node: StatementServices
-    ) -> None:
-        super().__init__(stream, session, limits, reader=reader)
+    def __init__(self, stream: trio.abc.Stream, session: Session, reader: MessageReader, node: StatementServices) -> None:
+        super().__init__(stream, session, reader)
         self._services = node
 
     async def _query(self, message: Query) -> None:

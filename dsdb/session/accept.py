@@ -1,0 +1,68 @@
+"""Takes a client's connection from its first bytes to its end, in either protocol: handshake ▸ `SessionServer.open` ▸ connection.run."""
+
+import logging
+
+import trio
+
+from dsdb.protocol.errors import ProtocolError
+from dsdb.protocol.frames import MAGIC_BYTES
+from dsdb.protocol.messages import SESSION_STREAM, encode_message
+from dsdb.protocol.postgres.messages import error_response, is_postgres
+from dsdb.session.limits import SessionLimits
+from dsdb.session.link import read_some, send_last
+from dsdb.session.log_ins import ANYBODY, Client
+from dsdb.session.native.answer import error_message
+from dsdb.session.native.connection import NativeConnection
+from dsdb.session.native.handshake import NativeHandshake
+from dsdb.session.postgres.connection import PostgresConnection
+from dsdb.session.postgres.handshake import accept_postgres
+from dsdb.session.server import SessionServer
+from dsdb.sql.errors import ProtocolViolationError, SqlError
+
+_LOG = logging.getLogger(__name__)
+
+
+async def serve_client(server: SessionServer, stream: trio.abc.Stream, first_bytes: bytes = b"", *, client: Client = ANYBODY) -> None:
+    """Serve one connection until it ends, and close it.  first_bytes: bytes that were already read, part of the magic or more."""
+    async with stream:
+        # Beyond twice the number of sessions, even a refusal costs too much.
+        if server.connections >= 2 * server.limits.sessions_max:
+            return
+        server.connections += 1
+        try:
+            await _serve_admitted(server, stream, first_bytes, client)
+        finally:
+            server.connections -= 1
+
+
+async def send_final_error(stream: trio.abc.Stream, error: ProtocolError | SqlError, data: bytes, limits: SessionLimits) -> None:
+    """Tell a client why it gets no session, or loses it.  data: its first bytes.  The caller closes the connection."""
+    shown = error if isinstance(error, SqlError) else ProtocolViolationError(str(error))
+    answer = error_response(shown, is_fatal=True) if is_postgres(data) else encode_message(error_message(SESSION_STREAM, shown))
+    await send_last(stream, answer, limits)
+
+
+async def _serve_admitted(server: SessionServer, stream: trio.abc.Stream, data: bytes, client: Client) -> None:
+    connection: PostgresConnection | NativeConnection | None = None
+    try:
+        with trio.move_on_after(server.limits.handshake_seconds):
+            while len(data) < MAGIC_BYTES:
+                data += await read_some(stream, server.limits)
+            if is_postgres(data):
+                connection = await accept_postgres(stream, data, server, client)
+            else:
+                connection = await NativeHandshake(stream, server).open(data, client)
+    except (ProtocolError, SqlError) as error:
+        await send_final_error(stream, error, data, server.limits)
+    except (trio.BrokenResourceError, trio.ClosedResourceError):
+        pass
+    if connection is None:
+        return
+    try:
+        if (ending := await connection.run()) is not None:
+            await send_final_error(stream, ending, data, server.limits)
+    except Exception:
+        # The root of a session's task: a bug ends this session, not the node.
+        _LOG.exception("session %d ended by an internal error", connection.session.session_id)
+    finally:
+        server.remove(connection.session)
