@@ -14,6 +14,7 @@ Invariants:
 """
 
 import logging
+from typing import Protocol
 
 import trio
 
@@ -25,10 +26,9 @@ from dsdb.protocol.frames import SQL_MAGIC_PREFIX
 from dsdb.protocol.postgres.messages import ACCEPTS_TLS, POSTGRES_GSS, POSTGRES_TLS, REFUSES_ENCRYPTION, is_cancel_request, is_postgres
 from dsdb.rpc import RpcServer
 from dsdb.rpc.frames import RPC_MAGIC
-from dsdb.session.accept import send_final_error, serve_client
+from dsdb.session.accept import send_final_error
 from dsdb.session.limits import SessionLimits
 from dsdb.session.log_ins import Client
-from dsdb.session.server import SessionServer
 from dsdb.sql.errors import InvalidAuthorizationError, SqlError
 from dsdb.sql.ports.cluster import Encryption
 from dsdb.tls.credentials import NodeCredentials
@@ -51,15 +51,22 @@ _UNKNOWN_PROTOCOL = (
 )
 
 
+class ServeClient(Protocol):
+    """Takes the connections of clients."""
+
+    async def __call__(self, stream: NodeStream, first_bytes: bytes, *, client: Client) -> None:
+        """Serve one connection until it ends."""
+
+
 class ConnectionDispatcher:
     """Accepts connections and hands each to its protocol."""
 
     def __init__(
-        self, rpc: RpcServer, sessions: SessionServer, credentials: NodeCredentials | None, tasks: BackgroundTasks | None = None
+        self, rpc: RpcServer, serve_client: ServeClient, credentials: NodeCredentials | None, tasks: BackgroundTasks | None = None
     ) -> None:
         self._tasks = tasks or BackgroundTasks()
         self._rpc = rpc
-        self._sessions = sessions
+        self._serve_client = serve_client
         self._credentials = credentials
         # Connections that still owe their first bytes, oldest first.
         self._openings: dict[trio.CancelScope, None] = {}
@@ -140,10 +147,10 @@ class ConnectionDispatcher:
                     ends=getattr(stream, "ends", ()),
                     encryption=Encryption(*stream.describe()) if isinstance(stream, TlsStream) else None,
                 )
-                await serve_client(self._sessions, stream, data, client=client)
+                await self._serve_client(stream, data, client=client)
             else:
                 self._log_refusal(stream, refused.message)
-                await send_final_error(stream, refused, data, self._sessions.limits)
+                await refuse_client(stream, refused, data)
         else:
             await self._refuse_unknown_protocol(stream, data)
 

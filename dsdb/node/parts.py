@@ -64,6 +64,7 @@ from dsdb.postgres_client.publishers import PostgresPublishers
 from dsdb.ranges import Router
 from dsdb.rpc import Peers, Registry, RpcError, RpcServer
 from dsdb.rpc.server import Hello
+from dsdb.session.accept import serve_client
 from dsdb.session.limits import limits_of_node
 from dsdb.session.server import SessionServer
 from dsdb.sql.bind.definitions.needed_format import format_of_texts
@@ -78,7 +79,7 @@ from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.effects import EFFECTS
 from dsdb.sql.statements.executor import StatementExecutor
 from dsdb.sql.statements.nested.computed import compile_call
-from dsdb.sql.statements.nested.runner import NestedStatements
+from dsdb.sql.statements.nested.runner import NestedFrame
 from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.store.store import Store
 from dsdb.store.store_config import StoreConfig
@@ -157,7 +158,7 @@ class NodeParts:
         self.rpc.cluster_format = self.peers.cluster_format = self.store.cluster_format.in_effect
         self.rpc.is_given_up = lambda node_id: node_id in self.directory.given_up
         self.peers.on_refusal = self.membership.hear_refusal
-        self.dispatcher = ConnectionDispatcher(self.rpc, self.sessions, credentials, self.tasks)
+        self.dispatcher = ConnectionDispatcher(self.rpc, partial(serve_client, self.sessions), credentials, self.tasks)
         self.store.on_descriptor_applied(self._descriptor_applied)
         self.store.on_lease_changed(self._lease_changed)
 
@@ -239,8 +240,8 @@ class NodeParts:
             is_leader=lambda: self.store.holds_lease(SYSTEM_RANGE),
             node_id=self.identity.node_id,
             is_live=lambda node_id: any(entry.node_id == node_id and self.is_live(entry) for entry in self.directory.entries()),
-            temporary_schemas=lambda: self.executor.temporary_schemas,
-            failed_discards=lambda: self.executor.failed_discards,
+            temporary_schemas=lambda: self.services.temporary_schemas,
+            failed_discards=lambda: self.services.temporary_schemas.failed_discards,
             holds=self.version_holds,
             tasks=self.tasks,
         )
@@ -410,7 +411,7 @@ class NodeParts:
         self.services = services = StatementServices(
             call_routine=call_routine,
             call_together=call_together,
-            nested=NestedStatements(planner),
+            new_frame=partial(NestedFrame, planner=planner),
             effects=EFFECTS,
             run_job=lambda session, statement, job: self.executor.run_job(session, statement, job),
             compile_call=compile_call,

@@ -105,7 +105,7 @@ def open_store(execution: Execution) -> Iterator["LargeObjectStore"]:
     """Act on the large objects of the session's database, for its present user."""
     root = execution.root
     nesting = root.attempt.nesting = root.attempt.nesting or Nesting()
-    store = LargeObjectStore(Frame(execution, nesting, ROUTINE))
+    store = LargeObjectStore(execution.services.new_frame(execution, nesting, ROUTINE))
     with own_settings(execution, ROUTINE.routine, nesting):
         yield store
 

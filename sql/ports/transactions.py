@@ -526,10 +526,6 @@ class AmbiguousCommitError(PortError):
     """It is unknown whether the commit took effect."""
 
 
-class MultiRangeWriteError(PortError):
-    """The writes lie in several ranges, and this transaction can write to only one."""
-
-
 class RangeUnavailableError(PortError):
     """A range did not answer in time, or has no leaseholder.  Nothing was written."""
 

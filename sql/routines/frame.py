@@ -3,6 +3,8 @@
 Invariants:
 - A function that is not VOLATILE only reads, and sees the rows as the calling statement does.
 - No handler of a routine catches a conflict or a cancellation: the statement or its transaction is repeated, or fails.
+
+Not here: running statements, which the subclasses in `dsdb.sql.statements.nested` do.
 """
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
@@ -72,25 +74,23 @@ class Frame(msgspec.Struct, eq=False):
         """Stores the rows that the calling statement has gathered, if it is in the middle of a write."""
         return (self.trigger and self.trigger.store_rows) or self.execution.store_rows
 
-    def run(
-        self, statement: NestedStatement, parameters: Sequence[Parameter], wanted: int = ALL, *, stops: bool = False
-    ) -> Awaitable[Result]:
+    async def run(self, statement: NestedStatement, parameters: Sequence[Parameter], wanted: int = ALL, *, stops: bool = False) -> Result:
         """Run a statement.  If it has rows, the result has `rows`: all, or at least as many as are wanted.  Raises SqlErrors.
 
         stops: a query ends after the wanted rows, and has no effects for others.
         """
-        return self.execution.services.nested.run(self, statement, parameters, wanted, stops)
+        raise NotImplementedError
 
-    def first_rows(self, statement: NestedStatement, runs: Sequence[Sequence[Parameter]]) -> Awaitable[tuple[Result, list[Any]]]:
+    async def first_rows(self, statement: NestedStatement, runs: Sequence[Sequence[Parameter]]) -> tuple[Result, list[Any]]:
         """Run a query for several lists of parameters as one statement, while calls are in lockstep.  Raises SqlErrors, OutOfStepError.
 
         Return a result without rows, and for each run a list that begins with its first row; None if it must run on its own.
         """
-        return self.execution.services.nested.first_rows(self, statement, runs)
+        raise NotImplementedError
 
     async def within_statement(self, work: Callable[[Execution], Awaitable[None]]) -> None:
         """Compute further rows of an open query, as a statement of their own.  Raises SqlErrors."""
-        await self.execution.services.nested.within_statement(self, work)
+        raise NotImplementedError
 
     def parts(self, statement: NestedStatement, parameters: Sequence[Parameter], *, is_loop: bool = False) -> AsyncGenerator[Result, None]:
         """Run a statement, and yield its result with a part of the rows at a time; at least once.  Close the generator.
@@ -98,11 +98,11 @@ class Frame(msgspec.Struct, eq=False):
         Many rows wait in Arrow form, in a file if need be.  The caller may run statements, and commit, between two parts.
         is_loop: the caller may stop early, so the effects of a query wait until their rows are wanted.
         """
-        return self.execution.services.nested.parts(self, statement, parameters, is_loop)
+        raise NotImplementedError
 
     async def cursor(self, statement: NestedStatement, parameters: Sequence[Parameter], is_scrollable: bool | None) -> Cursor:
         """Begin a statement, and return a cursor over its rows, for the session's cursors.  Raises SqlErrors."""
-        return await self.execution.services.nested.cursor(self, statement, parameters, is_scrollable)
+        raise NotImplementedError
 
     def context(self) -> object:
         """Return a value that is equal in all frames of the node in which names and expressions mean the same.  Raises SqlErrors."""
@@ -116,7 +116,7 @@ class Frame(msgspec.Struct, eq=False):
 
     def scalar(self, statement: NestedStatement, parameters: Sequence[Parameter]) -> CachedScalar:
         """Return the plan of `SELECT expression` for the types of some parameters.  Raises SqlErrors."""
-        return self.execution.services.nested.scalar(self, statement, parameters)
+        raise NotImplementedError
 
     def evaluate_nowait(self, statement: NestedStatement, parameters: Sequence[Parameter]) -> tuple[SqlType, Datum] | None:
         """Return the type and the value of `SELECT expression`; None if it takes `run`: for a table, a call, or a large value."""
@@ -156,19 +156,14 @@ class Frame(msgspec.Struct, eq=False):
             known[id(value)] = value
         return True
 
-    async def evaluate(self, statement: NestedStatement, parameters: Sequence[Parameter]) -> tuple[SqlType, Datum]:
-        """Return the type and the value of a query of one column and at most one row.  Raises SqlErrors."""
-        found = self.evaluate_nowait(statement, parameters)
-        if found is not None:
-            return found
-        result = await self.run(statement, parameters, 1)
-        return result.columns[0].type, result.rows[0][0] if result.rows else None
-
     async def convert(self, value: Datum, source: SqlType, target: SqlType) -> Datum:
         """Convert a value by an assignment cast, or else through its text, and check the constraints of a domain.  Raises SqlErrors."""
         if source == target or (value is None and target.domain is None):
             return value
-        return (await self.evaluate(assignment_to(target), (Parameter(source, value),)))[1]
+        statement, parameters = assignment_to(target), (Parameter(source, value),)
+        if (found := self.evaluate_nowait(statement, parameters)) is not None:
+            return found[1]
+        return rows[0][0] if (rows := (await self.run(statement, parameters, 1)).rows) else None
 
     def use_cursors(self) -> OpenCursors:
         """Return the session's cursors.  A replay could not move them again, so the transaction gets none.  Raises BlockNeededError."""
@@ -200,7 +195,7 @@ class Frame(msgspec.Struct, eq=False):
         if nesting.subtransactions:
             raise InvalidTransactionTerminationError(f"cannot {'commit' if commit else 'roll back'} while a subtransaction is active")
         nesting.steps += 1
-        await nesting.control.end_transaction(commit=commit, chain=chain)
+        await nesting.control(commit, chain)
         for execution in self.execution.outwards():
             execution.take_transaction_of(self.execution.root)
 

@@ -45,10 +45,8 @@ async def call_routine(execution: Execution, call: RoutineCall, arguments: Seque
     attempt.work += CALL_WORK
     if attempt.work >= PAUSE_COST:
         await attempt.pause()
-    body, frame = (
-        _compiled(execution, call, trigger),
-        Frame(execution, nesting, call, trigger, NO_INPUTS if trigger is None else trigger.inputs),
-    )
+    body = _compiled(execution, call, trigger)
+    frame: Frame = execution.services.new_frame(execution, nesting, call, trigger, NO_INPUTS if trigger is None else trigger.inputs)
     has_settings = routine.is_security_definer or bool(routine.settings)
     is_atomic, is_trigger = has_settings or not routine.is_procedure, trigger is not None
     nesting.depth += 1
@@ -73,7 +71,7 @@ async def call_together(execution: Execution, call: RoutineCall, rows: Sequence[
     body, nesting = _compiled(execution, call, None), execution.attempt.nesting
     if not isinstance(body, SqlBody) or nesting is None or nesting.reader is None or nesting.depth >= DEPTH_MAX:
         return [()] * len(rows)
-    return await body.run_together(Frame(execution, nesting, call), rows)
+    return await body.run_together(execution.services.new_frame(execution, nesting, call), rows)
 
 
 def _compiled(execution: Execution, call: RoutineCall, trigger: TriggerEvent | None) -> Body:

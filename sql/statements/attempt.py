@@ -205,7 +205,7 @@ else:
     # Other plans look tables up while they run, so they cannot move to a later catalogue.
     (lambda case: case.is_query, "if execution.holds_catalog:\n    execution.services.movable[execution] = cached.dependencies"),
     (_all, "session.caller.reader = {0}(execution)\nlast = session.statement_began, now, session.caller.number", StatementReader),
-    # A parameter without a declared type may be heavy, so these need no conversion.
+    # In this case all parameters have declared types, so their values need no conversion.
     (
         lambda case: not case.may_be_heavy,
         "{0}(False)\nexecution.parameters = (*map({1}, parameters), *cached.literals, *last)",
@@ -318,7 +318,7 @@ def _function_of(case: Case) -> AttemptFunction:
                 for line in lines.format(*[source.bind(each, "call") for each in functions]).split("\n"):
                     source.line(line)
 
-    def is_replayed(case: Case) -> bool:
+    def records_calls(case: Case) -> bool:
         return case.is_in_block and not case.is_pure
 
     source.line("session, attempt = execution.session, execution.attempt")
@@ -326,11 +326,11 @@ def _function_of(case: Case) -> AttemptFunction:
         write(*_BEFORE)
         # Some plans choose casts while they run, for instance when they see the types of the client's rows.
         write((_all, "formats = {0}() is not session.settings.formats and {1}(session.settings.formats)", current_formats, enter_formats))
-        write((is_replayed, "calls = {0}(attempt.calls)", RUNNING_CALLS.set))
+        write((records_calls, "calls = {0}(attempt.calls)", RUNNING_CALLS.set))
         with source.block("try"):
             write(*_RUN)
         with source.block("finally"):
-            write((_all, "if formats:\n    {0}(formats)", leave_formats), (is_replayed, "{0}(calls)", RUNNING_CALLS.reset))
+            write((_all, "if formats:\n    {0}(formats)", leave_formats), (records_calls, "{0}(calls)", RUNNING_CALLS.reset))
     with source.block("except Exception as error"):
         write((_all, "await {0}(error, execution, statement, cached)\nraise", fail_attempt))
     with source.block("finally"):

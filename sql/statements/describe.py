@@ -16,7 +16,6 @@ import msgspec
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import names_of
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement, describe_call, describe_general
-from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.named_types import id_of_type
 from dsdb.sql.execute.plans.copy_from import copied_columns
 from dsdb.sql.parse.parser import DeclareStatement, ExplainStatement, ParsedStatement
@@ -27,6 +26,7 @@ from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.explain import plan_columns
+from dsdb.sql.statements.transactions.block_catalog import newest_catalog
 from dsdb.sql.types.sql_type import TEXT, UNKNOWN, SqlType, array_of, row_of
 
 
@@ -65,16 +65,10 @@ async def find_types(services: Services, session: SessionState, oids: Sequence[i
     """Return the user's type that each oid stands for; UNKNOWN if the session's database has none.  Raises SqlErrors."""
     transaction, catalogs = session.transaction, services.catalogs
     if transaction is not None and transaction.draft is not None:
-        return _types(transaction.draft.catalog, session, oids)
-    await catalogs.renew_if_old()
-    held = catalogs.acquire_nowait() or await catalogs.acquire()
-    try:
-        return _types(session.temporary.shown_in(held), session, oids)
-    finally:
-        catalogs.release(held.edition)
-
-
-def _types(catalog: Catalog, session: SessionState, oids: Sequence[int]) -> list[SqlType]:
+        catalog = transaction.draft.catalog
+    else:
+        await catalogs.renew_if_old()
+        catalog = session.temporary.shown_in(await newest_catalog(catalogs))
     names = names_of(catalog, session)
     return [names.type_by_oid(oid) or UNKNOWN for oid in oids]
 

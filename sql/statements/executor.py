@@ -19,7 +19,7 @@ Not here: time limits and cancellation, which the session handles.
 
 import math
 import re
-from collections.abc import AsyncIterator, Collection, Sequence
+from collections.abc import AsyncIterator, Sequence
 
 import msgspec
 import trio
@@ -268,7 +268,7 @@ class StatementExecutor:
         return is_plain and may_run_together(statement, self._services)
 
     async def run_job(self, session: SessionState, statement: ParsedStatement, job: TransactionJob) -> Result:
-        """See `JobRunner`."""
+        """Run the statement of a job in a transaction of its own, which also ends the job.  Raises SqlErrors."""
         return await self._transactions.run_alone(session, statement, (), job)
 
     def cursor_of(self, result: Result) -> Cursor:
@@ -345,16 +345,6 @@ class StatementExecutor:
             # A single statement must use all parameters; several statements use those that they name.
             given = parameters if len(statements) == 1 else parameters[: statement.parameters]
             yield await self.run(session, statement, given)
-
-    @property
-    def temporary_schemas(self) -> Collection[int]:
-        """Ids of the schemas for temporary objects of this node's sessions."""
-        return self._services.temporary_schemas
-
-    @property
-    def failed_discards(self) -> int:
-        """As of `LiveSchemas`."""
-        return self._services.temporary_schemas.failed_discards
 
     async def end(self, session: SessionState) -> None:
         """Roll back the open transaction of a closing session, and remove its temporary objects and locks.  Never raises."""

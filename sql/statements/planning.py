@@ -58,7 +58,7 @@ from dsdb.sql.parse.admin.analyze import AnalyzeStatement
 from dsdb.sql.parse.admin.cluster import CheckpointStatement, ClusterStatement
 from dsdb.sql.parse.admin.ranges import ConfigureStatement, SplitAtStatement
 from dsdb.sql.parse.admin.show import ShowStatement
-from dsdb.sql.parse.commands import Command, SessionCommand
+from dsdb.sql.parse.commands import Command
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.rights.grants import OwnedStatement, RightsStatement
 from dsdb.sql.parse.rights.roles import DropRoleStatement, RoleStatement
@@ -115,6 +115,8 @@ class StatementPlanner:
     def __init__(self, cache_bytes: int = 0) -> None:
         """cache_bytes: of the node's column cache, as a measure of its memory."""
         scale = min(max(round(cache_bytes / SCALE_BYTES), 1), SCALE_MAX)
+        self.identity = object()
+        """Stands for the node in caches that the nodes of a process share."""
         self._texts = TextCache(scale)
         self._plans = SizedCache[CachedPlan](bytes_max=scale * PLANS_BYTES_MAX, entries_max=scale * PLANS_MAX)
         self._draft_plans = SizedCache[CachedPlan](bytes_max=PLANS_BYTES_MAX // 8, entries_max=PLANS_MAX // 8)
@@ -323,28 +325,14 @@ def _plan_command(command: Command, binder: StatementBinder, session: SessionSta
             return SplitPlan(command, binder)
         case ConfigureStatement():
             return ConfigurePlan(command, binder)
-        case _ if isinstance(command, RoleStatement | RightsStatement | LargeObjectStatement):
-            return _plan_rights(command)
-        case _:
-            return _plan_of_session(command, binder)
-
-
-def _plan_rights(command: RoleStatement | RightsStatement | LargeObjectStatement) -> Plan:
-    """Plan a statement about roles and their rights, which the catalogue and the rows of large objects have."""
-    match command:
         case OwnedStatement():
             return OwnedPlan(command, plan_role(command))
         case DropRoleStatement():
             return DropRolePlan(command, plan_role(command))
         case _ if isinstance(command, LargeObjectStatement):
             return LargeObjectPlan(command)
-        case _:
+        case _ if isinstance(command, RoleStatement | RightsStatement):
             return plan_role(command)
-
-
-def _plan_of_session(command: SessionCommand, binder: StatementBinder) -> Plan:
-    """Plan a statement that concerns the session alone."""
-    match command:
         case ShowStatement():
             return ShowPlan(command, binder)
         case SetStatement():

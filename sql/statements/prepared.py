@@ -36,6 +36,7 @@ from dsdb.sql.session.state.attempt import Attempt
 from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.plan_cache import parameter_converter
+from dsdb.sql.statements.transactions.block_catalog import newest_catalog
 from dsdb.sql.text.plurals import counted
 from dsdb.sql.types.sql_type import TypeName
 from dsdb.sql.types.times.clock import read_by_clock
@@ -153,28 +154,19 @@ async def _arguments(
     if len(parameters) != statement.parameters:
         raise UndefinedParameterError(f"the statement takes {counted(statement.parameters, 'parameter')}, but got {len(parameters)}")
     transaction = session.transaction
-    catalog = None if transaction is None else transaction.shown_catalog
-    held = None
-    if catalog is None:
-        catalog = held = services.catalogs.acquire_nowait() or await services.catalogs.acquire()
-    try:
-        types = [parameter.type for parameter in parameters]
-        binder = StatementBinder(catalog, session, services.compile_call, types, len(parameters))
-        wanted = list(map(catalog.present_type, prepared.types))
-        bound = [bind_argument(node, number, type_, binder) for number, (node, type_) in enumerate(zip(call.arguments, wanted), start=1)]
-    finally:
-        if held is not None:
-            services.catalogs.release(held.edition)
+    catalog = (None if transaction is None else transaction.shown_catalog) or await newest_catalog(services.catalogs)
+    types = [parameter.type for parameter in parameters]
+    binder = StatementBinder(catalog, session, services.compile_call, types, len(parameters))
+    wanted = list(map(catalog.present_type, prepared.types))
+    bound = [bind_argument(node, number, type_, binder) for number, (node, type_) in enumerate(zip(call.arguments, wanted), start=1)]
     began = services.now()
     now = began if transaction is None else transaction.now
     given = [parameter.value for parameter in parameters]
     convert = parameter_converter(types, binder) or tuple
     values = (*read_by_clock(now, session.settings.formats.zone, convert, given), began, now, session.caller.number)
     # Arguments such as 't'::regclass read the catalogue.
-    reader, session.caller.reader = (
-        session.caller.reader,
-        StatementReader(Execution(services, session, Attempt(catalog, catalog), catalog, services.begin())),
-    )
+    execution = Execution(services, session, Attempt(catalog, catalog), catalog, services.begin())
+    reader, session.caller.reader = session.caller.reader, StatementReader(execution)
     try:
         return tuple(Parameter(type_, binder.compile(node, {})((), values)) for node, type_ in zip(bound, wanted))
     finally:

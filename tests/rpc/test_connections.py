@@ -2,6 +2,7 @@
 
 import random
 import socket
+from functools import partial
 from types import SimpleNamespace
 from typing import cast
 
@@ -12,6 +13,7 @@ from dsdb.env.network import TcpNetwork
 from dsdb.node.connections import OPENING_S, OPENINGS_MAX, ConnectionDispatcher
 from dsdb.rpc import Registry, RpcServer
 from dsdb.rpc.frames import RPC_MAGIC, FrameKind, FrameReader, encode_frame
+from dsdb.session.accept import serve_client
 from dsdb.session.server import SessionServer
 from dsdb.sql.statements.executor import StatementExecutor
 from tests.session.scripted import NoRoles
@@ -24,7 +26,7 @@ PORT = Address("10.0.0.1", 7432)
 def _dispatcher() -> ConnectionDispatcher:
     # These tests open no sessions.
     executor = cast(StatementExecutor, SimpleNamespace(prepare_in_thread=None))
-    return ConnectionDispatcher(RpcServer(Registry()), SessionServer(executor, node_id=1, roles=NoRoles()), None)
+    return ConnectionDispatcher(RpcServer(Registry()), partial(serve_client, SessionServer(executor, node_id=1, roles=NoRoles())), None)
 
 
 def test_a_busy_node_serves_a_client_that_connected_before_many_silent_ones() -> None:

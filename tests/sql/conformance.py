@@ -11,6 +11,7 @@ import time
 import uuid
 from collections.abc import Sequence
 from contextlib import aclosing
+from functools import partial
 from typing import Any
 
 import trio
@@ -35,7 +36,7 @@ from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.effects import EFFECTS
 from dsdb.sql.statements.executor import StatementExecutor
 from dsdb.sql.statements.nested.computed import compile_call
-from dsdb.sql.statements.nested.runner import NestedStatements
+from dsdb.sql.statements.nested.runner import NestedFrame
 from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import BIGINT, BOOL, BYTEA, DOUBLE, NUMERIC, UNKNOWN, SqlType, TypeName
@@ -74,7 +75,7 @@ class LocalDatabase:
         self.services = StatementServices(
             call_routine=call_routine,
             call_together=call_together,
-            nested=NestedStatements(planner),
+            new_frame=partial(NestedFrame, planner=planner),
             effects=EFFECTS,
             run_job=lambda *job: self.executor.run_job(*job),
             compile_call=compile_call,

@@ -30,7 +30,7 @@ from dsdb.rpc import Method, MethodKind, NotTrusted, Peers, Refused, Registry, R
 from dsdb.rpc.errors import UnknownMethod
 from dsdb.rpc.server import Hello
 from dsdb.session.log_ins import Client
-from dsdb.sql.errors import CannotConnectNowError, SqlError
+from dsdb.sql.errors import CannotConnectNowError
 from dsdb.tls.credentials import NodeCredentials
 
 log = logging.getLogger("dsdb.node")
@@ -115,7 +115,7 @@ class WaitingNode:
         registry = Registry()
         registry.serve_calls(INIT, self._serve_init)
         registry.serve_calls(JOIN, self._serve_join)
-        self._dispatcher = ConnectionDispatcher(_BootstrapServer(registry), _NoSessions(), credentials)
+        self._dispatcher = ConnectionDispatcher(_BootstrapServer(registry), _refuse_session, credentials)
         self._decided = trio.Event()
         self._outcome: JoinReply | StartError | None = None
         """Once decided: the ids of this node, why it cannot join, or None if it founds."""
@@ -200,14 +200,7 @@ class _BootstrapServer(RpcServer):
             raise trio.BrokenResourceError(WAITS)
 
 
-class _NoSessions:
-    """Tells clients why they get no session."""
-
-    async def serve(self, stream: NodeStream, first_bytes: bytes, *, client: Client) -> None:
-        """Refuse a client with 57P03."""
-        with trio.move_on_after(OPENING_S):
-            await refuse_client(stream, CannotConnectNowError(WAITS), await read_opening(stream, first_bytes, has_tls=False))
-
-    async def refuse(self, stream: NodeStream, error: SqlError, data: bytes) -> None:
-        """Send an error in the client's protocol."""
-        await refuse_client(stream, error, data)
+async def _refuse_session(stream: NodeStream, first_bytes: bytes, *, client: Client) -> None:
+    """Refuse a client with 57P03."""
+    with trio.move_on_after(OPENING_S):
+        await refuse_client(stream, CannotConnectNowError(WAITS), await read_opening(stream, first_bytes, has_tls=False))

@@ -19,7 +19,7 @@ from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.duckdb.engine.python_vectors import call_for_rows
 from dsdb.sql.errors import CardinalityViolationError
 from dsdb.sql.execute.operators.batching import Answer, Lockstep, fill_once, in_step
-from dsdb.sql.execute.operators.calls_ahead import together
+from dsdb.sql.execute.operators.calls_ahead import batch_caller
 from dsdb.sql.execute.operators.long_values import ITEM_BYTES, evaluate_long, long_values_test, note_long_values
 from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.reductions import Reducer
@@ -160,7 +160,9 @@ class AwaitingWriter(ScalarWriter):
                 f"(await {bind(in_step, 'call')}({bind(partial(_call_for_rows, node.vector_function), 'function')}, [{values}], {run}))[0]"
             )
         if node.routine is not None:
-            return f"await {bind(await_routine, 'call')}({bind(node, 'routine')}, {values}, {run}, {bind(together(node.routine), 'all')})"
+            return (
+                f"await {bind(await_routine, 'call')}({bind(node, 'routine')}, {values}, {run}, {bind(batch_caller(node.routine), 'all')})"
+            )
         if (reducer := reducer_of(node, self._compile)) is not None:
             return f"await {bind(reducer.of_array, 'reduce')}({values}, {run})"
         call = f"await {run}.execution.services.effects[{bind(node.name, 'name')}]({run}.execution, *{values})"
@@ -182,7 +184,7 @@ def reducer_of(node: Call, compile_: Compiler) -> Reducer | None:
 
 
 async def await_routine(call: Call, arguments: Sequence[Any], run: Run, answer: Answer | None = None) -> Any:
-    """Call a user's function.  answer: see `together`."""
+    """Call a user's function.  answer: see `batch_caller`."""
     if run.meter.spend(ROUTINE_COST):
         await run.pause()
     execution = run.present() if call.is_in_policy and run.execution.session.reads_past else run.execution

@@ -59,7 +59,7 @@ def setting_texts(settings: Iterable[tuple[str, str]]) -> tuple[str, ...] | None
 
 def cursor_rows(view: CatalogView) -> Rows:
     """Yield pg_cursors."""
-    for name, cursor in view.execution.session.cursors.named():
+    for name, cursor in list(view.execution.session.cursors.by_name.items()):
         kind = {"is_holdable": cursor.is_held, "is_binary": cursor.is_binary, "is_scrollable": cursor.is_scrollable is not False}
         yield {"name": name, "statement": cursor.statement, **kind}
 

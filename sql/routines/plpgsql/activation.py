@@ -14,7 +14,6 @@ from dsdb.sql.errors import SqlError
 from dsdb.sql.functions.formats import in_formats, text_printer
 from dsdb.sql.resources.memory_budget import Holding
 from dsdb.sql.routines.frame import Frame
-from dsdb.sql.session.state.attempt import RunningCall
 from dsdb.sql.session.state.result import Notice
 from dsdb.sql.types.sql_type import TEXT, SqlType
 from dsdb.storage.arrays import ShapedArray
@@ -62,7 +61,7 @@ class Activation:
     """The error whose handler runs."""
     described: SqlError | None = None
     """The last error to which this call has added its place."""
-    caller: RunningCall | None = None
+    caller: "Activation | None" = None
     sql: str | None = None
     """The line for the context of the SQL statement that runs."""
     row_count = 0
@@ -89,11 +88,11 @@ class Activation:
     def stack(self) -> list[str]:
         """Return the lines of an error's context for this call and for those around it."""
         lines: list[str] = []
-        call: RunningCall | None = self
-        while isinstance(call, Activation):
+        call: Activation | None = self
+        while call is not None:
             lines += filter(None, (call.sql, call.context()))
             call = call.caller
-        return lines if call is None else [*lines, *call.stack()]
+        return lines
 
     def describe(self, error: SqlError) -> None:
         """Add the present place to an error, unless it has one of this call."""

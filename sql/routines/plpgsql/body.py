@@ -127,10 +127,6 @@ def _check_supported(type_: SqlType, verb: str) -> None:
         raise FeatureNotSupportedError(f"PL/pgSQL functions cannot {verb} type {type_}")
 
 
-def _too_deep() -> SqlError:
-    return StatementTooComplexError("stack depth limit exceeded", hint="Nest fewer calls or statements.")
-
-
 async def check(routine: RoutineDescriptor, execution: Execution) -> None:
     """Check a new routine's syntax, the names of its variables, and its declared types.  Raises SqlErrors."""
     if routine.result == TRIGGER and routine.arguments:
@@ -198,7 +194,7 @@ class PlpgsqlBody:
             run.describe(error)
             raise
         except RecursionError:
-            raise _too_deep() from None
+            raise StatementTooComplexError("stack depth limit exceeded", hint="Nest fewer calls or statements.") from None
         finally:
             nesting.innermost = run.caller
         return outputs_of(run, unit) if unit.outputs and not self._call.routine.returns_set else run.result

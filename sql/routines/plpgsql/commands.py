@@ -1,4 +1,4 @@
-"""Compiles the statements that run SQL: plain ones with INTO, PERFORM, EXECUTE, CALL, COMMIT and ROLLBACK."""
+"""Compiles the statements that run SQL: plain ones with INTO, PERFORM, EXECUTE and CALL."""
 
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.condition_names import condition_error
@@ -112,12 +112,3 @@ def _output_targets(statement: syntax.Call, procedure: RoutineDescriptor, scope:
             check_assignable(reference.variable)
             targets.append(reference_target(reference))
     return targets
-
-
-def compile_end_transaction(statement: syntax.EndTransaction) -> CompiledStatement:
-    """Compile COMMIT or ROLLBACK."""
-
-    async def end_transaction(run: Activation) -> None:
-        await run.frame.end_transaction(commit=statement.is_commit, chain=statement.is_chained)
-
-    return end_transaction

@@ -89,12 +89,10 @@ def compile_open(statement: syntax.Open, scope: Scope) -> Opener:
     """Compile OPEN."""
     variable = cursor_variable(statement.cursor, scope)
     if statement.query is None:
-        opener = bound_opener(statement.cursor, statement.arguments, scope)
-    elif variable.cursor is not None:
+        return bound_opener(statement.cursor, statement.arguments, scope)
+    if variable.cursor is not None:
         raise SqlSyntaxError(f'cursor "{statement.cursor}" already has a query', position=statement.cursor.offset + 1)
-    else:
-        opener = _opener(variable, query_of(statement.query, scope, is_cursor=True), statement.is_scrollable)
-    return opener
+    return _opener(variable, query_of(statement.query, scope, is_cursor=True), statement.is_scrollable)
 
 
 def _name_in(run: Activation, variable: Variable) -> str:

@@ -229,7 +229,12 @@ def _parse_dynamic(text: str, is_cursor: bool) -> tuple[NestedStatement, ...]:
     return statements if is_cursor else tuple(map(for_variables, statements))
 
 
-_parse_short = lru_cache(maxsize=256)(_parse_dynamic)
+_parse_short = lru_cache(maxsize=512)(_parse_dynamic)
+
+
+def dynamic_statements(text: str, is_cursor: bool) -> Awaitable[tuple[NestedStatement, ...]]:
+    """Parse a text that a routine has computed.  Its parameters are `$1`, `$2` and so on.  is_cursor: a client may fetch its rows."""
+    return in_time(text, partial(_parse_short if len(text) <= SYNCHRONOUS_CHARS_MAX else _parse_dynamic, text, is_cursor))
 
 
 class DynamicQuery(RowSource):
@@ -247,9 +252,8 @@ class DynamicQuery(RowSource):
             raise NullNotAllowedError("query string argument of EXECUTE is null")
         given = {f"${number}": Parameter(*await value.value(run)) for number, value in enumerate(self._values, start=1)}
         line = f'SQL statement "{text}"'
-        parse = _parse_short if len(text) <= SYNCHRONOUS_CHARS_MAX else _parse_dynamic
         last = Prepared(None, (), line, ())
-        for statement in await _within(run, line, in_time(text, partial(parse, text, self._is_cursor))):
+        for statement in await _within(run, line, dynamic_statements(text, self._is_cursor)):
             if missing := [name for name, *_ in statement.variables if name not in given]:
                 raise UndefinedParameterError(f"there is no parameter {missing[0]}")
             await last.run(run, 1)

@@ -78,7 +78,8 @@ def _compile(statement: syntax.Statement, scope: Scope) -> tuple[str, Step | Com
         case syntax.Call():
             return "CALL", commands.compile_call(statement, scope)
         case syntax.EndTransaction():
-            return "COMMIT" if statement.is_commit else "ROLLBACK", commands.compile_end_transaction(statement)
+            commit, chain = statement.is_commit, statement.is_chained
+            return "COMMIT" if commit else "ROLLBACK", lambda run: run.frame.end_transaction(commit=commit, chain=chain)
         case syntax.Open():
             return "OPEN", cursors.compile_open(statement, scope)
         case syntax.Fetch():

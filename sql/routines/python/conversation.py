@@ -9,7 +9,6 @@ Invariants:
 - Each request with a statement runs in a subtransaction, so that the function can catch its error and go on.
 """
 
-import re
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from functools import lru_cache
@@ -18,7 +17,7 @@ from typing import Any
 
 import trio
 
-from dsdb.sql.bind.statements.nested import NestedStatement, nested_statements
+from dsdb.sql.bind.statements.nested import NestedStatement
 from dsdb.sql.catalog.code.named_types import without_domains
 from dsdb.sql.catalog.object_ids import type_oid
 from dsdb.sql.duckdb.engine.python_pool import ERROR_FIELDS, Worker, WorkerPool, error_of, read_message
@@ -48,8 +47,8 @@ from dsdb.sql.python.messages import (
 )
 from dsdb.sql.python.port import WorkerLostError
 from dsdb.sql.resources.memory_budget import HeldRows
-from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX, run_in_thread
 from dsdb.sql.routines.frame import Frame
+from dsdb.sql.routines.plpgsql.queries import dynamic_statements
 from dsdb.sql.routines.python.values import from_python, shape_of, to_python
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice, Parameter, Result
@@ -62,13 +61,11 @@ UNWIND_S = 1.0
 SUBTRANSACTIONS_MAX = 32
 """Open subtransactions of one call, each of which takes some frames of the stack."""
 _STATE_LOST = Notice("SD and GD of this session are empty again, because the process that kept them has ended", "01000", "WARNING")
-TEXTS_MAX = 256
-"""Short texts whose parsed statements the node keeps."""
 _STATUSES = {"SELECT": (5, 5), "INSERT": (7, 11), "DELETE": (8, 12), "UPDATE": (9, 13), "MERGE": (18, 18), "FETCH": (3, 3)}
 """SPI's numbers for statements, without and with rows."""
 _OTHER_STATUS = 4
 _cursor_numbers = count(1)
-_parsed_type = lru_cache(TEXTS_MAX)(parse_type)
+_parsed_type = lru_cache(maxsize=256)(parse_type)
 
 
 class _RollbackError(SqlError):
@@ -161,7 +158,9 @@ class _Conversation(_Exchanges):
     def __init__(self, pool: WorkerPool, worker: Worker, frame: Frame, take_rows: Callable[[list[Any]], Awaitable[None]]) -> None:
         super().__init__(pool, worker, frame.call.routine.name)
         self._frame, self._take_rows = frame, take_rows
-        self._requests = Requests(frame)
+        self._result = Result("")
+        """Of the last statement, until the worker has all its rows."""
+        self._sent = 0
         self._depth = 0
         """Of its open subtransactions."""
 
@@ -175,7 +174,7 @@ class _Conversation(_Exchanges):
                 await self._subtransaction()
             else:
                 try:
-                    message = Answer(await self._requests.answer(request))
+                    message = Answer(await self._answer(request))
                 except SqlError as error:
                     if self._worker.is_dead or not is_catchable(error):
                         raise
@@ -194,37 +193,7 @@ class _Conversation(_Exchanges):
                     raise _RollbackError("")
         self._depth -= 1
 
-
-def _failure(error: SqlError, query: str | None) -> Failure:
-    fields = {field: getattr(error, field) for field in ERROR_FIELDS} | {"query": query}
-    return Failure(error.sqlstate, error.message, {field: value for field, value in fields.items() if value is not None})
-
-
-def _parse(text: str) -> tuple[NestedStatement, ...]:
-    return nested_statements(text, is_variable=lambda name: re.fullmatch(r"\$\d+", name[0]) is not None and len(name) == 1)
-
-
-_parse_short = lru_cache(TEXTS_MAX)(_parse)
-
-
-async def _statements(text: str, parameter_count: int) -> tuple[NestedStatement, ...]:
-    statements = _parse_short(text) if len(text) <= SYNCHRONOUS_CHARS_MAX else await run_in_thread(_parse, text)
-    for (name,) in [name for statement in statements for name in statement.variables]:
-        if int(name[1:]) > parameter_count:
-            raise UndefinedParameterError(f"there is no parameter {name}")
-    return statements
-
-
-class Requests:
-    """Answers the requests of one call."""
-
-    def __init__(self, frame: Frame) -> None:
-        self._frame = frame
-        self._result = Result("")
-        """Of the last statement, until the worker has all its rows."""
-        self._sent = 0
-
-    async def answer(self, request: Log | Prepare | Execute | MoreRows | EndTransaction) -> Any:
+    async def _answer(self, request: Log | Prepare | Execute | MoreRows | EndTransaction) -> Any:
         """Return the value for the worker.  Raises SqlErrors, and the errors of statements."""
         match request:
             case Log(severity, message, sqlstate, fields):
@@ -283,6 +252,19 @@ class Requests:
             raise SqlSyntaxError("cannot open multi-query plan as cursor")
         await self._frame.run(statements[0], _own(statements[0], given))
         return name
+
+
+def _failure(error: SqlError, query: str | None) -> Failure:
+    fields = {field: getattr(error, field) for field in ERROR_FIELDS} | {"query": query}
+    return Failure(error.sqlstate, error.message, {field: value for field, value in fields.items() if value is not None})
+
+
+async def _statements(text: str, parameter_count: int) -> tuple[NestedStatement, ...]:
+    statements = await dynamic_statements(text, is_cursor=True)
+    for (name,) in [name for statement in statements for name in statement.variables]:
+        if int(name[1:]) > parameter_count:
+            raise UndefinedParameterError(f"there is no parameter {name}")
+    return statements
 
 
 def _own(statement: NestedStatement, given: Sequence[Parameter]) -> list[Parameter]:

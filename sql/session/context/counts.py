@@ -98,10 +98,8 @@ def report_committed(session: SessionState, services: Services) -> None:
     for table, changed, added in session.added_rows.take():
         if added:
             services.growth.note_growth(table, added)
-        counts, base = (
-            services.cluster.counters.of_table(table.table_id, table.database_id),
-            base_of(table, services.statistics.peek(table)),
-        )
+        counts = services.cluster.counters.of_table(table.table_id, table.database_id)
+        base = base_of(table, services.statistics.peek(table))
         if counts.base != base:
             counts.base, counts.changed, counts.added = base, 0, 0
         counts.changed += changed

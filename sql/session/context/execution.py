@@ -12,7 +12,7 @@ as Protocols, which `dsdb.node` passes in.
 Not here: sequences (`commands.sequences`), counters (`counts`), and advisory locks and table locks (`dsdb.sql.session.locks`).
 """
 
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Mapping, Sequence, Set
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence, Set
 from copy import copy
 from dataclasses import dataclass, field
 from typing import Any, Protocol, TypeVar
@@ -20,7 +20,6 @@ from typing import Any, Protocol, TypeVar
 import msgspec
 
 from dsdb.sql.bind.context.binder import StatementBinder
-from dsdb.sql.bind.statements.nested import CachedScalar, NestedStatement
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.routines import RoutineCall
@@ -37,15 +36,13 @@ from dsdb.sql.ports.transactions import DeadlineExceededError, Isolation, KeyPar
 from dsdb.sql.session.context.pg_catalog_port import PgCatalog
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.state.attempt import Attempt
-from dsdb.sql.session.state.cursors import Cursor
-from dsdb.sql.session.state.result import Parameter, Result
+from dsdb.sql.session.state.result import Result
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.session.state.trigger_queue import StatementQueue, TriggerEvent
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum
 
 T = TypeVar("T")
-F = TypeVar("F", contravariant=True)
 LOCKED_ROWS_MAX = 100_000
 """Rows that one statement may lock one by one: with KEY SHARE or SKIP LOCKED, or for its constraints."""
 REPLAY_WAIT_S = 5.0
@@ -319,28 +316,6 @@ class RoutineCaller(Protocol):
         """Return a value, which is a tuple for a row, or a list of values for a set.  Raises SqlErrors, and the errors of statements."""
 
 
-class NestedRunner(Protocol[F]):
-    """Runs the statements of a routine's frame, of type F (implemented by `dsdb.sql.statements.nested.runner`)."""
-
-    async def run(self, frame: F, statement: NestedStatement, parameters: Sequence[Parameter], wanted: int, stops: bool) -> Result:
-        """See `Frame.run`."""
-
-    async def first_rows(self, frame: F, statement: NestedStatement, runs: Sequence[Sequence[Parameter]]) -> tuple[Result, list[Any]]:
-        """See `Frame.first_rows`."""
-
-    async def within_statement(self, frame: F, work: Callable[[Execution], Awaitable[None]]) -> None:
-        """See `Frame.within_statement`."""
-
-    def parts(self, frame: F, statement: NestedStatement, parameters: Sequence[Parameter], is_loop: bool) -> AsyncGenerator[Result, None]:
-        """See `Frame.parts`."""
-
-    async def cursor(self, frame: F, statement: NestedStatement, parameters: Sequence[Parameter], is_scrollable: bool | None) -> Cursor:
-        """See `Frame.cursor`."""
-
-    def scalar(self, frame: F, statement: NestedStatement, parameters: Sequence[Parameter]) -> CachedScalar:
-        """See `Frame.scalar`."""
-
-
 class BackupService(Protocol):
     """Writes and reads backups (implemented by `dsdb.backup`)."""
 
@@ -367,7 +342,8 @@ class StatementServices(Services):
     call_routine: RoutineCaller
     call_together: Callable[[Execution, RoutineCall, Sequence[Sequence[Datum]]], Awaitable[Sequence[Sequence[Any]]]]
     """See `dsdb.sql.routines.invoke`."""
-    nested: NestedRunner[Any]
+    new_frame: Callable[..., Any]
+    """Makes a `Frame` that runs its statements at this node (`dsdb.sql.statements.nested.runner`)."""
     effects: Mapping[str, Callable[..., Awaitable[Any]]]
     """The built-in functions with effects, by name.  Each takes the execution and the values of its arguments."""
     pg_catalog: Callable[[Execution], PgCatalog]

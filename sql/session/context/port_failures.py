@@ -16,7 +16,6 @@ from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA
 from dsdb.sql.errors import (
     CannotConnectNowError,
     DataCorruptedError,
-    FeatureNotSupportedError,
     LockNotAvailableError,
     SerializationError,
     SqlError,
@@ -31,7 +30,6 @@ from dsdb.sql.ports.transactions import (
     DeadlineExceededError,
     DeadlockError,
     KeyExistsError,
-    MultiRangeWriteError,
     PortError,
     RangeUnavailableError,
     RowLockedError,
@@ -120,20 +118,14 @@ def to_sql_error(
                 f"whether the statement took effect is not known: {error}",
                 hint="Look at the rows before you run it again.",
             )
-        case MultiRangeWriteError():
-            return FeatureNotSupportedError(
-                "a statement that writes rows of several ranges is not supported", hint="Write the rows in several statements."
-            )
         case RangeUnavailableError():
             return CannotConnectNowError(f"the rows cannot be reached now: {error}")
-        case CommitDisturbedError():
+        case CommitDisturbedError() | DeadlineExceededError():
             return SerializationError(f"could not serialize access: {error}", hint=RETRY_HINT)
         case TransactionRetryError():
             return _changed_by_others(error, catalog, access, statements)
         case RowLockedError():
             return _locked(error, catalog, access)
-        case DeadlineExceededError():
-            return SerializationError(f"could not serialize access: {error}", hint=RETRY_HINT)
         case CorruptionError():
             return DataCorruptedError(f"stored data is damaged: {error}")
     return CannotConnectNowError(str(error))

@@ -57,13 +57,6 @@ class TransactionStart(Protocol):
         """
 
 
-class JobRunner(Protocol):
-    """Runs the statements of jobs (implemented by `dsdb.sql.statements.executor`)."""
-
-    def __call__(self, session: SessionState, statement: ParsedStatement, job: TransactionJob) -> Awaitable[Result]:
-        """Run a statement in a transaction of its own, which also ends the job.  Raises SqlErrors."""
-
-
 @dataclass(kw_only=True, eq=False)
 class Services:
     """The services of one node."""
@@ -78,7 +71,8 @@ class Services:
     growth: GrowthWatch
     sequence_route: InitVar[IssuerRoute]
     pacer: WorkPacer
-    run_job: JobRunner
+    run_job: Callable[[SessionState, ParsedStatement, TransactionJob], Awaitable[Result]]
+    """`StatementExecutor.run_job`."""
     compile_call: CallCompiler
     now: Callable[[], int]
     """Wall clock in microseconds since the epoch, for now() only."""

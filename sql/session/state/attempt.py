@@ -8,9 +8,9 @@ Invariants:
 Not here: the state of a single statement, nested or not (`dsdb.sql.session.context.execution`).
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack
-from typing import Protocol
+from typing import Any
 
 import msgspec
 import trio
@@ -43,20 +43,6 @@ class Pace(msgspec.Struct, eq=False, kw_only=True):
         await trio.lowlevel.checkpoint()
 
 
-class TransactionControl(Protocol):
-    """Ends the transactions of a procedure (implemented by `dsdb.sql.statements.nested.procedure_run`)."""
-
-    async def end_transaction(self, *, commit: bool, chain: bool) -> None:
-        """Commit or roll back, and begin the next transaction.  chain: with the same level and access mode.  Raises SqlErrors."""
-
-
-class RunningCall(Protocol):
-    """A call in progress that can say where it is."""
-
-    def stack(self) -> list[str]:
-        """Return the lines of an error's context for this call and for those around it."""
-
-
 class OutOfStepError(Exception):
     """A call that runs in lockstep with others is about to do more than to read (`dsdb.sql.execute.operators.calls_ahead`)."""
 
@@ -64,9 +50,10 @@ class OutOfStepError(Exception):
 class Nesting(msgspec.Struct, eq=False):
     """The calls of routines within an attempt."""
 
-    control: TransactionControl | None = None
-    """None unless the statement is CALL or DO outside a transaction block."""
-    innermost: RunningCall | None = None
+    control: Callable[[bool, bool], Awaitable[None]] | None = None
+    """`ProcedureRun.end_transaction`; None unless the statement is CALL or DO outside a transaction block."""
+    innermost: Any = None
+    """The `Activation` of the innermost call in PL/pgSQL."""
     last_procedure: RoutineDescriptor | None = None
     """The procedure that has returned last."""
     depth: int = 0

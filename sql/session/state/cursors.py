@@ -212,10 +212,6 @@ class OpenCursors:
     def __contains__(self, name: str) -> bool:
         return name in self.by_name
 
-    def named(self) -> list[tuple[str, Cursor]]:
-        """Return the cursors with their names, oldest first."""
-        return list(self.by_name.items())
-
     def note_result(self, batches: HoldableBatches) -> None:
         """Remember a result, whose rest waits as soon as another statement runs."""
         self.results.append(weakref.ref(batches))

@@ -10,22 +10,12 @@ Invariants:
 
 from collections import deque
 from collections.abc import AsyncIterator, Callable
-from typing import Protocol
 
 import pyarrow as pa
 
 from dsdb.sql.duckdb.engine.spool import Spool
 from dsdb.sql.errors import ObjectNotInStateError, SqlError
-
-
-class Watcher(Protocol):
-    """Observes the batches of a result."""
-
-    def note(self, batch: pa.RecordBatch) -> None:
-        """Take the next batch."""
-
-    def end(self, error: SqlError | None) -> None:
-        """Take the end of the rows, or the error that follows them."""
+from dsdb.sql.session.state.journal import StreamRecorder
 
 
 class HoldableBatches:
@@ -41,7 +31,7 @@ class HoldableBatches:
         self._table: pa.Table | None = None
         self._is_broken = False
         self._error: SqlError | None = None
-        self.watcher: Watcher | None = None
+        self.watcher: StreamRecorder | None = None
 
     @property
     def is_streaming(self) -> bool:

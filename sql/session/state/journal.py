@@ -149,7 +149,7 @@ class Journal(msgspec.Struct, eq=False):
 
 
 class StreamRecorder:
-    """Adds the batches of a result to its outcome while they are read.  Implements `holdable_batches.Watcher`."""
+    """Adds the batches of a result to its outcome while they are read."""
 
     def __init__(self, journal: Journal, outcome: Outcome) -> None:
         self._journal = journal

@@ -11,6 +11,7 @@ Invariants:
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Sequence
 
+import msgspec
 import trio
 
 from dsdb.sql.errors import ProgramLimitError, SqlError
@@ -25,17 +26,14 @@ CATCH_UP_S = 1.0
 """How long the answer to a listener's transaction waits for notifications that were announced before."""
 
 
-class _Commit:
+class _Commit(msgspec.Struct, eq=False):
     """The notifications of one transaction, while they wait."""
 
-    __slots__ = ("listeners", "notifications", "size_bytes", "ts")
-
-    def __init__(self, ts: Timestamp, notifications: Sequence[Notification], listeners: int) -> None:
-        self.ts = ts
-        self.notifications = notifications
-        self.size_bytes = sum([notification.size_bytes for notification in notifications])
-        self.listeners = listeners
-        """Number of listeners that have not taken all of them."""
+    ts: Timestamp
+    notifications: Sequence[Notification]
+    size_bytes: int
+    listeners: int
+    """Number of listeners that have not taken all of them."""
 
 
 class Listener:
@@ -153,7 +151,7 @@ class Listeners:
         """Queue all commits above `position` up to a timestamp, which are in order."""
         for ts, notifications in commits:
             if listeners := self._listeners_of(dict.fromkeys([notification.channel for notification in notifications])):
-                commit = _Commit(ts, notifications, len(listeners))
+                commit = _Commit(ts, notifications, sum([each.size_bytes for each in notifications]), len(listeners))
                 self.queued_bytes += commit.size_bytes
                 for listener in listeners:
                     listener.queue.append(commit)

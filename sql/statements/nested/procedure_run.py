@@ -27,7 +27,6 @@ from dsdb.sql.session.state.result import Notice, Parameter, Result
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.attempt import Scope, run_attempt
 from dsdb.sql.statements.planning import StatementPlanner
-from dsdb.sql.statements.transactions.block_attempts import BlockAttempts
 from dsdb.sql.statements.transactions.block_catalog import newest_catalog, note_use
 from dsdb.sql.statements.transactions.conflict_errors import error_of_block
 from dsdb.sql.statements.transactions.replay import PAUSE_SECONDS
@@ -36,7 +35,7 @@ from dsdb.storage.errors import CorruptionError
 
 
 class ProcedureRun:
-    """One CALL or DO.  Implements `TransactionControl`."""
+    """One CALL or DO."""
 
     def __init__(
         self, services: StatementServices, planner: StatementPlanner, transactions: SessionTransactions, session: SessionState
@@ -44,7 +43,6 @@ class ProcedureRun:
         self._services = services
         self._planner = planner
         self._transactions = transactions
-        self._attempts = BlockAttempts(services, planner)
         self._session = session
         self._calls = CallRecord()
         self._has_committed = False
@@ -89,8 +87,8 @@ class ProcedureRun:
             raise failure from error
         return result
 
-    async def end_transaction(self, *, commit: bool, chain: bool) -> None:
-        """See `TransactionControl`."""
+    async def end_transaction(self, commit: bool, chain: bool) -> None:
+        """Commit or roll back, and begin the next transaction.  chain: with the same level and access mode.  Raises SqlErrors."""
         session, ended, root = self._session, self._session.transaction, self._execution
         assert ended is not None, "each part of the procedure has one"
         root.attempt.notices += await self._end(commit=commit)
@@ -118,9 +116,9 @@ class ProcedureRun:
         """Give a transaction the present catalogue, and return an execution in it."""
         session, catalogs = self._session, self._services.catalogs
         for renewals in range(ALONE_ATTEMPTS_MAX):
-            catalog = session.temporary.shown_in(catalogs.acquire_nowait() or await catalogs.acquire())
-            execution = self._attempts.new_execution(session, transaction, catalog, is_held=True)
-            execution.attempt.nesting = Nesting(control=self)
+            catalog = session.temporary.shown_in(await catalogs.acquire())
+            execution = self._transactions.attempts.new_execution(session, transaction, catalog, is_held=True)
+            execution.attempt.nesting = Nesting(control=self.end_transaction)
             try:
                 await leave_catalog(execution, execution.attempt.nesting)
                 break

@@ -11,7 +11,7 @@ Invariants:
 - A statement that a replay cannot repeat closes the transaction's journal.
 """
 
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing, nullcontext
 from functools import cache
 from itertools import repeat
@@ -24,7 +24,9 @@ from dsdb.sql.bind.statements.nested import CachedScalar, NestedStatement, neste
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.cursors.lazy_rows import open_with_effects
 from dsdb.sql.errors import ActiveTransactionError, FeatureNotSupportedError, ReadOnlyTransactionError, SqlError, TableInUseError
+from dsdb.sql.execute.engine_queries.select import batches_of
 from dsdb.sql.execute.operators.engine_runs import row_parts, table_of
+from dsdb.sql.execute.operators.run import ALL
 from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.functions.formats import enter_formats, leave_formats
 from dsdb.sql.parse.admin.show import ShowStatement
@@ -74,24 +76,21 @@ _RunPlan = Callable[[Plan, Execution], Awaitable[Result]]
 """Replaces `Plan.run`."""
 
 
-class NestedStatements:
-    """Implements `NestedRunner` for a node."""
+class NestedFrame(Frame, kw_only=True):
+    """A frame whose statements run in the transaction of the client's statement."""
 
-    def __init__(self, planner: StatementPlanner) -> None:
-        self._planner = planner
-        self._identity = object()
-        """Stands for the node in caches that the nodes of a process share."""
+    planner: StatementPlanner
 
-    def scalar(self, frame: Frame, statement: NestedStatement, parameters: Sequence[Parameter]) -> CachedScalar:
+    def scalar(self, statement: NestedStatement, parameters: Sequence[Parameter]) -> CachedScalar:
         """See `Frame.scalar`."""
-        session, known = frame.execution.session, statement.last_scalar
-        key = (self._identity, frame.context(), *map(type_of_parameter, parameters))
+        session, known = self.execution.session, statement.last_scalar
+        key = (self.planner.identity, self.context(), *map(type_of_parameter, parameters))
         if known is not None and known.key == key:
             return known
-        frame.execution.attempt.work += PLANNING_WORK
-        inputs, session.inputs = session.inputs, frame.inputs
+        self.execution.attempt.work += PLANNING_WORK
+        inputs, session.inputs = session.inputs, self.inputs
         try:
-            cached = self._planner.plan(session, statement.parsed, parameters, frame.execution.root.catalog)
+            cached = self.planner.plan(session, statement.parsed, parameters, self.execution.root.catalog)
         finally:
             session.inputs = inputs
         plan, known = cached.plan, CachedScalar(key, UNKNOWN, None, None, lambda *_: ())
@@ -100,13 +99,13 @@ class NestedStatements:
         statement.last_scalar = known
         return known
 
-    async def run(self, frame: Frame, statement: NestedStatement, parameters: Sequence[Parameter], wanted: int, stops: bool) -> Result:
+    async def run(self, statement: NestedStatement, parameters: Sequence[Parameter], wanted: int = ALL, *, stops: bool = False) -> Result:
         """See `Frame.run`."""
 
         def first_rows(plan: Plan, execution: Execution) -> Awaitable[Result]:
             return plan.first_rows(execution, wanted) if type(plan) is QueryPlan else plan.run(execution)
 
-        result, found = await self._run(frame, statement.parsed, parameters, first_rows if stops else None)
+        result, found = await self._run(statement.parsed, parameters, first_rows if stops else None)
         if found is not None:
             rows: HeldRows[Row] = HeldRows("the rows of a function's statement need")
             async with aclosing(row_parts(found.slice(0, min(wanted, len(found))), result.columns)) as parts:
@@ -115,13 +114,13 @@ class NestedStatements:
             result.rows = rows
         return result
 
-    async def first_rows(self, frame: Frame, statement: NestedStatement, runs: Sequence[Sequence[Parameter]]) -> tuple[Result, list[Any]]:
+    async def first_rows(self, statement: NestedStatement, runs: Sequence[Sequence[Parameter]]) -> tuple[Result, list[Any]]:
         """See `Frame.first_rows`."""
         found: list[Any] = [None] * len(runs)
 
         async def run(plan: Plan, execution: Execution) -> Result:
             assert type(plan) is QueryPlan, "only a plain read runs in lockstep"
-            cached = self._planner.known_plan(execution.session, statement.parsed, runs[0], execution.catalog)
+            cached = self.planner.known_plan(execution.session, statement.parsed, runs[0], execution.catalog)
             if cached is not None and cached.plan is plan and not is_statement_heavy():
                 values = [*map(cached.values, runs, repeat(statement_values(execution.session)))]
                 if not (cached.may_be_heavy and any(map(are_heavy, values))):
@@ -129,13 +128,13 @@ class NestedStatements:
                     found[:] = await plan.first_rows_of_each(execution, values)
             return Result("SELECT", columns=plan.columns)
 
-        return (await self._run(frame, statement.parsed, runs[0], run))[0], found
+        return (await self._run(statement.parsed, runs[0], run))[0], found
 
     async def parts(
-        self, frame: Frame, statement: NestedStatement, parameters: Sequence[Parameter], is_loop: bool
+        self, statement: NestedStatement, parameters: Sequence[Parameter], *, is_loop: bool = False
     ) -> AsyncGenerator[Result, None]:
         """See `Frame.parts`."""
-        may_commit = frame.nesting.control is not None and not frame.nesting.atomic
+        may_commit = self.nesting.control is not None and not self.nesting.atomic
         first_count, count = (1, 1) if may_commit else LOOP_ROWS
 
         def first_part(plan: Plan, execution: Execution) -> Awaitable[Result]:
@@ -145,12 +144,12 @@ class NestedStatements:
             assert result.rest is not None, "the loop checks it"
             result.rows = await result.rest.take(count, execution)
 
-        result, found = await self._run(frame, statement.parsed, parameters, first_part if is_loop else None)
+        result, found = await self._run(statement.parsed, parameters, first_part if is_loop else None)
         if found is None or not len(found):
             result.rows = result.rows if found is None else []
             yield result
             while result.rest is not None and not result.rest.is_over:
-                await self.within_statement(frame, next_part)
+                await self.within_statement(next_part)
                 yield result
             return
         async with aclosing(row_parts(found, result.columns)) as parts:
@@ -158,9 +157,9 @@ class NestedStatements:
             async for part in parts:
                 yield Result(result.tag, result.columns, part, row_count=result.row_count)
 
-    async def cursor(self, frame: Frame, statement: NestedStatement, parameters: Sequence[Parameter], is_scrollable: bool | None) -> Cursor:
+    async def cursor(self, statement: NestedStatement, parameters: Sequence[Parameter], is_scrollable: bool | None) -> Cursor:
         """See `Frame.cursor`."""
-        frame.use_cursors()
+        self.use_cursors()
         opened: Cursor | None = None
 
         async def run(plan: Plan, execution: Execution) -> Result:
@@ -172,41 +171,41 @@ class NestedStatements:
             opened = Cursor(plan.columns, batches, is_scrollable=is_scrollable, statement=statement.text, keys=keys)
             return Result("SELECT")
 
-        result, found = await self._run(frame, statement.parsed, parameters, run)
+        result, found = await self._run(statement.parsed, parameters, run)
         if opened is not None:
             return opened
         if found is None and result.rows is None:
             raise no_query(result)
-        batches = frame.execution.services.holdable(as_batches(result) if found is None else _batches_of(found), result.columns)
+        batches = self.execution.services.holdable(as_batches(result) if found is None else batches_of(found), result.columns)
         return Cursor(result.columns, batches, is_scrollable=is_scrollable, statement=statement.text)
 
-    async def within_statement(self, frame: Frame, work: Callable[[Execution], Awaitable[None]]) -> None:
+    async def within_statement(self, work: Callable[[Execution], Awaitable[None]]) -> None:
         """See `Frame.within_statement`."""
 
         async def run(plan: Plan, execution: Execution) -> Result:
             await work(execution)
             return Result("SELECT")
 
-        await self._run(frame, _empty_query(), (), run)
+        await self._run(_empty_query(), (), run)
 
     async def _run(
-        self, frame: Frame, statement: ParsedStatement, parameters: Sequence[Parameter], run: _RunPlan | None = None
+        self, statement: ParsedStatement, parameters: Sequence[Parameter], run: _RunPlan | None = None
     ) -> tuple[Result, pa.Table | None]:
         """Run a statement to its end.  Return its result, and its rows as a table if the result does not have them."""
-        caller, nesting, planner = frame.execution, frame.nesting, self._planner
+        caller, nesting, planner = self.execution, self.nesting, self.planner
         session, root, attempt = caller.session, caller.outermost or caller, caller.attempt
-        if (store_rows := frame.store_rows) is not None:
+        if (store_rows := self.store_rows) is not None:
             await store_rows()
         attempt.work += STATEMENT_WORK
         nesting.steps += 1
         if attempt.work >= PAUSE_COST:
             await attempt.pause()
         of_caller = session.inputs, session.next_runs, is_statement_heavy()
-        session.inputs, session.next_runs = frame.inputs, ()
+        session.inputs, session.next_runs = self.inputs, ()
         try:
             if isinstance(statement.tree, (CALLS, TransactionStatement)):
                 nesting.check_alone()
-                if isinstance(statement.tree, TransactionStatement) and await frame.set_transaction(statement.tree):
+                if isinstance(statement.tree, TransactionStatement) and await self.set_transaction(statement.tree):
                     return Result("SET"), None
                 if isinstance(statement.tree, CALLS) and (call := await resolve_execute(root.services, session, statement, parameters)):
                     statement, parameters = call.statement, call.parameters
@@ -215,20 +214,20 @@ class NestedStatements:
                 begin_epoch(session, statement, root.catalog, root.services)
             cached = planner.known_plan(session, statement, parameters, root.catalog)
             if cached is None or not cached.is_plain_read:
-                _check_allowed(statement, frame)
+                _check_allowed(statement, self)
             if not nesting.has_left_catalog and (root.is_in_block or not commits_with_catalog(root)):
                 await leave_catalog(root, nesting)
             cached = cached or await planner.plan_in_thread(session, statement, parameters, root.catalog)
             if nesting.reader is not None and (not cached.is_plain_read or nesting.steps > nesting.steps_max):
                 raise OutOfStepError
-            is_volatile = frame.call.routine.volatility == "v"
+            is_volatile = self.call.routine.volatility == "v"
             if not is_volatile and not cached.is_plain_read:
                 _check_only_reads(statement, cached.plan)
             await _prepare_transaction(statement, cached.plan, root, nesting)
             txn = root.whole_txn if is_volatile and not session.reads_past else caller.txn
             if not is_volatile or txn.isolation is not Isolation.READ_COMMITTED or isinstance(cached.plan, CallPlan | DoPlan):
-                return await _run_once(statement, cached, parameters, frame, run, txn)
-            return await _run_at_new_snapshot(statement, cached, parameters, frame, run, txn, planner)
+                return await _run_once(statement, cached, parameters, self, run, txn)
+            return await self._run_at_new_snapshot(statement, cached, parameters, run, txn)
         except RowLockedError as error:
             raise to_sql_error(error, root.catalog, caller.access) from error
         except SqlError as error:
@@ -241,15 +240,46 @@ class NestedStatements:
             session.inputs, session.next_runs = of_caller[:2]
             mark_statement(of_caller[2])
 
+    async def _run_at_new_snapshot(
+        self, statement: ParsedStatement, cached: CachedPlan, parameters: Sequence[Parameter], run: _RunPlan | None, txn: Transaction
+    ) -> tuple[Result, pa.Table | None]:
+        """Under READ COMMITTED: run a statement at a new snapshot, and again if a row or one of its tables changes under it."""
+        caller, nesting = self.execution, self.nesting
+        root, session, catalogs = caller.outermost or caller, caller.session, caller.services.catalogs
+        if not root.is_in_block and cached.tables and not session.reads_past:
+            # Only a block checks its catalogue again after reads at later timestamps.
+            raise BlockNeededError
+        nesting.has_newer_reads, notices, runs = True, len(root.attempt.notices), 0
+        locks, tables = session.locks.changes, len(session.locks.of_transaction)
+        while True:
+            runs, savepoint = runs + 1, None if cached.is_plain_read else InnerSavepoint(caller)
+            try:
+                if cached.tables and root.is_in_block and not catalogs.is_current(root.attempt.held):
+                    await check_same_tables(cached.tables, root)
+                # Calls in lockstep have their snapshot already.
+                with txn.nested_statement() if nesting.reader is None else _NO_CONTEXT:
+                    found = await _run_once(statement, cached, parameters, self, run, txn)
+                if cached.tables and root.is_in_block and (catalogs.is_old or not catalogs.is_current(root.attempt.held)):
+                    await check_same_tables(cached.tables, root)
+                return found
+            except (StatementRetryError, TableChangedError) as error:
+                # Only a new run of the outermost statement can undo locks of the session.
+                if runs == RUNS_MAX or locks != session.locks.changes or nesting.reader is not None:
+                    raise
+                if savepoint is not None:
+                    await savepoint.roll_back(keeps_locks=True)
+                del root.attempt.notices[notices:]
+                if isinstance(error, TableChangedError):
+                    await follow_catalog(caller, tables)
+                    cached = await self.planner.plan_in_thread(session, statement, parameters, root.catalog)
+            finally:
+                if savepoint is not None:
+                    savepoint.release()
+
 
 @cache
 def _empty_query() -> ParsedStatement:
     return nested_statements("SELECT", is_variable=lambda parts: False)[0].parsed
-
-
-async def _batches_of(found: pa.Table) -> AsyncIterator[pa.RecordBatch]:
-    for batch in found.to_batches():
-        yield batch
 
 
 def _check_allowed(statement: ParsedStatement, frame: Frame) -> None:
@@ -316,49 +346,6 @@ async def _prepare_transaction(statement: ParsedStatement, plan: Plan, root: Exe
     transaction.note_statement(statement)
 
 
-async def _run_at_new_snapshot(
-    statement: ParsedStatement,
-    cached: CachedPlan,
-    parameters: Sequence[Parameter],
-    frame: Frame,
-    run: _RunPlan | None,
-    txn: Transaction,
-    planner: StatementPlanner,
-) -> tuple[Result, pa.Table | None]:
-    """Under READ COMMITTED: run a statement at a new snapshot, and again if a row or one of its tables changes under it."""
-    caller, nesting = frame.execution, frame.nesting
-    root, session, catalogs = caller.outermost or caller, caller.session, caller.services.catalogs
-    if not root.is_in_block and cached.tables and not session.reads_past:
-        # Only a block checks its catalogue again after reads at later timestamps.
-        raise BlockNeededError
-    nesting.has_newer_reads, notices, runs = True, len(root.attempt.notices), 0
-    locks, tables = session.locks.changes, len(session.locks.of_transaction)
-    while True:
-        runs, savepoint = runs + 1, None if cached.is_plain_read else InnerSavepoint(caller)
-        try:
-            if cached.tables and root.is_in_block and not catalogs.is_current(root.attempt.held):
-                await check_same_tables(cached.tables, root)
-            # Calls in lockstep have their snapshot already.
-            with txn.nested_statement() if nesting.reader is None else _NO_CONTEXT:
-                found = await _run_once(statement, cached, parameters, frame, run, txn)
-            if cached.tables and root.is_in_block and (catalogs.is_old or not catalogs.is_current(root.attempt.held)):
-                await check_same_tables(cached.tables, root)
-            return found
-        except (StatementRetryError, TableChangedError) as error:
-            # Only a new run of the outermost statement can undo locks of the session.
-            if runs == RUNS_MAX or locks != session.locks.changes or nesting.reader is not None:
-                raise
-            if savepoint is not None:
-                await savepoint.roll_back(keeps_locks=True)
-            del root.attempt.notices[notices:]
-            if isinstance(error, TableChangedError):
-                await follow_catalog(caller, tables)
-                cached = await planner.plan_in_thread(session, statement, parameters, root.catalog)
-        finally:
-            if savepoint is not None:
-                savepoint.release()
-
-
 async def _run_once(
     statement: ParsedStatement, cached: CachedPlan, parameters: Sequence[Parameter], frame: Frame, run: _RunPlan | None, txn: Transaction
 ) -> tuple[Result, pa.Table | None]:
@@ -373,10 +360,8 @@ async def _run_once(
         check_found(root.attempt, cached.tables)
     nesting.tables |= cached.tables
     nesting.is_writing |= plan.is_writing
-    is_command, is_exclusive = (
-        type(statement.tree) not in ROW_STATEMENTS,
-        session.transaction is not None and session.transaction.exclusion is not None,
-    )
+    is_command = type(statement.tree) not in ROW_STATEMENTS
+    is_exclusive = session.transaction is not None and session.transaction.exclusion is not None
     if is_command or is_exclusive or session.reads_past or session.epoch.catalog is not before or session.epoch.is_guarded:
         if root.services.watches.by_table:
             nesting.check_alone()  # it may wait for a table lock, and must then see the writes of its holder

@@ -58,7 +58,7 @@ def shown_result(session: SessionState, result: Result) -> Result:
     """Return the result of a statement that has opened cursors; for DECLARE, the rows of its cursor."""
     if result.tag != DECLARE_TAG:
         return result
-    _, cursor = session.cursors.named()[-1]
+    cursor = next(reversed(session.cursors.by_name.values()))
     return Result(result.tag, columns=cursor.columns, batches=cursor.batches, notices=result.notices)
 
 

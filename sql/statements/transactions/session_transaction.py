@@ -84,22 +84,23 @@ class SessionTransactions:
 
     def __init__(self, services: StatementServices, planner: StatementPlanner) -> None:
         self._services = services
-        self._block_attempts = BlockAttempts(services, planner)
-        self._replayer = Replayer(services, self._block_attempts)
+        self.attempts = BlockAttempts(services, planner)
+        self._replayer = Replayer(services, self.attempts)
 
     async def run(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], begin: Begin) -> Result | None:
         """Run a statement that begins, or belongs to, the session's transaction; None if it must run in one of its own.
 
         Raises SqlErrors.  After an error or a cancellation, a transaction that is still open has failed.
         """
-        transaction = session.transaction
+        transaction, change = session.transaction, catalog_change(statement)
+        commits_itself = change is not None and is_refused_in_block(change)
         if transaction is None:
             # Some schema changes commit by themselves, and a statement AS OF SYSTEM TIME is a transaction of its own.
-            if begin is Begin.IMPLICIT and (statement.as_of is not None or commits_itself(statement)):
+            if begin is Begin.IMPLICIT and (statement.as_of is not None or commits_itself):
                 return None
             transaction = self.begin(session, is_implicit=begin is Begin.IMPLICIT)
         try:
-            if (change := catalog_change(statement)) and is_refused_in_block(change) and transaction.status is TransactionStatus.ACTIVE:
+            if change and commits_itself and transaction.status is TransactionStatus.ACTIVE:
                 if transaction.read_only:
                     check_read_only(statement, session)
                 refuse_change(change, transaction)
@@ -220,7 +221,7 @@ class SessionTransactions:
             before = session.settings, session.sequence_values.copy(), session.last_sequence
             step = JournalStatement(statement, parameters, before, transaction.constraint_modes, calls, session.query_text, cursors.opened)
             try:
-                result = await self._block_attempts.attempt(session, transaction, catalog, statement, parameters, step)
+                result = await self.attempts.attempt(session, transaction, catalog, statement, parameters, step)
                 break
             except (PortError, CorruptionError, FencedTableError, OutdatedTableError) as error:
                 if isinstance(error, CONFLICTS):
@@ -241,7 +242,7 @@ class SessionTransactions:
                 raise await error_of_block(error, session.settings, transaction, catalog, self._services) from error
             except SqlError as error:
                 record_failure(session, transaction, step, error)
-                if not await self._block_attempts.find_newer_names(session, transaction, error):
+                if not await self.attempts.find_newer_names(session, transaction, error):
                     raise
         if transaction.is_alone or not transaction.may_wait:
             # The caller repeats the whole transaction.
@@ -276,11 +277,10 @@ class SessionTransactions:
                 return Result("ROLLBACK")
         match statement.verb:
             case Verb.BEGIN:
-                notices = () if transaction is None else (_IN_PROGRESS,)
                 if transaction is None:
                     self.begin(session, is_implicit=False)
                 await self._set_modes(session, statement)
-                return Result(statement.tag, notices=notices)
+                return Result(statement.tag, notices=() if transaction is None else (_IN_PROGRESS,))
             case Verb.COMMIT:
                 if transaction is None:
                     return Result("COMMIT", notices=(_NOT_IN_PROGRESS,))
@@ -517,12 +517,6 @@ def begins_dump(statement: ParsedStatement, transaction: OpenTransaction) -> boo
     """Tell whether a first query is that of a released `dsdb dump`, which names no level and relies on one snapshot."""
     tree = statement.tree
     return transaction.read_only and isinstance(tree, ShowStatement) and tree.subject in ("tables", "create database")
-
-
-def commits_itself(statement: ParsedStatement) -> bool:
-    """Tell whether a statement is a schema change that cannot be part of a transaction."""
-    change = catalog_change(statement)
-    return change is not None and is_refused_in_block(change)
 
 
 def refuse_change(change: str, transaction: OpenTransaction) -> None:

@@ -14,6 +14,7 @@ import trio
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.leases import FENCE_MS, CatalogLeases
 from dsdb.sql.errors import SqlError
+from dsdb.sql.statements.transactions.block_catalog import newest_catalog
 
 EXTEND_S = FENCE_MS / 1000 / 3
 """Time between two extensions of a fence."""
@@ -31,8 +32,7 @@ async def fencing_tables(tables: Sequence[TableDescriptor], owner: bytes, catalo
         yield
         return
     await catalogs.renew()
-    catalog = await catalogs.acquire()
-    catalogs.release(catalog.edition)
+    catalog = await newest_catalog(catalogs)
     present = [found for table in tables if (found := catalog.table_by_id(table.table_id)) is not None]
     failed: SqlError | None = None
     try:

@@ -13,7 +13,6 @@ from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.catalog.descriptors import FIRST_DATABASE_ID
 from dsdb.sql.errors import (
     CannotConnectNowError,
-    FeatureNotSupportedError,
     InvalidTextError,
     SerializationError,
     SqlError,
@@ -25,7 +24,6 @@ from dsdb.sql.errors import (
 from dsdb.sql.ports.transactions import (
     AmbiguousCommitError,
     DeadlineExceededError,
-    MultiRangeWriteError,
     PortError,
     RangeUnavailableError,
     TransactionLateError,
@@ -151,7 +149,6 @@ def test_steady_writes_do_not_disturb_the_query_of_a_new_table(kind: str) -> Non
     ("below", "above"),
     [
         (AmbiguousCommitError("?"), UnknownOutcomeError),
-        (MultiRangeWriteError("2 ranges"), FeatureNotSupportedError),
         (RangeUnavailableError("r7"), CannotConnectNowError),
     ],
 )
