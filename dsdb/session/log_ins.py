@@ -65,39 +65,6 @@ class _Failures(msgspec.Struct):
     last_s: float = 0.0
 
 
-class FailedLogIns:
-    """Throttles log-ins after wrong passwords.  Memory is bounded: the pair of role and host with the fewest failures is evicted."""
-
-    def __init__(self) -> None:
-        self._failures: dict[tuple[str, str], _Failures] = {}
-
-    async def wait(self, user: str, host: str) -> None:
-        """Wait for the turn of an attempt.  Raises InvalidAuthorizationError if that takes too long."""
-        found = self._failures.get((user, host))
-        now = trio.current_time()
-        if found is None or now - found.last_s > KEPT_S:
-            return
-        begin = max(now, found.next_s)
-        if begin - now > DELAY_S_MAX:
-            raise InvalidAuthorizationError(f'too many failed log-ins as user "{user}"', hint="Try again in some seconds.")
-        found.next_s = begin + min(DELAY_S * 2 ** (found.count - 1), DELAY_S_MAX)
-        await trio.sleep_until(begin)
-
-    def note_failure(self, user: str, host: str) -> None:
-        """Record a failed attempt."""
-        key, now = (user, host), trio.current_time()
-        if key not in self._failures and len(self._failures) >= PAIRS_MAX:
-            del self._failures[min(self._failures, key=lambda each: (self._failures[each].count, self._failures[each].last_s))]
-        found = self._failures.setdefault(key, _Failures())
-        found.count = min(found.count, _DOUBLINGS_MAX) + 1 if now - found.last_s <= KEPT_S else 1
-        found.last_s = now
-        found.next_s = max(found.next_s, now + min(DELAY_S * 2 ** (found.count - 1), DELAY_S_MAX))
-
-    def forget(self, user: str, host: str) -> None:
-        """Forget the failures of a client who has given the right password."""
-        self._failures.pop((user, host), None)
-
-
 class Client(msgspec.Struct, frozen=True, kw_only=True):
     """The identity and the requests of a connection's client.
 
@@ -153,7 +120,8 @@ class LogIns:
         self.source = source
         self.owner_token = ""
         """As in `NodeConfig`."""
-        self._failed = FailedLogIns()
+        # Throttles log-ins after wrong passwords.  Memory is bounded: the pair of role and host with the fewest failures is evicted.
+        self._failures: dict[tuple[str, str], _Failures] = {}
 
     def is_owner(self, token: str) -> bool:
         """Tell whether a client's token is that of the process that embeds the node."""
@@ -208,7 +176,7 @@ class LogIns:
         if catalog is None or prove is None:
             raise CannotConnectNowError("passwords cannot be checked now", hint="Log in with a certificate, or try again.")
         secret = await self.source.secret()
-        await self._failed.wait(user, client.host)
+        await self._wait_for_turn(user, client.host)
         role = catalog.role(user)
         known = read_verifier((role and role.password) or "")
         exchange = ServerExchange(known or _mock_verifier(secret, user), nonce=secrets.token_urlsafe(NONCE_BYTES), binding=client.binding)
@@ -217,14 +185,36 @@ class LogIns:
         except ScramError as error:
             raise ProtocolViolationError(f"the log-in failed: {error}") from None
         except WrongProofError:
-            self._failed.note_failure(user, client.host)
+            self._note_failure(user, client.host)
             _LOG.warning("a log-in as user %.64r from %s failed", user, client.host or "this machine")
             raise InvalidPasswordError(f'password authentication failed for user "{user}"') from None
         assert role is not None, "nobody can prove a false verifier"
-        self._failed.forget(user, client.host)
+        self._failures.pop((user, client.host), None)
         if role.valid_until is not None and self.source.now_us() >= role.valid_until:
             raise InvalidPasswordError(f'the password of role "{user}" has expired', hint="An administrator can set a new one.")
         return role
+
+    async def _wait_for_turn(self, user: str, host: str) -> None:
+        """Wait for the turn of an attempt.  Raises InvalidAuthorizationError if that takes too long."""
+        found = self._failures.get((user, host))
+        now = trio.current_time()
+        if found is None or now - found.last_s > KEPT_S:
+            return
+        begin = max(now, found.next_s)
+        if begin - now > DELAY_S_MAX:
+            raise InvalidAuthorizationError(f'too many failed log-ins as user "{user}"', hint="Try again in some seconds.")
+        found.next_s = begin + min(DELAY_S * 2 ** (found.count - 1), DELAY_S_MAX)
+        await trio.sleep_until(begin)
+
+    def _note_failure(self, user: str, host: str) -> None:
+        """Record a failed attempt."""
+        key, now = (user, host), trio.current_time()
+        if key not in self._failures and len(self._failures) >= PAIRS_MAX:
+            del self._failures[min(self._failures, key=lambda each: (self._failures[each].count, self._failures[each].last_s))]
+        found = self._failures.setdefault(key, _Failures())
+        found.count = min(found.count, _DOUBLINGS_MAX) + 1 if now - found.last_s <= KEPT_S else 1
+        found.last_s = now
+        found.next_s = max(found.next_s, now + min(DELAY_S * 2 ** (found.count - 1), DELAY_S_MAX))
 
 
 def _mock_verifier(secret: bytes, user: str) -> Verifier:

@@ -205,7 +205,7 @@ class Session:
         settings, is_in_block = self.state.settings, self.state.transaction is not None
         if self.running_id:
             return NEVER
-        timeout_ms = settings.idle_in_transaction_timeout_ms if is_in_block else settings.idle_timeout_ms
+        timeout_ms = settings.idle_timeouts_ms[is_in_block]
         return min(self._idle_since + timeout_ms / 1000 if timeout_ms else NEVER, self._transaction_deadline if is_in_block else NEVER)
 
     def end_idle(self) -> None:
@@ -320,7 +320,7 @@ class Session:
         if state.memory.taken_bytes or state.memory.earlier_bytes:
             state.memory.begin_statement()
         if timeout_ms or state.settings.statement_timeout_ms or state.settings.transaction_timeout_ms:
-            self._set_deadline(self._began, timeout_ms)
+            self.restart_timeout(timeout_ms)
         else:
             self._deadline = self._transaction_deadline = NEVER
         if not self.is_swept:
@@ -335,14 +335,11 @@ class Session:
         """Record the end of a stream.  Its time is no latency of a statement."""
         self.sender, self._began = None, self._now()
 
-    def restart_timeout(self) -> None:
-        """Give the next statement of a text its own time, by the setting as it is now."""
-        self._set_deadline(self._now(), 0)
-
-    def _set_deadline(self, began: float, timeout_ms: int) -> None:
-        timeout_ms = timeout_ms or self.state.settings.statement_timeout_ms
-        self._deadline = began + timeout_ms / 1000 if timeout_ms else NEVER
-        self._time_transaction(began)
+    def restart_timeout(self, timeout_ms: int = 0) -> None:
+        """Give a statement, such as the next of a text, its own time.  timeout_ms: 0 for the setting as it is now."""
+        now, timeout_ms = self._now(), timeout_ms or self.state.settings.statement_timeout_ms
+        self._deadline = now + timeout_ms / 1000 if timeout_ms else NEVER
+        self._time_transaction(now)
 
     def _time_transaction(self, now: float) -> None:
         """Start the time of a new transaction, or of one in which the timeout has just been set."""
@@ -431,7 +428,11 @@ class Session:
             self.end_statement()
             self.state.fail_transaction()
             if reason is not None and self.state.has_committed:
-                reason = after_commit(reason)
+                reason = UnknownOutcomeError(
+                    f"{reason.message}, after it had committed",
+                    detail="The statement's committed changes stay, but it did not finish.",
+                    hint="Check the data before you run it again.",
+                )
             if reason is not None:
                 self._running_statements.outcomes.record_error(reason)
         return reason, running_id
@@ -450,12 +451,3 @@ def _clear_frames(error: BaseException | None) -> None:
         seen.add(id(error))
         error.__traceback__ = None
         error = error.__cause__ or error.__context__
-
-
-def after_commit(reason: SqlError) -> SqlError:
-    """Return the error for a statement that was stopped after it had committed something."""
-    return UnknownOutcomeError(
-        f"{reason.message}, after it had committed",
-        detail="The statement's committed changes stay, but it did not finish.",
-        hint="Check the data before you run it again.",
-    )

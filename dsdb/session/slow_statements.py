@@ -45,8 +45,10 @@ class SlowStatements:
     def record(self, *, user: str, database: str, text: str, parameters: Sequence[Parameter], seconds: float) -> None:
         """Record a run that ends now."""
         key = (user, database, without_passwords(text[:STATEMENT_CHARS_MAX].strip()))
-        if key not in self._entries:
-            self._make_room()
+        if key not in self._entries and len(self._entries) >= ENTRIES_MAX:
+            self._forget_old()
+            if len(self._entries) >= ENTRIES_MAX:
+                del self._entries[min(self._entries, key=lambda each: self._entries[each].worst_s)]
         entry = self._entries.setdefault(key, _Entry())
         entry.runs += 1
         entry.total_s += seconds
@@ -73,12 +75,6 @@ class SlowStatements:
             for (user, database, text), entry in self._entries.items()
         ]
         return sorted(found, key=lambda each: -each.worst_ms)
-
-    def _make_room(self) -> None:
-        if len(self._entries) >= ENTRIES_MAX:
-            self._forget_old()
-        if len(self._entries) >= ENTRIES_MAX:
-            del self._entries[min(self._entries, key=lambda each: self._entries[each].worst_s)]
 
     def _forget_old(self) -> None:
         oldest = trio.current_time() - KEPT_S

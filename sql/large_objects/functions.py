@@ -6,7 +6,7 @@ Invariants:
 """
 
 import itertools
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import Any
 
@@ -25,7 +25,7 @@ _WRITE, _READ = 0x20000, 0x40000
 _INT_MAX = 2**31 - 1
 
 
-async def call_function(execution: Execution, name: str, values: Sequence[Datum]) -> Any:
+async def call_function(name: str, execution: Execution, *values: Datum) -> Any:
     """Call a function of large objects.  Raises SqlErrors, and the errors of nested statements."""
     with open_store(execution) as store:
         if name in _CHANGING:

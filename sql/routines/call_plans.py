@@ -12,7 +12,7 @@ from dsdb.sql.execute.operators.run import begin_run
 from dsdb.sql.execute.plans.compiler import compile_operator
 from dsdb.sql.parse.session.calls import DoStatement
 from dsdb.sql.routines.invoke import call_routine
-from dsdb.sql.routines.languages import check_body, language_named
+from dsdb.sql.routines.languages import language_named
 from dsdb.sql.routines.python.trust import check_author
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Result
@@ -46,7 +46,7 @@ class DoPlan:
     is_reading = True
 
     def __init__(self, statement: DoStatement, binder: StatementBinder) -> None:
-        language_named(statement.language)
+        self._language = language_named(statement.language)
         if statement.language == "sql":
             raise FeatureNotSupportedError('language "sql" does not support inline code execution')
         self._routine = RoutineDescriptor(
@@ -66,6 +66,6 @@ class DoPlan:
         check_author(self._routine.language, execution)
         if execution.outermost is None:
             execution.attempt.own_block = self._routine
-        await check_body(self._routine, execution)
+        await self._language.check(self._routine, execution)
         await call_routine(execution, RoutineCall(self._routine, (), VOID), ())
         return Result("DO")

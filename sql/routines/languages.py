@@ -40,8 +40,3 @@ def language_named(name: str) -> Language:
     if name not in LANGUAGES:
         raise UndefinedObjectError(f'language "{name}" does not exist', hint=f"The languages are: {', '.join(sorted(LANGUAGES))}.")
     return LANGUAGES[name]
-
-
-async def check_body(routine: RoutineDescriptor, execution: Execution) -> None:
-    """Check a new routine's language and body.  Raises SqlErrors."""
-    await language_named(routine.language).check(routine, execution)

@@ -13,6 +13,7 @@ Invariants:
 """
 
 import enum
+import weakref
 from collections.abc import Callable, Coroutine, Iterator, Sequence
 from contextlib import closing, contextmanager
 from functools import cache
@@ -155,7 +156,7 @@ def _prepare_for_client(result: Result, execution: Execution, is_in_block: bool)
         result.batches = translate_errors(result.batches, execution.catalog, execution.access)
         if is_in_block:
             result.batches = waiting = execution.services.holdable(result.batches, result.columns)
-            execution.session.cursors.note_result(waiting)
+            execution.session.cursors.results.append(weakref.ref(waiting))
 
 
 def _all(_: Case) -> bool:

@@ -2,19 +2,16 @@
 
 A client declares the types of parameters by oid.  Users' types and the names of objects then need the catalogue:
 
-    oid ─▶ `find_types` ─▶ the client's bytes are read as `sent_type` ─▶ a query checks domains and looks up names
+    oid ─▶ `executor.find_types` ─▶ the client's bytes are read as `sent_type` ─▶ a query checks domains and looks up names
 
 Invariants:
 - The types are those of the present catalogue at each run, so a prepared statement knows the labels that an enum has got since.
 - As in PostgreSQL, a value that its domain refuses is an error also if the statement does not use it.
 """
 
-from collections.abc import Sequence
-
 import msgspec
 
 from dsdb.sql.bind.context.binder import StatementBinder
-from dsdb.sql.bind.context.session import names_of
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement, describe_call, describe_general
 from dsdb.sql.catalog.code.named_types import id_of_type
 from dsdb.sql.execute.plans.copy_from import copied_columns
@@ -23,11 +20,9 @@ from dsdb.sql.parse.session.calls import CallStatement, ExecuteStatement
 from dsdb.sql.parse.session.cursors import FetchStatement
 from dsdb.sql.parse.transfer.loads import CopyStatement
 from dsdb.sql.rows.result_columns import ResultColumn
-from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.explain import plan_columns
-from dsdb.sql.statements.transactions.block_catalog import newest_catalog
-from dsdb.sql.types.sql_type import TEXT, UNKNOWN, SqlType, array_of, row_of
+from dsdb.sql.types.sql_type import TEXT, SqlType, array_of, row_of
 
 
 def describe_statement(statement: ParsedStatement, session: SessionState, binder: StatementBinder) -> PreparedStatement:
@@ -59,18 +54,6 @@ def _own_columns(statement: ParsedStatement, session: SessionState) -> tuple[Res
     if isinstance(statement.tree, ExecuteStatement) and statement.tree.name in session.prepared:
         return session.prepared[statement.tree.name].columns
     return None
-
-
-async def find_types(services: Services, session: SessionState, oids: Sequence[int]) -> list[SqlType]:
-    """Return the user's type that each oid stands for; UNKNOWN if the session's database has none.  Raises SqlErrors."""
-    transaction, catalogs = session.transaction, services.catalogs
-    if transaction is not None and transaction.draft is not None:
-        catalog = transaction.draft.catalog
-    else:
-        await catalogs.renew_if_old()
-        catalog = session.temporary.shown_in(await newest_catalog(catalogs))
-    names = names_of(catalog, session)
-    return [names.type_by_oid(oid) or UNKNOWN for oid in oids]
 
 
 def needs_conversion(type_: SqlType) -> bool:

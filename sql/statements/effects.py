@@ -72,10 +72,6 @@ async def _cursor_key(execution: Execution, name: str | None, table_id: int, tab
     return execution.session.cursors.find(name).current_key(name, table_id, table)[place]
 
 
-def _of_large_objects(name: str, execution: Execution, *values: Datum) -> Awaitable[Any]:
-    return call_function(execution, name, values)
-
-
 _FUNCTIONS: dict[str, Callable[..., Awaitable[Any]]] = {
     "nextval": next_value,
     "setval": set_value,
@@ -98,7 +94,7 @@ _FUNCTIONS: dict[str, Callable[..., Awaitable[Any]]] = {
     **dict.fromkeys(("pg_stat_clear_snapshot", "pg_stat_force_next_flush"), partial(_sleep, seconds=0)),
     **ADVISORY_FUNCTIONS,
     **SLOT_FUNCTIONS,
-    **{name: partial(_of_large_objects, name) for name in LARGE_OBJECT_FUNCTIONS},
+    **{name: partial(call_function, name) for name in LARGE_OBJECT_FUNCTIONS},
 }
 _REPEATED = frozenset(
     {"nextval", "setval", "set_config", "pg_notify", "pg_sequence_last_value", "CURSOR_KEY", "ROW_VERSION"}

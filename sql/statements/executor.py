@@ -25,6 +25,7 @@ import msgspec
 import trio
 
 from dsdb.sql.bind.context.effects import ROW_STATEMENTS, check_read_only, may_run_in_one_commit, needs_implicit_block, writes_rows
+from dsdb.sql.bind.context.session import names_of
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement
 from dsdb.sql.bind.statements.nested import assignment_to
 from dsdb.sql.cursors.lazy_rows import FetchedRows
@@ -62,18 +63,17 @@ from dsdb.sql.session.state.open_transaction import TransactionJob
 from dsdb.sql.session.state.result import Parameter, Result, as_batches
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.attempt import Scope, run_attempt
-from dsdb.sql.statements.describe import find_types
 from dsdb.sql.statements.discard import drop_temporary
 from dsdb.sql.statements.executemany import may_run_together
 from dsdb.sql.statements.nested.procedure_run import ProcedureRun
 from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.statements.prepared import CALLS, check_columns, resolve_execute
-from dsdb.sql.statements.transactions.block_catalog import client_error
+from dsdb.sql.statements.transactions.block_catalog import client_error, newest_catalog
 from dsdb.sql.statements.transactions.one_commit_changes import run_in_one_commit
 from dsdb.sql.statements.transactions.replay import RETRY_SECONDS_MAX
 from dsdb.sql.statements.transactions.session_transaction import SessionTransactions, fail_block
 from dsdb.sql.text.scanner import masked
-from dsdb.sql.types.sql_type import SqlType
+from dsdb.sql.types.sql_type import UNKNOWN, SqlType
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.timestamp import Timestamp
 
@@ -315,7 +315,14 @@ class StatementExecutor:
         """Return the user's type that each oid stands for; UNKNOWN if the session's database has none.  Raises SqlErrors."""
         if session.finish_log_in is not None:
             await session.finish_log_in()
-        return await find_types(self._services, session, oids)
+        transaction, catalogs = session.transaction, self._services.catalogs
+        if transaction is not None and transaction.draft is not None:
+            catalog = transaction.draft.catalog
+        else:
+            await catalogs.renew_if_old()
+            catalog = session.temporary.shown_in(await newest_catalog(catalogs))
+        names = names_of(catalog, session)
+        return [names.type_by_oid(oid) or UNKNOWN for oid in oids]
 
     def now(self, session: SessionState) -> int:
         """Return the value that now() would have in a statement of a session."""

@@ -135,7 +135,8 @@ class _Analysis:
         result = await run_strategy(strategy.plan, execution, strategy, report)
         if query is self._tree.in_engine and not self._tree.adds_nextval:
             # No operator needs the result of a whole statement.
-            rows, result = await _drained(result), Result("SELECT", columns=result.columns, rows=[])
+            rows = len(result.rows or ()) if result.batches is None else sum([batch.num_rows async for batch in result.batches])
+            result = Result("SELECT", columns=result.columns, rows=[])
         else:
             table = await table_of(result, execution)
             rows, result = len(table), Result("SELECT", columns=result.columns, batches=batches_of(table))
@@ -162,16 +163,6 @@ def _first_in_engine(operator: Operator) -> Iterator[EngineQuery]:
     else:
         for part in operator.parts:
             yield from _first_in_engine(part.plan if isinstance(part, Subplan) else part)
-
-
-async def _drained(result: Result) -> int:
-    """Read a result to its end; count its rows."""
-    if result.batches is None:
-        return len(result.rows or ())
-    rows = 0
-    async for batch in result.batches:
-        rows += batch.num_rows
-    return rows
 
 
 def plan_columns(options: ExplainOptions, session: SessionState) -> tuple[ResultColumn, ...]:

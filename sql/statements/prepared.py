@@ -119,7 +119,9 @@ async def resolve_execute(
     if len(call.arguments) != len(prepared.types):
         detail = f"Expected {len(prepared.types)} parameters but got {len(call.arguments)}."
         raise SqlSyntaxError(f'wrong number of parameters for prepared statement "{call.name}"', detail=detail)
-    values = await _arguments(services, session, statement, call, prepared, parameters) if call.arguments else ()
+    if call.arguments and len(parameters) != statement.parameters:
+        raise UndefinedParameterError(f"the statement takes {counted(statement.parameters, 'parameter')}, but got {len(parameters)}")
+    values = await _arguments(services, session, call, prepared, parameters) if call.arguments else ()
     if explained is None:
         return PreparedCall(statement=prepared.statement, parameters=values, columns=prepared.columns)
     text = f"EXPLAIN {explained.options} {prepared.statement.text}"  # the key of its plan
@@ -143,16 +145,9 @@ def _signature(column: ResultColumn) -> tuple[str, TypeName]:
 
 
 async def _arguments(
-    services: StatementServices,
-    session: SessionState,
-    statement: ParsedStatement,
-    call: ExecuteStatement,
-    prepared: PreparedStatement,
-    parameters: Sequence[Parameter],
+    services: StatementServices, session: SessionState, call: ExecuteStatement, prepared: PreparedStatement, parameters: Sequence[Parameter]
 ) -> tuple[Parameter, ...]:
     """Evaluate the arguments.  parameters: of the EXECUTE itself, which its arguments may name."""
-    if len(parameters) != statement.parameters:
-        raise UndefinedParameterError(f"the statement takes {counted(statement.parameters, 'parameter')}, but got {len(parameters)}")
     transaction = session.transaction
     catalog = (None if transaction is None else transaction.shown_catalog) or await newest_catalog(services.catalogs)
     types = [parameter.type for parameter in parameters]

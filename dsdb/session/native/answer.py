@@ -140,16 +140,11 @@ class ArrowMessages:
             yield parts
 
 
-async def once(batch: pa.RecordBatch) -> AsyncIterator[pa.RecordBatch]:
-    """Yield one batch."""
-    yield batch
-
-
-async def chain(first: list[pa.RecordBatch], rest: AsyncIterator[pa.RecordBatch]) -> AsyncIterator[pa.RecordBatch]:
+async def chain(first: list[pa.RecordBatch], rest: AsyncIterator[pa.RecordBatch] | None = None) -> AsyncIterator[pa.RecordBatch]:
     """Yield the batches of a list, and drop each from it, then those of an iterator."""
     while first:
         yield first.pop(0)
-    async for batch in rest:
+    while rest is not None and (batch := await anext(rest, None)) is not None:
         yield batch
 
 

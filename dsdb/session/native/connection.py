@@ -42,7 +42,7 @@ from dsdb.protocol.messages import (
 from dsdb.protocol.messages import Notification as NotificationMessage
 from dsdb.protocol.states import NodeSide, SessionPhase
 from dsdb.session.connection import WAITING_ROWS, ClientConnection, ClientGoneError
-from dsdb.session.native.answer import LAST_TYPE, ArrowMessages, chain, error_message, once, rows_frame, schema_message, with_known_types
+from dsdb.session.native.answer import LAST_TYPE, ArrowMessages, chain, error_message, rows_frame, schema_message, with_known_types
 from dsdb.session.native.inputs import InputReader
 from dsdb.session.native.runs import Runs
 from dsdb.session.session import Session
@@ -235,7 +235,7 @@ class NativeConnection(ClientConnection[ClientMessage]):
         if result.batches is not None:
             await self._answer_batches(message, result, more=more)
         elif result.rows is not None and len(result.rows) > message.inline_rows_max and result.columns:
-            await self._answer_stream(message, result, once(batch_of_rows(result.rows, result.columns)), more=more)
+            await self._answer_stream(message, result, chain([batch_of_rows(result.rows, result.columns)]), more=more)
         else:
             self.queue_rows(rows_frame(stream, result, self._state.transaction, more=more))
 

@@ -15,6 +15,7 @@ import re
 import sys
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import aclosing
 from itertools import compress, cycle
 from operator import length_hint
 from typing import Any
@@ -369,16 +370,13 @@ class PostgresConnection(ClientConnection[ClientMessage]):
 
     async def _send_rows(self, result: Result, binary: tuple[bool, ...]) -> OpenRows:
         """Send the rows of a result, and return them, for their number."""
-        rows = OpenRows(result, self._state.settings, binary)
-        try:
+        async with aclosing(OpenRows(result, self._state.settings, binary)) as rows:
             while part := await rows.next_part(PART_ROWS):
                 self.queue_rows(rows.encode(part))
                 if self._outbox_bytes > self._limits.output_bytes:
                     await self.send()
                 elif len(part) >= rows.part_rows:
                     await trio.lowlevel.checkpoint()
-        finally:
-            await rows.close()
         return rows
 
     # The extended protocol.

@@ -5,6 +5,7 @@ TO     CopyOutResponse ▸ the rows of a query ─▶ CopyData* CopyDone
 """
 
 from collections.abc import AsyncIterator, Sequence
+from contextlib import aclosing
 from functools import partial
 from typing import Protocol
 
@@ -101,8 +102,7 @@ async def _copy_to(connection: Connection, command: CopyCommand, is_last: bool, 
             found = await session.executor.prepare_in_thread(f"SELECT {names} FROM {command.table}")
     is_binary = command.format.is_binary
     result = await connection.run_statement(found[0], (), is_last=is_last)
-    rows = OpenRows(result, session.state.settings, (is_binary,), is_utf8=not is_binary)
-    try:
+    async with aclosing(OpenRows(result, session.state.settings, (is_binary,), is_utf8=not is_binary)) as rows:
         if not result.has_rows:
             raise SqlSyntaxError("COPY ... TO takes a query that gives rows")
         if not command.query and rows.columns and rows.columns[0].relation:
@@ -122,8 +122,6 @@ async def _copy_to(connection: Connection, command: CopyCommand, is_last: bool, 
             connection.queue_rows(b"".join(lines))
             progress.rows += len(part)
             await connection.send()
-    finally:
-        await rows.close()
     if is_binary:
         connection.queue(copy_data(TRAILER if progress.rows else HEADER + TRAILER))
     connection.queue(COPY_DONE)

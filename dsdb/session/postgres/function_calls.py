@@ -4,6 +4,7 @@ Invariants:
 - A call has the rights, the transaction and the errors of that statement.
 """
 
+from contextlib import aclosing
 from functools import partial
 from typing import Any
 
@@ -38,18 +39,15 @@ class FunctionCalls:
     async def run(self, call: FunctionCall) -> None:
         """Call a function, and queue the message with its result.  Raises SqlErrors."""
         self._session.begin_statement(self._running_id, "<FunctionCall>")
-        answer = await self._answer(call)
-        await self._connection.commit_implicit(self._running_id)
-        self._connection.queue_rows(answer)
-
-    async def _answer(self, call: FunctionCall) -> bytes:
         prepared, given = self._built_in.get(call.oid) or await self._prepared(call.oid), call.arguments
         if len(given.values) != prepared.parameters:
             raise ProtocolViolationError(f"the call has {len(given.values)} arguments, but its function takes {prepared.parameters}")
         assert isinstance(prepared.statement, ParsedStatement), prepared.text
         result = await self._run(prepared.statement, decoded_parameters(given, prepared, self._session.state.settings))
         rows = OpenRows(result, self._session.state.settings, given.result_formats)
-        return function_result(rows.values((await _all_of(rows))[0])[0])
+        answer = function_result(rows.values((await _all_of(rows))[0])[0])
+        await self._connection.commit_implicit(self._running_id)
+        self._connection.queue_rows(answer)
 
     async def _prepared(self, oid: int) -> Prepared:
         executor, state = self._session.executor, self._session.state
@@ -72,9 +70,7 @@ class FunctionCalls:
 
 async def _all_of(rows: OpenRows) -> list[tuple[Any, ...]]:
     found: list[tuple[Any, ...]] = []
-    try:
+    async with aclosing(rows):
         while part := await rows.next_part(1):
             found += part
-    finally:
-        await rows.close()
     return found

@@ -7,7 +7,7 @@ Not here: decoding its parameters (`parameters`).
 """
 
 from collections.abc import AsyncIterator, Callable, Sequence
-from typing import Any, NamedTuple
+from typing import Any, TypeAlias
 
 import msgspec
 import pyarrow as pa
@@ -35,12 +35,8 @@ PART_BYTES = 64 << 10
 """Rows, or bytes of their columns, that are encoded before other tasks run."""
 
 
-class RowForm(NamedTuple):
-    """How the rows of a result are sent: the message that describes their columns, an encoder for each column, and one for rows."""
-
-    description: bytes
-    encoders: tuple[Callable[[Any], bytes], ...]
-    encode: RowsEncoder
+RowForm: TypeAlias = tuple[bytes, tuple[Callable[[Any], bytes], ...], RowsEncoder]
+"""How the rows of a result are sent: the message that describes their columns, an encoder for each column, and one for rows."""
 
 
 _FORMS_MAX = 1_024
@@ -64,7 +60,7 @@ def row_form(columns: Sequence[ResultColumn], binary: tuple[bool, ...], settings
             for encode, column, is_so in zip(encoders, columns, are_binary)
         ]
     description = describe_rows(columns, binary)
-    form = RowForm(description if encoding is None else for_client(description, encoding), tuple(encoders), rows_encoder(encoders))
+    form = (description if encoding is None else for_client(description, encoding), tuple(encoders), rows_encoder(encoders))
     _forms[key] = (columns, form)
     return form
 
@@ -110,7 +106,7 @@ class OpenRows:
         """Encode the values of a row."""
         return [None if value is None else encode(value) for encode, value in zip(self._encoders, row)]
 
-    async def close(self) -> None:
+    async def aclose(self) -> None:
         """Stop the query, on all nodes."""
         batches, self._batches, self._rows, self._at = self._batches, None, [], 0
         close = getattr(batches, "aclose", None)

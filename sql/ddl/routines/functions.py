@@ -41,7 +41,7 @@ from dsdb.sql.parse.object_names import ObjectName, TypeOfColumn
 from dsdb.sql.parse.schema.aggregates import CreateAggregateStatement
 from dsdb.sql.parse.schema.routines import AlterRoutineStatement, CreateRoutineStatement, RoutineOptions
 from dsdb.sql.parse.session.settings import SetStatement
-from dsdb.sql.routines.languages import check_body
+from dsdb.sql.routines.languages import language_named
 from dsdb.sql.routines.python.trust import trust
 from dsdb.sql.session.commands.settings import check_may_set
 from dsdb.sql.session.context.execution import BlockNeededError, Execution
@@ -113,7 +113,7 @@ class CreateRoutinePlan(DdlPlan):
         routine = execution.catalog.routine_by_id(self._routine_id)
         assert routine is not None, "just created"
         if routine.is_standard_body or execution.session.settings["check_function_bodies"] == "on":
-            await check_body(routine, execution)
+            await language_named(routine.language).check(routine, execution)
         return result
 
     async def _create(self, execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:

@@ -26,7 +26,7 @@ def compile_command(statement: syntax.Command, scope: Scope) -> CompiledStatemen
     is_static = isinstance(query, Query)
 
     async def command(run: Activation) -> None:
-        result = await query.run(run, 1)
+        result = await (await query.prepared(run)).run(run, 1)
         run.row_count = _count_rows(result)
         if is_static and result.has_rows:
             hint = "If you want to discard the results of a SELECT, use PERFORM instead." if result.tag.startswith("SELECT") else None
@@ -79,7 +79,7 @@ def compile_perform(statement: syntax.Perform, scope: Scope) -> CompiledStatemen
     query = Query(statement.query, scope)
 
     async def perform(run: Activation) -> None:
-        run.row_count = _count_rows(await query.run(run, 1))
+        run.row_count = _count_rows(await (await query.prepared(run)).run(run, 1))
         run.values[FOUND_SLOT] = run.row_count > 0
 
     return perform
@@ -90,7 +90,7 @@ def compile_call(statement: syntax.Call, scope: Scope) -> CompiledStatement:
     query = Query(statement.query, scope)
 
     async def call(run: Activation) -> None:
-        result = await query.run(run)
+        result = await (await query.prepared(run)).run(run)
         if result.rows and run.frame.nesting.last_procedure is not None:
             targets = _output_targets(statement, run.frame.nesting.last_procedure, scope)
             for assign, column, value in zip(targets, result.columns, result.rows[0]):

@@ -11,7 +11,7 @@ from dsdb.sql.errors import DatatypeMismatchError, NullNotAllowedError, SqlSynta
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.parse.session.cursors import Way
 from dsdb.sql.routines.plpgsql.activation import FOUND_SLOT, Activation, CompiledStatement
-from dsdb.sql.routines.plpgsql.queries import Expression, Query, RowSource, query_of, row_type_of_result
+from dsdb.sql.routines.plpgsql.queries import DynamicQuery, Expression, Query, query_of, row_type_of_result
 from dsdb.sql.routines.plpgsql.scopes import CursorQuery, Scope, Variable
 from dsdb.sql.routines.plpgsql.variables import check_assignable, nulls_of, row_target, variable_target
 from dsdb.sql.rows.result_columns import rows_of_batch
@@ -33,14 +33,14 @@ def cursor_variable(name: syntax.Name, scope: Scope) -> Variable:
     return variable
 
 
-def _opener(variable: Variable, query: RowSource, is_scrollable: bool | None) -> Opener:
+def _opener(variable: Variable, query: Query | DynamicQuery, is_scrollable: bool | None) -> Opener:
     async def open_cursor(run: Activation) -> str:
         cursors, name = run.frame.use_cursors(), run.values[variable.slot]
         if name is None:
             check_assignable(variable)
         elif name in cursors:
             raise DuplicateCursorError(f'cursor "{name}" already in use')
-        cursor = await query.cursor(run, is_scrollable)
+        cursor = await (await query.prepared(run)).cursor(run, is_scrollable)
         if name is None:
             name = next(name for number in count(cursors.opened + 1) if (name := f"<unnamed portal {number}>") not in cursors)
         cursors.add(name, cursor)

@@ -107,13 +107,10 @@ def declared_type(declaration: syntax.Variable, scope: Scope) -> SqlType:
     if declaration.collation is None:
         return type_
     assert scope.unit.binder is not None
-    lookup = partial(_collated, type_, declaration.collation.parts)
-    scope.unit.lookups.append((lookup, collated := lookup(scope.unit.binder)))
+    parts = declaration.collation.parts
+    collated = scope.unit.binder.names.collated(type_, parts)
+    scope.unit.lookups.append((lambda binder: binder.names.collated(type_, parts), collated))
     return collated
-
-
-def _collated(type_: SqlType, parts: tuple[str, ...], binder: StatementBinder) -> SqlType:
-    return binder.names.collated(type_, parts)
 
 
 def _resolved(written: syntax.Sql | syntax.CopiedType, scope: Scope) -> SqlType:

@@ -106,7 +106,7 @@ def _over_rows(head: syntax.OverRows, scope: Scope) -> tuple[Parts, Target]:
 
     async def turns(run: Activation) -> AsyncGenerator[tuple[SqlType, Sequence[Any]], None]:
         is_empty = True
-        async with aclosing(query.parts(run, is_loop=True)) as parts:
+        async with aclosing((await query.prepared(run)).parts(run, is_loop=True)) as parts:
             async for part in parts:
                 if part.rows is None:
                     raise no_query(part)

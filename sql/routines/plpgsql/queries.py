@@ -4,7 +4,6 @@ Each is parsed when it first runs.  The variables that it names become its param
 """
 
 import re
-from abc import ABC, abstractmethod
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Sequence
 from contextlib import aclosing
 from functools import lru_cache, partial
@@ -44,36 +43,6 @@ def row_type_of_result(result: Result | Cursor) -> SqlType:
     return row_of([column.name for column in result.columns], [column.type for column in result.columns])
 
 
-class RowSource(ABC):
-    """SQL that a statement of the body runs."""
-
-    @abstractmethod
-    async def prepared(self, run: Activation) -> "Prepared":
-        """Return its statement with the present values."""
-
-    async def run(self, run: Activation, wanted: int = ALL, *, stops: bool = False) -> Result:
-        """Do the same as `Frame.run`."""
-        return await (await self.prepared(run)).run(run, wanted, stops=stops)
-
-    async def parts(self, run: Activation, *, is_loop: bool = False) -> AsyncGenerator[Result, None]:
-        """Do the same as `Frame.parts`."""
-        statement, parameters, line, _ = await self.prepared(run)
-        if statement is None:
-            yield Result("")
-            return
-        async with aclosing(run.frame.parts(statement, parameters, is_loop=is_loop)) as parts:
-            yield await _within(run, line, anext(parts))
-            async for part in parts:
-                yield part
-
-    async def cursor(self, run: Activation, is_scrollable: bool | None) -> Cursor:
-        """Do the same as `Frame.cursor`."""
-        statement, parameters, line, _ = await self.prepared(run)
-        if statement is None:
-            raise condition_error("invalid_cursor_definition", "cannot open empty query as cursor")
-        return await _within(run, line, run.frame.cursor(statement, parameters, is_scrollable))
-
-
 class Prepared(NamedTuple):
     """A statement that is about to run; None for an empty text.  line: for the context; shown: its values, by their names."""
 
@@ -82,11 +51,27 @@ class Prepared(NamedTuple):
     line: str | None
     shown: Iterable[tuple[str, Parameter]]
 
-    async def run(self, run: Activation, wanted: int, *, stops: bool = False) -> Result:
+    async def run(self, run: Activation, wanted: int = ALL, *, stops: bool = False) -> Result:
         """Do the same as `Frame.run`."""
         if self.statement is None:
             return Result("")
         return await _within(run, self.line, run.frame.run(self.statement, self.parameters, wanted, stops=stops))
+
+    async def parts(self, run: Activation, *, is_loop: bool = False) -> AsyncGenerator[Result, None]:
+        """Do the same as `Frame.parts`."""
+        if self.statement is None:
+            yield Result("")
+            return
+        async with aclosing(run.frame.parts(self.statement, self.parameters, is_loop=is_loop)) as parts:
+            yield await _within(run, self.line, anext(parts))
+            async for part in parts:
+                yield part
+
+    async def cursor(self, run: Activation, is_scrollable: bool | None) -> Cursor:
+        """Do the same as `Frame.cursor`."""
+        if self.statement is None:
+            raise condition_error("invalid_cursor_definition", "cannot open empty query as cursor")
+        return await _within(run, self.line, run.frame.cursor(self.statement, self.parameters, is_scrollable))
 
     async def show_values(self, run: Activation) -> str | None:
         """Return the detail for #print_strict_params."""
@@ -111,7 +96,7 @@ async def _within(run: Activation, line: str | None, work: Awaitable[T]) -> T:
         run.sql = None
 
 
-class Query(RowSource):
+class Query:
     """A statement that is written in the body."""
 
     def __init__(self, sql: syntax.Sql, scope: Scope, *, prefix: str = "", is_cursor: bool = False) -> None:
@@ -199,7 +184,7 @@ class Expression(Query):
             await self.prepared(run)
             if (found := self.nowait(run)) is not None:
                 return found
-        result = await self.run(run, 2, stops=True)
+        result = await (await self.prepared(run)).run(run, 2, stops=True)
         rows, columns = result.rows or [], result.columns
         if len(columns) != 1 or len(rows) > 1:
             error: SqlError = CardinalityViolationError("query returned more than one row")
@@ -237,7 +222,7 @@ def dynamic_statements(text: str, is_cursor: bool) -> Awaitable[tuple[NestedStat
     return in_time(text, partial(_parse_short if len(text) <= SYNCHRONOUS_CHARS_MAX else _parse_dynamic, text, is_cursor))
 
 
-class DynamicQuery(RowSource):
+class DynamicQuery:
     """`EXECUTE text USING values`.  The text may have any number of statements, and the last one gives the result."""
 
     def __init__(self, dynamic: syntax.Dynamic, scope: Scope, *, is_cursor: bool) -> None:
@@ -261,7 +246,7 @@ class DynamicQuery(RowSource):
         return last
 
 
-def query_of(written: syntax.Sql | syntax.Dynamic, scope: Scope, *, is_cursor: bool = False) -> RowSource:
+def query_of(written: syntax.Sql | syntax.Dynamic, scope: Scope, *, is_cursor: bool = False) -> Query | DynamicQuery:
     """Compile a statement in SQL, or EXECUTE."""
     if isinstance(written, syntax.Sql):
         return Query(written, scope, is_cursor=is_cursor)

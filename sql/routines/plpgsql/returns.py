@@ -131,7 +131,7 @@ def compile_return_query(statement: syntax.ReturnQuery, scope: Scope) -> Compile
 
     async def return_query(run: Activation) -> None:
         earlier = len(run.result)
-        async with aclosing(query.parts(run)) as parts:
+        async with aclosing((await query.prepared(run)).parts(run)) as parts:
             async for part in parts:
                 run.result.take(await _as_results(run, part, result_type))
                 await run.frame.pause()

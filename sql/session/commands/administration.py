@@ -18,8 +18,7 @@ def check_superuser(access: Access, what: str) -> None:
 
 async def cancel_session(execution: Execution, pid: int, *, is_ended: bool) -> bool:
     """Cancel the statement of a session, or end it.  Return whether it exists.  Raises InsufficientPrivilegeError for other users' ones."""
-    access = Access(execution.catalog, execution.session.current_user)
-    if not access.role.is_superuser:
+    if not execution.access.role.is_superuser:
         sessions, _ = await execution.services.cluster.sessions()
         users = {found.user for found in sessions if found.pid == pid}
         if not users:
@@ -42,9 +41,8 @@ async def reset_counts(execution: Execution, oid: int | None = None) -> str:
         raise FeatureNotSupportedError("the counters of an index cannot be reset alone", hint="Reset those of its table.")
     database_id = current_database(execution.catalog, execution.session).database_id
     request = CountsRequest(database_id=database_id, resets=True, table_id=None if oid is None else descriptor_id(oid))
-    execution.attempt.notices += [
-        Notice(sentence, "01000", "WARNING") for sentence in (await execution.services.cluster.counts(request))[1]
-    ]
+    _, gaps = await execution.services.cluster.counts(request)
+    execution.attempt.notices += [Notice(sentence, "01000", "WARNING") for sentence in gaps]
     return ""
 
 
@@ -52,7 +50,7 @@ async def end_sessions_of(execution: Execution, database: str) -> None:
     """End the sessions of a database on all nodes that answer.  Raises InsufficientPrivilegeError before it ends any."""
     sessions, _ = await execution.services.cluster.sessions()
     ended = [found for found in sessions if found.database == database]
-    if not Access(execution.catalog, execution.session.current_user).role.is_superuser:
+    if not execution.access.role.is_superuser:
         _check_are_own(execution, {found.user for found in ended})
     for found in ended:
         await execution.services.cluster.cancel_session(found.pid, is_ended=True)
@@ -60,7 +58,7 @@ async def end_sessions_of(execution: Execution, database: str) -> None:
 
 def _check_are_own(execution: Execution, users: set[str]) -> None:
     """Check that the current role, which is no superuser, may end the sessions of some users, and that none of them is a superuser."""
-    access = Access(execution.catalog, execution.session.current_user)
+    access = execution.access
     for role in map(execution.catalog.role, sorted(users)):
         if role is None or role.is_superuser or not (access.has_role(role) or access.has_role(SIGNAL_BACKEND)):
             raise InsufficientPrivilegeError("must be a member of the role whose session is to be ended, or a superuser")

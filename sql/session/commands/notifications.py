@@ -1,6 +1,7 @@
 """LISTEN, UNLISTEN, NOTIFY and their functions.  They only leave a command in the transaction, which takes effect at its `commit`."""
 
-from dsdb.sql.errors import FeatureNotSupportedError, InvalidCatalogNameError, InvalidParameterError
+from dsdb.sql.bind.context.session import current_database
+from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError
 from dsdb.sql.parse.session.notifications import ChannelStatement
 from dsdb.sql.ports.notifications import CHANNEL_BYTES_MAX, PAYLOAD_BYTES_MAX, Channel, ListenChange, Notification
 from dsdb.sql.session.context.execution import Execution
@@ -64,7 +65,4 @@ def _check_may_listen(execution: Execution) -> None:
 
 
 def _channel(execution: Execution, name: str) -> Channel:
-    database = execution.catalog.database(execution.session.database)
-    if database is None:
-        raise InvalidCatalogNameError(f'database "{execution.session.database}" does not exist')
-    return Channel(database.database_id, name)
+    return Channel(current_database(execution.catalog, execution.session).database_id, name)

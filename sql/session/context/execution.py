@@ -13,7 +13,6 @@ Not here: sequences (`commands.sequences`), counters (`counts`), and advisory lo
 """
 
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence, Set
-from copy import copy
 from dataclasses import dataclass, field
 from typing import Any, Protocol, TypeVar
 
@@ -157,15 +156,11 @@ class Execution(msgspec.Struct, eq=False):
 
     def within(self, txn: Transaction) -> "Execution":
         """Return an execution that reads in another transaction."""
-        other = copy(self)
-        other.txn, other.outermost, other.caller = txn, self.root, self
-        return other
+        return msgspec.structs.replace(self, txn=txn, outermost=self.root, caller=self)
 
     def with_parameters(self, parameters: Sequence[Datum]) -> "Execution":
         """Return an execution with other parameters."""
-        other = copy(self)
-        other.parameters, other.outermost, other.caller = parameters, self.root, self
-        return other
+        return msgspec.structs.replace(self, parameters=parameters, outermost=self.root, caller=self)
 
     def open_queue(self) -> StatementQueue:
         """Return the statement's queue, and make it if need be."""

@@ -114,13 +114,10 @@ class Services:
         self.bodies = SizedCache[Any](bytes_max=BODIES_BYTES_MAX, entries_max=BODIES_MAX)
         """Compiled routines (`dsdb.sql.routines.invoke`)."""
         self.temporary_schemas = LiveSchemas()
+        self.catalog_rows = CatalogCache()
+        """The kept rows of pg_catalog and information_schema (`dsdb.sql.pg_catalog.row_cache`)."""
         self.catalog_rows_made = 0
         """Counts the rows of pg_catalog and information_schema that have been made."""
-
-    @cached_property
-    def catalog_rows(self) -> CatalogCache:
-        """The kept rows of pg_catalog and information_schema (`dsdb.sql.pg_catalog.row_cache`)."""
-        return CatalogCache()
 
     @cached_property
     def python(self) -> WorkerPool:

@@ -117,14 +117,9 @@ class Settings(dict[str, str]):
         return int(self["lock_timeout"]) / 1000 or None
 
     @cached_property
-    def idle_in_transaction_timeout_ms(self) -> int:
-        """Time limit between two statements of a transaction, 0 for none.  The session enforces it."""
-        return int(self["idle_in_transaction_session_timeout"])
-
-    @cached_property
-    def idle_timeout_ms(self) -> int:
-        """Time limit between two transactions, 0 for none.  The session enforces it."""
-        return int(self["idle_session_timeout"])
+    def idle_timeouts_ms(self) -> tuple[int, int]:
+        """Time limits between two transactions, and between two statements of one; 0 for none.  The session enforces them."""
+        return int(self["idle_session_timeout"]), int(self["idle_in_transaction_session_timeout"])
 
     @cached_property
     def transaction_timeout_ms(self) -> int:
@@ -134,7 +129,7 @@ class Settings(dict[str, str]):
     @cached_property
     def limits_pauses(self) -> bool:
         """Whether some time limit may end the session between two statements."""
-        return bool(self.idle_in_transaction_timeout_ms or self.idle_timeout_ms or self.transaction_timeout_ms)
+        return any((*self.idle_timeouts_ms, self.transaction_timeout_ms))
 
     @cached_property
     def logged_from_s(self) -> float:

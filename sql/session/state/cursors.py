@@ -202,7 +202,7 @@ class OpenCursors:
     def __init__(self) -> None:
         self.by_name: dict[str, Cursor] = {}
         self.results: list[weakref.ref[HoldableBatches]] = []
-        """Results that are no cursors.  Their readers may drop them."""
+        """Results that are no cursors.  Their rest waits as soon as another statement runs, unless their readers have dropped them."""
         self.opened = 0
         """Number of cursors that were ever opened."""
 
@@ -211,10 +211,6 @@ class OpenCursors:
 
     def __contains__(self, name: str) -> bool:
         return name in self.by_name
-
-    def note_result(self, batches: HoldableBatches) -> None:
-        """Remember a result, whose rest waits as soon as another statement runs."""
-        self.results.append(weakref.ref(batches))
 
     async def hold(self, *, with_cursors: bool) -> None:
         """Read the rest of all results into spools.  with_cursors: also that of cursors."""

@@ -277,9 +277,7 @@ class SessionTransactions:
                 return Result("ROLLBACK")
         match statement.verb:
             case Verb.BEGIN:
-                if transaction is None:
-                    self.begin(session, is_implicit=False)
-                await self._set_modes(session, statement)
+                await self._set_modes(session, transaction or self.begin(session, is_implicit=False), statement)
                 return Result(statement.tag, notices=() if transaction is None else (_IN_PROGRESS,))
             case Verb.COMMIT:
                 if transaction is None:
@@ -300,9 +298,7 @@ class SessionTransactions:
             case Verb.SET_TRANSACTION:
                 if transaction is None and not begin:
                     return Result("SET", notices=(_NOT_IN_BLOCK,))
-                if transaction is None:
-                    self.begin(session, is_implicit=begin is Begin.IMPLICIT)
-                await self._set_modes(session, statement)
+                await self._set_modes(session, transaction or self.begin(session, is_implicit=begin is Begin.IMPLICIT), statement)
                 return Result("SET")
         if transaction is None:
             if not begin or statement.verb is not Verb.SAVEPOINT:
@@ -341,9 +337,7 @@ class SessionTransactions:
         transaction.level, transaction.deferrable = settings["default_transaction_isolation"], settings["default_transaction_deferrable"]
         return transaction
 
-    async def _set_modes(self, session: SessionState, statement: TransactionStatement) -> None:
-        transaction = session.transaction
-        assert transaction is not None
+    async def _set_modes(self, session: SessionState, transaction: OpenTransaction, statement: TransactionStatement) -> None:
         try:
             if statement.snapshot is not None:
                 await import_snapshot(statement.snapshot, session, transaction, self._services)
