@@ -1,6 +1,7 @@
 """The standard statements and transactions, with their tables.
 
-Reads and updates meet the same rows in every run, so the caches have them.  Inserts and deletes meet new rows.
+Reads and updates meet the same rows in every run, so the caches have them.  Inserts and deletes meet new rows.  `read-literals` has
+another text in every run, as with pgbench -S.
 """
 
 import random
@@ -103,7 +104,7 @@ _UPSERT = "INSERT INTO users VALUES ($1, $2, 'new', 0) ON CONFLICT (id) DO UPDAT
 CASES = {
     "parameter": Case(SHOP, _one(lambda _: ("SELECT $1", 7))),
     "read": Case(SHOP, _READ),
-    "read-literals": Case(SHOP, _READ, "literals"),
+    "read-literals": Case(SHOP, _one(lambda run: ("SELECT * FROM users WHERE id = $1", run)), "literals"),
     "read-driver": Case(SHOP, _READ, "driver"),
     "index": Case(SHOP, _one(lambda _: ("SELECT * FROM users WHERE email = $1", "7@example.com"))),
     "range": Case(SHOP, _one(lambda _: ("SELECT * FROM sales WHERE id >= $1 ORDER BY id LIMIT 10", 100))),
