@@ -11,8 +11,7 @@ from dsdb.sql.execute.operators.expressions import compile_awaited
 from dsdb.sql.execute.operators.run import begin_run
 from dsdb.sql.execute.plans.compiler import compile_operator
 from dsdb.sql.parse.session.calls import DoStatement
-from dsdb.sql.routines.invoke import call_routine
-from dsdb.sql.routines.languages import language_named
+from dsdb.sql.routines.invoke import call_routine, language_named
 from dsdb.sql.routines.python.trust import check_author
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Result

@@ -28,6 +28,7 @@ from dsdb.sql.bind.context.effects import ROW_STATEMENTS, check_read_only, may_r
 from dsdb.sql.bind.context.session import names_of
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement
 from dsdb.sql.bind.statements.nested import assignment_to
+from dsdb.sql.catalog.draft import Exclusion
 from dsdb.sql.cursors.lazy_rows import FetchedRows
 from dsdb.sql.errors import (
     CannotConnectNowError,
@@ -69,7 +70,6 @@ from dsdb.sql.statements.nested.procedure_run import ProcedureRun
 from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.statements.prepared import CALLS, check_columns, resolve_execute
 from dsdb.sql.statements.transactions.block_catalog import client_error, newest_catalog
-from dsdb.sql.statements.transactions.one_commit_changes import run_in_one_commit
 from dsdb.sql.statements.transactions.replay import RETRY_SECONDS_MAX
 from dsdb.sql.statements.transactions.session_transaction import SessionTransactions, fail_block
 from dsdb.sql.text.scanner import masked
@@ -224,7 +224,7 @@ class StatementExecutor:
             session.next_runs = ()
             return await self._transactions.run_alone(session, statement, parameters)
         if may_run_in_one_commit(statement) and self._services.catalogs.can_get_promises():
-            result = await run_in_one_commit(self._transactions, session, statement, parameters)
+            result = await _run_in_one_commit(self._transactions, session, statement, parameters)
             if result is not None:
                 return result
         if session.next_runs and self._may_commit_together(session, statement):
@@ -369,6 +369,40 @@ class StatementExecutor:
             return await past_timestamp(text, self._services)
         except PortError as error:
             raise await client_error(error, session, self._services.catalogs) from error
+
+
+async def _run_in_one_commit(
+    transactions: SessionTransactions, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter]
+) -> Result | None:
+    """Try a schema change outside a block as one commit: without locks, steps or a job (rule 55).
+
+        a block of its own: edit, work on the few rows, note the locks ▸ promises of all nodes ▸ commit
+                            └─ the table is large or in use, or an error ─▶ no effect; the statement runs again, with locks
+
+    Invariants:
+    - It never waits for a lock, and never commits past one that the path with locks would wait for.
+    - Only the path with locks gives the client an error about the change, because a wait for a lock may lead to another outcome.
+
+    Return None if it has had no effect.  Raises UnknownOutcomeError, CannotConnectNowError.
+    """
+    transaction = transactions.begin(session, is_implicit=False)
+    transaction.is_alone, transaction.exclusion = True, Exclusion(session.locks.pid)
+    transaction.journal.close()
+    try:
+        result = await transactions.run(session, statement, parameters, Begin.NO)
+        if result is not None and transaction.draft is not None:
+            await transactions.commit(session)
+            result.notices += transaction.last_notices
+            return result
+    except (UnknownOutcomeError, CannotConnectNowError):
+        raise
+    except SqlError:
+        session.locks.undo_attempt()
+    finally:
+        await transactions.end(session)
+    session.locks.keep_first(0)
+    session.retry_start_ts = None
+    return None
 
 
 async def _renew_lease(services: StatementServices, txn: Transaction) -> None:

@@ -3,7 +3,7 @@
 Invariants:
 - The types of arguments and results have no length or precision, as in PostgreSQL.
 
-Not here: the body, which its language checks (`dsdb.sql.routines.languages`).
+Not here: the body, which its language checks (`dsdb.sql.routines.invoke`).
 """
 
 from collections.abc import Sequence

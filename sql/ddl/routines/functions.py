@@ -41,7 +41,7 @@ from dsdb.sql.parse.object_names import ObjectName, TypeOfColumn
 from dsdb.sql.parse.schema.aggregates import CreateAggregateStatement
 from dsdb.sql.parse.schema.routines import AlterRoutineStatement, CreateRoutineStatement, RoutineOptions
 from dsdb.sql.parse.session.settings import SetStatement
-from dsdb.sql.routines.languages import language_named
+from dsdb.sql.routines.invoke import language_named
 from dsdb.sql.routines.python.trust import trust
 from dsdb.sql.session.commands.settings import check_may_set
 from dsdb.sql.session.context.execution import BlockNeededError, Execution

@@ -33,7 +33,7 @@ from dsdb.sql.plan.tree.scope import Executor, Options
 from dsdb.sql.ports.transactions import Reader
 from dsdb.sql.resources.worker_thread import without_threads
 from dsdb.sql.routines.frame import Frame
-from dsdb.sql.routines.languages import Body, language_named
+from dsdb.sql.routines.invoke import Body, language_named
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.attempt import Nesting, Pace
