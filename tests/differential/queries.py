@@ -6,6 +6,7 @@ Tables are written `@name`, so that the same query can run over whole and over s
 from __future__ import annotations
 
 import random
+import re
 from collections.abc import Mapping
 
 import msgspec
@@ -275,19 +276,16 @@ class Queries:
             return self._fill(template, scope, 1)
 
     def _fill(self, template: str, scope: Expressions, depth: int) -> str:
-        while "$" in template:
-            head, _, tail = template.partition("$")
-            word = ""
-            while tail and (tail[0].isalnum()):
-                word, tail = word + tail[0], tail[1:]
-            if word == "any":
+        def filled(found: re.Match[str]) -> str:
+            if found[1] != "any":
+                return scope.make(found[1], depth)
+            text, family = scope.any(depth)
+            while template.startswith(_EXTREMES) and family in _NO_EXTREME:
                 text, family = scope.any(depth)
-                while template.startswith(_EXTREMES) and family in _NO_EXTREME:
-                    text, family = scope.any(depth)
-            else:
-                text = scope.make(word, depth)
-            template = f"{head}{text}{tail}"
-        return template
+            return text
+
+        # The filled texts are not searched again, because a regular expression in them may end in $.
+        return re.sub(r"\$([a-z0-9]+)", filled, template)
 
     def _tail(self, text: str, width: int) -> Query:
         rng = self.rng
