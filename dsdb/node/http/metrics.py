@@ -2,6 +2,7 @@
 
 import shutil
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from itertools import accumulate
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -15,6 +16,7 @@ from dsdb.node.http.job_metrics import job_metrics
 from dsdb.node.http.range_metrics import range_metrics
 from dsdb.session.statement_outcomes import BOUNDS_S
 from dsdb.sql.errors import NODES_DOWN_HINT
+from dsdb.storage.errors import StorageError
 from dsdb.store.shared.disk_health import DiskState
 
 if TYPE_CHECKING:
@@ -88,8 +90,9 @@ def metrics(parts: "NodeParts | None") -> dict[str, tuple[str, float, bool]]:
         found[f"txn_replays_{name}"] = (description, float(count), True)
     for name, description, count in parts.row_ttl.counters():
         found[f"ttl_{name}"] = (description, float(count), True)
-    for name, value in parts.store.statistics().items():
-        found[f"store_{name}"] = (f"Store: {name.replace('_', ' ')}", value, False)
+    with suppress(StorageError):  # a stopping node closes its engine before its HTTP port
+        for name, value in parts.store.statistics().items():
+            found[f"store_{name}"] = (f"Store: {name.replace('_', ' ')}", value, False)
     return found
 
 
