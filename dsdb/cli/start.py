@@ -49,7 +49,7 @@ from dsdb.node.http.access import checked_origin
 from dsdb.node.node import Node
 from dsdb.node.node_config import DEFAULT_HTTP_PORT, DEFAULT_PORT, QUERY_BYTES, NodeConfig, PythonConfig, StartError
 from dsdb.node.shutdown_notice import describe_shutdown
-from dsdb.node.store_directory import full_disk_at_start
+from dsdb.node.store_directory import check_place, full_disk_at_start
 from dsdb.sql.resources.sized_cache import eviction_listeners
 from dsdb.storage.encryption.encrypted_store import EncryptedStore, check_plain
 from dsdb.storage.encryption.secret_key import KeySource
@@ -349,6 +349,7 @@ def _with_readable_store(config: NodeConfig, key: KeySource | None) -> NodeConfi
     if config.store is None:
         return config
     try:
+        check_place(config.store)
         if key is None:
             check_plain(config.store)
             return config

@@ -30,7 +30,7 @@ from dsdb.node.cluster.joining import JoinReply, ask_to_join
 from dsdb.node.cluster.node_directory import Directory, NodeEntry
 from dsdb.node.damaged_store import ask_to_rejoin, open_repaired
 from dsdb.node.node_config import NodeConfig, StartError
-from dsdb.node.store_directory import ENGINE, count_processes, exchange_engine, full_disk_at_start, make_engine, open_engine
+from dsdb.node.store_directory import ENGINE, SPILL, count_processes, exchange_engine, full_disk_at_start, make_engine, open_engine
 from dsdb.storage import formats
 from dsdb.storage.engine import Engine
 from dsdb.storage.engine.log_replay import replay_command
@@ -189,7 +189,7 @@ def new_spill_directory(store: Path | None) -> str | None:
     """
     if store is None:
         return None
-    directory = store / "spill"
+    directory = store / SPILL
     shutil.rmtree(directory, ignore_errors=True)
     try:
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -31,6 +31,8 @@ if sys.platform != "win32":
 ENGINE = "db"
 PROCESSES = "processes"
 """The directory with the stores of the second and further processes of a machine, named by their numbers."""
+SPILL = "spill"
+"""The directory with the temporary files of queries."""
 _NEW = "new"
 _SALVAGED = "salvaged"
 
@@ -38,6 +40,15 @@ _SALVAGED = "salvaged"
 def has_engine(directory: Path) -> bool:
     """Say whether a directory holds a store."""
     return (directory / ENGINE).exists() or (directory / _SALVAGED).exists()
+
+
+def check_place(directory: Path) -> None:
+    """Raise StorageError if a new store would lie among the files that another store replaces or deletes."""
+    if has_engine(directory):
+        return
+    for place in (path := directory.resolve(), *path.parents):
+        if place.name in (ENGINE, SPILL, _NEW, _SALVAGED) and (place.parent / ENGINE / "CURRENT").exists():
+            raise StorageError(f"{directory} lies among the files of the store {place.parent}; name that store, or another directory")
 
 
 def count_processes(directory: Path) -> int:
@@ -64,6 +75,7 @@ def full_disk_at_start(store: Path | None, error: BaseException) -> str | None:
 def open_engine(directory: Path) -> RocksEngine | None:
     """Open the engine of a store; None if the directory has none.  Raises StorageError, OSError."""
     check_plain(directory)
+    check_place(directory)
     place = directory / ENGINE
     if not place.exists() and (directory / _SALVAGED).exists():
         with _locked(directory):

@@ -29,6 +29,7 @@ from typing import NamedTuple
 
 from dsdb.storage.engine.crc32c import crc32c
 from dsdb.storage.engine.log_fragments import BLOCK_BYTES, HEADER, KIND_AT, correct_fragments, masked
+from dsdb.storage.engine.rocksdb_files import wal_files
 from dsdb.storage.errors import DamagedFileError
 
 if sys.platform != "win32":
@@ -171,7 +172,7 @@ def repair_log(directory: Path) -> int:
 
 
 def _repair(directory: Path, synced: int) -> None:
-    paths = sorted(directory.glob("*.log"), key=lambda path: int(path.stem))
+    paths = wal_files(directory)
     found: list[tuple[Path, int, _Records]] = []
     for path in paths:
         content = path.read_bytes()

@@ -63,9 +63,14 @@ def remove_saved_options(directory: Path) -> None:
         path.unlink(missing_ok=True)
 
 
+def wal_files(directory: Path) -> list[Path]:
+    """Return RocksDB's log files, the oldest first.  The directory may also have other files whose names end in `.log`."""
+    return sorted((path for path in directory.glob("*.log") if path.stem.isdecimal()), key=lambda path: int(path.stem))
+
+
 def newest_wal(directory: Path) -> Path:
     """Return the log file to which RocksDB appends in a store's directory.
 
     Tests use it to simulate a power loss: they note its size after each sync, kill the process, and cut the file to any size from there on.
     """
-    return max(directory.glob("*.log"), key=lambda path: int(path.stem))
+    return wal_files(directory)[-1]

@@ -112,3 +112,20 @@ def test_a_node_of_another_cluster_stops_only_a_new_node_without_tables(has_tabl
 def _create_table(address: Address) -> None:
     with dsdb.connect(f"dsdb://root@{address}/defaultdb", autocommit=True) as connection:
         connection.execute("CREATE TABLE t (id INT PRIMARY KEY)")
+
+
+@pytest.mark.parametrize("inner", ["db", "db/data", "spill", "new"])
+def test_a_store_among_the_files_of_another_is_refused(tmp_path: Path, inner: str) -> None:
+    open_at(tmp_path).engine.close()
+    with pytest.raises(StartError, match="lies among the files of the store"):
+        open_at(tmp_path / inner)
+    assert not (tmp_path / inner / "db").exists()
+    open_at(tmp_path / "second").engine.close()
+
+
+def test_a_foreign_log_among_the_files_of_the_engine_is_ignored(tmp_path: Path) -> None:
+    open_at(tmp_path).engine.close()
+    (tmp_path / "db" / "dsdb.log").write_text("a line\n")
+    opened = open_at(tmp_path)
+    assert opened.identity.cluster_id == "c1"
+    opened.engine.close()

@@ -80,7 +80,10 @@ def open_log(store: Path | None, *, level: str = "info", format: str = "text", t
         REFUSALS.addHandler(at_terminal)
     threading.excepthook = lambda args: log.critical("a thread ended by an error: %s", args.thread, exc_info=args.exc_value)
     if left and LAST_WORDS not in left:
-        log.warning("the process before this one was killed, or the machine lost its power, unless the lines above say why it ended")
+        log.warning(
+            "the process before this one was killed, or the machine lost its power, "
+            "unless the lines above say why it ended, or the disk was too full for its last line"
+        )
 
 
 def tell(notice: str, *, err: bool = False, is_logged: bool = True) -> None:
