@@ -222,9 +222,8 @@ class ScanReader:
         if access.has_array and (count := access.count_prefixes(run.values)) > SPANS_MAX:
             run.meter.spend(int(count * LOOKUP_COST))
         own = access if access.skipped is None else access.with_skipped(await self._skipped_values(run))
-        find: Callable[[Sequence[Datum]], Sequence[Any]]
         find = partial(own.sorted_spans, merged=merged) if self._is_merged else self.find if own is access else own.spans
-        found: Sequence[Any] = await run_in_thread(find, run.values) if run.meter.is_heavy else find(run.values)
+        found: Sequence[Any] = await run_in_thread(lambda: find(run.values)) if run.meter.is_heavy else find(run.values)
         return found[::-1] if self._is_reversed else found
 
     async def next(self, progress: _Progress, wanted: int, skipped: int, run: Run) -> list[bytes]:
