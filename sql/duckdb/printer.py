@@ -324,10 +324,14 @@ def _render_ordered_set(node: AggregateCall, clause: str) -> str:
     chosen = OrderedValues(value, _sort_key(item.value, value), item.direction, item.value.type, clause)
     if given is not None and is_constant(given) and isinstance(fractions := constant_of(given), tuple | ShapedArray):
         return engine_percentiles(node.name, fractions, chosen, node.type)
-    if given is not None and not is_fixed(given):
+    if given is not None and (not is_fixed(given) or given.type.is_array):
         return python_percentiles(node.name, render(given), chosen, node.type)
     with large_values_in_text():
-        return engine_ordered_set(node.name, "" if given is None else render(given), chosen)
+        if given is None or (is_constant(given) and constant_of(given) is not None):
+            return engine_ordered_set(node.name, "" if given is None else render(given), chosen)
+        # The engine refuses a fraction that is NULL.
+        found = engine_ordered_set(node.name, f"coalesce({render(given)}, 0)", chosen)
+        return f"(CASE WHEN {render(given)} IS NOT NULL THEN {found} END)"
 
 
 def _with_fixed_scale(node: Scalar) -> Scalar | None:

@@ -44,6 +44,7 @@ QUERIES = [
     "SELECT kind, sum(100 / (id - 3)) FILTER (WHERE id <> 3), count(DISTINCT id / 50) FROM parent GROUP BY ROLLUP (kind) ORDER BY 1, 2",
     "SELECT kind, stddev(id), var_pop(id::numeric(5, 2)), round(variance(id / 3.0::float8)::numeric, 6) FROM parent GROUP BY 1 ORDER BY 1",
     "SELECT percentile_cont(0.25) WITHIN GROUP (ORDER BY kind DESC), percentile_disc(0.5) WITHIN GROUP (ORDER BY kind) FROM parent",
+    "SELECT percentile_cont(NULL::float8) WITHIN GROUP (ORDER BY id), percentile_disc(nullif(1, 1)) WITHIN GROUP (ORDER BY id) FROM parent",
     "SELECT p.id, c.id FROM parent p FULL JOIN child c ON c.parent_id = p.kind AND c.size <> 9 ORDER BY 1, 2",
     "WITH RECURSIVE r(n) AS (SELECT 1 UNION ALL SELECT c.size + 1 FROM r JOIN child c ON c.id = n WHERE n < 30) "
     "SELECT id, EXISTS (SELECT FROM r WHERE n = kind) FROM parent ORDER BY id",
