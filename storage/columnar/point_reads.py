@@ -159,15 +159,6 @@ def matches(blocks: Blocks, entry: BlockEntry, keys: Sequence[bytes]) -> list[tu
     return found
 
 
-def keys_around(blocks: Blocks, key: bytes, span: Span, count_max: int) -> list[bytes]:
-    """Return the first keys of a span that have rows in the block of a key."""
-    entry, found = blocks.entry_at(key), list[bytes]()
-    for run in entry.each_run if entry is not None and entry.first_key <= key else ():
-        begin = blocks.lower(run, span.start)
-        found += blocks.keys_between(run, begin, min(blocks.lower(run, span.end), begin + count_max - len(found)))
-    return found
-
-
 def _versions(blocks: Blocks, run: BlockEntry, rows: list[int]) -> list[Timestamp]:
     versions: list[Timestamp] = blocks.versions(run)[rows].tolist() if len(rows) > FEW_KEYS else blocks.versions_of(run, rows)
     return versions

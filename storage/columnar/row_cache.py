@@ -1,7 +1,6 @@
 """The row cache of a store: the newest version and the intent of the keys that were lately read.
 
     read ──▶ recent ── not there ──▶ older ── not there ──▶ delta, blocks           each key that is read joins `recent`
-    several reads miss among neighbouring keys of a block ──▶ load all of these, while the cache has room
     cache is full ──▶ drop entries of `older`; once that is empty, `recent` takes its place
 
     engine.write ──▶ note_write ─┬─ a version or an intent of a cached key ──▶ update its entry
@@ -18,7 +17,6 @@ Not here: block intents, which the engine does not show; the lease and the latch
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import suppress
 from itertools import repeat, starmap
 
 from dsdb.storage.columnar import point_reads
@@ -28,7 +26,7 @@ from dsdb.storage.columnar.format.directory_entry import first_key_of
 from dsdb.storage.engine.batch import RecordedBatch
 from dsdb.storage.engine.port import Family
 from dsdb.storage.errors import CorruptionError
-from dsdb.storage.keys import INDEX_PREFIX_BYTES, index_span_of, prefix_span
+from dsdb.storage.keys import INDEX_PREFIX_BYTES, index_span_of
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import DELTA, INTENT, SUFFIX_BYTES, TOMBSTONE, VALUE, Newest, decode_intent
 
@@ -37,14 +35,6 @@ BUDGET_PART = 8
 VALUE_BYTES_MAX = 64 << 10
 """Larger rows are not cached: a seek costs little beside decoding them."""
 EVICTED_AT_ONCE = 16
-NEIGHBOURS_MAX = 256
-"""Keys of a block that differ only in their last byte are neighbours.  Loading them all costs as much as some twenty single ones."""
-MISSES_BEFORE = 8
-"""Reads of single neighbours after which all are loaded."""
-NEIGHBOUR_BYTES_MAX = 1024
-"""A larger row does not load its neighbours, and is not kept as one."""
-COUNTED_MAX = 4096
-"""Groups of neighbours whose misses are counted; beyond that the counts start again."""
 _ENTRY_BYTES, _INTENT_BYTES = 220, 400
 """Memory of an entry, and of an intent, beside keys and values."""
 _INDEX = Family.INDEX
@@ -64,8 +54,6 @@ class RowCache:
         """No key is in both."""
         self._prefixes: set[bytes] = set()
         """The first bytes of all cached keys.  So a load into one table leaves the rows of the others cached."""
-        self._misses: dict[bytes, int] = {}
-        """A key without its last byte → the reads of single keys that have missed there."""
 
     def __len__(self) -> int:
         return len(self._recent) + len(self._older)
@@ -95,23 +83,7 @@ class RowCache:
             loaded = point_reads.newest(self._blocks, sorted(set(missing)), since, has_blocks=has_blocks)
             self._keep(loaded)
             found |= loaded
-            if has_blocks and len(missing) == 1 and 0 < len(loaded[missing[0]].value or b"") <= NEIGHBOUR_BYTES_MAX:
-                self._count_miss(missing[0])
         return list(map(found.__getitem__, keys))
-
-    def _count_miss(self, key: bytes) -> None:
-        """Count the read of a row that was not cached, and load its neighbours if that has happened often."""
-        if self.size_bytes + NEIGHBOURS_MAX * (_ENTRY_BYTES + NEIGHBOUR_BYTES_MAX) > self._bytes_max:
-            return
-        if len(self._misses) >= COUNTED_MAX:
-            self._misses.clear()
-        count = self._misses[key[:-1]] = self._misses.get(key[:-1], 0) + 1
-        if count % MISSES_BEFORE == 0:
-            # The read does not need these rows, so it must not fail for them.
-            with suppress(CorruptionError):
-                keys = point_reads.keys_around(self._blocks, key, prefix_span(key[:-1]), NEIGHBOURS_MAX)
-                loaded = point_reads.newest(self._blocks, sorted(set(keys).difference(self._recent).difference(self._older)))
-                self._keep({other: state for other, state in loaded.items() if len(state.value or b"") <= NEIGHBOUR_BYTES_MAX})
 
     def _keep(self, states: Mapping[bytes, Newest]) -> None:
         """Add keys that are not cached, and drop others if the cache is full."""

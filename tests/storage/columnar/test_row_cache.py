@@ -108,7 +108,6 @@ def eager_caches(monkeypatch):
     monkeypatch.setattr(span_cache, "SCANS_BEFORE", 1)
     monkeypatch.setattr(span_cache, "SCANS_BETWEEN", 1)
     monkeypatch.setattr("dsdb.storage.columnar.rows.ROWS_AHEAD", 4)
-    monkeypatch.setattr(row_cache, "MISSES_BEFORE", 2)
     monkeypatch.setattr(row_cache, "EVICTED_AT_ONCE", 1)
 
 
@@ -140,29 +139,18 @@ def test_a_row_is_sought_once_whatever_moves_it_or_clears_other_spans(monkeypatc
     assert table.cached.changed(point_span(KEYS[3]), table.clock - 1, view) is None
 
 
-def test_neighbours_and_scanned_spans_need_no_seek_while_others_change(monkeypatch):
+def test_cached_rows_and_scanned_spans_need_no_seek_while_others_change(monkeypatch):
     table = CachedTable()
     table.load(range(12))
     view, span = View(table.clock), Span(KEYS[2], KEYS[9])
     expected = table.stored.get_many(KEYS[:12], view), table.cached.first_rows(span, view, False, 100, 999, False)
-    table.cached.newest(KEYS[:1])
-    table.cached.newest(KEYS[5:6])
+    table.cached.newest(KEYS[:12])
     table.put([14])
     table.fold()
     for name in ("first", "scan", "empty_until"):
         monkeypatch.setattr(table.engine, name, None)
     assert (table.cached.get_many(KEYS[:12], view), table.cached.first_rows(span, view, False, 100, 999, False)) == expected
     assert table.cached.first_rows(Span(KEYS[0], KEYS[7]), view, True, 2, 999, False)[0] == (KEYS[6], KEYS[5])
-
-
-def test_large_neighbours_are_not_cached(monkeypatch):
-    monkeypatch.setattr(row_cache, "NEIGHBOUR_BYTES_MAX", len(codec.encode((0,))))
-    table, large = CachedTable(), codec.encode((7,)) * 2
-    table.load(range(12))
-    table.write(lambda _, batch: mvcc.put(batch, KEYS[7], table.tick(), large))
-    table.cached.newest(KEYS[:1])
-    table.cached.newest(KEYS[5:6])
-    assert [state is not None for state in table.row_cache.peek(KEYS[6:9])] == [True, False, True]
 
 
 def test_a_series_of_scans_from_ascending_keys_reads_ahead_and_random_ones_seldom_do(monkeypatch):
