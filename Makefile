@@ -192,8 +192,8 @@ ingest: $(STAMP)-bench ## bulk loads
 failover: $(STAMP) ## the pause of writes after a node dies
 	$(RUN) bench.failover $(ARGS)
 
-lag: $(STAMP) ## the lag of the event loop under full load
-	$(RUN) bench.lag $(ARGS)
+background: $(STAMP) ## small statements beside long work, and that work beside PostgreSQL's
+	$(RUN) bench.background $(ARGS)
 
 ranges: $(STAMP) ## the cost of very many ranges
 	$(RUN) bench.ranges $(ARGS)

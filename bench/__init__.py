@@ -8,6 +8,7 @@ __main__ ─▶ run ─▶ sides/*                   `make bench`: start dsdb an
              ├──▶ starting                        start to first answer, import, idle servers
              └──▶ results ▸ report                medians and ratios
 
-ledger, heavy, lag, scans                    what statements cost, and how long they hold the event loop
+background ◀─ disturbances                   small statements beside long work
+ledger, heavy, scans                         what statements cost, and how long they hold the event loop
 join, vectors                                what a new node costs others; the recall of the vector index
 """

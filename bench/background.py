@@ -1,132 +1,187 @@
-"""How much does background work delay small statements?  `python -m bench.background`.
+"""`make background`: does long work delay small statements, and do they delay it?  Three nodes beside one PostgreSQL.
 
-Clients read and update single rows of a table on three nodes, at a steady pace.  Meanwhile, one after the other:
+Clients at all nodes read single rows of a large table, and update rows of a small one, at a steady pace.  Latencies count from when a
+statement was due.  Each disturbance (`bench.disturbances`) runs in PostgreSQL, on the idle cluster, and beside these clients.
 
-    index    CREATE INDEX on that table
-    delete   a DELETE of half of its rows, which the clients do not use
-    join     a fourth node receives its share of the replicas, most of them of a second table
+Goals, in each run; the exit code is 1 if one is missed:
+- The p99 during a disturbance, and during the clean-up that follows it, is at most P99_TIMES the quiet one.  No statement fails.
+- Indexes, changes, COPY and pg_dump take at most POSTGRES_TIMES PostgreSQL's time or FREE_S, and at most IDLE_TIMES their idle time.
 
-Each job's p99 is divided by that of the seconds before the first job.  The goal is at most P99_TIMES; the exit code is 1 if it is missed.
-`bench.join` measures a join with gigabytes.
+Not here: the places that stall a node (`bench.stalls`); a node that joins (`bench.join`).
 """
 
 import sys
 import tempfile
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
+from typing import NamedTuple
 
 import click
 
-import dsdb
-from bench.join import TAKEN
-from bench.lag import read_metrics
-from bench.paced import Mix, PacedClients, Tally
-from bench.sides.port import end_servers_on_sigterm
+from bench.disturbances import DISTURBANCES, SMALL_ROWS, SPARED, Database, Disturbance, copy_text, fill, schema
+from bench.machine import precise_cpu_s
+from bench.paced import Mix, PacedClients
+from bench.sides.dsdb_cluster import DsdbSide
+from bench.sides.port import SideMissing, end_servers_on_sigterm
+from bench.sides.postgres import PostgresSide
 from bench.table import keep
-from dsdb.cli.processes import NodeProcess, ProcessCluster
-from dsdb.driver.connection import Connection
 
-P99_TIMES = 3.0
-ROWS = 400_000
-RATE, CLIENTS, WRITE_PART = 400.0, 6, 0.5
-"""Statements a second, their connections, and the share of updates among them."""
-WARM_S, BEFORE_S, BETWEEN_S = 2.0, 8.0, 2.0
-POLL_S, QUIET_S, PATIENCE_S = 0.5, 3.0, 120.0
-"""A join has ended when no bytes have come for QUIET_S."""
-FILL_ROWS = 50_000
-BALLAST_RANGES, BALLAST_ROWS = 14, 40_000
-"""Ranges of the second table, and the rows in each: some 3 MB."""
-BLOCK_INTENTS = "dsdb_store_block_intents"
-JOBS = {"index": "CREATE INDEX", "delete": "a large DELETE", "join": "a join"}
+P99_TIMES, POSTGRES_TIMES, FREE_S, IDLE_TIMES = 10.0, 5.0, 5.0, 1.5
+ROWS, RATE, CLIENTS = 1_000_000, 100.0, 3
+WARM_S, QUIET_S = 1.5, 8.0
+"""How long the clients run before a measurement, and for the quiet p99."""
+LOOK_S, CALM_CORES, SETTLE_S_MAX = 0.5, 0.15, 30.0
+"""The nodes have settled when they use at most CALM_CORES for LOOK_S, besides what the clients cause."""
 
 
-def fill(connection: Connection, rows: int, *, has_ballast: bool) -> None:
-    """Create and fill the tables."""
-    connection.execute("CREATE TABLE loaded (id BIGINT PRIMARY KEY, customer INT, v TEXT)")
-    for first in range(0, rows, FILL_ROWS):
-        numbers = f"generate_series({first}, {min(first + FILL_ROWS, rows) - 1}) AS numbers(n)"
-        connection.execute(f"INSERT INTO loaded SELECT n, n * 7 % 10000, 'name ' || n FROM {numbers}")
-    if has_ballast:
-        # A new node gets replicas after a minute, or after this time.
-        connection.execute("SET CLUSTER SETTING dead_after = '10s'")
-        connection.execute("CREATE TABLE ballast (id BIGINT PRIMARY KEY, a TEXT, b TEXT)")
-        connection.execute("ALTER TABLE ballast SPLIT AT VALUES " + ", ".join(f"({at * BALLAST_ROWS})" for at in range(BALLAST_RANGES)))
-        numbers = f"generate_series(0, {BALLAST_RANGES * BALLAST_ROWS - 1}) AS numbers(n)"
-        connection.execute(f"INSERT INTO ballast SELECT n, md5(n::TEXT), md5((-n)::TEXT) FROM {numbers}")
+class Run(NamedTuple):
+    """One disturbance beside the clients.  Times that were not measured are 0."""
+
+    p99_ms: float
+    worst_ms: float
+    after_p99_ms: float
+    loaded_s: float
+    idle_s: float
+    postgres_s: float
+    processor_s: float
+    """Of all nodes, with the clean-up, without what the clients cause."""
+    failures: Sequence[str]
+
+    def missed_goals(self, quiet_ms: float, *, has_time_goal: bool) -> list[str]:
+        """Return the goals that the run has missed."""
+        goals = {
+            "p99": self.p99_ms <= P99_TIMES * quiet_ms,
+            "p99 afterwards": self.after_p99_ms <= P99_TIMES * quiet_ms,
+            "PostgreSQL's time": not (has_time_goal and self.postgres_s) or self.loaded_s <= max(POSTGRES_TIMES * self.postgres_s, FREE_S),
+            "idle time": not (has_time_goal and self.idle_s) or self.loaded_s <= IDLE_TIMES * self.idle_s,
+        }
+        return [goal for goal, is_reached in goals.items() if not is_reached] + [*self.failures[:1]]
 
 
-def join(cluster: ProcessCluster, directory: Path) -> tuple[float, float]:
-    """Start a fourth node; return when it received its first and its last bytes.  Raises TimeoutError."""
-    node = NodeProcess(directory / "node4", join=[cluster.nodes[0].address], http=True)
-    cluster.nodes.append(node)
-    node.start()
-    served = begun = ended = time.monotonic()
-    taken = 0.0
-    while not taken or time.monotonic() < ended + QUIET_S:
-        if time.monotonic() > served + PATIENCE_S:
-            raise TimeoutError(f"the fourth node has received {taken:.0f} bytes in {PATIENCE_S:.0f} s")
-        begun = begun if taken else time.monotonic()
-        time.sleep(POLL_S)
-        if (total := read_metrics(node)[TAKEN]) > taken:
-            taken, ended = total, time.monotonic()
-    return begun, ended
+class Server:
+    """A database, whose large table is filled when a disturbance needs it."""
+
+    def __init__(self, database: Database, pids: Sequence[int] = ()) -> None:
+        """pids: the processes whose background work `settle` awaits."""
+        self.database, self._pids, self._is_filled = database, pids, False
+        database.run(*schema())
+
+    def processor_s(self) -> float:
+        """Return the processor time of the processes so far."""
+        return sum(map(precise_cpu_s, self._pids))
+
+    def settle(self, busy_cores: float = 0.0) -> None:
+        """Wait until the background work has ended.  busy_cores: the load that goes on."""
+        deadline = time.monotonic() + SETTLE_S_MAX
+        while self._pids and time.monotonic() < deadline:
+            before = self.processor_s()
+            time.sleep(LOOK_S)
+            if (self.processor_s() - before) / LOOK_S <= 1.2 * busy_cores + CALM_CORES:
+                return
+
+    @contextmanager
+    def prepared(self, disturbance: Disturbance | None = None) -> Iterator[None]:
+        """Bring the database into the state in which a disturbance begins, and clean up after it."""
+        self.database.run(*([] if self._is_filled else fill(self.database.rows)), *(disturbance.before if disturbance else ()))
+        self.settle()
+        yield
+        self.database.run(*(disturbance.after if disturbance else ()))
+        self._is_filled = not (disturbance and disturbance.spoils_table)
+
+    def time_alone(self, disturbance: Disturbance) -> float:
+        """Return the seconds that a disturbance takes without other work."""
+        with self.prepared(disturbance):
+            begun = time.monotonic()
+            disturbance.run(self.database)
+            return time.monotonic() - begun
 
 
-def run_job(job: str, cluster: ProcessCluster, directory: Path, connection: Connection, rows: int) -> tuple[float, float]:
-    """Run a job; return when it began, and when its clean-up ended.  Raises TimeoutError."""
-    if job == "join":
-        return join(cluster, directory)
-    begun = time.monotonic()
-    connection.execute("CREATE INDEX ON loaded (customer)" if job == "index" else f"DELETE FROM loaded WHERE id >= {rows // 2}")
-    while read_metrics(cluster.nodes[0])[BLOCK_INTENTS]:
-        if time.monotonic() > begun + PATIENCE_S:
-            raise TimeoutError(f"block intents are left after {PATIENCE_S:.0f} s")
-        time.sleep(2 * POLL_S)
-    return begun, time.monotonic()
+def measure_quiet(ours: Server, clients: PacedClients, rate: float) -> tuple[float, float]:
+    """Return the clients' p99 without a disturbance, and the cores that the nodes use for them."""
+    with ours.prepared():
+        clients.run(2 * WARM_S, rate)
+        before = ours.processor_s()
+        return clients.run(QUIET_S, rate).latency_ms(0.99), (ours.processor_s() - before) / QUIET_S
 
 
-def report(tally: Tally, before: tuple[float, float], times: dict[str, tuple[float, float]], *, is_kept: bool) -> bool:
-    """Print a line for each job.  Return whether the goal was reached."""
-    usual, is_reached = tally.latency_ms(0.99, *before), not tally.failures
-    for name, (begun, ended) in {"before": before, **times}.items():
-        p50, p99, worst = (tally.latency_ms(part, begun, ended) for part in (0.5, 0.99, 1.0))
-        click.echo(f"  {name:8}{ended - begun:6.1f} s   p50 {p50:6.1f}   p99 {p99:6.1f}   worst {worst:6.1f} ms   {p99 / usual:5.1f}×")
-        is_reached = is_reached and p99 <= P99_TIMES * usual
-        if is_kept and name in JOBS:
-            keep(f"p99 of small statements during {JOBS[name]}", f"{p99 / usual:.1f}×", f"{ended - begun:.0f} s; goal {P99_TIMES:g}×")
-    for failure in tally.failures[:5]:
-        click.echo(f"  failed: {failure.what}")
+def measure_loaded(ours: Server, clients: PacedClients, disturbance: Disturbance, rate: float, busy_cores: float) -> Run:
+    """Run a disturbance beside the clients."""
+    with ours.prepared(disturbance):
+        clients.begin(rate)
+        time.sleep(WARM_S)
+        begun, before = time.monotonic(), ours.processor_s()
+        disturbance.run(ours.database)
+        ended = time.monotonic()
+        ours.settle(busy_cores)
+        used_s = ours.processor_s() - before - busy_cores * (time.monotonic() - begun)
+        tally = clients.end()
+    p99_ms, worst_ms = (tally.latency_ms(part, begun, ended) for part in (0.99, 1.0))
+    return Run(p99_ms, worst_ms, tally.latency_ms(0.99, ended), ended - begun, 0.0, 0.0, used_s, [each.what for each in tally.failures])
+
+
+def report(name: str, runs: Sequence[Run], quiet_ms: float, *, is_kept: bool) -> bool:
+    """Print a line for each run, and keep the worst as a figure.  Return whether all goals were reached."""
+    disturbance, is_reached = DISTURBANCES[name], True
+    for run in runs:
+        missed = run.missed_goals(quiet_ms, has_time_goal=disturbance.has_time_goal)
+        latencies = f"{run.p99_ms:8.1f}{run.p99_ms / quiet_ms:7.1f}×{run.worst_ms:8.0f}{run.after_p99_ms:8.1f}"
+        times = "".join(f"{each:9.2f}" if each else f"{'-':>9}" for each in (run.loaded_s, run.idle_s, run.postgres_s, run.processor_s))
+        click.echo(f"{name:14}{latencies}{times}  {'missed: ' if missed else ''}{', '.join(missed)}")
+        is_reached &= not missed
+    if is_kept:
+        run = max(runs, key=lambda each: each.p99_ms)
+        postgres = f", postgres {run.postgres_s:.1f} s" if run.postgres_s else ""
+        compared = f"{run.p99_ms / quiet_ms:.1f}× the quiet p99; takes {run.loaded_s:.1f} s, idle {run.idle_s:.1f} s{postgres}"
+        keep(f"p99 beside {disturbance.title}", f"{run.p99_ms:.0f} ms", compared)
     return is_reached
 
 
 @click.command()
-@click.option("--rows", type=click.IntRange(min=2), default=ROWS, show_default=True)
+@click.option("--rows", type=click.IntRange(min=1_000), default=ROWS, show_default=True)
 @click.option("--rate", type=click.FloatRange(min=20), default=RATE, show_default=True, help="Small statements a second.")
-@click.option("--job", "jobs", type=click.Choice(list(JOBS)), multiple=True, help="Default: all.")
-def main(rows: int, rate: float, jobs: Sequence[str]) -> None:
-    """Measure small statements during each job."""
+@click.option("--only", type=click.Choice(list(DISTURBANCES)), multiple=True, help="Only this disturbance; may be repeated.")
+@click.option("--runs", type=click.IntRange(min=1), default=1, show_default=True, help="Runs of each beside the clients.")
+@click.option("--same-table", is_flag=True, help="The clients update the large table, in rows that no disturbance changes.")
+@click.option("--no-idle", is_flag=True, help="Leave out the run on the idle cluster.")
+@click.option("--no-postgres", is_flag=True, help="Leave out PostgreSQL.")
+@click.option("--commit", metavar="COMMIT", help="Measure the nodes of another commit.")
+def main(
+    rows: int, rate: float, only: Sequence[str], runs: int, same_table: bool, no_idle: bool, no_postgres: bool, commit: str | None
+) -> None:
+    """Measure small statements beside each disturbance.  A run with the default load and all disturbances keeps its figures."""
     end_servers_on_sigterm()
-    chosen, times = [job for job in JOBS if job in jobs or not jobs], dict[str, tuple[float, float]]()
-    with (
-        tempfile.TemporaryDirectory(prefix="dsdb-bench-") as name,
-        ProcessCluster(Path(name), http=True) as cluster,
-        dsdb.connect(cluster.url, autocommit=True) as connection,
-    ):
-        cluster.wait_replicated(3)
-        fill(connection, rows, has_ballast="join" in chosen)
-        read_metrics(cluster.nodes[0])  # the first request imports modules
-        mix = Mix(table="loaded", rows=rows // 2, value_bytes=12, write_part=WRITE_PART)
-        with PacedClients([node.address for node in cluster.nodes], CLIENTS, mix) as clients:
-            clients.begin(rate)
-            time.sleep(WARM_S + BEFORE_S)
-            before = time.monotonic() - BEFORE_S, time.monotonic()
-            for job in chosen:
-                times[job] = run_job(job, cluster, Path(name), connection, rows)
-                time.sleep(BETWEEN_S)
-            tally = clients.end()
-    if not report(tally, before, times, is_kept=(rows, rate) == (ROWS, RATE) and not jobs):
-        sys.exit(1)
+    is_kept = (rows, rate) == (ROWS, RATE) and not (only or same_table or no_idle or no_postgres or commit)
+    with ExitStack() as stack:
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="dsdb-bench-")))
+        directory.chmod(0o755)  # PostgreSQL runs as another user
+        cluster, peer = DsdbSide(directory, kv_rows=0, wide_rows=0, commit=commit), PostgresSide(directory, kv_rows=0, wide_rows=0)
+        sides: list[DsdbSide | PostgresSide] = [cluster] if no_postgres else [peer, cluster]
+        for side in sides:
+            stack.callback(side.close)
+            try:
+                side.start()
+            except SideMissing as error:
+                raise click.ClickException(str(error)) from error
+        ours = Server(Database(f"postgresql://root@{cluster.nodes[0].address}/defaultdb", rows, directory), cluster.servers())
+        theirs = None if no_postgres else Server(Database(peer.address, rows, directory))
+        mix = Mix(table="loaded", rows=rows, key_step=SPARED, value_bytes=12, updated=None if same_table else ("small", SMALL_ROWS))
+        clients = stack.enter_context(PacedClients([node.address for node in cluster.nodes], CLIENTS, mix))
+        quiet_ms, busy_cores = measure_quiet(ours, clients, rate)
+        click.echo(f"quiet: p99 {quiet_ms:.1f} ms; the nodes use {busy_cores:.2f} cores")
+        click.echo(f"{'':14}  p99, ms  quiet   worst   after   job, s     idle postgres processor")
+        is_reached = True
+        for name in only or DISTURBANCES:
+            disturbance = DISTURBANCES[name]
+            if name == "copy-in":
+                copy_text(rows)  # making the text is not measured
+            postgres_s = theirs.time_alone(disturbance) if theirs and disturbance.is_in_postgres else 0.0
+            # The idle run comes last, so that the clients meet the nodes' empty caches.
+            found = [measure_loaded(ours, clients, disturbance, rate, busy_cores) for _ in range(runs)]
+            idle_s = 0.0 if no_idle else ours.time_alone(disturbance)
+            is_reached &= report(name, [run._replace(idle_s=idle_s, postgres_s=postgres_s) for run in found], quiet_ms, is_kept=is_kept)
+    sys.exit(0 if is_reached else 1)
 
 
 if __name__ == "__main__":

@@ -47,7 +47,7 @@ STEPS = (
     Step("ingest", "bench.ingest --rounds 1", 1, has_goals=True),
     Step("bulk", "bench.bulk", 2),
     Step("migrations", "bench.migrations --tables 100", 6),
-    Step("background", "bench.background", 3, has_goals=True),
+    Step("background", "bench.background", 15, has_goals=True),
     Step("failover", "bench.failover --kills 10", 2, has_goals=True),
     Step("subscriptions", "bench.subscriptions", 3, has_goals=True),
     Step("moving-site", "tests.migrate.moving_site", 1, has_goals=True),

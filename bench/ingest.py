@@ -30,8 +30,8 @@ import pyarrow.parquet as pq
 
 import dsdb
 from bench.ingest_clients import CLIENTS, IngestJob, IngestResult, create_table
-from bench.lag import LAG_P99, LAG_WORST, WINDOW_S, read_metrics
 from bench.machine import directory_bytes, filesystem_of, other_load, peak_mib, read_machine
+from bench.sides.dsdb_cluster import LAG_P99, LAG_WORST, WINDOW_S, read_metrics
 from bench.sides.port import SideMissing, end_servers_on_sigterm
 from bench.sides.postgres import PostgresSide
 from bench.table import keep

@@ -27,9 +27,9 @@ import click
 import msgspec
 
 import dsdb
-from bench.lag import LAG_P99, LEASE_CHANGES, read_metrics
 from bench.machine import MachineState, other_load, read_machine
 from bench.paced import Mix, PacedClients, Tally, random_values
+from bench.sides.dsdb_cluster import LAG_P99, LEASE_CHANGES, read_metrics
 from bench.sides.port import end_servers_on_sigterm
 from dsdb.cli.processes import NodeProcess, ProcessCluster
 from dsdb.driver.connection import Connection

@@ -28,9 +28,9 @@ from pyarrow import csv
 
 import dsdb
 from bench.bulk import cpu_s
-from bench.lag import read_metrics
 from bench.large_rows import COLUMNS, TOP, Orders, Rows
 from bench.machine import directory_bytes, other_load, peak_mib, read_machine, reset_peak
+from bench.sides.dsdb_cluster import read_metrics
 from bench.sides.port import end_servers_on_sigterm
 from bench.sides.postgres import PostgresSide
 from dsdb.cli.processes import NodeProcess

@@ -46,6 +46,10 @@ class Mix(msgspec.Struct, frozen=True, kw_only=True):
     table: str
     rows: int = 0
     """The table has the keys from 0 up to here."""
+    key_step: int = 1
+    """Reads and updates of single rows use only the keys that are multiples of it."""
+    updated: tuple[str, int] | None = None
+    """The name and the rows of another table, which takes the updates."""
     value_bytes: int = 100
     write_part: float = 0.25
     """Share of statements that write."""
@@ -207,13 +211,14 @@ class _Client:
         """Return a random statement, and the key that it writes."""
         chance, mix = self._chance, self.mix
         if chance.random() >= mix.write_part and (self._own or not mix.inserts):
-            return self._read(chance.choice(self._own) if mix.inserts else chance.randrange(mix.rows)), None
+            return self._read(chance.choice(self._own) if mix.inserts else chance.randrange(0, mix.rows, mix.key_step)), None
         if mix.transfers:
             return self._transfer(*chance.sample(range(mix.rows), 2)), None
         value = chance.choice(self._values)
         if not mix.inserts:
-            key = chance.randrange(mix.rows)
-            return lambda cursor: void(cursor.execute(f"UPDATE {mix.table} SET v = ? WHERE id = ?", (value, key))), key
+            table, rows = mix.updated or (mix.table, mix.rows)
+            key = chance.randrange(0, rows, mix.key_step)
+            return lambda cursor: void(cursor.execute(f"UPDATE {table} SET v = ? WHERE id = ?", (value, key))), key
         key = spread(self._next)
         self._next += 1
         return lambda cursor: void(cursor.execute(f"INSERT INTO {mix.table} VALUES (?, ?)", (key, value))), key

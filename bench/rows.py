@@ -24,15 +24,7 @@ _WIDE_COLUMNS = (
 )
 WIDE_TABLE = f"CREATE TABLE wide ({_WIDE_COLUMNS})"
 BULK_TABLE = f"CREATE TABLE bulk ({_WIDE_COLUMNS})"
-SUPPLIER_TABLE = "CREATE TABLE supplier (id INT PRIMARY KEY, region VARCHAR(25))"
 SUPPLIERS = 1_000
-LOAD_TABLE = "CREATE TABLE load (id BIGINT PRIMARY KEY, v VARCHAR(100))"
-LOAD_ROWS = 8_192
-"""Rows of about 122 bytes as text, which make a statement of 1 MB."""
-AGGREGATE_JOIN = (
-    "SELECT s.region, count(*), sum(w.price * (1 - w.discount)), avg(w.quantity) "
-    "FROM wide w JOIN supplier s ON w.supplier = s.id GROUP BY s.region ORDER BY s.region"
-)
 WIDE_COLUMNS = 8
 
 _MODES = ("AIR", "FOB", "MAIL", "RAIL", "REG AIR", "SHIP", "TRUCK")
@@ -44,16 +36,6 @@ _TAILS = 9_973
 def kv_insert(first: int, count: int) -> str:
     """Return an INSERT into `kv`."""
     return "INSERT INTO kv VALUES " + ",".join(f"({key},'{VALUE}')" for key in range(first, first + count))
-
-
-def load_insert(first: int) -> str:
-    """Return an INSERT of LOAD_ROWS rows into `load`."""
-    return "INSERT INTO load VALUES " + ",".join([f"({key},'{VALUE}')" for key in range(first, first + LOAD_ROWS)])
-
-
-def supplier_insert() -> str:
-    """Return the INSERT of all rows into `supplier`."""
-    return "INSERT INTO supplier VALUES " + ",".join(f"({key},'region {key % 25}')" for key in range(SUPPLIERS))
 
 
 def wide_insert(table: str, first: int, count: int = BULK_ROWS) -> str:

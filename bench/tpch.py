@@ -30,8 +30,8 @@ import click
 import pyarrow as pa
 
 import dsdb
-from bench.lag import LAG_P99, read_metrics
 from bench.machine import peak_mib
+from bench.sides.dsdb_cluster import LAG_P99, read_metrics
 from bench.sides.port import end_servers_on_sigterm
 from bench.sides.postgres import PostgresSide
 from bench.table import keep

@@ -3,6 +3,7 @@
 import contextlib
 import random
 import time
+import urllib.request
 from collections.abc import Callable
 from pathlib import Path
 
@@ -19,6 +20,10 @@ SYSTEM_RANGE = 1
 SETTLED_S = 2.0
 """If no lease has moved for so long, leases have settled."""
 SETTLE_S_MAX = 30.0
+LAG_P99, LAG_WORST, LEASE_CHANGES = "dsdb_loop_lag_p99_seconds", "dsdb_loop_lag_worst_seconds", "dsdb_store_lease_changes_total"
+"""Names of metrics."""
+WINDOW_S = 60.0
+"""Time over which a node computes its percentiles."""
 
 _TABLES = {
     "read": "kv",
@@ -97,11 +102,6 @@ class DsdbSide:
                     connection.execute(rows.BULK_TABLE)
                 case "wide":
                     self._make_wide(connection)
-                case "load":
-                    connection.execute(rows.LOAD_TABLE)
-                case "supplier":
-                    connection.execute(rows.SUPPLIER_TABLE)
-                    connection.execute(rows.supplier_insert())
         self._finish_table(table)
 
     def _finish_table(self, table: str) -> None:
@@ -236,6 +236,14 @@ def read_leaseholders(connection: Connection, table: str = "") -> dict[int, int]
     return {row[at_range]: row[at_holder] or 0 for row in cursor.fetchall()}
 
 
+def read_metrics(node: NodeProcess) -> dict[str, float]:
+    """Read a node's metrics: name → value."""
+    with urllib.request.urlopen(f"http://{node.http_address}/metrics", timeout=30.0) as answer:
+        text = answer.read().decode()
+    lines = [line.rsplit(" ", 1) for line in text.splitlines() if line and not line.startswith("#")]
+    return {name: float(value) for name, value in lines}
+
+
 def _timed_start(node: NodeProcess) -> float:
     begun = time.perf_counter()
     try:
@@ -310,15 +318,6 @@ class DsdbClient:
         """Fetch a data frame."""
         frame = self._cursor.execute("SELECT * FROM wide").fetch_df()
         assert frame.shape == (count, rows.WIDE_COLUMNS), frame.shape
-
-    def insert_megabyte(self, key: int) -> None:
-        """Insert 1 MB with one statement."""
-        self._cursor.execute(rows.load_insert(key))
-
-    def aggregate_join(self, count: int) -> None:
-        """Aggregate a join of all rows with their suppliers."""
-        found = self._cursor.execute(rows.AGGREGATE_JOIN).fetchall()
-        assert sum(row[1] for row in found) == count, found
 
     def close(self) -> None:
         """Disconnect."""

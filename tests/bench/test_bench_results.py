@@ -11,8 +11,8 @@ import duckdb
 import pytest
 
 from bench import rows
+from bench.background import Run
 from bench.clients import FAILURES_IN_A_ROW_MAX, SliceOrder, run_slice
-from bench.lag import LagResult, missed_goals
 from bench.machine import MachineState, OtherLoad, ProcessTimes, filesystem_of, memory_mib, other_load, read_machine
 from bench.results import SliceResult, ratios, summarise
 from bench.workloads import Argument
@@ -152,29 +152,11 @@ def test_both_ways_to_fill_the_wide_table_write_the_same_rows() -> None:
 def test_ranges_begin_at_bounds_of_bulk_inserts() -> None:
     assert rows.wide_bounds(rows.WIDE_ROWS) == [200_000, 400_000]
     assert all(bound % rows.BULK_ROWS == 0 for bound in rows.wide_bounds(12_000))
-    assert abs(len(rows.load_insert(2**60)) - 1_000_000) < 50_000
 
 
-def test_the_lag_benchmark_reports_missed_goals() -> None:
-    good = LagResult(
-        seconds=60.0,
-        p99_ms={"node 1": 19.9},
-        worst_ms={"node 1": 90.0},
-        bare_p99_ms=0.1,
-        lease_moves=0,
-        statements={"query": 3},
-        failures={},
-        other_load=QUIET,
-    )
-    assert missed_goals(good) == []
-    bad = LagResult(
-        seconds=60.0,
-        p99_ms={"node 1": 20.0},
-        worst_ms={},
-        bare_p99_ms=0.1,
-        lease_moves=1,
-        statements={"query": 0, "fetch": 1},
-        failures={"fetch": "1"},
-        other_load=QUIET,
-    )
-    assert len(missed_goals(bad)) == 4
+def test_the_benchmark_of_long_work_reports_missed_goals() -> None:
+    good = Run(p99_ms=60.0, worst_ms=90.0, after_p99_ms=6.0, loaded_s=4.5, idle_s=3.0, postgres_s=0.3, processor_s=5.0, failures=[])
+    assert good.missed_goals(6.0, has_time_goal=True) == []
+    bad = good._replace(p99_ms=61.0, after_p99_ms=61.0, loaded_s=5.1, failures=["lost"])
+    assert bad.missed_goals(6.0, has_time_goal=True) == ["p99", "p99 afterwards", "PostgreSQL's time", "idle time", "lost"]
+    assert bad.missed_goals(7.0, has_time_goal=False) == ["lost"]
