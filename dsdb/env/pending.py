@@ -10,12 +10,14 @@ Invariants:
 import threading
 import types
 from collections.abc import Callable, Generator
-from typing import Any, Generic, TypeVar
+from typing import Any, ClassVar, Generic, TypeVar
 
 import msgspec
 import outcome
 import trio
 from trio.lowlevel import current_task, reschedule
+
+from dsdb.timeline import BEGINS, ENDS, TIMELINE, Purpose
 
 T = TypeVar("T")
 U = TypeVar("U")
@@ -43,6 +45,8 @@ WAKING = _Waking()
 class Pending(msgspec.Struct, Generic[T], eq=False, kw_only=True):
     """A value or an error that is not known yet."""
 
+    purpose: ClassVar[Purpose | None] = None
+    """What a wait for it counts as in the time of a statement."""
     is_settled: bool = False
     _value: Any = None
     _error: Exception | None = None
@@ -110,7 +114,12 @@ class Pending(msgspec.Struct, Generic[T], eq=False, kw_only=True):
         if not self.is_settled:
             self._task = task = current_task()
             task.custom_sleep_data = self
-            if cancellation := (yield _CANCELLABLE):
+            if purpose := self.purpose:
+                (timeline := TIMELINE.get()).marks.append((timeline.now(), purpose, BEGINS))
+            cancellation = yield _CANCELLABLE
+            if purpose:
+                timeline.marks.append((timeline.now(), purpose, ENDS))
+            if cancellation:
                 self._cancelled()
                 cancellation.unwrap()
         return self.result()
@@ -121,7 +130,12 @@ class Pending(msgspec.Struct, Generic[T], eq=False, kw_only=True):
         if not self.is_settled:
             self._task = task = current_task()
             task.custom_sleep_data = self
-            if cancellation := (yield _SHIELDED if is_shielded else _CANCELLABLE):
+            if purpose := self.purpose:
+                (timeline := TIMELINE.get()).marks.append((timeline.now(), purpose, BEGINS))
+            cancellation = yield _SHIELDED if is_shielded else _CANCELLABLE
+            if purpose:
+                timeline.marks.append((timeline.now(), purpose, ENDS))
+            if cancellation:
                 self._cancelled()
                 cancellation.unwrap()
 
