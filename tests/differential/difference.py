@@ -6,6 +6,8 @@ import math
 from collections.abc import Sequence
 from decimal import Decimal
 
+import msgspec
+
 from dsdb.sql.types.sql_type import TypeName
 from tests.differential.peers import Outcome, Values
 
@@ -32,6 +34,18 @@ def difference(theirs: Outcome, ours: Outcome, order: Sequence[int] = (), *, is_
         if any(_place(left[n], theirs.types[n]) != _place(right[n], theirs.types[n]) for n in kept):
             return f"order {left} | {right}"
     return ""
+
+
+def without_trailing_zeros(outcome: Outcome) -> Outcome:
+    """Give equal numerics one spelling.  A set operation may keep either of 1.5 and 1.50."""
+    rows = [
+        tuple(
+            value.rstrip("0").rstrip(".") if type_ is TypeName.DECIMAL and "." in (value or "") else value
+            for value, type_ in zip(row, outcome.types)
+        )
+        for row in outcome.rows
+    ]
+    return msgspec.structs.replace(outcome, rows=tuple(rows))
 
 
 def _place(value: str | None, type_: TypeName) -> str | Decimal | None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dsdb.sql.types.sql_type import TypeName
-from tests.differential.difference import difference
+from tests.differential.difference import difference, without_trailing_zeros
 from tests.differential.peers import Outcome
 
 
@@ -27,3 +27,9 @@ def test_zeros_of_both_signs_are_equal() -> None:
     first = _outcome(TypeName.DOUBLE, "-1", "-0", "0.5")
     assert not difference(first, _outcome(TypeName.DOUBLE, "0", "-1", "0.5"))
     assert difference(first, _outcome(TypeName.DOUBLE, "0", "1", "0.5"))
+
+
+def test_only_zeros_of_a_fraction_are_dropped() -> None:
+    found = without_trailing_zeros(_outcome(TypeName.DECIMAL, "-7.500", "10.000", "100", "0.0"))
+    assert found == _outcome(TypeName.DECIMAL, "-7.5", "10", "100", "0")
+    assert without_trailing_zeros(_outcome(TypeName.TEXT, "1.50")) == _outcome(TypeName.TEXT, "1.50")
