@@ -93,6 +93,7 @@ FLOORS: tuple[tuple[tuple[str, ...], str], ...] = (
     (("dsdb.sql",), "types, errors, limits and names"),
     (("dsdb.storage.columnar",), "columnar blocks over the versions of keys"),
     (("dsdb.storage",), "bytes and versions; knows nothing above"),
+    (("dsdb.scheduler",), "decides when long work runs, in every layer"),
     (("dsdb.timeline",), "all layers mark what a statement waits for"),
     (("dsdb.sqlglot_sources", "dsdb.large_imports"), "these run before anything imports sqlglot or a node"),
 )

@@ -19,10 +19,10 @@ from itertools import count
 from typing import TypeVar
 
 import msgspec
-import trio
 
 from dsdb.backup.definitions import Definitions, Part, id_of, needed_by
 from dsdb.backup.new_ids import OBJECT_FIELDS, ROLE_FIELDS, NewIds, ids_in
+from dsdb.scheduler import turn
 from dsdb.sql.bind.definitions.inherited_parts import detached
 from dsdb.sql.catalog import large_objects
 from dsdb.sql.catalog.catalog import Catalog
@@ -118,7 +118,7 @@ class DescriptorRewrite:
         made: list[Part] = []
         for part in parts:
             made.append(self._paused(self._owned(new_ids.renumbered(self._with_labels(part)))))
-            await trio.lowlevel.checkpoint()
+            await turn()
         self.routines = [part for part in made if isinstance(part, RoutineDescriptor)]
         for part in self._with_free_names(_with_children(made)):
             if isinstance(part, TableDescriptor):

@@ -13,9 +13,9 @@ from contextlib import aclosing
 from typing import Any
 
 import msgspec
-import trio
 
 from dsdb.backup.definitions import Definitions, Undo, definitions_of, undo_of
+from dsdb.scheduler import turn
 from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, key_of
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.roles import RoleDescriptor
@@ -101,7 +101,7 @@ class History:
                 before = self._definitions
                 self._note(catalog, ts)
                 self.undos += [] if before == self._definitions else [undo_of(ts, before, self._definitions)]
-            await trio.lowlevel.checkpoint()
+            await turn()
 
     def _is_concerned(self, descriptors: Iterable[Any]) -> bool:
         """Tell whether a change of some descriptors may change the definitions.  Those of roles have no database."""

@@ -22,6 +22,7 @@ from dsdb.backup.sequence_values import write_next_values
 from dsdb.backup.table_files import TableFileWriter
 from dsdb.backup.threads import in_thread
 from dsdb.backup.writing import Backup, Piece, other_cluster, saved_columns
+from dsdb.scheduler import turn
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -148,15 +149,15 @@ class IncrementalBackup(Backup):
         versions = _Versions(table)
         files: list[TableFile] = []
         writer: TableFileWriter | None = None
-        rows, pace = 0, self._services.pacer.pace()
+        rows = 0
         pieces: AsyncIterator[VersionBatch] = self._services.begin().changes(rows_of(table).span, since, until)
         async with aclosing(pieces) as stream:  # type: ignore[type-var]
             async for piece in stream:
                 if writer is None:
                     name = f"changes-{number}-{len(files) + 1:04}.parquet"
                     writer = await in_thread(TableFileWriter, self._folder, TableFile(name=name, start="", end=""), versions.columns)
-                async with pace.step():
-                    await in_thread(writer.write, [await in_thread(versions.batch, piece)])
+                await turn(is_long=True)
+                await in_thread(writer.write, [await in_thread(versions.batch, piece)])
                 job.note(len(piece.keys))
                 rows += len(piece.keys)
                 if rows >= FILE_ROWS:

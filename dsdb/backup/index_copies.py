@@ -19,6 +19,7 @@ import trio
 
 from dsdb.backup.definitions import settled
 from dsdb.backup.new_oids import NewOids, object_columns
+from dsdb.scheduler import turn
 from dsdb.sql.bind.definitions.used_columns import columns_in
 from dsdb.sql.catalog.catalog import IndexGarbage
 from dsdb.sql.catalog.descriptors import IndexState, TableDescriptor
@@ -193,7 +194,7 @@ class IndexCopies:
         # The copy knows only the present layout.
         values = [target.value(source.decode(value)) if source.table.layouts else value for _, value in found]
         await _put(txn, keys, values)
-        await trio.lowlevel.checkpoint()
+        await turn()
         return len(found), sum(map(len, values))
 
     async def _write_many(self, piece: _Piece, txn: Transaction) -> tuple[int, int]:

@@ -8,7 +8,6 @@ import itertools
 from collections.abc import Mapping, Sequence
 
 import msgspec
-import trio
 
 from dsdb.backup.chain import Chain, Link, Rows, rows_at
 from dsdb.backup.cluster.contents import all_databases, cluster_of, read_database
@@ -22,6 +21,7 @@ from dsdb.backup.restoring import index_writer, unfinished_warning
 from dsdb.backup.row_source import stored_values
 from dsdb.backup.table_files import read_rows
 from dsdb.backup.threads import in_thread
+from dsdb.scheduler import turn
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.synchronous_calls import never_run
 from dsdb.sql.catalog.catalog import Catalog
@@ -149,7 +149,7 @@ async def _check_definitions(link: Link, rows: dict[int, Rows], execution: Execu
     binder = StatementBinder(catalog, SessionState(), never_run)
     for table in catalog.tables(FIRST_DATABASE_ID):
         index_writer(table, binder)
-        await trio.lowlevel.checkpoint()
+        await turn()
     return notices
 
 

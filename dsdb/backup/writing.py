@@ -39,6 +39,7 @@ from dsdb.backup.manifest import (
 from dsdb.backup.table_files import TableFileWriter
 from dsdb.backup.threads import in_thread
 from dsdb.env.control_groups import usable_cores
+from dsdb.scheduler import turn
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
@@ -316,15 +317,15 @@ class Backup:
         scan = rows_of(table).scan(places, [f"c{at}" for at in places], spans=(span,))
         writer = await in_thread(TableFileWriter, self._folder, file, columns)
         gathered: list[pa.RecordBatch] = []
-        rows, size, pace = 0, 0, self._services.pacer.pace()
+        rows = size = 0
         try:
             async with aclosing(self._services.runner.run(LeafStage(scan=scan, ordered=True), txn)) as batches:  # type: ignore[type-var]
                 async for batch in batches:
                     gathered.append(batch)
                     size += batch.nbytes
                     if size >= GATHER_BYTES:
-                        async with pace.step():
-                            await in_thread(writer.write, gathered)
+                        await turn(is_long=True)
+                        await in_thread(writer.write, gathered)
                         rows += sum(each.num_rows for each in gathered)
                         job.note(sum(each.num_rows for each in gathered))
                         gathered, size = [], 0

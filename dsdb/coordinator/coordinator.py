@@ -36,6 +36,7 @@ from dsdb.kv.ids import NodeId, RangeId, StoreId
 from dsdb.kv.requests import ChangeReplicasRequest, TransferLeaseRequest
 from dsdb.raft.messages import ReplicaId
 from dsdb.ranges import Router
+from dsdb.scheduler import turn
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.cluster import RangeNote
@@ -230,7 +231,7 @@ class Coordinator:
         backing_off = {range_id for range_id, (until, _) in self._backoffs.items() if until > now}
         found: list[Move] = []
         for _ in steps(view, tuple(self._underway.values()), self._settings, found, backing_off):
-            await trio.lowlevel.checkpoint()
+            await turn(is_urgent=True)
         self._begin(found)
         if found:
             return BUSY_INTERVAL_S

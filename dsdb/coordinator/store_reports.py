@@ -26,6 +26,7 @@ from dsdb.env import Clock
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId, RangeId, StoreId
 from dsdb.rpc import Method, MethodKind, RpcError
+from dsdb.scheduler import turn
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.store.reports.replica_reports import NOT_REPORTED, ReplicaReport, StoreReport
 from dsdb.store.state.merging import is_absorbed
@@ -270,7 +271,7 @@ class ReportCollector:
                 tracker.record_health(reply.report, self._clock.now())
                 if not reply.report.has_more:
                     break
-                await trio.lowlevel.checkpoint()  # the own store answers without waiting, so yield here
+                await turn(is_urgent=True)  # the own store answers without waiting, so yield here
         except RpcError as error:
             if not tracker.is_silent and node_state is not NodeState.DECOMMISSIONED:
                 log.info("store %d does not answer: %s", member.store_id, error)

@@ -1,7 +1,7 @@
 """A node's environment: clock, network and disk thread, each as a Protocol with its real implementation.
 
 A node depends only on these, on seeded randomness and on its inputs.  The simulation replaces them, so that the same seed gives the same
-run.  `tasks` runs a node's background tasks, and `pacer` makes them yield to statements.
+run.  `tasks` runs a node's background tasks, and `traffic` knows the statements to which they yield.
 """
 
 from dsdb.env.clock import Clock, SystemClock

@@ -14,7 +14,7 @@ Where these do not exist, and in simulations, there is no poller, and tasks do t
 
 Invariants:
 - Callbacks run in trio's thread between two batches of tasks, and in no task.  They must not wait.
-- The loop never blocks while a woken task, a deferred call or a buffered send is pending.
+- The loop never blocks while a woken task, a deferred call, a buffered send or a waiter of `wait_idle` is pending.
 - A reader is called once per turn of the loop at most, so one busy socket cannot starve the others.
 """
 
@@ -39,6 +39,7 @@ import trio
 from trio.lowlevel import current_task, reschedule
 
 from dsdb.env.pending import WAKING, Pending, wait_message
+from dsdb.scheduler import CURRENT, Scheduler
 
 # The flags of epoll, which `select` has on Linux only.
 _IN, _OUT, _ERROR, _HUNG_UP, _PEER_CLOSED, _EDGES = 0x1, 0x4, 0x8, 0x10, 0x2000, 1 << 31
@@ -87,7 +88,7 @@ def install_poller() -> "Poller | None":
         return None
     if sys.platform == "linux" and isinstance(epoll := runner.io_manager._epoll, select.epoll):
         runner.io_manager._epoll = _CURRENT.poller = Poller(epoll, runner.runq, runner.deadlines, direct)
-        WAKING.wake = direct.wake
+        WAKING.wake, CURRENT.scheduler = direct.wake, Scheduler(_CURRENT.poller, trio.lowlevel.current_clock().current_time)
     return _CURRENT.poller
 
 
@@ -183,6 +184,10 @@ class Poller:
         """
         self._postponed: dict[Watch, int] = {}
         """The sockets of sessions that wait for such a turn, the oldest first, with their events."""
+        self._idlers: dict[Pending[None], None] = {}
+        """The waiters of `wait_idle`, the oldest first."""
+        self.idle_due_at = 0.0
+        """From this time on, the oldest of them continues even if the loop is busy; set by the scheduler."""
 
     def send_now(self) -> None:
         """Send all buffered bytes.  Call it before anything that blocks the loop."""
@@ -192,6 +197,15 @@ class Poller:
     def settle_at(self, deadline: float, signal: Pending[None]) -> None:
         """Settle a Pending at a time of trio's clock.  It may be kept until then, so use this for short times only."""
         heapq.heappush(self._timers, (deadline, next(self._timer_numbers), signal))
+
+    async def wait_idle(self) -> None:
+        """Wait until no task, socket or timer is ready, or until `idle_due_at`.  Waiters continue one at a time, the oldest first."""
+        signal: Pending[None] = Pending()
+        self._idlers[signal] = None
+        try:
+            await signal.wait()
+        finally:
+            del self._idlers[signal]
 
     def poll(self, timeout: float, events_max: int) -> list[tuple[int, int]]:
         """Wait as `epoll.poll` does.  Handle the events of watched sockets until trio has work, and return the other events."""
@@ -209,12 +223,12 @@ class Poller:
 
     def close(self) -> None:
         """Close the epoll object, at the end of the event loop."""
-        _CURRENT.poller, WAKING.wake = None, reschedule
+        _CURRENT.poller, CURRENT.scheduler, WAKING.wake = None, None, reschedule
         self._close()
 
     def _run_turns(self, timeout: float, events_max: int) -> list[tuple[int, int]]:
         watches, tasks, postponed, deadlines = self.watches, self._tasks, self._postponed, self._deadlines
-        timers, soon, woken = self._timers, self._soon, self.direct.woken
+        timers, soon, woken, idlers = self._timers, self._soon, self.direct.woken, self._idlers
         others: list[tuple[int, int]] = []
         time = self._now()
         until = time + timeout
@@ -223,7 +237,8 @@ class Poller:
             if deadlines._heap and deadlines._heap[0][0] < until:
                 until = min(until, deadlines.next_deadline())
             timeout = min(until, timers[0][0]) - time
-            for file, flags in self._epoll.poll(0 if timeout < 0 or soon or woken or tasks or postponed else timeout, events_max):
+            is_clear = not (timeout <= 0 or soon or woken or tasks or postponed)
+            for file, flags in (events := self._epoll.poll(timeout if is_clear and not idlers else 0, events_max)):
                 if file not in watches:
                     others.append((file, flags))
                 elif self.answers_nodes_first and (watch := watches[file]).is_read_by_task():
@@ -234,6 +249,9 @@ class Poller:
                 self._finish_turn()
             if postponed:
                 self._continue_sessions()
+            if idlers and ((is_clear and not events) or time >= self.idle_due_at):
+                next(iter(idlers)).settle(None)
+                self._finish_turn()
             if (time := self._now()) >= timers[0][0]:
                 while timers[0][0] <= time or timers[0][2].is_settled:
                     heapq.heappop(timers)[2].settle(None)

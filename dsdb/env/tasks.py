@@ -21,7 +21,7 @@ import msgspec
 import trio
 
 from dsdb.env.clock import Clock, SystemClock
-from dsdb.env.pacer import Pacer
+from dsdb.env.traffic import Traffic
 
 log = logging.getLogger("dsdb.tasks")
 
@@ -95,8 +95,7 @@ class BackgroundTasks:
 
     def __init__(self, clock: Clock | None = None) -> None:
         self._clock = clock or SystemClock()
-        self.pacer = Pacer(self._clock)
-        """Long work rests there between its steps."""
+        self.traffic = Traffic(self._clock)
         self._tasks: dict[str, _Task] = {}
         self._resting: OrderedDict[tuple[str, Hashable], _Backoff] = OrderedDict()
         """By task name and item."""

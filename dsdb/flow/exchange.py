@@ -36,6 +36,7 @@ from dsdb.flow.failures import FailureDetail, FragmentError, failure
 from dsdb.kv.errors import KvError, Unavailable
 from dsdb.kv.ids import NodeId
 from dsdb.rpc import Method, MethodKind, RpcError
+from dsdb.scheduler import turn
 from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.stages import FragmentCounts, PartitionOrder, SideTable
@@ -189,7 +190,7 @@ class ExchangeBuffers:
                 for part, rows in zip(parts, partition_rows(batch.cast(schema), cut, parts_of)):
                     if rows.num_rows:
                         await part.add(rows)
-                await trio.lowlevel.checkpoint()
+                await turn()
             self._kept[cut.name] = _Buffer([part.table() for part in parts], self._clock.now())
 
     def take(self, request: PartRequest) -> pa.Table:

@@ -19,9 +19,9 @@ from typing import NamedTuple, Protocol
 
 import msgspec
 import pyarrow as pa
-import trio
 
 from dsdb.kv.ids import AttemptId, RangeId
+from dsdb.scheduler import turn
 from dsdb.sql.ports.stages import ColumnBound, TableScan
 from dsdb.storage.columnar.format.directory_entry import Bounds
 from dsdb.storage.columnar.nearest.search import Search
@@ -209,7 +209,7 @@ class Scanner:
                 self.tally.count(is_wanted=True)
         values = _merged(self._overlay, piece.span, keys, values)[1]
         self.rows_read += len(values)
-        await trio.lowlevel.checkpoint()
+        await turn()
         return values
 
     async def chunks(self, piece: Piece) -> AsyncGenerator[Chunk, None]:
@@ -231,7 +231,7 @@ class Scanner:
                         self.rows_read += selected_row_count(chunk.batch)
                     yield chunk
                     rest = Span(chunk.end, rest.end)
-                    await trio.lowlevel.checkpoint()
+                    await turn()
             await self._source.clear_intents(piece.range_id, in_the_way, self._ts)
 
     @asynccontextmanager

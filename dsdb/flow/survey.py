@@ -24,12 +24,13 @@ import pyarrow as pa
 import trio
 
 from dsdb.env import Offload
-from dsdb.env.pacer import Pacer
+from dsdb.env.traffic import Traffic
 from dsdb.flow.gather import Gatherer
 from dsdb.flow.scanning import Piece, Scanner, ScanSource
 from dsdb.kv.errors import KvError, KvErrorDetail, sentence
 from dsdb.kv.ids import NodeId
 from dsdb.rpc import CallFailed, Method, MethodKind, NotSent, Peers, ReplyLost
+from dsdb.scheduler import in_turn, turn
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.ports.stages import TableScan
 from dsdb.sql.ports.transactions import RangeUnavailableError
@@ -56,7 +57,7 @@ PAUSE_S = 0.1
 class SurveyRequest(msgspec.Struct, frozen=True, array_like=True):
     """Survey the pieces of a table that a node serves.
 
-    scan: layouts and columns; counted: ids of the columns whose distinct values are counted; work_share: below 1, the limit of paced work.
+    scan: layouts and columns; counted: ids of the columns whose distinct values are counted; work_share: below 1, its share of the time.
     """
 
     scan: TableScan
@@ -111,10 +112,10 @@ class _Left(NamedTuple):
 class SurveyRunner:
     """Surveys the ranges that this node serves."""
 
-    def __init__(self, source: ScanSource, worker: Offload, pacer: Pacer) -> None:
+    def __init__(self, source: ScanSource, worker: Offload, traffic: Traffic) -> None:
         self._source = source
         self._worker = worker
-        self._pacer = pacer
+        self._traffic = traffic
 
     async def serve(self, request: SurveyRequest) -> AsyncIterator[bytes]:
         """Run a survey, and return its reply as one chunk."""
@@ -134,7 +135,7 @@ class SurveyRunner:
                 continue
             for segment in segments:
                 (folded if segment.rows else loose).append(segment)
-            await trio.lowlevel.checkpoint()
+            await turn()
         chosen = _spaced_evenly(folded, request.blocks_max, random.Random(request.seed))
         weight = sum(segment.rows for segment in folded) / max(sum(segment.rows for segment in chosen), 1)
         counted = set(_spaced_evenly(chosen, request.counted_max, random.Random(request.seed)))
@@ -164,7 +165,7 @@ class SurveyRunner:
                 segments.append(_Segment(Piece(piece.range_id, Span(at, behind)), entry.rows))
                 _note_bounds(entry, request.scan, gathering)
                 at = behind
-                await trio.lowlevel.checkpoint()
+                await turn()
         if at < end:
             segments.append(_Segment(Piece(piece.range_id, Span(at, end)), 0))
         return segments
@@ -184,7 +185,7 @@ class SurveyRunner:
         few: collects small batches, which the caller adds together.
         """
         scanner = Scanner(self._source, request.scan, request.ts, None, Overlay())
-        begun = self._pacer.now()
+        begun = self._traffic.now()
         read_to = piece.span.start
         number = -1
         try:
@@ -196,10 +197,10 @@ class SurveyRunner:
                         few.append(batch)
                     else:
                         for step in gathering.steps(batch, weight, is_counted=is_looked_into):
-                            await self._worker.run(step)
+                            await in_turn(self._worker.run, step)
                     read_to = end
                     if request.work_share < 1:
-                        begun = await self._pacer.rest(begun, share_max=request.work_share)
+                        begun = await self._traffic.limit(begun, request.work_share)
         except KvError as error:
             return _Left(Piece(piece.range_id, Span(read_to, piece.span.end)), error.detail)
         return None

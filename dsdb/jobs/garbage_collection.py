@@ -22,6 +22,7 @@ from dsdb.kv.errors import KvError
 from dsdb.kv.ids import RangeId
 from dsdb.kv.requests import CollectGarbageReply, CollectGarbageRequest, Reply, Request
 from dsdb.oracle import OracleClient
+from dsdb.scheduler import turn
 from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.timestamp import Timestamp, from_milliseconds
 from dsdb.store.reports.old_versions import OldVersions
@@ -133,7 +134,7 @@ class VersionCollector:
                 later = self._clock.now()
                 marks = [(later - age_s, found.versions), (later, 0 if found.is_complete else self._writes_min)]
                 self._progress[range_id] = _Progress([mark for mark in marks if mark[1]])
-                await trio.lowlevel.checkpoint()
+                await turn()
             self._progress[range_id].mark(writes, self._clock.now())
 
     def _is_due(self, range_id: RangeId, aged_at: float) -> bool:

@@ -1,112 +1,85 @@
-"""Watches the latency of a gateway's statements, and reports it to the pacers of all nodes (`dsdb.env.pacer`).
-
-A statement passes several nodes, and background work on any of them delays it.  Only its gateway sees the whole delay.  The lags of the
-gateway's event loop count as latencies too, because a statement's clock does not run while it waits to be read.
+"""Tells all nodes whether a gateway runs statements, whether they fill it, and whether any waits for a lock (`dsdb.env.traffic`).
 
 Invariants:
-- A latency is slow relative to the node's own calm seconds, so the limit suits any machine and any mix of statements.
-- A node without statements and waits sends nothing, and one with calm traffic sends little.
+- Long work alone never makes a node full, whatever it causes in the event loop.  Neither does a single session.
+- A node without statements and waits sends nothing, and one with light traffic sends little.
 """
 
-from collections import deque
-from collections.abc import Sequence
 from contextlib import suppress
 from typing import NoReturn
 
+import trio
 from msgspec.structs import replace
 
 from dsdb.env.beats import BEAT_S, sleep_to_beat
-from dsdb.env.pacer import ANY_HOLDER, STANDING_BEATS, ForegroundReport
+from dsdb.env.processor import Processor
+from dsdb.env.traffic import ForegroundReport
 from dsdb.node.parts import NodeParts
 from dsdb.rpc import Method, MethodKind, RpcError
-from dsdb.store.concurrency.wait_graph import pid_of
+from dsdb.scheduler import CURRENT
 
 FOREGROUND: Method[ForegroundReport, None] = Method(91, "foreground", MethodKind.ONEWAY, ForegroundReport, None)
 
 TRAFFIC_MIN = 4
 """Statements that must end in each of two consecutive beats to count as steady traffic."""
-SLOW_TIMES = 2.0
-"""A latency is slow above so many times the usual 99th percentile …"""
-SLOW_MIN_S = 0.004
-"""… and above this, which a single step of background work may cost."""
-PERIOD_BEATS, PERIOD_SAMPLES = 4, 100
-"""Least length of a period whose 99th percentile is taken."""
-PERIODS_KEPT = 300
-"""The usual 99th percentile is the lowest tenth of so many periods."""
-AWAITED_MAX = 64
-"""Attempts that a report names.  Above that it names ANY_HOLDER."""
-
-
-class BaselineLatency:
-    """Learns the latency above which a statement is slow."""
-
-    def __init__(self) -> None:
-        self.slow_s = SLOW_MIN_S
-        self._period: list[float] = []
-        self._beats = 0
-        self._percentiles: deque[float] = deque(maxlen=PERIODS_KEPT)
-
-    def note(self, latencies: Sequence[float]) -> None:
-        """Take the latencies of one beat."""
-        self._period += latencies
-        self._beats += 1
-        if self._beats >= PERIOD_BEATS and len(self._period) >= PERIOD_SAMPLES:
-            self._percentiles.append(sorted(self._period)[-1 - len(self._period) // 100])
-            self._period, self._beats = [], 0
-            self.slow_s = max(SLOW_TIMES * sorted(self._percentiles)[len(self._percentiles) // 10], SLOW_MIN_S)
+FULL_PART = 0.4
+"""Statements fill a node if its loop spends this part of the time on short work.  Most of the rest they spend at other nodes."""
+STATEMENT_MAX_S = 0.002
+"""At most so much of that work is put down to each statement, because the Raft commands of long work are among it."""
+STANDING_BEATS = 8
+"""Beats for which a report of light traffic is not repeated."""
 
 
 class Foreground:
     """One for each node."""
 
-    def __init__(self, parts: NodeParts) -> None:
+    def __init__(self, parts: NodeParts, processor: Processor) -> None:
         self._node_id = parts.identity.node_id
-        self._pacer = parts.tasks.pacer
+        self._traffic = parts.tasks.traffic
         self._sessions = parts.sessions
         self._waits = parts.store.waits
         self._leases = parts.leases
         self._directory = parts.directory
         self._peers = parts.peers
-        self._usual = BaselineLatency()
-        self._statements = 0
-        """Statements up to the last beat."""
-        self._had_traffic = False
+        self._processor = processor
+        self._statements = self._handovers = self._waits_begun = 0
+        """Totals at the last beat: of `RunningStatements`, and of the waits for locks."""
+        self._measured: tuple[float, float] | None = None
+        """The time of the last beat and the loop's short work until then, if that beat had steady traffic."""
         self._standing, self._beats_left = (False, False), 0
         """Whether the last report that was sent had statements, and samples; and for how many more beats it stands."""
-        self._waits_begun = 0
-        """The number of the latest wait at the last beat."""
 
     async def run(self) -> NoReturn:
         """Report until cancelled."""
         last = nothing = ForegroundReport()
+        self._traffic.scheduler = CURRENT.scheduler
         while True:
             await sleep_to_beat(BEAT_S)
             report = self._report()
             if report != nothing or last != nothing:
                 self._send(report)
             last = report
-            self._pacer.adapt()
+            self._traffic.review()
 
     def _report(self) -> ForegroundReport:
-        sessions, latencies = self._sessions.statistics(), list(self._sessions.running.latencies)
-        self._sessions.running.latencies.clear()
-        is_active = bool(sessions.running or latencies)
-        has_traffic, had_traffic = self._sessions.running.ended - self._statements >= TRAFFIC_MIN, self._had_traffic
-        self._statements, self._had_traffic = self._sessions.running.ended, has_traffic
-        if not (has_traffic and had_traffic):
-            return ForegroundReport(is_active, awaited=self._awaited())
-        self._usual.note(latencies)
-        return ForegroundReport(is_active, len(latencies), sum(map(self._usual.slow_s.__lt__, latencies)), self._awaited())
+        running, scheduler, before = self._sessions.running, self._traffic.scheduler, self._measured
+        ended, handovers = running.ended - self._statements, running.handovers - self._handovers
+        self._statements, self._handovers, self._measured = running.ended, running.handovers, None
+        if ended >= TRAFFIC_MIN:
+            now, short_s = self._measured = trio.current_time(), self._processor().busy_s - (scheduler.long_s if scheduler else 0.0)
+            if before is not None:
+                is_full = min(short_s - before[1], handovers * STATEMENT_MAX_S) >= FULL_PART * (now - before[0])
+                return ForegroundReport(True, ended, ended * is_full, self._awaited())
+        return ForegroundReport(bool(ended or self._sessions.statistics().running), awaited=self._awaited())
 
     def _awaited(self) -> tuple[bytes, ...]:
-        """Return the holders of the locks on rows and tables for which requests have waited since the last beat."""
-        waits = [wait for wait in self._waits.states() if wait.number <= self._waits_begun and wait.event != "advisory"]
-        self._waits_begun = self._waits.begun
-        holders = {party if pid_of(party) is None else ANY_HOLDER for wait in waits for party in wait.blockers}
-        return (ANY_HOLDER,) if self._leases.fence_waits or len(holders) > AWAITED_MAX else tuple(sorted(holders))
+        """Tell whether a request has waited for a lock on a row or a table since the last beat."""
+        begun, self._waits_begun = self._waits_begun, self._waits.begun
+        is_awaited = self._leases.fence_waits or any(wait.number <= begun and wait.event != "advisory" for wait in self._waits.states())
+        return (b"",) if is_awaited else ()
 
     def _send(self, report: ForegroundReport) -> None:
-        self._pacer.hear(self._node_id, report)
+        self._traffic.hear(self._node_id, report)
         is_calm, kind = not (report.slow or report.awaited), (report.is_active, report.samples > 0)
         is_known = is_calm and self._beats_left > 0 and kind == self._standing
         self._standing, self._beats_left = kind, self._beats_left - 1 if is_known else STANDING_BEATS * is_calm

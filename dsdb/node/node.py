@@ -213,7 +213,7 @@ class Node:
                 # All tasks that belong to no session, for instance those for other nodes, share an account.
                 ACCOUNT.set(Account(parts.sessions.memory))
                 await parts.start(nursery, partial(self._run_store, parts.store))
-                parts.tasks.start_soon(nursery, "latency of statements", Foreground(parts).run)
+                parts.tasks.start_soon(nursery, "latency of statements", Foreground(parts, self._processor).run)
                 if opened.replaces is not None:
                     self.replaces = opened.replaces
                     parts.tasks.start_job(nursery, "replaced node", decommission_replaced, parts.administration, opened.replaces)

@@ -428,7 +428,6 @@ class NodeParts:
             pg_catalog=VirtualTables,
             now=lambda: self._clock.wall_ms() * 1000,
             clock=self._clock.now,
-            pacer=self.tasks.pacer,
             latest_issued=lambda: self.oracle.latest,
             time_line=lambda: self.oracle.line,
             follower_read_ts=self.store.follower_read_ts,

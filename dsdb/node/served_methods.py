@@ -4,23 +4,12 @@ from functools import partial
 from typing import Any
 
 from dsdb.coordinator.store_reports import REPORT
-from dsdb.flow import (
-    FRAGMENT,
-    JOIN_PARTS,
-    LEADERS,
-    PART,
-    SURVEY,
-)
+from dsdb.flow import FRAGMENT, JOIN_PARTS, LEADERS, PART, SURVEY
 from dsdb.jobs.table_growth import TABLE_LOADED
 from dsdb.node.activity import ACTIVITY, CANCEL
 from dsdb.node.cluster.administration import NODES, SET_NODE_STATE
 from dsdb.node.cluster.founding import INIT, serve_init_as_member
-from dsdb.node.cluster.joining import (
-    CATALOG_RENEW,
-    JOIN,
-    MEET,
-    serve_catalog_renew,
-)
+from dsdb.node.cluster.joining import CATALOG_RENEW, JOIN, MEET, serve_catalog_renew
 from dsdb.node.cluster.machine_reports import HEALTH, METRICS, serve_health, serve_metrics
 from dsdb.node.cluster.range_checks import CHECK_RANGE, COPIES
 from dsdb.node.cluster.range_descriptions import LED_RANGES
@@ -50,7 +39,7 @@ def serve_methods(parts: NodeParts) -> None:
     registry.serve_calls(KV_CALL, reading_ahead.serve, reading_ahead.try_start)
     registry.serve_calls(CHANGES_CALL, parts.store.serve)
     registry.serve_calls(WAITS, parts.deadlocks.serve, parts.deadlocks.try_serve)
-    registry.serve_oneway(FOREGROUND, parts.tasks.pacer.hear)
+    registry.serve_oneway(FOREGROUND, parts.tasks.traffic.hear)
     registry.serve_oneway(HURRY, parts.cleaner.serve_hurry)
     registry.serve_oneway(ANNOUNCE, lambda _, commit: parts.hear_announcement(commit))
     registry.serve_oneway(LOCKS_GRANTED, lambda _, targets: parts.services.locks.look_at(targets))

@@ -48,7 +48,7 @@ class NodeStatistics:
         self._directory = directory
         self._leases = leases
         self._tasks = tasks
-        self.surveys = SurveyRunner(store, worker, tasks.pacer)
+        self.surveys = SurveyRunner(store, worker, tasks.traffic)
         self.source = Statistics(
             node_id=node_id,
             router=router,

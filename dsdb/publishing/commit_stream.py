@@ -29,6 +29,7 @@ from dsdb.publishing.relations import Relation, ValueForms
 from dsdb.publishing.sorted_changes import Kind, SortedChanges, change_of, row_change
 from dsdb.publishing.sources import Source, sources_of
 from dsdb.publishing.transactions import Messages, Tables, TransactionEncoder
+from dsdb.scheduler import turn
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_rows import VERSION_KEY, Cut, decoded_rows, load_catalog, read_cuts
 from dsdb.sql.catalog.code.publications import PublicationDescriptor
@@ -166,7 +167,7 @@ class CommitStream:
                 await self._patiently(check)
             for messages in self._encoder.pieces(changes, step.parts):
                 await send(messages, None)
-                await trio.lowlevel.checkpoint()
+                await turn(is_urgent=True)
             self._resolved, self._version = step.until, step.version
             if changes.has_spilled:
                 self._window_ms = max(self._window_ms // 2, WINDOW_MIN_MS)
@@ -277,7 +278,7 @@ class CommitStream:
                         _, table_id, _, length = decode_index_prefix(key)
                         prefix = key[:length]
                     changes.add(row_change(ts, table_id, previous, value, part))
-                await trio.lowlevel.checkpoint()
+                await turn(is_urgent=True)
 
     async def _read_origins(self, changes: SortedChanges, until: Timestamp) -> None:
         """Mark the transactions in which a subscription has stored its position."""

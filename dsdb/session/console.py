@@ -13,6 +13,7 @@ from contextlib import aclosing
 import msgspec
 import trio
 
+from dsdb.scheduler import turn
 from dsdb.session.server import SessionServer
 from dsdb.session.session import Session
 from dsdb.session.web_client import APPLICATION, WebClient, checkable
@@ -152,7 +153,7 @@ class ConsoleText:
         for statement in statements:
             session.state.has_committed = False
             answer.results.append(await self._answer(await session.executor.run(session.state, statement, parameters)))
-            await trio.lowlevel.checkpoint()
+            await turn()
 
     async def _answer(self, result: Result) -> ConsoleResult:
         answer = ConsoleResult(
@@ -188,7 +189,7 @@ class ConsoleText:
             answer.rows.append(texts)
             if len(answer.rows) % PAUSE_ROWS == 0:
                 self._cover_answer()
-                await trio.lowlevel.checkpoint()
+                await turn()
 
 
 def described(error: SqlError) -> ConsoleError:

@@ -13,7 +13,6 @@ Not here: reading and answering a client's messages (`connection`), and the swee
 """
 
 import logging
-from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial
 
@@ -21,6 +20,7 @@ import msgspec
 import trio
 
 from dsdb.protocol.errors import ProtocolError
+from dsdb.scheduler import Work, begin_work
 from dsdb.session.limits import SessionLimits
 from dsdb.session.slow_statements import SLOW_S, STATEMENT_CHARS_MAX, SlowStatements
 from dsdb.session.statement_outcomes import StatementOutcomes
@@ -50,8 +50,6 @@ from dsdb.sql.statements.executor import StatementExecutor
 _LOG = logging.getLogger(__name__)
 
 NEVER = float("inf")
-LATENCIES_MAX = 1_024
-"""Latencies that are kept for their reader."""
 _IDLE_STATES = {
     TransactionStatus.NONE: "idle",
     TransactionStatus.ACTIVE: "idle in transaction",
@@ -80,8 +78,8 @@ class RunningStatements:
         """Statements since the start.  Each run of an executemany counts as begun."""
         self.sweep_asleep: trio.Event | None = None
         """Wakes the sweep; None while that is awake."""
-        self.latencies: deque[float] = deque(maxlen=LATENCIES_MAX)
-        """Seconds of the latest statements, and lags of the event loop between them.  Their reader clears them."""
+        self.handovers = self.last_session_id = 0
+        """Statements that have ended after one of another session, and the session of the last statement."""
         self.slow_statements = SlowStatements()
         self.statistics = StatementStatistics()
         self.outcomes = StatementOutcomes()
@@ -121,6 +119,8 @@ class Session:
         # The text of the running statement, or the start of the last one.
         self._text = ""
         self._has_failed = False
+        # The scheduler's account for its statements.  One that has been charged is replaced at the next statement, as this first one is.
+        self._work = Work(slices=1)
         self.runs = 1
         """The lists of parameters that the running statement has run for."""
         self.is_swept = False
@@ -315,6 +315,8 @@ class Session:
         self._text = state.query_text = text
         self._began = self._now()
         self._running_statements.begun += 1
+        if self._work.slices:
+            self._work = begin_work()
         if state.transaction is not None:
             self._idle_in_transaction_s += self._began - self._idle_since
         if state.memory.taken_bytes or state.memory.earlier_bytes:
@@ -359,7 +361,8 @@ class Session:
         self._active_s += seconds
         self.ended += 1
         running.ended += 1
-        running.latencies.append(seconds)
+        running.handovers += running.last_session_id != self.session_id
+        running.last_session_id = self.session_id
         if runs == 1:
             running.outcomes.recent.append(seconds)
         elif runs:

@@ -7,7 +7,7 @@ Invariants:
 - The record lists a span before a block is laid there (`FlushedWrites.register_span`).
 - Rows count as laid only after an acknowledgement.  If it is unknown whether they were, the transaction can only be rolled back.
 - A key with a buffered write is left out, because the range would take the flush of that write for a late copy.
-- A block lies in one range.  Rows are divided further only while the pacer yields.
+- A block lies in one range.  Rows are divided further only beside steady traffic.
 
 Not here: collecting rows, sorting them and cutting them into blocks (`dsdb.sql.execute.writes.block_ingest`).
 """
@@ -24,10 +24,11 @@ import numpy.typing as npt
 import pyarrow as pa
 
 from dsdb.env.disk import Offload
-from dsdb.env.pacer import Pace
+from dsdb.env.traffic import Traffic
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import DiskTrouble, KvError, RangeKeyMismatch, Unavailable
 from dsdb.kv.intent_requests import LayBlockRequest, LayChangesReply, LayChangesRequest
+from dsdb.scheduler import in_turn
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.columnar.blocks.provisional import RowAction, encode_rows
@@ -37,7 +38,7 @@ from dsdb.txn.flushing import FlushedWrites
 from dsdb.txn.sender import CUTS_MAX
 
 YIELDING_BYTES = 1 << 20
-"""Arrow data in a block while the pacer yields.  Small writes queue behind its Raft entry."""
+"""Arrow data in a block beside steady traffic.  Small writes queue behind its Raft entry."""
 
 T = TypeVar("T")
 
@@ -67,18 +68,18 @@ class BlockWriter:
         begin: Callable[[bytes, bytes], Awaitable[BlockPlace]],
         port_error: Callable[[KvError], PortError | SqlError],
         worker: Offload | None,
-        pace: Pace,
+        traffic: Traffic,
     ) -> None:
         self._layout = layout
         self._begin = begin
         self._port_error = port_error
         self._worker = worker
-        self._pace = pace
+        self._traffic = traffic
         self._place: BlockPlace | None = None
 
     async def run_in_thread(self, work: Callable[[], T]) -> T:
         """Run a computation in the worker thread, or at once if there is none."""
-        return work() if self._worker is None else await self._pace.run(self._worker, work)
+        return work() if self._worker is None else await in_turn(self._worker.run, work)
 
     async def begin(self, first_key: bytes, last_key: bytes) -> None:
         """Announce rows between two keys.  Must precede `change`.  Raises PortError, SqlError."""
@@ -134,7 +135,7 @@ class BlockWriter:
             begin, end = rest.pop()
             entry = await sender.lookup(keys[begin])
             cut = bisect_left(keys, entry.desc.end_key, begin, end)
-            if self._pace.pacer.is_yielding:
+            if self._traffic.is_steady:
                 blocks = ceil(sum(column.slice(begin, end - begin).nbytes for column in columns) / YIELDING_BYTES)
                 cut = min(cut, begin + ceil((end - begin) / max(blocks, 1)))
             if begin < cut < end:
@@ -143,8 +144,7 @@ class BlockWriter:
             part = [column.slice(begin, end - begin) for column in columns]
             stored, chunks = await self.run_in_thread(partial(encode_rows, keys[begin:end], self._layout, part))
             try:
-                async with self._pace.step():
-                    await send(begin, end, stored, chunks)
+                await send(begin, end, stored, chunks)
             except KvError as error:
                 if not isinstance(error.detail, RangeKeyMismatch):
                     raise

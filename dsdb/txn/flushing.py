@@ -35,6 +35,7 @@ from dsdb.kv.intent_requests import (
 )
 from dsdb.oracle import OracleClient
 from dsdb.ranges import Router
+from dsdb.scheduler import turn
 from dsdb.sql.errors import ProgramLimitError
 from dsdb.sql.ports.transactions import TransactionRetryError
 from dsdb.storage.keys import Span
@@ -139,7 +140,7 @@ class FlushedWrites:
         async with self._record_lock:
             for each in keys:
                 self.spans = condense([*self.spans, *spans_of_keys(each, RECORD_SPANS_MAX)], RECORD_SPANS_MAX)
-                await trio.lowlevel.checkpoint()
+                await turn(is_urgent=True)
             await self._begin()
         for tries in range(1, BLOCKED_MAX + 1):
             laid: set[bytes] = set()
@@ -325,5 +326,5 @@ async def _sorted_keys(writes: Iterable[bytes]) -> list[bytes]:
     runs: list[bytes] = []
     for at in range(0, len(keys), SORTED_AT_ONCE):
         runs += sorted(keys[at : at + SORTED_AT_ONCE])
-        await trio.lowlevel.checkpoint()
+        await turn()
     return sorted(runs)

@@ -20,7 +20,6 @@ from itertools import filterfalse
 from typing import Any, Protocol, TypeAlias, TypeVar
 
 import msgspec
-import trio
 
 from dsdb.env.pending import Pending
 from dsdb.kv.descriptor import RangeDescriptor
@@ -30,6 +29,7 @@ from dsdb.kv.lock_requests import LockMode
 from dsdb.kv.requests import ReadRequest, ScanReply, ScanRequest
 from dsdb.ranges.cache import CachedRange
 from dsdb.ranges.router import FirstTry
+from dsdb.scheduler import turn
 from dsdb.storage.encoding.lookups import Lookups
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
@@ -144,7 +144,7 @@ class RangeReads(msgspec.Struct, eq=False):
                         keys_max = min(keys_max, len(reply.values))  # the values are large, so ask for fewer
             rest[:ROUND_KEYS_MAX] = filterfalse(found.__contains__, part)
             if is_many:
-                await trio.lowlevel.checkpoint()
+                await turn()
         return found
 
     async def scan(self, cursors: list[Cursor]) -> None:

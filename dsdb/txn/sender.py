@@ -20,6 +20,7 @@ from dsdb.kv.errors import Conflict, KvError, RangeKeyMismatch, Unavailable
 from dsdb.kv.requests import Reply, Request
 from dsdb.oracle import OracleClient
 from dsdb.ranges import CachedRange, FirstTry, Router, SentCopies
+from dsdb.scheduler import turn
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 
@@ -207,7 +208,7 @@ class Sender(msgspec.Struct, eq=False):
             found: list[tuple[tuple[P, ...], Reply | KvError]] = []
             for number, (entry, group) in enumerate(lane):
                 if number:
-                    await trio.lowlevel.checkpoint()
+                    await turn(is_urgent=True)
                 found.append((group, await _catch(partial(self.send, *_request_of(entry, group, ask)))))
             return found
 

@@ -194,8 +194,7 @@ class KvTransaction(TxnReads, eq=False):
 
     def block_writer(self, layout: RowLayout) -> BlockWriter:
         """Return a writer that lays many rows at once, as columnar blocks."""
-        pace = self._services.cleaner.pacer.pace(self.attempt)
-        return BlockWriter(layout, self._begin_blocks, self.port_error, self._services.worker, pace)
+        return BlockWriter(layout, self._begin_blocks, self.port_error, self._services.worker, self._services.cleaner.traffic)
 
     async def _begin_blocks(self, first_key: bytes, last_key: bytes) -> BlockPlace:
         if self._past is not None:

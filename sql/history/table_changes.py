@@ -19,8 +19,8 @@ from typing import NamedTuple
 
 import msgspec
 import pyarrow as pa
-import trio
 
+from dsdb.scheduler import turn
 from dsdb.sql.bind.queries.change_functions import with_change
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.stored.collation_versions import has_other_version
@@ -183,7 +183,7 @@ async def stored_pages(prefix: bytes, reader: Callable[[], Transaction]) -> Asyn
             return
         span = Span(key_after(rows[-1][0]), span.end)
         limit = max(min(PAGE_ROWS_MAX, PAGE_BYTES // max([len(value) for _, value in rows])), 1)
-        await trio.lowlevel.checkpoint()
+        await turn()
 
 
 async def stored_changes(

@@ -11,8 +11,7 @@ from collections.abc import Collection, Sequence
 from functools import cached_property, partial
 from typing import TypeVar
 
-import trio
-
+from dsdb.scheduler import turn
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.virtual.information_schema import INFORMATION_SCHEMA
 from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
@@ -137,4 +136,4 @@ async def _run_steps(steps: Steps[T]) -> T:
         except StopIteration as end:
             found: T = end.value
             return found
-        await trio.lowlevel.checkpoint()
+        await turn()

@@ -18,8 +18,8 @@ from types import EllipsisType
 from typing import NamedTuple, TypeAlias
 
 import msgspec
-import trio
 
+from dsdb.scheduler import turn
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.writes.implied_writes import ImpliedWrite, bind_load, bind_row_change
 from dsdb.sql.bind.writes.target_table import WriteTarget
@@ -250,7 +250,7 @@ class _TableChanges:
         columns = [ResultColumn(self._table.columns[at].name, self._table.columns[at].type) for at in self._positions]
         for begin in range(0, len(rows), BLOCKS_FROM_ROWS):
             yield batch_of_rows(rows[begin : begin + BLOCKS_FROM_ROWS], columns)
-            await trio.lowlevel.checkpoint()
+            await turn()
 
     async def _played(self, changes: Sequence[RowChange], readers: Sequence[Callable[[str], Datum]], execution: Execution) -> list[_Slot]:
         """Return each row that some changes concern, as it is before and after them."""

@@ -1,42 +1,22 @@
-"""Cuts work on many rows into slices, and lets other tasks run after each.
+"""Cuts work on many rows into slices, with a turn of the scheduler after each.
 
     for part in slices(rows, width):
         …
         await pause(part)
-
-Long jobs also leave time to small statements between their steps (`WorkPacer`).
 
 Invariants:
 - A slice takes some milliseconds, at a few microseconds a value.  A single row never pauses.
 """
 
 from collections.abc import Iterable, Sequence
-from contextlib import AbstractAsyncContextManager
-from typing import Protocol, TypeVar
+from typing import TypeVar
 
-import trio
+from dsdb.scheduler import turn
 
 SLICE_VALUES = 1_024
 SLICE_ROWS_MAX = 256
 
 RowsT = TypeVar("RowsT", bound=Sequence[object])
-
-
-class WorkPace(Protocol):
-    """Paces the steps of one statement."""
-
-    def step(self) -> AbstractAsyncContextManager[None]:
-        """Run a step, after a pause if small statements need the node.  Steps may be concurrent, and may contain paced work."""
-
-
-class WorkPacer(Protocol):
-    """Makes long work yield to small statements (implemented by `dsdb.env.pacer`)."""
-
-    is_yielding: bool
-    """Whether work pauses now.  Its steps should then take a few milliseconds."""
-
-    def pace(self) -> WorkPace:
-        """Return the pace for work that holds no row locks between its steps."""
 
 
 def slice_rows(width: int) -> int:
@@ -55,6 +35,6 @@ def slices(rows: RowsT, width: int) -> Iterable[RowsT]:
 
 
 async def pause(part: Sequence[object]) -> None:
-    """Let other tasks run, unless the slice has a single row."""
+    """Take a turn (`dsdb.scheduler`), unless the slice has a single row."""
     if len(part) > 1:
-        await trio.lowlevel.checkpoint()
+        await turn()

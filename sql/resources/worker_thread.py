@@ -21,6 +21,7 @@ from typing import Any, ParamSpec, TypeVar, cast
 
 import trio
 
+from dsdb.scheduler import in_turn
 from dsdb.sql.resources.stoppable_work import StoppableWork
 from dsdb.storage.arrays import ShapedArray
 
@@ -124,7 +125,7 @@ async def _run(kind: str, function: Callable[[], T]) -> T:
         _threads.set(threads := {"texts": _Threads(), "values": _Threads()})
     work, limiter = StoppableWork(), cast(trio.CapacityLimiter, threads[kind])
     try:
-        return await trio.to_thread.run_sync(work.run, function, limiter=limiter, abandon_on_cancel=True)
+        return await in_turn(partial(trio.to_thread.run_sync, limiter=limiter, abandon_on_cancel=True), partial(work.run, function))
     except trio.Cancelled:
         work.stop()
         raise

@@ -17,6 +17,7 @@ from contextlib import suppress
 
 import trio
 
+from dsdb.scheduler import turn
 from dsdb.sql.bind.context.effects import only_writes
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.plans.write_plan import WritePlan
@@ -30,8 +31,6 @@ from dsdb.storage.datum import Datum
 
 SECONDS_MAX = 0.25
 """No further part or single run begins after this time, because in autocommit the rows stay locked until the last."""
-PAUSE_AFTER_S = 0.002
-"""Other tasks run after this time."""
 PART_RUNS_MAX = 256
 """Runs whose rows are locked and read together.  This many rows fit into the transaction's value cache."""
 
@@ -95,11 +94,8 @@ class ExecuteMany:
         execution.next_parameters = ()
         if not may_go_on:
             return False
-        pause_at = trio.current_time() + PAUSE_AFTER_S
         for parameters in part[1:]:
-            if trio.current_time() > pause_at:
-                await trio.lowlevel.checkpoint()
-                pause_at = trio.current_time() + PAUSE_AFTER_S
+            await turn()
             if self._must_end() or not await self._run_one(plan, parameters):
                 return False
         return True

@@ -24,6 +24,7 @@ from collections.abc import AsyncIterator, Sequence
 import msgspec
 import trio
 
+from dsdb.scheduler import turn
 from dsdb.sql.bind.context.effects import ROW_STATEMENTS, check_read_only, may_run_in_one_commit, needs_implicit_block, writes_rows
 from dsdb.sql.bind.context.session import names_of
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement
@@ -348,7 +349,7 @@ class StatementExecutor:
         for at, statement in enumerate(statements):
             if at:
                 # Some statements never wait, so let other tasks run here.
-                await trio.lowlevel.checkpoint()
+                await turn()
             # A single statement must use all parameters; several statements use those that they name.
             given = parameters if len(statements) == 1 else parameters[: statement.parameters]
             yield await self.run(session, statement, given)

@@ -10,8 +10,8 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from itertools import islice
 
 import msgspec
-import trio
 
+from dsdb.scheduler import turn
 from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.tokenizer import UNCOUNTED_TOKENS
@@ -65,7 +65,7 @@ async def parse_script(
             for statement in statements:
                 script.add(statement, start, is_shared=bool(known))
             if not known or len(script) % STATEMENTS_BETWEEN_PAUSES == 0:
-                await trio.lowlevel.checkpoint()
+                await turn()
         found = await run_in_thread(_next_spans, spans) if len(found) == SPLIT_STATEMENTS_MAX else []
     return script
 

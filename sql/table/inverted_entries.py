@@ -12,8 +12,8 @@ from contextlib import AbstractContextManager
 
 import numpy as np
 import pyarrow as pa
-import trio
 
+from dsdb.scheduler import turn
 from dsdb.sql.catalog.descriptors import IndexDescriptor, IndexState, TableDescriptor
 from dsdb.sql.resources.slices import SLICE_ROWS_MAX
 from dsdb.sql.table.column_changes import datum_rows
@@ -111,7 +111,7 @@ class InvertedEntries(IndexEntries):
                     entries, counts, first, size = [], [], first + len(counts), 0
                 if unpaused >= PAUSE_ENTRIES:
                     unpaused = 0
-                    await trio.lowlevel.checkpoint()
+                    await turn()
         if size:
             yield self._batch(entries, counts, rows.slice(first))
 

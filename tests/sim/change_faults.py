@@ -12,7 +12,6 @@ Limits are so small that a lookup or a merge of a few rows has several steps, an
 
 import random
 from collections.abc import Awaitable, Callable
-from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 import trio
@@ -56,16 +55,6 @@ def lower_limits(hooks: Hooks, chance: random.Random) -> None:
     hooks.wrap(block_changes, "LOOKED_UP_KEYS", lambda _: chance.choice((1, 3)))
 
 
-class PausingTrio:
-    """Stands for `trio` in a module, so that its checkpoints take simulated time."""
-
-    def __init__(self, pause: Callable[[], Awaitable[None]]) -> None:
-        self.lowlevel = SimpleNamespace(**{**vars(trio.lowlevel), "checkpoint": pause})
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(trio, name)
-
-
 class ChangeFaults:
     """Installs the settings of one run, and injects these faults."""
 
@@ -88,10 +77,10 @@ class ChangeFaults:
         slice_keys = chance.choice((2, intents.SLICE_KEYS))
         hooks.wrap(intent_request_server, "SLICE_KEYS", lambda _: slice_keys)
         for module in (conflicts, request_server):
-            hooks.wrap(module, "trio", lambda _: PausingTrio(self._pause))
+            hooks.wrap(module, "turn", lambda _: self._pause)
         hooks.wrap(RaftLoop, "_apply", self._apply_slowly)
 
-    async def _pause(self) -> None:
+    async def _pause(self, **_: bool) -> None:
         await trio.sleep(self._chance.choice(self._pauses_s))
 
     def faults(self, crash: Strike, storm: Strike) -> dict[str, Strike]:
@@ -108,7 +97,7 @@ class ChangeFaults:
     async def _make_busy(self, struck: "Host") -> None:
         for host in self._simulation.hosts:
             if host.node is not None:
-                host.node.store._context.pacer.is_yielding = self._chance.random() < 0.8
+                host.node.store._context.traffic.is_steady = self._chance.random() < 0.8
         self._simulation.clients.burst(0.1)
         await trio.sleep(0.1)
 

@@ -336,7 +336,7 @@ class Simulation:
         for host in self.hosts:
             if host.node is not None:
                 # The fault `busy` stands for small statements.  They have ended, so followers merge at full speed, as real ones do.
-                host.node.store._context.pacer.is_yielding = False
+                host.node.store._context.traffic.is_steady = False
         end = self.heap.now + EQUAL_S
         while difference := differing(self.hosts):
             if self.heap.now > end:

@@ -16,8 +16,6 @@ from typing import Any
 
 import trio
 
-from dsdb.env import SystemClock
-from dsdb.env.pacer import Pacer
 from dsdb.node.node_config import PythonConfig
 from dsdb.node.python_workers import python_workers
 from dsdb.sql.catalog.leases import Answers, CatalogLeases
@@ -79,7 +77,6 @@ class LocalDatabase:
             effects=EFFECTS,
             run_job=lambda *job: self.executor.run_job(*job),
             compile_call=compile_call,
-            pacer=Pacer(SystemClock()),
             catalogs=self.catalogs,
             begin=self.store.begin,
             runner=self.runner,

@@ -16,8 +16,6 @@ from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from typing import TypeVar
 
-import trio
-
 from dsdb.coordinator.events import EventSink
 from dsdb.coordinator.groups.grouping import Steps
 from dsdb.coordinator.groups.key_shapes import KeyShapes
@@ -31,6 +29,7 @@ from dsdb.coordinator.store_reports import ReportCollector
 from dsdb.coordinator.view import RangeView
 from dsdb.env import Clock
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId, StoreId
+from dsdb.scheduler import turn
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.cluster import NO_NOTE, RangeNote
@@ -361,7 +360,7 @@ class LoadBalancer:
                 result: T = end.value
                 return result
             if self._clock.now() > until:
-                await trio.lowlevel.checkpoint()
+                await turn(is_urgent=True)
                 until = self._clock.now() + TURN_S
 
 

@@ -16,6 +16,7 @@ from typing import NamedTuple
 
 import trio
 
+from dsdb.scheduler import turn
 from dsdb.sql.bind.definitions.deparse.display import display_for_dumps
 from dsdb.sql.bind.queries.from_clause import hidden_name, show_hidden_columns
 from dsdb.sql.catalog.catalog import Catalog
@@ -130,7 +131,6 @@ class _DeletePass:
         self._session = SessionState(database=target.database, user=target.owner)
         # With a process id, its commits wait for table locks.
         self._session.locks.pid = process_id(services.catalogs.node_id, 0)
-        self._pace = services.pacer.pace()
         self._rows = target.batch_rows
         """Rows in the next span."""
         self._retries = 0
@@ -154,10 +154,10 @@ class _DeletePass:
         """Delete where the first columns of the key have some values, and the next one lies within bounds, if there are any."""
         column, is_last = self._target.key[len(prefix)], len(prefix) + 1 == len(self._target.key)
         while True:
-            async with self._pace.step():
-                end = await self._value(column, [*prefix, *low, *high], f"true ORDER BY {column} OFFSET {self._rows - 1}")
-                if not await self._delete([*prefix, *low, *(high if end is None else [_Bound(column, "<=" if is_last else "<", end)])]):
-                    continue
+            await turn(is_long=True)
+            end = await self._value(column, [*prefix, *low, *high], f"true ORDER BY {column} OFFSET {self._rows - 1}")
+            if not await self._delete([*prefix, *low, *(high if end is None else [_Bound(column, "<=" if is_last else "<", end)])]):
+                continue
             if end is None:
                 return
             if not is_last:

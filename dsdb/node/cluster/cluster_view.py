@@ -25,6 +25,7 @@ from dsdb.node.cluster.range_descriptions import FEW, PAUSE_RANGES, RangeDescrip
 from dsdb.node.cluster.splitting import RangeBounds
 from dsdb.ranges import Router
 from dsdb.rpc import RpcError
+from dsdb.scheduler import turn
 from dsdb.sql.ports.cluster import EventInfo, NodeInfo, RangeInfo, RangeSettingsInfo, RefusedError
 from dsdb.sql.ports.placement_constraints import Constraints
 from dsdb.sql.ports.transactions import RangeUnavailableError
@@ -158,7 +159,7 @@ class NodeClusterView:
                 found.append(_range_info(known.descriptor, known))
                 key = known.descriptor.end_key
                 if len(found) % PAUSE_RANGES == 0:
-                    await trio.lowlevel.checkpoint()
+                    await turn()
                 continue
             try:
                 desc = (await self._router.lookup(key)).desc

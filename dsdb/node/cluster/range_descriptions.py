@@ -15,6 +15,7 @@ from dsdb.kv.ids import NodeId, RangeId
 from dsdb.kv.requests import DescribeReply, DescribeRequest
 from dsdb.node.cluster.node_directory import Directory, NodeEntry
 from dsdb.rpc import Method, MethodKind, Peers, RpcError
+from dsdb.scheduler import turn
 from dsdb.storage.keys import Span
 from dsdb.store import Store
 
@@ -75,7 +76,7 @@ class RangeDescriptions:
             assert isinstance(reply, DescribeReply)
             found.append(reply)
             if number % PAUSE_RANGES == 0:
-                await trio.lowlevel.checkpoint()
+                await turn()
         return LedRangesReply(tuple(found))
 
     async def collect(self, span: Span) -> dict[bytes, DescribeReply]:

@@ -19,6 +19,7 @@ import pyarrow as pa
 import trio
 
 from dsdb.protocol.messages import INPUT_BYTES, TableBatch, TableEnd, TableInput
+from dsdb.scheduler import turn
 from dsdb.session.limits import SessionLimits
 from dsdb.sql.errors import FeatureNotSupportedError, ProgramLimitError, ProtocolViolationError, QueryCanceledError
 from dsdb.sql.resources.memory_budget import Holding
@@ -147,7 +148,7 @@ async def _read(message: TableBatch, columns: Columns, schema: pa.Schema, limits
             # Validate in full, because offsets and texts could point anywhere.
             _without_times(array, sql_type).validate(full=True)
             checked(array, sql_type)
-            await trio.lowlevel.checkpoint()
+            await turn()
     except (pa.ArrowException, OSError, ValueError, OverflowError) as error:
         raise ProtocolViolationError(f"rows of a given table cannot be read: {str(error).splitlines()[0][:200]}") from None
     if batch.nbytes > limits.given_bytes_max:

@@ -62,6 +62,7 @@ from dsdb.protocol.postgres.messages import (
 )
 from dsdb.protocol.postgres.states import STEADY, Phase, ServerSide
 from dsdb.protocol.postgres.transcoding import for_client, from_client
+from dsdb.scheduler import turn
 from dsdb.session.connection import ClientConnection, ClientGoneError
 from dsdb.session.postgres.copying import run_copy
 from dsdb.session.postgres.function_calls import FunctionCalls
@@ -376,7 +377,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
                 if self._outbox_bytes > self._limits.output_bytes:
                     await self.send()
                 elif len(part) >= rows.part_rows:
-                    await trio.lowlevel.checkpoint()
+                    await turn()
         return rows
 
     # The extended protocol.

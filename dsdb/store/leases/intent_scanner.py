@@ -7,6 +7,7 @@ from typing import NoReturn
 
 import trio
 
+from dsdb.scheduler import turn
 from dsdb.storage.engine.port import Family
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import key_after
@@ -63,7 +64,7 @@ class IntentScanner:
                 await trio.sleep(self._context.config.tick_interval_s)
                 continue
             start = self._scan_some(replica, start)
-            await trio.lowlevel.checkpoint()
+            await turn(is_urgent=True)
 
     def _scan_some(self, replica: Replica, start: bytes) -> bytes | None:
         """Note the intents among the next versions.  Return the key to continue from, or None at the end of the range."""

@@ -19,8 +19,8 @@ from itertools import accumulate
 from operator import add
 
 import msgspec
-import trio
 
+from dsdb.scheduler import turn
 from dsdb.storage.columnar.blocks.block import Blocks, SnapshotBlocks
 from dsdb.storage.columnar.scans import measure
 from dsdb.storage.engine.port import EngineSnapshot, Family, Reader
@@ -53,7 +53,7 @@ async def count_bytes(snapshot: EngineSnapshot, span: Span, *, is_over: Callable
     total = 0
     for size in _sizes(snapshot, span):
         total += size
-        await trio.lowlevel.checkpoint()
+        await turn()
         if is_over():
             return None
     return total
@@ -75,12 +75,12 @@ async def find_middle(snapshot: EngineSnapshot, span: Span, *, size_bytes: int, 
     last = max([key for key, _ in weights], default=b"")
     for found in measure.weights(SnapshotBlocks(snapshot), span, step):
         weights += found
-        await trio.lowlevel.checkpoint()
+        await turn()
     last = max([last, *[key for key, _ in weights[-1:]]])
     for some, behind in _delta_weights(snapshot, span, step):
         weights += some
         last = max(last, behind)
-        await trio.lowlevel.checkpoint()
+        await turn()
     weights.sort()
     offsets = list(accumulate([weight for _, weight in weights], initial=0))
     total = offsets[-1]

@@ -25,6 +25,7 @@ from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import KvError, RangeNotFound
 from dsdb.kv.ids import NodeId, RangeId, StoreId
 from dsdb.raft.messages import ReplicaId
+from dsdb.scheduler import turn
 from dsdb.storage.engine.port import EngineSnapshot
 from dsdb.storage.errors import StorageError
 from dsdb.store.concurrency.waiter import Waiter
@@ -213,12 +214,9 @@ class ConsistencyChecker:
     async def _checksum(self, job: _ChecksumTask) -> bytes:
         times = URGENT_TIMES if job.command.is_urgent else 1.0
         checksum = RangeChecksum(job.snapshot, job.replica.keys)
-        clock = self._context.clock
-        began = clock.now()
         for size in checksum.slices():
-            await self._context.pacer.rest(began)
             await self.throttle.wait_for(size, times=times)
-            began = clock.now()
+            await turn(is_long=True)
         return checksum.digest()
 
     def _report(self, replica: Replica, command: ChecksumCommand, digest: bytes, problem: str, *, is_unfinished: bool = False) -> None:

@@ -17,11 +17,11 @@ from functools import partial
 from typing import NoReturn
 
 import msgspec
-import trio
 
 from dsdb.env.beats import sleep_to_beat
 from dsdb.env.disk import DiskThread
 from dsdb.kv.ids import RangeId
+from dsdb.scheduler import turn
 from dsdb.storage.engine.freed_spans import step_end
 from dsdb.storage.engine.port import Family, Freed
 from dsdb.storage.errors import DiskFullError, WriteStallError
@@ -98,15 +98,15 @@ class DiskReclaim:
                 if up_to is not None:
                     self._loop.truncate(replica, up_to)
                     self._loop.turn_now()
-                    await trio.lowlevel.checkpoint()
+                    await turn()
             elif replica.log.measure():
-                await trio.lowlevel.checkpoint()
+                await turn()
             if replica.log.bytes_up_to(replica.log.last_index()) >= self._context.config.log_aged_bytes_min:
                 self._applied[range_id] = replica.machine.applied.index
         self._applied_at = self._context.clock.now()
 
     async def _look(self) -> None:
-        size_bytes, least = self._freed.size_bytes, BUSY_BYTES_MIN if self._context.pacer.is_yielding else IDLE_BYTES_MIN
+        size_bytes, least = self._freed.size_bytes, BUSY_BYTES_MIN if self._context.traffic.is_steady else IDLE_BYTES_MIN
         has_ebbed = (size_bytes - self._saved_bytes) * EBBED_PART <= size_bytes - self._left_bytes
         # A busy or full disk refuses writes for some time.  The next look tries again.
         with suppress(WriteStallError, DiskFullError):
@@ -149,16 +149,15 @@ class DiskReclaim:
 
     async def _compact(self, run: Freed, thread: DiskThread) -> int:
         """Compact a run, and return its freed bytes.  Raises DiskFullError."""
-        context, pacer = self._context, self._context.pacer
+        context = self._context
         rest = run = self._freed.take(run)
-        began = pacer.now()
         try:
             while rest.start < rest.end:
                 end = step_end(rest, context.engine.table_files(run.family), STEP_BYTES)
                 await thread.run(partial(context.engine.compact, run.family, rest.start, end))
                 rest = rest._replace(start=end)
                 self.compactions += 1
-                began = await pacer.rest(began)
+                await turn(is_long=True)
         finally:
             if rest.start < rest.end:
                 self._freed.add([rest])

@@ -3,7 +3,7 @@
     applied ─▶ context.to_fold ─▶ quiet for a while, or many writes ─▶ count versions by block ─▶ choose regions worth folding
       region ─▶ engine snapshot ─▶ worker thread: `fold` fills a write batch ─▶ event loop: replica unchanged? ─▶ write it
                      ▲                                                             └── otherwise drop it, and plan again later
-                     └─────────────── next batch, after the pacer's pause: `fold_share` of the time at most, unless the cluster is idle
+                     └─────────────── next batch, after a pause: `fold_share` of the time at most, unless the cluster is idle
 
 When the garbage collection threshold rises, old versions in blocks are collected in the same way.  Nothing of this is replicated.  Replicas
 differ in what they have folded, and in size, but never in the results of reads (docs/decisions/storage.md).
@@ -27,6 +27,7 @@ import trio
 from dsdb.env.beats import sleep_to_beat
 from dsdb.env.disk import Offload
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId
+from dsdb.scheduler import in_turn
 from dsdb.storage.columnar.blocks.block import SnapshotBlocks
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.folding import maintenance
@@ -332,7 +333,7 @@ class Folding:
 
     async def _sweep(self, replica: Replica, pending: _FoldCandidate, *, at_rest: bool) -> None:
         """Compact the delta of a range after many versions were folded.  They may all belong to a few rows, whose scans step over them."""
-        span, clock, pacer = replica.descriptor.span, self._context.clock, self._context.pacer
+        span, clock = replica.descriptor.span, self._context.clock
         enough, began = self._context.config.fold_sweep_versions, clock.now()
         if at_rest or began >= self._next_sweep_at:
             enough //= SMALL_SWEEP_PART
@@ -342,7 +343,10 @@ class Folding:
             await self.worker.run(lambda: self._context.engine.compact(Family.DELTA, span.start, span.end))
         except DiskFullError:
             return
-        pending.unswept, self._next_sweep_at = 0, began + (clock.now() - began) / max(min(self.share, pacer.share), SHARE_MIN)
+        pending.unswept, self._next_sweep_at = (
+            0,
+            began + (clock.now() - began) / max(min(self.share, self._context.traffic.share), SHARE_MIN),
+        )
         self.sweeps += 1
 
     # ---- Steps ----
@@ -368,13 +372,11 @@ class Folding:
         if resolved < threshold or resolved <= MIN_TIMESTAMP:
             return None
         batch, snapshot, began = context.engine.new_batch(), context.engine.snapshot(), context.clock.now()
-        pacer, share_max, blocks = context.pacer, max(self.share, SHARE_MIN), SnapshotBlocks(snapshot, ColumnCache(CACHE_BYTES))
-        is_paced = pacer.is_yielding
+        blocks = SnapshotBlocks(snapshot, ColumnCache(CACHE_BYTES))
         try:
-            done = await pacer.run(self.worker, lambda: work(blocks, batch, resolved, threshold), share_max=share_max)
+            done = await in_turn(self.worker.run, lambda: work(blocks, batch, resolved, threshold))
         finally:
             snapshot.release()
-        began = pacer.now() if is_paced else began
         if len(batch) and not self._has_room(batch.size_bytes, done.grown_bytes):
             # Go on, because later blocks may free space.
             self._pending[replica.range_id].retry_at = context.clock.now() + ROOM_RETRY_S
@@ -382,7 +384,7 @@ class Folding:
         elif len(batch) and not await self._write(replica, machine, stamp, batch, done.grown_bytes):
             self.dropped += 1
             return None
-        await pacer.rest(began, share_max=share_max)
+        await context.traffic.limit(began, max(self.share, SHARE_MIN))
         return done
 
     def _has_room(self, size_bytes: int, grown_bytes: int) -> bool:

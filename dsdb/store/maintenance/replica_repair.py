@@ -29,6 +29,7 @@ from dsdb.kv.errors import DiskTrouble, KvError, Unavailable
 from dsdb.kv.ids import RangeId, StoreId
 from dsdb.kv.requests import ChangeReplicasRequest
 from dsdb.raft.messages import ReplicaId
+from dsdb.scheduler import turn
 from dsdb.storage.errors import CorruptionError, StorageError, UnknownLayoutError
 from dsdb.store.concurrency.waiter import Waiter
 from dsdb.store.evaluation.evaluate import EvaluationBlocked
@@ -169,12 +170,10 @@ class ReplicaRepair:
 
     async def _find_damage(self, replica: Replica) -> CorruptionError | None:
         """Read all data of a replica from a new engine snapshot, with pauses.  Return the first error."""
-        pacer = self._context.pacer
         try:
             with self._context.snapshot() as snapshot:
-                began = pacer.now()
                 for _ in read_through(snapshot, replica.keys):
-                    began = await pacer.rest(began)
+                    await turn(is_long=True)
         except CorruptionError as error:
             return error
         return None

@@ -19,8 +19,6 @@ Invariants:
 
 from collections.abc import Callable
 
-import trio
-
 from dsdb.env.disk import Offload
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import InvalidRequest, KvError, Unavailable
@@ -36,6 +34,7 @@ from dsdb.kv.merge_requests import (
     ReadFrozenRequest,
 )
 from dsdb.kv.requests import Reply
+from dsdb.scheduler import turn
 from dsdb.storage.engine.port import Family
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.timestamp import MIN_TIMESTAMP
@@ -210,8 +209,8 @@ class RangeMerger:
                     raise KvError(InvalidRequest(f"range {replica.range_id} is too large to be merged"))
                 _check_chunk(replica, chunk)
                 chunks.append(chunk)
-                # The work is not paced, because requests wait while the range is frozen.
-                await trio.lowlevel.checkpoint()
+                # Requests wait while the range is frozen.
+                await turn(is_urgent=True)
         finally:
             snapshot.release()
         return FrozenContents(state.descriptor, state.floor, state.threshold, replica.machine.applied.size_bytes, tuple(chunks))

@@ -6,10 +6,10 @@ Invariants:
 """
 
 import msgspec
-import trio
 
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId
+from dsdb.scheduler import turn
 from dsdb.store.range_changes.merge import CONTENTS_BYTES_MAX
 from dsdb.store.replica.replica import Replica
 from dsdb.store.shared.context import StoreContext
@@ -57,7 +57,7 @@ class ColdRanges:
                 if now - known[1] >= self.rest_s and range_id not in self.held and self._are_voters_live(replica, now):
                     found.append(ColdRange(replica.descriptor, replica.machine.applied.size_bytes))
             if number % LOOKED_AT_ONCE == 0:
-                await trio.lowlevel.checkpoint()
+                await turn()
         self._since = since
         return sorted(found, key=lambda one: one.descriptor.start_key)
 

@@ -18,10 +18,10 @@ import enum
 from collections.abc import Iterable, Iterator
 
 import msgspec
-import trio
 
 from dsdb.env.beats import sleep_to_beat
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId
+from dsdb.scheduler import turn
 from dsdb.storage.engine.port import EngineSnapshot
 from dsdb.storage.errors import StorageError
 from dsdb.storage.keys import Span
@@ -97,7 +97,7 @@ class LoadMonitor:
         while True:
             await sleep_to_beat(LOOK_S)
             for _ in self._steps():
-                await trio.lowlevel.checkpoint()
+                await turn(is_urgent=True)
 
     def use(self, limits: SplitLimits) -> None:
         """Set the split limits, and check the size of all ranges against them."""

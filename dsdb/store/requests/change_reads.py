@@ -11,12 +11,12 @@ from collections.abc import Sequence
 from itertools import chain
 from typing import NamedTuple
 
-import trio
 from msgspec.structs import replace
 
 from dsdb.kv.change_requests import ChangesReply, ChangesRequest
 from dsdb.kv.errors import BelowThreshold, InvalidRequest, KvError
 from dsdb.kv.intent_requests import Pusher
+from dsdb.scheduler import turn
 from dsdb.storage.columnar.rows import FoldedRows
 from dsdb.storage.columnar.scans.changed_versions import PAUSE, changed_versions
 from dsdb.storage.engine.port import EngineSnapshot
@@ -120,7 +120,7 @@ class ChangeReads:
             elif clock.now() > until and (is_next or not found.keys):
                 return found, place
             if not is_version or number % VERSIONS_AT_ONCE == 0:
-                await trio.lowlevel.checkpoint()
+                await turn(is_urgent=True)
         return found, None
 
     async def _add_bases(
@@ -147,7 +147,7 @@ class ChangeReads:
             is_full = size >= self._context.config.scan_read_bytes_max or self._context.clock.now() > until
             if is_full and begin < len(found.keys):
                 return _reply(request.span, complete, _end_of(keys[-1]))
-            await trio.lowlevel.checkpoint()
+            await turn(is_urgent=True)
         return _reply(request.span, complete, place)
 
 

@@ -118,7 +118,7 @@ class ColumnRefresh:
             with scan:
                 began = context.clock.now()
                 for _ in scan.tables(columns, NO_WRITES):
-                    began = await context.pacer.rest(began, share_max=REFRESH_SHARE)
+                    began = await context.traffic.limit(began, REFRESH_SHARE)
                 self.spans += 1
         except (IntentsFoundError, KvError):
             # A transaction writes there, or the span is unreadable, which the store notes itself.

@@ -40,6 +40,7 @@ from dsdb.kv.intent_requests import (
     TxnStatus,
 )
 from dsdb.kv.requests import BumpReply, Reply
+from dsdb.scheduler import turn
 from dsdb.storage import mvcc
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MIN_TIMESTAMP
@@ -126,7 +127,7 @@ class IntentRequestServer:
             else:
                 begin += len(writes.keys)
                 if begin < len(request.keys):
-                    await trio.lowlevel.checkpoint()
+                    await turn(is_urgent=True)
                 continue
             until = until or self._clearer.deadline()
             await self._clearer.clear(replica, met, pusher_of(request.meta), until)
@@ -290,13 +291,13 @@ class IntentRequestServer:
             return await self._clearer.begin_resolving(replica, (ResolveItem(request.attempt, tuple(keys), request.commit_ts),))
 
         # A request that meets one of the intents resolves it itself, so it does not wait for the pauses here.
-        pacer, until = self._context.pacer, self._context.clock.now() + SPANS_S
+        traffic, until = self._context.traffic, self._context.clock.now() + SPANS_S
         for span in request.spans:
             replica.require_span(span)
             while blocks := replica.machine.provisional.own_in(span, request.attempt)[:BLOCKS_AT_ONCE]:
                 if self._context.clock.now() > until:
                     return SpansReply(request.spans)
-                named = [block for block in blocks if block.is_exclusive] or blocks[: 1 if pacer.is_yielding else MERGED_AT_ONCE]
+                named = [block for block in blocks if block.is_exclusive] or blocks[: 1 if traffic.is_steady else MERGED_AT_ONCE]
                 item = ResolveItem(request.attempt, tuple(sorted({block.first_key for block in named})), request.commit_ts)
                 with trio.move_on_after(SPANS_S) as computing:
                     await self._clearer.compute_merge(replica, item)
@@ -304,11 +305,12 @@ class IntentRequestServer:
                 if not computing.cancelled_caught:
                     await self._clearer.resolve(replica, (item,), only_existing=True)
                     replica.require_lease()
-        began = pacer.now()
+        await turn(is_urgent=True)  # the step for which it may have to rest begins here
+        replica.require_lease()
         left, _ = await self._over_spans(replica, request.spans, request.attempt, act)
         if left:
             with trio.move_on_after(SPANS_S / 2):
-                await pacer.rest(began)
+                await turn(is_long=True)
         return SpansReply(left)
 
     # ---- Block intents ----
@@ -375,7 +377,7 @@ class IntentRequestServer:
                 if rows_done >= SPANS_ROWS_MAX or clock.now() > until:
                     rest.append(span)
                     break
-                await trio.lowlevel.checkpoint()
+                await turn(is_urgent=True)
             else:
                 rest.append(span)
             for begin in range(0, len(keys), SLICE_KEYS):

@@ -2,12 +2,8 @@
 
 from contextlib import suppress
 
-from dsdb.kv.requests import (
-    ClearSpanRequest,
-    CollectGarbageReply,
-    CollectGarbageRequest,
-    Reply,
-)
+from dsdb.kv.requests import ClearSpanRequest, CollectGarbageReply, CollectGarbageRequest, Reply
+from dsdb.scheduler import turn
 from dsdb.storage.columnar.scans import measure
 from dsdb.storage.engine.port import Family
 from dsdb.storage.errors import CorruptionError
@@ -57,7 +53,7 @@ class Removals:
 
     async def collect_garbage(self, replica: Replica, request: CollectGarbageRequest) -> Reply:
         """Collect in steps: one command examines only as many versions as fit without a long pause."""
-        removed, began = 0, self._context.pacer.now()
+        removed = 0
         start: bytes | None = replica.descriptor.start_key
         while start is not None:
             replica.require_lease()
@@ -71,7 +67,8 @@ class Removals:
             removed += reply.removed
             if request.is_one_step:
                 break
-            start, began = end, await self._context.pacer.rest(began)
+            start = end
+            await turn(is_long=True)
         return CollectGarbageReply(replica.machine.state.threshold, removed)
 
     async def _collect_span(self, replica: Replica, span: Span, threshold: Timestamp) -> Reply:

@@ -44,6 +44,7 @@ from dsdb.kv.requests import (
     VouchReply,
     VouchRequest,
 )
+from dsdb.scheduler import turn
 from dsdb.storage.errors import StorageError
 from dsdb.storage.keys import Span
 from dsdb.storage.mvcc import Intent, IntentsFoundError
@@ -307,7 +308,7 @@ class RequestServer:
                         for found in rows.changes(rest[0], request.low_of(-len(rest)), view):
                             if found is not None:
                                 raise KvError(Conflict(*found))
-                            await trio.lowlevel.checkpoint()
+                            await turn(is_urgent=True)
                         del rest[0]
             except IntentsFoundError as error:
                 met = error.intents
@@ -444,7 +445,7 @@ class RequestServer:
         for begin in range(0, len(keys), evaluate.SLICE_KEYS):
             end = begin + evaluate.SLICE_KEYS
             lookup = evaluate.look_up(replica, keys[begin:end], writes[begin:end], lookup)
-            await trio.lowlevel.checkpoint()
+            await turn(is_urgent=True)
         return lookup
 
     async def _find_changes(
@@ -470,10 +471,10 @@ class RequestServer:
                     if found is not None:
                         return lookup
                     if step:
-                        await trio.lowlevel.checkpoint()
+                        await turn(is_urgent=True)
                         evaluate.require_current(replica, lookup)
                 if number % READS_AT_ONCE == 0:
-                    await trio.lowlevel.checkpoint()
+                    await turn(is_urgent=True)
                     evaluate.require_current(replica, lookup)
         except IntentsFoundError as error:
             met = error.intents

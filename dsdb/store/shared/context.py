@@ -89,7 +89,7 @@ class StoreContext:
     ) -> None:
         self.engine = engine
         self.cluster_format = ClusterFormat(engine)
-        self.tasks, self.pacer = tasks, tasks.pacer
+        self.tasks, self.traffic = tasks, tasks.traffic
         self.store_id = store_id
         self.config = config
         self.clock = clock
@@ -104,7 +104,7 @@ class StoreContext:
         """Requests that wait until a log index is applied here."""
         self.disk_health = DiskHealth(clock, engine)
         """Whether this store's disk, and those of other stores, accept writes."""
-        self.merges_ahead = MergesAhead(engine, config, self.pacer, self.disk_health.has_room)
+        self.merges_ahead = MergesAhead(engine, config, self.traffic, self.disk_health.has_room)
         self.stopping_peers: set[StoreId] = set()
         """Other stores whose nodes are about to end, by their last frames."""
         self.to_report: set[RangeId] = set()

@@ -1,7 +1,7 @@
 """Computes the merge of a committed block intent in a worker thread, so that the Raft loop only has to write the result.
 
-    leaseholder: `begin` ─▶ paced work ─▶ it proposes the ResolveCommand ─▶ applied: `take`       other commands are applied meanwhile
-    follower: meets the ResolveCommand ─▶ `begin` ─▶ paced work ─▶ `take`                         its later commands wait
+    leaseholder: `begin` ─▶ the thread ─▶ it proposes the ResolveCommand ─▶ applied: `take`       other commands are applied meanwhile
+    follower: meets the ResolveCommand ─▶ `begin` ─▶ the thread ─▶ `take`                         its later commands wait
 
 This is used beside small statements, which a merge in the Raft loop would delay.  Nothing of it is replicated or stored.
 
@@ -20,9 +20,10 @@ from weakref import WeakKeyDictionary
 import trio
 
 from dsdb.env.disk import Offload
-from dsdb.env.pacer import Pacer
+from dsdb.env.traffic import Traffic
 from dsdb.kv.ids import RangeId
 from dsdb.kv.intent_requests import ResolveItem
+from dsdb.scheduler import in_turn
 from dsdb.storage.engine.port import Engine
 from dsdb.storage.errors import StorageError
 from dsdb.store.state.block_merging import BlockMerging, to_merge
@@ -58,11 +59,11 @@ def _inputs(machine: StateMachine, items: Sequence[ResolveItem]) -> object:
 class MergesAhead:
     """One for each store."""
 
-    def __init__(self, engine: Engine, config: StoreConfig, pacer: Pacer, has_room: Callable[[int], bool]) -> None:
+    def __init__(self, engine: Engine, config: StoreConfig, traffic: Traffic, has_room: Callable[[int], bool]) -> None:
         self._has_room = has_room
         self._engine = engine
         self._config = config
-        self._pacer = pacer
+        self._traffic = traffic
         self._merges: WeakKeyDictionary[StateMachine, _Merge] = WeakKeyDictionary()
         """The latest merge of each replica, until it is taken."""
         self._send, self._receive = trio.open_memory_channel[_Merge](math.inf)
@@ -76,7 +77,7 @@ class MergesAhead:
         The engine must hold everything that the replica has applied.
         """
         # The steps for several block intents read what earlier steps have written.
-        if not self._pacer.is_yielding or len(to_merge(machine.provisional, items)) != 1:
+        if not self._traffic.is_steady or len(to_merge(machine.provisional, items)) != 1:
             return None
         merge = self._merges.get(machine)
         if merge is None:
@@ -106,7 +107,7 @@ class MergesAhead:
             while True:
                 merge = await self._receive.receive()
                 try:
-                    await self._pacer.run(worker, merge.merging.compute)
+                    await in_turn(worker.run, merge.merging.compute)
                     merge.is_computed = True
                 except StorageError:
                     pass  # as in `begin`

@@ -45,7 +45,7 @@ from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.replica.replica import Replica, StagedSnapshot
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.shared.messages import SnapshotHeader, TransportError
-from dsdb.store.snapshots.throttle import Throttle, rest_in_snapshot
+from dsdb.store.snapshots.throttle import Throttle, turn_in_snapshot
 from dsdb.store.state.chunks import end_of, new_stream_checksum, put_chunk
 from dsdb.store.state.merging import is_absorbed
 from dsdb.store.state.state_machine import StateMachine
@@ -232,13 +232,12 @@ class SnapshotReceiver:
             end = end_of(chunk)
             if end is not None:
                 continue
-            began = self._context.clock.now()
             batch = self._context.engine.new_batch()
             batch.put(META, staging_key(range_id, number), bytes(chunk))
             await self._write(batch)
             whole.update(chunk)
             number += 1
-            await rest_in_snapshot(self._context.pacer, header, began)
+            await turn_in_snapshot(header)
         if received != header.part_chunks or header.is_last != (end is not None):
             raise TransportError(f"received {received} of {header.part_chunks} chunks of range {range_id}")
         if end is not None and end != (number, whole.digest()):
@@ -376,9 +375,8 @@ class SnapshotReceiver:
         incoming = replica.incoming
         assert incoming is not None, replica.range_id
         for number in range(incoming.chunks):
-            began = context.clock.now()
             await self._write(self._staged_batch(replica, number), replica)
-            await rest_in_snapshot(context.pacer, incoming.header, began)
+            await turn_in_snapshot(incoming.header)
         batch = context.engine.new_batch()
         put_end(batch, replica.keys, replica.range_id)
         await self._write(batch, replica)

@@ -18,12 +18,9 @@ from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.replica.replica import Replica
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.shared.messages import ReplicaNotice, SnapshotHeader, StoreFrame, Transport, TransportError
-from dsdb.store.snapshots.throttle import Throttle, rest_in_snapshot
+from dsdb.store.snapshots.throttle import Throttle, turn_in_snapshot
 from dsdb.store.state.chunks import range_chunks
-from dsdb.store.state.stored_state import (
-    read_applied,
-    read_replicated,
-)
+from dsdb.store.state.stored_state import read_applied, read_replicated
 
 log = logging.getLogger("dsdb.store")
 
@@ -186,16 +183,13 @@ class SnapshotSender:
             log.info("range %d: sending a Raft snapshot at %d to replica %d on store %d", replica.range_id, applied.index, to, store)
             first, size = 0, 0
             part: list[bytes] = []
-            pacer = self._context.pacer
-            began = pacer.now()
             for chunk in range_chunks(snapshot, replica.keys, state.descriptor.span, self._context.config.snapshot_chunk_bytes):
-                await rest_in_snapshot(pacer, header, began)
+                await turn_in_snapshot(header)
                 if size >= self._context.config.snapshot_part_bytes:
                     await self._send_part(replica, store, _part_of(header, first, part, is_last=False), part)
                     first, size, part = first + len(part), 0, []
                 part.append(chunk)
                 size += len(chunk)
-                began = pacer.now()
             await self._send_part(replica, store, _part_of(header, first, part, is_last=True), part)
             return applied.index
         finally:

@@ -8,8 +8,8 @@ Invariants:
 import trio
 
 from dsdb.env.clock import Clock
-from dsdb.env.pacer import Pacer
 from dsdb.kv.descriptor import ReplicaKind
+from dsdb.scheduler import turn
 from dsdb.store.shared.messages import SnapshotHeader
 
 BURST_S = 0.1
@@ -39,10 +39,8 @@ class Throttle:
             await trio.lowlevel.checkpoint()
 
 
-async def rest_in_snapshot(pacer: Pacer, header: SnapshotHeader, began: float) -> None:
-    """Pause after a chunk of a Raft snapshot, unless it goes to a voter: the range's writes may be waiting for that one."""
+async def turn_in_snapshot(header: SnapshotHeader) -> None:
+    """Let other work run after a chunk of a Raft snapshot.  One for a voter is urgent: the range's writes may be waiting for it."""
     member = header.descriptor.replica(header.to)
-    if member is not None and member.kind is ReplicaKind.LEARNER:
-        await pacer.rest(began)
-    else:
-        await trio.lowlevel.checkpoint()
+    is_learner = member is not None and member.kind is ReplicaKind.LEARNER
+    await turn(is_long=is_learner, is_urgent=not is_learner)

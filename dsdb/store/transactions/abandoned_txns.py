@@ -112,7 +112,7 @@ class AbandonedTxns:
             if blocks.oldest() is block:
                 break
             settled += 1
-            if self._context.pacer.is_yielding:
+            if self._context.traffic.is_steady:
                 break  # a paced clean-up may be at work, and the next pass goes on
         return settled
 

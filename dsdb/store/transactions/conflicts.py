@@ -21,6 +21,7 @@ from dsdb.kv.errors import AmbiguousResult, IntentInTheWay, KvError, LockNotAvai
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.intent_requests import Pusher, ResolveItem, ResolveReply, TxnMeta, TxnStatus
 from dsdb.kv.requests import Reply
+from dsdb.scheduler import turn
 from dsdb.storage.keys import Span
 from dsdb.storage.mvcc import Intent
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
@@ -62,7 +63,7 @@ async def evaluate_in_steps(replica: Replica, span: Span, steps: Generator[None,
     try:
         while True:
             next(steps)
-            await trio.lowlevel.checkpoint()
+            await turn(is_urgent=True)
     except StopIteration as end:
         decided: IntentCommand | R = end.value
     except BaseException:
@@ -215,7 +216,7 @@ class IntentClearer:
         only_existing: leave out keys whose intents are already resolved.
         """
         waiters: list[Waiter[Reply]] = []
-        for item in merge_items(replica.machine.provisional, items, 1 if self._context.pacer.is_yielding else MERGED_AT_ONCE):
+        for item in merge_items(replica.machine.provisional, items, 1 if self._context.traffic.is_steady else MERGED_AT_ONCE):
             # No other command of the range is applied during a merge, so each command has few block intents, and follows the one before.
             merged = await evaluate_latched(replica, item.keys, partial(intents.resolve, replica, (item,), only_existing=True))
             if isinstance(merged, Waiter):

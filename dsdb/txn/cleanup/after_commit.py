@@ -118,7 +118,7 @@ class TxnCleaner:
         """peers: for asking other gateways to hurry."""
         self._peers = peers
         self._tasks = tasks or BackgroundTasks()
-        self.pacer = self._tasks.pacer
+        self.traffic = self._tasks.traffic
         self._router = router
         self._oracle = oracle
         self._counters = counters

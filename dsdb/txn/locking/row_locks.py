@@ -51,6 +51,7 @@ from dsdb.kv.lock_requests import (
 from dsdb.kv.requests import Reply, Request
 from dsdb.oracle import OracleClient
 from dsdb.ranges import CachedRange, Router
+from dsdb.scheduler import turn
 from dsdb.sql.ports.transactions import DeadlockError, RowLockedError
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.txn.range_reads import LocalRanges
@@ -369,7 +370,7 @@ class TxnLocks(msgspec.Struct, eq=False):
             done, newest = done + count + reply.further, max(newest, reply.newest)
             if ts == self.final_ts and newest > ts:
                 return None
-            await trio.lowlevel.checkpoint()
+            await turn()
         return newest
 
     async def _lock_first(

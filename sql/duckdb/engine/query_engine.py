@@ -32,6 +32,7 @@ import outcome
 import pyarrow as pa
 import trio
 
+from dsdb.scheduler import charged, turn
 from dsdb.sql.duckdb.engine.call_steps import Split, Splits
 from dsdb.sql.duckdb.engine.engine_errors import EngineFaultError, sql_error, streamed_error
 from dsdb.sql.duckdb.engine.python_functions import EngineFunctions, with_uuids, without_uuids
@@ -177,6 +178,7 @@ class QueryEngine:
         if not is_bounded and sum(table.nbytes for table in inputs.values()) > self._limits.exchange_bytes_max:
             raise OutOfMemoryError("the query gathers more rows at its gateway than fit the memory allowed for them", hint=MORE_MEMORY)
         functions = functions_in(sql) if functions is None else functions
+        await turn()  # before it takes a connection or workers, which short queries need too
         if not functions:
             return await self._run(sql, inputs, None)
         for function in functions:
@@ -236,7 +238,7 @@ class QueryEngine:
         number = -1
         try:
             number = database.functions.prepare(sql)
-            return await self._on_thread(connection, select, stop)
+            return await self._on_thread(connection, charged(select), stop)
         finally:
             database.functions.end(number)
             database.give_back(connection, is_busy=connection in self._abandoned)

@@ -7,8 +7,8 @@ from typing import TypeAlias
 
 import msgspec
 import pyarrow as pa
-import trio
 
+from dsdb.scheduler import turn
 from dsdb.sql.duckdb.engine.spool import SpoolPart
 from dsdb.sql.execute.engine_queries.query_inputs import ChangeInputs
 from dsdb.sql.execute.engine_queries.select import QueryRun
@@ -140,5 +140,5 @@ async def row_parts(found: pa.Table, columns: Sequence[ResultColumn]) -> AsyncGe
             for at in range(begin, min(begin + PART_ROWS_MAX, batch.num_rows), SLICE_ROWS_MAX):
                 size = min(SLICE_ROWS_MAX, begin + PART_ROWS_MAX - at)
                 part += rows_of_batch(batch.slice(at, size), columns)
-                await trio.lowlevel.checkpoint()
+                await turn()
             yield part

@@ -19,6 +19,7 @@ from typing import TypeAlias
 
 import trio
 
+from dsdb.scheduler import turn
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.writes.bound_write import write_of
 from dsdb.sql.errors import SqlError
@@ -76,7 +77,7 @@ class PointRuns:
         txn, done, count = execution.txn, 0, 0
         writing = self._compiled.beginning()(begin_run(execution))
         while done < len(runs):
-            await trio.lowlevel.checkpoint()
+            await turn()
             mark, execution.queue = txn.savepoint(), None
             try:
                 evaluated, changed = await self._take_steps(runs[done:], stored, writing)

@@ -17,8 +17,8 @@ from itertools import compress
 
 import pyarrow as pa
 import pyarrow.compute as pc
-import trio
 
+from dsdb.scheduler import turn
 from dsdb.sql.catalog.descriptors import IndexState
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.writes.block_ingest import BlockIngest
@@ -98,7 +98,7 @@ class TableChanges:
             self._allow_replacing()
         for index in self._indexes:
             await index.write(olds, news)
-            await trio.lowlevel.checkpoint()
+            await turn()
 
     def _allow_replacing(self) -> None:
         """Let the blocks replace rows of the transaction's earlier blocks, as after DELETE and INSERT of the same keys.
@@ -163,7 +163,7 @@ async def _write_singles(index: IndexEntries, execution: Execution, reads_first:
         is_deleted, is_inserted = (part.actions == RowAction.DELETE).tolist(), (part.actions == RowAction.INSERT).tolist()
         writes = zip(part.keys, [None if deletes else value for deletes, value in zip(is_deleted, values)])
         await write_keys(writes, () if is_checked else set(compress(part.keys, is_inserted)), execution)
-        await trio.lowlevel.checkpoint()
+        await turn()
     await execution.flush()
 
 
@@ -173,7 +173,7 @@ async def write_keys(writes: Iterator[tuple[bytes, bytes | None]], new: Containe
     while txn.write(writes, new):
         if txn.is_full:
             await execution.flush()
-        await trio.lowlevel.checkpoint()
+        await turn()
     if txn.is_full:
         await execution.flush()
 

@@ -11,8 +11,8 @@ from typing import Any
 
 import pyarrow as pa
 import pyarrow.compute as pc
-import trio
 
+from dsdb.scheduler import turn
 from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import DatatypeMismatchError, InvalidDataError, SqlError
@@ -167,5 +167,5 @@ class BatchConverter:
         arrays = []
         for converter, array in zip(self.columns, batch.columns):
             arrays.append(read_by_clock(now, converter.zone, converter.convert, array, first_row))
-            await trio.lowlevel.checkpoint()
+            await turn()
         return pa.RecordBatch.from_arrays(arrays, schema=self.schema) if arrays else batch.select([])

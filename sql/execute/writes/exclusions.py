@@ -18,8 +18,7 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
 from operator import itemgetter
 
-import trio
-
+from dsdb.scheduler import turn
 from dsdb.sql.bind.writes.target_table import WriteTarget, bind_index
 from dsdb.sql.execute.writes.source_rows import SEARCHES_MAX
 from dsdb.sql.ports.transactions import LockStrength, RowWait, SpanScan, Transaction
@@ -136,7 +135,7 @@ async def _lock_claims(rule: ExclusionRule, claims: Sequence[Claim], execution: 
         for key, strength in rule.locks(claim):
             strengths[key] = max(strength, strengths.get(key, strength))
         if not number % ROWS_AT_ONCE:
-            await trio.lowlevel.checkpoint()
+            await turn()
     await _lock(strengths, execution)
     if _reads_the_past(execution):
         # Moving on needs a refresh of all earlier reads, so first look whether there is anything to see.
@@ -172,7 +171,7 @@ class ExclusionArbiter:
             if (claim := self._rule.claim(row)) is not None:
                 self._claims[at] = claim
             if at % FEW_ROWS_MAX == FEW_ROWS_MAX - 1:
-                await trio.lowlevel.checkpoint()
+                await turn()
         await self._search(txn, execution)
         if _waits(execution) and (left := [claim for at, claim in self._claims.items() if at not in self._refused]):
             if len(left) > FEW_ROWS_MAX:
@@ -191,7 +190,7 @@ class ExclusionArbiter:
             self._refused.update([some[at] for at in found])
             if found and not execution.is_weak:
                 await txn.get(sorted({each.existing_key for each in found.values()}))
-            await trio.lowlevel.checkpoint()
+            await turn()
 
     def refuses(self, at: int) -> bool:
         """Tell whether the row at a position conflicts with a stored row, or with one that was taken."""

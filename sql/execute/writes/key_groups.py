@@ -17,8 +17,8 @@ import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
 import pyarrow.compute as pc
-import trio
 
+from dsdb.scheduler import turn
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.writes.ordered_rows import PIECE_ROWS
 from dsdb.sql.execute.writes.sorted_runs import Runs, Span
@@ -116,7 +116,7 @@ async def keys_in_pieces(table: TableRows, key: pa.RecordBatch) -> list[bytes]:
     keys: list[bytes] = []
     for begin in range(0, key.num_rows, PIECE_ROWS):
         keys += table.keys_of(key.slice(begin, PIECE_ROWS).columns)
-        await trio.lowlevel.checkpoint()
+        await turn()
     return keys
 
 

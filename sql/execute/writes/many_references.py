@@ -13,8 +13,8 @@ from contextlib import aclosing
 
 import numpy as np
 import pyarrow as pa
-import trio
 
+from dsdb.scheduler import turn
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.writes.referring_rows import referring_rows
 from dsdb.sql.ports.stages import LeafStage
@@ -101,7 +101,7 @@ class RemovedJoin:
         for batch in () if joined is None else joined.to_batches(max_chunksize=bulk_limits.BLOCK_ROWS_MAX):
             keys = self._child.keys_of(batch.columns) + ends
             ends = [min(keys), max(keys)] if keys else []
-            await trio.lowlevel.checkpoint()
+            await turn()
         return Span(ends[0], key_after(ends[1])) if ends else None
 
     async def _index_span(self) -> tuple[TableRows, Span | None]:

@@ -25,8 +25,8 @@ import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
 import pyarrow.compute as pc
-import trio
 
+from dsdb.scheduler import turn
 from dsdb.sql.duckdb.engine.spool import SpoolPart
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.operators.engine_runs import row_parts
@@ -87,7 +87,7 @@ async def stored_rows(
                 places = np.fromiter(map(place_of.get, scanned, repeat(-1)), np.int64, len(scanned))
                 if (is_wanted := places >= 0).any():
                     yield StoredRows(places[is_wanted], rows.filter(is_wanted))
-                await trio.lowlevel.checkpoint()
+                await turn()
 
 
 async def _has_more_rows(table: TableRows, span: Span, count: int, runner: StageRunner, txn: Transaction) -> bool:

@@ -19,8 +19,7 @@ from operator import ior, itemgetter
 from typing import TypeAlias
 from weakref import WeakKeyDictionary
 
-import trio
-
+from dsdb.scheduler import turn
 from dsdb.sql.catalog.policies import INSERT, UPDATE
 from dsdb.sql.errors import CardinalityViolationError, FeatureNotSupportedError
 from dsdb.sql.execute.operators.matching_rows import lock_ahead
@@ -116,7 +115,7 @@ class OnConflict:
         updated: set[bytes] = set()
         for number, (row, own_keys) in enumerate(zip(rows, keys)):
             if number % SLICE_ROWS_MAX == SLICE_ROWS_MAX - 1:
-                await trio.lowlevel.checkpoint()
+                await turn()
             owner = next(filter(None, map(owners.get, own_keys)), None)
             if owner is None:
                 owner = self._target.rows.key(row)
@@ -170,7 +169,7 @@ class OnConflict:
                 for arbiter in arbiters:
                     arbiter.take(number)
             if number % ROWS_AT_ONCE == ROWS_AT_ONCE - 1:
-                await trio.lowlevel.checkpoint()
+                await turn()
         return [rows[at] for at in kept], [keys[at] for at in kept]
 
     async def _existing(self, keys: Sequence[Mapping[bytes, IndexEntries]], execution: Execution) -> _Existing:

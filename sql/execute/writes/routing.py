@@ -23,8 +23,8 @@ from typing import Any, Generic, Protocol, TypeVar
 import msgspec
 import numpy as np
 import pyarrow as pa
-import trio
 
+from dsdb.scheduler import turn
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.writes.bound_write import Action, SequenceDefault, Write
 from dsdb.sql.bind.writes.leaf_writes import bind_leaf_write, row_id_of
@@ -139,7 +139,7 @@ async def descended(tree: PartitionTree, operands: Sequence[pa.Array], goal: int
     found: list[Numbers] = []
     for begin in range(0, len(operands[0]), ROUTED_ROWS):
         found.append(tree.descend_all([array[begin : begin + ROUTED_ROWS] for array in operands], goal))
-        await trio.lowlevel.checkpoint()
+        await turn()
     return np.concatenate(found)
 
 
@@ -279,5 +279,5 @@ class Route(ColumnStep):
             for some in slices(range(batch.num_rows), len(layouts)):
                 both = list(datum_rows(layouts, batch[some.start : some.stop]))
                 await self._routed([row[:width] for row in both] if has_olds else (), [row[-width:] for row in both], writing)
-                await trio.lowlevel.checkpoint()
+                await turn()
             await writing.store()

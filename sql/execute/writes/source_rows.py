@@ -18,8 +18,8 @@ from contextlib import aclosing, closing
 from typing import TypeAlias
 
 import pyarrow as pa
-import trio
 
+from dsdb.scheduler import turn
 from dsdb.sql.catalog.policies import INSERT
 from dsdb.sql.errors import NumericOutOfRangeError
 from dsdb.sql.execute.operators import bulk_limits
@@ -157,7 +157,7 @@ class SourceRows:
         else:
             for batch in found.select(rows.key_positions).to_batches(max_chunksize=CHECKED_KEYS_MAX):
                 yield rows.keys_of(batch.filter(batch.column(0).is_valid()).columns)
-                await trio.lowlevel.checkpoint()
+                await turn()
 
 
 async def lock_in_order(parts: AsyncGenerator[list[bytes], None], strength: LockStrength, execution: Execution) -> None:

@@ -8,8 +8,7 @@ Invariants:
 
 from collections.abc import Callable, Iterable
 
-import trio
-
+from dsdb.scheduler import turn
 from dsdb.sql.bind.context.session import current_database
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import NoActiveTransactionError, UndefinedObjectError, WrongObjectTypeError
@@ -53,7 +52,7 @@ async def run_deferred(deferred: DeferredQueue, execution: Execution, *, is_comm
     waits: Callable[[Constraint], bool] = (lambda _: False) if is_commit else execution.session.defers
     while events := deferred.take(waits, execution.txn):
         await _run(events, execution)
-        await trio.lowlevel.checkpoint()
+        await turn()
     await check_deferred_exclusions(deferred.keys, execution, waits)
     await check_deferred_keys(deferred.keys, execution, waits)
 
@@ -62,7 +61,7 @@ async def _run(events: Iterable[Event], execution: Execution) -> None:
     for number, event in enumerate(events, start=1):
         await event[0].handle(event[1:], execution)
         if not number % PAUSE_EVENTS:
-            await trio.lowlevel.checkpoint()
+            await turn()
 
 
 class SetConstraintsPlan:

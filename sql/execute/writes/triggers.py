@@ -12,8 +12,8 @@ Not here: storing the rows between the triggers (`dsdb.sql.execute.writes.writin
 from collections.abc import Awaitable, Callable, Sequence
 
 import msgspec
-import trio
 
+from dsdb.scheduler import turn
 from dsdb.sql.bind.context.session import names_of
 from dsdb.sql.bind.scalars.routines.search_configurations import configuration_in
 from dsdb.sql.bind.writes.triggers import BoundTrigger, BoundTriggers, call_of_trigger
@@ -202,7 +202,7 @@ class TableTriggers:
             shown: list[Row] = []
             for part in slices(rows, len(columns)):
                 shown += part if self.visible is None else map(self.visible, part)
-                await trio.lowlevel.checkpoint()
+                await turn()
             found = await table_of(Result("", columns=tuple(columns), rows=shown), execution)
             transition.tables[is_new] = GivenTable(
                 number=0, name="", is_transition=True, columns=tuple([(each.name, each.type) for each in columns]), table=found

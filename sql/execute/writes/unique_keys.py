@@ -18,8 +18,7 @@ from itertools import compress
 from operator import eq
 from typing import NoReturn
 
-import trio
-
+from dsdb.scheduler import turn
 from dsdb.sql.errors import UniqueViolationError
 from dsdb.sql.ports.transactions import SpanScan, Transaction
 from dsdb.sql.session.context.execution import Execution
@@ -99,7 +98,7 @@ async def all_duplicates(index: TableRows, txn: Transaction, *, limit: float = m
                 found.setdefault(span, entry)
         last = starts[-1]
         rest = Span(key_after(scanned[-1][0]), rest.end)
-        await trio.lowlevel.checkpoint()
+        await turn()
     return list(found.values())
 
 

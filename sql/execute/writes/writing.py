@@ -26,8 +26,8 @@ from typing import TypeAlias
 import msgspec
 import numpy as np
 import pyarrow as pa
-import trio
 
+from dsdb.scheduler import turn
 from dsdb.sql.duckdb.engine.spool import Spool, SpoolPart
 from dsdb.sql.errors import SqlError, TriggeredChangeError
 from dsdb.sql.execute.operators.pipeline import Compiler
@@ -209,7 +209,7 @@ class Writing(msgspec.Struct, eq=False):
         read: list[bytes] = []
         for number, (key, (index, _, inserted)) in enumerate(claimed.items(), 1):
             if not number % SLICE_ROWS_MAX:
-                await trio.lowlevel.checkpoint()
+                await turn()
             if key in freed or (index in known and inserted is not None):
                 continue
             if inserted is None or key in txn.buffered_writes or (is_read and not writer.is_new(index, inserted, txn)):

@@ -12,8 +12,8 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import TypeVar
 
 import msgspec
-import trio
 
+from dsdb.scheduler import turn
 from dsdb.sql.catalog.cluster_settings import CLUSTER_SETTINGS
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.jobs.migrations import migration_state_of, migration_statuses, unfollowed_tables
@@ -173,7 +173,7 @@ async def _range_rows(execution: Execution, row_of: Callable[[RangeInfo, str | N
         end_key, end = info.end_key, bound_text(info.end_key, viewer)
         rows.append(row_of(info, *names.only_one(Span(info.start_key, info.end_key)), start, end))
         if number % PAUSE_ROWS == 0:
-            await trio.lowlevel.checkpoint()
+            await turn()
     return rows
 
 

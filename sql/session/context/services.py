@@ -25,7 +25,6 @@ from dsdb.sql.ports.publishers import Publishers
 from dsdb.sql.ports.transactions import StageRunner, Transaction
 from dsdb.sql.resources.memory_budget import MemoryBudget
 from dsdb.sql.resources.sized_cache import SizedCache
-from dsdb.sql.resources.slices import WorkPacer
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema
 from dsdb.sql.sequences.client import IssuerRoute, Sequences
 from dsdb.sql.session.context.catalog_cache import CatalogCache
@@ -70,7 +69,6 @@ class Services:
     statistics: StatisticsSource
     growth: GrowthWatch
     sequence_route: InitVar[IssuerRoute]
-    pacer: WorkPacer
     run_job: Callable[[SessionState, ParsedStatement, TransactionJob], Awaitable[Result]]
     """`StatementExecutor.run_job`."""
     compile_call: CallCompiler

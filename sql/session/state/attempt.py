@@ -13,8 +13,8 @@ from contextlib import AbstractContextManager, ExitStack
 from typing import Any
 
 import msgspec
-import trio
 
+from dsdb.scheduler import turn
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.functions.call_record import CallRecord
@@ -40,7 +40,7 @@ class Pace(msgspec.Struct, eq=False, kw_only=True):
     async def pause(self) -> None:
         """Let other tasks run."""
         self.work = 0
-        await trio.lowlevel.checkpoint()
+        await turn()
 
 
 class OutOfStepError(Exception):

@@ -25,6 +25,7 @@ import pyarrow as pa
 import trio
 from msgspec.structs import replace
 
+from dsdb.scheduler import turn
 from dsdb.sql.catalog.compatibility import can_repeat
 from dsdb.sql.catalog.draft import OutdatedTableError
 from dsdb.sql.errors import SqlError
@@ -150,7 +151,7 @@ class Replayer:
                     if not await self._repeat_statement(session, transaction, step):
                         transaction.differing = step.statement.text
                         return False
-                    await trio.lowlevel.checkpoint()
+                    await turn()
                 else:
                     _repeat_mark(step, transaction, marks)
         transaction.savepoints = [replace(savepoint, mark=mark) for savepoint, mark in zip(transaction.savepoints, marks, strict=True)]
@@ -270,7 +271,7 @@ async def _has_same_rows(batches: AsyncIterator[pa.RecordBatch], outcome: Outcom
             while part := list(islice(found, SLICE_ROWS_MAX)):
                 if not _are_equal(part, list(islice(expected, len(part)))):
                     return False
-                await trio.lowlevel.checkpoint()
+                await turn()
     except SqlError as error:
         return not left and failure_of(error) == outcome.failure
     return not left and outcome.failure is None

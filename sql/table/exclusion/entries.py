@@ -4,8 +4,8 @@ from collections.abc import AsyncGenerator, Collection, Sequence
 
 import numpy as np
 import pyarrow as pa
-import trio
 
+from dsdb.scheduler import turn
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
 from dsdb.sql.resources.slices import SLICE_ROWS_MAX
 from dsdb.sql.table.column_changes import datum_rows
@@ -50,7 +50,7 @@ class ExclusionEntries(InvertedEntries):
                 made += (own := self._beginnings(row))
                 counts.append(len(own))
                 if not len(counts) % PAUSE_ROWS:
-                    await trio.lowlevel.checkpoint()
+                    await turn()
             if made and (len(made) >= BATCH_ENTRIES // 8 or first + len(counts) == rows.num_rows):
                 owners = pa.array(np.repeat(np.arange(first, first + len(counts)), counts))
                 columns = [datums_to_arrow(layout, list(values)) for layout, values in zip(self.rows.layout.columns, zip(*made))]

@@ -13,8 +13,7 @@ from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
 from contextlib import aclosing
 from typing import NamedTuple, cast
 
-import trio
-
+from dsdb.scheduler import turn
 from dsdb.sql.ports.transactions import SpanScan, Transaction
 from dsdb.sql.table.exclusion.operators import DIFFERS
 from dsdb.sql.table.exclusion.rule import Claim, ExclusionRule, NewRows
@@ -65,7 +64,7 @@ async def conflicts_of(
         full = [(at, span, pairs) for (at, span), pairs in zip(unread, scanned) if len(pairs) == SPAN_ENTRIES and at not in found]
         unread = [(at, Span(key_after(pairs[-1][0]), span.end)) for at, span, pairs in full]
         if unread:
-            await trio.lowlevel.checkpoint()
+            await turn()
     return found
 
 
@@ -74,7 +73,7 @@ async def first_conflict(rule: ExclusionRule, claims: Mapping[bytes, Claim], txn
     order, listed = {key: at for at, key in enumerate(claims)}, list(claims.values())
     for begin in range(0, len(listed), ROWS_AT_ONCE):
         if begin:
-            await trio.lowlevel.checkpoint()
+            await turn()
         if found := await conflicts_of(rule, listed[begin : begin + ROWS_AT_ONCE], txn, order, begin):
             return found[min(found)]
     return None
@@ -88,7 +87,7 @@ async def any_conflict(rule: ExclusionRule, new: NewRows | None, txn: Transactio
                 claims = await stored_claims(rule, keys[begin : begin + ROWS_AT_ONCE], txn)
                 if found := await first_conflict(rule, claims, txn):
                     return found
-                await trio.lowlevel.checkpoint()
+                await turn()
     return None
 
 
@@ -134,4 +133,4 @@ async def _suspects(rule: ExclusionRule, new: NewRows | None, txn: Transaction) 
             for each, pairs in zip(lists, await txn.scan_many([SpanScan(each.rest, limit) for each in lists])):
                 found += each.take(pairs, is_last=len(pairs) < limit)
             yield found
-            await trio.lowlevel.checkpoint()
+            await turn()

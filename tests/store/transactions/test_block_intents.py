@@ -7,13 +7,7 @@ import pytest
 import trio
 
 from dsdb.kv.errors import Conflict, InvalidRequest, KeyExists, KvError, LockNotAvailable
-from dsdb.kv.intent_requests import (
-    LayBlockReply,
-    LayBlockRequest,
-    RecordReply,
-    ResolveSpansRequest,
-    TxnMeta,
-)
+from dsdb.kv.intent_requests import LayBlockReply, LayBlockRequest, RecordReply, ResolveSpansRequest, TxnMeta
 from dsdb.kv.lock_requests import LockedReadRequest
 from dsdb.kv.requests import BumpReply, ClearSpanRequest, RefreshReply, RefreshRequest, ScanRequest, SplitRequest, TransferLeaseRequest
 from dsdb.storage.columnar.blocks.block import Blocks
@@ -311,7 +305,7 @@ def test_beside_small_statements_the_janitor_settles_one_block_in_a_pass() -> No
         await lay_block(desk, meta, ts, (ABOVE,), sequence=2)
         store = await desk.store()
         await trio.sleep(30)
-        store._context.pacer.is_yielding = True
+        store._context.traffic.is_steady = True
         assert [await store.abandoned_txns.resolve_oldest_intents(desk.now()) for _ in range(3)] == [1, 1, 0]
 
     on_two_ranges(body)

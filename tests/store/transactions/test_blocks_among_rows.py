@@ -1,7 +1,6 @@
 """Block intents among other rows (rule 48), at moments that whole transactions hardly hit."""
 
 from collections.abc import Awaitable, Sequence
-from functools import partial
 from typing import Any
 
 import pytest
@@ -17,7 +16,6 @@ from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.store.requests import request_server
 from dsdb.store.transactions import conflicts
-from tests.sim.change_faults import PausingTrio
 from tests.store.transactions.test_block_intents import BELOW, FIRST, KEYS, LAST, block_of, engine_of, laid, value
 from tests.store.transactions.test_flushes import begin, commit, lay, own, resolve
 from tests.store.txn_desk import LEFT, TxnDesk, on_two_ranges
@@ -48,8 +46,11 @@ async def refused(request: Awaitable[Any], reason: type) -> None:
 
 @pytest.mark.parametrize("what", ["a block", "a refresh"])
 def test_a_block_intent_that_is_resolved_during_a_lookup_is_not_missed(what: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def slow_turn(**_: bool) -> None:
+        await trio.sleep(0.5)
+
     for module in (conflicts, request_server):
-        monkeypatch.setattr(module, "trio", PausingTrio(partial(trio.sleep, 0.5)))
+        monkeypatch.setattr(module, "turn", slow_turn)
     monkeypatch.setattr(request_server, "READS_AT_ONCE", 1)
 
     async def body(desk: TxnDesk) -> None:

@@ -5,13 +5,14 @@ from collections.abc import Callable
 import pytest
 import trio
 
-from dsdb.env.pacer import Pacer
+from dsdb.env.traffic import Traffic
 from dsdb.kv.ids import RangeId
 from dsdb.kv.intent_requests import ResolveItem, ResolveSpansRequest
 from dsdb.kv.requests import SplitRequest
 from dsdb.storage.keys import Span
 from dsdb.store import Store, StoreConfig
 from dsdb.store.maintenance import folding
+from dsdb.store.shared import merges_ahead
 from tests.sim.protocol_sim import simulate
 from tests.store.transactions.test_block_intents import value
 from tests.store.transactions.test_blocks_among_rows import committed
@@ -25,12 +26,12 @@ COMPUTING_S = 0.4
 
 @pytest.fixture(autouse=True)
 def slow_worker(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def run(_pacer: Pacer, _worker: object, work: Callable[[], object], **_options: object) -> object:
+    async def run(_run: object, work: Callable[[], object]) -> object:
         await trio.sleep(COMPUTING_S)
         return work()
 
-    monkeypatch.setattr(Pacer, "run", run)
-    monkeypatch.setattr(Pacer, "is_yielding", property(lambda _: True, lambda _, __: None), raising=False)
+    monkeypatch.setattr(merges_ahead, "in_turn", run)
+    monkeypatch.setattr(Traffic, "is_steady", property(lambda _: True, lambda _, __: None), raising=False)
 
 
 def stores(desk: TxnDesk) -> list[Store]:

@@ -19,6 +19,7 @@ from typing import Protocol, TypeVar
 import pyarrow as pa
 import trio
 
+from dsdb.scheduler import turn
 from dsdb.sql.bind.definitions.used_columns import columns_in
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
@@ -116,7 +117,6 @@ class OnlineChunks:
         self.next_values = services.sequences.take
         self.values: Sequence[Datum] = (now, 0)
         self._is_due = is_due
-        self._pace = services.pacer.pace()
         self.note = note
 
     def reader(self) -> Transaction:
@@ -129,8 +129,8 @@ class OnlineChunks:
         conflicts = failures = 0
         while True:
             try:
-                async with self._pace.step():
-                    return await self._attempt(chunk)
+                await turn()
+                return await self._attempt(chunk)
             except (TransactionRetryError, DeadlineExceededError) as error:
                 conflicts += 1
                 if conflicts == CONFLICTS_MAX:
@@ -180,13 +180,10 @@ async def read_span(
     read = sorted(set(positions)) or [0]
     scan = rows.scan(read, [f"c{at}" for at in read], spans=(span,))
     columns = {f"c{at}": arrow_type(column) for at, column in enumerate(rows.layout.columns)}
-    stage, pace = LeafStage(scan=scan, ordered=ordered), services.pacer.pace()
+    stage = LeafStage(scan=scan, ordered=ordered)
     async with aclosing(services.runner.run(stage, txn)) as batches:  # type: ignore[type-var]  # an async generator, always
-        while True:
-            async with pace.step():
-                batch = await anext(batches, None)
-            if batch is None:
-                return
+        async for batch in batches:
+            await turn()
             found = dict(zip(scan.names, batch.columns))
             yield pa.record_batch({name: found[name] if name in found else pa.nulls(len(batch), type_) for name, type_ in columns.items()})
 

@@ -18,8 +18,8 @@ from typing import NamedTuple, TypeAlias
 
 import numpy as np
 import numpy.typing as npt
-import trio
 
+from dsdb.scheduler import turn
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.writes.target_table import WriteTarget, bind_index
 from dsdb.sql.catalog.descriptors import IndexState
@@ -74,7 +74,6 @@ class _Comparison:
         self._target = target
         self._services = services
         self._txn = txn
-        self._pace = services.pacer.pace()
 
     async def differences(self) -> list[Difference]:
         """Return the first differences, by key."""
@@ -91,23 +90,21 @@ class _Comparison:
         async with aclosing(read_entries(self._entries, self._target, self._target.rows.span, self._services, self._txn)) as batches:
             async for batch in batches:
                 for begin in range(0, batch.num_rows, PAGE_ROWS):
-                    async with self._pace.step():
-                        some = batch.slice(begin, PAGE_ROWS)
-                        page = rows.keys(some.columns), rows.encode_batch(some)
+                    some = batch.slice(begin, PAGE_ROWS)
+                    page = rows.keys(some.columns), rows.encode_batch(some)
                     yield page
-                    await trio.lowlevel.checkpoint()
+                    await turn()
 
     async def _stored(self) -> AsyncGenerator[_Page, None]:
         """Yield the entries of the index."""
         rows = self._entries.rows
         rest, has_rows = rows.span, any((column.type.element or column.type).is_row for column in rows.table.columns)
         while not rest.is_empty:
-            async with self._pace.step():
-                page = await self._txn.scan(rest, limit=PAGE_ROWS)
-                # A composite value is shorter if it was stored before its type got more fields.
-                values = [codec_for(rows.layout).encode(rows.decode(value)) if has_rows else value for _, value in page]
+            page = await self._txn.scan(rest, limit=PAGE_ROWS)
+            # A composite value is shorter if it was stored before its type got more fields.
+            values = [codec_for(rows.layout).encode(rows.decode(value)) if has_rows else value for _, value in page]
             yield [key for key, _ in page], values
-            await trio.lowlevel.checkpoint()
+            await turn()
             rest = Span(key_after(page[-1][0]), rest.end) if len(page) == PAGE_ROWS else Span(rest.end, rest.end)
 
 

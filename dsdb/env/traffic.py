@@ -1,0 +1,87 @@
+"""The statements of the whole cluster, as far as the long work of a node has to respect them.
+
+    each gateway, every beat ── ForegroundReport ─▶ all nodes ─▶ Traffic ─▶ `dsdb.scheduler`
+
+Invariants:
+- A report counts for a limited time, so a node that has died slows nothing for long.
+- The state depends only on the clock and on the reports, so a simulation repeats it.
+
+Not here: measuring and sending the reports (`dsdb.node.foreground`).
+"""
+
+import msgspec
+import trio
+
+from dsdb.env.beats import BEAT_S
+from dsdb.env.clock import Clock
+from dsdb.scheduler import Scheduler, turn
+
+VALID_S = 3 * BEAT_S
+"""A report counts for so long, unless its node sends another one."""
+
+
+class ForegroundReport(msgspec.Struct, frozen=True, array_like=True):
+    """The statements of one node in one beat."""
+
+    is_active: bool = False
+    """Some statement ran."""
+    samples: int = 0
+    """Statements that ended; 0 without steady traffic."""
+    slow: int = 0
+    """All of them if they fill the node, else 0.  Nodes of format 4 count those that took much longer than usual."""
+    awaited: tuple[bytes, ...] = ()
+    """Not empty if a request has waited for a lock since the last beat.  Nodes of format 4 name the holders, and take b"" for any."""
+    stands_for: int = 0
+    """Further beats to which the report applies, unless its node sends another one."""
+
+
+class Traffic:
+    """One for each node."""
+
+    def __init__(self, clock: Clock) -> None:
+        self.now = clock.now
+        self.scheduler: Scheduler | None = None
+        """That of the node's event loop, once the node runs."""
+        self.is_steady = False
+        """Some gateway has steady traffic.  Its writes queue behind large Raft commands, so these should be small."""
+        self._is_idle = True
+        self._limited_s = 0.0
+        """Sum of the pauses of `limit`."""
+        self._reports: dict[int, tuple[float, ForegroundReport]] = {}
+        """The latest report of each node, and until when it counts."""
+
+    @property
+    def share(self) -> float:
+        """Return the share of the time that a piece of long work may take now."""
+        return self.scheduler.share if self.scheduler else 1.0
+
+    @property
+    def paused_s(self) -> float:
+        """Return the time in which long work has yielded to statements."""
+        return self._limited_s + (self.scheduler.waited_s if self.scheduler else 0.0)
+
+    def hear(self, node_id: int, report: ForegroundReport) -> None:
+        """Take the report of this node or of another one."""
+        self._reports[node_id] = self.now() + VALID_S + report.stands_for * BEAT_S, report
+        self.review()
+
+    def review(self) -> None:
+        """Forget old reports, and act on the others.  Call it once in each beat."""
+        now = self.now()
+        self._reports = {node_id: heard for node_id, heard in self._reports.items() if heard[0] >= now}
+        reports = [report for _, report in self._reports.values()]
+        self._is_idle = not any(report.is_active for report in reports)
+        self.is_steady = any(report.samples for report in reports)
+        if self.scheduler is not None:
+            self.scheduler.adapt(is_full=any(report.slow for report in reports), is_awaited=any(report.awaited for report in reports))
+
+    async def limit(self, began: float, share_max: float) -> float:
+        """End a step of work that takes at most a share of the time, unless the cluster is idle.  Return when the next step begins."""
+        # The scheduler's rests count towards the limit.
+        left_s = (self.now() - began) * (self.share / share_max - 1)
+        while left_s > 0 and not self._is_idle:
+            await trio.sleep(min(left_s, BEAT_S))
+            self._limited_s += min(left_s, BEAT_S)
+            left_s -= BEAT_S
+        await turn(is_long=True)
+        return self.now()

@@ -1,0 +1,77 @@
+"""The reports that all nodes get about one gateway's statements."""
+
+import pytest
+import trio
+
+from dsdb.env.processor import ProcessorTimes
+from dsdb.env.traffic import VALID_S, ForegroundReport
+from dsdb.node import foreground
+from dsdb.scheduler import SHARE_MIN, Scheduler
+from tests.node.hosts import Hosts, simulate
+from tests.sim.advisory_sessions import open_session
+from tests.sql.locks.test_advisory_locks import Background, two_nodes
+
+
+async def send(client, seconds: float, pause_s: float = 0.02) -> None:
+    until = trio.current_time() + seconds
+    while trio.current_time() < until:
+        await client.run("SELECT 1")
+        await trio.sleep(pause_s)
+
+
+def test_all_nodes_yield_to_a_full_one_unless_a_statement_waits_for_a_lock(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body(hosts: Hosts) -> None:
+        one, two = await two_nodes(hosts)
+        first, second, waiter, holder = [await open_session(host.node) for host in (one, one, one, two)]
+        traffic = two.parts.tasks.traffic
+        traffic.scheduler = Scheduler(None, trio.current_time)
+
+        async def share_beside(clients, pause_s: float) -> float:
+            async with trio.open_nursery() as nursery:
+                for client in clients:
+                    nursery.start_soon(send, client, 1.1, pause_s)
+                await trio.sleep(1)
+                assert traffic.is_steady
+                return traffic.share
+
+        # The loops are always busy, as the Raft commands of a job may keep them.
+        assert await share_beside([first, second], 0.1) == 1
+        assert await share_beside([first], 0.02) == 1
+        assert await share_beside([first, second], 0.03) == SHARE_MIN
+        await trio.sleep(0.6)
+        assert (traffic.share, traffic.is_steady) == (1, False)
+
+        for lock in ("UPDATE t SET n = 1 WHERE id = 1", "LOCK t IN SHARE MODE"):
+            async with trio.open_nursery() as nursery:
+                work = Background(nursery)
+                await holder.all(f"BEGIN; {lock}")
+                await work.start("waiter", waiter, "UPDATE t SET n = 2 WHERE id = 1")
+                assert await share_beside([first, second], 0.03) == 1
+                assert await work.after(holder, "COMMIT") == [("waiter", "ok")]
+
+    monkeypatch.setattr(foreground, "STATEMENT_MAX_S", 0.01)
+    monkeypatch.setattr("dsdb.node.node.ProcessorTimes", lambda: ProcessorTimes(0.0, trio.current_time()))
+    simulate(body)
+
+
+def test_a_limit_holds_only_beside_statements_and_a_silent_node_limits_nothing() -> None:
+    async def body(hosts: Hosts) -> None:
+        traffic = (await two_nodes(hosts))[0].parts.tasks.traffic
+        traffic.scheduler = Scheduler(None, trio.current_time)
+
+        async def pause_after(step_s: float) -> float:
+            began = traffic.now()
+            return await traffic.limit(began - step_s, 0.2) - began
+
+        await trio.sleep(1)
+        assert await pause_after(0.1) == 0
+        traffic.hear(9, ForegroundReport(True))
+        assert await pause_after(0.1) == pytest.approx(0.4, rel=0.01)
+        assert await pause_after(100) <= VALID_S
+        # As a node of format 4 reports slow statements.
+        traffic.hear(9, ForegroundReport(True, 100, 3))
+        assert traffic.share == SHARE_MIN
+        await trio.sleep(2 * VALID_S)
+        assert traffic.share == 1
+
+    simulate(body)
