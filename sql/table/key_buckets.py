@@ -13,6 +13,7 @@ from collections.abc import Sequence
 import pyarrow as pa
 
 from dsdb.storage.datum import Datum
+from dsdb.storage.encoding.key_batches import joined
 from dsdb.storage.encoding.key_codec import KeyCodec, key_codec
 
 BUCKETS_MAX = 256
@@ -34,10 +35,10 @@ class KeyBuckets:
         """Return the key of a row.  Raises ValueRangeError."""
         return self._codec.encode(values, self.start_for(self._hashed_codec.encode(values[: self.hashed])))
 
-    def encode_batch(self, columns: Sequence[pa.Array]) -> list[bytes]:
+    def encode_array(self, columns: Sequence[pa.Array]) -> pa.Array:
         """Return the keys of many rows, from one array for each column of the key.  Raises ValueRangeError."""
         hashed = self._hashed_codec.encode_batch(columns[: self.hashed])
-        return [self.start_for(part) + key for part, key in zip(hashed, self._codec.encode_batch(columns))]
+        return joined(pa.array(list(map(self.start_for, hashed)), pa.large_binary()), self._codec.encode_array(columns))
 
     def starts(self, values: Sequence[Datum]) -> tuple[bytes, ...]:
         """Return what comes before the columns in all keys that begin with some values.  Raises ValueRangeError."""

@@ -12,11 +12,12 @@ Invariants:
 - The bytes depend only on the descriptor, so they are the same on every node.
 """
 
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Sequence
 from functools import cached_property, partial, reduce
 from operator import itemgetter
 from typing import Any, NoReturn, TypeAlias, TypeVar
 
+import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
@@ -30,8 +31,11 @@ from dsdb.sql.resources.limits import KEY_BYTES_MAX, ROW_BYTES_MAX
 from dsdb.sql.table.key_buckets import KeyBuckets
 from dsdb.sql.types.key_forms import key_form
 from dsdb.sql.types.sql_type import SqlType
+from dsdb.storage.columnar.format.packed_keys import PackedKeys
 from dsdb.storage.datum import Datum
+from dsdb.storage.encoding.key_batches import joined
 from dsdb.storage.encoding.key_codec import KeyCodec, KeyColumn, key_codec
+from dsdb.storage.encoding.row_arrow import parts_of
 from dsdb.storage.encoding.row_codec import codec_for, decode_batches, decode_datum, row_decoder
 from dsdb.storage.errors import TimeRangeError, ValueRangeError
 from dsdb.storage.keys import Span, index_prefix, prefix_span
@@ -59,7 +63,7 @@ class _RefusingCodec(KeyCodec):
     def term(self, operands: Sequence[str], bind: Callable[[object], str]) -> str:
         return f"{bind(self._refuse)}()" if operands else super().term(operands, bind)
 
-    def encode_batch(self, columns: Sequence[pa.Array], prefix: bytes = b"") -> list[bytes]:
+    def encode_array(self, columns: Sequence[pa.Array], prefix: bytes = b"") -> pa.Array:
         self._refuse()
 
     def _refuse(self) -> NoReturn:
@@ -215,42 +219,29 @@ class TableRows:
             return b"", None
         return span.start[len(self.prefix) :], span.end[len(self.prefix) :] if span.end.startswith(self.prefix) else None
 
-    def keys(self, columns: Sequence[pa.Array]) -> list[bytes]:
+    def keys(self, columns: Sequence[pa.Array]) -> PackedKeys:
         """Return what `key` returns for each row.  columns: all of the table, in its order and Arrow types.  Raises the same errors."""
-        arrays = [columns[position] for position in self.key_positions]
-        keys = self.keys_of(arrays)
-        if self._suffix_positions:
-            try:
-                for at, suffix in self._suffixes(arrays, columns):
-                    keys[at] += suffix
-            except ValueRangeError as error:
-                raise self._out_of_range(error) from error
-        self._check_length(keys)
-        return keys
+        return PackedKeys(self._key_array([columns[at] for at in self.key_positions], [columns[at] for at in self._suffix_positions]))
 
     def keys_of(self, arrays: Sequence[pa.Array]) -> list[bytes]:
         """Return what `key_of` returns for many rows.  arrays: one for each column of the key.  Raises the same errors."""
+        return list(PackedKeys(self._key_array(arrays, ())))
+
+    def _key_array(self, arrays: Sequence[pa.Array], suffix: Sequence[pa.Array]) -> pa.Array:
+        """suffix: the columns that end a key with a NULL."""
         try:
-            keys = self.key_codec.encode_batch(arrays, self.prefix) if self.buckets is None else self.buckets.encode_batch(arrays)
+            keys = self.key_codec.encode_array(arrays, self.prefix) if self.buckets is None else self.buckets.encode_array(arrays)
+            if suffix and any(array.null_count for array in arrays):
+                has_null = reduce(pc.or_, [array.is_null() for array in arrays])
+                keys = pc.if_else(has_null, joined(keys, self._suffix_codec.encode_array(suffix)), keys)
         except ValueRangeError as error:
             raise self._out_of_range(error) from error
-        self._check_length(keys)
+        if (longest := int(np.diff(parts_of(keys)[0]).max(initial=0))) > KEY_BYTES_MAX:
+            raise self._too_long(longest)
         return keys
 
     def _out_of_range(self, error: ValueRangeError) -> SqlError:
         return out_of_range(f'a value of the primary key of table "{self.table.name}"', error)
-
-    def _check_length(self, keys: Sequence[bytes]) -> None:
-        longest = max(map(len, keys), default=0)
-        if longest > KEY_BYTES_MAX:
-            raise self._too_long(longest)
-
-    def _suffixes(self, key: Sequence[pa.Array], columns: Sequence[pa.Array]) -> Iterator[tuple[int, bytes]]:
-        """Yield the number of each row with NULL in its key, and the end of this key."""
-        has_null = reduce(pc.or_, [array.is_null() for array in key])
-        chosen = pc.indices_nonzero(has_null)
-        suffixes = self._suffix_codec.encode_batch([columns[position].take(chosen) for position in self._suffix_positions])
-        return zip(chosen.to_pylist(), suffixes)
 
     def _too_long(self, size: int) -> ProgramLimitError:
         return ProgramLimitError(f'a primary key of {size} bytes in table "{self.table.name}": at most {KEY_BYTES_MAX} are possible')

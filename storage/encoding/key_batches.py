@@ -1,7 +1,7 @@
 """Bulk conversion of Arrow columns to keys, by array operations.
 
-Adjacent columns of fixed width without NULLs become one matrix of bytes, with a row for each key.  Every other column becomes a list of
-bytes.  At the end the parts of each key are joined.
+Adjacent columns of fixed width without NULLs become one matrix of bytes, with a row for each key.  Every other column becomes a binary
+array.  At the end the parts of each key are joined.
 
 Invariants:
 - Results and errors are the same as those of `KeyCodec.encode` for each row.
@@ -21,10 +21,15 @@ from dsdb.storage.datum import Kind
 from dsdb.storage.encoding import key_parts
 from dsdb.storage.encoding.composite_codec import ValueShape
 from dsdb.storage.encoding.composite_keys import part_encoder
-from dsdb.storage.encoding.row_arrow import LayoutColumn, array_to_datums, check_type, has_nul
+from dsdb.storage.encoding.row_arrow import LayoutColumn, array_to_datums, check_type, has_nul, parts_of
 from dsdb.storage.errors import ValueRangeError
 
 Matrix = npt.NDArray[np.uint8]
+
+BULK_DECIMALS_MIN = 128
+"""For fewer numbers the calls of Arrow cost more than they save."""
+_PLAIN_DECIMAL = r"^-?\d{1,99}(\.\d{1,99})?$"
+"""Such a number has an exponent of one byte."""
 
 
 class ColumnShape(NamedTuple):
@@ -38,12 +43,12 @@ class ColumnShape(NamedTuple):
     """Of a ROW."""
 
 
-def encode_batch(shapes: Sequence[ColumnShape], columns: Sequence[pa.Array], prefix: bytes) -> list[bytes]:
-    """Encode one key for each row of the columns.  Raises ValueRangeError."""
+def encode_array(shapes: Sequence[ColumnShape], columns: Sequence[pa.Array], prefix: bytes) -> pa.Array:
+    """Return a large_binary array with a key for each row of the columns.  Raises ValueRangeError."""
     rows = len(columns[0]) if columns else 0
     if any(len(column) != rows for column in columns):
         raise ValueRangeError("columns of a key batch differ in length")
-    parts: list[list[bytes] | pa.Array] = []
+    parts: list[pa.Array] = []
     fixed: list[Matrix] = [_repeated(prefix, rows)]
     for position, (shape, column) in enumerate(zip(shapes, columns)):
         check_type(shape.kind, column)
@@ -51,71 +56,89 @@ def encode_batch(shapes: Sequence[ColumnShape], columns: Sequence[pa.Array], pre
         if matrix is not None and column.null_count == 0:
             fixed += [_repeated(shape.present, rows), matrix]
             continue
-        if fixed:
-            parts.append(_joined(fixed))
-            fixed = []
-        parts.append(_listed(shape, column, position) if matrix is None else _with_nulls(shape, column, matrix))
-    if len(parts) == 0:
-        return _rows_of(fixed)
-    if fixed:
-        parts.append(_joined(fixed))
-    arrays = [pa.array(part, pa.large_binary()) if isinstance(part, list) else part.cast(pa.large_binary()) for part in parts]
-    keys: list[bytes] = pc.binary_join_element_wise(*arrays, pa.scalar(b"", pa.large_binary())).to_pylist()
-    return keys
+        bodies = _variable_bytes(shape, column, position) if matrix is None else _side_by_side([matrix])
+        tagged = joined(shape.present, bodies)
+        parts += [_side_by_side(fixed)] if fixed else []
+        parts.append(pc.if_else(column.is_null(), _scalar(shape.null), tagged) if column.null_count else tagged)
+        fixed = []
+    parts += [_side_by_side(fixed)] if fixed else []
+    return joined(*parts) if len(parts) > 1 else parts[0]
+
+
+def joined(*parts: pa.Array | bytes) -> pa.Array:
+    """Concatenate the values of each row of some large_binary arrays, and constants."""
+    return pc.binary_join_element_wise(*[_scalar(part) if isinstance(part, bytes) else part for part in parts], _scalar(b""))
+
+
+def _scalar(value: bytes) -> pa.Scalar:
+    return pa.scalar(value, pa.large_binary())
+
+
+def _values(offsets: npt.NDArray[np.int64], data: Matrix) -> pa.Array:
+    return pa.Array.from_buffers(pa.large_binary(), len(offsets) - 1, [None, pa.py_buffer(offsets), pa.py_buffer(data)])
 
 
 def _repeated(part: bytes, rows: int) -> Matrix:
     return np.broadcast_to(np.frombuffer(part, np.uint8), (rows, len(part)))
 
 
-def _rows_of(matrices: list[Matrix]) -> list[bytes]:
-    """Join matrices side by side, and return each row as bytes."""
-    joined = np.concatenate(matrices, axis=1)
-    if joined.shape[1] == 0:
-        return [b""] * len(joined)
-    rows: list[bytes] = np.ascontiguousarray(joined).view(f"V{joined.shape[1]}").reshape(-1).tolist()
-    return rows
-
-
-def _joined(matrices: list[Matrix]) -> pa.Array:
+def _side_by_side(matrices: list[Matrix]) -> pa.Array:
     """Join matrices side by side, and return each row as a value."""
-    joined = np.ascontiguousarray(np.concatenate(matrices, axis=1))
-    return pa.FixedSizeBinaryArray.from_buffers(pa.binary(joined.shape[1]), len(joined), [None, pa.py_buffer(joined)])
+    whole = np.concatenate(matrices, axis=1)
+    return _values(np.arange(len(whole) + 1) * whole.shape[1], whole.reshape(-1))
 
 
-def _with_nulls(shape: ColumnShape, column: pa.Array, matrix: Matrix) -> list[bytes]:
-    rows = _rows_of([_repeated(shape.present, len(matrix)), matrix])
-    for row in np.flatnonzero(column.is_null().to_numpy(zero_copy_only=False)):
-        rows[row] = shape.null
-    return rows
-
-
-def _listed(shape: ColumnShape, column: pa.Array, position: int) -> list[bytes] | pa.Array:
-    """Encode a column of variable width."""
+def _variable_bytes(shape: ColumnShape, column: pa.Array, position: int) -> pa.Array:
+    """Return the bytes of each value of a column of variable width, and anything for NULL."""
+    bodies = None
     if shape.kind is Kind.TEXT and not has_nul(column):
-        return _texts(shape, column)
+        bodies = joined(column.cast(pa.large_binary()), b"\x00")
+    elif shape.kind is Kind.BYTES:
+        bodies = joined(pc.replace_substring(column, b"\x00", b"\x00\xff").cast(pa.large_binary()), b"\x00\x01")
+    elif shape.kind is Kind.DECIMAL and len(column) >= BULK_DECIMALS_MIN:
+        bodies = _decimals(column)
+    if bodies is None:
+        bodies = _one_by_one(shape, column, position)
+    if not shape.descending or not len(bodies):
+        return bodies
+    offsets, data = parts_of(bodies)
+    return _values(offsets, ~data)
+
+
+def _one_by_one(shape: ColumnShape, column: pa.Array, position: int) -> pa.Array:
     own = ValueShape(shape.kind, shape.fields)
     encode, layout = part_encoder(own), LayoutColumn(column_id=0, kind=shape.kind, shape=own if shape.kind is Kind.ROW else None)
-    rows = []
+    bodies = []
     for value in array_to_datums(layout, column):
-        if value is None:
-            rows.append(shape.null)
-            continue
         try:
-            body = encode(value)
+            bodies.append(b"" if value is None else encode(value))
         except key_parts.REFUSALS as error:
             raise ValueRangeError(f"key column {position + 1} cannot hold {value!r} as {shape.kind.name}") from error
-        rows.append(shape.present + (body.translate(key_parts.COMPLEMENT) if shape.descending else body))
-    return rows
+    return pa.array(bodies, pa.large_binary())
 
 
-def _texts(shape: ColumnShape, column: pa.Array) -> list[bytes] | pa.Array:
-    """Encode texts without NUL characters."""
-    raw = column.cast(pa.large_binary() if pa.types.is_large_string(column.type) else pa.binary())
-    if not shape.descending:
-        return pc.binary_join_element_wise(shape.present, raw, b"\x00", b"").fill_null(shape.null)
-    values = raw.to_pylist()
-    return [shape.null if value is None else shape.present + (value + b"\x00").translate(key_parts.COMPLEMENT) for value in values]
+def _decimals(column: pa.Array) -> pa.Array | None:
+    """Return what `key_parts.decimal_bytes` returns for each number; None if one is not finite, or very long."""
+    scale = 0
+    if pa.types.is_decimal(column.type):
+        scale, column = column.type.scale, column.view(pa.decimal128(column.type.precision, 0)).cast(pa.string())
+    elif pc.match_substring_regex(column, _PLAIN_DECIMAL).false_count:
+        return None
+    texts = column.fill_null("0")
+    is_negative, point = np.asarray(pc.starts_with(texts, "-")), np.asarray(pc.find_substring(texts, "."))
+    digits = pc.ascii_ltrim(pc.replace_substring(texts, ".", ""), "-0")
+    exponents = np.asarray(pc.binary_length(digits)) - np.where(point < 0, scale, np.asarray(pc.binary_length(texts)) - point - 1)
+    digits = pc.ascii_rtrim(digits, "0")
+    counts = np.asarray(pc.binary_length(digits))
+    # "/" precedes "0", so it becomes the nibble 0.  The first four keep the place of the class and the exponent.
+    padded = pc.binary_join_element_wise("////", digits, pc.if_else(counts % 2 == 1, "/", "//"), "")
+    offsets, characters = parts_of(padded.cast(pa.large_binary()))
+    offsets, nibbles = offsets // 2, characters[: offsets[-1]] - ord("/")
+    data = (nibbles[0::2] << 4 | nibbles[1::2]).astype(np.uint8)
+    data[offsets[:-1] + 1] = exponents + key_parts.EXPONENT_BIAS
+    data ^= np.repeat(is_negative * np.uint8(255), np.diff(offsets))
+    data[offsets[:-1]] = np.where(is_negative, key_parts.NEGATIVE[0], key_parts.POSITIVE[0])
+    return pc.if_else(counts == 0, _scalar(key_parts.ZERO), _values(offsets, data))
 
 
 def _fixed_bytes(shape: ColumnShape, column: pa.Array, position: int) -> Matrix | None:

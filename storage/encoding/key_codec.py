@@ -188,13 +188,18 @@ class KeyCodec:
         return tuple(values), offset
 
     def encode_batch(self, columns: Sequence[pa.Array], prefix: bytes = b"") -> list[bytes]:
+        """Return the keys of `encode_array` as a list."""
+        keys: list[bytes] = self.encode_array(columns, prefix).to_pylist()
+        return keys
+
+    def encode_array(self, columns: Sequence[pa.Array], prefix: bytes = b"") -> pa.Array:
         """Encode many keys at once, from one Arrow array for each column.  The array types must fit the kinds (`row_arrow`).
 
-        The result is the same as `encode` of each row.  Raises ValueRangeError.
+        The result is a large_binary array with `encode` of each row.  Raises ValueRangeError.
         """
         if len(columns) != len(self.columns):
             raise ValueRangeError(f"{len(columns)} arrays for a key of {len(self.columns)} columns")
-        return key_batches.encode_batch(self._shapes, list(map(_converted, self.columns, columns)), prefix)
+        return key_batches.encode_array(self._shapes, list(map(_converted, self.columns, columns)), prefix)
 
     def span_of_prefix(self, values: Sequence[Datum], prefix: bytes = b"") -> Span:
         """Return the span of all keys whose first columns equal `values`."""

@@ -100,13 +100,14 @@ def _decode_bytes(key: bytes, offset: int) -> Decoded:
 
 
 # Classes of decimals, in order.  The class is the first byte.  Only negative and positive numbers have more bytes.
-_MINUS_INFINITY, _NEGATIVE, _ZERO, _POSITIVE, _INFINITY, _NAN = (bytes((number,)) for number in range(1, 7))
+_MINUS_INFINITY, NEGATIVE, ZERO, POSITIVE, _INFINITY, _NAN = (bytes((number,)) for number in range(1, 7))
 _CLASS_VALUES: Final[dict[bytes, decimal.Decimal]] = {
     _MINUS_INFINITY: decimal.Decimal("-Infinity"),
-    _ZERO: decimal.Decimal(0),
+    ZERO: decimal.Decimal(0),
     _INFINITY: decimal.Decimal("Infinity"),
     _NAN: decimal.Decimal("NaN"),
 }
+EXPONENT_BIAS = 128
 _SHORT_EXPONENT_MAX = 100
 """Exponents up to this absolute value take one byte.  Others take a byte 00 or ff and eight more."""
 _DIGIT_TO_NIBBLE = bytes.maketrans(bytes(range(10)), b"123456789a")
@@ -132,21 +133,21 @@ def decimal_bytes(value: decimal.Decimal) -> bytes:
     adjusted = exponent + len(digits)
     stripped = bytes(digits).rstrip(b"\x00")
     if not stripped:
-        return _ZERO
+        return ZERO
     nibbles = stripped.translate(_DIGIT_TO_NIBBLE)
     body = _exponent_bytes(adjusted) + binascii.unhexlify(nibbles + (b"0" if len(nibbles) & 1 else b"00"))
-    return _NEGATIVE + body.translate(COMPLEMENT) if negative else _POSITIVE + body
+    return NEGATIVE + body.translate(COMPLEMENT) if negative else POSITIVE + body
 
 
 def _exponent_bytes(exponent: int) -> bytes:
     if -_SHORT_EXPONENT_MAX <= exponent <= _SHORT_EXPONENT_MAX:
-        return bytes((exponent + 128,))
+        return bytes((exponent + EXPONENT_BIAS,))
     return (b"\xff" if exponent > 0 else b"\x00") + (exponent + _SIGN).to_bytes(8, "big")
 
 
 def _decode_exponent(key: bytes, offset: int) -> tuple[int, int]:
     raw, end = _take(key, offset, 1)
-    exponent = raw[0] - 128
+    exponent = raw[0] - EXPONENT_BIAS
     if raw[0] in (0, 255):
         raw, end = _take(key, end, 8)
         exponent = int.from_bytes(raw, "big") - _SIGN
@@ -159,10 +160,10 @@ def _decode_decimal(key: bytes, offset: int) -> Decoded:
     kind, body = _take(key, offset, 1)
     if kind in _CLASS_VALUES:
         return _CLASS_VALUES[kind], body
-    if kind == _NEGATIVE:
+    if kind == NEGATIVE:
         value, end = _decode_magnitude(key[body:].translate(COMPLEMENT), 0)
         return value.copy_negate(), body + end
-    if kind != _POSITIVE:
+    if kind != POSITIVE:
         raise KeyFormatError(f"no decimal at byte {offset} of key {key.hex()}")
     return _decode_magnitude(key, body)
 

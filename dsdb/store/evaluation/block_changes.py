@@ -25,6 +25,7 @@ from dsdb.kv.intent_requests import LayChangesReply, LayChangesRequest, Prewrite
 from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block_rows import Places
 from dsdb.storage.columnar.blocks.provisional import RowAction, keys_among
+from dsdb.storage.columnar.format.packed_keys import PackedKeys
 from dsdb.storage.columnar.point_reads import newest_in_blocks
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import index_span_of
@@ -42,11 +43,11 @@ LOOKED_UP_KEYS = 2_048
 _WITH_VALUES = frozenset({RowAction.PUT, RowAction.INSERT})
 
 
-def check_changes(request: LayChangesRequest) -> list[bytes]:
+def check_changes(request: LayChangesRequest) -> PackedKeys:
     """Return the keys of a block to lay.  Raises InvalidRequest if it is damaged or too large."""
     entry, actions = block_intents.check_lay(request.block), set(request.actions)
     try:
-        keys = keys_among(entry, request.block.chunks).keys()
+        keys = keys_among(entry, request.block.chunks).packed()
     except CorruptionError as error:
         raise KvError(InvalidRequest(str(error))) from error
     has_actions = len(request.actions) == entry.rows and max(actions) <= max(RowAction)
@@ -57,7 +58,7 @@ def check_changes(request: LayChangesRequest) -> list[bytes]:
 
 
 def lay(
-    replica: Replica, request: LayChangesRequest, keys: list[bytes], running: Collection[bytes]
+    replica: Replica, request: LayChangesRequest, packed: PackedKeys, running: Collection[bytes]
 ) -> Generator[None, None, LayBlockCommand | LayChangesCommand | LayChangesReply]:
     """Lay a block intent, and yield between the parts of that work.  Raises IntentConflict, KvError.
 
@@ -70,9 +71,10 @@ def lay(
     if standing is not None:
         # The request was sent twice.
         return LayChangesReply(standing.ts, standing.actions)
-    is_new = request.actions.count(RowAction.INSERT) == len(keys)
+    is_new = request.actions.count(RowAction.INSERT) == len(packed)
     if is_new and isinstance(exclusive := block_intents.lay(replica, block), LayBlockCommand):
         return exclusive
+    keys = list(packed)
     term, found = replica.lease_term, _Lookup(replica, request, keys, running)
     found.meet_foreign_blocks()
     for begin in range(0, len(keys), LOOKED_UP_KEYS):

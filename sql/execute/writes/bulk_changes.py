@@ -181,9 +181,10 @@ async def write_keys(writes: Iterator[tuple[bytes, bytes | None]], new: Containe
 async def _check_absent(index: TableRows, rows: Ordered, execution: Execution) -> None:
     """Raise UniqueViolationError if an inserted key exists."""
     places = [at for at, action in enumerate(rows.actions.tolist()) if action == RowAction.INSERT]
-    for at, value in zip(places, await execution.get_unique([rows.keys[at] for at in places]) if places else ()):
+    keys = list(rows.keys)
+    for at, value in zip(places, await execution.get_unique([keys[at] for at in places]) if places else ()):
         if value is not None:
-            await check_not_missed([rows.keys[at]], execution.txn)
+            await check_not_missed([keys[at]], execution.txn)
             raise duplicate(index, rows.columns, at)
 
 

@@ -2,13 +2,12 @@
 
     record batches ─▶ checked values ─▶ keys ─▶ sorted ─▶ one row for each key: `Ordered`
 
-All functions may take milliseconds for thousands of rows, so call them in a worker thread.  A function in C keeps the interpreter's lock
-until it returns, so it gets PIECE_ROWS at a time.
+All functions may take milliseconds for thousands of rows, so call them in a worker thread.  The keys stay in one buffer, so Arrow and NumPy
+work on them without the interpreter's lock.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Sequence
 from functools import reduce
-from operator import ge
 from typing import NamedTuple, TypeAlias
 
 import numpy as np
@@ -27,38 +26,12 @@ from dsdb.storage.encoding.row_batches import checked
 from dsdb.storage.errors import ValueRangeError
 
 PIECE_ROWS = 8_192
-"""About a millisecond of work."""
+"""Rows whose keys are encoded together.  Some types need a Python object for each value, and making these keeps the lock."""
 SORTED_WIDTH_MAX = 64
 """Longest keys that are sorted as numbers."""
 
 Actions: TypeAlias = npt.NDArray[np.uint8]
 """A `RowAction` for each row."""
-
-
-def _pieces(rows: int) -> Iterator[slice]:
-    return (slice(begin, begin + PIECE_ROWS) for begin in range(0, rows, PIECE_ROWS))
-
-
-def _array_of(keys: Sequence[bytes]) -> pa.Array:
-    return pa.concat_arrays([PackedKeys.of(keys[piece]).array for piece in _pieces(max(len(keys), 1))])
-
-
-def _list_of(keys: pa.Array) -> list[bytes]:
-    found: list[bytes] = []
-    for piece in _pieces(len(keys)):
-        found += keys[piece].to_pylist()
-    return found
-
-
-def _has_pair(compare: Callable[[bytes, bytes], bool], keys: Sequence[bytes]) -> bool:
-    """Tell whether a comparison holds between any two neighbours."""
-    return any(any(map(compare, keys[piece], keys[piece.start + 1 : piece.stop + 1])) for piece in _pieces(len(keys)))
-
-
-def _keys_of(rows: TableRows, columns: Sequence[pa.Array]) -> list[bytes]:
-    """Return the keys of complete rows, and check the sizes of the rows.  Raises NumericOutOfRangeError, ProgramLimitError."""
-    _check_sizes(rows, columns)
-    return rows.keys(columns)
 
 
 def _check_sizes(rows: TableRows, columns: Sequence[pa.Array]) -> None:
@@ -89,7 +62,7 @@ def duplicate(rows: TableRows, columns: Sequence[pa.Array], at: int) -> Exceptio
 class Ordered(NamedTuple):
     """Rows in key order.  was_ordered: they arrived in it."""
 
-    keys: list[bytes]
+    keys: PackedKeys
     columns: list[pa.Array]
     actions: Actions
     was_ordered: bool
@@ -100,7 +73,7 @@ class Ordered(NamedTuple):
 
     def take(self, places: npt.NDArray[np.int64]) -> "Ordered":
         """Return the rows at some ascending places."""
-        keys = [self.keys[place] for place in places.tolist()]
+        keys = PackedKeys(self.keys.array.take(places))
         return Ordered(keys, [column.take(places) for column in self.columns], self.actions[places], self.was_ordered)
 
     def are_all(self, action: RowAction) -> bool:
@@ -127,12 +100,12 @@ def in_order(
     except ValueRangeError as error:
         raise out_of_range(f'a value of table "{rows.table.name}"', error) from error
     of_rows = np.repeat(np.array(actions or [RowAction.INSERT] * len(gathered), np.uint8), [batch.num_rows for batch in gathered])
-    keys: list[bytes] = []
-    for piece in _pieces(len(columns[0])):
-        keys += _keys_of(rows, [column[piece] for column in columns])
-    if not _has_pair(ge, keys):
+    _check_sizes(rows, columns)
+    begins = range(0, max(len(of_rows), 1), PIECE_ROWS)
+    keys = PackedKeys.joined([rows.keys([column.slice(begin, PIECE_ROWS) for column in columns]) for begin in begins])
+    if not pc.greater_equal(keys.array[:-1], keys.array[1:]).true_count:
         return Ordered(keys, columns, of_rows, was_ordered=True)
-    return _sorted(rows, _array_of(keys), columns, of_rows, drops_duplicates=drops_duplicates)
+    return _sorted(rows, keys.array, columns, of_rows, drops_duplicates=drops_duplicates)
 
 
 def _sorted(rows: TableRows, keys: pa.Array, columns: list[pa.Array], actions: Actions, *, drops_duplicates: bool) -> Ordered:
@@ -145,7 +118,7 @@ def _sorted(rows: TableRows, keys: pa.Array, columns: list[pa.Array], actions: A
         if len(repeated) and not drops_duplicates:
             raise duplicate(rows, columns, int(order[repeated[0]]))
         order, arranged = order[chosen], arranged.take(chosen)
-    return Ordered(_list_of(arranged), [array.take(order) for array in columns], actions, was_ordered=False)
+    return Ordered(PackedKeys(arranged), [array.take(order) for array in columns], actions, was_ordered=False)
 
 
 def _one_for_each_key(is_first: npt.NDArray[np.bool_], actions: Actions) -> tuple[npt.NDArray[np.int64], Actions, npt.NDArray[np.int64]]:
@@ -176,12 +149,18 @@ def key_order(keys: Sequence[bytes]) -> pa.Array:
     for at, column in enumerate(differing):
         matrix[:, at] = column
     numbers = matrix.view(">u8").astype(np.uint64)
-    return pa.array(np.argsort(numbers[:, 0]) if len(differing) <= 8 else np.lexsort(numbers.T[::-1]))
+    order = np.argsort(numbers[:, 0])
+    if len(differing) > 8:
+        # The first number usually decides, so the others are compared only among its ties.
+        is_tie = np.diff(numbers[order, 0]) == 0
+        tied = np.flatnonzero(np.append(is_tie, False) | np.append(False, is_tie))
+        order[tied] = order[tied][np.lexsort(numbers[order[tied]].T[::-1])]
+    return pa.array(order)
 
 
 def add_run(runs: Runs, ordered: Ordered) -> None:
     """Add a run, with the actions and the keys as its last columns."""
-    runs.add(ordered.keys, [*ordered.columns, pa.array(ordered.actions), _array_of(ordered.keys)])
+    runs.add(ordered.keys, [*ordered.columns, pa.array(ordered.actions), ordered.keys.array])
 
 
 def of_span(rows: TableRows, runs: Runs, span: Span, *, drops_duplicates: bool = False) -> Ordered:

@@ -110,7 +110,7 @@ def encode_rows(
     """
     rows = len(keys)
     zeros = np.zeros(rows, np.uint64)
-    content = Content(list(keys), zeros, (layout,) if columns else (), zeros, dict(zip(layout.columns, columns)), ([], []))
+    content = Content(keys, zeros, (layout,) if columns else (), zeros, dict(zip(layout.columns, columns)), ([], []))
     entry, chunks = encode_block(content, 0, in_pages=in_pages)
     return encode_entry(entry), tuple([chunks[slot] for slot in sorted(chunks)])
 

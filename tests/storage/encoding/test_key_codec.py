@@ -1,4 +1,5 @@
 import decimal
+import random
 from typing import Any
 
 import pyarrow as pa
@@ -7,6 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from dsdb.storage.datum import Datum, Kind
+from dsdb.storage.encoding.key_batches import BULK_DECIMALS_MIN
 from dsdb.storage.encoding.key_codec import Bound, KeyCodec, KeyColumn, key_codec
 from dsdb.storage.encoding.row_arrow import LayoutColumn, arrow_type, datums_to_arrow
 from dsdb.storage.errors import KeyFormatError, ValueRangeError
@@ -292,3 +294,17 @@ def test_null_is_never_converted(descending: bool) -> None:
     plain = KeyColumn(kind=Kind.BYTES, descending=descending)
     converting = KeyColumn(kind=Kind.BYTES, descending=descending, convert=lambda value: str(value).encode())
     assert KeyCodec([converting]).encode([None]) == KeyCodec([plain]).encode([None])
+
+
+@pytest.mark.parametrize("digits", [None, (12, 2), (38, 30), (3, 3)])
+@pytest.mark.parametrize("descending", [False, True])
+def test_many_decimals_are_encoded_as_single_ones_are(digits: tuple[int, int] | None, descending: bool) -> None:
+    chance, (precision, scale) = random.Random(1), digits or (25, None)
+    units = [chance.randint(-(10**length) + 1, 10**length - 1) for length in range(precision + 1) for _ in range(BULK_DECIMALS_MIN // 4)]
+    units += [10**length for length in range(precision)]
+    values = [None, *[decimal.Decimal(f"{each}E{-(chance.randint(-60, 90) if scale is None else scale)}") for each in units]]
+    stored = LayoutColumn(column_id=1, kind=Kind.DECIMAL, precision=digits and precision, scale=scale or 0)
+    codec = KeyCodec([KeyColumn(kind=Kind.DECIMAL, descending=descending)])
+    for more in ([],) if digits else ([], [decimal.Decimal("NaN")], [decimal.Decimal("1E+120")]):
+        array = datums_to_arrow(stored, [decimal.Decimal(0), *values, *more]).slice(1)
+        assert codec.encode_batch([array], b"p") == [codec.encode((value,), b"p") for value in values + more]

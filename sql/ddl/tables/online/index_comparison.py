@@ -91,7 +91,7 @@ class _Comparison:
             async for batch in batches:
                 for begin in range(0, batch.num_rows, PAGE_ROWS):
                     some = batch.slice(begin, PAGE_ROWS)
-                    page = rows.keys(some.columns), rows.encode_batch(some)
+                    page = list(rows.keys(some.columns)), rows.encode_batch(some)
                     yield page
                     await turn()
 

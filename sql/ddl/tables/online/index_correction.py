@@ -40,6 +40,7 @@ from dsdb.sql.table.table_rows import Row, TableRows
 from dsdb.sql.table.violations import unique_violation
 from dsdb.sql.table.writer import IndexEntries
 from dsdb.storage.columnar.blocks.provisional import RowAction
+from dsdb.storage.columnar.format.packed_keys import PackedKeys
 from dsdb.storage.datum import Kind
 from dsdb.storage.encoding.row_arrow import arrow_type
 
@@ -157,7 +158,8 @@ class _Correction:
         some = await _each(rows.decode, found[begin : begin + size.begin_attempt()])
         if changes := await self._changes(some, txn):
             keys, values, actions = zip(*changes)
-            await write_chunk(txn, rows, Ordered(list(keys), rows.decode_batch(values).columns, np.array(actions, np.uint8), True), runner)
+            ordered = Ordered(PackedKeys.of(keys), rows.decode_batch(values).columns, np.array(actions, np.uint8), True)
+            await write_chunk(txn, rows, ordered, runner)
         return begin + len(some)
 
     async def _changes(self, some: Sequence[Row], txn: Transaction) -> list[tuple[bytes, bytes, RowAction]]:
