@@ -10,6 +10,7 @@ from dsdb.sql.bind.context.synchronous_calls import never_run
 from dsdb.sql.bind.writes.target_table import WriteTarget
 from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.catalog.descriptors import FIRST_DATABASE_ID, TableDescriptor
+from dsdb.sql.ddl.tables.online import index_correction, table_work
 from dsdb.sql.ddl.tables.online.chunks import OnlineChunks
 from dsdb.sql.ddl.tables.online.index_comparison import PAGE_ROWS
 from dsdb.sql.ddl.tables.online.index_correction import correct_index
@@ -97,6 +98,37 @@ def test_differences_are_corrected() -> None:
         assert caught.value.detail == "Key (B c, a)=(B1   , 1) is duplicated."
 
     run(scenario)
+
+
+@pytest.mark.parametrize("versions_max", [1_000, 0])
+@pytest.mark.parametrize(
+    "writes",
+    [
+        "UPDATE t SET a = 3 - a WHERE id IN (1, 2)",
+        "UPDATE t SET d = 0 WHERE id < 9; UPDATE t SET a = 9 WHERE id = 5; DELETE FROM t WHERE id = 6; INSERT INTO t VALUES (0, 4, 'x', 1)",
+    ],
+)
+@pytest.mark.parametrize("index", ["INDEX ON t (a)", 'UNIQUE INDEX ON t (a, "B c") INCLUDE (d)', "INDEX ON t ((d + a)) WHERE a > 1"])
+def test_rows_that_change_during_a_load_are_corrected(index: str, writes: str, versions_max: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    load, sums, buckets = table_work.load_index, index_correction._Correction._sums, set()
+
+    async def counted_sums(correction, txn, count, *, is_stored):
+        buckets.add(count)
+        return await sums(correction, txn, count, is_stored=is_stored)
+
+    async def scenario(database: LocalDatabase, session: SessionState) -> None:
+        async def load_and_write(*arguments):
+            await load(*arguments)
+            await database.run(SessionState(), writes)
+
+        monkeypatch.setattr(table_work, "load_index", load_and_write)
+        await database.run(session, f"CREATE {index.replace('INDEX', 'INDEX CONCURRENTLY')}")
+        assert await problems(database, session) == []
+
+    monkeypatch.setattr(index_correction._Correction, "_sums", counted_sums)
+    monkeypatch.setattr(index_correction, "CHANGED_VERSIONS_MAX", versions_max)
+    run(scenario)
+    assert buckets == ({1} if versions_max else {1, index_correction.BUCKETS})
 
 
 async def _damage(database: LocalDatabase) -> None:

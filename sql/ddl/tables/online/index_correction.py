@@ -1,22 +1,25 @@
 """Makes an index equal to its table while statements maintain it: finds the entries that differ, and corrects them.
 
-    rows of the table ─▶ their entries ─▶ count and hash of each bucket ─┐
-                                                                         ├─▶ buckets that differ ─▶ their entries ─▶ corrected
-    stored entries ─────────────────────▶ count and hash of each bucket ─┘     and again, until all buckets are equal
+    rows that changed since the load began ─▶ the entries in which their versions differ ─▶ corrected, and then:
+
+    rows of the table ─▶ their entries ─▶ count and hash ─┬─ equal: done
+    stored entries ─────────────────────▶ count and hash ─┴─ else by buckets ─▶ entries of those that differ ─▶ corrected, and again
 
 The engine computes the hashes where the rows lie.  Entries of an index with expressions or a WHERE clause, and of an inverted
 one, are computed here.
 
 Invariants:
+- Only the comparison decides.  The changes may be incomplete, as when another node has loaded the index.
 - Both sides are read at one timestamp, so concurrent writes cause no difference.
 - A correction reads the rows again, in the transaction that changes the entries.
 - The index was equal to its table at one moment, and all statements maintain it.  So it is equal from then on.
 """
 
 from collections.abc import AsyncGenerator, Callable, Collection, Sequence
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from functools import partial
-from itertools import chain
+from itertools import chain, groupby
+from operator import itemgetter
 from typing import TypeVar
 
 import numpy as np
@@ -28,7 +31,7 @@ from dsdb.sql.bind.writes.target_table import WriteTarget, bind_index
 from dsdb.sql.ddl.tables.online.chunks import ChunkRunner, ChunkSize, write_chunk
 from dsdb.sql.ddl.tables.online.index_backfill import read_entries
 from dsdb.sql.ddl.tables.online.violations import error_of_old_row
-from dsdb.sql.errors import DataCorruptedError
+from dsdb.sql.errors import DataCorruptedError, SqlError
 from dsdb.sql.execute.writes.ordered_rows import Ordered
 from dsdb.sql.plan.runs.stages import streamed
 from dsdb.sql.ports.stages import LeafStage, SideTable
@@ -43,6 +46,7 @@ from dsdb.storage.columnar.blocks.provisional import RowAction
 from dsdb.storage.columnar.format.packed_keys import PackedKeys
 from dsdb.storage.datum import Kind
 from dsdb.storage.encoding.row_arrow import arrow_type
+from dsdb.storage.timestamp import Timestamp
 
 T = TypeVar("T")
 BUCKETS = 262_144
@@ -52,6 +56,8 @@ LISTED_ROWS_MAX = 500_000
 CORRECTED_ROWS, CORRECTED_ROWS_MAX = 128, 4_096
 CORRECTED_BYTES_MAX = 2 << 20
 """Entries that the first transaction corrects, and that later ones correct at most."""
+CHANGED_VERSIONS_MAX = 20_000
+"""Most versions of changed rows that are read.  Beyond that, comparing buckets is cheaper."""
 REPEATS_MAX = 3
 """Rounds that may find the same differences as the one before."""
 _HASHED = {Kind.INT: "CAST({} AS BIGINT)", **dict.fromkeys((Kind.DATE, Kind.TIME, Kind.TIMESTAMP, Kind.UUID), "{}")}
@@ -59,20 +65,24 @@ _HASHED = {Kind.INT: "CAST({} AS BIGINT)", **dict.fromkeys((Kind.DATE, Kind.TIME
 U = TypeVar("U")
 
 
-async def correct_index(target: WriteTarget, index_id: int, binder: StatementBinder, services: Services, runner: ChunkRunner) -> None:
-    """Add missing entries, and remove and replace wrong ones.  Raises UniqueViolationError, PortError."""
+async def correct_index(
+    target: WriteTarget, index_id: int, binder: StatementBinder, services: Services, runner: ChunkRunner, since: Timestamp | None = None
+) -> None:
+    """Add missing entries, and remove and replace wrong ones.  Raises UniqueViolationError, PortError.
+
+    since: a timestamp before the load of the index, if one is known.
+    """
     index = target.table.index(index_id)
     assert index is not None, "an index of the table"
     correction = _Correction(bind_index(index, target, binder), target, services)
+    if since is not None:
+        await correction.correct(await correction.changed_entries(since), runner)
     repeats, last = 0, None
     while found := await correction.differences():
         repeats = repeats + 1 if found == last else 0
         if repeats > REPEATS_MAX:
             raise DataCorruptedError(f'could not create index "{index.name}", because it differs from its table')
-        size, begin = ChunkSize(CORRECTED_ROWS, max(1, min(CORRECTED_ROWS_MAX, CORRECTED_BYTES_MAX // max(map(len, found))))), 0
-        while begin < len(found):
-            begin = await runner.run(partial(correction.correct_chunk, found, begin, size, runner))
-            size.note_commit()
+        await correction.correct(found, runner)
         last = found
 
 
@@ -85,16 +95,40 @@ class _Correction:
         self._names = [f"c{at}" for at in range(len(columns))]
         self._schema = pa.schema([pa.field(name, arrow_type(column)) for name, column in zip(self._names, columns)])
         hashed = [_HASHED.get(column.kind, "CAST({} AS VARCHAR)").format(name) for name, column in zip(self._names, columns)]
-        self._hashed = f"SELECT *, hash({', '.join(hashed)}) AS h FROM input"
+        # The engine combines the hashes of columns by XOR.  Without the outer hash, two rows could swap values unnoticed.
+        self._hashed = f"SELECT *, hash(hash({', '.join(hashed)})) AS h FROM input"
 
     # ---- Finding differences ----
+
+    async def changed_entries(self, since: Timestamp) -> list[bytes]:
+        """Return the values of entries that rows have got or lost after a timestamp.  Some may be left out."""
+        txn, found, count = self._services.begin(), set[bytes](), 0
+        changes = txn.changes(self._target.rows.span, since, await txn.read_timestamp(), with_base=True)
+        # The old versions may be gone, and an expression may fail for a row that no longer exists.
+        with suppress(SqlError):
+            async with aclosing(changes) as batches:  # type: ignore[type-var]  # an async generator, always
+                async for batch in batches:
+                    if (count := count + len(batch.keys)) > CHANGED_VERSIONS_MAX:
+                        break
+                    for _, of_row in groupby(zip(*batch), itemgetter(0)):
+                        _, timestamps, values = zip(*of_row)
+                        made = await _each(self._stored_entries, values if timestamps[-1] == since else (*values, None))
+                        found.update([value for _, value in set.union(*made) - set.intersection(*made)])
+        return sorted(found)
+
+    def _stored_entries(self, value: bytes | None) -> set[tuple[bytes, bytes]]:
+        """Return the keys and values of the entries of a stored row."""
+        rows, made = self._entries.rows, () if value is None else self._entries.entries(self._target.rows.decode(value))
+        return {(rows.key(entry), rows.value(entry)) for entry in made}
 
     async def differences(self) -> list[bytes]:
         """Return the values of entries that are only in the index or only in the table at the present; none if both are equal."""
         txn = self._services.begin(read_ts=await self._services.begin().read_timestamp())
-        counts, hashes = await self._sums(txn, is_stored=False)
-        stored_counts, stored_hashes = await self._sums(txn, is_stored=True)
-        differing = np.flatnonzero((counts != stored_counts) | (hashes != stored_hashes))
+        for buckets in (1, BUCKETS):
+            counts, hashes = await self._sums(txn, buckets, is_stored=False)
+            stored_counts, stored_hashes = await self._sums(txn, buckets, is_stored=True)
+            if not len(differing := np.flatnonzero((counts != stored_counts) | (hashes != stored_hashes))):
+                return []
         while len(differing):
             sizes = np.cumsum((counts + stored_counts)[differing])
             listed = min(max(1, int(np.searchsorted(sizes, LISTED_ROWS_MAX))), LISTED_BUCKETS_MAX)
@@ -105,9 +139,9 @@ class _Correction:
             # Nodes of different releases may have different hash functions.
         return []
 
-    async def _sums(self, txn: Transaction, *, is_stored: bool) -> tuple[npt.NDArray[np.int64], npt.NDArray[np.uint64]]:
-        counts, hashes = np.zeros(BUCKETS, np.int64), np.zeros(BUCKETS, np.uint64)
-        query = f"SELECT CAST(h % {BUCKETS} AS BIGINT) AS part, count(*) AS n, bit_xor(h) AS x FROM ({self._hashed}) GROUP BY 1"
+    async def _sums(self, txn: Transaction, buckets: int, *, is_stored: bool) -> tuple[npt.NDArray[np.int64], npt.NDArray[np.uint64]]:
+        counts, hashes = np.zeros(buckets, np.int64), np.zeros(buckets, np.uint64)
+        query = f"SELECT CAST(h % {buckets} AS BIGINT) AS part, count(*) AS n, bit_xor(h) AS x FROM ({self._hashed}) GROUP BY 1"
         async with aclosing(self._query(query, txn, is_stored=is_stored)) as batches:
             async for batch in batches:
                 part, number, sums = (column.to_numpy(zero_copy_only=False) for column in batch.columns)
@@ -151,6 +185,14 @@ class _Correction:
                         yield batch
 
     # ---- Correcting ----
+
+    async def correct(self, found: Sequence[bytes], runner: ChunkRunner) -> None:
+        """Correct the keys of some entries, given by their values.  Raises UniqueViolationError."""
+        rows_max = max(1, min(CORRECTED_ROWS_MAX, CORRECTED_BYTES_MAX // max(map(len, found), default=1)))
+        size, begin = ChunkSize(CORRECTED_ROWS, rows_max), 0
+        while begin < len(found):
+            begin = await runner.run(partial(self.correct_chunk, found, begin, size, runner))
+            size.note_commit()
 
     async def correct_chunk(self, found: Sequence[bytes], begin: int, size: ChunkSize, runner: ChunkRunner, txn: Transaction) -> int:
         """Correct the next differences, and return the place after them.  Raises UniqueViolationError."""

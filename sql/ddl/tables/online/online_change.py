@@ -54,7 +54,7 @@ from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.settings.values import RoleIds
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.storage.errors import CorruptionError
-from dsdb.storage.timestamp import MIN_TIMESTAMP
+from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 
 log = logging.getLogger("dsdb.jobs")
 BEAT_S = 1.0
@@ -149,6 +149,8 @@ class OnlineChange:
         self._is_stuck = False
         """Whether the next version cannot be published, so that the change is undone although no work is left."""
         self._done: set[Work] = set()
+        self._loaded_since: Timestamp | None = None
+        """A timestamp before the first load of an index at this node."""
         self._progressed_at = trio.current_time()
         self._working = trio.CancelScope()
         self._beating = trio.CancelScope(shield=True)
@@ -342,7 +344,9 @@ class OnlineChange:
             if whole is None:
                 binder = StatementBinder(catalog, _owners_session(table, database.name, catalog), self._services.compile_call).as_root()
                 runner = OnlineChunks(self._services, is_due, self._note, self._job.began_us)
-                await TableWork(table, binder, self._services, runner).do(work)
+                if work.kind is WorkKind.LOAD_INDEX and self._loaded_since is None:
+                    self._loaded_since = await runner.reader().read_timestamp()
+                await TableWork(table, binder, self._services, runner, self._loaded_since).do(work)
                 return
             if not self._is_own:
                 await reopen(table, self._services)

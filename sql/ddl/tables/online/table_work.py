@@ -16,7 +16,14 @@ import pyarrow as pa
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.writes.target_table import WriteTarget, bind_index
-from dsdb.sql.catalog.descriptors import CheckDescriptor, ColumnDescriptor, ForeignKeyDescriptor, IndexDescriptor, TableDescriptor
+from dsdb.sql.catalog.descriptors import (
+    CheckDescriptor,
+    ColumnDescriptor,
+    ForeignKeyDescriptor,
+    IndexDescriptor,
+    IndexState,
+    TableDescriptor,
+)
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.catalog.transition import Work, WorkKind
 from dsdb.sql.ddl.tables.online.chunks import ChunkRunner, positions_in, ranges_of, read_rows, read_span, sliced_rows
@@ -35,6 +42,7 @@ from dsdb.sql.table.exclusion.entries import ExclusionEntries
 from dsdb.sql.table.exclusion.search import any_conflict
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.datum import Datum
+from dsdb.storage.timestamp import Timestamp
 
 _BUILDING, _VALIDATING = "building index", "index validation: scanning table"
 _PHASES = {WorkKind.LOAD_INDEX: _BUILDING, WorkKind.FILL_INDEX: _BUILDING, WorkKind.VALIDATE_INDEX: _VALIDATING}
@@ -43,7 +51,11 @@ _PHASES = {WorkKind.LOAD_INDEX: _BUILDING, WorkKind.FILL_INDEX: _BUILDING, WorkK
 class TableWork:
     """Does work on one version of a table."""
 
-    def __init__(self, table: TableDescriptor, binder: StatementBinder, services: Services, runner: ChunkRunner) -> None:
+    def __init__(
+        self, table: TableDescriptor, binder: StatementBinder, services: Services, runner: ChunkRunner, since: Timestamp | None = None
+    ) -> None:
+        """since: a timestamp before this node loaded the new indexes."""
+        self._since = since
         self._table = table
         self._binder = binder
         self._services = services
@@ -86,7 +98,9 @@ class TableWork:
         return index
 
     async def _correct_index(self, index_id: int) -> None:
-        await correct_index(self._target, index_id, self._binder, self._services, self._runner)
+        # An enforced index has been corrected before.
+        since = self._since if self._index(index_id).state < IndexState.ENFORCED else None
+        await correct_index(self._target, index_id, self._binder, self._services, self._runner, since)
 
     async def _validate_rule(self, index: IndexDescriptor) -> None:
         """Look for conflicts in the complete index of an EXCLUDE or DEFERRABLE constraint, which has taken them without an error."""
