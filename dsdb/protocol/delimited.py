@@ -20,7 +20,7 @@ skips blank lines and can set bad rows aside.
 
 import codecs
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -90,7 +90,8 @@ class Dialect(msgspec.Struct, frozen=True):
         import numpy as np
 
         if self.is_text:
-            is_escaped = b"\\" in data and _grammar(self).escaped_separator.search(data[:end].replace(b"\\\\", b""))
+            may_be = data.endswith(b"\\", 0, end) or _follows_backslash(data, self.delimiter + b"\r\n")
+            is_escaped = may_be and _grammar(self).escaped_separator.search(data[:end].replace(b"\\\\", b""))
             return None if is_escaped else end
         if self.is_padded:
             return None
@@ -112,7 +113,7 @@ class Dialect(msgspec.Struct, frozen=True):
 
     def end_mark_in(self, data: bytes) -> int | None:
         r"""Return the offset of the line `\.`, which ends the rows of the text format."""
-        found = _END_LINE.search(data) if self.is_text and b"\\" in data else None
+        found = _END_LINE.search(data) if self.is_text and _follows_backslash(data, b".") else None
         return None if found is None else found.start()
 
     def records(self, data: bytes) -> Iterator[re.Match[bytes]]:
@@ -251,6 +252,17 @@ def _after_last_line(data: bytes, end: int) -> int:
     return max(after, data.rfind(b"\r", after, max(end - 1, 0)) + 1)
 
 
+def _follows_backslash(data: bytes, characters: bytes) -> bool:
+    r"""Tell whether one of some characters follows a backslash.  A regular expression would be slow among many `\N`."""
+    import numpy as np
+
+    if b"\\" not in data:
+        return False
+    text = np.frombuffer(data, np.uint8)
+    escaped = text[1:][text[:-1] == ord("\\")].tobytes()
+    return any(character in escaped for character in characters)
+
+
 def count_lines(data: bytes) -> int:
     """Count line feeds.  NumPy is several times as fast as `bytes.count` if there are many."""
     import numpy as np
@@ -258,14 +270,16 @@ def count_lines(data: bytes) -> int:
     return int(np.count_nonzero(np.frombuffer(data, np.uint8) == ord("\n")))
 
 
-def has_character(texts: "pa.Array", character: str) -> bool:
-    """Tell whether any text of a string or binary array has an ASCII character."""
-    import pyarrow as pa
+def characters_in(texts: "pa.Array", characters: Iterable[str]) -> list[str]:
+    """Return those of some ASCII characters that a string or binary array has, perhaps under a NULL."""
+    import numpy as np
 
-    from dsdb.storage.encoding.row_arrow import parts_of
-
-    bounds, data = parts_of(texts.cast(pa.large_binary()))
-    return character.encode() in data[bounds[0] : bounds[-1]].tobytes()
+    _, offsets, data = texts.buffers()
+    if not data:
+        return []
+    bounds = np.frombuffer(offsets, np.int64 if str(texts.type).startswith("large") else np.int32, texts.offset + len(texts) + 1)
+    used = data[bounds[texts.offset] : bounds[-1]].to_pybytes()
+    return [character for character in characters if ord(character) in used]
 
 
 def unescaped(field: bytes) -> bytes:
@@ -285,13 +299,13 @@ def _unescaped_column(fields: "pa.Array") -> "pa.Array":
     import pyarrow as pa
     import pyarrow.compute as pc
 
-    if not has_character(fields, "\\"):
+    if not characters_in(fields, "\\"):
         return fields
-    if not has_character(fields, "\0"):
+    if not characters_in(fields, "\0"):
         # Fast path for the escapes that PostgreSQL writes.  Meanwhile a NUL stands for an escaped backslash.
         values = fields
         for letter, value in (("\\", "\0"), *CONTROL_CHARACTERS.items()):
             values = pc.replace_substring(values, f"\\{letter}", value)
-            if not has_character(values, "\\"):
+            if not characters_in(values, "\\"):
                 return pc.replace_substring(values, "\0", "\\")
     return pa.array([field and unescaped(field) for field in fields.to_pylist()], pa.binary())

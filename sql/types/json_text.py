@@ -131,9 +131,11 @@ def _sorted(value: Any) -> Any:
     """Order the keys of all objects in a value, and print its Decimals."""
     kind = type(value)
     if kind is dict:
-        return {key: _sorted(value[key]) if type(value[key]) in _NESTED else value[key] for key in sorted(value, key=key_order)}
+        keys = sorted(value)
+        keys.sort(key=len if "".join(keys).isascii() else key_order)
+        return {key: _sorted(item) if type(item := value[key]) in _NESTED else item for key in keys}
     if kind is list:
-        return [_sorted(item) if type(item) in _NESTED else item for item in value]
+        return value if _NESTED.isdisjoint(map(type, value)) else [_sorted(item) if type(item) in _NESTED else item for item in value]
     return msgspec.Raw(format(value, "f").encode())
 
 

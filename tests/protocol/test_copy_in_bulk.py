@@ -9,10 +9,10 @@ import pyarrow as pa
 import pytest
 
 from dsdb.protocol.delimited import Dialect
-from dsdb.protocol.postgres import binary_rows
+from dsdb.protocol.postgres import binary_rows, copy_rows
 from dsdb.protocol.postgres.binary_rows import HEADER, TRAILER, BinaryRowReader
 from dsdb.protocol.postgres.copy_rows import RowReader, RowWriter, copy_messages
-from dsdb.protocol.postgres.frames import HEAD_BYTES
+from dsdb.protocol.postgres.frames import HEAD_BYTES, MessageReader
 from dsdb.protocol.postgres.messages import copy_data, copy_row, joined_rows
 from dsdb.protocol.postgres.values import encoder
 from dsdb.sql.catalog.descriptors import ColumnDescriptor
@@ -24,10 +24,11 @@ from dsdb.sql.functions.formats import in_formats
 from dsdb.sql.parse.transfer.copy_command import CopyFormat, parse_postgres_copy
 from dsdb.sql.rows.result_columns import ResultColumn, batch_of_rows
 from dsdb.sql.types.bulk_parsing import has_bulk_parser, parse_in_bulk
-from dsdb.sql.types.sql_type import NUMERIC, UNKNOWN, SqlType, TypeName
+from dsdb.sql.types.sql_type import NUMERIC, UNKNOWN, SqlType, TypeName, array_of
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS, Formats
 from dsdb.sql.types.text_format import parse_text
 from dsdb.sql.types.times.time_zone import UTC
+from dsdb.storage.arrays import make_array
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import array_to_datums
 from dsdb.storage.errors import ValueRangeError
@@ -42,7 +43,7 @@ MOMENTS = (
     *("2024-02-29 23:59:59", "2026-03-29 02:30:00", "2026-10-25T02:30:00.5", "2026-07-01 12:00:00.123456+05:30", "infinity"),
     *("1893-04-01 00:03:00", "1969-12-31 23:59:59.9995Z", "9999-12-31 23:59:59-14", "2100-06-01 24:00:00", "0099-01-01 00:00:00 BC"),
 )
-TEXTS = ("a", "", "héé", "abc  ", "abcd", "a\tb\\", '"x", y\r\n', "\\N", "\\.")
+TEXTS = ("a", "", "héé", "abc  ", "abcd", "a\tb\\", '"x", y\r\n', "\\N", "\\.", "Null", "a\v")
 EXAMPLES: dict[SqlType, Sequence[str]] = {
     SqlType(TypeName.BOOL): ("t", "f", "true", "False", "1", "0", "on"),
     **dict.fromkeys(map(SqlType, (TypeName.SMALLINT, TypeName.INT, TypeName.BIGINT)), INTEGERS),
@@ -95,6 +96,11 @@ def some_values(type_: SqlType, chance: random.Random, count: int) -> list[Datum
         with suppress(SqlError):
             found.append(parse_text(varied(text, chance), type_))
     return chance.choices(found, k=count)
+
+
+def some_arrays(type_: SqlType, chance: random.Random, count: int) -> list[Datum]:
+    items = some_values(type_.element, chance, 4)
+    return chance.choices([None, (), tuple(items[:1]), tuple(items[1:]), make_array(items, (2, 2), (1, 1))], k=count)
 
 
 @pytest.mark.parametrize("seed", SEEDS)
@@ -163,6 +169,11 @@ def batch_by_grammar(reader: RowReader, data: bytes) -> pa.RecordBatch:
     return pa.RecordBatch.from_arrays([pa.array(column, pa.string()) for column in zip(*rows)], schema=reader._schema)
 
 
+def test_a_carriage_return_before_a_line_end_is_refused() -> None:
+    with pytest.raises(SqlError, match="unquoted carriage return"):
+        read_all(RowReader(parse_format("(FORMAT csv)", is_from=True), "ab"), b'"a",b\r\nc,d\r\r\n', 0)
+
+
 def test_usual_escapes_and_line_ends_are_read_by_arrow(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Dialect, "fields", None)
     monkeypatch.setattr(Dialect, "plain", None)
@@ -195,20 +206,35 @@ def test_binary_rows_are_read_as_columns_as_one_by_one(seed: int, monkeypatch: p
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_columns_are_printed_as_single_rows_are(seed: int) -> None:
+def test_columns_are_printed_as_single_rows_are(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    def sent(batch: pa.RecordBatch, *arguments: object) -> bytes:
+        counts, pieces = zip(*copy_messages(batch, *arguments))
+        assert [len(MessageReader(message_bytes_max=1 << 20).receive(piece)) for piece in pieces] == list(counts)
+        return b"".join(pieces)
+
+    monkeypatch.setattr(copy_rows, "SENT_BYTES", 50)
     chance = random.Random(seed)
     forms = [parse_format(options, is_from=False) for options in (*FORMATS, "(FORMAT csv, FORCE_QUOTE (a))", "(DELIMITER '-')")]
-    for _ in range(2_000 if seed else 60):
-        types = chance.choices(list(EXAMPLES), k=chance.randint(1, 3))
-        rows = list(zip(*[some_values(type_, chance, 5) for type_ in types]))
+    for _ in range(2_000 if seed else 150):
+        types = chance.choices([*EXAMPLES, *map(array_of, EXAMPLES)], k=chance.randint(1, 3))
+        rows = list(zip(*[(some_values if type_.element is None else some_arrays)(type_, chance, 7) for type_ in types]))
         writer = RowWriter(chance.choice(forms), "abc"[: len(types)])
         formats = chance.choice(
-            (DEFAULT_FORMATS, DEFAULT_FORMATS, Formats("Asia/Kolkata"), Formats("UTC", "escape", "SQL, DMY", "iso_8601"))
+            (
+                DEFAULT_FORMATS,
+                DEFAULT_FORMATS,
+                Formats("Asia/Kolkata"),
+                Formats("Europe/Berlin"),
+                Formats("UTC", "escape", "SQL, DMY", "iso_8601"),
+            )
         )
         encoders = [encoder(type_, formats, is_binary=False) for type_ in types]
         texts = [[None if value is None else encode(value).decode() for encode, value in zip(encoders, row)] for row in rows[1:]]
         batch = batch_of_rows(rows, [ResultColumn("c", type_) for type_ in types]).slice(1)
-        assert copy_messages(batch, types, formats, writer) == b"".join([copy_data(writer.line(row)) for row in texts])
+        assert sent(batch, types, formats, writer) == b"".join([copy_data(writer.line(row)) for row in texts])
+        encoders = [encoder(type_, formats, is_binary=True) for type_ in types]
+        forms_of_rows = [[None if value is None else encode(value) for encode, value in zip(encoders, row)] for row in rows[1:]]
+        assert sent(batch, types, formats, None) == b"".join(map(copy_row, forms_of_rows))
 
 
 def test_only_adjacent_messages_with_rows_are_joined() -> None:

@@ -1,9 +1,10 @@
-"""Reads the rows of a binary COPY by array operations: finds the rows, then decodes one column at a time.
+"""Reads the rows of a binary COPY by array operations: finds the rows, then decodes one column at a time.  Also encodes columns.
 
     candidates: offsets that hold the column count ─▶ skip that many values ─▶ each candidate's end ─▶ follow these from the first row
 
 Invariants:
 - The values are those that `values.binary_decoder` gives.  Irregular columns fall back to it, so only it raises errors.
+- The encoded values are those that `values.encoder` gives.
 """
 
 from collections.abc import Callable, Sequence
@@ -16,7 +17,8 @@ import pyarrow.compute as pc
 
 from dsdb.sql.rows.result_columns import arrow_type
 from dsdb.sql.types.builtin.vectors import vector_type
-from dsdb.sql.types.sql_type import SqlType
+from dsdb.sql.types.bulk_parsing import matching, only
+from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.sql.types.vector_arrays import from_binary_forms
 from dsdb.storage.datum import CALENDAR_BOUNDS, DAY_MICROSECONDS, Kind
 from dsdb.storage.encoding.row_arrow import has_nul
@@ -152,3 +154,48 @@ def _decimal_texts(values: Values) -> pa.Array | None:
     after = pa.array(fraction // 10 ** (4 * _GROUPS_MAX - scale) + 10**scale).cast(pa.string())
     after = pc.if_else(scale > 0, pc.utf8_replace_slice(after, 0, 1, "."), "")
     return pc.binary_join_element_wise(pc.if_else(sign == 0, "", "-"), pa.array(whole).cast(pa.string()), after, "")
+
+
+# ---- Encoding ----
+
+
+def encode_vectorized(values: pa.Array, type_: SqlType) -> pa.Array | None:
+    """Return the binary forms of the values of a common type, with NULL for each one that is left to `values.encoder`; None if all are."""
+    if type_.name is TypeName.JSONB:
+        return pc.binary_join_element_wise("\x01", values, "").view(pa.binary())
+    if type_.name in (TypeName.TEXT, TypeName.VARCHAR, TypeName.CHAR, TypeName.JSON, TypeName.BYTEA, TypeName.UUID):
+        return values.cast(pa.binary())
+    if type_.name is TypeName.BOOL:
+        return pc.if_else(values, b"\x01", b"\x00")
+    if type_.name is TypeName.DECIMAL:
+        return _binary_decimals(values)
+    form, shift = (">q", 0) if type_.name is TypeName.TIME else type_.definition.bulk_form or ("", 0)
+    if not form or np.dtype(form).itemsize != values.type.byte_width:
+        return None
+    numbers = values.view(pa.from_numpy_dtype(np.dtype(form[1:])))
+    if shift:
+        least, most = CALENDAR_BOUNDS[type_.kind]
+        numbers = pc.subtract(only(numbers, pc.and_(pc.greater_equal(numbers, least), pc.less_equal(numbers, most))), shift)
+    return only(fixed_values(numbers.fill_null(0).to_numpy().astype(form)), numbers.is_valid())
+
+
+def fixed_values(numbers: npt.NDArray[np.generic]) -> pa.Array:
+    """Return the bytes of each number as a binary value."""
+    return pa.Array.from_buffers(pa.binary(numbers.itemsize), len(numbers), [None, pa.py_buffer(numbers.view(np.uint8))]).cast(pa.binary())
+
+
+def _binary_decimals(values: pa.Array) -> pa.Array:
+    """Encode the NUMERICs that have at most 16 digits on each side of the point."""
+    usual = matching(values.cast(pa.string()), r"-?\d{1,16}(?:\.\d{1,16})?")
+    parts = pc.split_pattern(pc.binary_join_element_wise(pc.ascii_ltrim(usual.fill_null("0"), "-"), ".", ""), ".")
+    before, after = pc.list_element(parts, 0), pc.list_element(parts, 1)
+    sides = [np.asarray(side.cast(pa.int64())) for side in (before, pc.ascii_rpad(after, 4 * _GROUPS_MAX, "0"))]
+    groups = np.column_stack([side // 10_000**power % 10_000 for side in sides for power in reversed(range(_GROUPS_MAX))])
+    is_used = np.logical_or.accumulate(groups > 0, axis=1) & np.logical_or.accumulate(groups[:, ::-1] > 0, axis=1)[:, ::-1]
+    count, is_negative = is_used.sum(axis=1), np.asarray(pc.starts_with(usual, "-").fill_null(False))
+    weight = np.where(count > 0, _GROUPS_MAX - 1 - is_used.argmax(axis=1), 0)
+    head = np.column_stack([count, weight, _NEGATIVE * (is_negative & (count > 0)), np.asarray(pc.binary_length(after))])
+    words = np.hstack([head, groups]).astype(">i2")[np.hstack([np.ones(head.shape, np.bool_), is_used])]
+    offsets = np.append(0, np.cumsum(_NUMERIC_HEAD_BYTES + 2 * count)).astype(np.int32)
+    encoded = pa.Array.from_buffers(pa.binary(), len(values), [None, pa.py_buffer(offsets), pa.py_buffer(words.view(np.uint8))])
+    return only(encoded, usual.is_valid())

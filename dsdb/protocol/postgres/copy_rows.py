@@ -10,18 +10,23 @@ Invariants:
 import codecs
 import re
 from collections.abc import Iterator, Sequence
+from itertools import chain, pairwise
+from typing import NamedTuple
 
 import numpy as np
+import numpy.typing as npt
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from dsdb.protocol.delimited import CONTROL_CHARACTERS, END_MARK, Dialect, Field, QuoteError, count_lines, has_character, unescaped
+from dsdb.protocol.delimited import CONTROL_CHARACTERS, END_MARK, Dialect, Field, QuoteError, characters_in, count_lines, unescaped
+from dsdb.protocol.postgres.binary_columns import encode_vectorized, fixed_values
 from dsdb.protocol.postgres.errors import BadCopyFormatError, UntranslatableError
 from dsdb.protocol.postgres.frames import HEAD_BYTES
 from dsdb.protocol.postgres.values import encoder
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import CharacterError, InvalidColumnReferenceError
 from dsdb.sql.parse.transfer.copy_format import ALL_COLUMNS, DEFAULT_MARK, CopyFormat
+from dsdb.sql.table.column_changes import comparable
 from dsdb.sql.text.plurals import counted
 from dsdb.sql.types.bulk_printing import print_in_bulk
 from dsdb.sql.types.encodings import decode_value
@@ -31,8 +36,19 @@ from dsdb.storage.encoding.row_arrow import array_to_datums, parts_of
 
 PART_BYTES = 1 << 20
 """Rows are parsed in parts of at least this size, because each costs some calls of Arrow."""
+SENT_BYTES = 128 << 10
+"""Messages that are sent together.  A statement cannot be cancelled in the middle of them."""
+PIECE_ROWS = 1_024
+"""Values that become Python objects in one call, which keeps the interpreter's lock."""
 LINE_BYTES_MAX = 64 << 20
 """No row that can be stored has a longer text.  A longer one probably lacks a quote."""
+
+
+class Messages(NamedTuple):
+    """A CopyData for each of some rows."""
+
+    rows: int
+    data: bytes
 
 
 def _literal(character: str) -> str:
@@ -159,14 +175,14 @@ class RowReader:
 
     def _has_regular_lines(self, text: bytes) -> bool:
         """Tell whether plain records lack the faults that Arrow accepts: an empty line, and a carriage return as a wrong line end."""
-        quote = self._dialect.quote
+        quote, given = self._dialect.quote, text
         if b"\r" in text:
             text = text.replace(b"\r\n", b"\n")
             text = text.replace(b"\r", b"\n") if self._ends_with_return else text
         is_end = np.frombuffer(text, np.uint8) == ord("\n")
         if b"\r" not in text and (len(self._columns) == 1 or not (is_end[0] or (is_end[1:] & is_end[:-1]).any())):
             return True
-        return bool(quote) and quote in text and self._has_regular_lines(self._dialect.delimiter.join(text.split(quote)[::2]))
+        return bool(quote) and quote in text and self._has_regular_lines(self._dialect.delimiter.join(given.split(quote)[::2]))
 
     def _batch(self, text: bytes) -> pa.RecordBatch:
         """Split plain records.  Raises ArrowInvalid for a row of another width, and if an escape gives a NUL or no UTF-8."""
@@ -184,7 +200,7 @@ class RowReader:
             columns = [pc.if_else(asks.is_null(), DEFAULT_MARK.encode(), column) for asks, column in zip(asking, marked)]
         if form.is_csv or b"\\" not in text:
             return pa.RecordBatch.from_arrays([column.view(pa.string()) for column in columns], schema=self._schema)
-        if any(has_character(column, "\0") for column in columns):
+        if any(characters_in(column, "\0") for column in columns):
             raise pa.ArrowInvalid("an escaped NUL")
         return pa.RecordBatch.from_arrays([column.cast(pa.string()) for column in columns], schema=self._schema)
 
@@ -252,28 +268,32 @@ class RowWriter:
         """Return the line of a row."""
         return self._line(row, self._forced)
 
-    def lines(self, columns: Sequence[pa.Array]) -> pa.Array:
-        """Return what `line` returns for each row of some columns of texts, but not encoded."""
+    def messages(self, columns: Sequence[pa.Array]) -> list[Messages]:
+        """Return a CopyData with what `line` returns for each row of some columns of texts.  The encoding is UTF-8."""
         form = self._form
         fields = map(self._all_quoted, columns, self._forced) if form.is_csv else map(self._all_escaped, columns)
-        joined = pc.binary_join_element_wise(*[texts.fill_null(form.null) for texts in fields], form.delimiter)
-        return pc.binary_join_element_wise(joined, "\n", "")
+        # The first delimiter becomes the end of the head, and the last one the end of the line.
+        lines = pc.binary_join_element_wise(
+            " " * (HEAD_BYTES - 1), *fields, "", form.delimiter, null_handling="replace", null_replacement=form.null
+        )
+        bounds, data = parts_of(lines.cast(pa.large_binary()))
+        data[bounds[1:] - 1] = ord("\n")
+        return _with_heads(bounds, data)
 
     def _all_escaped(self, texts: pa.Array) -> pa.Array:
-        for character in dict.fromkeys(("\\", *self._names, self._form.delimiter)):
-            if has_character(texts, character):
-                texts = pc.replace_substring(texts, character, self._names.get(character, f"\\{character}"))
+        for character in characters_in(texts, dict.fromkeys(("\\", *self._names, self._form.delimiter))):
+            texts = pc.replace_substring(texts, character, self._names.get(character, f"\\{character}"))
         return texts
 
     def _all_quoted(self, texts: pa.Array, is_forced: bool) -> pa.Array:
         form, inner = self._form, texts
         needs_quotes = pc.is_in(texts, pa.array([form.null, "\\."] if len(self._columns) == 1 else [form.null]))
-        if any(has_character(texts, character) for character in ("\r", "\n", form.quote, form.delimiter)):
+        if characters_in(texts, ("\r", "\n", form.quote, form.delimiter)):
             needs_quotes = pc.or_(needs_quotes, pc.match_substring_regex(texts, self._special.pattern))
         if not is_forced and not needs_quotes.true_count:
             return texts
-        for character in dict.fromkeys((form.escape, form.quote)):
-            inner = pc.replace_substring(inner, character, form.escape + character) if has_character(inner, character) else inner
+        for character in characters_in(texts, dict.fromkeys((form.escape, form.quote))):
+            inner = pc.replace_substring(inner, character, form.escape + character)
         quoted = pc.binary_join_element_wise(form.quote, inner, form.quote, "")
         return quoted if is_forced else pc.if_else(needs_quotes, quoted, texts)
 
@@ -300,20 +320,36 @@ class RowWriter:
         return form.quote + inner.replace(form.quote, form.escape + form.quote) + form.quote
 
 
-def copy_messages(batch: pa.RecordBatch, types: Sequence[SqlType], formats: Formats, writer: RowWriter) -> bytes:
-    """Encode a batch that is not empty, one column at a time, as a CopyData for each `RowWriter.line`.  The encoding is UTF-8."""
-    lines = writer.lines([_texts(array, type_, formats) for array, type_ in zip(batch.columns, types)]).cast(pa.large_binary())
-    heads = np.zeros(len(lines), [("kind", "u1"), ("length", ">i4")])
-    heads["kind"], heads["length"] = ord("d"), pc.binary_length(lines).to_numpy() + HEAD_BYTES - 1
-    before = pa.Array.from_buffers(pa.binary(HEAD_BYTES), len(lines), [None, pa.py_buffer(heads.tobytes())]).cast(lines.type)
-    bounds, data = parts_of(pc.binary_join_element_wise(before, lines, pa.scalar(b"", lines.type)))
-    return data[bounds[0] : bounds[-1]].tobytes()
+def copy_messages(batch: pa.RecordBatch, types: Sequence[SqlType], formats: Formats, writer: RowWriter | None) -> list[Messages]:
+    """Encode a batch that is not empty as a CopyData for each row, one column at a time.  Texts are UTF-8.  writer: None for binary."""
+    columns = [_encoded(array, type_, formats, is_binary=writer is None) for array, type_ in zip(batch.columns, types)]
+    if writer is not None:
+        return writer.messages(columns)
+    lengths = [fixed_values(pc.binary_length(column).fill_null(-1).to_numpy().astype(">i4")) for column in columns]
+    head = bytes(HEAD_BYTES) + len(columns).to_bytes(2, "big")
+    rows = pc.binary_join_element_wise(head, *chain(*zip(lengths, columns)), b"", null_handling="replace")
+    return _with_heads(*parts_of(rows.cast(pa.large_binary())))
 
 
-def _texts(values: pa.Array, type_: SqlType, formats: Formats) -> pa.Array:
-    usual = None if type_.definition.writer_in(type_, formats) else print_in_bulk(values, type_)
+def _with_heads(bounds: npt.NDArray[np.int64], data: npt.NDArray[np.uint8]) -> list[Messages]:
+    """Overwrite the first bytes of each row with the head of a CopyData, and cut the rows into pieces to send."""
+    data[bounds[:-1]] = ord("d")
+    np.ndarray(len(data) - HEAD_BYTES + 1, ">i4", data[1:].data, strides=(1,))[bounds[:-1]] = np.diff(bounds) - 1
+    cuts = dict.fromkeys([*np.searchsorted(bounds, range(0, bounds[-1], SENT_BYTES)).tolist(), len(bounds) - 1])
+    return [Messages(end - begin, data[bounds[begin] : bounds[end]].tobytes()) for begin, end in pairwise(cuts)]
+
+
+def _encoded(values: pa.Array, type_: SqlType, formats: Formats, *, is_binary: bool) -> pa.Array:
+    """Return the text or the binary form of each value.  Unusual values are encoded one by one, and equal ones only once."""
+    usual = encode_vectorized(values, type_) if is_binary else print_in_bulk(values, type_, formats)
     if usual is not None and usual.null_count == values.null_count:
         return usual
-    encode, others = encoder(type_, formats, is_binary=False), values if usual is None else values.filter(usual.is_null())
-    texts = pa.array([None if value is None else encode(value) for value in array_to_datums(layout_column(0, type_), others)], pa.string())
-    return texts if usual is None else pc.replace_with_mask(usual, usual.is_null(), texts)
+    others, places = values if usual is None else values.filter(usual.is_null()), None
+    if not pa.types.is_nested(others.type):
+        distinct = comparable(others).dictionary_encode()
+        others, places = distinct.dictionary.view(others.type), distinct.indices
+    encode, layout = encoder(type_, formats, is_binary=is_binary), layout_column(0, type_)
+    pieces = (array_to_datums(layout, others.slice(begin, PIECE_ROWS)) for begin in range(0, len(others), PIECE_ROWS))
+    made = pa.array([None if value is None else encode(value) for value in chain.from_iterable(pieces)], pa.binary())
+    made = (made if places is None else made.take(places)).view(pa.binary() if is_binary else pa.string())
+    return made if usual is None else pc.replace_with_mask(usual, usual.is_null(), made)

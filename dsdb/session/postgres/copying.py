@@ -4,7 +4,7 @@ FROM   CopyInResponse ▸ CopyData* CopyDone ─▶ rows ─▶ the COPY that a 
 TO     CopyOutResponse ▸ the rows of a query ─▶ CopyData* CopyDone
 """
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 from contextlib import aclosing
 from functools import partial
 from typing import Protocol
@@ -13,7 +13,7 @@ import msgspec
 import pyarrow as pa
 
 from dsdb.protocol.postgres.binary_rows import HEADER, TRAILER, BinaryRowReader
-from dsdb.protocol.postgres.copy_rows import RowReader, RowWriter, copy_messages
+from dsdb.protocol.postgres.copy_rows import Messages, RowReader, RowWriter, copy_messages
 from dsdb.protocol.postgres.frames import HEAD_BYTES
 from dsdb.protocol.postgres.messages import COPY_DONE, ClientMessage, CopyData, CopyFail, copy_data, copy_response, copy_row
 from dsdb.session.postgres.portals import OpenRows
@@ -24,19 +24,21 @@ from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.transfer.copy_command import CopyCommand
 from dsdb.sql.parse.transfer.copy_format import CopyFormat
 from dsdb.sql.ports.counters import Command, Progress
-from dsdb.sql.resources.worker_thread import run_in_thread
+from dsdb.sql.resources.worker_thread import evaluate_in_thread, run_in_thread
 from dsdb.sql.rows.client_tables import Columns
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.session.state.client_inputs import inputs_of
 from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.text.names import quoted_name
-from dsdb.sql.types.sql_type import UNKNOWN, SqlType
+from dsdb.sql.types.sql_type import UNKNOWN
 
 SMALL_BYTES = 64 << 10
 """Rows up to this size are parsed without a thread."""
-PART_ROWS = 2_048
-PART_BYTES = 128 << 10
-"""Rows, or bytes of their columns, that are encoded in one step: some milliseconds of work."""
+PART_ROWS = 16_384
+PART_BYTES = 1 << 20
+"""Rows, or bytes of their columns, that are encoded together."""
+SMALL_ROWS = 64
+"""So few rows are encoded without a thread, unless they are large."""
 
 
 class Connection(Protocol):
@@ -109,37 +111,46 @@ async def _copy_to(connection: Connection, command: CopyCommand, is_last: bool, 
             progress.table_id = descriptor_id(rows.columns[0].relation)
         writer = RowWriter(command.format, [column.name for column in rows.columns])
         connection.queue(copy_response(is_from_client=False, columns=len(rows.columns), is_binary=is_binary))
-        encode = copy_row if is_binary else partial(_text_row, writer)
         if command.format.has_header:
             connection.queue(copy_data(writer.header()))
-        if result.batches is not None and rows.columns and not is_binary and command.format.encoding == "utf-8":
-            return await _send_batches(connection, result.batches, [column.type for column in rows.columns], writer, progress)
-        while part := await rows.next_part(session.limits.output_bytes):
-            lines = [encode(rows.values(row)) for row in part]
-            if is_binary and not progress.rows:
-                # Clients expect the header in one message with the first row.
-                lines[0] = copy_data(HEADER + lines[0][HEAD_BYTES:])
-            connection.queue_rows(b"".join(lines))
-            progress.rows += len(part)
-            await connection.send()
+        is_utf8 = session.state.settings.encoding is None if is_binary else command.format.encoding == "utf-8"
+        if result.batches is not None and rows.columns and is_utf8:
+            types, formats = [column.type for column in rows.columns], session.state.settings.formats
+            parts = _of_batches(result.batches, partial(copy_messages, types=types, formats=formats, writer=None if is_binary else writer))
+        else:
+            parts = _of_rows(rows, copy_row if is_binary else partial(_text_row, writer), session.limits.output_bytes)
+        async with aclosing(parts):
+            async for count, data in parts:
+                connection.queue_rows(_with_header(data) if is_binary and not progress.rows else data)
+                progress.rows += count
+                await connection.send()
     if is_binary:
         connection.queue(copy_data(TRAILER if progress.rows else HEADER + TRAILER))
     connection.queue(COPY_DONE)
     return f"COPY {progress.rows}"
 
 
-async def _send_batches(
-    connection: Connection, batches: AsyncIterator[pa.RecordBatch], types: Sequence[SqlType], writer: RowWriter, progress: Progress
-) -> str:
-    """Send the rows of a large result and their end, and return the tag."""
+async def _of_batches(
+    batches: AsyncIterator[pa.RecordBatch], encode: Callable[[pa.RecordBatch], list[Messages]]
+) -> AsyncGenerator[Messages, None]:
     async for batch in batches:
         rows = min(PART_ROWS, PART_BYTES * batch.num_rows // (batch.nbytes + 1) + 1)
         for begin in range(0, batch.num_rows, rows):
-            connection.queue_rows(copy_messages(batch.slice(begin, rows), types, connection.session.state.settings.formats, writer))
-            await connection.send()
-        progress.rows += batch.num_rows
-    connection.queue(COPY_DONE)
-    return f"COPY {progress.rows}"
+            part = batch.slice(begin, rows)
+            is_small = part.num_rows <= SMALL_ROWS and part.nbytes < SMALL_BYTES
+            for messages in encode(part) if is_small else await evaluate_in_thread(encode, part):
+                yield messages
+
+
+async def _of_rows(rows: OpenRows, encode: Callable[[Sequence[bytes | None]], bytes], rows_max: int) -> AsyncGenerator[Messages, None]:
+    while part := await rows.next_part(rows_max):
+        yield Messages(len(part), b"".join([encode(rows.values(row)) for row in part]))
+
+
+def _with_header(messages: bytes) -> bytes:
+    """Put the header of a binary COPY into the message of the first row, where clients expect it."""
+    end = 1 + int.from_bytes(messages[1:HEAD_BYTES], "big")
+    return copy_data(HEADER + messages[HEAD_BYTES:end]) + messages[end:]
 
 
 def _text_row(writer: RowWriter, values: Sequence[bytes | None]) -> bytes:

@@ -20,6 +20,7 @@ from dsdb.sql.functions.casts import CastContext, cast_context, cast_function
 from dsdb.sql.functions.exact_casts import exact_cast
 from dsdb.sql.functions.formats import assignment_function, session_zone, text_parser
 from dsdb.sql.functions.json.to_rows import json_reader
+from dsdb.sql.resources.worker_thread import evaluate_in_thread
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, arrow_type
 from dsdb.sql.rows.text_columns import BULK_TEXTS_MIN, parse_column
 from dsdb.sql.types.builtin.vectors import vector_type
@@ -30,6 +31,11 @@ from dsdb.sql.types.vector_arrays import from_lists
 from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.encoding import row_arrow
 from dsdb.storage.errors import ValueRangeError
+
+PIECE_ROWS = 8_192
+"""Values that are cast together.  Making a Python object for each keeps the interpreter's lock."""
+SMALL_BYTES = 4 << 10
+"""A batch up to this size is converted without a thread."""
 
 
 def assignment(source: SqlType, column: ColumnDescriptor) -> Callable[[Any], Any]:
@@ -89,8 +95,14 @@ class ColumnConverter:
         """Return the array in the column's Arrow type.  Raises SqlErrors that name the row."""
         if array.null_count == len(array):
             return pa.nulls(len(array), self._arrow_type)
-        found = cast_unchanged(array, self._given, self._column.type.base)
-        if found is None and self._is_parsed and len(array) >= BULK_TEXTS_MIN:
+        if (found := cast_unchanged(array, self._given, self._column.type.base)) is not None:
+            return found
+        pieces = [self._cast(array.slice(begin, PIECE_ROWS), first_row + begin) for begin in range(0, len(array), PIECE_ROWS)]
+        return pa.concat_arrays(pieces) if len(pieces) > 1 else pieces[0]
+
+    def _cast(self, array: pa.Array, first_row: int) -> pa.Array:
+        found = None
+        if self._is_parsed and len(array) >= BULK_TEXTS_MIN:
             found = parse_column(array, self._column.type.effective, self.zone, self._convert)
         return self._one_by_one(array, first_row) if found is None else found
 
@@ -164,8 +176,10 @@ class BatchConverter:
 
     async def convert(self, batch: pa.RecordBatch, first_row: int, now: int) -> pa.RecordBatch:
         """Return a batch of `schema`.  now: the time for texts such as 'today'.  Raises SqlErrors that name the row."""
-        arrays = []
-        for converter, array in zip(self.columns, batch.columns):
-            arrays.append(read_by_clock(now, converter.zone, converter.convert, array, first_row))
-            await turn()
+
+        def converted() -> list[pa.Array]:
+            return [read_by_clock(now, each.zone, each.convert, array, first_row) for each, array in zip(self.columns, batch.columns)]
+
+        arrays = converted() if batch.nbytes <= SMALL_BYTES else await evaluate_in_thread(converted)
+        await turn()
         return pa.RecordBatch.from_arrays(arrays, schema=self.schema) if arrays else batch.select([])
