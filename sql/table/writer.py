@@ -25,7 +25,7 @@ from dsdb.sql.table.references import TableReferences
 from dsdb.sql.table.table_rows import Row, picker, rows_of
 from dsdb.sql.table.violations import unique_violation
 from dsdb.storage.datum import Datum, Kind
-from dsdb.storage.encoding.row_arrow import datums_to_arrow
+from dsdb.storage.encoding.row_arrow import LayoutColumn, datums_to_arrow
 from dsdb.storage.keys import Span
 from dsdb.storage.python_source import Source
 
@@ -34,6 +34,7 @@ RowFunction: TypeAlias = Callable[[Sequence[Datum], Sequence[Datum]], Datum]
 
 CHECKED_KEYS_MAX = 4_096
 """Keys that are read together before rows are written."""
+_TRUTH = LayoutColumn(column_id=0, kind=Kind.BOOL)
 _PLAIN_KINDS = frozenset(Kind) - {Kind.FLOAT, Kind.DECIMAL, Kind.ARRAY, Kind.ROW}
 """Kinds whose equal values are stored alike, unlike 1.0 and 1.00, or 0.0 and -0.0."""
 
@@ -210,24 +211,24 @@ class IndexEntries:
         """Tell which rows a partial index has; None for other indexes."""
         if self._predicate is None:
             return None
-        return pa.array([truth is True for truth in await self._computed(self._predicate, rows)], pa.bool_())
+        return (await self._computed(self._predicate, _TRUTH, rows)).fill_null(False)
 
     async def of_included(self, rows: pa.RecordBatch) -> pa.RecordBatch:
         """Return an entry for each of some rows that the index has."""
         columns = [
-            rows.column(source) if isinstance(source, int) else datums_to_arrow(layout, await self._computed(source, rows))
+            rows.column(source) if isinstance(source, int) else await self._computed(source, layout, rows)
             for source, layout in zip(self._sources, self.rows.layout.columns)
         ]
         return pa.RecordBatch.from_arrays(columns, names=[f"c{at}" for at in range(len(columns))])
 
-    async def _computed(self, function: RowFunction, rows: pa.RecordBatch) -> list[Datum]:
+    async def _computed(self, function: RowFunction, layout: LayoutColumn, rows: pa.RecordBatch) -> pa.Array:
         """Evaluate an expression for each row.  The engine might round or spell a value differently, which would lose its entry."""
-        values: list[Datum] = []
+        values: list[pa.Array] = []
         for part in slices(range(rows.num_rows), len(self._operands) + 1):
             operands = datum_rows(self._table_rows.layout.columns, rows.slice(part.start, len(part)), self._operands)
-            values += [function(row, ()) for row in operands]
+            values.append(datums_to_arrow(layout, [function(row, ()) for row in operands]))
             await pause(part)
-        return values
+        return pa.concat_arrays(values)
 
 
 def _primary_entries(table: TableDescriptor) -> IndexEntries:
