@@ -35,10 +35,11 @@ class Assumptions:
 
     values: the parameters of the run that is being planned; None if the planner must not evaluate anything.
     count: the highest number of the statement's own parameters.  Later ones get their values from outer plans.
+    is_heavy: the values may be large, so the planner sees them only through `required`.
     """
 
-    def __init__(self, values: Sequence[Datum] | None, count: int = sys.maxsize) -> None:
-        self.values = values
+    def __init__(self, values: Sequence[Datum] | None, count: int = sys.maxsize, *, is_heavy: bool = False) -> None:
+        self.values, self._all_values = None if is_heavy else values, values
         self.count = count
         self.observed: list[tuple[Measure[Any], Any, Callable[[Any, Any], bool]]] = []
 
@@ -66,9 +67,15 @@ class Assumptions:
         self.observed.append((measure, found := self.peek(measure), is_alike))
         return found
 
+    def required(self) -> "Assumptions":
+        """Return a view that also sees heavy values, for a decision without which there is no plan."""
+        view = Assumptions(self._all_values, self.count)
+        view.observed = self.observed
+        return view
+
     def finish(self) -> None:
         """Forget the values, which the plan must not keep in memory.  Parts that are planned later see none."""
-        self.values = None
+        self.values = self._all_values = None
 
     @property
     def is_empty(self) -> bool:

@@ -17,7 +17,7 @@ Invariants:
 - Every scalar that is stored has the type of its column.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 import msgspec
@@ -29,6 +29,7 @@ from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import DELETE, INSERT
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ir.relational import Modify
+from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.table.writer import IndexEntries, TableWriter
 
@@ -84,6 +85,10 @@ class Conflict(NamedTuple):
     """Whether constraints and policies hold only for the proposed rows that are inserted, and not for all as in PostgreSQL."""
     has_target: bool = True
     """False if it names no index, so that it also means those that only a partition has."""
+    unproved: tuple[tuple[IndexEntries, Sequence[Scalar]], ...] = ()
+    given: Sequence[Scalar] = ()
+    """Partial indexes with the conjuncts of their predicates, and those of the clause's WHERE, which has parameters.  The planner adds
+    the indexes to the arbiters whose predicates follow from the values of a run."""
 
 
 class Write(msgspec.Struct, frozen=True, kw_only=True):

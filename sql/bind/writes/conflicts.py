@@ -16,8 +16,8 @@ from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import InvalidColumnReferenceError, ObjectNotInStateError, SqlSyntaxError, UndefinedObjectError, WrongObjectTypeError
 from dsdb.sql.functions.formats import in_formats
 from dsdb.sql.ir.implication import follows
-from dsdb.sql.ir.rewriting import column_names, with_columns
-from dsdb.sql.ir.scalars import Cast, ColumnRef, Scalar, column, conjuncts_of
+from dsdb.sql.ir.rewriting import column_names, find_nodes, with_columns
+from dsdb.sql.ir.scalars import Cast, ColumnRef, Parameter, Scalar, column, conjuncts_of
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.table.writer import IndexEntries
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS
@@ -28,19 +28,17 @@ EXCLUDED = "excluded"
 def bind_conflict(write: WriteBinder, node: exp.Expr, outer: Environment) -> Conflict:
     """Bind ON CONFLICT.  Raises SqlErrors."""
     allow_clauses(node, "expressions", "action", "conflict_keys", "constraint", "where", "index_predicate")
-    arbiters, relation = _arbiters(write, node), write.relation
-    check_arbiters(arbiters)
-    checks_inserted_only = CHECKS_INSERTED_ONLY.is_on(node)
+    conflict, relation = _target(write, node)._replace(checks_inserted_only=CHECKS_INSERTED_ONLY.is_on(node)), write.relation
+    check_arbiters(conflict.arbiters)
     if node.args["action"].name.upper() == "DO NOTHING":
-        has_target = bool(node.args.get("conflict_keys") or node.args.get("constraint"))
-        return Conflict(arbiters, checks_inserted_only=checks_inserted_only, has_target=has_target)
-    if not node.args.get("conflict_keys") and not node.args.get("constraint"):
+        return conflict
+    if not conflict.has_target:
         raise SqlSyntaxError(
             "ON CONFLICT DO UPDATE requires inference specification or constraint name",
             hint="For example, ON CONFLICT (column_name).",
             position=position_of(node),
         )
-    if any(index.is_exclusive for index in arbiters):
+    if any(index.is_exclusive for index in conflict.arbiters):
         raise WrongObjectTypeError("ON CONFLICT DO UPDATE not supported with exclusion constraints")
     names = {name: write.state.engine_name() for name in (*relation.source.positions, *relation.computed)}
     proposed = {each.engine_name: column(names[each.engine_name], each.type, nullable=True) for each in relation.source.columns}
@@ -54,7 +52,7 @@ def bind_conflict(write: WriteBinder, node: exp.Expr, outer: Environment) -> Con
     relation.check_reads([name for name, other in names.items() if name in used or other in used])
     relation.computed |= {names[name]: with_columns(value, proposed) for name, value in relation.computed.items()}
     action = write.guarded(write.checked(action, is_read=True), (UPDATE, SELECT), "new")
-    return Conflict(arbiters, action, tuple([each.name for each in proposed.values()]), checks_inserted_only)
+    return conflict._replace(update=action, excluded=tuple([each.name for each in proposed.values()]))
 
 
 def check_arbiters(arbiters: Sequence[IndexEntries]) -> None:
@@ -63,8 +61,13 @@ def check_arbiters(arbiters: Sequence[IndexEntries]) -> None:
         raise ObjectNotInStateError("ON CONFLICT does not support deferrable unique constraints/exclusion constraints as arbiters")
 
 
-def _arbiters(write: WriteBinder, node: exp.Expr) -> tuple[IndexEntries, ...]:
-    """Return the unique indexes and EXCLUDE constraints that a clause names.  Raises UndefinedObjectError, InvalidColumnReferenceError."""
+def no_arbiter_error() -> InvalidColumnReferenceError:
+    """Return the error for a clause that names no index."""
+    return InvalidColumnReferenceError("there is no unique or exclusion constraint matching the ON CONFLICT specification")
+
+
+def _target(write: WriteBinder, node: exp.Expr) -> Conflict:
+    """Find the unique indexes and EXCLUDE constraints that a clause names.  Raises UndefinedObjectError, InvalidColumnReferenceError."""
     table, constraint = write.table, node.args.get("constraint")
     indexes = [index for index in (write.writer.primary, *write.writer.secondary) if index.index.is_valid]
     unique = [index for index in indexes if index.is_unique or index.is_deferrable or index.is_exclusive]
@@ -74,17 +77,20 @@ def _arbiters(write: WriteBinder, node: exp.Expr) -> tuple[IndexEntries, ...]:
             raise UndefinedObjectError(f'constraint "{constraint.name}" for table "{table.name}" does not exist')
         ids = [part.column_id for part in named[0].index.columns]
         write.relation.check(Right.SELECT, [at for at, each in enumerate(table.columns) if each.column_id in ids])
-        return tuple(named)
+        return Conflict(tuple(named))
     if not node.args.get("conflict_keys"):
-        return tuple(unique)
+        return Conflict(tuple(unique), has_target=False)
     wanted, given = _inferred(write, node)
-    usable = [(index, keys) for index in unique if not index.is_exclusive and (keys := _keys(write, index, wanted, given))]
+    known = [(index, *_keys(write, index, wanted, given)) for index in unique if not index.is_exclusive]
+    usable = [(index, keys) for index, keys, needed in known if len(keys) == len(wanted) and not needed]
+    has_parameters = any(find_nodes(each, Parameter) for each in given)
+    unproved = [(index, needed) for index, keys, needed in known if keys == wanted and needed and has_parameters]
     found = [index for index, keys in usable if keys == wanted]
     # Released versions ignore the collations and modifiers within an expression, and take VARCHAR for TEXT.
     found = found or [index for index, keys in usable if set(map(_outline, keys)) == set(map(_outline, wanted))]
-    if not found and not write.state.context.is_validating:
-        raise InvalidColumnReferenceError("there is no unique or exclusion constraint matching the ON CONFLICT specification")
-    return tuple(found)
+    if not found and not unproved and not write.state.context.is_validating:
+        raise no_arbiter_error()
+    return Conflict(tuple(found), unproved=tuple(unproved), given=given)
 
 
 def _inferred(write: WriteBinder, node: exp.Expr) -> tuple[set[int | Scalar], list[Scalar]]:
@@ -109,8 +115,10 @@ def _outline(key: int | Scalar) -> object:
     return key if isinstance(key, int) else (type(key), key.signature(), key.type.kind, *map(_outline, key.operands))
 
 
-def _keys(write: WriteBinder, entries: IndexEntries, wanted: set[int | Scalar], given: list[Scalar]) -> set[int | Scalar]:
-    """Return the keys of an index; none if it cannot have the wanted ones, or may lack rows that satisfy some conditions."""
+def _keys(
+    write: WriteBinder, entries: IndexEntries, wanted: set[int | Scalar], given: list[Scalar]
+) -> tuple[set[int | Scalar], list[Scalar]]:
+    """Return the keys of an index, and the conjuncts of its predicate that do not follow from some conditions."""
     index, table, columns = entries.index, write.table, write.relation.source.columns
     scope = QueryScope((Relation(alias=table.name, columns=columns),), columns)
     computed = {each.column_id: write.binder.bind_stored(each.text, Use.INDEX_KEY, table, scope) for each in index.expressions}
@@ -125,5 +133,4 @@ def _keys(write: WriteBinder, entries: IndexEntries, wanted: set[int | Scalar], 
         [operand] = key.operands
         return ids[operand.name] if isinstance(operand, ColumnRef) else operand
 
-    found = set(map(uncollated, keys))
-    return found if len(found) == len(wanted) and all(follows(part, given) for part in conjuncts_of(needed)) else set()
+    return set(map(uncollated, keys)), [part for part in conjuncts_of(needed) if not follows(part, given)]

@@ -162,8 +162,7 @@ class QueryPlan:
             """Planning may run in a thread, where it must not start the survey of a partition."""
             return known[table.table_id] if table.table_id in known else peek(table)
 
-        values = None if is_heavy else execution.parameters
-        return Options(Executor(executor), uses_indexes, reads_past, of_table, values, may_approximate)
+        return Options(Executor(executor), uses_indexes, reads_past, of_table, execution.parameters, may_approximate, is_heavy=is_heavy)
 
     def _known_tree(self, execution: Execution) -> CompiledTree | None:
         """Return the operators of an earlier run with similar values, unless statistics have changed since."""

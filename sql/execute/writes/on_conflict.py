@@ -72,7 +72,7 @@ class OnConflict:
         write = compiled.write
         assert write.conflict is not None, "the write has the clause"
         self.compiled, self._target = compiled, write.target
-        arbiters, update, excluded, checks_inserted_only, _ = write.conflict
+        arbiters, update, excluded, checks_inserted_only, *_ = write.conflict
         self.arbiters = tuple([index for index in arbiters if not index.is_exclusive])
         self._exclusions = [index.rule for index in arbiters if isinstance(index, ExclusionEntries)]
         self.propose, self.insert = insert.cut(Phase.CHECK if checks_inserted_only else Phase.CHECK_VIEW)

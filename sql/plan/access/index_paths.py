@@ -232,12 +232,12 @@ def _for_query(
     engine_names = dict(zip(map(str, positions.values()), positions))
     implied = [with_names(part, engine_names) for part in predicate]
     unproved = [part for part in implied if not follows(part, conjuncts)]
-    if unproved and not (assumptions and _follow_now(unproved, conjuncts, assumptions)):
+    if unproved and not (assumptions and follow_now(unproved, conjuncts, assumptions)):
         return None
     return BoundIndex([with_names(key, engine_names) for key in keys], implied)
 
 
-def _follow_now(predicate: Sequence[Scalar], conjuncts: Sequence[Scalar], assumptions: Assumptions) -> bool:
+def follow_now(predicate: Sequence[Scalar], conjuncts: Sequence[Scalar], assumptions: Assumptions) -> bool:
     """Tell whether some conditions follow from others with the values of this run, and assume the same of later runs."""
     names = column_names(predicate)
     given = [each for each in conjuncts if is_variable(each) and column_names([each]) <= names and assumptions.may_evaluate(each)]

@@ -77,7 +77,7 @@ class Tree(NamedTuple):
 
 def plan_tree(query: WholeQuery, options: Options) -> Tree:
     """Rewrite and plan the query of a statement.  Raises FeatureNotSupportedError."""
-    assumptions = Assumptions(options.values)
+    assumptions = Assumptions(options.values, is_heavy=options.is_heavy)
     query = rewrite(query, assumptions, uses_indexes=options.uses_indexes)
     planning = Planning([query.tree], query.sources, options._replace(values=None), assumptions, plan_query)
     planning.types.update({name: column.type for name, column in zip(query.tree.columns, query.columns)} | planning.types)

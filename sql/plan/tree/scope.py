@@ -65,7 +65,7 @@ class Options(NamedTuple):
     """What a plan depends on besides its query.
 
     uses_indexes: false for reads that are older than an index.  reads_past: the statement is AS OF SYSTEM TIME.
-    values: the parameters of the run that is planned (`Assumptions`).  may_approximate: vector indexes may be used.
+    values, is_heavy: the parameters of the run that is planned (`Assumptions`).  may_approximate: vector indexes may be used.
     locks_on_demand: the ways of waiting for which a query locks one row after another, even if it could lock all at once.
     """
 
@@ -76,6 +76,7 @@ class Options(NamedTuple):
     values: Sequence[Datum] | None
     may_approximate: bool = True
     locks_on_demand: frozenset[RowWait] = frozenset()
+    is_heavy: bool = False
 
 
 class Request(NamedTuple):

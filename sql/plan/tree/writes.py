@@ -1,13 +1,17 @@
 """Plans a write over the plan of its source, and chooses how it locks the rows that it finds."""
 
+import msgspec
+
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.bind.writes.bound_write import write_of
+from dsdb.sql.bind.writes.bound_write import Write, write_of
+from dsdb.sql.bind.writes.conflicts import no_arbiter_error
 from dsdb.sql.catalog.code.triggers import AFTER
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.ir.properties import with_reducing_nodes
 from dsdb.sql.ir.relational import Compound, Derived, Expansion, Modify, Relational, Select, TableInput, ValuesList
 from dsdb.sql.ir.rewriting import find_relations, nodes_in, relations_in
 from dsdb.sql.ir.scalars import Call
+from dsdb.sql.plan.access.index_paths import follow_now
 from dsdb.sql.plan.access.spans import KeyAccess, key_access
 from dsdb.sql.plan.operators import Adaptive, Locking, Mutate, Operator, Snapshot
 from dsdb.sql.plan.tree.effects import locking_scan
@@ -19,8 +23,8 @@ from dsdb.sql.types.sql_type import BOOL
 
 
 def plan_write(node: Modify, source: Operator, scope: Scope) -> Operator:
-    """Plan a write.  Raises EngineOnlyError."""
-    write, locking = write_of(node), Locking.NONE
+    """Plan a write.  Raises EngineOnlyError, InvalidColumnReferenceError."""
+    write, locking = _with_arbiters(write_of(node), scope), Locking.NONE
     if write.command != INSERT and not write.table.is_view:
         # A sub-query in the engine's place may cost much.  Any other plan of whole keys is best run by rows.
         by_rows = source.by_rows if isinstance(source, Adaptive) and not any(map(_has_inner_query, relations_in(node.source))) else source
@@ -45,6 +49,17 @@ def plan_write(node: Modify, source: Operator, scope: Scope) -> Operator:
         is_listed=isinstance(node.source, ValuesList),
         is_streamed=write.command == INSERT and _calls_volatile(node.source),
     )
+
+
+def _with_arbiters(write: Write, scope: Scope) -> Write:
+    """Add the partial indexes that ON CONFLICT names with the values of this run."""
+    if (conflict := write.conflict) is None or not conflict.unproved:
+        return write
+    assumptions = scope.planning.assumptions.required()
+    proved = [index for index, predicate in conflict.unproved if follow_now(predicate, conflict.given, assumptions)]
+    if not conflict.arbiters and not proved:
+        raise no_arbiter_error()
+    return msgspec.structs.replace(write, conflict=conflict._replace(arbiters=(*conflict.arbiters, *proved), unproved=()))
 
 
 def _is_plain(query: WholeQuery) -> bool:
