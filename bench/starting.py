@@ -1,6 +1,13 @@
-"""Measure what is not a loop of statements: starting servers, importing drivers, and idle servers."""
+"""Measure what is not a loop of statements: starting servers, importing drivers, and idle servers.
 
+`python -m bench.starting` compares the first row of an embedded node, and `dsdb --help`, with the import of the libraries.
+"""
+
+import argparse
 import importlib.util
+import statistics
+import subprocess
+import sys
 import time
 from collections.abc import Callable, Sequence
 
@@ -9,6 +16,17 @@ from bench.results import IdleResult, SliceResult
 from bench.sides.port import Side, SideMissing, timed_in_interpreter
 
 IMPORTS = ("dsdb", "psycopg", "pymysql", "duckdb", "grpc")
+LIBRARIES = "import the libraries"
+PROGRAMS = {
+    LIBRARIES: "import pyarrow, trio, rocksdict, sqlglot, msgspec",
+    "first row": "import dsdb; connection = dsdb.connect(); connection.execute('SELECT 1').fetchone()",
+    "first row of a table": """import dsdb; connection = dsdb.connect()
+connection.execute('CREATE TABLE notes (id int PRIMARY KEY, note text)')
+connection.execute('INSERT INTO notes VALUES (?, ?)', (1, 'first'))
+connection.commit()
+connection.execute('SELECT * FROM notes WHERE id = 1').fetchone()""",
+    "dsdb --help": "from dsdb.cli.main import main; main(['--help'], standalone_mode=False)",
+}
 
 
 def measure_starts(sides: Sequence[Side], *, turns: int, say: Callable[[str], None]) -> list[SliceResult]:
@@ -85,3 +103,29 @@ def measure_idle(sides: Sequence[Side], *, seconds: float) -> list[IdleResult]:
             )
         )
     return results
+
+
+def _time_program(program: str) -> tuple[float, float, int]:
+    """Run a program in a new interpreter.  Return its seconds, its processor seconds, and the number of modules that it has imported."""
+    clocks = "time.perf_counter(), time.process_time(), len(sys.modules)"
+    timed = (
+        f"import os, sys, time; begun = {clocks}\n{program}\nprint(*map(lambda a, b: a - b, ({clocks}), begun), flush=True); os._exit(0)"
+    )
+    *_, seconds, cpu_s, modules = subprocess.run([sys.executable, "-c", timed], capture_output=True, check=True).stdout.split()
+    return float(seconds), float(cpu_s), int(modules)
+
+
+def main() -> None:
+    """Print the medians of the programs, which take turns."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--turns", type=int, default=7)
+    turns = [{name: _time_program(program) for name, program in PROGRAMS.items()} for _ in range(parser.parse_args().turns)]
+    medians = {name: [statistics.median(each) for each in zip(*[turn[name] for turn in turns])] for name in PROGRAMS}
+    base_s, base_cpu_s, _ = medians[LIBRARIES]
+    print(f"{'':22}{'s':>7}{'ratio':>7}{'processor s':>13}{'ratio':>7}{'modules':>9}")
+    for name, (seconds, cpu_s, modules) in medians.items():
+        print(f"{name:22}{seconds:7.2f}{seconds / base_s:7.2f}{cpu_s:13.2f}{cpu_s / base_cpu_s:7.2f}{modules:9.0f}")
+
+
+if __name__ == "__main__":
+    main()

@@ -41,6 +41,7 @@ from dsdb.errors import (
     UnknownOutcome,
     Warning,
 )
+from dsdb.large_imports import defer_imports
 from dsdb.sqlglot_sources import prefer_sources
 
 if TYPE_CHECKING:
@@ -65,6 +66,7 @@ def connect(target: str | os.PathLike[str] | None = None, *, autocommit: bool | 
     Without `autocommit=True` the first statement begins a transaction, and `commit()` ends it.  Without `password`, it comes from the URL,
     from DSDB_PASSWORD or from ~/.pgpass.
     """
+    defer_imports()
     from dsdb.driver.connection import connect as connect_driver
 
     return connect_driver(target, autocommit=autocommit, password=password)
@@ -74,6 +76,7 @@ async def connect_async(
     target: str | os.PathLike[str] | None = None, *, autocommit: bool | None = None, password: str | None = None
 ) -> "AsyncConnection":
     """Connect as `connect` does, for use in asyncio or trio."""
+    defer_imports()
     try:
         from dsdb.driver.aio.connection import connect_async as connect_driver
     except ModuleNotFoundError as error:

@@ -1,16 +1,157 @@
-"""Imports the code of a node or a command, which is some two thousand modules, without collecting garbage meanwhile."""
+"""Imports the code of a node or a command, which is some two thousand modules, and lets an embedded node leave out the rarely used ones.
 
+    with deferrable_imports():
+        from dsdb.backup.restoring import Restore
+
+These are plain imports until `defer_imports` is called.  From then on each name is a stand-in.  Its first use imports the module, and
+puts the real object in its place.  A stand-in supports calls, attributes, items, `in`, `isinstance` and annotations (a house rule).
+
+Invariants:
+- A server defers nothing.  So no client waits for an import, and the node keeps running while pip replaces its files.
+- No other module relies on the effects of importing a deferred one, such as the definition of an overload.
+- Only one thread at a time imports deferred modules, and the process neither forks nor exits meanwhile.
+"""
+
+import atexit
+import builtins
+import functools
 import gc
 import importlib
-from types import ModuleType
+import os
+import sys
+import threading
+from collections import deque
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from types import ModuleType, SimpleNamespace
+from typing import Any
+
+REST_S = 0.002
+"""Pause after each import in the background, in which a statement can import what it needs."""
+
+_importing = threading.RLock()
+"""Held while a stand-in imports its module.  Two threads that enter a package by different modules could deadlock."""
+_replacing = threading.Lock()
+"""Held while `__import__` is replaced."""
+_is_deferring = False
+_unresolved: deque["_StandIn"] = deque()
+"""All stand-ins, until the thread in the background takes them."""
+
+if hasattr(os, "register_at_fork"):
+    for _lock in (_replacing, _importing):
+        os.register_at_fork(before=_lock.acquire, after_in_parent=_lock.release, after_in_child=_lock.release)
 
 
 def import_without_collections(name: str) -> ModuleType:
     """Import a module.  Imports make objects that stay: collections among them find nothing, and would take a fifth of the time."""
-    was_enabled = gc.isenabled()
+    was_enabled, modules = gc.isenabled(), len(sys.modules)
     gc.disable()
     try:
         return importlib.import_module(name)
     finally:
+        if len(sys.modules) > modules and not gc.get_freeze_count():
+            # This moves all objects into the oldest generation, where they would otherwise arrive after two collections.
+            gc.freeze()
+            gc.unfreeze()
         if was_enabled:
             gc.enable()
+
+
+def defer_imports() -> None:
+    """Make the modules that are imported from now on defer what they can."""
+    global _is_deferring
+    _is_deferring = True
+
+
+class deferrable_imports:
+    """Marks imports at the top of a module that may wait until their names are first used."""
+
+    def __enter__(self) -> None:
+        self._globals = sys._getframe(1).f_globals if _is_deferring else None
+        if self._globals is not None:
+            _replacing.acquire()
+            self._import, builtins.__import__ = builtins.__import__, self._stand_ins
+
+    def __exit__(self, *_: object) -> None:
+        if self._globals is not None:
+            builtins.__import__ = self._import
+            _replacing.release()
+
+    def _stand_ins(self, name: str, globals: Any = None, locals: Any = None, fromlist: Sequence[str] | None = (), level: int = 0) -> Any:
+        """Replace `__import__` for the module that has the block."""
+        if self._globals is None or globals is not self._globals:
+            return self._import(name, globals, locals, fromlist, level)
+        if not fromlist:
+            # For `import a.b as c`, Python reads the attribute b of the result.
+            module = sys.modules[name] if _is_imported(name) else _StandIn(self._globals, name, None)
+            return SimpleNamespace(**{name.partition(".")[2]: module}) if "." in name else module
+        known = vars(sys.modules[name]) if _is_imported(name) else {}
+        return SimpleNamespace(**{each: known[each] if each in known else _StandIn(self._globals, name, each) for each in fromlist})
+
+
+class _StandIn:
+    """Stands for a module, or for a name in it.  Tables that were filled at import keep it for good."""
+
+    __slots__ = ("_home", "_module", "_name", "_value")
+
+    def __init__(self, home: dict[str, Any], module: str, name: str | None) -> None:
+        self._home, self._module, self._name = home, module, name
+        self._value: Any = None
+        _unresolved.append(self)
+
+    def __call__(self, /, *arguments: Any, **options: Any) -> Any:
+        return self._resolve()(*arguments, **options)
+
+    def __getattr__(self, name: str) -> Any:
+        if self._value is None and name.startswith("__") and name not in ("__name__", "__qualname__", "__version__"):
+            raise AttributeError(name)  # `typing` and `functools` probe their arguments
+        return getattr(self._resolve(), name)
+
+    def __getitem__(self, key: object) -> Any:
+        return self._resolve()[key]
+
+    def __contains__(self, key: object) -> bool:
+        return key in self._resolve()
+
+    def __instancecheck__(self, value: object) -> bool:
+        return self._module in sys.modules and isinstance(value, self._resolve())
+
+    def __or__(self, other: object) -> "_StandIn":
+        """Allow unions in annotations."""
+        return self
+
+    __ror__ = __or__
+
+    def _resolve(self) -> Any:
+        if self._value is None:
+            with _importing:
+                module = __import__(self._module, fromlist=[self._name or "__name__"])
+                self._value = module if self._name is None else getattr(module, self._name)
+                self._home.update({name: self._value for name, value in self._home.copy().items() if value is self})
+        return self._value
+
+
+def _is_imported(name: str) -> bool:
+    return name in sys.modules and not getattr(sys.modules[name].__spec__, "_initializing", False)
+
+
+@functools.cache
+def import_deferred_soon(then: Callable[[], object]) -> None:
+    """Import all deferred modules in a thread, once, and then call a function that makes libraries import theirs."""
+    exits = threading.Event()
+
+    def run() -> None:
+        while _unresolved and not exits.is_set():
+            modules = len(sys.modules)
+            with suppress(ImportError, OSError):  # the first use will try again, and report it
+                _unresolved.popleft()._resolve()
+            if len(sys.modules) > modules:
+                exits.wait(REST_S)
+        if not exits.is_set():
+            with _importing:
+                then()
+
+    thread = threading.Thread(target=run, name="dsdb-imports", daemon=True)
+    thread.start()
+    atexit.register(thread.join)
+    atexit.register(exits.set)

@@ -104,6 +104,22 @@ LAZY_IMPORTS = {
 }
 """Allowed upward imports inside functions, with reasons."""
 
+DEFERRED_FACTORIES = {
+    *(
+        "AlterPartitionsPlan",
+        "CallPlan",
+        "CompositePlan",
+        "CopyPlan",
+        "CreateRoutinePlan",
+        "DoPlan",
+        "DomainPlan",
+        "ShowPlan",
+        "UpsertPlan",
+    ),
+    *("NestedFrame", "NodeBackups", "ObjectGraph", "VirtualTables"),
+}
+"""Deferred classes that may be passed on like functions, because their receivers only call them, or give them to `isinstance`."""
+
 OPTIONAL_ROOMS = ("dsdb.driver.aio", "dsdb.sqlalchemy", "dsdb.testing.plugin")
 """Rooms that exist for an optional library, and import it at their top.  Nobody imports them early."""
 
@@ -341,6 +357,57 @@ def sibling_folders_have_no_circle(tree: Tree) -> Iterator[Fault]:
     except graphlib.CycleError as error:
         circle = error.args[1][::-1]
         yield graph[circle[0]][circle[1]].fault(1, f"folders import each other: {' → '.join(circle)}", "move what both need below them")
+
+
+def deferred_names_are_only_called(tree: Tree) -> Iterator[Fault]:
+    """The names of `deferrable_imports` are used only in ways that their stand-ins support, and that import nothing too early."""
+    functions = {
+        (each.module, node.name)
+        for each in tree.sources
+        for node in each.syntax.body
+        if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef))
+    }
+    for source in tree.sources:
+        blocks = [node for node in source.syntax.body if isinstance(node, ast.With) and "deferrable_imports" in ast.unparse(node.items[0])]
+        may_be_passed = {
+            alias.asname or alias.name: (getattr(node, "module", ""), alias.name) in functions or alias.name in DEFERRED_FACTORIES
+            for block in blocks
+            for node in block.body
+            for alias in getattr(node, "names", ())
+        }
+        for node, use in _uses(source.syntax, "top") if blocks else ():
+            if node.id in may_be_passed and use != "supported" and not (use == "value" and may_be_passed[node.id]):
+                yield source.fault(node, f"{node.id} may be a stand-in", "import it outside the block, or defer its module and name that")
+
+
+def _uses(parent: ast.AST, place: str) -> Iterator[tuple[ast.Name, str]]:
+    """Yield the names below a node, each with its use: supported, value, or unsupported.  place: top, function or annotation."""
+    for field, part in ast.iter_fields(parent):
+        is_function = isinstance(parent, (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda))
+        if field in ("annotation", "returns") and isinstance(parent, ast.AnnAssign) and place == "function":
+            continue  # never evaluated
+        is_signature = field in ("annotation", "returns") and not isinstance(parent, ast.AnnAssign)
+        here = "annotation" if is_signature else "function" if is_function and field == "body" else place
+        for node in part if isinstance(part, list) else [part]:
+            if isinstance(node, ast.Name):
+                yield node, _use(parent, field, node, here)
+            elif isinstance(node, ast.AST):
+                yield from _uses(node, here)
+
+
+def _use(parent: ast.AST, field: str, node: ast.Name, place: str) -> str:
+    match parent, field:
+        case (
+            (ast.Call(), "func") | (ast.Attribute() | ast.Subscript(), "value") | (ast.Compare(ops=[ast.In() | ast.NotIn()]), "comparators")
+        ):
+            return "supported" if place == "function" else "unsupported"
+        case ast.Call(func=ast.Name("isinstance"), args=[_, second]), "args" if second is node:
+            return "supported"
+        case _ if place == "annotation":
+            return "supported"
+        case (ast.Call() | ast.keyword() | ast.IfExp() | ast.Tuple() | ast.Assign() | ast.Return(), _) | (ast.Dict(), "values"):
+            return "value"
+    return "unsupported"
 
 
 def imports_are_spelled_in_full(tree: Tree) -> Iterator[Fault]:
@@ -780,6 +847,7 @@ RULES: tuple[Rule, ...] = (
     imports_go_down,
     imports_have_no_circle,
     sibling_folders_have_no_circle,
+    deferred_names_are_only_called,
     imports_are_spelled_in_full,
     libraries_are_declared,
     only_the_binder_reads_parse_trees,

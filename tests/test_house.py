@@ -20,6 +20,7 @@ from tests.house_rules import (
     Rule,
     Tree,
     cores_have_no_clock,
+    deferred_names_are_only_called,
     errors_are_ascii,
     errors_are_caught_by_name,
     everything_public_has_a_docstring,
@@ -86,6 +87,7 @@ def test_the_import_check_detects_loaded_modules() -> None:
     assert "dsdb.storage.mvcc" in loaded_by("import sys, dsdb.storage.mvcc; print('\\n'.join(sys.modules))")
 
 
+DEFERRED = "with deferrable_imports():\n    from dsdb.b import B\n"
 MODULE = '"""A module."""\n'
 
 PLANTED: tuple[tuple[Rule, str, str, int], ...] = (
@@ -105,6 +107,11 @@ PLANTED: tuple[tuple[Rule, str, str, int], ...] = (
     (imports_have_no_circle, "dsdb/kv/a.py", "import dsdb.kv.a", 1),
     (imports_have_no_circle, "dsdb/kv/a.py", "def f():\n    from dsdb.kv.a import x", 1),
     (imports_have_no_circle, "dsdb/kv/a.py", "if TYPE_CHECKING:\n    from dsdb.kv import a", 1),
+    (deferred_names_are_only_called, "sql/a.py", DEFERRED + "x = B()", 4),
+    (deferred_names_are_only_called, "sql/a.py", DEFERRED + "def f(x): return type(x) is B", 4),
+    (deferred_names_are_only_called, "sql/a.py", DEFERRED + "def f(x): return isinstance(x, int | B)", 4),
+    (deferred_names_are_only_called, "sql/a.py", DEFERRED + "def f(x: B.C): ...", 4),
+    (deferred_names_are_only_called, "sql/a.py", DEFERRED + "def f():\n    with suppress(B): ...", 5),
     (imports_are_spelled_in_full, "dsdb/raft/a.py", "from . import log", 2),
     (imports_are_spelled_in_full, "tests/a.py", "from storage.keys import Span", 2),
     (imports_are_spelled_in_full, "sql/a.py", "import sql.types", 2),

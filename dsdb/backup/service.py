@@ -6,8 +6,7 @@ Invariants:
 
 import os
 import re
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import nullcontext
 from pathlib import Path
 from urllib.parse import quote, unquote
 
@@ -24,6 +23,7 @@ from dsdb.backup.folder import BackupFolder
 from dsdb.backup.incremental import IncrementalBackup
 from dsdb.backup.inspecting import inspect
 from dsdb.backup.manifest import MANIFEST, Manifest, time_text
+from dsdb.backup.outcomes import BackupOutcomes
 from dsdb.backup.restoring import Restore, unfinished_warning
 from dsdb.backup.threads import UndefinedFileError, in_thread
 from dsdb.backup.writing import Backup, check_free
@@ -55,38 +55,15 @@ _OPTIONS = {
 }
 
 
-class BackupOutcomes:
-    """Counts a node's BACKUP statements since its start, those of schedules too, for metrics."""
-
-    def __init__(self) -> None:
-        self.succeeded = 0
-        self.failed = 0
-        """Also those that were cancelled: they left no backup either."""
-        self.succeeded_at_s = 0.0
-        """When the last complete backup ended, since the epoch; 0 if none has."""
-
-    @contextmanager
-    def counted(self, now_us: Callable[[], int]) -> Iterator[None]:
-        """Count the block as one backup.  A user without the right to make it does not count, or every user could raise an alert."""
-        try:
-            yield
-        except BaseException as error:
-            self.failed += not isinstance(error, InsufficientPrivilegeError)
-            raise
-        self.succeeded += 1
-        self.succeeded_at_s = now_us() / 1_000_000
-
-
 class NodeBackups:
     """Implements `BackupService`."""
 
-    def __init__(self, cluster_id: str) -> None:
-        self._cluster_id = cluster_id
-        self.outcomes = BackupOutcomes()
+    def __init__(self, cluster_id: str, outcomes: BackupOutcomes) -> None:
+        self._cluster_id, self._outcomes = cluster_id, outcomes
 
     async def run(self, statement: BackupRequest, execution: Execution) -> Result:
         """Run a statement.  Raises SqlErrors, PortError."""
-        with self.outcomes.counted(execution.services.now) if isinstance(statement, BackupStatement) else nullcontext():
+        with self._outcomes.counted(execution.services.now) if isinstance(statement, BackupStatement) else nullcontext():
             return await self._run(statement, execution)
 
     async def _run(self, statement: BackupRequest, execution: Execution) -> Result:

@@ -21,27 +21,30 @@ import msgspec
 from dsdb.driver.giving import Given, Source
 from dsdb.driver.ingest import copy_text, explaining_old_nodes, quoted
 from dsdb.driver.results import Answer, Inline, Streamed, inline_batch
-from dsdb.driver.resumable_import import ResumableImport, committing
 from dsdb.driver.statement_text import skip_comments
 from dsdb.driver.tables import TableSource, check_zone, time_zones
 from dsdb.errors import DataError, IntegrityError, NotSupportedError, OperationalError, ProgrammingError, translating_sql_errors
-from dsdb.files.client_columns import for_clients, given_type
-from dsdb.files.containers import content_of, files_in, format_in, unpacked
-from dsdb.files.locations import Location, located, unreachable
 from dsdb.files.options import TEXT_FORMATS, FileOptions, is_true, options_of, reading_options
-from dsdb.files.pipes import sink_of, spool, stdin_options
-from dsdb.files.row_files import reader_of
-from dsdb.files.text_files import TextFile
 from dsdb.files.text_pieces import BLOCK_BYTES
-from dsdb.files.text_rows import Rejects, TextSource, check_names, keys_in, known_names
-from dsdb.files.text_values import WantedColumn
-from dsdb.files.writing import ParquetFileWriter, Sink, created, writer_of
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.errors import SqlSyntaxError
 from dsdb.sql.text.plurals import counted
 from dsdb.sql.text.scanner import masked
 from dsdb.sql.types.sql_type import TEXT
 from dsdb.sql.types.styles.formats import Formats
 from dsdb.storage.errors import full_disk_reason
+
+with deferrable_imports():
+    from dsdb.driver.resumable_import import ResumableImport, committing
+    from dsdb.files.client_columns import for_clients, given_type
+    from dsdb.files.containers import content_of, files_in, format_in, unpacked
+    from dsdb.files.locations import Location, located, unreachable
+    from dsdb.files.pipes import sink_of, spool, stdin_options
+    from dsdb.files.row_files import reader_of
+    from dsdb.files.text_files import TextFile
+    from dsdb.files.text_rows import Rejects, TextSource, check_names, keys_in, known_names
+    from dsdb.files.text_values import WantedColumn
+    from dsdb.files.writing import ParquetFileWriter, Sink, created, writer_of
 
 if TYPE_CHECKING:
     import pyarrow as pa

@@ -17,9 +17,12 @@ from dsdb.driver.results import Answer, Inline, Streamed, inline_batch, loaded_r
 from dsdb.driver.statement_text import has_returning
 from dsdb.driver.values import Description
 from dsdb.errors import DataError, InterfaceError, NotSupportedError, ProgrammingError, error_of
-from dsdb.files.client_columns import for_clients
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.ports.transaction_status import TransactionStatus
 from dsdb.sql.types.sql_type import SqlType
+
+with deferrable_imports():
+    from dsdb.files.client_columns import for_clients
 
 if TYPE_CHECKING:
     import pandas as pd

@@ -17,7 +17,10 @@ from dsdb.driver.giving import Given
 from dsdb.driver.results import Streamed
 from dsdb.driver.tables import TableSource, check_zone, time_zones
 from dsdb.errors import DatabaseError, NotSupportedError, ProgrammingError, SerializationFailure
-from dsdb.files.text_rows import GuessedSource, TypesChangedError
+from dsdb.large_imports import deferrable_imports
+
+with deferrable_imports():
+    from dsdb.files import text_rows
 
 if TYPE_CHECKING:
     from dsdb.driver.results import Answer
@@ -84,7 +87,7 @@ def ingest(
     key = (primary_key,) if isinstance(primary_key, str) else tuple(primary_key)
     schema = "pg_temp" if temporary else db_schema_name
     table = quoted(table_name) if schema is None else f"{quoted(schema)}.{quoted(table_name)}"
-    source = data if isinstance(data, GuessedSource) else TableSource(data, what="what is ingested")
+    source = data if isinstance(data, text_rows.GuessedSource) else TableSource(data, what="what is ingested")
     attempt = 0
     while True:
         attempt += 1
@@ -92,7 +95,7 @@ def ingest(
         is_own = not connection.in_transaction
         try:
             return _attempt(connection, partial(_run, connection, table, source, mode, key, given), is_one=mode in _OF_EXISTING)
-        except TypesChangedError:
+        except text_rows.TypesChangedError:
             # This happens at most once, because the source has now read all of its rows.
             attempt -= 1
         except SerializationFailure:
@@ -118,7 +121,7 @@ def _attempt(connection: IngestConnection, run: Callable[[], int], *, is_one: bo
 
 
 def _run(
-    connection: IngestConnection, table: str, source: TableSource | GuessedSource, mode: str, key: tuple[str, ...], given: Given
+    connection: IngestConnection, table: str, source: "TableSource | text_rows.GuessedSource", mode: str, key: tuple[str, ...], given: Given
 ) -> int:
     names = [name for name, _ in source.columns]
     for text in _create_statements(table, source, mode, key):
@@ -143,7 +146,7 @@ def _show(connection: IngestConnection, what: str) -> list[tuple[Any, ...]]:
     return [tuple(row) for row in result.rows]
 
 
-def _create_statements(table: str, source: TableSource | GuessedSource, mode: str, primary_key: tuple[str, ...]) -> list[str]:
+def _create_statements(table: str, source: "TableSource | text_rows.GuessedSource", mode: str, primary_key: tuple[str, ...]) -> list[str]:
     """Return the statements that create the table."""
     if mode in _OF_EXISTING:
         return []

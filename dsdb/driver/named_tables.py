@@ -17,13 +17,16 @@ from typing import TYPE_CHECKING, Any
 from dsdb.driver.giving import Given
 from dsdb.driver.statement_text import value_of
 from dsdb.driver.tables import TableSource, is_table
-from dsdb.files.containers import files_in
-from dsdb.files.locations import public_name
 from dsdb.files.options import TEXT_FORMATS, reading_options
-from dsdb.files.predicate_pushdown import conditions_on
-from dsdb.files.row_files import reader_of
-from dsdb.files.text_rows import inferred_source
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.text.scanner import MASKED_NAME, MASKED_STRING, masked, substituted, written
+
+with deferrable_imports():
+    from dsdb.files.containers import files_in
+    from dsdb.files.locations import public_name
+    from dsdb.files.predicate_pushdown import conditions_on
+    from dsdb.files.row_files import reader_of
+    from dsdb.files.text_rows import inferred_source
 
 if TYPE_CHECKING:
     from dsdb.sql.parse.table_reads import TableRead

@@ -21,9 +21,12 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 from dsdb.driver.giving import Given, Source
 from dsdb.driver.results import Answer, Inline
 from dsdb.errors import DatabaseError, DataError, OperationalError, ProgrammingError
-from dsdb.files.locations import Location, unreachable
 from dsdb.files.options import FileOptions
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.text.plurals import counted
+
+with deferrable_imports():
+    from dsdb.files.locations import Location, unreachable
 
 if TYPE_CHECKING:
     import pyarrow as pa

@@ -15,8 +15,11 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
 from dsdb.errors import DataError, ProgrammingError, translating_sql_errors
-from dsdb.files.batch_pieces import cut
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.types.sql_type import DATE, TIME, TIMESTAMP
+
+with deferrable_imports():
+    from dsdb.files.batch_pieces import cut
 
 if TYPE_CHECKING:
     import pyarrow as pa

@@ -19,11 +19,14 @@ import trio
 
 from dsdb.env.network import Address, Network, NodeStream, TcpListener, TcpNetwork, TcpStream
 from dsdb.env.poller import RECEIVE_BYTES_MORE
+from dsdb.large_imports import deferrable_imports
 from dsdb.tls.channel import TlsChannel
-from dsdb.tls.credentials import NodeCredentials
 from dsdb.tls.errors import HandshakeError
 from dsdb.tls.identity import Identity
 from dsdb.tls.openssl_errors import CLOSED
+
+with deferrable_imports():
+    from dsdb.tls.credentials import NodeCredentials
 
 ENCRYPT_BYTES = 256 * 1024
 """Maximum bytes encrypted before the next send to the kernel.  That takes 0.2 ms of the event loop."""

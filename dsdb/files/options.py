@@ -7,9 +7,12 @@ from typing import TypeVar
 import msgspec
 
 from dsdb.errors import ProgrammingError
-from dsdb.files.containers import format_in
-from dsdb.files.encodings import encoding_of
-from dsdb.files.locations import Location, compressed, public_name
+from dsdb.large_imports import deferrable_imports
+
+with deferrable_imports():
+    from dsdb.files.containers import format_in
+    from dsdb.files.encodings import encoding_of
+    from dsdb.files.locations import Location, compressed, public_name
 
 T = TypeVar("T")
 

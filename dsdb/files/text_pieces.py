@@ -13,8 +13,11 @@ from typing import TYPE_CHECKING, NamedTuple
 import msgspec
 
 from dsdb.errors import DataError
-from dsdb.files.encodings import Utf8Stream
+from dsdb.large_imports import deferrable_imports
 from dsdb.protocol.delimited import END_MARK, Dialect, QuoteError, count_lines
+
+with deferrable_imports():
+    from dsdb.files.encodings import Utf8Stream
 
 if TYPE_CHECKING:
     import pyarrow as pa

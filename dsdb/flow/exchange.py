@@ -28,19 +28,22 @@ import msgspec
 import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
-import pyarrow.compute as pc
 import trio
 
 from dsdb.env import Clock
 from dsdb.flow.failures import FailureDetail, FragmentError, failure
 from dsdb.kv.errors import KvError, Unavailable
 from dsdb.kv.ids import NodeId
+from dsdb.large_imports import deferrable_imports
 from dsdb.rpc import Method, MethodKind, RpcError
 from dsdb.scheduler import turn
 from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.stages import FragmentCounts, PartitionOrder, SideTable
 from dsdb.sql.python.vector_functions import VectorFunction
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 BUFFERED_S = 60.0
 """How long buffered rows wait to be fetched."""

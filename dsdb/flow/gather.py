@@ -32,9 +32,9 @@ from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import InvalidRequest, KvError, NotLeaseholder, RangeKeyMismatch, RangeNotFound, Unavailable
 from dsdb.kv.ids import NodeId, StoreId
 from dsdb.kv.requests import DescribeReply, DescribeRequest
+from dsdb.large_imports import deferrable_imports
 from dsdb.ranges import CachedRange, Router
 from dsdb.rpc import CallFailed, NotSent, Peers, ReplyLost, RpcError
-from dsdb.sql.duckdb.engine.python_functions import calls_functions
 from dsdb.sql.errors import InternalError
 from dsdb.sql.ports.stages import NO_REPORTS, ExchangeStage, FragmentCounts, LeafStage, PartitionedLeaf, StageReport, TableScan
 from dsdb.sql.ports.transactions import ExchangeBrokenError, RangeUnavailableError, Transaction
@@ -42,6 +42,9 @@ from dsdb.sql.python.vector_functions import functions_in
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.txn import Overlay, StageTransaction
+
+with deferrable_imports():
+    from dsdb.sql.duckdb.engine.python_functions import calls_functions
 
 log = logging.getLogger("dsdb.flow")
 

@@ -18,9 +18,9 @@ import trio
 
 from dsdb.env import Clock
 from dsdb.env.tasks import BackgroundTasks
-from dsdb.files.locations import inside
 from dsdb.jobs.runner import WHY_CHARS_MAX, JobRunner
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.jobs.backup_schedules import BackupSchedule, backup_schedules
 from dsdb.sql.catalog.jobs.claims import Claim
 from dsdb.sql.errors import QueryCanceledError, SqlError, UndefinedObjectError
@@ -33,6 +33,9 @@ from dsdb.sql.statements.executor import StatementExecutor
 from dsdb.sql.text.cron import read_cron
 from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, from_milliseconds
+
+with deferrable_imports():
+    from dsdb.files.locations import inside
 
 PAUSES_S = (10.0, 60.0, 600.0)
 """Pauses before a backup that has failed is tried again.  After the last one, the next due time counts."""

@@ -6,10 +6,13 @@ statement ─▶ OnlineChange, at its own node ─ dies ─▶ no heartbeat for 
 from collections.abc import Sequence
 
 from dsdb.jobs.runner import JobRunner
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.jobs.claims import Claim, Fields
-from dsdb.sql.catalog.jobs.schema_jobs import SchemaJob, delete_old_jobs, schema_jobs
-from dsdb.sql.ddl.tables.online.online_change import BEAT_S, OnlineChange
+from dsdb.sql.catalog.jobs.schema_jobs import BEAT_S, SchemaJob, delete_old_jobs, schema_jobs
 from dsdb.sql.ports.transactions import Transaction
+
+with deferrable_imports():
+    from dsdb.sql.ddl.tables.online.online_change import OnlineChange
 
 
 class SchemaChanges(JobRunner[SchemaJob]):

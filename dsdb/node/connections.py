@@ -22,6 +22,7 @@ from dsdb.env import NodeListener, NodeStream
 from dsdb.env.network import TcpStream
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.env.tls import TlsStream, UntrustedError, accept_tls, linger
+from dsdb.large_imports import deferrable_imports
 from dsdb.protocol.frames import SQL_MAGIC_PREFIX
 from dsdb.protocol.postgres.messages import ACCEPTS_TLS, POSTGRES_GSS, POSTGRES_TLS, REFUSES_ENCRYPTION, is_cancel_request, is_postgres
 from dsdb.rpc import RpcServer
@@ -31,8 +32,10 @@ from dsdb.session.limits import SessionLimits
 from dsdb.session.log_ins import Client
 from dsdb.sql.errors import InvalidAuthorizationError, SqlError
 from dsdb.sql.ports.cluster import Encryption
-from dsdb.tls.credentials import NodeCredentials
 from dsdb.tls.identity import Identity
+
+with deferrable_imports():
+    from dsdb.tls.credentials import NodeCredentials
 
 log = logging.getLogger("dsdb.node")
 

@@ -9,6 +9,7 @@ Invariants:
 - When the process exits, every node stops within EXIT_S.  The node changes one setting of the process: it raises the limit of open files.
 - If a node stops or has ended on its own, the next connection to its directory waits for its end and starts a new one.
 - A node whose event loop stands still logs its stack, and never ends the process.
+- A node imports rarely used code at its first use.  Once it has a second user, whom that would stall, a thread imports all of it.
 - `close` never waits for a node to start.  The finalizer of a connection calls it in any thread, also in that of a starting node.
 """
 
@@ -19,12 +20,14 @@ import threading
 from pathlib import Path
 from weakref import WeakValueDictionary
 
+import pyarrow as pa
 import trio
 
 from dsdb.env import Address
 from dsdb.env.control_groups import usable_cores
 from dsdb.env.poller import install_poller
 from dsdb.env.watchdog import Watchdog
+from dsdb.large_imports import import_deferred_soon
 from dsdb.node.node import Node
 from dsdb.node.node_config import NodeConfig, PythonConfig, StartError
 
@@ -96,6 +99,7 @@ class EmbeddedNode:
         """Add one user."""
         with _counting:
             self._users += 1
+        import_deferred_soon(_import_pandas)
         return self
 
     def share_or_wait(self) -> bool:
@@ -159,6 +163,11 @@ def open_embedded(path: str | None) -> EmbeddedNode:
         node = _open[directory] = EmbeddedNode(directory)
     atexit.register(node.stop)
     return node
+
+
+def _import_pandas() -> None:
+    """Make pyarrow import pandas, if installed, as it does at its first conversion.  That takes half a second."""
+    pa.array([None])
 
 
 def _first(error: BaseException) -> BaseException:

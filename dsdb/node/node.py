@@ -23,6 +23,7 @@ from dsdb.env.processor import Processor, ProcessorTimes, system_processor
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import NodeId, RangeId, StoreId
 from dsdb.kv.requests import TransferLeaseRequest
+from dsdb.large_imports import deferrable_imports
 from dsdb.node.cluster.founding import WAITS, WaitingNode
 from dsdb.node.cluster.joining import MEET, JoinReply, absent_nodes
 from dsdb.node.cluster.machine_reports import MachineReports
@@ -37,8 +38,10 @@ from dsdb.sql.resources.memory_budget import ACCOUNT, Account
 from dsdb.storage.engine import Engine
 from dsdb.storage.errors import StorageError
 from dsdb.store.store import Store
-from dsdb.tls.credentials import NodeCredentials
 from dsdb.tls.errors import CertificateError
+
+with deferrable_imports():
+    from dsdb.tls.credentials import NodeCredentials
 
 if TYPE_CHECKING:
     from dsdb.node.http.server import HttpListener, HttpServer

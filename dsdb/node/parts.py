@@ -15,7 +15,7 @@ import trio
 
 from dsdb import __version__
 from dsdb.audit.log import AuditLog
-from dsdb.backup.service import NodeBackups
+from dsdb.backup.outcomes import BackupOutcomes
 from dsdb.coordinator import Coordinator, MetaWriter
 from dsdb.coordinator.desired_state import read_leaving_nodes, read_node_states
 from dsdb.coordinator.events import EventLog
@@ -30,6 +30,7 @@ from dsdb.jobs import BackupSchedules, ChangeFeeds, Cleanup, Imports, RowTtlJobs
 from dsdb.jobs.subscriptions import Subscriptions
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId, RangeId, StoreId
+from dsdb.large_imports import deferrable_imports
 from dsdb.node.activity import Activity
 from dsdb.node.cluster.administration import Administration
 from dsdb.node.cluster.catalog_lease import keep_catalog_lease
@@ -71,24 +72,27 @@ from dsdb.sql.bind.definitions.needed_format import format_of_texts
 from dsdb.sql.catalog.leases import CatalogLeases
 from dsdb.sql.duckdb.engine.python_pool import WorkerPool
 from dsdb.sql.duckdb.engine.query_engine import EngineLimits, QueryEngine
-from dsdb.sql.pg_catalog.virtual_tables import VirtualTables
-from dsdb.sql.routines.invoke import call_routine, call_together
 from dsdb.sql.session.context.catalog_moves import CatalogUsers
 from dsdb.sql.session.context.execution import StatementServices
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.effects import EFFECTS
 from dsdb.sql.statements.executor import StatementExecutor
-from dsdb.sql.statements.nested.computed import compile_call
-from dsdb.sql.statements.nested.runner import NestedFrame
 from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.store.store import Store
 from dsdb.store.store_config import StoreConfig
-from dsdb.tls.credentials import NodeCredentials
 from dsdb.txn import ConflictResolver, Janitor, LockHeartbeats, TransactionFactory, TxnCleaner, TxnCounters, attempt_ids
 from dsdb.txn.locking.deadlocks import DeadlockDetector
 from dsdb.txn.notifications.delivery import NotificationDelivery
 from dsdb.txn.notifications.removal import NotificationRemoval
 from dsdb.txn.notifications.sending import ANNOUNCE, Announcement
+
+with deferrable_imports():
+    from dsdb.backup.service import NodeBackups
+    from dsdb.sql.pg_catalog.virtual_tables import VirtualTables
+    from dsdb.sql.routines.invoke import call_routine, call_together
+    from dsdb.sql.statements.nested.computed import compile_call
+    from dsdb.sql.statements.nested.runner import NestedFrame
+    from dsdb.tls.credentials import NodeCredentials
 
 log = logging.getLogger("dsdb.node")
 
@@ -406,7 +410,7 @@ class NodeParts:
 
     def _wire_sql(self) -> None:
         """Create the statement executor, jobs and sessions."""
-        self.backups = NodeBackups(self.identity.cluster_id)
+        self.backup_outcomes = BackupOutcomes()
         planner = StatementPlanner(self._config.cache_bytes)
         self.services = services = StatementServices(
             call_routine=call_routine,
@@ -431,7 +435,7 @@ class NodeParts:
             latest_issued=lambda: self.oracle.latest,
             time_line=lambda: self.oracle.line,
             follower_read_ts=self.store.follower_read_ts,
-            backups=self.backups,
+            backups=partial(NodeBackups, self.identity.cluster_id, self.backup_outcomes),
             full_disks=partial(describe_full_disks, self.store, self.directory, self.peers),
             audit=self.audit,
             sent_notifications_share=self.transactions.notifier.usage,

@@ -9,11 +9,14 @@ from itertools import groupby
 
 import trio
 
-from dsdb.postgres_client.connections import without_secrets
-from dsdb.postgres_client.link import Link, open_link
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.errors import FeatureNotSupportedError, UndefinedObjectError
 from dsdb.sql.ports.publishers import PublishedTable, SourceError
 from dsdb.sql.types.builtin.pg_lsn import lsn_number, lsn_text
+
+with deferrable_imports():
+    from dsdb.postgres_client.connections import without_secrets
+    from dsdb.postgres_client.link import Link, open_link
 
 _SETUP = "SET search_path = ''; SET row_security = off"
 """Names in values and row filters come with their schemas.  A policy that would hide rows from the copy raises an error."""

@@ -4,6 +4,7 @@ import logging
 
 import trio
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.protocol.errors import ProtocolError
 from dsdb.protocol.frames import MAGIC_BYTES
 from dsdb.protocol.messages import SESSION_STREAM, encode_message
@@ -14,10 +15,12 @@ from dsdb.session.log_ins import ANYBODY, Client
 from dsdb.session.native.answer import error_message
 from dsdb.session.native.connection import NativeConnection
 from dsdb.session.native.handshake import NativeHandshake
-from dsdb.session.postgres.connection import PostgresConnection
-from dsdb.session.postgres.handshake import accept_postgres
 from dsdb.session.server import SessionServer
 from dsdb.sql.errors import ProtocolViolationError, SqlError
+
+with deferrable_imports():
+    from dsdb.session.postgres.connection import PostgresConnection
+    from dsdb.session.postgres.handshake import accept_postgres
 
 _LOG = logging.getLogger(__name__)
 

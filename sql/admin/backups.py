@@ -60,7 +60,7 @@ class BackupPlan:
         if service is None:
             raise FeatureNotSupportedError("this node cannot make backups or copy databases")
         await execution.check_and_release_catalog()
-        return await service.run(self._statement, execution)
+        return await service().run(self._statement, execution)
 
 
 class SchedulePlan:
@@ -106,7 +106,7 @@ class SchedulePlan:
                 raise InvalidParameterError(f'schedule "{other.name}" writes to the same directory')
         if execution.services.backups is None:
             raise FeatureNotSupportedError("this node cannot make backups")
-        await execution.services.backups.check_place(statement.backup, execution)
+        await execution.services.backups().check_place(statement.backup, execution)
         now = datetime.fromtimestamp(execution.services.now() / 1_000_000, UTC)
         schedule = BackupSchedule(
             name=statement.name,

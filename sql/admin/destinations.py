@@ -128,7 +128,7 @@ async def directory_warnings(feed: ChangeFeed, before: ChangeFeed | None, execut
     others = await feeds_beside(feed, execution.txn)
     if others:
         problem = f'changefeed "{others[0].name}" writes to the same directory'
-    elif directory.startswith("/") and files is not None and any(map(_FEED_FILE.fullmatch, await files.files_in(directory))):
+    elif directory.startswith("/") and files is not None and any(map(_FEED_FILE.fullmatch, await files().files_in(directory))):
         problem = "the directory has files of an earlier changefeed"
     else:
         return ()

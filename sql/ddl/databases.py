@@ -97,7 +97,7 @@ class _ClonePlan:
         if (service := execution.services.backups) is None:
             raise FeatureNotSupportedError("this node cannot make backups or copy databases")
         await execution.check_and_release_catalog()
-        return await service.clone(self._statement, execution)
+        return await service().clone(self._statement, execution)
 
 
 def plan_create_database(statement: CreateDatabaseStatement) -> Plan:

@@ -4,36 +4,14 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Any, TypeAlias, assert_never
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.create_table import CreateInvalidTable, CreateTable
 from dsdb.sql.bind.definitions.indexes import CreateIndex
 from dsdb.sql.bind.statements.bound_statement import BoundStatement
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.ddl.collations import plan_collation
-from dsdb.sql.ddl.databases import plan_alter_database, plan_create_database, plan_drop_database
-from dsdb.sql.ddl.extensions import plan_extension
-from dsdb.sql.ddl.generic import is_for_relations, plan_alter_object, plan_alter_relation, plan_comment_on_object, plan_drop
-from dsdb.sql.ddl.graph import ObjectGraph
-from dsdb.sql.ddl.publications import plan_publication
-from dsdb.sql.ddl.routines.functions import CreateRoutinePlan, plan_alter_routine, plan_create_aggregate
-from dsdb.sql.ddl.routines.operators import plan_alter_operator, plan_create_operator
-from dsdb.sql.ddl.schemas import plan_create_schema
 from dsdb.sql.ddl.sequences import AlterSequencePlan, plan_create_sequence
-from dsdb.sql.ddl.tables.alter import AlterTablePlan
-from dsdb.sql.ddl.tables.comments import plan_comment
 from dsdb.sql.ddl.tables.create import plan_create_table
-from dsdb.sql.ddl.tables.indexes import DropIndexPlan, ReindexPlan, plan_alter_index, plan_create_index
-from dsdb.sql.ddl.tables.partition_changes import PartitionedChangePlan
-from dsdb.sql.ddl.tables.partitions import AlterPartitionsPlan, CreatePartitionPlan
-from dsdb.sql.ddl.tables.policies import plan_policy
-from dsdb.sql.ddl.tables.triggers import plan_create_trigger
-from dsdb.sql.ddl.tables.truncate import plan_truncate
-from dsdb.sql.ddl.text_search import plan_create_configuration, plan_mapping
-from dsdb.sql.ddl.types.composites import CompositePlan, plan_attribute_comment
-from dsdb.sql.ddl.types.domains import DomainPlan
-from dsdb.sql.ddl.types.enums import plan_alter_type, plan_create_type
-from dsdb.sql.ddl.types.ranges import plan_range_type
-from dsdb.sql.ddl.views import RefreshPlan, plan_create_view
 from dsdb.sql.errors import WrongObjectTypeError
 from dsdb.sql.parse.commands import ObjectStatement
 from dsdb.sql.parse.phrases import OnlyName
@@ -60,6 +38,31 @@ from dsdb.sql.parse.schema.triggers import CreateTriggerStatement
 from dsdb.sql.parse.schema.user_types import AlterTypeStatement, CompositeStatement, CreateRangeType, CreateTypeStatement
 from dsdb.sql.parse.schema.views import CreateViewStatement, RefreshStatement
 from dsdb.sql.session.context.execution import Plan
+
+with deferrable_imports():
+    from dsdb.sql.ddl.collations import plan_collation
+    from dsdb.sql.ddl.databases import plan_alter_database, plan_create_database, plan_drop_database
+    from dsdb.sql.ddl.extensions import plan_extension
+    from dsdb.sql.ddl.generic import is_for_relations, plan_alter_object, plan_alter_relation, plan_comment_on_object, plan_drop
+    from dsdb.sql.ddl.graph import ObjectGraph
+    from dsdb.sql.ddl.publications import plan_publication
+    from dsdb.sql.ddl.routines.functions import CreateRoutinePlan, plan_alter_routine, plan_create_aggregate
+    from dsdb.sql.ddl.routines.operators import plan_alter_operator, plan_create_operator
+    from dsdb.sql.ddl.schemas import plan_create_schema
+    from dsdb.sql.ddl.tables.alter import AlterTablePlan
+    from dsdb.sql.ddl.tables.comments import plan_comment
+    from dsdb.sql.ddl.tables.indexes import DropIndexPlan, ReindexPlan, plan_alter_index, plan_create_index
+    from dsdb.sql.ddl.tables.partition_changes import PartitionedChangePlan
+    from dsdb.sql.ddl.tables.partitions import AlterPartitionsPlan, CreatePartitionPlan
+    from dsdb.sql.ddl.tables.policies import plan_policy
+    from dsdb.sql.ddl.tables.triggers import plan_create_trigger
+    from dsdb.sql.ddl.tables.truncate import plan_truncate
+    from dsdb.sql.ddl.text_search import plan_create_configuration, plan_mapping
+    from dsdb.sql.ddl.types.composites import CompositePlan, plan_attribute_comment
+    from dsdb.sql.ddl.types.domains import DomainPlan
+    from dsdb.sql.ddl.types.enums import plan_alter_type, plan_create_type
+    from dsdb.sql.ddl.types.ranges import plan_range_type
+    from dsdb.sql.ddl.views import RefreshPlan, plan_create_view
 
 DdlCommand: TypeAlias = (
     Definition

@@ -12,10 +12,10 @@ from typing import Self
 
 import msgspec
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import current_database, names_of
 from dsdb.sql.bind.definitions.default_names import free_sequence_name
-from dsdb.sql.bind.definitions.deparse.constraint_text import relation_name
 from dsdb.sql.bind.definitions.sequences import check_within, new_sequence, options_text, with_options
 from dsdb.sql.bind.definitions.tables import TableDefinition, checked_parts
 from dsdb.sql.catalog.catalog import Catalog
@@ -38,6 +38,9 @@ from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.sql_type import BIGINT, BOOL, INT, SMALLINT, TEXT, SqlType
+
+with deferrable_imports():
+    from dsdb.sql.bind.definitions.deparse.constraint_text import relation_name
 
 SEQUENCE_COLUMNS = [
     *(("sequence_name", TEXT), ("create_statement", TEXT), ("last_value", BIGINT), ("is_called", BOOL)),

@@ -11,7 +11,11 @@ from typing import Any, NamedTuple, TypeAlias
 import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
-import pyarrow.compute as pc
+
+from dsdb.large_imports import deferrable_imports
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 Integers: TypeAlias = npt.NDArray[np.int64]
 
@@ -24,7 +28,10 @@ SIGNIFICANT_MIN = 16
 GROUP = 4
 """Postgres stores numeric in groups of four digits, and computes scales from the number of groups."""
 _WIDE = pa.decimal256(DIGITS_MAX, 0)
-_WIDE_POWERS = pa.array([10**power for power in range(DIGITS_MAX)], _WIDE)
+_WIDE_POWERS = pa.Array.from_buffers(
+    _WIDE, DIGITS_MAX, [None, pa.py_buffer(b"".join([(10**power).to_bytes(_WIDE.byte_width, "little") for power in range(DIGITS_MAX)]))]
+)
+"""Made from bytes, because `pa.array` would import pandas."""
 _POWERS = 10 ** np.arange(19, dtype=np.int64)
 _DIVISOR_DIGITS_MAX = 17
 _STEP_DIGITS = 14

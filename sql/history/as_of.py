@@ -14,14 +14,17 @@ If the text names a fixed time that this node knows to be in the past, the oracl
 import re
 from collections.abc import Collection, Iterable, Mapping
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.catalog_rows import read_table
 from dsdb.sql.errors import InvalidParameterError, ObjectNotInStateError, SqlError
-from dsdb.sql.history.table_versions import lacking_columns, lacking_error, table_versions, was_filled
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.types.sql_type import INTERVAL, TIMESTAMPTZ
 from dsdb.sql.types.text_format import parse_text
 from dsdb.storage.timestamp import COUNTER_BITS, MIN_TIMESTAMP, TimeLine, Timestamp, from_milliseconds
+
+with deferrable_imports():
+    from dsdb.sql.history.table_versions import lacking_columns, lacking_error, table_versions, was_filled
 
 FOLLOWER_READ = "follower_read_timestamp()"
 FOLLOWER_READ_AGO = "-5s"

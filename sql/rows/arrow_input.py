@@ -26,8 +26,8 @@ from functools import partial
 from typing import Any
 
 import pyarrow as pa
-import pyarrow.compute as pc
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.errors import DuplicateColumnError, FeatureNotSupportedError, InvalidDataError
 from dsdb.sql.resources.limits import COLUMNS_MAX
 from dsdb.sql.rows.client_tables import Columns
@@ -62,6 +62,9 @@ from dsdb.storage.datum import DAY_MICROSECONDS
 from dsdb.storage.encoding.array_header import unlisted
 from dsdb.storage.encoding.array_lists import headers_in, without_headers
 from dsdb.storage.encoding.row_arrow import has_nul, with_items
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 _PLAIN: tuple[tuple[Callable[[pa.DataType], bool], SqlType], ...] = (
     (pa.types.is_boolean, BOOL),

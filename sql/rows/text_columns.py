@@ -8,8 +8,8 @@ from collections.abc import Callable
 
 import numpy as np
 import pyarrow as pa
-import pyarrow.compute as pc
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import SqlError
 from dsdb.sql.types.bulk_parsing import parse_in_bulk
@@ -18,6 +18,9 @@ from dsdb.sql.types.times.time_zone import TimeZone
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import datums_to_arrow, has_nul
 from dsdb.storage.errors import ValueRangeError
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 BULK_TEXTS_MIN = 64
 """For fewer texts the calls of Arrow cost more than they save."""

@@ -11,18 +11,21 @@ Invariants:
 
 import msgspec
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement, describe_call, describe_general
 from dsdb.sql.catalog.code.named_types import id_of_type
-from dsdb.sql.execute.plans.copy_from import copied_columns
 from dsdb.sql.parse.parser import DeclareStatement, ExplainStatement, ParsedStatement
 from dsdb.sql.parse.session.calls import CallStatement, ExecuteStatement
 from dsdb.sql.parse.session.cursors import FetchStatement
 from dsdb.sql.parse.transfer.loads import CopyStatement
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.session.state.session_state import SessionState
-from dsdb.sql.statements.explain import plan_columns
 from dsdb.sql.types.sql_type import TEXT, SqlType, array_of, row_of
+
+with deferrable_imports():
+    from dsdb.sql.execute.plans.copy_from import copied_columns
+    from dsdb.sql.statements.explain import plan_columns
 
 
 def describe_statement(statement: ParsedStatement, session: SessionState, binder: StatementBinder) -> PreparedStatement:

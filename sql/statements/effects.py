@@ -7,10 +7,10 @@ from typing import Any
 
 import trio
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.errors import NullNotAllowedError, NumericOutOfRangeError
 from dsdb.sql.functions.sessions.effects import LARGE_OBJECT_FUNCTIONS, OF_SNAPSHOTS
 from dsdb.sql.functions.sessions.seeded_random import seeded_values
-from dsdb.sql.large_objects.functions import call_function
 from dsdb.sql.replication.slots import SLOT_FUNCTIONS
 from dsdb.sql.session.commands.administration import cancel_session, reset_counts, reset_statements
 from dsdb.sql.session.commands.exported_snapshots import export_snapshot
@@ -21,6 +21,9 @@ from dsdb.sql.session.commands.transaction_ids import current_snapshot, row_vers
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.locks.advisory import ADVISORY_FUNCTIONS
 from dsdb.storage.datum import Datum
+
+with deferrable_imports():
+    from dsdb.sql.large_objects.functions import call_function
 
 _END_POLL_S = 0.05
 """Time between two checks whether a session has ended."""

@@ -24,6 +24,7 @@ from collections.abc import AsyncIterator, Sequence
 import msgspec
 import trio
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.scheduler import turn
 from dsdb.sql.bind.context.effects import ROW_STATEMENTS, check_read_only, may_run_in_one_commit, needs_implicit_block, writes_rows
 from dsdb.sql.bind.context.session import names_of
@@ -67,7 +68,6 @@ from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.attempt import Scope, run_attempt
 from dsdb.sql.statements.discard import drop_temporary
 from dsdb.sql.statements.executemany import may_run_together
-from dsdb.sql.statements.nested.procedure_run import ProcedureRun
 from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.statements.prepared import CALLS, check_columns, resolve_execute
 from dsdb.sql.statements.transactions.block_catalog import client_error, newest_catalog
@@ -77,6 +77,9 @@ from dsdb.sql.text.scanner import masked
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.timestamp import Timestamp
+
+with deferrable_imports():
+    from dsdb.sql.statements.nested.procedure_run import ProcedureRun
 
 ATTEMPTS_MAX = 20
 """Attempts at a statement.  After the last one the client gets 40001."""

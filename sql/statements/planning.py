@@ -14,12 +14,7 @@ from typing import assert_never
 
 import msgspec
 
-from dsdb.sql.admin.backups import BackupPlan, SchedulePlan
-from dsdb.sql.admin.cluster import ClusterCommandPlan, ConfigurePlan, SplitPlan
-from dsdb.sql.admin.feed_commands import FeedPlan
-from dsdb.sql.admin.maintenance import AnalyzePlan, CheckpointPlan
-from dsdb.sql.admin.show import ShowPlan
-from dsdb.sql.admin.subscription_commands import SubscriptionPlan
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.effects import catalog_change
 from dsdb.sql.bind.context.session import names_of
@@ -44,15 +39,11 @@ from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.catalog.rights import acting_role
 from dsdb.sql.cursors.statements import ClosePlan, DeclarePlan, FetchPlan
 from dsdb.sql.ddl.planning import DdlCommand, plan_ddl, with_partition_changes
-from dsdb.sql.ddl.roles.statements import plan_role
 from dsdb.sql.errors import FeatureNotSupportedError, IndeterminateTypeError, UndefinedParameterError
-from dsdb.sql.execute.plans.copy_from import CopyPlan, UpsertPlan
-from dsdb.sql.execute.plans.import_parts import ImportPlan
 from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.execute.plans.write_plan import WritePlan
 from dsdb.sql.execute.writes.statement_end import SetConstraintsPlan
 from dsdb.sql.functions.formats import formats_of, in_formats
-from dsdb.sql.large_objects.statements import DropRolePlan, LargeObjectPlan, OwnedPlan
 from dsdb.sql.locks.lock_rows import table_lock
 from dsdb.sql.parse.admin.analyze import AnalyzeStatement
 from dsdb.sql.parse.admin.cluster import CheckpointStatement, ClusterStatement
@@ -72,10 +63,8 @@ from dsdb.sql.parse.transfer.backups import BackupCommand, ScheduleStatement
 from dsdb.sql.parse.transfer.changefeeds import FeedStatement
 from dsdb.sql.parse.transfer.loads import CopyStatement, ImportStatement
 from dsdb.sql.parse.transfer.subscriptions import ReplicationStep, SubscriptionStatement
-from dsdb.sql.replication.apply import ReplicationStepPlan
 from dsdb.sql.resources.sized_cache import SizedCache
 from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX, VALUES_MAX, run_in_thread
-from dsdb.sql.routines.call_plans import CallPlan, DoPlan
 from dsdb.sql.session.commands.notifications import ChannelPlan
 from dsdb.sql.session.commands.settings import SetPlan
 from dsdb.sql.session.context.epochs import plan_context
@@ -85,8 +74,6 @@ from dsdb.sql.session.state.result import Parameter, type_of_parameter
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.describe import describe_statement
 from dsdb.sql.statements.discard import DiscardPlan
-from dsdb.sql.statements.explain import ExplainPlan
-from dsdb.sql.statements.nested.computed import compile_call
 from dsdb.sql.statements.plan_cache import CachedPlan, parameter_converter
 from dsdb.sql.statements.prepared import DeallocatePlan, PreparePlan
 from dsdb.sql.statements.scripts import parse_script
@@ -94,6 +81,22 @@ from dsdb.sql.text.fingerprint import SCANNED_CHARS_MAX
 from dsdb.sql.text.plurals import counted
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType
 from dsdb.storage.datum import Kind
+
+with deferrable_imports():
+    from dsdb.sql.admin.backups import BackupPlan, SchedulePlan
+    from dsdb.sql.admin.cluster import ClusterCommandPlan, ConfigurePlan, SplitPlan
+    from dsdb.sql.admin.feed_commands import FeedPlan
+    from dsdb.sql.admin.maintenance import AnalyzePlan, CheckpointPlan
+    from dsdb.sql.admin.show import ShowPlan
+    from dsdb.sql.admin.subscription_commands import SubscriptionPlan
+    from dsdb.sql.ddl.roles.statements import plan_role
+    from dsdb.sql.execute.plans.copy_from import CopyPlan, UpsertPlan
+    from dsdb.sql.execute.plans.import_parts import ImportPlan
+    from dsdb.sql.large_objects.statements import DropRolePlan, LargeObjectPlan, OwnedPlan
+    from dsdb.sql.replication.apply import ReplicationStepPlan
+    from dsdb.sql.routines.call_plans import CallPlan, DoPlan
+    from dsdb.sql.statements.explain import ExplainPlan
+    from dsdb.sql.statements.nested.computed import compile_call
 
 PLANS_MAX = 2_048
 PLANS_BYTES_MAX = 64 << 20

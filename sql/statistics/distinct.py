@@ -18,9 +18,12 @@ from typing import Any
 import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
-import pyarrow.compute as pc
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.storage.encoding.array_encoding import lists_to_bytes
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 Hashes = npt.NDArray[np.uint64]
 

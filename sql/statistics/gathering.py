@@ -18,13 +18,16 @@ from typing import NamedTuple
 import msgspec
 import numpy as np
 import pyarrow as pa
-import pyarrow.compute as pc
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.statistics.distinct import DistinctValues
 from dsdb.sql.statistics.table import ColumnStatistics, TableStatistics, common_values, deserialize_table, serialize_table
 from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.encoding.row_arrow import LayoutColumn, array_to_datums, datums_to_arrow, field_name, least_and_most
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 SAMPLE_ROWS = 8_192
 SAMPLE_BYTES = 512 << 10

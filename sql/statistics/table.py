@@ -12,11 +12,14 @@ from typing import Any
 
 import msgspec
 import pyarrow as pa
-import pyarrow.compute as pc
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.encoding.row_arrow import LayoutColumn, array_to_datums, field_name
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 COMMON_MAX = 64
 """Most common values in a column's statistics."""

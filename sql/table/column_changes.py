@@ -5,10 +5,13 @@ from functools import reduce
 
 import numpy as np
 import pyarrow as pa
-import pyarrow.compute as pc
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.table.table_rows import Row, TableRows
 from dsdb.storage.encoding.row_arrow import LayoutColumn, array_to_datums, arrow_type
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 
 def differing(olds: pa.RecordBatch, news: pa.RecordBatch, positions: Iterable[int]) -> pa.BooleanArray:

@@ -17,8 +17,8 @@ from typing import Any, NamedTuple, Protocol
 
 import msgspec
 import pyarrow as pa
-import pyarrow.compute as pc
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.descriptors import ForeignKeyAction, ForeignKeyDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.errors import ForeignKeyViolationError, concerning
 from dsdb.sql.resources.slices import pause, slices
@@ -32,6 +32,9 @@ from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.encoding.row_codec import encode_datum
 from dsdb.storage.keys import Span
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 UNIQUE_VALUES_MAX = 50_000
 """New values of a deferrable index that a statement keeps for its check: some 15 MB."""

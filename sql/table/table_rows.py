@@ -19,8 +19,8 @@ from typing import Any, NoReturn, TypeAlias, TypeVar
 
 import numpy as np
 import pyarrow as pa
-import pyarrow.compute as pc
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexColumn, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.key_types import check_key_type
 from dsdb.sql.catalog.row_layouts import layout_column, row_layout
@@ -39,6 +39,9 @@ from dsdb.storage.encoding.row_arrow import parts_of
 from dsdb.storage.encoding.row_codec import codec_for, decode_batches, decode_datum, row_decoder
 from dsdb.storage.errors import TimeRangeError, ValueRangeError
 from dsdb.storage.keys import Span, index_prefix, prefix_span
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 Row: TypeAlias = tuple[Datum, ...]
 

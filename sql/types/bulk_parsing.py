@@ -12,8 +12,8 @@ from typing import Any, TypeAlias
 
 import numpy as np
 import pyarrow as pa
-import pyarrow.compute as pc
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.types.array_format import items_of_text
 from dsdb.sql.types.builtin.floats import REAL_MAX
 from dsdb.sql.types.builtin.numeric import declared_digits, fitted_pattern
@@ -22,6 +22,9 @@ from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.sql.types.times.time_zone import TimeZone
 from dsdb.storage.datum import DAY_MICROSECONDS, Datum
 from dsdb.storage.encoding.row_arrow import parts_of, plain_datums
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 _DATE = r"[1-9]\d{3}-\d\d-\d\d"
 _OFFSET = r"(?:Z|[+-](?:0\d|1[0-4])(?::[0-5]\d)?)"

@@ -12,12 +12,15 @@ from typing import Any, TypeAlias
 import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
-import pyarrow.compute as pc
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.types.builtin.vectors import DIMENSIONS_MAX, VectorType, vector_type
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import INT32_MAX
 from dsdb.storage.encoding.row_arrow import with_items
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 Matrix: TypeAlias = npt.NDArray[Any]
 _HEADER_BYTES = 4

@@ -20,8 +20,8 @@ from typing import Any
 import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
-import pyarrow.compute as pc
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.storage.arrays import Array, ShapedArray
 from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.encoding.array_header import FILLERS, listed, unlisted
@@ -29,6 +29,9 @@ from dsdb.storage.encoding.datum_terms import DECODER_SCOPE, ENCODER_SCOPE, fixe
 from dsdb.storage.encoding.row_arrow import LayoutColumn, column_of_type, parts_of
 from dsdb.storage.encoding.row_head import fixed_array, fixed_bytes, struct_letters, validity_buffer
 from dsdb.storage.errors import CorruptionError
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 COUNT_BYTES = 4
 _LENGTH_BYTES = 4

@@ -15,14 +15,17 @@ from typing import Any, NamedTuple
 import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
-import pyarrow.compute as pc
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.storage.datum import Kind
 from dsdb.storage.encoding import key_parts
 from dsdb.storage.encoding.composite_codec import ValueShape
 from dsdb.storage.encoding.composite_keys import part_encoder
 from dsdb.storage.encoding.row_arrow import LayoutColumn, array_to_datums, check_type, has_nul, parts_of
 from dsdb.storage.errors import ValueRangeError
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 Matrix = npt.NDArray[np.uint8]
 

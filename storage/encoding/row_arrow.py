@@ -31,13 +31,16 @@ import msgspec
 import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
-import pyarrow.compute as pc
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.storage.arrays import ShapedArray
 from dsdb.storage.datum import DAY_MICROSECONDS, INT32_MAX, Datum, Kind
 from dsdb.storage.encoding.array_header import FILLERS, listed, unlisted
 from dsdb.storage.encoding.composite_codec import ValueShape, composite_decoder, encode_composite
 from dsdb.storage.errors import ValueRangeError
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 Counts: TypeAlias = npt.NDArray[np.int64]
 

@@ -17,8 +17,8 @@ from typing import cast
 import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
-import pyarrow.compute as pc
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.storage.datum import CALENDAR_BOUNDS, INFINITIES, Datum, Kind
 from dsdb.storage.encoding.array_encoding import bytes_to_lists, lists_to_bytes
 from dsdb.storage.encoding.row_arrow import (
@@ -38,6 +38,9 @@ from dsdb.storage.encoding.row_arrow import (
 )
 from dsdb.storage.encoding.row_head import LAYOUT_ID_BYTES, HeadShape, Matrix, fixed_array, fixed_bytes, strided, validity_buffer
 from dsdb.storage.errors import CorruptionError, TimeRangeError, UnknownLayoutError, ValueRangeError
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 _END_BYTES = 4
 _STORED_DECIMAL = r"^((0|-?[1-9][0-9]*)([.][0-9]+)?|-0[.]0*[1-9][0-9]*)$"

@@ -10,12 +10,15 @@ import os
 from pathlib import Path
 
 import msgspec
-from cryptography.exceptions import InvalidTag
-from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.storage import formats
 from dsdb.storage.encryption.secret_key import KeySource, derived_key
 from dsdb.storage.errors import EncryptionError
+
+with deferrable_imports():
+    from cryptography import exceptions
+    from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 STORE_KEY = "store-key.json"
 """Name of the file in the directory of a store."""
@@ -49,7 +52,7 @@ def read_store_key(directory: Path, key: bytes) -> bytes:
         raise EncryptionError(f"{path} is damaged: {error}") from None
     try:
         return AESGCM(derived_key(key, _PURPOSE)).decrypt(data[:_NONCE_BYTES], data[_NONCE_BYTES:], None)
-    except (InvalidTag, ValueError):
+    except (exceptions.InvalidTag, ValueError):
         raise EncryptionError(f"the key is not that of the store {directory}") from None
 
 

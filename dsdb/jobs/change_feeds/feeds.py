@@ -2,13 +2,16 @@
 
 from collections.abc import Sequence
 
-from dsdb.jobs.change_feeds.feed_run import FeedRun
 from dsdb.jobs.runner import JobRunner
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.jobs.change_feeds import ChangeFeed, FeedState, change_feeds
 from dsdb.sql.catalog.jobs.claims import Claim
 from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.ports.cluster import JobInfo
 from dsdb.sql.ports.transactions import Transaction
+
+with deferrable_imports():
+    from dsdb.jobs.change_feeds.feed_run import FeedRun
 
 
 class ChangeFeeds(JobRunner[ChangeFeed]):

@@ -16,8 +16,8 @@ from typing import NamedTuple
 
 import trio
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.scheduler import turn
-from dsdb.sql.bind.definitions.deparse.display import display_for_dumps
 from dsdb.sql.bind.queries.from_clause import hidden_name, show_hidden_columns
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA
@@ -30,6 +30,9 @@ from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.executor import StatementExecutor
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.sql_type import UNKNOWN
+
+with deferrable_imports():
+    from dsdb.sql.bind.definitions.deparse.display import display_for_dumps
 
 LOCK_TIMEOUT = "500ms"
 """Longest wait for a lock.  Meanwhile the transaction holds others."""

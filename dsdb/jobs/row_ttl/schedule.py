@@ -19,7 +19,7 @@ from dsdb.env import Clock
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.jobs.row_ttl.expired_rows import ExpiredRows
 from dsdb.jobs.runner import WHY_CHARS_MAX, JobRunner
-from dsdb.sql.bind.definitions.deparse.constraint_text import relation_name
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_rows import read_version
 from dsdb.sql.catalog.jobs.claims import Claim
@@ -30,6 +30,9 @@ from dsdb.sql.session.context.services import Services
 from dsdb.sql.statements.executor import StatementExecutor
 from dsdb.sql.text.cron import read_cron
 from dsdb.sql.text.names import quoted_name
+
+with deferrable_imports():
+    from dsdb.sql.bind.definitions.deparse.constraint_text import relation_name
 
 log = logging.getLogger("dsdb.jobs")
 

@@ -7,15 +7,18 @@ import trio
 from dsdb.env import Clock
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.jobs.runner import JobRunner
-from dsdb.jobs.subscriptions.subscription_run import REPORT_S, SubscriptionRun
+from dsdb.large_imports import deferrable_imports
 from dsdb.postgres_client.publishers import PostgresPublishers
 from dsdb.sql.catalog.jobs.claims import Claim
-from dsdb.sql.catalog.jobs.subscriptions import Progress, Subscription, all_progress
+from dsdb.sql.catalog.jobs.subscriptions import REPORT_S, Progress, Subscription, all_progress
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.cluster import JobInfo
 from dsdb.sql.ports.transactions import PortError, Transaction
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.statements.executor import StatementExecutor
+
+with deferrable_imports():
+    from dsdb.jobs.subscriptions.subscription_run import SubscriptionRun
 
 GONE_S = 4 * REPORT_S
 """A node without a connection loses its subscriptions after this long without a report.  If it still runs, the epoch stops its commits."""

@@ -28,7 +28,7 @@ from dsdb.postgres_client.publishers import PostgresPublisher, PostgresPublisher
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.jobs.claims import Claim
 from dsdb.sql.catalog.jobs.migrations import migration_state_of
-from dsdb.sql.catalog.jobs.subscriptions import Progress, Report, SubscribedTable, Subscription, put_origin, read_progress
+from dsdb.sql.catalog.jobs.subscriptions import REPORT_S, Progress, Report, SubscribedTable, Subscription, put_origin, read_progress
 from dsdb.sql.catalog.node_lease import retried
 from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.errors import CannotConnectNowError, InternalError, ObjectNotInStateError, SqlError
@@ -41,8 +41,6 @@ from dsdb.sql.types.builtin.pg_lsn import lsn_text
 
 log = logging.getLogger("dsdb.jobs")
 
-REPORT_S = 0.5
-"""Time between two reports, and heartbeats for the source."""
 SAMPLE_S, SAMPLE_WAIT_S = 1.0, 5.0
 """Time between two samples of the source's log, and the time limit for one."""
 SAMPLES_PER_LISTING, UNPUBLISHED_MAX = 5, 100

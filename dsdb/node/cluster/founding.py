@@ -23,6 +23,7 @@ import trio
 from dsdb.env import Address, Clock, Network, NodeListener, NodeStream
 from dsdb.kv.errors import KvError, Unavailable
 from dsdb.kv.ids import NodeId
+from dsdb.large_imports import deferrable_imports
 from dsdb.node.cluster.joining import JOIN, JoinReply, JoinRequest, ask_to_join
 from dsdb.node.connections import OPENING_S, ConnectionDispatcher, read_opening, refuse_client
 from dsdb.node.node_config import StartError
@@ -31,7 +32,9 @@ from dsdb.rpc.errors import UnknownMethod
 from dsdb.rpc.server import Hello
 from dsdb.session.log_ins import Client
 from dsdb.sql.errors import CannotConnectNowError
-from dsdb.tls.credentials import NodeCredentials
+
+with deferrable_imports():
+    from dsdb.tls.credentials import NodeCredentials
 
 log = logging.getLogger("dsdb.node")
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
-from dsdb.backup.service import BackupOutcomes
+from dsdb.backup.outcomes import BackupOutcomes
 from dsdb.jobs.runner import Listing
 from dsdb.jobs.slot_watch import WatchedSlot
 from dsdb.sql.catalog.jobs.backup_schedules import BackupSchedule
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 def job_metrics(parts: "NodeParts") -> Iterator[Metric]:
     """Yield the metrics of jobs."""
-    yield from _backups(parts.backups.outcomes)
+    yield from _backups(parts.backup_outcomes)
     yield from _schedules(parts.schedules.listing)
     yield from _feeds(parts.change_feeds.listing)
     yield from _subscriptions(parts.subscriptions.progress, parts.subscriptions.listing.wall_ms * 1000)

@@ -12,6 +12,7 @@ from typing import Any, TypeAlias
 import msgspec
 from sqlglot import exp
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.context.session import Session, names_of
 from dsdb.sql.bind.stored.routine_names import dotted_name, routine_id_of
 from dsdb.sql.catalog.catalog import Catalog
@@ -26,8 +27,10 @@ from dsdb.sql.ir.rewriting import find_nodes, rewritten
 from dsdb.sql.ir.scalars import Call, Compute, Reduction, Scalar, constant_of
 from dsdb.sql.parse.parser import parse_body
 from dsdb.sql.parse.plpgsql import syntax
-from dsdb.sql.parse.plpgsql.statements import parse_program
 from dsdb.sql.parse.trees import find, find_all
+
+with deferrable_imports():
+    from dsdb.sql.parse.plpgsql.statements import parse_program
 
 BODY_CHARS_MAX = 20_000
 

@@ -11,11 +11,10 @@ from functools import partial
 import msgspec
 from sqlglot import exp
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.constraints import is_relation
 from dsdb.sql.bind.definitions.default_names import default_name, index_words
-from dsdb.sql.bind.definitions.deparse.constraint_text import constraints_of, shown_indexes, type_name
-from dsdb.sql.bind.definitions.deparse.display import display_for_dumps
 from dsdb.sql.bind.definitions.sequences import options_text
 from dsdb.sql.bind.queries.output_names import output_name
 from dsdb.sql.bind.stored.object_names import resolve_types
@@ -28,6 +27,10 @@ from dsdb.sql.parse.schema.constraints import Check
 from dsdb.sql.parse.schema.tables import ColumnDefinition, Default, Generated, Like, TableElement, take_element
 from dsdb.sql.parse.trees import Node, without_positions
 from dsdb.sql.text.names import quoted_name, quoted_text
+
+with deferrable_imports():
+    from dsdb.sql.bind.definitions.deparse.constraint_text import constraints_of, shown_indexes, type_name
+    from dsdb.sql.bind.definitions.deparse.display import display_for_dumps
 
 _replace = msgspec.structs.replace
 

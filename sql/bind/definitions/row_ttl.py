@@ -9,8 +9,8 @@ from collections.abc import Sequence
 import msgspec
 from sqlglot import exp
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.context.binder import StatementBinder
-from dsdb.sql.bind.definitions.deparse.display import display_for_dumps
 from dsdb.sql.bind.definitions.expressions import stored_expression
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import TTL_BATCH_ROWS, TTL_CRON, RowTtl, TableDescriptor
@@ -21,6 +21,9 @@ from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.parser import parse_part
 from dsdb.sql.parse.schema.storage import StorageParameter
 from dsdb.sql.text.cron import read_cron
+
+with deferrable_imports():
+    from dsdb.sql.bind.definitions.deparse.display import display_for_dumps
 
 WHOLE, EXPRESSION, CRON, PAUSE, BATCH = "ttl", "ttl_expiration_expression", "ttl_job_cron", "ttl_pause", "ttl_delete_batch_size"
 _EXPIRE_AFTER = "ttl_expire_after"

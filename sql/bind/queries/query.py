@@ -17,7 +17,7 @@ from dataclasses import replace
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.queries.long_values import bind_cells, parsed_rows
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.queries.order_and_limit import ordered, with_limits
 from dsdb.sql.bind.queries.recursion import (
     check_recursion,
@@ -82,6 +82,9 @@ from dsdb.sql.parse.values_cells import CELLS
 from dsdb.sql.parse.writes import WRITES
 from dsdb.sql.types.default_order import with_default_order
 from dsdb.sql.types.sql_type import INT, TEXT, UNKNOWN, SqlType, TypeName
+
+with deferrable_imports():
+    from dsdb.sql.bind.queries.long_values import bind_cells, parsed_rows
 
 
 def bind_query(state: QueryState, node: exp.Expr, environment: Environment) -> BoundQuery:

@@ -12,8 +12,8 @@ from typing import NamedTuple
 
 from sqlglot import exp
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.facts import EXACT_COLUMNS
-from dsdb.sql.bind.queries.long_values import CellColumn, parameter_table, parsed_rows
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope
 from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, allow_clauses
 from dsdb.sql.bind.scalars.records import without_stars
@@ -36,6 +36,9 @@ from dsdb.sql.parse.trees import copy_of, find, outside_queries
 from dsdb.sql.parse.type_names import type_node
 from dsdb.sql.parse.values_cells import CELLS, ValuesCells
 from dsdb.sql.types.sql_type import TEXT
+
+with deferrable_imports():
+    from dsdb.sql.bind.queries.long_values import CellColumn, parameter_table, parsed_rows
 
 
 class _InsertSource(NamedTuple):

@@ -18,6 +18,8 @@ from dsdb.sql.ports.transactions import Transaction
 from dsdb.storage.keys import prefix_span, system_key
 from dsdb.storage.timestamp import Timestamp
 
+BEAT_S = 1.0
+"""Time between two heartbeats of a job.  CANCEL JOB may take as long."""
 JOBS_MAX = 1_000
 """Most jobs that are read at a time."""
 KEPT_MAX = 100

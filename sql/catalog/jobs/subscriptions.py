@@ -24,6 +24,8 @@ from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 
 ORIGINS = prefix_span(system_key("replication origin"))
 """A transaction that writes one of these keys is that of a subscription."""
+REPORT_S = 0.5
+"""Time between two reports, and heartbeats for the source."""
 REPORT_AGE_MAX_US = 7_000_000
 """A node reports at least twice in this time.  An older report says nothing about the present."""
 

@@ -11,6 +11,7 @@ from functools import partial
 import msgspec
 import pyarrow as pa
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.create_table import CreateInvalidTable, CreateTable
 from dsdb.sql.bind.definitions.like_clause import with_copies
@@ -24,10 +25,12 @@ from dsdb.sql.ddl.core.locks import add_to_draft
 from dsdb.sql.ddl.core.new_objects import names_for_new, new_place
 from dsdb.sql.ddl.core.plan import DdlPlan, draft_editor
 from dsdb.sql.ddl.sequences import add_own_sequences
-from dsdb.sql.execute.plans.loads import Load
 from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice, Result
+
+with deferrable_imports():
+    from dsdb.sql.execute.plans.loads import Load
 
 
 def plan_create_table(create: CreateTable | CreateInvalidTable, binder: StatementBinder) -> "DdlPlan | CreateTableAsPlan":

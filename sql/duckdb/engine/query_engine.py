@@ -26,22 +26,26 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TypeAlias, TypeVar
 
-import duckdb
 import msgspec
 import outcome
 import pyarrow as pa
 import trio
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.scheduler import charged, turn
-from dsdb.sql.duckdb.engine.call_steps import Split, Splits
-from dsdb.sql.duckdb.engine.engine_errors import EngineFaultError, sql_error, streamed_error
-from dsdb.sql.duckdb.engine.python_functions import EngineFunctions, with_uuids, without_uuids
 from dsdb.sql.duckdb.engine.python_pool import WorkerPool
-from dsdb.sql.duckdb.engine.python_vectors import EngineWorkers, engine_workers, with_functions, with_results
 from dsdb.sql.duckdb.engine.spool import Spool
 from dsdb.sql.errors import OutOfMemoryError, SqlError
 from dsdb.sql.python.vector_functions import VectorFunction, functions_in
 from dsdb.sql.resources.memory_budget import MORE_MEMORY, tied
+
+with deferrable_imports():
+    import duckdb
+
+    from dsdb.sql.duckdb.engine.call_steps import Split, Splits
+    from dsdb.sql.duckdb.engine.engine_errors import EngineFaultError, sql_error, streamed_error
+    from dsdb.sql.duckdb.engine.python_functions import EngineFunctions, with_uuids, without_uuids
+    from dsdb.sql.duckdb.engine.python_vectors import EngineWorkers, engine_workers, with_functions, with_results
 
 T = TypeVar("T")
 
@@ -73,7 +77,7 @@ _KEPT_IN_ARROW = {
     *("DATE", "TIME", "TIMESTAMP", "TIMESTAMP WITH TIME ZONE"),
 }
 """The engine's types that come back from Arrow unchanged."""
-_Calls: TypeAlias = tuple[Sequence[VectorFunction], EngineWorkers] | None
+_Calls: TypeAlias = tuple[Sequence[VectorFunction], "EngineWorkers"] | None
 
 _SETTINGS: tuple[tuple[str, bool | str], ...] = (
     # PostgreSQL's semantics.
@@ -124,8 +128,6 @@ class QueryEngine:
     """Runs SELECTs in the engine's dialect over Arrow tables.  Each node has one; its owner closes it."""
 
     def __init__(self, limits: EngineLimits | None = None, *, spill_directory: str | None = None, python: WorkerPool | None = None) -> None:
-        # The first conversion makes pyarrow import pandas, if installed.  That takes half a second, so do it before the first query.
-        pa.array([None])
         self._limits = limits or EngineLimits()
         self.python = python or WorkerPool(None, 1)
         """The workers for functions of plpyarrow."""
@@ -245,7 +247,7 @@ class QueryEngine:
 
     def _select_in_steps(
         self,
-        connection: duckdb.DuckDBPyConnection,
+        connection: "duckdb.DuckDBPyConnection",
         split: Split,
         inputs: Mapping[str, pa.Table],
         functions: Sequence[VectorFunction],
@@ -269,7 +271,7 @@ class QueryEngine:
             return _select(connection, text, tables, self.spool())
 
     async def _on_thread(
-        self, connection: duckdb.DuckDBPyConnection | None, work: Callable[[], T], stop: Callable[[], None] | None = None
+        self, connection: "duckdb.DuckDBPyConnection | None", work: Callable[[], T], stop: Callable[[], None] | None = None
     ) -> T:
         """Call `work` in a worker thread.
 
@@ -320,7 +322,7 @@ class QueryEngine:
         assert ended is not None
         return ended.unwrap()
 
-    def _forget(self, connection: duckdb.DuckDBPyConnection) -> None:
+    def _forget(self, connection: "duckdb.DuckDBPyConnection") -> None:
         with contextlib.suppress(ValueError):
             self._abandoned.remove(connection)
 
@@ -335,7 +337,7 @@ class _Database:
         self._is_closed = False
         self.idle = [self._root.cursor() for _ in range(limits.connections)]
 
-    def give_back(self, connection: duckdb.DuckDBPyConnection, *, is_busy: bool) -> None:
+    def give_back(self, connection: "duckdb.DuckDBPyConnection", *, is_busy: bool) -> None:
         """Take back a connection.  is_busy: it still runs an abandoned query, so a new one replaces it."""
         if not self._is_closed:
             self.idle.append(self._root.cursor() if is_busy else connection)
@@ -352,7 +354,7 @@ class _Database:
             self._root.close()
 
 
-def _open(limits: EngineLimits, spill_directory: str) -> duckdb.DuckDBPyConnection:
+def _open(limits: EngineLimits, spill_directory: str) -> "duckdb.DuckDBPyConnection":
     # Without this option, the engine would first start a thread for each core of the machine.
     root = duckdb.connect(":memory:", config={"threads": limits.threads})
     limit_settings = (
@@ -370,13 +372,13 @@ def _size(size_bytes: int) -> str:
     return f"{math.ceil(size_bytes / 1024)}KiB"
 
 
-def _select(connection: duckdb.DuckDBPyConnection, sql: str, inputs: Mapping[str, pa.Table], spool: Spool) -> pa.Table:
+def _select(connection: "duckdb.DuckDBPyConnection", sql: str, inputs: Mapping[str, pa.Table], spool: Spool) -> pa.Table:
     with _relation(connection, sql, inputs) as relation, relation.to_arrow_reader(RESULT_BATCH_ROWS) as reader:
         return _without_uuids(_read_all(reader.schema, _batches(reader), spool))
 
 
 @contextlib.contextmanager
-def _relation(connection: duckdb.DuckDBPyConnection, sql: str, inputs: Mapping[str, pa.Table]) -> Iterator[duckdb.DuckDBPyRelation]:
+def _relation(connection: "duckdb.DuckDBPyConnection", sql: str, inputs: Mapping[str, pa.Table]) -> "Iterator[duckdb.DuckDBPyRelation]":
     statement = _only_select(connection, sql)
     registered: list[str] = []
     try:
@@ -391,7 +393,7 @@ def _relation(connection: duckdb.DuckDBPyConnection, sql: str, inputs: Mapping[s
                 connection.unregister(name)
 
 
-def _only_select(connection: duckdb.DuckDBPyConnection, sql: str) -> duckdb.Statement:
+def _only_select(connection: "duckdb.DuckDBPyConnection", sql: str) -> "duckdb.Statement":
     statements = connection.extract_statements(sql)
     if len(statements) != 1 or statements[0].type != duckdb.StatementType.SELECT:
         raise EngineFaultError(f"not one SELECT: {sql}")
@@ -415,7 +417,7 @@ def _read_all(schema: pa.Schema, batches: Iterable[pa.RecordBatch], spool: Spool
         return part.table()
 
 
-def _is_kept_in_arrow(type_: duckdb.sqltypes.DuckDBPyType) -> bool:
+def _is_kept_in_arrow(type_: "duckdb.sqltypes.DuckDBPyType") -> bool:
     return str(type_).removesuffix("[]").partition("(")[0] in _KEPT_IN_ARROW
 
 

@@ -21,8 +21,8 @@ import outcome
 import pyarrow as pa
 import trio
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.row_layouts import layout_column
-from dsdb.sql.duckdb.engine.python_functions import udfs_in
 from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.sql.duckdb.large_values import large_values_as_tables
 from dsdb.sql.errors import SqlError
@@ -38,6 +38,9 @@ from dsdb.sql.resources.worker_thread import run_in_thread_if_heavy
 from dsdb.storage.columnar.scans.engine_scan import SELECTED
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import array_to_datums, arrow_type
+
+with deferrable_imports():
+    from dsdb.sql.duckdb.engine.python_functions import udfs_in
 
 LARGE_ROWS_MIN = 1_000_000
 """The engine joins fewer rows in about the time that it takes to find the keys."""

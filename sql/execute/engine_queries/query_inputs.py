@@ -5,16 +5,19 @@ from contextlib import aclosing
 
 import pyarrow as pa
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.errors import InvalidParameterError, ObjectNotInStateError
 from dsdb.sql.history.as_of import past_timestamp
-from dsdb.sql.history.table_changes import TableChanges
-from dsdb.sql.history.table_versions import lacking_columns, lacking_error, table_versions, was_filled
 from dsdb.sql.ir.evaluate import compile_scalar
 from dsdb.sql.plan.engine.select import ChangesInput
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.types.text_format import format_text
 from dsdb.storage.timestamp import Timestamp
+
+with deferrable_imports():
+    from dsdb.sql.history.table_changes import TableChanges
+    from dsdb.sql.history.table_versions import lacking_columns, lacking_error, table_versions, was_filled
 
 
 class ChangeInputs:

@@ -19,8 +19,8 @@ from functools import cached_property
 
 import pyarrow as pa
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.errors import FeatureNotSupportedError, NumericOutOfRangeError, OutOfMemoryError, SqlError
-from dsdb.sql.execute.engine_queries.select import batches_of
 from dsdb.sql.execute.operators.engine_runs import gathered, row_parts, run_strategy, stages_of, table_of
 from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.run import ALL, Consumer, OverBudgetError, Producer, Run, give
@@ -31,6 +31,9 @@ from dsdb.sql.rows.client_tables import GivenTable
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Result, as_batches
 from dsdb.sql.table.table_rows import Row, rows_of
+
+with deferrable_imports():
+    from dsdb.sql.execute.engine_queries.select import batches_of
 
 ENGINE_RUNS_MAX = 64
 """The row executor tries a query again after this many runs in the engine, at the latest."""

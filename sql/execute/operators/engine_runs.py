@@ -8,15 +8,14 @@ from typing import TypeAlias
 import msgspec
 import pyarrow as pa
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.scheduler import turn
 from dsdb.sql.duckdb.engine.spool import SpoolPart
 from dsdb.sql.execute.engine_queries.query_inputs import ChangeInputs
-from dsdb.sql.execute.engine_queries.select import QueryRun
 from dsdb.sql.execute.operators.run import ALL, Collected, Producer, Run
 from dsdb.sql.plan.engine.select import LeafPlan, SelectPlan
 from dsdb.sql.plan.explain.report import QueryReport
 from dsdb.sql.plan.operators import EngineQuery
-from dsdb.sql.plan.runs.long_lists import scan_long_lists
 from dsdb.sql.plan.runs.strategy import Strategy
 from dsdb.sql.resources.memory_budget import UNCOUNTED_ROWS, HeldRows
 from dsdb.sql.resources.slices import SLICE_ROWS_MAX
@@ -27,6 +26,10 @@ from dsdb.sql.session.context.counts import ScanCounter
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Result, as_batches
 from dsdb.sql.table.table_rows import Row
+
+with deferrable_imports():
+    from dsdb.sql.execute.engine_queries.select import QueryRun
+    from dsdb.sql.plan.runs.long_lists import scan_long_lists
 
 PART_BYTES_MAX = 16 << 20
 """Rows of a result that take more memory go to the spool, however few they are."""

@@ -14,9 +14,9 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, S
 from functools import partial
 from typing import Any, Self, TypeAlias, assert_never
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.context.binder import Compiled
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.duckdb.engine.python_vectors import call_for_rows
 from dsdb.sql.errors import CardinalityViolationError
 from dsdb.sql.execute.operators.batching import Answer, Lockstep, fill_once, in_step
 from dsdb.sql.execute.operators.calls_ahead import batch_caller
@@ -37,6 +37,9 @@ from dsdb.sql.python.vector_functions import VectorFunction
 from dsdb.sql.resources.worker_thread import BYTES_MAX, is_statement_heavy
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.python_source import Source, tuple_of
+
+with deferrable_imports():
+    from dsdb.sql.duckdb.engine.python_vectors import call_for_rows
 
 Awaited: TypeAlias = Callable[[Row, Run], Coroutine[Any, Any, Any]]
 """Returns the value of a scalar for a row."""

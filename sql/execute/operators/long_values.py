@@ -8,8 +8,8 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
 from typing import Any, TypeAlias
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Run
-from dsdb.sql.functions.texts.patterns.translation import may_be_slow
 from dsdb.sql.functions.texts.regex import takes_pattern
 from dsdb.sql.ir.relational import own_nodes
 from dsdb.sql.ir.scalars import Call, ColumnRef, Constant, Parameter, Scalar
@@ -18,6 +18,9 @@ from dsdb.sql.resources.memory_budget import Holding
 from dsdb.sql.resources.worker_thread import BYTES_MAX, evaluate_in_thread, mark_statement
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.datum import Datum
+
+with deferrable_imports():
+    from dsdb.sql.functions.texts.patterns.translation import may_be_slow
 
 BATCH_BYTES = 4 << 20
 """Large values that an operator should make at a time."""

@@ -14,12 +14,12 @@ from typing import Any, TypeAlias
 
 import pyarrow as pa
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.context.binder import Compiled
 from dsdb.sql.bind.queries.whole_query import WholeQuery, with_limit
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.virtual.system_tables import is_virtual, shows_catalog
-from dsdb.sql.execute.engine_queries.select import batches_of
 from dsdb.sql.execute.operators.batching import Lockstep
 from dsdb.sql.execute.operators.engine import Trials, engine_result
 from dsdb.sql.execute.operators.engine_runs import gathered, table_of
@@ -46,6 +46,9 @@ from dsdb.sql.statistics.source import GrowthWatch
 from dsdb.sql.statistics.table import TableStatistics
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.datum import Datum
+
+with deferrable_imports():
+    from dsdb.sql.execute.engine_queries.select import batches_of
 
 LIMITED_ROWS_MAX = 2
 """A routine that wants at most this many rows of a query gets a plan with a LIMIT."""

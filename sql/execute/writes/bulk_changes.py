@@ -16,8 +16,8 @@ from functools import partial
 from itertools import compress
 
 import pyarrow as pa
-import pyarrow.compute as pc
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.scheduler import turn
 from dsdb.sql.catalog.descriptors import IndexState
 from dsdb.sql.execute.operators import bulk_limits
@@ -29,6 +29,9 @@ from dsdb.sql.table.skipped_rows import check_not_missed
 from dsdb.sql.table.table_rows import TableRows
 from dsdb.sql.table.writer import IndexEntries, TableWriter
 from dsdb.storage.columnar.blocks.provisional import RowAction
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 SLICE_ROWS = 2_048
 """Single rows that are encoded and buffered between two checkpoints: some milliseconds of work."""

@@ -10,8 +10,8 @@ from contextlib import suppress
 from typing import Any
 
 import pyarrow as pa
-import pyarrow.compute as pc
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.scheduler import turn
 from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.catalog.row_layouts import layout_column
@@ -31,6 +31,9 @@ from dsdb.sql.types.vector_arrays import from_lists
 from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.encoding import row_arrow
 from dsdb.storage.errors import ValueRangeError
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 PIECE_ROWS = 8_192
 """Values that are cast together.  Making a Python object for each keeps the interpreter's lock."""

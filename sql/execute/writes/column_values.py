@@ -13,8 +13,8 @@ from contextlib import suppress
 
 import pyarrow as pa
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.row_layouts import layout_column
-from dsdb.sql.duckdb.engine.engine_errors import EngineFaultError
 from dsdb.sql.duckdb.large_values import large_values_as_tables
 from dsdb.sql.duckdb.printer import engine_output, render
 from dsdb.sql.errors import SqlError
@@ -37,6 +37,9 @@ from dsdb.sql.table.table_rows import Row, out_of_range
 from dsdb.sql.table.writer import RowFunction
 from dsdb.storage.encoding.row_arrow import datums_to_arrow
 from dsdb.storage.errors import ValueRangeError
+
+with deferrable_imports():
+    from dsdb.sql.duckdb.engine import engine_errors
 
 ENGINE_BRANCHES_MAX = 200
 
@@ -74,7 +77,7 @@ class ColumnValues:
             firsts = pa.repeat(0, batch.num_rows)
             found |= {at: value.take(firsts) for at, value in zip(self._fixed, await self._by_rows(self._fixed, batch[:1], run))}
         if batch.num_rows > bulk_limits.ROWS_ONE_BY_ONE_MAX and self._layouts and (pure := [at for at in self._pure if at not in found]):
-            with suppress(SqlError, EngineFaultError):
+            with suppress(SqlError, engine_errors.EngineFaultError):
                 found |= zip(pure, await self._in_engine(pure, batch, run))
         if others := [at for at in range(len(types)) if at not in found]:
             found |= zip(others, await self._by_rows(others, batch, run))

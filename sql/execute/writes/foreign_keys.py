@@ -24,8 +24,8 @@ from itertools import compress
 from operator import itemgetter, not_
 
 import pyarrow as pa
-import pyarrow.compute as pc
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.writes.implied_writes import bind_key_action
 from dsdb.sql.bind.writes.target_table import WriteTarget
@@ -52,6 +52,9 @@ from dsdb.sql.table.skipped_rows import check_not_missed
 from dsdb.sql.table.table_rows import Row, rows_of
 from dsdb.sql.table.violations import missing_parent, referenced_row
 from dsdb.storage.keys import Span, key_after
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 PARENTS_KEPT_MAX, PARENT_KEY_BYTES_MAX = 100_000, 100
 """Keys that the validation of a foreign key remembers, so that it reads a parent once for all its children."""

@@ -16,8 +16,8 @@ from typing import NamedTuple, TypeAlias, TypeVar
 import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
-import pyarrow.compute as pc
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.scheduler import turn
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.writes.ordered_rows import PIECE_ROWS
@@ -26,6 +26,9 @@ from dsdb.sql.resources.memory_budget import Holding
 from dsdb.sql.resources.temporary_files import temporary_file_error
 from dsdb.sql.resources.worker_thread import evaluate_in_thread
 from dsdb.sql.table.table_rows import TableRows
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 T = TypeVar("T")
 Places: TypeAlias = npt.NDArray[np.int64]

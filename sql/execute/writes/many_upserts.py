@@ -24,8 +24,8 @@ from typing import NamedTuple
 import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
-import pyarrow.compute as pc
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.scheduler import turn
 from dsdb.sql.duckdb.engine.spool import SpoolPart
 from dsdb.sql.execute.operators import bulk_limits
@@ -46,6 +46,9 @@ from dsdb.sql.table.table_rows import Row, TableRows
 from dsdb.sql.table.writer import CHECKED_KEYS_MAX, IndexEntries
 from dsdb.storage.encoding.row_arrow import arrow_type
 from dsdb.storage.keys import Span, key_after
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 SCANNED_ROWS_PER_KEY = 16
 """A lookup costs about as much as scanning this many rows, and making their keys."""

@@ -13,8 +13,8 @@ from typing import NamedTuple, TypeAlias
 import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
-import pyarrow.compute as pc
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.execute.writes.sorted_runs import Runs, Span
 from dsdb.sql.resources.limits import ROW_BYTES_MAX
 from dsdb.sql.table.table_rows import TableRows, out_of_range
@@ -24,6 +24,9 @@ from dsdb.storage.columnar.format.packed_keys import PackedKeys
 from dsdb.storage.encoding.row_arrow import array_to_datums
 from dsdb.storage.encoding.row_batches import checked
 from dsdb.storage.errors import ValueRangeError
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 PIECE_ROWS = 8_192
 """Rows whose keys are encoded together.  Some types need a Python object for each value, and making these keeps the lock."""

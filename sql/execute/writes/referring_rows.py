@@ -15,8 +15,8 @@ from operator import attrgetter, itemgetter
 from typing import Any
 
 import pyarrow as pa
-import pyarrow.compute as pc
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexState, TableDescriptor
 from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.catalog.row_layouts import layout_column
@@ -37,6 +37,9 @@ from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import datums_to_arrow
 from dsdb.storage.errors import ValueRangeError
 from dsdb.storage.keys import Span, joined_spans
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 SPANS_SCANNED_MAX = 128
 """Up to this many spans are read by the transaction itself.  More, and those with many rows, are read by a stage."""

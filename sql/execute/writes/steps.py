@@ -18,8 +18,8 @@ from functools import cached_property, partial, reduce
 
 import numpy as np
 import pyarrow as pa
-import pyarrow.compute as pc
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.writes.bound_write import MERGE, NOTHING, Action, SequenceDefault, Write
 from dsdb.sql.bind.writes.partition_keys import PartitionKeys
 from dsdb.sql.bind.writes.target_table import CompiledExpression, RowConstraints, WriteTarget
@@ -47,6 +47,9 @@ from dsdb.sql.table.table_rows import TableRows, picker
 from dsdb.sql.table.writer import IndexEntries, TableWriter
 from dsdb.sql.types.sql_type import BIGINT
 from dsdb.storage.python_source import Source, tuple_of
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 PENDING_BYTES_MAX = 2 << 20
 """Encoded rows that a write gathers, unless their unique keys must be checked together."""

@@ -13,7 +13,11 @@ from typing import Any
 
 import msgspec
 import pyarrow as pa
-import pyarrow.compute as pc
+
+from dsdb.large_imports import deferrable_imports
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 PLAIN_KEY = re.compile(r"[^\"'\\*\x00-\x1f]{1,100}")
 """Matches the keys that need no escapes, here and in the engine's paths."""

@@ -11,13 +11,16 @@ from functools import lru_cache, partial
 from typing import Any, NamedTuple, TypeAlias
 
 import pyarrow as pa
-import pyarrow.compute as pc
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.search.conversion import define_with_default, plainto_tsquery, to_tsvector
 from dsdb.sql.types.search.documents import Place, lexemes_of, places_of, quoted_lexeme
 from dsdb.sql.types.search.queries import AND, OR, PHRASE, Not, Query, Term
 from dsdb.sql.types.search.query_syntax import CACHED_QUERIES_MAX, query_of
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 CACHED_TERMS_MAX = 4_096
 Finder: TypeAlias = Callable[[Term], Collection[int] | None]

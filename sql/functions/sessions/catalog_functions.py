@@ -7,7 +7,7 @@ Each call has the session's number as a further, last argument (`ir.scalars.sess
 Invariants:
 - Only the connected node knows the session: on another node such a call is an error.
 
-Not here: what the functions return (`dsdb.sql.pg_catalog.functions.reader`).
+Not here: what the functions return (`dsdb.sql.pg_catalog.functions.by_name`).
 """
 
 import random

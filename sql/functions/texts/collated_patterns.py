@@ -7,9 +7,9 @@ import operator
 from collections.abc import Callable
 from functools import partial
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
-from dsdb.sql.functions.texts.patterns.classes import folded
 from dsdb.sql.functions.texts.strings import like
 from dsdb.sql.text.pattern_letters import ASCII, with_letters
 from dsdb.sql.types.builtin.strings import lower
@@ -17,6 +17,9 @@ from dsdb.sql.types.collation import CODE_POINTS, in_case, is_turkic
 from dsdb.sql.types.engine_operands import PrintedCall, constant_operand, literal_of, once
 from dsdb.sql.types.sql_type import BOOL, TEXT
 from dsdb.storage.arrays import Array
+
+with deferrable_imports():
+    from dsdb.sql.functions.texts.patterns.classes import folded
 
 _like = like(ignore_case=False)
 

@@ -4,12 +4,15 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Any
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.errors import InvalidParameterError
 from dsdb.sql.functions.memory_limits import check_length
 from dsdb.sql.functions.registry import define
-from dsdb.sql.functions.texts.patterns.matchers import compile_pattern
 from dsdb.sql.functions.texts.patterns.options import Options, read_options, single_options
 from dsdb.sql.functions.texts.regex import has_groups, replacement_of, template_of
+
+with deferrable_imports():
+    from dsdb.sql.functions.texts.patterns.matchers import compile_pattern
 
 _NO_MATCH = (-1, -1)
 

@@ -8,9 +8,12 @@ from collections.abc import Callable
 from functools import lru_cache
 from typing import Any
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.functions.memory_limits import check_length
-from dsdb.sql.functions.texts.patterns.matchers import compile_pattern
 from dsdb.sql.functions.texts.patterns.options import Options, read_options, single_options
+
+with deferrable_imports():
+    from dsdb.sql.functions.texts.patterns.matchers import compile_pattern
 
 
 def takes_pattern(name: str) -> bool:

@@ -6,11 +6,14 @@ a%#"b+#"_   with the escape #   ─▶   three parts: a.*  b+  .   of which SUBS
 import re
 from functools import lru_cache
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.errors import InvalidEscapeError, SqlError
 from dsdb.sql.functions.registry import define
-from dsdb.sql.functions.texts.patterns.matchers import Matcher, compile_pattern
 from dsdb.sql.functions.texts.patterns.options import Options
 from dsdb.sql.text.pattern_letters import without_letters
+
+with deferrable_imports():
+    from dsdb.sql.functions.texts.patterns.matchers import Matcher, compile_pattern
 
 _PATTERNS_CACHED_MAX = 256
 _BRACKETS = re.compile(r"\[\^?+(?:\[[:.=][^]]*\]|(?!\[[:.=]).|(?!))++", re.DOTALL)

@@ -13,12 +13,12 @@ import re
 from collections.abc import Callable, Sequence
 from functools import partial
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.errors import InvalidEscapeError, InvalidParameterError, InvalidTextError, ProgramLimitError, SubstringError
 from dsdb.sql.functions.memory_limits import RESULT_CHARS_MAX, check_length
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.texts.patterns.options import Options, read_options
-from dsdb.sql.functions.texts.patterns.translation import translate
 from dsdb.sql.functions.texts.regex import matches, regexp_like, regexp_replace, regexp_substring
 from dsdb.sql.text.characters import split_at_blanks
 from dsdb.sql.text.names import quoted_text
@@ -28,6 +28,9 @@ from dsdb.sql.types.builtin.strings import upper
 from dsdb.sql.types.engine_operands import PrintedCall, literal_of
 from dsdb.sql.types.sql_type import BOOL, BYTEA, TEXT
 from dsdb.sql.types.text_format import parse_text
+
+with deferrable_imports():
+    from dsdb.sql.functions.texts.patterns.translation import translate
 
 
 def _initcap(text: str) -> str:

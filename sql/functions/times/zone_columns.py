@@ -15,14 +15,17 @@ from typing import Any, TypeAlias
 import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
-import pyarrow.compute as pc
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions.times.general import TRUNCATIONS, field_named
 from dsdb.sql.types.times.calendar import TIMESTAMP_INFINITY
 from dsdb.sql.types.times.time_zone import TimeZone, time_zone
 from dsdb.storage.datum import DAY_MICROSECONDS, Interval
 from dsdb.storage.encoding.row_arrow import array_to_datums, column_of_type
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 Times: TypeAlias = npt.NDArray[np.int64]
 

@@ -6,13 +6,13 @@ Comparisons, IN, IS NULL, LIKE and their combinations run over whole columns.  O
 Not here: what this means for the whole table (`selectivity`).
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from decimal import Decimal
 from functools import reduce
 
 import pyarrow as pa
-import pyarrow.compute as pc
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import SqlError
@@ -37,6 +37,9 @@ from dsdb.sql.types.sql_type import NUMERIC, TypeName
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import array_to_datums, arrow_type, datums_to_arrow, field_name
 from dsdb.storage.errors import ValueRangeError
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 FEW_ROWS = 200
 """Rows for conditions that are evaluated row by row, which takes a millisecond or two."""
@@ -97,7 +100,7 @@ class SampledRows:
                 present = datums_to_arrow(layout_column(0, node.operands[0].type), [value for value in values if value is not None])
                 return pc.is_in(self._values(node.operands[0]), value_set=present)
             case Comparison() if node.operator in _COMPARISONS:
-                return _COMPARISONS[node.operator](*map(self._values, node.operands))
+                return pc.call_function(_COMPARISONS[node.operator], [*map(self._values, node.operands)])
         if (call_of(node) or "").startswith("~~("):
             text, pattern, *escape = node.operands
             value = None if escape else constant_value(pattern, self._parameters)
@@ -152,11 +155,12 @@ def constant_value(node: Scalar, parameters: Sequence[Datum]) -> Datum:
     return compile_scalar(node, {})((), parameters)
 
 
-_COMPARISONS: dict[Comparator, Callable[[pa.Array | pa.Scalar, pa.Array | pa.Scalar], pa.Array]] = {
-    Comparator.EQ: pc.equal,
-    Comparator.NE: pc.not_equal,
-    Comparator.LT: pc.less,
-    Comparator.LE: pc.less_equal,
-    Comparator.GT: pc.greater,
-    Comparator.GE: pc.greater_equal,
+_COMPARISONS = {
+    Comparator.EQ: "equal",
+    Comparator.NE: "not_equal",
+    Comparator.LT: "less",
+    Comparator.LE: "less_equal",
+    Comparator.GT: "greater",
+    Comparator.GE: "greater_equal",
 }
+"""The names of Arrow's functions."""

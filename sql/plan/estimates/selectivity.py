@@ -23,8 +23,8 @@ from typing import Any, TypeAlias
 
 import msgspec
 import pyarrow as pa
-import pyarrow.compute as pc
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.ir.relational import own_nodes
@@ -50,6 +50,9 @@ from dsdb.sql.plan.assumptions import Assumptions, Measure, is_variable
 from dsdb.sql.plan.estimates.sampled import SampledRows, UnclearError
 from dsdb.sql.statistics.table import TableStatistics, has_histogram
 from dsdb.storage.datum import Datum
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 ROWS_DEFAULT = 1_000
 """Rows of a table without statistics."""

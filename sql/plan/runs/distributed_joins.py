@@ -11,8 +11,8 @@ from collections.abc import Iterable, Sequence
 
 import msgspec
 import pyarrow as pa
-import pyarrow.compute as pc
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.plan.engine.join_keys import KeyEdge
 from dsdb.sql.plan.engine.partial import Partitioning
 from dsdb.sql.plan.engine.select import LeafPlan, SelectPlan
@@ -22,6 +22,9 @@ from dsdb.sql.ports.stages import PartitionOrder
 from dsdb.sql.ports.transactions import StageRunner
 from dsdb.sql.statistics.table import serialize_table
 from dsdb.storage.datum import Datum
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 DRIVER_ROWS_MIN = 50_000
 """Gathering fewer rows is as fast."""

@@ -14,8 +14,8 @@ Not here: looking up rows by the keys of a few others (`tree`).
 from collections.abc import Mapping, Sequence
 
 import pyarrow as pa
-import pyarrow.compute as pc
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.plan.engine.join_keys import KeyEdge
 from dsdb.sql.plan.engine.select import SelectPlan
 from dsdb.sql.plan.estimates.estimate import LeafEstimate, estimate_leaf, matching_share
@@ -23,6 +23,9 @@ from dsdb.sql.plan.estimates.selectivity import StatisticsOf
 from dsdb.sql.ports.stages import LeafStage
 from dsdb.sql.ports.transactions import StageRunner
 from dsdb.storage.datum import Datum
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 WAITING_ROWS_MIN = 50_000
 """If the largest leaf of a query has fewer rows, none waits."""

@@ -342,6 +342,6 @@ class StatementServices(Services):
     effects: Mapping[str, Callable[..., Awaitable[Any]]]
     """The built-in functions with effects, by name.  Each takes the execution and the values of its arguments."""
     pg_catalog: Callable[[Execution], PgCatalog]
-    backups: BackupService | None = None
+    backups: Callable[[], BackupService] | None = None
     movable: dict[Execution, RecordingCatalog] = field(default_factory=dict)
     """The running queries and writes, with the dependencies of their plans (`catalog_moves`)."""

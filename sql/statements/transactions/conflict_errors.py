@@ -1,10 +1,10 @@
 """The error for a transaction block whose statement or commit has failed in the layers below, and was not replayed with success."""
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.errors import SerializationError, SqlError
 from dsdb.sql.passwords.hiding import without_passwords
-from dsdb.sql.pg_catalog.redaction import may_watch
 from dsdb.sql.ports.transactions import CommitDisturbedError, PortError, TransactionRetryError
 from dsdb.sql.session.context.port_failures import RETRY_HINT, FencedTableError, to_sql_error
 from dsdb.sql.session.context.services import Services
@@ -13,6 +13,9 @@ from dsdb.sql.session.state.conflicts import shortened
 from dsdb.sql.session.state.open_transaction import OpenTransaction
 from dsdb.storage.errors import CorruptionError, KeyFormatError
 from dsdb.storage.keys import decode_index_prefix
+
+with deferrable_imports():
+    from dsdb.sql.pg_catalog.redaction import may_watch
 
 MODE_HINT = f"{RETRY_HINT} With isolation_mode = 'postgres', transactions wait for each other instead, as in READ COMMITTED."
 

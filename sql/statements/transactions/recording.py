@@ -3,13 +3,12 @@
 Not here: repeating them (`replay`).
 """
 
-from dsdb.sql.admin.show import ShowPlan
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.context.effects import catalog_change
 from dsdb.sql.cursors.statements import DECLARE_TAG, DeclarePlan
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.execute.writes.statement_end import SetConstraintsPlan
-from dsdb.sql.routines.call_plans import CallPlan, DoPlan
 from dsdb.sql.session.commands.notifications import ChannelPlan
 from dsdb.sql.session.context.execution import Execution, Plan
 from dsdb.sql.session.state.holdable_batches import HoldableBatches
@@ -18,6 +17,10 @@ from dsdb.sql.session.state.open_transaction import OpenTransaction
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.prepared import PreparePlan
+
+with deferrable_imports():
+    from dsdb.sql.admin.show import ShowPlan
+    from dsdb.sql.routines.call_plans import CallPlan, DoPlan
 
 _REPLAYED = (QueryPlan, CallPlan, DoPlan, DeclarePlan, SetConstraintsPlan, ShowPlan, ChannelPlan)
 """Plans whose only effects are writes of the transaction and recorded calls."""

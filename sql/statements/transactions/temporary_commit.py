@@ -2,15 +2,18 @@
 
 import msgspec
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.draft import CatalogDraft, empty_draft
 from dsdb.sql.catalog.temporary import split_draft, write_own
-from dsdb.sql.ddl.tables.rewrite import with_new_indexes
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.state.open_transaction import OpenTransaction
 from dsdb.sql.session.state.session_state import SessionState
+
+with deferrable_imports():
+    from dsdb.sql.ddl.tables.rewrite import with_new_indexes
 
 DELETE_ROWS = "delete rows"
 DROP = "drop"

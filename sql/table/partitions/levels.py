@@ -21,8 +21,8 @@ from typing import Any, NamedTuple, TypeAlias
 import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
-import pyarrow.compute as pc
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.partitioning import MAXVALUE, PartitionBound, PartitionStrategy
 from dsdb.sql.catalog.row_layouts import layout_column
@@ -34,6 +34,9 @@ from dsdb.storage.encoding.row_arrow import LayoutColumn, array_to_datums
 from dsdb.storage.encoding.row_codec import decode_datum
 from dsdb.storage.errors import ValueRangeError
 from dsdb.storage.keys import Span, prefix_end
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 NONE = -1
 """The number of no partition."""

@@ -19,8 +19,8 @@ import msgspec
 import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
-import pyarrow.compute as pc
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.storage.columnar.blocks.row_builder import RowBuilder
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.format.chunk import Chunk, Patch, decode_numbers
@@ -47,6 +47,9 @@ from dsdb.storage.engine.port import EngineSnapshot, Family, Reader
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import KEY_MAX, Span
 from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 INDEX, BLOCK = Family.INDEX, Family.BLOCK
 _HISTORY_ROW_BYTES = 100

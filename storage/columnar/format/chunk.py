@@ -26,8 +26,8 @@ from typing import Any, NamedTuple
 import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
-import pyarrow.compute as pc
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.storage.columnar.format.pages import (
     SECTION_BYTES_MAX,
     UNSIGNED,
@@ -42,6 +42,9 @@ from dsdb.storage.columnar.format.pages import (
 from dsdb.storage.encoding.array_encoding import bytes_to_lists, lists_to_bytes
 from dsdb.storage.encoding.row_arrow import narrow_type
 from dsdb.storage.errors import CorruptionError, ValueRangeError
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 DICTIONARY_VALUES_MAX = 4096
 DICTIONARY_SHARE = 8

@@ -23,8 +23,8 @@ from typing import Any, NamedTuple, TypeAlias
 import msgspec
 import numpy as np
 import pyarrow as pa
-import pyarrow.compute as pc
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.storage import formats
 from dsdb.storage.columnar.format.chunk import as_integers, is_text
 from dsdb.storage.datum import INT64_MAX, INT64_MIN, Datum, Kind
@@ -33,6 +33,9 @@ from dsdb.storage.encoding.row_codec import RowLayout
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import prefix_end
 from dsdb.storage.timestamp import Timestamp
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 FIRST_FORMAT = 1
 """Blocks without pages and runs, which all releases read."""

@@ -26,12 +26,15 @@ from typing import Any
 import msgspec
 import numpy as np
 import numpy.typing as npt
-import pyarrow.compute as pc
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.storage.columnar.format.chunk import decode_numbers, encode_numbers
 from dsdb.storage.columnar.format.packed_keys import PackedKeys
 from dsdb.storage.columnar.format.pages import ONE_PAGE, Paged, divided, shift_for
 from dsdb.storage.errors import CorruptionError
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 WORD_BYTES = 8
 _FEW_KEYS = 32

@@ -6,7 +6,11 @@ from typing import overload
 import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
-import pyarrow.compute as pc
+
+from dsdb.large_imports import deferrable_imports
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 _FIRST_BYTES = np.array([(1 << 64) - (1 << 64 - 8 * count) for count in range(9)], np.uint64)
 """Masks that keep the first 0 to 8 bytes of a word."""

@@ -15,8 +15,8 @@ from typing import NamedTuple, TypeAlias
 import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
-import pyarrow.compute as pc
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.format.directory_entry import BlockEntry, Bounds
 from dsdb.storage.columnar.nearest.distances import INFINITE, Distances, Positions, Query, Vectors, slices
@@ -27,6 +27,9 @@ from dsdb.storage.columnar.scans.merge import Columns, Step, block_identity, dec
 from dsdb.storage.columnar.scans.regions import DELTA_CHUNK_ROWS, Region, Request
 from dsdb.storage.encoding.row_arrow import arrow_type, batch_of, field_name
 from dsdb.storage.versions import IntentsFoundError
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 EXACT_ROWS_MAX = 128
 """Comparing so many rows costs no more than estimating a block."""

@@ -20,8 +20,8 @@ from typing import NamedTuple
 
 import numpy as np
 import pyarrow as pa
-import pyarrow.compute as pc
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.caches.column_cache import Cover, merged_bytes
 from dsdb.storage.columnar.format.chunk import Patch
@@ -42,6 +42,9 @@ from dsdb.storage.columnar.scans.merge import (
 from dsdb.storage.columnar.scans.regions import Region, Request, regions, without_block
 from dsdb.storage.encoding.row_arrow import LayoutColumn, field_name
 from dsdb.storage.versions import IntentsFoundError
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 SELECTED = "selected"
 """Name of the column that marks the visible rows.  No stored column has this name.  In a table without it all rows are visible."""

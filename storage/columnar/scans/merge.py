@@ -18,8 +18,8 @@ from typing import Any, NamedTuple
 import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
-import pyarrow.compute as pc
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.caches.column_cache import CachedBatch
 from dsdb.storage.columnar.format.chunk import Patch
@@ -29,6 +29,9 @@ from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import LayoutColumn, arrow_type, as_narrow_type, batch_of, field_name, narrow_type
 from dsdb.storage.encoding.row_codec import RowLayout, decode_batches
 from dsdb.storage.versions import IntentsFoundError
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 REGIONS_AT_ONCE_MAX = 32
 """Regions whose rows from the delta are decoded together.  Each call costs some 0.4 ms for any number of rows."""

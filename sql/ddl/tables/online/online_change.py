@@ -28,7 +28,7 @@ from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.compatibility import can_coexist, can_outlive
 from dsdb.sql.catalog.descriptors import JobStatement, PendingChange, TableDescriptor
 from dsdb.sql.catalog.jobs.claims import Claim, Fields
-from dsdb.sql.catalog.jobs.schema_jobs import STATEMENT_CHARS_MAX, JobState, SchemaJob, encode_job, put_job, schema_job
+from dsdb.sql.catalog.jobs.schema_jobs import BEAT_S, STATEMENT_CHARS_MAX, JobState, SchemaJob, encode_job, put_job, schema_job
 from dsdb.sql.catalog.key_types import check_key_types
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import ROOT
@@ -57,8 +57,6 @@ from dsdb.storage.errors import CorruptionError
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 
 log = logging.getLogger("dsdb.jobs")
-BEAT_S = 1.0
-"""Time between two heartbeats of a job.  CANCEL JOB may take as long."""
 FINISH_S = 15.0
 """How long a cancelled statement waits until its change is undone or complete.  Longer than the lease of a dead node."""
 UNAVAILABLE_S = 60.0
