@@ -153,6 +153,13 @@ class _Sums:
 _HIGHEST_FIRST = sorted(Purpose, reverse=True)
 
 
+class Lateness(msgspec.Struct, eq=False):
+    """Tells the timelines of a node when its event loop is late."""
+
+    since: float = math.inf
+    """If this time has passed, the loop has been late from then on."""
+
+
 class Timeline(msgspec.Struct, eq=False):
     """The marks of one statement."""
 
@@ -160,12 +167,13 @@ class Timeline(msgspec.Struct, eq=False):
     began: float
     marks: MutableSequence[Mark]
     """Those that are not summed yet.  The session's sweep keeps them few."""
+    lateness: Lateness = msgspec.field(default_factory=Lateness)
     round_trips: int = 0
     _sums: _Sums | None = None
 
-    def fold(self, until: float, late_from: float = math.inf) -> None:
-        """Sum the marks.  late_from: since then the event loop is overdue."""
-        sums = self.sums()
+    def fold(self, until: float) -> None:
+        """Sum the marks, and the time up to a moment."""
+        sums, late_from = self.sums(), self.lateness.since
         # They are not in order, because another node tells of a wait after it has begun.
         marks, self.marks = self.marks, NO_MARKS if self.marks is NO_MARKS else []
         for at, purpose, edge in sorted(marks):
@@ -173,9 +181,9 @@ class Timeline(msgspec.Struct, eq=False):
             sums.take(purpose, edge)
         sums.advance(until, late_from)
 
-    def times(self, until: float | None = None, late_from: float = math.inf) -> Times:
+    def times(self, until: float | None = None) -> Times:
         """Return the division of the time up to a moment, by default the present."""
-        self.fold(self.now() if until is None else until, late_from)
+        self.fold(self.now() if until is None else until)
         sums = self.sums()
         for wait in sums.blamed:
             wait.charge()
@@ -233,3 +241,14 @@ def spending(purpose: Purpose) -> Iterator[None]:
         yield
     finally:
         timeline.marks.append((timeline.now(), purpose, ENDS))
+
+
+@contextmanager
+def waiting_for_lock() -> Iterator[None]:
+    """Count the time in the context as a wait for a lock of an unknown holder, also if the statement runs at another node."""
+    watch = TIMELINE.get().begin_lock_wait()
+    try:
+        yield
+    finally:
+        if watch is not None:
+            watch.end()

@@ -423,7 +423,7 @@ def imports_are_spelled_in_full(tree: Tree) -> Iterator[Fault]:
                 yield source.fault(node, f"the product imports {module}", "move what it needs into dsdb/")
 
 
-IMPORT_NAMES = {"google_re2": "re2", "pyicu_wheels": "icu"}
+IMPORT_NAMES = {"google_re2": "re2", "opentelemetry_sdk": "opentelemetry", "pyicu_wheels": "icu"}
 """Libraries whose import name differs from their package name."""
 
 

@@ -50,6 +50,7 @@ from dsdb.node.node import Node
 from dsdb.node.node_config import DEFAULT_HTTP_PORT, DEFAULT_PORT, QUERY_BYTES, NodeConfig, PythonConfig, StartError
 from dsdb.node.shutdown_notice import describe_shutdown
 from dsdb.node.store_directory import check_place, full_disk_at_start
+from dsdb.session.spans import checked_endpoint
 from dsdb.sql.resources.sized_cache import eviction_listeners
 from dsdb.storage.encryption.encrypted_store import EncryptedStore, check_plain
 from dsdb.storage.encryption.secret_key import KeySource
@@ -239,6 +240,7 @@ def _check_together(config: NodeConfig, key: KeySource | None, *, insecure: bool
     metavar="MIB",
     help="Memory of each of these processes.",
 )
+@click.option("--otlp-endpoint", default=None, metavar="URL", help="Send statements as OpenTelemetry spans to this receiver of OTLP/HTTP.")
 @click.option("--log-level", type=click.Choice(LEVELS, case_sensitive=False), default="info", show_default=True, help="Least level to log.")
 @click.option("--log-format", type=click.Choice(FORMATS), default="text", show_default=True, help="json: one object a line.")
 @click.option("--log-stderr", is_flag=True, help="Write the log also to standard error, for journald or a container's log.")
@@ -265,6 +267,7 @@ def start_command(
     python_workers: int,
     python_timeout: float,
     python_memory: int,
+    otlp_endpoint: str | None,
     log_level: str,
     log_format: str,
     log_stderr: bool,
@@ -289,6 +292,7 @@ def start_command(
             rows_cache_bytes=min(cache_bytes, ROWS_CACHE_BYTES),
             query_bytes=query_memory << 20,
             python=PythonConfig(workers=python_workers, timeout_s=python_timeout, memory_bytes=python_memory << 20) if python else None,
+            otlp_endpoint=checked_endpoint(otlp_endpoint) if otlp_endpoint else None,
         )
         key = key_source(key_file, key_command)
         _check_together(config, key, insecure=insecure)
@@ -469,7 +473,7 @@ async def _serve(config: NodeConfig, watchdog: Watchdog, member: Member | None) 
         if config.certs_dir is not None and hasattr(signal, "SIGHUP"):
             nursery.start_soon(_read_certificates_on_hangup, node)
         await nursery.start(node.run)
-        watchdog.is_serving = True
+        watchdog.is_serving, watchdog.on_stall = True, node.note_stall
         eviction_listeners.append(COLLECTOR.note_evicted)
         nursery.start_soon(COLLECTOR.run)
         nursery.start_soon(release_after_growth)

@@ -37,7 +37,7 @@ PAUSE_S = 0.5
 
 
 class Event(msgspec.Struct, frozen=True, array_like=True):
-    """A change of the cluster.  kind: `replicas`, `lease`, `node`, `split` or `recover`; range_id: 0 if it concerns no range."""
+    """A change of the cluster.  kind: such as `replicas`, `lease`, `node`, `split` or `stall`; range_id: 0 if it concerns no range."""
 
     at_ms: int
     kind: str
@@ -69,10 +69,10 @@ class EventLog:
         self._waiting: deque[Event] = deque(maxlen=WAITING_MAX)
         self._wakeup = trio.Event()
 
-    def record(self, kind: str, range_id: RangeId, what: str, *, is_done: bool = True) -> None:
-        """Record a change of the cluster, or one that failed."""
+    def record(self, kind: str, range_id: RangeId, what: str, *, is_done: bool = True, at_ms: int | None = None) -> None:
+        """Record a change of the cluster, or one that failed.  at_ms: by the wall clock, if it was earlier."""
         (log.info if is_done else log.warning)("%s%s", what, "" if is_done else " (failed)")
-        self._waiting.append(Event(self._clock.wall_ms(), kind, range_id, what, is_done))
+        self._waiting.append(Event(at_ms or self._clock.wall_ms(), kind, range_id, what, is_done))
         self._wakeup.set()
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:

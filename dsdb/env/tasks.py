@@ -22,6 +22,7 @@ import trio
 
 from dsdb.env.clock import Clock, SystemClock
 from dsdb.env.traffic import Traffic
+from dsdb.timeline import NO_TIMELINE, TIMELINE
 
 log = logging.getLogger("dsdb.tasks")
 
@@ -171,6 +172,7 @@ class BackgroundTasks:
 
     async def _run_job(self, name: str, job: Work, *args: Any) -> None:
         self._task(name)
+        TIMELINE.set(NO_TIMELINE)  # the statement that has started it does not wait for it
         await self._run_logged(name, name, job, *args)
 
     async def _run_vital(self, name: str, run: Work) -> None:

@@ -1,7 +1,7 @@
 """The watchdog: a thread that notices an event loop that stands still, logs its stack, and may end the process.
 
-    loop ── beat, twice a second ─▶ thread: no beat for WARN_S ─▶ log the stack ─▶ none for the limit, or after a signal ─▶ `end`
-                                └─▶ guard process, for an interpreter that is stuck with all its threads (`standstill`)
+    loop ── beat ─▶ thread: it is late ─▶ note the place ─▶ for WARN_S: log the stack ─▶ for the limit, or after a signal: `end`
+                └─▶ guard process, for an interpreter that is stuck with all its threads (`standstill`)
 
 Invariants:
 - Without `end`, as in a program with an embedded node, the watchdog only logs.
@@ -10,25 +10,35 @@ Invariants:
 
 import contextlib
 import logging
+import math
 import os
 import signal
 import subprocess
 import sys
 import threading
+import time
 import traceback
 from collections.abc import Callable, Iterator, Sequence
+from itertools import takewhile
 from pathlib import Path
 from types import FrameType
 from typing import NoReturn
 
+import trio
+
 from dsdb.env import standstill
-from dsdb.env.beats import sleep_to_beat
+from dsdb.env.beats import BEAT_S, beat_after, sleep_until
 from dsdb.env.standstill import LOOK_S, SERVING, SIGNAL_S, STARTING, Standstill
 
 log = logging.getLogger("dsdb.node")
 
+STALL_S = 0.25
+"""A beat that comes so late is reported as a stall.  So every stall of BEAT_S more than this is."""
+PLACE_FRAMES = 3
+"""Functions that describe the place of a stall."""
 WARN_S = 10.0
 """A loop that stands still for so long has its stack logged, and again each time that the duration has doubled."""
+_LOOPS = ("dsdb.env.poller", "trio._core._run")
 STALL_LIMIT_S = 120.0
 """Default time after which a node whose loop stands still is ended.  No sound work comes near it, even on a slow machine."""
 
@@ -42,6 +52,12 @@ class Watchdog:
         self._end = end
         self.is_serving = False
         """Set it when the node has started."""
+        self.on_stall: Callable[[float, str], None] = lambda *_: None
+        """Called in the loop after a stall, with its least duration in seconds and its place, which may be empty."""
+        self._due = math.inf
+        """When the next beat should come, by `time.monotonic`."""
+        self._place = (math.inf, "", False)
+        """The last beat that the thread has found overdue, where the loop stood, and whether the thread had stood still too."""
         self._beats = 0
         self._signal: tuple[int, int] | None = None
         """The last signal to stop, and the number of beats before it."""
@@ -55,9 +71,23 @@ class Watchdog:
         try:
             while True:
                 self.beat()
-                await sleep_to_beat(LOOK_S)
+                beat_at, was_serving, used_s = beat_after(BEAT_S), self.is_serving, time.process_time()
+                self._due = time.monotonic() + beat_at - trio.current_time()
+                await sleep_until(beat_at)
+                if (late_s := time.monotonic() - self._due) >= STALL_S and was_serving:
+                    self.on_stall(late_s, self._cause(is_idle=time.process_time() - used_s < late_s / 4))
         finally:
             is_over.set()
+
+    def _cause(self, *, is_idle: bool) -> str:
+        """Describe the stall that has just ended.  is_idle: the process has hardly used a processor."""
+        due, place, was_away = self._place
+        if due == self._due and place and not was_away:
+            return f"in {place}"
+        if is_idle:
+            return "as its process did not run"
+        # The loop may have gone on before the thread could look.
+        return f"probably in {place}" if due == self._due and place else ""
 
     def beat(self) -> None:
         """Tell that the loop runs.  Call it also when the loop has received a signal."""
@@ -105,7 +135,11 @@ class Watchdog:
 
     def _watch(self, loop_thread: int, stood: Standstill, is_over: threading.Event) -> None:
         beats, warn_at, signal_at = -1, WARN_S, None
+        looked_at = time.monotonic()
         while not is_over.wait(LOOK_S):
+            was_away, looked_at = time.monotonic() - looked_at > LOOK_S + STALL_S, time.monotonic()
+            if (due := self._due) < looked_at - STALL_S / 2 and self._place[0] != due:
+                self._place = due, _place_of(loop_thread), was_away
             if beats != self._beats:
                 if warn_at > WARN_S:
                     log.warning("the event loop goes on after %.0f s", stood.seconds)
@@ -135,6 +169,16 @@ class Watchdog:
 def _stop_guard(guard: "subprocess.Popen[bytes]") -> None:
     guard.kill()
     guard.communicate()
+
+
+def _place_of(thread: int) -> str:
+    """Name the innermost functions of dsdb that the loop runs; none if it only waits."""
+    frame = sys._current_frames().get(thread)
+    frames = (
+        [] if frame is None else [(each.f_globals.get("__name__", ""), each.f_code.co_qualname) for each, _ in traceback.walk_stack(frame)]
+    )
+    own = takewhile(lambda each: each[0] not in _LOOPS, frames)
+    return ", called by ".join([f"{module}.{name}" for module, name in own if module.startswith("dsdb.")][:PLACE_FRAMES])
 
 
 def _stack_of(thread: int) -> str:

@@ -41,6 +41,7 @@ from dsdb.sql.ports.transactions import ExchangeBrokenError, RangeUnavailableErr
 from dsdb.sql.python.vector_functions import functions_in
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
+from dsdb.timeline import Purpose, spending
 from dsdb.txn import Overlay, StageTransaction
 
 with deferrable_imports():
@@ -418,7 +419,8 @@ class _StageRun:
                 lost = self._gatherer.lost_quorum(spans)
                 if self._gatherer.now() - self._progress_at > DEADLINE_S:
                     raise RangeUnavailableError(lost or f"a range does not answer: {self._reason}")
-                await trio.sleep(PAUSE_S)
+                with spending(Purpose.REMOTE):
+                    await trio.sleep(PAUSE_S)
 
     def _grouped(self, pieces: list[tuple[NodeId, Piece]]) -> list[tuple[NodeId, tuple[Piece, ...]]]:
         """Group the pieces by node.  An ordered stage groups only neighbours."""

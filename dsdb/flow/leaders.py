@@ -22,6 +22,7 @@ from dsdb.env import Clock
 from dsdb.kv.ids import NodeId, RangeId, StoreId
 from dsdb.ranges import CachedRange
 from dsdb.rpc import Method, MethodKind, RpcError
+from dsdb.timeline import Purpose, spending
 
 log = logging.getLogger("dsdb.flow")
 
@@ -98,7 +99,8 @@ class LeaderLookup:
             else:
                 turn += 1  # ask the next voters, because the last ones may be unable to lead
             if waiting:
-                await trio.sleep(min(max(len(waiting) * PAUSE_EACH_S, PAUSE_MIN_S), PAUSE_MAX_S))
+                with spending(Purpose.REMOTE):
+                    await trio.sleep(min(max(len(waiting) * PAUSE_EACH_S, PAUSE_MIN_S), PAUSE_MAX_S))
 
     def _is_known_here(self, entry: CachedRange) -> bool:
         """Say whether the cache or this node's replica knows the leader of a range."""

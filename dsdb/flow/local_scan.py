@@ -31,6 +31,7 @@ from dsdb.sql.resources.memory_budget import Holding, tied
 from dsdb.storage.keys import Span
 from dsdb.storage.mvcc import Intent
 from dsdb.storage.timestamp import Timestamp
+from dsdb.timeline import Purpose, spending
 from dsdb.txn import StageTransaction
 from dsdb.txn.sender import run_all
 
@@ -187,7 +188,8 @@ class LocalReader:
                 log.info("a local scan %s: %s", "restarts" if pause_s else "gives way to one on the leaseholders", error)
                 if pause_s is None:
                     return None
-                await trio.sleep(pause_s)
+                with spending(Purpose.REMOTE):
+                    await trio.sleep(pause_s)
 
     async def _read_once(
         self, scan: TableScan, txn: StageTransaction, ts: Timestamp, budget: "_MemoryBudget", report: StageReport | None

@@ -42,6 +42,7 @@ from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.encoding.row_arrow import EXACT, field_name
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.timestamp import Timestamp
+from dsdb.timeline import Purpose, spending
 from dsdb.txn import Overlay
 
 COUNTED_STEP = 8
@@ -269,7 +270,8 @@ class Surveyor:
             if vain == TRIES:
                 raise RangeUnavailableError(f'table "{table.name}" could not be read for its statistics: {reason}')
             if left:
-                await trio.sleep(PAUSE_S)
+                with spending(Purpose.REMOTE):
+                    await trio.sleep(PAUSE_S)
             spans = left
         return gathering
 

@@ -10,7 +10,7 @@ Invariants:
 """
 
 import contextlib
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 
 import msgspec
 import trio
@@ -49,6 +49,8 @@ WRITER_S = 0.1
 """Time limit for finding the other transaction of a conflict, which delays a client's 40001."""
 WRITER_SEARCHES_MAX = 4
 """Such searches at a time.  With more conflicts, the others do without."""
+BLOCKER_S = 0.25
+"""Time limit for finding the holder of a lock."""
 ANSWER_S = 1.0
 """Time limit for a node's answer."""
 EARLIER_PIDS_OF_NODE = 1_000_000_000
@@ -79,6 +81,8 @@ class ActivityRequest(msgspec.Struct, frozen=True, kw_only=True):
     history: bool = False
     counts: CountsRequest | None = None
     open_at: tuple[Timestamp, float] | None = None
+    parties: tuple[Party, ...] | None = None
+    """Return only the sessions and transactions of these.  Older nodes return all."""
 
 
 class ActivityReply(msgspec.Struct, frozen=True, kw_only=True):
@@ -170,8 +174,9 @@ class Activity:
             self._sessions().running.statistics.reset()
         if request.counts is not None:
             self._sessions().count_times()
-        transactions = self._sessions().open_transactions(now_us) if request.transactions else []
-        sessions = self._sessions().describe(now_us) if request.sessions else []
+        among = None if request.parties is None else self._sessions().find(set(map(pid_of, request.parties)), set(request.parties))
+        transactions = self._sessions().open_transactions(now_us, among) if request.transactions else []
+        sessions = self._sessions().describe(now_us, among) if request.sessions else []
         locks = self._locks(now_us) if request.locks else []
         return ActivityReply(
             transactions=tuple(transactions[:ROWS_MAX]),
@@ -248,6 +253,15 @@ class Activity:
         """Return the sessions of all nodes, by node, and a sentence for each gap."""
         replies, missing = await self._gather(ActivityRequest(sessions=True))
         return [row for reply in replies.values() for row in reply.sessions], missing
+
+    async def sessions_of(self, node_id: NodeId, parties: Collection[Party]) -> dict[Party, SessionInfo]:
+        """Ask a node for the sessions of some parties.  Return none if it does not answer soon."""
+        request, reply = ActivityRequest(sessions=True, transactions=True, parties=tuple(parties)), ActivityReply()
+        with contextlib.suppress(RpcError), trio.move_on_after(BLOCKER_S):
+            reply = await (self.serve(request) if node_id == self._node_id else self._peers.call(node_id, ACTIVITY, request))
+        by_id = {info.session_id: info for info in reply.sessions}
+        found = {each.attempt: by_id[each.session_id] for each in reply.transactions if each.attempt and each.session_id in by_id}
+        return found | {session_party(info.pid): info for info in reply.sessions}
 
     async def count_sessions(self, user: str) -> int:
         """Count the sessions of a user at all nodes that answer."""

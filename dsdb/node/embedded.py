@@ -143,7 +143,7 @@ class EmbeddedNode:
             self.address = (node.address.host, node.address.port)
             self._started.set()
             watchdog = Watchdog()
-            watchdog.is_serving = True
+            watchdog.is_serving, watchdog.on_stall = True, node.note_stall
             nursery.start_soon(watchdog.run)
             await node.ended.wait()
             nursery.cancel_scope.cancel()

@@ -34,6 +34,7 @@ from dsdb.node.opening import OpenStore, open_store
 from dsdb.node.parts import NodeParts
 from dsdb.node.served_methods import serve_methods
 from dsdb.rpc import Refused, RpcError
+from dsdb.session.spans import Spans
 from dsdb.sql.resources.memory_budget import ACCOUNT, Account
 from dsdb.storage.engine import Engine
 from dsdb.storage.errors import StorageError
@@ -149,6 +150,8 @@ class Node:
                 except StorageError as error:
                     log.warning("the store was not closed cleanly, so the next start reads its log: %s", error)
         finally:
+            if self.parts is not None and self.parts.sessions.running.spans is not None:
+                await self.parts.sessions.running.spans.close()
             self.ended.set()
             if http is not None:
                 http.close()
@@ -158,6 +161,11 @@ class Node:
     def stop(self) -> None:
         """Stop the node after draining its sessions.  To stop it at once, cancel `run`."""
         self._stop_asked.set()
+
+    def note_stall(self, seconds: float, place: str) -> None:
+        """Write to the event log that the event loop has stood still."""
+        if self.parts is not None:
+            self.parts.incidents.note_stall(seconds, place)
 
     def refresh_certificates(self) -> bool:
         """Reload the certificates if their files have changed.  Return whether the node uses certificates."""
@@ -211,6 +219,8 @@ class Node:
             parts.directory.on_change = partial(write_cluster_file, self._config.store, parts.identity, parts.directory)
         self.parts = parts
         self.node_id = parts.identity.node_id
+        if self._config.otlp_endpoint is not None:
+            parts.sessions.running.spans = Spans(self._config.otlp_endpoint, self.node_id)
         try:
             async with trio.open_nursery() as nursery:
                 # All tasks that belong to no session, for instance those for other nodes, share an account.

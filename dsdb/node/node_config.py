@@ -73,6 +73,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     transactions: TxnLimits = TxnLimits()
     python: PythonConfig | None = None
     """None: the node runs no functions in Python."""
+    otlp_endpoint: str | None = None
+    """The URL to which it sends its statements as spans; None sends none."""
     owner_token: str = ""
     """Of an embedded node: the secret by which its process's connections prove themselves.  The node runs only their Python."""
 

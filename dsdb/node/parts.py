@@ -51,6 +51,8 @@ from dsdb.node.full_disks import describe_full_disks
 from dsdb.node.http.history import LoadHistory, read_node
 from dsdb.node.http.loop_lag import LoopLag
 from dsdb.node.http.readiness import Readiness
+from dsdb.node.incidents import Incidents
+from dsdb.node.lock_blockers import name_blockers
 from dsdb.node.log_in_checks import NodeRoles, QuorumCheck
 from dsdb.node.node_config import NodeConfig
 from dsdb.node.node_locks import NodeLocks
@@ -369,6 +371,9 @@ class NodeParts:
 
     def _wire_cluster_view(self) -> None:
         """Create the view of the cluster for statements."""
+        self.incidents = Incidents(self.identity.node_id, self.events, self._clock)
+        self.store.on_lease_lost = self.incidents.note_lost_lease
+        self.store.on_failover = lambda range_id, former: self.incidents.note_failover(range_id, self._node_of(former))
         self.activity = Activity(
             audit=self.audit,
             node_id=self.identity.node_id,
@@ -499,6 +504,8 @@ class NodeParts:
             await self.tasks.start(nursery, name, run)
         self.tasks.start_vital(nursery, "place in the cluster", self.membership.run_while_member)
         self.tasks.start_soon(nursery, "records of dead gateways", self.janitor.run)
+        self.tasks.start_soon(nursery, "fail-overs and stalls", self.incidents.run)
+        self.tasks.start_soon(nursery, "holders of locks", partial(name_blockers, self.store.waits, self.activity.sessions_of))
         self.tasks.start_soon(nursery, "unreachable leaseholders", self.cut_off.run)
         self.tasks.start_soon(nursery, "history of the load", self.history.run)
         self.tasks.start_soon(nursery, "parts of joins", self.exchange_buffers.drop_old)

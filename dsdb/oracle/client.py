@@ -12,6 +12,7 @@ Invariants (rule 1):
 
 import math
 from collections.abc import Callable
+from contextvars import Context
 from functools import partial
 
 import msgspec
@@ -28,6 +29,7 @@ from dsdb.ranges.quorum_loss import why_unavailable
 from dsdb.rpc import CallFailed, Method, MethodKind, NotSent, Peers, ReplyLost, RpcError
 from dsdb.rpc.errors import STOPPING
 from dsdb.storage.timestamp import MIN_TIMESTAMP, SPACING, TimeLine, Timestamp
+from dsdb.timeline import REMOTE, TIMELINE, Purpose, spending
 
 TIMEOUT_S = 8.0
 """Time after which a request that found no oracle fails."""
@@ -60,6 +62,12 @@ class IssueReply(msgspec.Struct, frozen=True, array_like=True):
 ISSUE: Method[IssueRequest, IssueReply] = Method(
     20, "issue", MethodKind.CALL, IssueRequest, IssueReply, error_type=KvErrorDetail, error_exception=KvError
 )
+
+
+class _Answer(Pending[Timestamp]):
+    """A timestamp that another node will issue."""
+
+    purpose = REMOTE
 
 
 class OracleClient:
@@ -144,7 +152,8 @@ class OracleClient:
         """Ask the oracle on another node once, without waiting.  Return None if it is not known; after a failure call `fresh`."""
         if not self._waiting and self.other_node() is None:
             return None
-        answer: Pending[Timestamp] = Pending()
+        answer = _Answer()
+        TIMELINE.get().round_trips += 1
         self._waiting.append(answer)
         if len(self._waiting) == 1:
             self._send_soon()
@@ -153,7 +162,7 @@ class OracleClient:
     def _send_soon(self) -> None:
         """Send a round at the end of this turn of the event loop, so that all its requests share it."""
         if (poller := current_poller()) is None:
-            self._send_round()
+            Context().run(self._send_round)  # as the poller does: the round belongs to no single statement
         else:
             poller.call_soon(self._send_round)
 
@@ -231,7 +240,8 @@ class OracleClient:
             reason = self._lost_quorum() or reason
             if self._clock.now() >= deadline:
                 raise KvError(Unavailable(reason))
-            await trio.sleep(PAUSE_S * max(self._retrying / RETRYING_MAX, 1))
+            with spending(Purpose.REMOTE):
+                await trio.sleep(PAUSE_S * max(self._retrying / RETRYING_MAX, 1))
             if self._peers.has_stopped:
                 # The cancellation of the node does not reach a commit.
                 raise KvError(Unavailable(STOPPING))

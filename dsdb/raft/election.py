@@ -105,6 +105,7 @@ class Election(Leading):
         """Become leader and append the first entry of the term, which commits the remaining entries of earlier terms."""
         assert self.role is Role.CANDIDATE, self.role
         self.role = Role.LEADER
+        self.deposed, self._last_leader = NO_REPLICA if self._is_campaign_transfer else self._last_leader, NO_REPLICA
         self.leader = self.replica
         self.followed = self.replica
         self.followed_term = self.term

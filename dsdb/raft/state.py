@@ -39,6 +39,8 @@ class RaftState:
         self.leader = NO_REPLICA  # of this term, while known
         self.followed = NO_REPLICA  # the last acknowledged leader, which a promise of this replica's store may protect
         self.followed_term = 0  # term in which `followed` was last acknowledged
+        self.deposed = NO_REPLICA  # the leader that this one has replaced without a transfer, when it last became leader
+        self._last_leader = NO_REPLICA  # the last acknowledged leader, unless this replica has led since
         self.handed_over_term = 0  # the last term in which this replica led and then told a successor to campaign
         self.log = RaftLog(storage, commit=hard.commit, applied=applied, tail_bytes_max=tail_bytes_max)
         self._chance = chance
@@ -120,7 +122,7 @@ class RaftState:
 
     def _follow(self, leader: ReplicaId) -> None:
         """Acknowledge a leader.  Assume that this store's promise to the leader's store holds, until the store reports otherwise."""
-        self.followed_term = self.term
+        self.followed_term, self._last_leader = self.term, leader
         if self._has_left(leader):
             self._unfollow()
         elif self.followed != leader:

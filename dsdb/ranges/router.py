@@ -68,6 +68,7 @@ from dsdb.ranges.quorum_loss import why_unavailable
 from dsdb.rpc import CallFailed, Method, MethodKind, NotSent, Peers, ReplyLost, RpcError, UnknownMethod
 from dsdb.rpc.errors import STOPPING
 from dsdb.storage.keys import META_PREFIX, SYSTEM_END, Span, key_after, meta_key, prefix_end
+from dsdb.timeline import Purpose, spending
 
 log = logging.getLogger("dsdb.ranges")
 
@@ -417,7 +418,8 @@ class Router:
     async def _pause(self, search: "_Search", asked: RangeDescriptor | None = None) -> None:
         lost = self.lost_quorum(SYSTEM_RANGE if asked is None else asked.range_id)
         if self.clock.now() < search.deadline:
-            await trio.sleep(search.pause())
+            with spending(Purpose.REMOTE):
+                await trio.sleep(search.pause())
         if self._peers.has_stopped:
             raise KvError(Unavailable(STOPPING))
         # A try without any time left could only hide the reason of the earlier ones behind its own timeout.

@@ -20,10 +20,12 @@ from dsdb.env import NodeStream
 from dsdb.env.pending import Pending
 from dsdb.rpc.errors import CallFailed, FrameError, NotSent, ReplyLost, UnknownMethod
 from dsdb.rpc.frames import ONEWAY, REPLY, REQUEST, Frame, FrameKind, FrameReader, encode_frame
+from dsdb.rpc.lock_notes import LockNote, decode_note
 from dsdb.rpc.method import Method, ReplyT, RequestT
 from dsdb.rpc.routes import Dialer, Route
 from dsdb.rpc.send_queue import SendQueue
 from dsdb.rpc.server import NO_METHOD, UNTYPED_ERROR, ErrorReply
+from dsdb.timeline import REMOTE, TIMELINE, LockWatch, Timeline
 
 log = logging.getLogger("dsdb.rpc")
 
@@ -45,12 +47,36 @@ _PING = encode_frame(FrameKind.PING, 0, 0, b"")
 class _Call(Pending[ReplyT]):
     """A call that was sent.  Cancelling the task that waits for it notifies the other node."""
 
+    purpose = REMOTE
     connection: "Connection"
     call_id: int
     method: Method[Any, ReplyT]
     deadline: float
+    timeline: Timeline
+    lock_wait: LockWatch | None = None
+    """Its wait for a lock at the other node, if that has told of one."""
+
+    def hear(self, note: LockNote) -> None:
+        """Count a wait for a lock at the other node."""
+        self.lock_wait = self.lock_wait or self.timeline.begin_lock_wait(note.waited_s)
+        if note.blocker is None:
+            self.end_lock_wait()
+        elif self.lock_wait is not None:
+            self.lock_wait.blame(note.blocker)
+
+    def end_lock_wait(self) -> None:
+        """Stop counting it."""
+        if self.lock_wait is not None:
+            self.lock_wait.end()
+            self.lock_wait = None
+
+    def reject(self, error: Exception) -> None:
+        """End the call with an error."""
+        self.end_lock_wait()
+        super().reject(error)
 
     def _cancelled(self) -> None:
+        self.end_lock_wait()
         self.connection.cancel(self)
 
 
@@ -107,7 +133,8 @@ class Connection:
             raise self._just_closed()
         call_id = next(self._call_ids)
         self._send_queue.send(encode_frame(REQUEST, method.number, call_id, method.encode(request)))
-        call = self._calls[call_id] = _Call(self, call_id, method, deadline)
+        call = self._calls[call_id] = _Call(self, call_id, method, deadline, TIMELINE.get())
+        call.timeline.round_trips += 1
         return call
 
     def cancel(self, call: _Call[Any]) -> None:
@@ -133,7 +160,9 @@ class Connection:
     def _handle(self, kind: int, method_id: int, call_id: int, payload: bytes) -> None:
         call = self._calls.pop(call_id, None)
         if call is None:
-            return  # a PONG, or the call was cancelled or timed out before the reply arrived
+            if kind == FrameKind.CHUNK and (note := decode_note(payload)).call_id in self._calls:
+                self._calls[note.call_id].hear(note)
+            return  # else a PONG, or the call was cancelled or timed out before the reply arrived
         try:
             if kind == REPLY:
                 call.settle(call.method.decode_reply(payload))

@@ -34,6 +34,7 @@ from dsdb.rpc.frames import FrameKind, FrameReader, encode_frame, encode_header
 from dsdb.rpc.method import Method, Registry, ReplyT, RequestT
 from dsdb.rpc.routes import CONNECT_ERRORS, CONNECT_TIMEOUT_S, DIRECT, REACHES, TUNNEL, Dialer, ReachesReply, RelayRequest, Route
 from dsdb.rpc.server import Hello
+from dsdb.timeline import TIMELINE, Purpose, spending
 
 log = logging.getLogger("dsdb.rpc")
 REFUSALS = logging.getLogger("dsdb.rpc.refusals")
@@ -180,10 +181,11 @@ class Peers:
         """Call a DOWNLOAD and yield its chunks.  Closing the iterator early stops the other node.  Raises as `call`."""
         connection, stream, frames = await self.peer(node_id).open_bulk()
         is_clean = False
+        TIMELINE.get().round_trips += 1
         try:
             try:
                 await stream.send_all(encode_frame(FrameKind.REQUEST, method.number, 1, method.encode(request)))
-                while data := await stream.receive_some():
+                while data := await _receive(stream):
                     for frame in frames.feed(data):
                         if frame.kind == FrameKind.END:
                             is_clean = True
@@ -255,6 +257,11 @@ class Peers:
         return self._nursery is not None
 
 
+async def _receive(stream: NodeStream) -> bytes | bytearray:
+    with spending(Purpose.REMOTE):
+        return await stream.receive_some()
+
+
 class _Peer:
     """One other node: its connection, if there is one, and the attempts to get one."""
 
@@ -297,11 +304,12 @@ class _Peer:
         if self.connection is not None:
             return self.connection
         self.start_connecting(searches=searches)
-        if self._connecting is not None and not self._is_unreachable:
-            await self._connecting.wait()
-        elif self._connecting is not None and not self.has_failed_lately:
-            with trio.move_on_after(max(self._recheck_until - self._clock.now(), 0.0)):
+        with spending(Purpose.REMOTE):
+            if self._connecting is not None and not self._is_unreachable:
                 await self._connecting.wait()
+            elif self._connecting is not None and not self.has_failed_lately:
+                with trio.move_on_after(max(self._recheck_until - self._clock.now(), 0.0)):
+                    await self._connecting.wait()
         connection: Connection | None = self.connection  # the event may also mean that connecting failed
         if connection is None:
             raise self._unreachable()
@@ -357,7 +365,8 @@ class _Peer:
     async def open_bulk(self) -> tuple[Connection, NodeStream, FrameReader]:
         connection = await self.connected()
         try:
-            return connection, *await connection.open_bulk()
+            with spending(Purpose.REMOTE):
+                return connection, *await connection.open_bulk()
         except CONNECT_ERRORS as error:
             self._note_failure(error)
             raise self._unreachable() from error

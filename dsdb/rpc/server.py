@@ -26,9 +26,11 @@ from dsdb.env.pending import Pending
 from dsdb.kv.ids import NodeId
 from dsdb.rpc.errors import Declined, FrameError
 from dsdb.rpc.frames import ONEWAY, REPLY, REQUEST, FrameKind, FrameReader, encode_frame, encode_header
+from dsdb.rpc.lock_notes import CallTimeline
 from dsdb.rpc.method import Handler, MethodKind, Registry
 from dsdb.rpc.send_queue import SendQueue
 from dsdb.storage import formats
+from dsdb.timeline import NO_MARKS, TIMELINE
 
 log = logging.getLogger("dsdb.rpc")
 
@@ -309,20 +311,26 @@ class _Connection:
             self._answer_error(handler, error, call_id)
 
     async def _work(self, worker: _Worker) -> None:
+        TIMELINE.set(timeline := CallTimeline(trio.lowlevel.current_clock().current_time, 0.0, NO_MARKS, send=self._send_queue.send))
         task, context = trio.lowlevel.current_task(), copy_context()
         with worker.scope:
             while True:
-                await self._serve_call(*await worker.call.wait())
+                await self._serve_call(timeline, *await worker.call.wait())
                 if worker.scope.cancel_called or len(self._idle) >= IDLE_WORKERS_MAX:
                     return
                 # The next call must not see the context variables that this one has set.
                 worker.call, task.context = Pending(), context.copy()
                 self._idle.append(worker)
 
-    async def _serve_call(self, handler: Handler, request: Any, call_id: int) -> None:
+    async def _serve_call(self, timeline: CallTimeline, handler: Handler, request: Any, call_id: int) -> None:
         assert handler.handle is not None
+        timeline.call_id = call_id
         try:
-            reply = await handler.handle(request)
+            try:
+                reply = await handler.handle(request)
+            finally:
+                if timeline.untold_s:
+                    timeline.tell_brief_waits()
         except Exception as error:  # a task's root, as above
             self._answer_error(handler, error, call_id)
         else:

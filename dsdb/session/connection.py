@@ -33,6 +33,7 @@ from dsdb.session.session import Session
 from dsdb.sql.errors import ProtocolViolationError, SqlError
 from dsdb.sql.ports.notifications import Notification
 from dsdb.sql.resources.memory_budget import FREE_BYTES, Holding
+from dsdb.timeline import Purpose, spending
 
 JOINED_BYTES_MAX = 64 << 10
 """Answers up to this size are joined for one system call.  Above it the copy costs more."""
@@ -181,7 +182,8 @@ class ClientConnection(abc.ABC, Generic[Message]):
         with trio.CancelScope(shield=True, deadline=trio.current_time() + self._limits.send_seconds) as scope:
             self.session.send_scope = scope
             self.session.limit_last_send()
-            await self._flush()
+            with spending(Purpose.CLIENT_WRITE):
+                await self._flush()
         if scope.cancelled_caught:
             raise ClientGoneError
         await trio.lowlevel.checkpoint_if_cancelled()

@@ -10,7 +10,7 @@ Invariants:
 - A statement that follows another within one sweep costs the server nothing.
 """
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from functools import partial
 
 import trio
@@ -38,6 +38,8 @@ from dsdb.sql.statements.executor import StatementExecutor
 
 FOLDED_MIN = 256
 """The sweep moves the times of statements into their histogram once there are so many."""
+LATE_S = 0.005
+"""If the sweep is later than this, the node has kept its statements waiting."""
 SESSION_ID_MS = 10
 """The first session id after a restart rises by one in this time, so it stays ahead of up to 100 new sessions a second."""
 
@@ -99,14 +101,18 @@ class SessionServer:
             session.ended = 0
         return self.running.ended, self._ended_by_busiest
 
-    def open_transactions(self, now_us: int) -> list[OpenTransactionInfo]:
+    def find(self, pids: Collection[int | None], attempts: Collection[bytes]) -> list[Session]:
+        """Return the sessions that have some process ids, or run some attempts."""
+        return [session for session in self._sessions if session.state.pid in pids or session.attempt in attempts]
+
+    def open_transactions(self, now_us: int, among: Iterable[Session] | None = None) -> list[OpenTransactionInfo]:
         """Return the open transactions, and the statements that run outside one, by session.  now_us: the wall clock."""
-        found = [session.describe(self.node_id, now_us) for session in self._sessions]
+        found = [session.describe(self.node_id, now_us) for session in (self._sessions if among is None else among)]
         return [info for info in found if info is not None]
 
-    def describe(self, now_us: int) -> list[SessionInfo]:
-        """Return all sessions.  now_us: the wall clock."""
-        return [session.info(self.node_id, now_us) for session in self._sessions]
+    def describe(self, now_us: int, among: Iterable[Session] | None = None) -> list[SessionInfo]:
+        """Return some sessions, by default all.  now_us: the wall clock."""
+        return [session.info(self.node_id, now_us) for session in (self._sessions if among is None else among)]
 
     def count_times(self) -> None:
         """Add the times of the open sessions to the node's counters."""
@@ -147,6 +153,7 @@ class SessionServer:
                 with trio.move_on_at(min((session.idle_deadline for session in self.running.limited), default=NEVER)):
                     await woken.wait()
             due = trio.current_time() + self.limits.sweep_seconds
+            self.running.lateness.since = due + LATE_S
             await beats.sleep_until(due)
             now = trio.current_time()
             self.slots.note_lag(now - due)
@@ -154,6 +161,7 @@ class SessionServer:
                 session.sweep(now)
                 if not session.is_swept:
                     del self.running.sessions[session]
+            self.running.lateness.since = NEVER
             if len(self.running.outcomes.recent) >= FOLDED_MIN:
                 self.running.outcomes.fold()
             for session in [session for session in self.running.limited if now >= session.idle_deadline]:

@@ -23,6 +23,7 @@ from dsdb.protocol.errors import ProtocolError
 from dsdb.scheduler import Work, begin_work
 from dsdb.session.limits import SessionLimits
 from dsdb.session.slow_statements import SLOW_S, STATEMENT_CHARS_MAX, SlowStatements
+from dsdb.session.spans import Spans
 from dsdb.session.statement_outcomes import StatementOutcomes
 from dsdb.session.statement_statistics import StatementStatistics
 from dsdb.sql.errors import (
@@ -46,10 +47,15 @@ from dsdb.sql.session.state.client_inputs import NO_INPUTS
 from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.executor import StatementExecutor
+from dsdb.sql.text.trace_comments import TRACE_KEY, TracedText, split_trace
+from dsdb.timeline import NO_MARKS, NO_TIMELINE, TIMELINE, Lateness, Timeline
 
 _LOG = logging.getLogger(__name__)
 
 NEVER = float("inf")
+MARKS_MAX = 256
+"""The sweep sums the marks of a statement's timeline once there are so many."""
+_CONNECTION_FAILURE = "08006"
 _IDLE_STATES = {
     TransactionStatus.NONE: "idle",
     TransactionStatus.ACTIVE: "idle in transaction",
@@ -83,6 +89,10 @@ class RunningStatements:
         self.slow_statements = SlowStatements()
         self.statistics = StatementStatistics()
         self.outcomes = StatementOutcomes()
+        self.spans: Spans | None = None
+        """None unless the operator has asked for them."""
+        self.lateness = Lateness()
+        """The sweep sets it."""
 
     def wake_sweep(self) -> None:
         """Wake the sweep, if it sleeps."""
@@ -118,9 +128,11 @@ class Session:
         self._transaction_deadline, self._timed_transaction = NEVER, 0
         # The text of the running statement, or the start of the last one.
         self._text = ""
-        self._has_failed = False
         # The scheduler's account for its statements.  One that has been charged is replaced at the next statement, as this first one is.
         self._work = Work(slices=1)
+        self._timeline = NO_TIMELINE
+        # The SQLSTATE with which the running statement has failed.
+        self._failure: str | None = None
         self.runs = 1
         """The lists of parameters that the running statement has run for."""
         self.is_swept = False
@@ -189,6 +201,8 @@ class Session:
 
     def sweep(self, now: float) -> None:
         """Stop the running statement after its timeout.  If it has run for a while, start to read the connection."""
+        if self.running_id and (now > self._timeline.lateness.since or len(self._timeline.marks) >= MARKS_MAX):
+            self._timeline.fold(now)
         if not self.running_id:
             self.is_swept = now - self._idle_since < self.limits.sweep_seconds
         elif now >= self._transaction_deadline:
@@ -273,7 +287,14 @@ class Session:
             port=self.state.ends[0][1] if self.state.ends else None,
             encryption=self.encryption,
             sender=self.sender,
+            times=self._timeline.times(now) if is_running else None,
         )
+
+    @property
+    def attempt(self) -> bytes | None:
+        """Return the id of the attempt that it runs."""
+        txn = self.state.statement_txn if self.state.transaction is None else self.state.transaction.txn
+        return None if txn is None else txn.attempt
 
     def describe(self, node_id: int, now_us: int) -> OpenTransactionInfo | None:
         """Describe the open transaction, or the statement that runs outside one; None without either.  now_us: the wall clock."""
@@ -314,6 +335,8 @@ class Session:
         self.running_id, state.has_committed = running_id, False
         self._text = state.query_text = text
         self._began = self._now()
+        self._timeline = Timeline(self._now, self._began, [], self._running_statements.lateness)
+        TIMELINE.set(self._timeline)
         self._running_statements.begun += 1
         if self._work.slices:
             self._work = begin_work()
@@ -336,6 +359,8 @@ class Session:
     def end_stream(self) -> None:
         """Record the end of a stream.  Its time is no latency of a statement."""
         self.sender, self._began = None, self._now()
+        self._timeline.marks, self._timeline = NO_MARKS, Timeline(self._now, self._began, [], self._running_statements.lateness)
+        TIMELINE.set(self._timeline)
 
     def restart_timeout(self, timeout_ms: int = 0) -> None:
         """Give a statement, such as the next of a text, its own time.  timeout_ms: 0 for the setting as it is now."""
@@ -369,10 +394,13 @@ class Session:
             running.outcomes.recent += [seconds / runs] * runs
             running.begun += runs - 1
         if runs:
-            running.statistics.record(state.login_user, state.database, self._text, seconds, self._has_failed, now, runs, self.parameters)
-            if seconds >= state.settings.logged_from_s or seconds > SLOW_S:
-                self._record_slow(seconds)
-        self.parameters, self._has_failed, self.runs = (), False, 1
+            text, comment = split_trace(self._text) if TRACE_KEY in self._text else (self._text, "")
+            running.statistics.record(
+                state.login_user, state.database, text, seconds, self._failure is not None, now, runs, self.parameters
+            )
+            if seconds >= state.settings.logged_from_s or seconds > SLOW_S or running.spans is not None:
+                self._report(TracedText(text, comment), now)
+        self.parameters, self._failure, self.runs, self._timeline.marks = (), None, 1, NO_MARKS
         self._text = self._text[: self.limits.shown_statement_chars_max]
         if state.settings.limits_pauses:
             if state.transaction is not None:
@@ -381,15 +409,18 @@ class Session:
         else:
             self._transaction_deadline = NEVER
 
-    def _record_slow(self, seconds: float) -> None:
-        state, text = self.state, self._text
-        user, database = state.login_user, state.database
+    def _report(self, traced: TracedText, now: float) -> None:
+        """Tell the log, the slow statements and the spans of a statement that ends, as far as they want it."""
+        state, running, seconds = self.state, self._running_statements, now - self._began
+        user, database, times = state.login_user, state.database, self._timeline.times(now)
         if seconds >= state.settings.logged_from_s:
-            shown = without_passwords(text[:STATEMENT_CHARS_MAX])
+            shown = without_passwords(self._text[:STATEMENT_CHARS_MAX])
             _LOG.info("process %d of %r in %r: duration: %.3f ms  statement: %r", state.pid, user, database, seconds * 1000, shown)
         if seconds > SLOW_S:
-            slow = self._running_statements.slow_statements
-            slow.record(user=user, database=database, text=text, parameters=self.parameters, seconds=seconds)
+            slow = running.slow_statements
+            slow.record(user=user, database=database, text=traced.text, parameters=self.parameters, seconds=seconds, times=times)
+        if running.spans is not None:
+            running.spans.record(state, traced, times, self._failure)
 
     def watch_pause(self) -> None:
         """Have the sweep end the session if it stays idle beyond a timeout."""
@@ -403,9 +434,9 @@ class Session:
         A bug is logged under the session's number, and the client does not see its details.
         """
         self.state.fail_transaction()
-        self._has_failed = bool(self.running_id)
         try:
             shown = self._error_for_client(error)
+            self._failure = shown.sqlstate if self.running_id else None
             self._running_statements.outcomes.record_error(shown)
             return shown
         finally:
@@ -427,15 +458,15 @@ class Session:
         reason, self._interruption = self._interruption, None
         running_id = self.running_id
         if running_id:
-            self._has_failed = True
-            self.end_statement()
-            self.state.fail_transaction()
             if reason is not None and self.state.has_committed:
                 reason = UnknownOutcomeError(
                     f"{reason.message}, after it had committed",
                     detail="The statement's committed changes stay, but it did not finish.",
                     hint="Check the data before you run it again.",
                 )
+            self._failure = _CONNECTION_FAILURE if reason is None else reason.sqlstate
+            self.end_statement()
+            self.state.fail_transaction()
             if reason is not None:
                 self._running_statements.outcomes.record_error(reason)
         return reason, running_id

@@ -15,6 +15,7 @@ from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.ports.cluster import SlowStatementInfo
 from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.types.text_format import format_text
+from dsdb.timeline import Times
 
 SLOW_S = 0.1
 """Statements that take longer are recorded."""
@@ -27,13 +28,14 @@ PARAMETERS_MAX = 100
 
 
 class _Entry(msgspec.Struct):
-    """The runs of one statement: their times in seconds, the parameters of the slowest, and the end of the last in trio's time."""
+    """The runs of one statement: their times in seconds, the details of the slowest, and the end of the last in trio's time."""
 
     parameters: str = "[]"
     runs: int = 0
     worst_s: float = 0.0
     total_s: float = 0.0
     ended: float = 0.0
+    times: Times | None = None
 
 
 class SlowStatements:
@@ -42,7 +44,7 @@ class SlowStatements:
     def __init__(self) -> None:
         self._entries: dict[tuple[str, str, str], _Entry] = {}
 
-    def record(self, *, user: str, database: str, text: str, parameters: Sequence[Parameter], seconds: float) -> None:
+    def record(self, *, user: str, database: str, text: str, parameters: Sequence[Parameter], seconds: float, times: Times) -> None:
         """Record a run that ends now."""
         key = (user, database, without_passwords(text[:STATEMENT_CHARS_MAX].strip()))
         if key not in self._entries and len(self._entries) >= ENTRIES_MAX:
@@ -54,7 +56,7 @@ class SlowStatements:
         entry.total_s += seconds
         entry.ended = trio.current_time()
         if seconds > entry.worst_s:
-            entry.worst_s, entry.parameters = seconds, _shown(parameters)
+            entry.worst_s, entry.parameters, entry.times = seconds, _shown(parameters), times
 
     def describe(self, node_id: int, now_us: int) -> list[SlowStatementInfo]:
         """Return the entries, the slowest first.  now_us: the wall clock."""
@@ -71,6 +73,7 @@ class SlowStatements:
                 worst_ms=round(entry.worst_s * 1000, 1),
                 mean_ms=round(entry.total_s * 1000 / entry.runs, 1),
                 last_us=now_us - int((now - entry.ended) * 1_000_000),
+                times=entry.times,
             )
             for (user, database, text), entry in self._entries.items()
         ]

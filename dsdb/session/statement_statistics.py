@@ -33,7 +33,7 @@ FORM_CHARS_MAX = 2_000
 EXAMPLE_CHARS_MAX = 6_000
 """Of an example's text and parameters together."""
 _HAS_PLAN = re.compile(r"[( ]*(?:SELECT|INSERT|UPDATE|DELETE|MERGE|WITH|VALUES|TABLE)\b[^;]*", re.IGNORECASE)
-_CONSTANT = re.compile(rf"""(?P<kept>"#+")|{MASKED_STRING}|'#*|(?<![\w$])\d+(?:\.\d*)?(?:[eE][+-]?\d+)?|\.\d+""")
+_CONSTANT = re.compile(rf"""(?P<kept>"#+")|{MASKED_STRING}|'#*|(?:(?<![\w$])\d[\d_]*(?:\.[\d_]*)?|\.\d+)(?:[eE][+-]?\d+)?\w*""")
 _LIST = re.compile(r"\?(?:\s*,\s*\?)+")
 _ROWS = re.compile(r"(\((?:\?|\?, …)\))(?:\s*,\s*\((?:\?|\?, …)\))+")
 _SPACE = re.compile(r"\s+")

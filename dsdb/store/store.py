@@ -156,11 +156,18 @@ class Store(LoopEvents):
         self._low_waters = LowWaterFetcher(self._serving.fresh, config.tick_interval_s)
         self._fatal: CorruptionError | None = None
         """The error with which the store must stop."""
+        self._add_callbacks()
+        self._load()
+
+    def _add_callbacks(self) -> None:
         self._descriptor_callbacks: list[Callable[[RangeDescriptor, bool], None]] = []
         self._lease_callbacks: list[Callable[[RangeId, bool], None]] = []
         self.leases_lost = 0
         """Leases that ended here other than by a transfer, a merge or the removal of the replica."""
-        self._load()
+        self.on_lease_lost: Callable[[RangeId], None] = lambda _: None
+        """Called for each of these."""
+        self.on_failover: Callable[[RangeId, StoreId], None] = lambda *_: None
+        """Called when a replica here has replaced the leader on a store that had not handed the range over."""
 
     def _add_handlers(self, disk: Offload) -> None:
         self.try_serve, self.try_start = self._serving.try_serve, self._serving.try_start
@@ -325,6 +332,7 @@ class Store(LoopEvents):
             log.info("range %d: replica %d no longer leads; term %d", replica.range_id, replica.replica_id, change.term)
             if replica.raft.handed_over_term != replica.lease_term:
                 self.leases_lost += 1
+                self.on_lease_lost(replica.range_id)
             replica.lease_term = 0
             replica.end_lease()
             self._notify_lease(replica, held=False)
@@ -333,6 +341,8 @@ class Store(LoopEvents):
         """Fetch the low water of a new lease."""
         if not replica.is_leader or replica.raft.term != term or is_frozen(replica.machine.state):
             return
+        if replica.lease_term != term and (deposed := replica.raft.deposed) in replica.stores and not replica.has_removed(deposed):
+            self.on_failover(replica.range_id, replica.stores[deposed])
         if replica.start_lease(term):
             self._low_waters.want(replica, term)
         self._lock_handover.on_lease_started(replica)

@@ -60,6 +60,7 @@ from dsdb.sql.ports.transactions import (
 from dsdb.storage import formats
 from dsdb.storage.keys import point_span
 from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp, from_milliseconds
+from dsdb.timeline import Purpose, spending
 
 NOTIFY_SECONDS = 1.0
 """How long a change waits for the answers to a notice.  After that it looks whether the leases have expired."""
@@ -383,7 +384,8 @@ class CatalogLeases(NodeLease):
                 return
             if not may_wait:
                 raise NotAtOnceError
-            await trio.sleep(_DRAIN_POLL_S)
+            with spending(Purpose.REMOTE):
+                await trio.sleep(_DRAIN_POLL_S)
 
     async def _lock_version(self, txn: Transaction, *, waits: bool) -> Catalog:
         """Lock the version in a transaction, and return its catalogue.  waits: until no node uses an older one, and commit after that."""
@@ -422,7 +424,8 @@ class CatalogLeases(NodeLease):
                         return promised
                 if exclusion is not None:
                     raise NotAtOnceError
-                await trio.sleep(_DRAIN_POLL_S)
+                with spending(Purpose.REMOTE):
+                    await trio.sleep(_DRAIN_POLL_S)
         raise _still_used(fenced[0])
 
     async def fence(self, tables: Sequence[TableDescriptor], owner: bytes, *, admits_readers: bool = False) -> Timestamp:
@@ -468,8 +471,9 @@ class CatalogLeases(NodeLease):
                     return
                 self.fence_waits += 1
                 try:
-                    with trio.move_on_after(_FENCE_POLL_S):
-                        await self._switched.wait()
+                    with spending(Purpose.LOCK):
+                        with trio.move_on_after(_FENCE_POLL_S):
+                            await self._switched.wait()
                 finally:
                     self.fence_waits -= 1
             if fence is not None and await retried(self._fresh_timestamp) > fence.until:
@@ -540,7 +544,8 @@ class CatalogLeases(NodeLease):
             if not older.issubset(map(lease_key, answers)):
                 if is_asked:
                     self._misses_answers = True
-                    await trio.sleep(_DRAIN_POLL_S)
+                    with spending(Purpose.REMOTE):
+                        await trio.sleep(_DRAIN_POLL_S)
                 # Rows lag behind answers.  And whoever published this version may have died before it told all nodes.
                 await self._ask(VersionNotice(version), answers)
                 is_asked = True

@@ -42,6 +42,7 @@ from dsdb.sql.ports.transactions import (
 from dsdb.storage.errors import DiskFullError
 from dsdb.storage.keys import prefix_span, system_key
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp, from_milliseconds
+from dsdb.timeline import Purpose, spending
 
 LEASE_DURATION_MS = 10_000
 """Duration of a lease, and so the time for which a dead node can delay a schema change."""
@@ -241,8 +242,9 @@ class NodeLease:
     async def wait_for_promised(self) -> None:
         """Wait until the change has ended to which this node has made a promise, but at most PROMISE_S."""
         if self._promises:
-            with trio.move_on_at(self._promised_at + PROMISE_S):
-                await self._switched.wait()
+            with spending(Purpose.LOCK):
+                with trio.move_on_at(self._promised_at + PROMISE_S):
+                    await self._switched.wait()
 
     async def _renew_now(self) -> None:
         """Do as `renew`, also during a promise."""

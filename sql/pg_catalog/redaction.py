@@ -5,12 +5,15 @@ Superusers see everything.  As in PostgreSQL, others see that a session exists, 
 
 from functools import cached_property
 
+from msgspec.structs import replace
+
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.predefined_roles import READ_ALL_STATS
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.ports.cluster import JobInfo
 from dsdb.sql.session.context.execution import Execution
+from dsdb.timeline import Times
 
 HIDDEN = "<insufficient privilege>"
 
@@ -36,6 +39,14 @@ class Viewer:
     def may_watch(self, user: str) -> bool:
         """Tell whether the user has the rights of another one, and so may see what that one does."""
         return may_watch(user, self.catalog, self.access)
+
+    def shown_times(self, times: Times) -> Times:
+        """Return the times of a statement without those statements of its blockers that the user may not see."""
+        blockers = [
+            (each if not each.statement or self.may_watch(each.user) else replace(each, statement=HIDDEN), seconds)
+            for each, seconds in times.blockers
+        ]
+        return replace(times, blockers=tuple(blockers))
 
     def may_read(self, table: TableDescriptor | None) -> bool:
         """Tell whether the user may see values of a table.  None: one that was dropped."""

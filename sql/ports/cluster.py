@@ -20,6 +20,7 @@ from dsdb.sql.ports.transaction_ids import TransactionIds
 from dsdb.sql.ports.transactions import LockStrength, PortError
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
+from dsdb.timeline import Times
 
 
 class RefusedError(PortError):
@@ -263,6 +264,8 @@ class SessionInfo(msgspec.Struct, frozen=True, kw_only=True):
     encryption: Encryption | msgspec.UnsetType | None = msgspec.UNSET
     """None without TLS.  Older nodes do not say."""
     sender: SenderInfo | None = None
+    times: Times | None = None
+    """Of the running statement so far.  Older nodes do not say."""
 
     @property
     def pid(self) -> int:
@@ -285,6 +288,8 @@ class SlowStatementInfo(msgspec.Struct, frozen=True, kw_only=True):
     worst_ms: float
     mean_ms: float
     last_us: int
+    times: Times | None = None
+    """Of the slowest run.  Older nodes do not say."""
 
 
 class StatementInfo(msgspec.Struct, frozen=True, kw_only=True):

@@ -111,6 +111,10 @@ class Transaction(Protocol):
     def set_isolation(self, level: Isolation) -> None:
         """Set the level before the first read or write.  REPEATABLE READ may become READ COMMITTED later.  Raises SqlError."""
 
+    @property
+    def attempt(self) -> bytes:
+        """The id of the attempt, which its locks carry."""
+
     def begin_statement(self) -> None:
         """Begin a later statement.  Under READ COMMITTED, the next read takes a new timestamp.  No read may be in progress."""
 

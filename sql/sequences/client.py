@@ -25,6 +25,7 @@ from dsdb.sql.errors import CannotConnectNowError, SerializationError, SqlError,
 from dsdb.sql.ports.transactions import AmbiguousCommitError, RangeUnavailableError, Transaction, TransactionRetryError
 from dsdb.sql.sequences.counting import Counting, check_settable, counting_of, limit_reached
 from dsdb.sql.sequences.issuer import NotIssuerError, PeekRequest, SequenceIssuer, SequenceRequest, SetRequest, TakeRequest
+from dsdb.timeline import Purpose, spending
 
 PATIENCE_S = 8.0
 """No further try of a request begins after this time.  It exceeds a fail-over; a try has time limits of its own."""
@@ -109,7 +110,8 @@ class Sequences:
         try:
             if queue[0] is not own:
                 own.woken = trio.Event()
-                await own.woken.wait()
+                with spending(Purpose.COMMIT):
+                    await own.woken.wait()
             if own.answer is None:
                 await self._round(sequence, counting, queue)
         finally:

@@ -42,7 +42,7 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.functions.call_record import CallRecord
 from dsdb.sql.history.as_of import past_timestamp
-from dsdb.sql.parse.parser import ParsedStatement
+from dsdb.sql.parse.parser import ExplainStatement, ParsedStatement
 from dsdb.sql.parse.session.calls import CallStatement, DoStatement
 from dsdb.sql.parse.session.transactions import TransactionStatement
 from dsdb.sql.ports.transaction_status import Begin
@@ -68,6 +68,7 @@ from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.attempt import Scope, run_attempt
 from dsdb.sql.statements.discard import drop_temporary
 from dsdb.sql.statements.executemany import may_run_together
+from dsdb.sql.statements.explain import with_whole_time
 from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.statements.prepared import CALLS, check_columns, resolve_execute
 from dsdb.sql.statements.transactions.block_catalog import client_error, newest_catalog
@@ -77,6 +78,7 @@ from dsdb.sql.text.scanner import masked
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.timestamp import Timestamp
+from dsdb.timeline import Purpose, spending
 
 with deferrable_imports():
     from dsdb.sql.statements.nested.procedure_run import ProcedureRun
@@ -121,7 +123,8 @@ class _Retries(msgspec.Struct):
         else:
             self.spent_s += services.clock() - failed.attempt.began if isinstance(error, TransactionLateError) else 0.0
             self.has_conflicted = True
-            await trio.sleep(min(_PAUSE_SECONDS * 2**self.count, _PAUSE_SECONDS_MAX))
+            with spending(Purpose.LOCK):
+                await trio.sleep(min(_PAUSE_SECONDS * 2**self.count, _PAUSE_SECONDS_MAX))
         self.count += not isinstance(error, FencedTableError)
         self.start_ts = failed.txn.start_ts
         session.undo_attempt(self.before)
@@ -172,7 +175,8 @@ class StatementExecutor:
             elif type(statement.tree) is TransactionStatement:
                 result = await self._transactions.control(session, statement.tree, begin)
             elif not is_of_rows or begin or session.next_runs or session.read_only or session.temporary.empties_at_commit:
-                result = await self._run(session, statement, parameters, begin)
+                running = self._run(session, statement, parameters, begin)
+                result = await (with_whole_time(statement, running) if type(statement.tree) is ExplainStatement else running)
             else:
                 result = await self._attempts(session, statement, parameters)
             return result

@@ -9,7 +9,7 @@ Not here: the words and formats (`dsdb.sql.plan.explain`).
 """
 
 import time
-from collections.abc import Awaitable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from functools import partial
 
 import msgspec
@@ -25,9 +25,11 @@ from dsdb.sql.execute.operators.scans import FILTERED_ROWS_MIN, write_scan
 from dsdb.sql.execute.operators.steps import filtering
 from dsdb.sql.execute.plans.compiler import PRODUCERS, WRITERS, compile_operator
 from dsdb.sql.execute.plans.query_plan import CompiledTree, QueryPlan
+from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.explain_options import ExplainOptions
+from dsdb.sql.pg_catalog.redaction import Viewer
 from dsdb.sql.plan.engine.select import SelectPlan
-from dsdb.sql.plan.explain.formats import Counts, Node, json_text, text_of
+from dsdb.sql.plan.explain.formats import Counts, Node, Summary, json_text, text_of
 from dsdb.sql.plan.explain.nodes import Describer, Facts
 from dsdb.sql.plan.explain.report import QueryReport
 from dsdb.sql.plan.explain.stages import StageLines, add_counts, explain_stages
@@ -41,6 +43,28 @@ from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.table.table_rows import Row, rows_of
 from dsdb.sql.types.sql_type import JSON, TEXT
 from dsdb.storage.python_source import recorded_texts
+from dsdb.timeline import TIMELINE, Purpose, Times, spending
+
+
+class _Explained(Result, eq=False, kw_only=True):
+    """The result of EXPLAIN, whose times can be brought up to date."""
+
+    lines: Callable[[Times], list[str]]
+    has_times: bool
+
+    def show(self, before: Times) -> None:
+        """Fill the rows, with the times that the statement has spent since some earlier ones."""
+        self.rows = [(line,) for line in self.lines(TIMELINE.get().times().since(before))]
+        self.row_count = len(self.rows)
+
+
+async def with_whole_time(statement: ParsedStatement, running: Awaitable[Result]) -> Result:
+    """Run a client's EXPLAIN.  Its times then include what surrounds its plan: planning, table locks, earlier attempts and the commit."""
+    # The statements of a text share a timeline.
+    before = TIMELINE.get().times() if statement.start or statement.offset else Times()
+    if isinstance(result := await running, _Explained) and result.has_times:
+        result.show(before)
+    return result
 
 
 class ExplainPlan:
@@ -61,6 +85,7 @@ class ExplainPlan:
     async def run(self, execution: Execution) -> Result:
         """Describe the plan."""
         inner, options, seconds, stages = self._inner, self._options, None, list[StageLines]()
+        before, viewer = TIMELINE.get().times(), Viewer(execution)
         if isinstance(inner, QueryPlan):
             await inner.fetch_values(execution)
             tree = await inner.tree(execution)
@@ -81,8 +106,14 @@ class ExplainPlan:
             code = await run_in_thread(_code_lines, tree.root) if options.has_code else []
         else:
             node, code = Node(title="Utility Statement"), []
-        lines = [json_text(node, stages, options, seconds)] if options.is_json else [*text_of(node, options, seconds), *code]
-        return Result("EXPLAIN", columns=plan_columns(options, execution.session), rows=[(line,) for line in lines], row_count=len(lines))
+
+        def lines(times: Times) -> list[str]:
+            summary = Summary(seconds, viewer.shown_times(times)) if seconds is not None and options.has_summary else None
+            return [json_text(node, stages, options, summary)] if options.is_json else [*text_of(node, options, summary), *code]
+
+        result = _Explained("EXPLAIN", columns=plan_columns(options, execution.session), lines=lines, has_times=seconds is not None)
+        result.show(before)
+        return result
 
     async def _row_stages(self, root: Operator, node: Node, describer: Describer, execution: Execution) -> list[StageLines]:
         """Return the list that FORMAT JSON has for the stages of the engine, for a query that runs by rows instead."""
@@ -125,8 +156,9 @@ class _Analysis:
 
     async def _choose(self, query: EngineQuery, stages: SelectPlan, execution: Execution) -> Strategy:
         runner, statistics_of = execution.services.runner, execution.services.statistics.of
-        strategy = await choose_strategy(stages, execution.parameters, runner, statistics_of)
-        self.stages[query] = await explain_stages(strategy, execution.parameters, runner, statistics_of)
+        with spending(Purpose.PLANNING):
+            strategy = await choose_strategy(stages, execution.parameters, runner, statistics_of)
+            self.stages[query] = await explain_stages(strategy, execution.parameters, runner, statistics_of)
         return strategy
 
     async def _run_stages(self, query: EngineQuery, plan: SelectPlan, execution: Execution) -> Result:

@@ -79,8 +79,10 @@ from dsdb.sql.statements.prepared import DeallocatePlan, PreparePlan
 from dsdb.sql.statements.scripts import parse_script
 from dsdb.sql.text.fingerprint import SCANNED_CHARS_MAX
 from dsdb.sql.text.plurals import counted
+from dsdb.sql.text.trace_comments import TRACE_KEY, split_trace
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType
 from dsdb.storage.datum import Kind
+from dsdb.timeline import Purpose, spending
 
 with deferrable_imports():
     from dsdb.sql.admin.backups import BackupPlan, SchedulePlan
@@ -133,12 +135,15 @@ class StatementPlanner:
 
     async def prepare_in_thread(self, text: str) -> Sequence[ParsedStatement]:
         """Do the same as `prepare`, but parse a long text in a worker thread, and a script statement by statement."""
+        if TRACE_KEY in text:
+            text = split_trace(text).text
         if len(text) > SCANNED_CHARS_MAX:
             return await parse_script(text, self._texts.get, self._parse)
         return self._texts.get(text) or await self._parse(text)
 
     async def _parse(self, text: str) -> tuple[ParsedStatement, ...]:
-        return self._texts.keep(text, parse_text(text) if len(text) <= SYNCHRONOUS_CHARS_MAX else await run_in_thread(parse_text, text))
+        with spending(Purpose.PLANNING):
+            return self._texts.keep(text, parse_text(text) if len(text) <= SYNCHRONOUS_CHARS_MAX else await run_in_thread(parse_text, text))
 
     async def plan_in_thread(
         self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog
@@ -146,14 +151,16 @@ class StatementPlanner:
         """Plan a statement that has no `known_plan`, a long text in a worker thread.  Raises SqlErrors about the statement."""
         parsed = statement.text if statement.literals is None else statement.literals.source
         context, plan = _context_of(session, statement, parameters, catalog), partial(_keyed_plan, session, statement, parameters, catalog)
-        return self._store_plan(statement, context, *(plan() if len(parsed) <= SYNCHRONOUS_CHARS_MAX else await run_in_thread(plan)))
+        with spending(Purpose.PLANNING):
+            return self._store_plan(statement, context, *(plan() if len(parsed) <= SYNCHRONOUS_CHARS_MAX else await run_in_thread(plan)))
 
     def plan(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog) -> CachedPlan:
         """Return the plan of a statement for a version of the catalogue.  Raises SqlErrors about the statement."""
         if (cached := self.known_plan(session, statement, parameters, catalog)) is not None:
             return cached
         context = _context_of(session, statement, parameters, catalog)
-        return self._store_plan(statement, context, *_keyed_plan(session, statement, parameters, catalog))
+        with spending(Purpose.PLANNING):
+            return self._store_plan(statement, context, *_keyed_plan(session, statement, parameters, catalog))
 
     def describe(self, session: SessionState, statement: ParsedStatement, types: Sequence[SqlType], catalog: Catalog) -> PreparedStatement:
         """Return the types of a statement's parameters, and the columns of its result.  Raises SqlErrors about the statement.

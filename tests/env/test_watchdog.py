@@ -20,12 +20,14 @@ from dsdb.cli.deployment.node_log import LAST_WORDS
 from dsdb.cli.start import EXIT_UNEXPECTED
 from dsdb.env import watchdog
 from dsdb.node.embedded import open_embedded
+from tests.cluster.cut_cluster import wait_until
 
 PATIENCE_S = 120
 PLANTED_NODE = """
 import sys, time
 from dsdb.cli.main import main
 from dsdb.node.node import Node
+from tests.cluster.cut_cluster import wait_until
 
 def planted_loop(node):
     while True:
@@ -86,7 +88,7 @@ def test_signals_and_the_limit_end_a_stuck_process_but_not_a_stopped_one() -> No
         assert stopped.returncode == 0
 
 
-def test_an_embedded_node_only_logs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_embedded_node_only_logs_and_writes_an_event(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(watchdog, "WARN_S", 0.5)
     is_logged = threading.Event()
 
@@ -98,6 +100,7 @@ def test_an_embedded_node_only_logs(tmp_path: Path, monkeypatch: pytest.MonkeyPa
     def planted_wait() -> None:
         is_logged.wait(PATIENCE_S)
 
+    monkeypatch.setitem(globals(), "__name__", "dsdb.planted")
     monkeypatch.setattr(watchdog.log, "filters", [note])
     with dsdb.connect(str(tmp_path)) as connection:
         node = open_embedded(str(tmp_path))
@@ -105,3 +108,5 @@ def test_an_embedded_node_only_logs(tmp_path: Path, monkeypatch: pytest.MonkeyPa
         node.close()
         assert is_logged.wait(PATIENCE_S)
         assert connection.execute("SELECT 1").fetchall() == [(1,)]
+        stalls = "SELECT 1 FROM system.events WHERE kind = 'stall' AND what LIKE '%in dsdb.planted.%planted_wait%'"
+        wait_until(lambda: connection.execute(stalls).fetchall(), timeout_s=PATIENCE_S)

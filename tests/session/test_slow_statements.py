@@ -8,13 +8,14 @@ from dsdb.session.slow_statements import ENTRIES_MAX, PARAMETER_CHARS_MAX, SlowS
 from dsdb.sql.ports.cluster import SlowStatementInfo
 from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.types.sql_type import INT, TEXT
+from dsdb.timeline import Times
 
 HOUR_US = 3_600_000_000
 
 
 def record(slow: SlowStatements, text: str, seconds: float, *values: int | str | None) -> None:
     parameters = [Parameter(TEXT if isinstance(value, str) else INT, value) for value in values]
-    slow.record(user="ada", database="d", text=text, parameters=parameters, seconds=seconds)
+    slow.record(user="ada", database="d", text=text, parameters=parameters, seconds=seconds, times=Times(computing_s=seconds))
 
 
 def test_runs_of_a_statement_are_one_entry_with_the_parameters_of_the_slowest() -> None:
@@ -31,7 +32,7 @@ def test_runs_of_a_statement_are_one_entry_with_the_parameters_of_the_slowest() 
     assert len(found) == ENTRIES_MAX
     first = found[0]
     assert (first.node_id, first.user, first.database, first.statement, first.runs) == (7, "ada", "d", "SELECT ?", 3)
-    assert (first.worst_ms, first.mean_ms) == (3000, 2000)
+    assert (first.worst_ms, first.mean_ms, first.times) == (3000, 2000, Times(computing_s=3.0))
     assert json.loads(first.parameters) == ["x" * PARAMETER_CHARS_MAX, None]
     assert HOUR_US - 10_000_000 < first.last_us <= HOUR_US
     # The fastest have made room for the others.

@@ -54,6 +54,7 @@ from dsdb.sql.resources.worker_thread import are_heavy, run_in_thread
 from dsdb.sql.rows.result_columns import arrow_schema, batch_of_rows, rows_of_batch
 from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.table.table_rows import Row
+from dsdb.timeline import Purpose, spending
 
 
 class NativeConnection(ClientConnection[ClientMessage]):
@@ -278,7 +279,8 @@ class NativeConnection(ClientConnection[ClientMessage]):
         size = sum(map(len, parts))
         while self._credit_bytes <= 0:
             self._credit_given = trio.Event()
-            await self._credit_given.wait()
+            with spending(Purpose.CLIENT_WRITE):
+                await self._credit_given.wait()
         if size > self._limits.response_bytes_max:
             raise ProgramLimitError(
                 f"a row of the result has {size} bytes: at most {self._limits.response_bytes_max} can be sent",

@@ -29,6 +29,7 @@ from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema
 from dsdb.sql.session.state.client_inputs import StatementInputs, inputs_of
 from dsdb.sql.types.sql_type import NUMERIC, SqlType, TypeName
 from dsdb.storage.errors import ValueRangeError
+from dsdb.timeline import Purpose, spending
 
 
 class InputReader:
@@ -96,7 +97,8 @@ class InputReader:
         while True:
             while not self._waiting:
                 self._arrived = trio.Event()
-                await self._arrived.wait()
+                with spending(Purpose.CLIENT_READ):
+                    await self._arrived.wait()
             message = self._waiting.popleft()
             assert message.table == place, "tables come in order"
             if isinstance(message, TableEnd):

@@ -96,6 +96,7 @@ from dsdb.sql.statements.transactions.session_transaction import failed_transact
 from dsdb.sql.text.scanner import masked
 from dsdb.sql.types.sql_type import UNKNOWN
 from dsdb.sql.types.times.clock import ClockWordError
+from dsdb.timeline import Purpose, spending
 
 QUERY, _EXTENDED, _SYNC = 1, 2, 3
 """Numbers of running statements: of a Query or a Run, of an Execute, and the COMMIT of a Sync."""
@@ -611,9 +612,13 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         self._side.begin_copy()
         await self._flush_whole()
 
+    async def _wait_for_rows(self) -> ClientMessage | None:
+        with spending(Purpose.CLIENT_READ):
+            return await self._read_message()
+
     async def next_of_copy(self) -> ClientMessage:
         """Return the next message with rows of COPY, or their end.  Raises SqlError."""
-        while (message := await self._read_message()) is not None:
+        while (message := await (self._read_message() if self._inbox else self._wait_for_rows())) is not None:
             try:
                 is_handled = self._is_handled(message)
             except ProtocolError as error:

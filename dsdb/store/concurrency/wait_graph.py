@@ -18,8 +18,10 @@ from typing import NamedTuple, TypeAlias
 
 import msgspec
 
+from dsdb.env.pending import Pending
 from dsdb.kv.ids import AttemptId
 from dsdb.storage.timestamp import Timestamp
+from dsdb.timeline import TIMELINE, LockWatch
 
 Party: TypeAlias = bytes
 """An attempt id, or the result of `session_party`."""
@@ -80,6 +82,10 @@ class WaitGraph:
         """Victims so far, without soft waits."""
         self.on_wait: Callable[[], None] = lambda: None
         """Called when a wait begins; set by the detector."""
+        self.watches: dict[int, LockWatch] = {}
+        """By number: the statements of the waits, which want to know their blockers (`dsdb.node.lock_blockers`)."""
+        self.has_watch: Pending[None] = Pending()
+        """Settled when one is added."""
         self.is_orphaned: Callable[[AttemptId], bool] = lambda _: False
         """Tells whether the gateway of an attempt has restarted, so that nobody waits for it; set by the node."""
 
@@ -108,6 +114,9 @@ class WaitGraph:
         self.begun = number = self.begun + 1
         self._waits[number] = _Wait(waiter, start_ts, event, look, interrupt, refresh)
         self._numbers_of.setdefault(waiter, []).append(number)
+        if (watch := TIMELINE.get().begin_lock_wait()) is not None:
+            self.watches[number] = watch
+            self.has_watch.settle(None)
         try:
             for victim in victims(self._reachable(waiter)):
                 self.interrupt(victim)
@@ -115,6 +124,8 @@ class WaitGraph:
             yield
         finally:
             self._remove(number)
+            if watch is not None:
+                self.watches.pop(number).end()
 
     def _reachable(self, party: Party) -> list[WaitState]:
         """Return the waits here that a party depends on, as far as they are up to date."""

@@ -5,12 +5,15 @@ from typing import TypeVar
 
 from dsdb.env.pending import Pending
 from dsdb.kv.errors import KvError, KvErrorDetail
+from dsdb.timeline import COMMIT
 
 T = TypeVar("T")
 
 
 class Waiter(Pending[T]):
     """A result whose errors are those of ranges."""
+
+    purpose = COMMIT
 
     def fail(self, detail: KvErrorDetail) -> None:
         """Provide an error instead of a result."""

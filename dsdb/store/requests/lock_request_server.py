@@ -17,7 +17,6 @@ Invariants:
 """
 
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import nullcontext
 from functools import partial
 from typing import Any, TypeAlias
 
@@ -61,6 +60,7 @@ from dsdb.store.evaluation.locked_reads import (
 from dsdb.store.replica.replica import Replica
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.transactions.conflicts import IntentClearer
+from dsdb.timeline import waiting_for_lock
 
 Serve: TypeAlias = Callable[[Replica, Any], Awaitable[Reply]]
 """A handler for one type of request."""
@@ -212,7 +212,7 @@ class LockRequestServer:
             changed: Pending[None] = Pending()
             claim.on_change = partial(changed.settle, None)
             known = self._context.waits.waiting(claim.attempt, claim.rank[0], "tuple", partial(locks.blockers, claim), interrupt)
-            with nullcontext() if is_brief else known:
+            with waiting_for_lock() if is_brief else known:
                 await beats.wait_at_most(min(left_s, LOOK_S), changed)
             if claim.state is ClaimState.WAITING:
                 locks.expire(claim.key, clock.now())

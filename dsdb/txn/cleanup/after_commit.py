@@ -45,6 +45,7 @@ from dsdb.ranges import FirstTry, Router
 from dsdb.rpc import Method, MethodKind, NotSent, Peers
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
+from dsdb.timeline import Purpose, spending
 from dsdb.txn.counters import TxnCounters
 from dsdb.txn.read_spans import spans_of_keys
 from dsdb.txn.sender import FEW_ITEMS, Sender
@@ -228,7 +229,8 @@ class TxnCleaner:
     async def wait_for(self, attempt: AttemptId) -> None:
         """Wait for the clean-up of a large transaction, if it is running."""
         if attempt in self._large:
-            await self._large[attempt][1].wait()
+            with spending(Purpose.COMMIT):
+                await self._large[attempt][1].wait()
 
     async def wait_for_large(self, keys: Iterable[bytes]) -> None:
         """Wait for the clean-up of this node's large transactions that wrote in the spans of these keys.
@@ -240,7 +242,8 @@ class TxnCleaner:
         wanted = spans_of_keys(sorted(keys), WAITED_SPANS_MAX)
         for spans, is_resolved in list(self._large.values()):
             if any(span.overlaps(other) for span in wanted for other in spans):
-                await is_resolved.wait()
+                with spending(Purpose.COMMIT):
+                    await is_resolved.wait()
 
     def start(self, work: Callable[[], Awaitable[None]]) -> None:
         """Run a job in the background.  Does nothing unless `run` is active."""

@@ -54,6 +54,7 @@ from dsdb.ranges import CachedRange, Router
 from dsdb.scheduler import turn
 from dsdb.sql.ports.transactions import DeadlockError, RowLockedError
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
+from dsdb.timeline import Purpose, spending
 from dsdb.txn.range_reads import LocalRanges
 from dsdb.txn.sender import CUTS_MAX, Groups, Sender, run_all
 
@@ -527,10 +528,11 @@ class TxnLocks(msgspec.Struct, eq=False):
     async def wait_released(self) -> None:
         """Wait for the releases under way, so that the client's next NOWAIT or SKIP LOCKED finds the rows free.  It is not cancelled."""
         if self._unlocking:
-            with trio.move_on_after(RELEASE_WAIT_S, shield=True):
-                for is_done in self._unlocking:
-                    await is_done.wait()
-                self._unlocking = []
+            with spending(Purpose.REMOTE):
+                with trio.move_on_after(RELEASE_WAIT_S, shield=True):
+                    for is_done in self._unlocking:
+                        await is_done.wait()
+                    self._unlocking = []
 
     def announce_commit(self, written: Collection[bytes], ts: Timestamp) -> None:
         """Tell the written ranges in which it has locks of its commit, so that they pass these on before the clean-up (rule 52)."""

@@ -20,6 +20,7 @@ from dsdb.sql.errors import InsufficientPrivilegeError, SqlError, UndefinedTable
 from dsdb.sql.text.names import hint_of_like
 from dsdb.sql.types.builtin.pg_lsn import PG_LSN
 from dsdb.sql.types.sql_type import BIGINT, BOOL, DOUBLE, TEXT, TIMESTAMPTZ, SqlType
+from dsdb.timeline import PARTS
 
 SYSTEM_SCHEMA = "system"
 VIRTUAL_SCHEMAS = (SYSTEM_SCHEMA, INFORMATION_SCHEMA, PG_CATALOG)
@@ -37,6 +38,12 @@ STATISTICS_COLUMNS = (
     ("made_at", TIMESTAMPTZ),
 )
 """Columns of SHOW STATISTICS."""
+TIME_COLUMNS = (
+    *[(f"{part}_ms", DOUBLE) for part in PARTS],
+    *(("round_trips", BIGINT), ("lock_type", TEXT)),
+    *(("blocker_pid", BIGINT), ("blocker_user", TEXT), ("blocker_application", TEXT), ("blocker_statement", TEXT)),
+)
+"""The division of a statement's time, and the holder of a lock for which it has waited longest."""
 
 _COLUMNS: dict[str, tuple[tuple[str, SqlType], ...]] = {
     "audit": (
@@ -146,6 +153,7 @@ _COLUMNS: dict[str, tuple[tuple[str, SqlType], ...]] = {
         ("state", TEXT),
         ("state_since", TIMESTAMPTZ),
         ("statement", TEXT),
+        *TIME_COLUMNS,
     ),
     "settings": (("name", TEXT), ("value", TEXT), ("description", TEXT), ("scope", TEXT), ("default_value", TEXT)),
     "slow_statements": (
@@ -158,6 +166,7 @@ _COLUMNS: dict[str, tuple[tuple[str, SqlType], ...]] = {
         ("worst_ms", DOUBLE),
         ("mean_ms", DOUBLE),
         ("last_at", TIMESTAMPTZ),
+        *TIME_COLUMNS,
     ),
     "statement_statistics": (
         ("node_id", BIGINT),

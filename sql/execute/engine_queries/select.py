@@ -50,6 +50,7 @@ from dsdb.sql.table.table_rows import Row, rows_of
 from dsdb.storage.columnar.scans.engine_scan import SELECTED
 from dsdb.storage.datum import Datum
 from dsdb.storage.keys import point_span
+from dsdb.timeline import Purpose, spending
 
 STREAMED_BATCH_ROWS = 16_384
 """Rows of a batch of a result that the gateway computed."""
@@ -81,7 +82,8 @@ class QueryRun(msgspec.Struct, eq=False):
 
     async def result(self, plan: SelectPlan, strategy: Strategy | None = None) -> Result:
         """Run a plan; strategy: one that was chosen for it already.  Raises SqlErrors; of a streamed result the batches raise them."""
-        strategy = strategy or await choose_strategy(plan, self.parameters, self.runner, self.statistics_of)
+        with spending(Purpose.PLANNING):
+            strategy = strategy or await choose_strategy(plan, self.parameters, self.runner, self.statistics_of)
         if isinstance(strategy, StreamLeaf):
             return Result("SELECT", columns=plan.columns, batches=self._streamed(strategy))
         if (use := streamed_changes(plan)) is not None and self.changes is not None:

@@ -26,6 +26,7 @@ from dsdb.sql.session.context.counts import ScanCounter
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Result, as_batches
 from dsdb.sql.table.table_rows import Row
+from dsdb.timeline import Purpose, spending
 
 with deferrable_imports():
     from dsdb.sql.execute.engine_queries.select import QueryRun
@@ -47,7 +48,8 @@ async def stages_of(query: EngineQuery, execution: Execution, keys: Keys) -> Sel
         return msgspec.structs.replace(leaf, keys=keys[leaf.input_name]) if leaf.input_name in keys and leaf.index is None else leaf
 
     mark_if_long(execution.text)
-    stages = scan_long_lists(await run_in_thread_if_heavy(query.stages), execution.parameters, execution.services.statistics.of)
+    with spending(Purpose.PLANNING):
+        stages = scan_long_lists(await run_in_thread_if_heavy(query.stages), execution.parameters, execution.services.statistics.of)
     return stages.with_leaves(by_keys, keeps_texts=True) if keys else stages
 
 

@@ -46,6 +46,7 @@ from dsdb.sql.statistics.source import GrowthWatch
 from dsdb.sql.statistics.table import TableStatistics
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.datum import Datum
+from dsdb.timeline import Purpose, spending
 
 with deferrable_imports():
     from dsdb.sql.execute.engine_queries.select import batches_of
@@ -149,7 +150,8 @@ class QueryPlan:
             key, options = _tree_key(execution), self._options(execution)
             was_heavy = is_statement_heavy()
             mark_if_long(execution.text)
-            tree = await run_in_thread_if_heavy(CompiledTree, self.query, options)
+            with spending(Purpose.PLANNING):
+                tree = await run_in_thread_if_heavy(CompiledTree, self.query, options)
             # A long text makes planning slow, but not the work for a row.
             mark_statement(was_heavy)
             self._trees[key] = [tree, *self._trees.get(key, ())][:TREES_MAX]

@@ -22,6 +22,7 @@ from dsdb.sql.ports.transactions import LockStrength
 from dsdb.sql.session.state.result import Notice
 from dsdb.storage.datum import Datum
 from dsdb.storage.keys import SYSTEM_END, decode_index_prefix
+from dsdb.timeline import Purpose
 
 TUPLE_MODES = {
     LockStrength.KEY_SHARE: "AccessShareLock",
@@ -30,6 +31,15 @@ TUPLE_MODES = {
     LockStrength.UPDATE: "AccessExclusiveLock",
 }
 """The modes in which PostgreSQL shows the locks of rows."""
+WAIT_EVENTS: dict[int, tuple[str, str]] = {
+    Purpose.CLIENT_READ: ("Client", "ClientRead"),
+    Purpose.CLIENT_WRITE: ("Client", "ClientWrite"),
+    Purpose.REMOTE: ("IPC", "RemoteNode"),
+    Purpose.COMMIT: ("IPC", "Commit"),
+    Purpose.NODE: ("IPC", "Scheduler"),
+    Purpose.LOCK: ("IPC", "Conflict"),
+}
+"""`wait_event_type` and `wait_event` of a running statement.  The type is Lock only if `pg_blocking_pids` knows the wait."""
 
 
 class Locker(NamedTuple):
@@ -127,15 +137,16 @@ async def activity_rows(view: CatalogView, _: Wanted) -> list[Fields]:
             "usesysid": USER_OID if (role := view.catalog.role(info.user)) is None else role_oid(role.role_id),
             "usename": info.user,
             "application_name": info.application,
-            **(_activity_of(info, transactions) if viewer.may_watch(info.user) else {"query": HIDDEN}),
+            **(_activity_of(info, transactions, view.execution.session.pid) if viewer.may_watch(info.user) else {"query": HIDDEN}),
         }
         for info in found
     ]
 
 
-def _activity_of(info: SessionInfo, transactions: Transactions) -> Fields:
-    wait = transactions.waits.get(info.pid)
-    kind, event = ("Lock", wait.event) if wait is not None else (None, None) if info.state == "active" else ("Client", "ClientRead")
+def _activity_of(info: SessionInfo, transactions: Transactions, own_pid: int) -> Fields:
+    wait, present = transactions.waits.get(info.pid), Purpose.COMPUTING if info.times is None or info.pid == own_pid else info.times.present
+    purpose = present if info.state == "active" else Purpose.CLIENT_READ
+    kind, event = ("Lock", wait.event) if wait is not None else WAIT_EVENTS.get(purpose, (None, None))
     return {
         "client_addr": info.host or None,
         "client_port": info.port,

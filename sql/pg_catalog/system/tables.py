@@ -19,7 +19,7 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.jobs.migrations import migration_state_of, migration_statuses, unfollowed_tables
 from dsdb.sql.catalog.jobs.subscriptions import all_progress
 from dsdb.sql.catalog.search_path import schema_name
-from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA, virtual_schema
+from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA, TIME_COLUMNS, virtual_schema
 from dsdb.sql.pg_catalog.postgres.subscription_rows import lsn_or_null
 from dsdb.sql.pg_catalog.redaction import HIDDEN, Viewer
 from dsdb.sql.pg_catalog.system.key_text import TableNames, bound_text
@@ -36,6 +36,7 @@ from dsdb.sql.session.state.result import Notice
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.keys import EVERYTHING, KEY_MIN, Span, prefix_span, table_prefix
 from dsdb.storage.timestamp import to_milliseconds
+from dsdb.timeline import Times
 
 T = TypeVar("T")
 PAUSE_ROWS = 200
@@ -282,6 +283,7 @@ async def _sessions(execution: Execution) -> list[Row]:
             info.state,
             info.since_us,
             info.statement if viewer.may_watch(info.user) else HIDDEN,
+            *_time_values(info.times, info.user, viewer),
         )
         for info in found
     ]
@@ -300,9 +302,20 @@ async def _slow_statements(execution: Execution) -> list[Row]:
             info.worst_ms,
             info.mean_ms,
             info.last_us,
+            *_time_values(info.times, info.user, viewer),
         )
         for info in found
     ]
+
+
+def _time_values(times: Times | None, user: str, viewer: Viewer) -> Row:
+    """Return TIME_COLUMNS for a statement of a user."""
+    values: Row = ()
+    if times is not None and viewer.may_watch(user):
+        values = (*[round(seconds * 1000, 3) for seconds in times.parts().values()], times.round_trips)
+        for each, _ in viewer.shown_times(times).blockers[:1]:
+            values += (each.lock_type, each.pid, *((each.user, each.application, each.statement) if each.user else ()))
+    return (*values, *[None] * (len(TIME_COLUMNS) - len(values)))
 
 
 async def _statement_statistics(execution: Execution) -> list[Row]:

@@ -7,13 +7,16 @@ JSON is a list of stages, the gateway first.  The gateway also has the text as `
 """
 
 from collections.abc import Iterator, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 
 from dsdb.sql.parse.session.explain_options import ExplainOptions
 from dsdb.sql.plan.explain.stages import StageLines, stage_document, text_lines
 from dsdb.sql.plan.operators import Estimate
+from dsdb.timeline import Blocker, Times
+
+_LOCKS = {"tuple": "a row lock", "transactionid": "the writes", "relation": "a table lock", "advisory": "an advisory lock"}
 
 
 class Counts(msgspec.Struct, kw_only=True):
@@ -51,20 +54,57 @@ class Node(msgspec.Struct, kw_only=True):
     stages: Sequence[StageLines] = ()
 
 
-def text_of(root: Node, options: ExplainOptions, seconds: float | None) -> list[str]:
-    """Return the lines of EXPLAIN.  seconds: of the run, if there was one."""
+class Summary(NamedTuple):
+    """The times of EXPLAIN ANALYZE.  run_s: of the operators; times: of the whole statement."""
+
+    run_s: float
+    times: Times
+
+
+def text_of(root: Node, options: ExplainOptions, summary: Summary | None) -> list[str]:
+    """Return the lines of EXPLAIN."""
     details = dict(root.details)
     ending = [f"Executor: {details.pop('Executor')}"] if "Executor" in details else []
-    ending += [f"Execution Time: {seconds * 1e3:.3f} ms"] if seconds is not None and options.has_summary else []
+    if summary is not None:
+        ending = [*_time_lines(summary.times), *ending, f"Execution Time: {summary.run_s * 1e3:.3f} ms"]
     return [*_lines(msgspec.structs.replace(root, details=details), options), *ending]
 
 
-def json_text(root: Node, stages: Sequence[StageLines], options: ExplainOptions, seconds: float | None) -> str:
+def json_text(root: Node, stages: Sequence[StageLines], options: ExplainOptions, summary: Summary | None) -> str:
     """Return EXPLAIN (FORMAT JSON)."""
     gateway, *others = list(map(stage_document, stages)) or [{"stage": "gateway"}]
-    gateway |= {"lines": text_of(root, options, seconds), "Plan": _document(root, options)}
-    gateway |= {"Execution Time": round(seconds * 1e3, 3)} if seconds is not None and options.has_summary else {}
+    gateway |= {"lines": text_of(root, options, summary), "Plan": _document(root, options)}
+    gateway |= {} if summary is None else _time_document(summary.times) | {"Execution Time": round(summary.run_s * 1e3, 3)}
     return msgspec.json.format(msgspec.json.encode([gateway, *others]), indent=2).decode()
+
+
+def _time_lines(times: Times) -> Iterator[str]:
+    parts = times.parts()
+    shown = " ".join([f"{name}={seconds * 1e3:.3f}" for name, seconds in parts.items()])
+    yield f"Statement Time: {sum(parts.values()) * 1e3:.3f} ms ({shown})"
+    yield f"Round Trips: {times.round_trips}"
+    for blocker, seconds in times.blockers:
+        yield f"Lock Wait: {seconds * 1e3:.3f} ms for {_LOCKS.get(blocker.lock_type, 'a lock')} of {_holder(blocker)}"
+
+
+def _holder(blocker: Blocker) -> str:
+    if blocker.pid is None:
+        return f"a job or an ended session of node {blocker.node_id}"
+    return f"process {blocker.pid}" + (f" (user {blocker.user}): {' '.join(blocker.statement.split())}" if blocker.user else "")
+
+
+def _time_document(times: Times) -> dict[str, Any]:
+    parts = times.parts()
+    waits = [
+        {"Time": round(seconds * 1e3, 3), "Lock Type": each.lock_type, "Node": each.node_id, "Process": each.pid}
+        | {"User": each.user, "Application": each.application, "Statement": each.statement}
+        for each, seconds in times.blockers
+    ]
+    return (
+        {"Statement Time": round(sum(parts.values()) * 1e3, 3)}
+        | {f"{name.replace('_', ' ').title()} Time": round(seconds * 1e3, 3) for name, seconds in parts.items()}
+        | {"Round Trips": times.round_trips, "Lock Waits": waits}
+    )
 
 
 def _lines(node: Node, options: ExplainOptions, margin: str = "", arrow: str = "") -> Iterator[str]:

@@ -17,6 +17,7 @@ from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.context.port_failures import DeadlockDetectedError
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.state.session_state import SessionState
+from dsdb.timeline import Purpose, spending
 
 
 class LockTimer:
@@ -50,7 +51,8 @@ async def ask_for(wanted: Sequence[Lock], session: SessionState, services: Servi
         # ACCESS SHARE is what a read takes anyway, so it keeps the snapshot.  pg_dump relies on that.
         locks.is_newer_than_reads |= any(not lock.is_implicit and lock.mode is not LockMode.ACCESS_SHARE for lock in new)
         try:
-            await keeper.store()
+            with spending(Purpose.COMMIT):
+                await keeper.store()
         except BaseException:
             for lock in new:
                 locks.withdraw(lock)

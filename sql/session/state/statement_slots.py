@@ -17,6 +17,7 @@ from collections import deque
 import trio
 
 from dsdb.sql.errors import SqlError
+from dsdb.timeline import Purpose, spending
 
 LIMIT_MIN = 32
 """The limit never falls below this."""
@@ -69,9 +70,10 @@ class StatementSlots:
         turn = trio.Event()
         self.line.append(turn)
         try:
-            with trio.move_on_after(WAIT_S):
-                await turn.wait()
-                return
+            with spending(Purpose.NODE):
+                with trio.move_on_after(WAIT_S):
+                    await turn.wait()
+                    return
         finally:
             if not turn.is_set():
                 self.line.remove(turn)

@@ -32,6 +32,7 @@ from dsdb.sql.statements.transactions.conflict_errors import error_of_block
 from dsdb.sql.statements.transactions.replay import PAUSE_SECONDS
 from dsdb.sql.statements.transactions.session_transaction import ALONE_ATTEMPTS_MAX, SessionTransactions
 from dsdb.storage.errors import CorruptionError
+from dsdb.timeline import Purpose, spending
 
 
 class ProcedureRun:
@@ -64,7 +65,8 @@ class ProcedureRun:
                 await self._transactions.end(session)
             session.locks.undo_attempt()
             self._calls.restart_transaction()
-            await trio.sleep(PAUSE_SECONDS * attempt)
+            with spending(Purpose.LOCK):
+                await trio.sleep(PAUSE_SECONDS * attempt)
 
     async def _attempt(self, statement: ParsedStatement, parameters: Sequence[Parameter]) -> Result:
         session, services = self._session, self._services

@@ -58,6 +58,7 @@ from dsdb.sql.statements.transactions.block_attempts import BlockAttempts
 from dsdb.sql.statements.transactions.recording import shown_result
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.errors import CorruptionError
+from dsdb.timeline import Purpose, spending
 
 REPLAYS_MAX = 32
 """Replays of one transaction; then the client gets 40001."""
@@ -138,7 +139,8 @@ class Replayer:
         if isinstance(conflict, DeadlineExceededError):
             await services.catalogs.renew()
         else:
-            await trio.sleep(0 if has_locks else PAUSE_SECONDS * journal.replays)
+            with spending(Purpose.LOCK):
+                await trio.sleep(0 if has_locks else PAUSE_SECONDS * journal.replays)
         journal.replays += 1
         return True
 

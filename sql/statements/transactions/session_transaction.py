@@ -68,6 +68,7 @@ from dsdb.sql.statements.transactions.table_fences import fencing_tables
 from dsdb.sql.statements.transactions.temporary_commit import TemporaryCommit
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.timestamp import Timestamp
+from dsdb.timeline import BEGINS, COMMIT, ENDS, TIMELINE, Purpose, spending
 
 ALONE_ATTEMPTS_MAX = 20
 """Transactions of a statement that needs a block of its own; then the client gets 40001."""
@@ -149,7 +150,8 @@ class SessionTransactions:
             session.locks.undo_attempt()
             calls.restart_transaction()
             closed = closed if transaction.draft is None else transaction.draft.fenced(is_alone=False)
-            await trio.sleep(PAUSE_SECONDS * attempt)
+            with spending(Purpose.LOCK):
+                await trio.sleep(PAUSE_SECONDS * attempt)
         raise AssertionError("the last attempt raises or returns")
 
     async def run_together(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter]) -> Result | None:
@@ -407,10 +409,15 @@ class SessionTransactions:
                 own = TemporaryCommit(session, transaction, services) if has_temporary else None
                 if own is not None and (draft := own.prepare()) is not None:
                     committed = partial(self._note_commit, session, transaction, own)
-                    await commit_with_draft(session, transaction, draft, services, committed)
+                    with spending(Purpose.COMMIT):
+                        await commit_with_draft(session, transaction, draft, services, committed)
                     return
                 if transaction.has_written:
-                    ts = await self._commit_writes(session, transaction)
+                    (timeline := TIMELINE.get()).marks.append((timeline.now(), COMMIT, BEGINS))
+                    try:
+                        ts = await self._commit_writes(session, transaction)
+                    finally:
+                        timeline.marks.append((timeline.now(), COMMIT, ENDS))
                     break
                 # A read-only transaction needs no commit: all that it read was there at its read timestamp.
                 if transaction.txn.channel_commands is not None:

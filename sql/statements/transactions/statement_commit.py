@@ -8,6 +8,7 @@ from dsdb.sql.session.context.counts import report_committed
 from dsdb.sql.session.context.execution import Execution, Plan
 from dsdb.sql.session.state.conflicts import shortened
 from dsdb.sql.statements.transactions.notifications import changing_channels, notify_alone
+from dsdb.timeline import BEGINS, COMMIT, ENDS, TIMELINE
 
 
 def commit_statement(execution: Execution, plan: Plan) -> Awaitable[None] | None:
@@ -40,11 +41,14 @@ async def _commit_writes(execution: Execution) -> None:
             await execution.txn.confirm_locks()
         catalog = execution.attempt.leased
         deadline = await locks.deadline_under(catalog, catalog.lease_expiration) if locks.claims else catalog.lease_expiration
+        (timeline := TIMELINE.get()).marks.append((timeline.now(), COMMIT, BEGINS))
         try:
             ts = await execution.txn.commit(deadline=deadline, may_wait=False)
             break
         except WriteBlockedError:
             execution.has_locked = True
+        finally:
+            timeline.marks.append((timeline.now(), COMMIT, ENDS))
         await execution.wait_without_catalog(execution.txn.lock_writes(execution.session.settings.lock_timeout_s))
     session, execution.has_locked = execution.session, False
     execution.services.commits.add(

@@ -14,6 +14,22 @@ const ACTIVITY = `SELECT pid, usename AS user_name, datname AS database_name, ap
 const BUSY = "SELECT * FROM system.sessions WHERE state <> 'idle' AND pid <> pg_backend_pid() ORDER BY state_since";
 const WANTED_ROWS = `SELECT t.pid, l.table_name, l.key FROM system.locks l JOIN system.transactions t ON t.attempt = l.holder WHERE l.waiters > 0`;
 
+const PARTS = { planning_ms: "planning", computing_ms: "computing", node_wait_ms: "waiting for the node", lock_wait_ms: "waiting for locks",
+  remote_wait_ms: "waiting for other nodes", commit_ms: "commit", client_wait_ms: "waiting for the client" };
+const SHOWN_SHARE_MIN = 0.01;
+
+/** Where the time of a statement went, the largest part first.  Idle sessions and older nodes do not say. */
+function division(row) {
+  if (row.computing_ms == null) return "–";
+  const parts = Object.entries(PARTS).map(([column, name]) => [row[column], name]).sort((a, b) => b[0] - a[0]);
+  const whole = parts.reduce((sum, [ms]) => sum + ms, 0);
+  const holder = row.blocker_pid == null ? "a job" : `pid ${row.blocker_pid}${row.blocker_user ? `, ${row.blocker_user}` : ""}`;
+  return [...parts.filter(([ms]) => ms >= SHOWN_SHARE_MIN * whole).map(([ms, name]) => h("div", { class: "line" }, `${milliseconds(ms)} ${name}`)),
+    row.round_trips > 0 && h("div", { class: "soft line" }, many(row.round_trips, "round trip")),
+    row.lock_type != null && h("div", { class: "soft" }, `waited for ${AWAITED[row.lock_type] ?? "a lock"} of ${holder}`),
+    row.blocker_statement != null && h("div", { class: "statement soft", title: row.blocker_statement }, row.blocker_statement)];
+}
+
 const since = (time) => time == null ? "–" : milliseconds(Math.max(0, Date.now() - parsedTime(time)));
 const text = (row) => h("div", { class: "statement", title: row.statement }, row.statement);
 const session = (row) => [`${row.user_name}, ${row.database_name}`,
@@ -58,6 +74,7 @@ function running(found, act, plan) {
   return [...noticeBoxes(found), table(found, [
     ["For", (row) => since(row.state_since), true],
     ["Statement", text],
+    ["Time", division],
     ["State", (row) => pill(row.state, row.state === "active" ? "good" : "warn")],
     ["Session", session],
     ["", (row) => row.state === "active" && row.statement !== HIDDEN && [planButton(row, plan), " ", action("Cancel", `CANCEL STATEMENT ${row.pid}`, act)]],
@@ -100,6 +117,7 @@ async function slowest(plan) {
     ["Mean", (row) => milliseconds(row.mean_ms), true],
     ["Runs", (row) => number(row.runs), true],
     ["Statement", (row) => [text(row), (row.parameters ?? "[]") !== "[]" && h("div", { class: "soft" }, `parameters ${row.parameters}`)]],
+    ["Time of the slowest", division],
     ["Where", (row) => [row.database_name, h("div", { class: "soft line" }, `node ${row.node_id}, ${row.user_name}`), h("div", { class: "soft line" }, ago(row.last_at))]],
     ["", (row) => row.statement !== HIDDEN && planButton(row, plan)],
   ], { empty: "No statement took longer than 0.1 s." })];
