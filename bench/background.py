@@ -6,6 +6,7 @@ statement was due.  Each disturbance (`bench.disturbances`) runs in PostgreSQL, 
 Goals, in each run; the exit code is 1 if one is missed:
 - The p99 during a disturbance, and during the clean-up that follows it, is at most P99_TIMES the quiet one.  No statement fails.
 - Indexes, changes, COPY and pg_dump take at most POSTGRES_TIMES PostgreSQL's time or FREE_S, and at most IDLE_TIMES their idle time.
+- With `--full`, the clients send as fast as they can.  They keep KEPT_RATE of their rate, and the disturbance ends.
 
 Not here: the places that stall a node (`bench.stalls`); a node that joins (`bench.join`).
 """
@@ -30,6 +31,7 @@ from bench.table import keep
 
 P99_TIMES, POSTGRES_TIMES, FREE_S, IDLE_TIMES = 10.0, 5.0, 5.0, 1.5
 ROWS, RATE, CLIENTS = 1_000_000, 100.0, 3
+KEPT_RATE, FULL_CLIENTS = 0.8, 12
 WARM_S, QUIET_S = 1.5, 8.0
 """How long the clients run before a measurement, and for the quiet p99."""
 LOOK_S, CALM_CORES, SETTLE_S_MAX = 0.5, 0.15, 30.0
@@ -121,6 +123,25 @@ def measure_loaded(ours: Server, clients: PacedClients, disturbance: Disturbance
     return Run(p99_ms, worst_ms, tally.latency_ms(0.99, ended), ended - begun, 0.0, 0.0, used_s, [each.what for each in tally.failures])
 
 
+def measure_full(ours: Server, clients: PacedClients, name: str) -> bool:
+    """Run a disturbance beside clients that fill the nodes, and print a line.  Return whether they kept their rate."""
+    with ours.prepared(disturbance := DISTURBANCES[name]):
+        clients.begin()
+        time.sleep(WARM_S + QUIET_S / 2)
+        begun = time.monotonic()
+        disturbance.run(ours.database)
+        ended = time.monotonic()
+        tally = clients.end()
+    alone, beside = (
+        sum(since <= due < until for due, _ in tally.statements()) / (until - since)
+        for since, until in ((begun - QUIET_S / 2, begun), (begun, ended))
+    )
+    is_reached = beside >= KEPT_RATE * alone and not tally.failures
+    missed = "" if is_reached else f"  missed: {tally.failures[0].what if tally.failures else 'rate'}"
+    click.echo(f"{name:14}{alone:6.0f}/s alone,{beside:6.0f}/s ({beside / alone:4.0%}) beside a job of {ended - begun:.1f} s{missed}")
+    return is_reached
+
+
 def report(name: str, runs: Sequence[Run], quiet_ms: float, *, is_kept: bool) -> bool:
     """Print a line for each run, and keep the worst as a figure.  Return whether all goals were reached."""
     disturbance, is_reached = DISTURBANCES[name], True
@@ -144,14 +165,24 @@ def report(name: str, runs: Sequence[Run], quiet_ms: float, *, is_kept: bool) ->
 @click.option("--only", type=click.Choice(list(DISTURBANCES)), multiple=True, help="Only this disturbance; may be repeated.")
 @click.option("--runs", type=click.IntRange(min=1), default=1, show_default=True, help="Runs of each beside the clients.")
 @click.option("--same-table", is_flag=True, help="The clients update the large table, in rows that no disturbance changes.")
+@click.option("--full", is_flag=True, help="The clients fill the nodes.  Measure their rate instead of latencies.")
 @click.option("--no-idle", is_flag=True, help="Leave out the run on the idle cluster.")
 @click.option("--no-postgres", is_flag=True, help="Leave out PostgreSQL.")
 @click.option("--commit", metavar="COMMIT", help="Measure the nodes of another commit.")
 def main(
-    rows: int, rate: float, only: Sequence[str], runs: int, same_table: bool, no_idle: bool, no_postgres: bool, commit: str | None
+    rows: int,
+    rate: float,
+    only: Sequence[str],
+    runs: int,
+    same_table: bool,
+    full: bool,
+    no_idle: bool,
+    no_postgres: bool,
+    commit: str | None,
 ) -> None:
     """Measure small statements beside each disturbance.  A run with the default load and all disturbances keeps its figures."""
     end_servers_on_sigterm()
+    no_postgres |= full
     is_kept = (rows, rate) == (ROWS, RATE) and not (only or same_table or no_idle or no_postgres or commit)
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="dsdb-bench-")))
@@ -167,7 +198,10 @@ def main(
         ours = Server(Database(f"postgresql://root@{cluster.nodes[0].address}/defaultdb", rows, directory), cluster.servers())
         theirs = None if no_postgres else Server(Database(peer.address, rows, directory))
         mix = Mix(table="loaded", rows=rows, key_step=SPARED, value_bytes=12, updated=None if same_table else ("small", SMALL_ROWS))
-        clients = stack.enter_context(PacedClients([node.address for node in cluster.nodes], CLIENTS, mix))
+        clients = stack.enter_context(PacedClients([node.address for node in cluster.nodes], FULL_CLIENTS if full else CLIENTS, mix))
+        if full:
+            reached = [measure_full(ours, clients, name) for name in only or DISTURBANCES for _ in range(runs)]
+            sys.exit(0 if all(reached) else 1)
         quiet_ms, busy_cores = measure_quiet(ours, clients, rate)
         click.echo(f"quiet: p99 {quiet_ms:.1f} ms; the nodes use {busy_cores:.2f} cores")
         click.echo(f"{'':14}  p99, ms  quiet   worst   after   job, s     idle postgres processor")
