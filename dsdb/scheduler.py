@@ -21,10 +21,12 @@ Invariants:
 Not here: finding out that the loop is idle (`dsdb.env.poller`).
 """
 
+import sys
 import threading
 import time
 from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
+from functools import partial
 from typing import Protocol, TypeVar
 
 import msgspec
@@ -45,6 +47,8 @@ SHARE_AWAITED = 0.5
 """The same while a statement waits for a lock, which long work may hold."""
 STEP_MAX_S = 0.2
 """A longer time between two turns calls for no longer rest, because the work has probably waited."""
+GATES_SHORT_WORK = sys.version_info < (3, 12)
+"""Later versions rewrite the bytecode of all threads for each profile hook, which only long work is worth."""
 
 T = TypeVar("T")
 
@@ -72,6 +76,9 @@ class IdleLoop(Protocol):
 
     async def wait_idle(self) -> None:
         """Wait until nothing else is ready.  Waiters continue one at a time, the oldest first."""
+
+    def run_gated(self, compute: Callable[[], T], pause: Callable[[threading.Event, int], bool]) -> T:
+        """Call a function in a worker thread, which calls `pause` whenever the loop has work (`dsdb.env.thread_gate`)."""
 
 
 class _Current(threading.local):
@@ -102,28 +109,23 @@ async def turn(*, is_long: bool = False, is_urgent: bool = False) -> None:
         await scheduler.next_slice(is_long=is_long, is_urgent=is_urgent)
 
 
-async def in_turn(run: Callable[[Callable[[], T]], Awaitable[T]], compute: Callable[[], T]) -> T:
-    """Have `run` call a function in a thread, at the charge of the current work.  Long work first waits for its turn."""
+async def in_turn(run: Callable[[Callable[[], T]], Awaitable[T]], compute: Callable[[], T], *, holds_gil: bool = False) -> T:
+    """Have `run` call a function in a thread, at the charge of the current work.  Long work first waits for its turn.
+
+    holds_gil: the function runs mostly Python code, so it cannot run beside the loop, and has to pause for it.
+    """
     if (work := _WORK.get()) is not None and work.slices >= FREE_SLICES:
         await turn()
-    return await run(charged(compute))
+    return await run(charged(compute, holds_gil=holds_gil))
 
 
-def charged(compute: Callable[[], T]) -> Callable[[], T]:
+def charged(compute: Callable[[], T], *, holds_gil: bool = False) -> Callable[[], T]:
     """Wrap a function that another thread will call, so that its processor time counts as slices of the current work."""
     if (scheduler := CURRENT.scheduler) is None:
         return compute
     work = _WORK.get() or scheduler.open_account()
     work.resumed_at = scheduler.now()
-
-    def compute_and_charge() -> T:
-        began = time.thread_time()
-        try:
-            return compute()
-        finally:
-            work.slices = min(work.slices + (time.thread_time() - began) / SLICE_S, 2 * FREE_SLICES)
-
-    return compute_and_charge
+    return partial(scheduler.compute, work, compute, holds_gil)
 
 
 class Scheduler:
@@ -140,11 +142,13 @@ class Scheduler:
         self.long_s = self.waited_s = 0.0
         """Sums over all long work: of its slices, and of its rests and waits."""
         self._share_min = SHARE_MIN
+        self._is_steady = False
+        self._loop_thread = threading.get_ident()
         self._rests_end = trio.Event()
 
-    def adapt(self, *, is_full: bool, is_awaited: bool) -> None:
-        """Take the state of the cluster: whether statements fill a node, and whether any of them waits for a lock."""
-        was_resting = self.share < 1
+    def adapt(self, *, is_steady: bool = True, is_full: bool = False, is_awaited: bool = False) -> None:
+        """Take the state of the cluster: whether statements arrive steadily, fill a node, and wait for locks."""
+        was_resting, self._is_steady = self.share < 1, is_steady
         self.share = SHARE_MIN if is_full and not is_awaited else 1.0
         self._share_min = SHARE_AWAITED if is_awaited else SHARE_MIN
         if was_resting and self.share == 1:
@@ -197,3 +201,27 @@ class Scheduler:
 
     def _end_slice(self) -> None:
         self.task = None
+
+    def compute(self, work: Work, compute: Callable[[], T], holds_gil: bool) -> T:
+        """Call a function in a worker thread, at the charge of some work."""
+        began = time.thread_time()
+
+        def slices() -> float:
+            return work.slices + (time.thread_time() - began) / SLICE_S
+
+        def pause(opened: threading.Event, threads: int) -> bool:
+            if slices() < FREE_SLICES:
+                return opened.wait(threads * SLICE_S)
+            paused_at = self.now()
+            is_idle = (opened if self.share == 1 else threading.Event()).wait(threads * SLICE_S * (1 / self._share_min - 1))
+            now = self.now()
+            self.waited_s += now - paused_at
+            if self.share < 1:
+                work.resumed_at = now  # it has rested for its time so far
+            return is_idle
+
+        is_gated = holds_gil and self._is_steady and (GATES_SHORT_WORK or work.slices >= FREE_SLICES)
+        try:
+            return self._loop.run_gated(compute, pause) if is_gated and threading.get_ident() != self._loop_thread else compute()
+        finally:
+            work.slices = min(slices(), 2 * FREE_SLICES)

@@ -183,7 +183,7 @@ UNICODE_READERS = ("sql/functions/texts/patterns/", "sql/types/search/trigrams.p
 """Those among them whose classes of characters are Unicode's."""
 
 
-BLOCKING_ROOMS = ("dsdb.testing", "dsdb.cli", "dsdb.driver", "dsdb.env.thread_pauses")
+BLOCKING_ROOMS = ("dsdb.testing", "dsdb.cli", "dsdb.driver")
 """Rooms without an event loop, where waiting may block the thread."""
 
 ROOT_COMMENT = re.compile(r"\broots?\b|raises bare Exception")

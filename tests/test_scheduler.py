@@ -147,7 +147,7 @@ async def test_a_statement_is_short_for_its_first_slices_and_its_tasks_share_its
 
 @scheduled
 async def test_a_task_that_works_a_little_now_and_then_stays_short(loop, nursery):
-    CURRENT.scheduler.adapt(is_full=True, is_awaited=False)
+    CURRENT.scheduler.adapt(is_full=True)
     for _ in range(FREE_SLICES):
         await loop.job(steps=5, is_long=False)
         await trio.sleep(0.25)
@@ -173,11 +173,11 @@ async def test_beside_a_full_node_long_work_rests_for_its_waits_too_and_no_longe
             loop.log.append("remote")
             await trio.sleep(STEP_MAX_S)
 
-    CURRENT.scheduler.adapt(is_full=True, is_awaited=False)
+    CURRENT.scheduler.adapt(is_full=True)
     nursery.start_soon(remote_steps)
     await trio.sleep(4.5 * STEP_MAX_S / SHARE_MIN)
     assert len(loop.log) == 5
-    CURRENT.scheduler.adapt(is_full=False, is_awaited=False)
+    CURRENT.scheduler.adapt()
     await trio.sleep(SLICE_S)
     assert len(loop.log) == 6
 
@@ -193,7 +193,7 @@ async def test_long_work_hurries_while_a_statement_waits_for_a_lock(loop, nurser
 @scheduled
 async def test_long_work_under_a_latch_neither_rests_nor_waits_for_an_idle_loop(loop, nursery):
     await turn(is_long=True)
-    CURRENT.scheduler.adapt(is_full=True, is_awaited=False)
+    CURRENT.scheduler.adapt(is_full=True)
     nursery.start_soon(loop.statements, 1000)
     await loop.job(steps=50, is_urgent=True)
     assert loop.share("job") > 0.45
@@ -205,7 +205,7 @@ async def test_cancellation_ends_a_slice_a_wait_and_a_rest(loop, nursery):
     for is_busy, is_full in ((False, False), (True, False), (True, True)):
         if is_busy:
             nursery.start_soon(loop.statements, 50)
-        CURRENT.scheduler.adapt(is_full=is_full, is_awaited=False)
+        CURRENT.scheduler.adapt(is_full=is_full)
         with trio.move_on_after(0.0235) as scope:
             await loop.job()
         assert loop.now - scope.deadline < 5 * STEP_S
@@ -221,7 +221,7 @@ async def test_time_in_a_thread_makes_work_long(loop, nursery):
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(time, "thread_time", loop.current_time)
-        CURRENT.scheduler.adapt(is_full=True, is_awaited=False)
+        CURRENT.scheduler.adapt(is_full=True)
         begin_work()
         await in_turn(run, lambda: loop.step("thread", 0.1))
         assert loop.slept_s == 0

@@ -39,6 +39,7 @@ import trio
 from trio.lowlevel import current_task, reschedule
 
 from dsdb.env.pending import WAKING, Pending, wait_message
+from dsdb.env.thread_gate import ThreadGate
 from dsdb.scheduler import CURRENT, Scheduler
 
 # The flags of epoll, which `select` has on Linux only.
@@ -186,6 +187,8 @@ class Poller:
         """The sockets of sessions that wait for such a turn, the oldest first, with their events."""
         self._idlers: dict[Pending[None], None] = {}
         """The waiters of `wait_idle`, the oldest first."""
+        self._gate = ThreadGate()
+        self.run_gated = self._gate.run
         self.idle_due_at = 0.0
         """From this time on, the oldest of them continues even if the loop is busy; set by the scheduler."""
 
@@ -228,7 +231,7 @@ class Poller:
 
     def _run_turns(self, timeout: float, events_max: int) -> list[tuple[int, int]]:
         watches, tasks, postponed, deadlines = self.watches, self._tasks, self._postponed, self._deadlines
-        timers, soon, woken, idlers = self._timers, self._soon, self.direct.woken, self._idlers
+        timers, soon, woken, idlers, gate = self._timers, self._soon, self.direct.woken, self._idlers, self._gate
         others: list[tuple[int, int]] = []
         time = self._now()
         until = time + timeout
@@ -238,7 +241,11 @@ class Poller:
                 until = min(until, deadlines.next_deadline())
             timeout = min(until, timers[0][0]) - time
             is_clear = not (timeout <= 0 or soon or woken or tasks or postponed)
-            for file, flags in (events := self._epoll.poll(timeout if is_clear and not idlers else 0, events_max)):
+            events = self._epoll.poll(timeout if is_clear and not (idlers or gate.is_closed) else 0, events_max)
+            is_idle = is_clear and not events
+            if gate.computing or gate.is_closed:
+                (gate.open if is_idle else gate.close)()
+            for file, flags in events:
                 if file not in watches:
                     others.append((file, flags))
                 elif self.answers_nodes_first and (watch := watches[file]).is_read_by_task():
@@ -249,7 +256,7 @@ class Poller:
                 self._finish_turn()
             if postponed:
                 self._continue_sessions()
-            if idlers and ((is_clear and not events) or time >= self.idle_due_at):
+            if idlers and (is_idle or time >= self.idle_due_at):
                 next(iter(idlers)).settle(None)
                 self._finish_turn()
             if (time := self._now()) >= timers[0][0]:

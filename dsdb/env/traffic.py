@@ -73,7 +73,8 @@ class Traffic:
         self._is_idle = not any(report.is_active for report in reports)
         self.is_steady = any(report.samples for report in reports)
         if self.scheduler is not None:
-            self.scheduler.adapt(is_full=any(report.slow for report in reports), is_awaited=any(report.awaited for report in reports))
+            is_full, is_awaited = any(report.slow for report in reports), any(report.awaited for report in reports)
+            self.scheduler.adapt(is_steady=self.is_steady, is_full=is_full, is_awaited=is_awaited)
 
     async def limit(self, began: float, share_max: float) -> float:
         """End a step of work that takes at most a share of the time, unless the cluster is idle.  Return when the next step begins."""

@@ -10,14 +10,13 @@ Invariants:
 - Evaluating values has threads of its own, so parsing and planning never wait for it.
 """
 
-import math
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence, Sized
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import partial
 from itertools import chain, compress
 from operator import length_hint
-from typing import Any, ParamSpec, TypeVar, cast
+from typing import Any, ParamSpec, TypeVar
 
 import trio
 
@@ -35,17 +34,13 @@ NESTED_BYTES_MAX = 4 << 20
 """All values within the arrays and rows of a light statement."""
 SYNCHRONOUS_CHARS_MAX = 1_024
 """Longer texts are parsed, planned and printed in a worker thread.  At worst a character takes some 40 µs."""
-THREADS = 2
-"""Threads of one event loop for each kind of work, not counting those whose work has turned out to be long."""
-LONG_WORK_S = 0.05
-"""Work that has run so long lets other work begin beside it."""
 THREADS_MAX = 6
-"""Threads for each kind of work.  Each one slows the event loop, with which it shares the GIL."""
+"""Threads of one event loop for each kind of work.  They share the GIL, so more would only begin earlier, not end earlier."""
 
 _NESTED = frozenset({tuple, list, ShapedArray})
 _is_heavy: ContextVar[bool] = ContextVar("is_heavy", default=False)
 _is_threadless: ContextVar[bool] = ContextVar("is_threadless", default=False)
-_threads: "trio.lowlevel.RunVar[dict[str, _Threads]]" = trio.lowlevel.RunVar("threads for heavy statements")
+_threads: "trio.lowlevel.RunVar[dict[str, trio.CapacityLimiter]]" = trio.lowlevel.RunVar("threads for heavy statements")
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -122,39 +117,10 @@ async def _run(kind: str, function: Callable[[], T]) -> T:
     try:
         threads = _threads.get()
     except LookupError:
-        _threads.set(threads := {"texts": _Threads(), "values": _Threads()})
-    work, limiter = StoppableWork(), cast(trio.CapacityLimiter, threads[kind])
+        _threads.set(threads := {each: trio.CapacityLimiter(THREADS_MAX) for each in ("texts", "values")})
+    work, run = StoppableWork(), partial(trio.to_thread.run_sync, limiter=threads[kind], abandon_on_cancel=True)
     try:
-        return await in_turn(partial(trio.to_thread.run_sync, limiter=limiter, abandon_on_cancel=True), partial(work.run, function))
+        return await in_turn(run, partial(work.run, function), holds_gil=True)
     except trio.Cancelled:
         work.stop()
         raise
-
-
-class _Threads:
-    """Limits the threads for one kind of work, in place of a `trio.CapacityLimiter`."""
-
-    def __init__(self) -> None:
-        self._starts: dict[object, float] = {}
-        """When each running work began, the oldest first."""
-        self._queue = trio.StrictFIFOLock()
-        self._wait = trio.CancelScope()
-        """Of the first in the queue."""
-
-    async def acquire_on_behalf_of(self, borrower: object) -> None:
-        """Wait until another thread may begin."""
-        if self._queue.locked() or len(self._starts) >= THREADS:
-            async with self._queue:
-                while (free_at := self._free_at()) > trio.current_time():
-                    with trio.CancelScope(deadline=free_at) as self._wait:
-                        await trio.sleep_forever()
-        self._starts[borrower] = trio.current_time()
-
-    def release_on_behalf_of(self, borrower: object) -> None:
-        """Note that a thread has ended its work."""
-        del self._starts[borrower]
-        self._wait.cancel()
-
-    def _free_at(self) -> float:
-        starts = list(self._starts.values())
-        return -math.inf if len(starts) < THREADS else math.inf if len(starts) >= THREADS_MAX else starts[-THREADS] + LONG_WORK_S

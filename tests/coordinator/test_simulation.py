@@ -8,7 +8,7 @@ import pytest
 
 from dsdb.coordinator.plan import plan
 from dsdb.coordinator.view import ClusterView, NodeState, RangeView, StoreState
-from dsdb.env.thread_pauses import profile_hook
+from dsdb.env.thread_gate import profile_hook
 from dsdb.kv.ids import StoreId
 from tests.coordinator.simulation import World
 

@@ -374,7 +374,7 @@ class Folding:
         batch, snapshot, began = context.engine.new_batch(), context.engine.snapshot(), context.clock.now()
         blocks = SnapshotBlocks(snapshot, ColumnCache(CACHE_BYTES))
         try:
-            done = await in_turn(self.worker.run, lambda: work(blocks, batch, resolved, threshold))
+            done = await in_turn(self.worker.run, lambda: work(blocks, batch, resolved, threshold), holds_gil=True)
         finally:
             snapshot.release()
         if len(batch) and not self._has_room(batch.size_bytes, done.grown_bytes):

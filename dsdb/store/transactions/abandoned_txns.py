@@ -113,7 +113,7 @@ class AbandonedTxns:
                 break
             settled += 1
             if self._context.traffic.is_steady:
-                break  # a paced clean-up may be at work, and the next pass goes on
+                break  # a slow clean-up may be at work, and the next pass goes on
         return settled
 
 

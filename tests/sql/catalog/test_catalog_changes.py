@@ -9,7 +9,7 @@ import pytest
 import trio
 from msgspec.structs import replace
 
-from dsdb.env.thread_pauses import profile_hook
+from dsdb.env.thread_gate import profile_hook
 from dsdb.sql.catalog import catalog_rows
 from dsdb.sql.catalog.catalog import Catalog, Fence, schema_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor

@@ -1,0 +1,104 @@
+"""Makes threads that run Python code give up the interpreter's lock while the event loop has work.
+
+    loop     idle ──────────── close() ── a statement, with its system calls ── open() ── idle ──
+    thread   computes ───────────────── hook: waits ─────────────────────────────────── computes ──
+
+The loop releases the lock at each system call, some fifteen times for a small write.  A thread that computes takes it each time, and keeps
+it for half a millisecond.  So the thread has to wait, which it does in a profile hook: any code reaches that at its next call.  A hook
+makes Python code two or three times slower, so it is suspended until the loop closes the gate.
+
+Invariants:
+- A pause has a time limit, so the loop can get a lock that the thread holds.
+- The loop touches the state of a thread only while that is within `run`.  Afterwards the thread can be traced as before.
+"""
+
+import contextlib
+import ctypes
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterator
+from typing import TypeVar
+
+from dsdb.scheduler import SLICE_S
+
+T = TypeVar("T")
+
+_thread_state = ctypes.PYFUNCTYPE(ctypes.c_void_p)(("PyThreadState_Get", ctypes.pythonapi))
+_suspend_hooks = ctypes.PYFUNCTYPE(None, ctypes.c_void_p)(("PyThreadState_EnterTracing", ctypes.pythonapi))
+_resume_hooks = ctypes.PYFUNCTYPE(None, ctypes.c_void_p)(("PyThreadState_LeaveTracing", ctypes.pythonapi))
+
+
+class ThreadGate:
+    """One for each event loop that has a poller."""
+
+    def __init__(self) -> None:
+        self.is_closed = False
+        self._opened = threading.Event()
+        self.computing: dict[int, float] = {}
+        """The threads whose hooks are suspended, by the address of their state, with the time until which they may go on in any case."""
+        self._threads = 0
+        """Those within `run`."""
+        self._lock = threading.Lock()
+
+    def close(self) -> None:
+        """Have the threads pause at their next call.  Call it whenever the loop has work."""
+        if not self.is_closed:
+            self.is_closed = True
+            self._opened.clear()
+        with self._lock:
+            now = time.perf_counter()
+            for state in [state for state, until in self.computing.items() if until <= now]:
+                del self.computing[state]
+                _resume_hooks(state)
+
+    def open(self) -> None:
+        """Let the threads go on."""
+        if self.is_closed:
+            self.is_closed = False
+            self._opened.set()
+
+    def run(self, compute: Callable[[], T], pause: Callable[[threading.Event, int], bool]) -> T:
+        """Call a function in this thread, which is not the loop's.
+
+        pause: gets the event of the opening and the number of threads, and waits.  Returns False if the thread has earned a slice instead.
+        """
+        state, has_begun = _thread_state(), False
+
+        def hook(_frame: object, event: str, _argument: object) -> None:
+            nonlocal has_begun
+            # The trace function of `profile_hook` must see the instruction after a call.
+            if event != "call":
+                slice_s = 0.0 if has_begun and pause(self._opened, self._threads) else SLICE_S
+                with self._lock:
+                    _suspend_hooks(state)
+                    has_begun, self.computing[state] = True, time.perf_counter() + slice_s
+
+        with self._lock:
+            self._threads += 1
+        try:
+            with profile_hook(hook):
+                return compute()
+        finally:
+            with self._lock:
+                self._threads -= 1
+                if self.computing.pop(state, None) is not None:
+                    _resume_hooks(state)
+
+
+@contextlib.contextmanager
+def profile_hook(hook: Callable[[object, str, object], object]) -> Iterator[None]:
+    """Call a hook at each call and return in this thread, as `sys.setprofile` does, but safely on all versions of Python."""
+    # Before Python 3.11.3, a generator that resumes under a profile hook shows freed objects to the garbage collector, which then
+    # crashes the process (CPython's issue 101975).  Any trace function prevents that.
+    needs_trace = sys.version_info < (3, 11, 3) and sys.gettrace() is None
+    if needs_trace:
+        sys.settrace(lambda *_: None)
+    before = sys.getprofile()
+    sys.setprofile(hook)
+    try:
+        yield
+    finally:
+        sys.setprofile(before)
+        if needs_trace:
+            sys.settrace(None)
