@@ -77,13 +77,13 @@ def fill(rows: int) -> Iterator[str]:
 
 
 def new_join(tables: int = JOINED_TABLES) -> str:
-    """Return a join that follows one row through the small tables, in a random order."""
+    """Return a join that follows some rows through the small tables, in a random order."""
     number = next(_numbers)
     chance = random.Random(number)
     order = chance.sample(range(JOINED_TABLES), tables)
     columns = ", ".join(f"t{at}.{chance.choice(('name', 'amount'))} AS c{at}_{number}" for at in range(tables))
     joins = "".join(f" JOIN j{order[at]} t{at} ON t{at}.id = t{at - 1}.next" for at in range(1, tables))
-    return f"SELECT {columns} FROM j{order[0]} t0{joins} WHERE t0.id = {chance.randrange(JOINED_ROWS)}"
+    return f"SELECT {columns} FROM j{order[0]} t0{joins} WHERE t0.amount = {chance.randrange(10)}"
 
 
 @functools.cache
