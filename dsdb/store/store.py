@@ -145,7 +145,8 @@ class Store(LoopEvents):
         self.recovering = QuorumRecovery(identity.node_id, self._context, self._replicas, self._loop)
         self._repairing = ReplicaRepair(self._context, self._replicas, self._loop, self.changes, self._sender)
         self.consistency = ConsistencyChecker(self._context, self._replicas, self._leaseholders, self._loop, self._repairing)
-        self.folding = Folding(self._context, self._replicas, self._loop, disk if worker is None else worker)
+        self._worker = disk if worker is None else worker
+        self.folding = Folding(self._context, self._replicas, self._loop, self._worker)
         self._reclaim = DiskReclaim(self._context, self._replicas, self._loop)
         self.old_versions = OldVersions(self._context, self._leaseholders)
         self.loads = LoadMonitor(self._context, self._replicas)
@@ -231,6 +232,8 @@ class Store(LoopEvents):
                 tasks.start_soon(nursery, "load of ranges", self.loads.run)
                 tasks.start_soon(nursery, "folding", self.folding.run)
                 tasks.start_soon(nursery, "merging", lambda: self._context.merges_ahead.run(self.folding.worker, self._loop.mark))
+                # A new range waits for its cut, so this does not share the thread of folding, whose compactions take seconds.
+                tasks.start_soon(nursery, "cuts of blocks", lambda: self._context.cuts_ahead.run(self._worker, self._loop.mark))
                 tasks.start_soon(nursery, "disk space", self._reclaim.run)
                 tasks.start_soon(nursery, "replica checks", self.consistency.run)
                 tasks.start_soon(nursery, "replica repairs", self._repairing.run)

@@ -1,4 +1,4 @@
-"""Commands with so much work that the Raft loop applies them over several turns: large commits, and resolutions of block intents.
+"""Commands with so much work that the Raft loop applies them over several turns: large commits, resolutions of block intents, and splits.
 
 Each part goes into a batch of its own, ahead of the command.  Applying a part again writes the same.
 """
@@ -33,6 +33,8 @@ def apply_part(replica: Replica, batch: WriteBatch, entry: Entry, command: Comma
     if replica.damage is not None and isinstance(command, (SplitCommand, MergeStepCommand, MergeCommand)):
         # The other range would get the damaged data without its mark, and serve it.
         raise CorruptionError(replica.damage)
+    if type(command) is SplitCommand and command.generation == machine.descriptor.generation:
+        return replica.context.cuts_ahead.put(machine, batch, command.right.start_key)
     if type(command) is LayChangesCommand:
         replica.context.disk_health.unmerged.add(machine.provisional)
     if type(command) is not ResolveCommand:

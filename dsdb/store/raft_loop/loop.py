@@ -452,8 +452,10 @@ class RaftLoop:
                 if raft.log.applying < raft.log.commit:
                     self._dirty.add(range_id)
         queue = self._to_apply.get(range_id)
-        if queue and not replica.is_installing and range_id not in self._context.merges_ahead.waiting:
-            self._apply(replica, queue)
+        if queue and not replica.is_installing:
+            context = self._context
+            if range_id not in context.merges_ahead.waiting and range_id not in context.cuts_ahead.waiting:
+                self._apply(replica, queue)
 
     def _change_state(self, replica: Replica, ready: Ready) -> None:
         """Perform the effects that plain replication does not have."""

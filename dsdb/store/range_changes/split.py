@@ -9,7 +9,7 @@ a new low water, which covers all reads that the left side served and all its an
 Invariants:
 - Between evaluating and applying a split, no read or write of the range is evaluated, nor any request about a transaction record.
 - The right side is created only on stores from which its replica was not removed already.  Elsewhere its keys are deleted.
-- No block has keys of both sides.  The batch of the split cuts a block that does, in at most about 30 ms of the loop's time.
+- No block has keys of both sides.  A block that does is cut before the split is applied (`cuts_ahead`), or in its batch.
 - The system range is never split.  Other ranges are split only between rows, because all versions of a row must stay in one range.
 """
 
@@ -21,6 +21,7 @@ from dsdb.kv.requests import Reply, SplitRequest
 from dsdb.raft.messages import HardState, Vote
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
+from dsdb.storage.columnar.folding.maintenance import block_across
 from dsdb.storage.columnar.scans import measure
 from dsdb.storage.engine.port import WriteBatch
 from dsdb.storage.keys import Span
@@ -69,6 +70,7 @@ class RangeSplitter:
         if replica.low_water_term != replica.lease_term:
             await replica.wait_low_water()
         self._check(replica, request)
+        await self._prepare_cut(replica, request.key)
         counted = await self._count_left(replica, request.key)
         latch = replica.latches.acquire((), (replica.descriptor.span, RECORD_LATCHES))
         await replica.wait_latch(latch)
@@ -106,6 +108,15 @@ class RangeSplitter:
         if replica.is_changing or replica.raft.membership.is_joint:
             raise KvError(InvalidRequest(f"the replicas of range {replica.range_id} are being changed"))
 
+    async def _prepare_cut(self, replica: Replica, key: bytes) -> None:
+        """Compute the cut of the block at a key, while the range still serves.  Raises CorruptionError."""
+        engine = self._context.engine
+        if block_across(Blocks(engine), key) is not None:
+            await self._context.cuts_ahead.begin(replica.machine, key).ended.wait()
+        # Find damage now.  A replica that finds it while it applies the split cannot go on.
+        if (entry := block_across(blocks := Blocks(engine), key)) is not None:
+            blocks.check_chunks(entry)
+
     async def _count_left(self, replica: Replica, key: bytes) -> float:
         """Return the fraction of the range's bytes to the left of a key; one half if counting takes too long."""
         clock = self._context.clock
@@ -113,10 +124,6 @@ class RangeSplitter:
         size_bytes = replica.machine.applied.size_bytes
         left = Span(replica.descriptor.start_key, key)
         with self._context.snapshot() as snapshot:
-            # Find damage in the block to be cut now.  A replica that finds it while it applies the split cannot go on.
-            blocks = self._context.blocks_of(snapshot)
-            if (entry := blocks.entry_at(key)) is not None and entry.first_key < key:
-                blocks.check_chunks(entry)
             counted = await count_bytes(snapshot, left, is_over=lambda: clock.now() > until)
         laid = sum([block.size_bytes for block in replica.machine.provisional.overlapping(left)])
         return 0.5 if counted is None or not size_bytes else min((counted + laid) / size_bytes, 1.0)

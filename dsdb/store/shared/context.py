@@ -29,6 +29,7 @@ from dsdb.store.concurrency.wait_graph import WaitGraph
 from dsdb.store.concurrency.waiter import Deadlines, LogWaits
 from dsdb.store.identity import ClusterFormat
 from dsdb.store.shared.closed_timestamps import ClosedTimestampReceiver, LateCommits
+from dsdb.store.shared.cuts_ahead import CutsAhead
 from dsdb.store.shared.disk_health import DiskHealth
 from dsdb.store.shared.liveness import Liveness
 from dsdb.store.shared.merges_ahead import MergesAhead
@@ -105,6 +106,7 @@ class StoreContext:
         self.disk_health = DiskHealth(clock, engine)
         """Whether this store's disk, and those of other stores, accept writes."""
         self.merges_ahead = MergesAhead(engine, config, self.traffic, self.disk_health.has_room)
+        self.cuts_ahead = CutsAhead(engine)
         self.stopping_peers: set[StoreId] = set()
         """Other stores whose nodes are about to end, by their last frames."""
         self.to_report: set[RangeId] = set()

@@ -135,10 +135,15 @@ def collect_delta_garbage(
     return removed, removed_bytes, resume
 
 
+def block_across(blocks: Blocks, bound: bytes) -> BlockEntry | None:
+    """Return the block that has keys on both sides of a bound, if there is one."""
+    entry = blocks.entry_at(bound)
+    return entry if entry is not None and entry.first_key < bound else None
+
+
 def cut(blocks: Blocks, batch: WriteBatch, bound: bytes) -> bool:
     """Cut the block that has keys on both sides of a bound.  Returns whether there was one."""
-    entry = blocks.entry_at(bound)
-    if entry is None or entry.first_key >= bound:
+    if (entry := block_across(blocks, bound)) is None:
         return False
     left, right = cut_content(read_content(blocks.checked(), entry), bound)
     remove_block(batch, entry)
