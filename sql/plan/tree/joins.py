@@ -58,10 +58,12 @@ _ONE_ROW = Values(columns=(), estimate=Estimate(1.0, 0.0, is_single=True), rows=
 
 
 class _Condition(NamedTuple):
-    """A conjunct, and the columns of the items that it names."""
+    """A conjunct, and the columns of the items that it names.  sides: caches `_sides` by the number of an item."""
 
     node: Scalar
     names: frozenset[str]
+    has_effects: bool
+    sides: dict[int, tuple[Scalar, Scalar] | None]
 
 
 class _Item(NamedTuple):
@@ -76,6 +78,9 @@ class _Item(NamedTuple):
     kind: JoinKind
     on: tuple[_Condition, ...]
     may_repeat: bool
+    has_effects: bool
+    follows: frozenset[str]
+    """The columns of other items that it or its ON names."""
 
 
 class _Joined(NamedTuple):
@@ -165,7 +170,7 @@ class _JoinSearch:
         self._order: Order = ()
 
     def _condition(self, node: Scalar) -> _Condition:
-        return _Condition(node, self._names & column_names([node]))
+        return _Condition(node, self._names & column_names([node]), self._scope.has_effects(node), {})
 
     def _item(self, node: Item, names: frozenset[str], kind: JoinKind, on: Sequence[Scalar]) -> _Item:
         if kind is JoinKind.LEFT and any(rejects_nulls(condition.node, names) for condition in self._conditions):
@@ -175,7 +180,9 @@ class _JoinSearch:
         on = () if kind is JoinKind.INNER else on
         needs = (self._names - names) & column_names([node])
         may_repeat = kind is not JoinKind.FULL and not self._scope.has_volatile(node)
-        return _Item(node, names, needs, kind, tuple(map(self._condition, on)), may_repeat)
+        conditions = tuple(map(self._condition, on))
+        follows = needs.union(*[condition.names for condition in conditions]) - names
+        return _Item(node, names, needs, kind, conditions, may_repeat, self._scope.has_effects(node), follows)
 
     def best(self, request: Request) -> Operator:
         """Return the cheapest plan that the search finds.  Raises EngineOnlyError, NoOrderError."""
@@ -268,11 +275,8 @@ class _JoinSearch:
     def _ready(self, joined: _Joined) -> list[int]:
         """Return the items that can be joined next."""
 
-        def is_ready(item: _Item) -> bool:
-            needed = item.needs.union(*(condition.names for condition in item.on)) - item.names
-            return needed <= joined.names and (item.kind is JoinKind.INNER or joined.plan is not None)
-
-        return [at for at in joined.items if is_ready(self._items[at])]
+        items = [(at, self._items[at]) for at in joined.items]
+        return [at for at, item in items if item.follows <= joined.names and (item.kind is JoinKind.INNER or joined.plan is not None)]
 
     def _added(self, joined: _Joined, at: int, ordered: Request = WHOLE) -> _Joined:
         """Join an item by the cheapest method, and test the conditions that it completes.  ordered: the order that the item must give."""
@@ -312,16 +316,16 @@ class _JoinSearch:
     def _nested_loop(self, outer: Operator, at: int, on: Sequence[_Condition], ordered: Request) -> Operator:
         item = self._items[at]
         scope, arguments = self._scope.with_arguments(item.needs.union(*(condition.names for condition in on)) - item.names)
-        has_effects = scope.has_effects(item.node) or any(map(scope.has_effects, _nodes(on)))
+        has_effects = item.has_effects or any(condition.has_effects for condition in on)
         return nested_loop(outer, self._plan(at, on, ordered, scope), arguments, item.kind, has_effects=has_effects)
 
     def _hash_and_merge_joins(self, outer: Operator, at: int, on: Sequence[_Condition], rows: float | None) -> list[Operator]:
         """rows: those of the nested loop, if there is one.  Its estimate has seen the join's conditions at the item's tables."""
         item, scope = self._items[at], self._scope
         own = [each for each in on if each.names <= item.names and item.kind is not JoinKind.FULL]
-        others = [each.node for each in on if not any(each is other for other in own)]
-        sides = [self._sides(each, item) for each in others]
-        pairs, rest = list(filter(None, sides)), [each for each, pair in zip(others, sides) if pair is None]
+        others = [each for each in on if not any(each is other for other in own)]
+        sides = [each.sides[at] if at in each.sides else each.sides.setdefault(at, self._sides(each.node, item)) for each in others]
+        pairs, rest = list(filter(None, sides)), [each.node for each, pair in zip(others, sides) if pair is None]
 
         def joined(inner: Operator, pairs: Sequence[tuple[Scalar, Scalar]]) -> HashJoin:
             columns, ours, theirs = outer.columns + inner.columns, outer.estimate, inner.estimate
@@ -335,9 +339,7 @@ class _JoinSearch:
                 estimate=estimate if rows is None else estimate._replace(rows=rows),
                 source=outer,
                 inner=inner,
-                keys=tuple(
-                    [(plan_scalar(ours, outer.columns, scope), plan_scalar(theirs, inner.columns, scope)) for ours, theirs in pairs]
-                ),
+                keys=tuple([(self._key(ours, outer), self._key(theirs, inner)) for ours, theirs in pairs]),
                 conditions=conditions,
                 kind=item.kind,
             )
@@ -354,6 +356,10 @@ class _JoinSearch:
                 fields: dict[str, Any] = msgspec.structs.asdict(join) | {"estimate": estimate}
                 plans.append(MergeJoin(**fields, arguments=arguments, is_descending=self._order[0].is_descending))
         return plans
+
+    def _key(self, side: Scalar, source: Operator) -> Scalar:
+        """Plan a key of a join.  Nearly all are columns of their source, which need no planning."""
+        return side if isinstance(side, ColumnRef) and side.name in source.columns else plan_scalar(side, source.columns, self._scope)
 
     def _from_first_key(self, at: int, own: Sequence[_Condition], keys: tuple[Scalar, Scalar]) -> tuple[Operator, Arguments]:
         """Plan an item in the order of the search, from the value of an outer key on.  Raises NoOrderError."""
