@@ -76,6 +76,8 @@ mark_statement: Callable[[bool], object] = _is_heavy.set
 """Sets whether the statement that the current task runs is heavy."""
 is_statement_heavy: Callable[[], bool] = _is_heavy.get
 """Tells that."""
+is_threadless: Callable[[], bool] = _is_threadless.get
+"""Tells whether the current code runs within `without_threads`."""
 
 
 def mark_if_long(text: str) -> None:

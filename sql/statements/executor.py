@@ -301,7 +301,7 @@ class StatementExecutor:
         catalog = None if transaction is None else transaction.shown_catalog
         if transaction is not None and catalog is not None:
             try:
-                return self._planner.describe(session, statement, types, catalog)
+                return await self._planner.describe(session, statement, types, catalog)
             except InsufficientPrivilegeError:
                 # The transaction's next statement will have the present rights.
                 if transaction.draft is not None:
@@ -309,7 +309,7 @@ class StatementExecutor:
         catalogs = self._services.catalogs
         held = catalogs.acquire_nowait() or await catalogs.acquire()
         try:
-            return self._planner.describe(session, statement, types, session.temporary.shown_in(held))
+            return await self._planner.describe(session, statement, types, session.temporary.shown_in(held))
         except SqlError as error:
             # The catalogue of an idle node may be old, so an error such as a missing table counts only under the lease.
             if error.sqlstate[:2] not in CATALOG_ERROR_CLASSES or not await catalogs.has_expired(held):

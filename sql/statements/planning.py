@@ -7,10 +7,10 @@ Invariants:
 Not here: the sizes of the caches' entries (`plan_cache`); texts that differ only in their literals (`dsdb.sql.bind.statements`).
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from copy import copy
 from functools import partial
-from typing import assert_never
+from typing import TypeVar, assert_never
 
 import msgspec
 
@@ -63,6 +63,7 @@ from dsdb.sql.parse.transfer.backups import BackupCommand, ScheduleStatement
 from dsdb.sql.parse.transfer.changefeeds import FeedStatement
 from dsdb.sql.parse.transfer.loads import CopyStatement, ImportStatement
 from dsdb.sql.parse.transfer.subscriptions import ReplicationStep, SubscriptionStatement
+from dsdb.sql.resources.planning_work import plan_once, planning_turn
 from dsdb.sql.resources.sized_cache import SizedCache
 from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX, VALUES_MAX, run_in_thread
 from dsdb.sql.session.commands.notifications import ChannelPlan
@@ -107,6 +108,8 @@ SCALE_BYTES, SCALE_MAX = 512 << 20, 16
 COLUMN_BYTES = 1_000
 """Estimated memory of a plan for each column of its tables."""
 
+M = TypeVar("M")
+T = TypeVar("T")
 
 _SMALL_KINDS = (Kind.BOOL, Kind.INT, Kind.FLOAT, Kind.DECIMAL, Kind.DATE, Kind.TIME, Kind.TIMESTAMP, Kind.INTERVAL, Kind.UUID)
 """Values of these kinds never make a statement heavy."""
@@ -142,17 +145,21 @@ class StatementPlanner:
         return self._texts.get(text) or await self._parse(text)
 
     async def _parse(self, text: str) -> tuple[ParsedStatement, ...]:
+        await planning_turn()
         with spending(Purpose.PLANNING):
             return self._texts.keep(text, parse_text(text) if len(text) <= SYNCHRONOUS_CHARS_MAX else await run_in_thread(parse_text, text))
 
     async def plan_in_thread(
         self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog
     ) -> CachedPlan:
-        """Plan a statement that has no `known_plan`, a long text in a worker thread.  Raises SqlErrors about the statement."""
-        parsed = statement.text if statement.literals is None else statement.literals.source
-        context, plan = _context_of(session, statement, parameters, catalog), partial(_keyed_plan, session, statement, parameters, catalog)
-        with spending(Purpose.PLANNING):
-            return self._store_plan(statement, context, *(plan() if len(parsed) <= SYNCHRONOUS_CHARS_MAX else await run_in_thread(plan)))
+        """Plan a statement that has no `known_plan`, a large one in a worker thread.  Raises SqlErrors about the statement."""
+        given, context = (session, statement, parameters, catalog), _context_of(session, statement, parameters, catalog)
+        return await _bind_once(
+            statement,
+            partial(self.known_plan, *given),
+            partial(_keyed_plan, *given),
+            lambda made: self._store_plan(statement, context, *made),
+        )
 
     def plan(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog) -> CachedPlan:
         """Return the plan of a statement for a version of the catalogue.  Raises SqlErrors about the statement."""
@@ -162,7 +169,9 @@ class StatementPlanner:
         with spending(Purpose.PLANNING):
             return self._store_plan(statement, context, *_keyed_plan(session, statement, parameters, catalog))
 
-    def describe(self, session: SessionState, statement: ParsedStatement, types: Sequence[SqlType], catalog: Catalog) -> PreparedStatement:
+    async def describe(
+        self, session: SessionState, statement: ParsedStatement, types: Sequence[SqlType], catalog: Catalog
+    ) -> PreparedStatement:
         """Return the types of a statement's parameters, and the columns of its result.  Raises SqlErrors about the statement.
 
         types: of the first parameters, UNKNOWN for those that the context decides.
@@ -175,16 +184,21 @@ class StatementPlanner:
         size = TREE_BYTES_PER_CHAR * len(statement.text)
         if statement.literals is not None:
             # Texts that share a plan share its description.
-            shared = self.plan(session, statement, [Parameter(type_, None) for type_ in declared], catalog)
+            given = (session, statement, [Parameter(type_, None) for type_ in declared], catalog)
+            shared = self.known_plan(*given) or await self.plan_in_thread(*given)
             key, size = shared.plan, shared.size
-        found, recording = self._descriptions.get(key) or (None, None)
-        if found is None or recording is None or not (recording.version == catalog.version or recording.is_unchanged_in(catalog)):
-            recording = RecordingCatalog(catalog)
-            with in_formats(formats_of(session.settings)):
-                found = describe_statement(exact(statement), session, StatementBinder(recording, session, compile_call, declared, count))
+
+        def known() -> PreparedStatement | None:
+            found, recording = self._descriptions.get(key) or (None, None)
+            return found if recording is not None and (recording.version == catalog.version or recording.is_unchanged_in(catalog)) else None
+
+        def keep(made: _Description) -> PreparedStatement:
             if statement.row_tree is not None and is_cached(statement) and catalog.version >= 0:
-                recording.release_others()
-                self._descriptions.keep(key, (found, recording), size)
+                made[1].release_others()
+                self._descriptions.keep(key, made, size)
+            return made[0]
+
+        found = known() or await _bind_once(statement, known, partial(_describe, session, statement, declared, catalog), keep)
         # A session tells its prepared statements apart by identity.
         return msgspec.structs.replace(found, statement=statement)
 
@@ -218,6 +232,20 @@ class StatementPlanner:
             # Other sessions cannot use plans for the draft of an open transaction (version < 0).
             (self._plans if made.version >= 0 else self._draft_plans).keep((name, context), made, made.size)
         return made
+
+
+async def _bind_once(statement: ParsedStatement, known: Callable[[], T | None], make: Callable[[], M], keep: Callable[[M], T]) -> T:
+    """Call `plan_once` for work that binds a statement.  The texts of a fingerprint share their tree."""
+    parsed = statement.text if statement.literals is None else statement.literals.source
+    with spending(Purpose.PLANNING):
+        return await plan_once(id(statement.tree), known, make, keep, statement.tokens, is_long=len(parsed) > SYNCHRONOUS_CHARS_MAX)
+
+
+def _describe(session: SessionState, statement: ParsedStatement, types: Sequence[SqlType], catalog: Catalog) -> _Description:
+    recording = RecordingCatalog(catalog)
+    with in_formats(formats_of(session.settings)):
+        binder = StatementBinder(recording, session, compile_call, types, statement.parameters)
+        return describe_statement(exact(statement), session, binder), recording
 
 
 def _context_of(session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog) -> object:

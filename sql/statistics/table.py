@@ -12,6 +12,7 @@ from typing import Any
 
 import msgspec
 import pyarrow as pa
+from dsdb.sql.resources.planning_work import expect_tokens
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.types.sql_type import SqlType
@@ -25,6 +26,8 @@ COMMON_MAX = 64
 """Most common values in a column's statistics."""
 COMMON_LEAST = 10
 """A common value has at least so many rows of the sample.  Fewer may be chance."""
+SORTED_PER_TOKEN = 60
+"""Values of a sample that take as long to sort as a token to plan."""
 HISTOGRAM_PARTS = 100
 """As in PostgreSQL.  Each part has some 80 rows of the sample."""
 _DEVIATIONS = 4
@@ -113,6 +116,7 @@ class TableStatistics(msgspec.Struct, frozen=True, array_like=True, dict=True):
         """Return ascending values, between which lie equal numbers of the rows whose values are not common.  See `has_histogram`."""
         if column.column_id not in self._histograms:
             rows, name = self.sample_rows, field_name(column.column_id)
+            expect_tokens(0 if rows is None else rows.num_rows // SORTED_PER_TOKEN)
             sampled = [] if rows is None or name not in rows.column_names else array_to_datums(column, rows.column(name).combine_chunks())
             common = {value for value, _ in self.common_of(column)}
             # NaN has no place in the order.

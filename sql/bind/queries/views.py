@@ -28,6 +28,7 @@ from dsdb.sql.errors import StatementTooComplexError
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.ir.properties import is_harmless
 from dsdb.sql.ir.relational import Output, Select
+from dsdb.sql.resources.planning_work import TOKEN_CHARS, expect_tokens
 from dsdb.sql.types.sql_type import TIMESTAMP, TIMESTAMPTZ
 
 DEPTH_MAX = 32
@@ -38,6 +39,7 @@ VIEWS_MAX = 1_000
 
 def bind_view(state: QueryState, view: TableDescriptor) -> BoundQuery:
     """Bind the query of a view.  Raises StatementTooComplexError."""
+    expect_tokens(2 * len(view.query or "") // TOKEN_CHARS)  # it may have to be parsed too
     with enter_view(state, view):
         if state.row_access is not None:
             _check_reader(state, view, state.row_access)

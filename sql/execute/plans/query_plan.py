@@ -8,6 +8,7 @@ Invariants:
 """
 
 from collections.abc import Callable, Coroutine, Sequence
+from contextlib import suppress
 from functools import cached_property, partial
 from operator import call
 from typing import Any, TypeAlias
@@ -20,6 +21,7 @@ from dsdb.sql.bind.queries.whole_query import WholeQuery, with_limit
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.virtual.system_tables import is_virtual, shows_catalog
+from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.operators.batching import Lockstep
 from dsdb.sql.execute.operators.engine import Trials, engine_result
 from dsdb.sql.execute.operators.engine_runs import gathered, table_of
@@ -37,7 +39,8 @@ from dsdb.sql.plan.tree.queries import plan_tree
 from dsdb.sql.plan.tree.scope import Executor, Options
 from dsdb.sql.ports.transactions import RowWait
 from dsdb.sql.resources.memory_budget import FREE_BYTES, HeldRows
-from dsdb.sql.resources.worker_thread import are_short, is_statement_heavy, mark_if_long, mark_statement, run_in_thread_if_heavy
+from dsdb.sql.resources.planning_work import TOKEN_CHARS, plan_once
+from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX, are_short, is_statement_heavy, mark_statement, run_in_thread_if_heavy
 from dsdb.sql.rows.client_tables import is_given
 from dsdb.sql.rows.result_columns import arrow_schema
 from dsdb.sql.session.context.execution import Execution
@@ -53,6 +56,8 @@ with deferrable_imports():
 
 LIMITED_ROWS_MAX = 2
 """A routine that wants at most this many rows of a query gets a plan with a LIMIT."""
+TABLE_TOKENS = 40
+"""Planning the tree takes as long for each table as binding so many tokens."""
 TREES_MAX = 12
 """Trees of a query for different values of its parameters.  The least recently used one is evicted."""
 
@@ -88,6 +93,10 @@ class CompiledTree:
         self.short = compile_operator.rows(root) if is_short else None
         """Returns a result that never needs to wait in a file: one row, or the rows of RETURNING, which its write holds anyway."""
         self.by_rows = compile_operator(root) if self.in_engine is None and not is_short else None
+        if is_statement_heavy() and self.in_engine is not None and (self.trials is None or self.trials.engine_runs):
+            # This is a thread, and the first run will need the stages.  It meets their error again.
+            with suppress(SqlError):
+                self.in_engine.stages()
 
     @cached_property
     def rows(self) -> Callable[[Run], Coroutine[Any, Any, list[Row] | None]]:
@@ -145,17 +154,18 @@ class QueryPlan:
         """Return the operators for a run.  Raises FeatureNotSupportedError."""
         if (growth := execution.services.growth).awaited:
             await growth.wait_surveyed(awaited_tables(self.query, growth))
-        tree = self._known_tree(execution)
-        if tree is None:
-            key, options = _tree_key(execution), self._options(execution)
-            was_heavy = is_statement_heavy()
-            mark_if_long(execution.text)
-            with spending(Purpose.PLANNING):
-                tree = await run_in_thread_if_heavy(CompiledTree, self.query, options)
-            # A long text makes planning slow, but not the work for a row.
-            mark_statement(was_heavy)
-            self._trees[key] = [tree, *self._trees.get(key, ())][:TREES_MAX]
-        return tree
+        if (tree := self._known_tree(execution)) is not None:
+            return tree
+        key, make = _tree_key(execution), partial(CompiledTree, self.query, self._options(execution))
+
+        def keep(made: CompiledTree) -> CompiledTree:
+            self._trees[key] = [made, *self._trees.get(key, ())][:TREES_MAX]
+            return made
+
+        tokens = len(execution.text) // TOKEN_CHARS + TABLE_TOKENS * len(self.query.sources)
+        is_long = is_statement_heavy() or len(execution.text) > SYNCHRONOUS_CHARS_MAX
+        with spending(Purpose.PLANNING):
+            return await plan_once(self, partial(self._known_tree, execution), make, keep, tokens, is_long=is_long)
 
     def _options(self, execution: Execution) -> Options:
         statistics_of = execution.services.statistics.of
