@@ -7,8 +7,9 @@ Invariants:
 Not here: HTTP, and who may log in (`dsdb.node.http`).
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import aclosing
+from itertools import chain
 
 import msgspec
 import trio
@@ -19,7 +20,7 @@ from dsdb.session.session import Session
 from dsdb.session.web_client import APPLICATION, WebClient, checkable
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.resources.memory_budget import Holding
-from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
+from dsdb.sql.rows.result_columns import ResultColumn, rows_in_parts
 from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import UNKNOWN
@@ -169,7 +170,7 @@ class ConsoleText:
         else:
             async with aclosing(result.batches) as batches:  # type: ignore[type-var]
                 async for batch in batches:
-                    await self._add_rows(answer, rows_of_batch(batch, result.columns), result.columns)
+                    await self._add_rows(answer, chain.from_iterable(rows_in_parts(batch, result.columns)), result.columns)
                     if answer.is_cut:
                         break
         self._cover_answer()
@@ -178,7 +179,7 @@ class ConsoleText:
     def _cover_answer(self) -> None:
         self._holding.cover_or_fail(ANSWER_TIMES * (ANSWER_CHARS_MAX - self._chars_left), "the rows of the answer need")
 
-    async def _add_rows(self, answer: ConsoleResult, rows: Sequence[Row], columns: Sequence[ResultColumn]) -> None:
+    async def _add_rows(self, answer: ConsoleResult, rows: Iterable[Row], columns: Sequence[ResultColumn]) -> None:
         """Add rows as texts, until the answer is full."""
         for row in rows:
             if len(answer.rows) >= self._request.rows_max or self._chars_left < 0:

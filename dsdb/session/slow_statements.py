@@ -14,6 +14,7 @@ import trio
 from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.ports.cluster import SlowStatementInfo
 from dsdb.sql.session.state.result import Parameter
+from dsdb.sql.types.sql_type import BYTEA
 from dsdb.sql.types.text_format import format_text
 from dsdb.timeline import Times
 
@@ -87,5 +88,13 @@ class SlowStatements:
 def _shown(parameters: Sequence[Parameter]) -> str:
     """Return the parameters as a JSON list of their texts, shortened."""
     shown = parameters[:PARAMETERS_MAX]
-    texts = [None if each.value is None else format_text(each.value, each.type)[:PARAMETER_CHARS_MAX] for each in shown]
+    texts = [_beginning(each) for each in shown]
     return json.dumps(texts, ensure_ascii=False)
+
+
+def _beginning(parameter: Parameter) -> str | None:
+    """Return the first characters of a value's text, without printing all of a long one."""
+    value = parameter.value
+    if isinstance(value, bytes | tuple) and (parameter.type == BYTEA or parameter.type.is_array):
+        value = value[:PARAMETER_CHARS_MAX]
+    return None if value is None else format_text(value, parameter.type)[:PARAMETER_CHARS_MAX]

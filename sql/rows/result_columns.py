@@ -1,7 +1,7 @@
 """Columns of a result, and conversions of its rows between datums and Arrow record batches."""
 
 import itertools
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 import msgspec
@@ -15,6 +15,10 @@ from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding import row_arrow
+
+CONVERTED_VALUES = 2_048
+CONVERTED_ROWS_MIN = 64
+"""Each column of a part costs as much as some ten values."""
 
 
 class ResultColumn(msgspec.Struct, frozen=True, array_like=True):
@@ -72,3 +76,9 @@ def rows_of_batch(batch: pa.RecordBatch, columns: Sequence[ResultColumn]) -> lis
     if not columns:
         return [()] * batch.num_rows
     return list(zip(*(row_arrow.array_to_datums(layout_column(0, column.type), array) for array, column in zip(batch.columns, columns))))
+
+
+def rows_in_parts(batch: pa.RecordBatch, columns: Sequence[ResultColumn]) -> Iterator[list[Row]]:
+    """Convert a record batch in parts, each of which takes a millisecond or two."""
+    size = max(CONVERTED_VALUES // max(len(columns), 1), CONVERTED_ROWS_MIN)
+    return (rows_of_batch(batch.slice(at, size), columns) for at in range(0, batch.num_rows, size))

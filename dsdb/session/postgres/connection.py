@@ -377,8 +377,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
                 self.queue_rows(rows.encode(part))
                 if self._outbox_bytes > self._limits.output_bytes:
                     await self.send()
-                elif len(part) >= rows.part_rows:
-                    await turn()
+                await turn()
         return rows
 
     # The extended protocol.

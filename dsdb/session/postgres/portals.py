@@ -6,7 +6,7 @@ can describe and read a cursor as a portal.
 Not here: decoding its parameters (`parameters`).
 """
 
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from typing import Any, TypeAlias
 
 import msgspec
@@ -20,7 +20,8 @@ from dsdb.session.postgres.prepared import Prepared
 from dsdb.sql.errors import ProgramLimitError, ProtocolViolationError
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.cursors import FetchStatement
-from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
+from dsdb.sql.resources.slices import slice_rows
+from dsdb.sql.rows.result_columns import ResultColumn, rows_in_parts
 from dsdb.sql.session.settings.values import RowSettings, Settings
 from dsdb.sql.session.state.cursors import Cursor
 from dsdb.sql.session.state.result import Parameter, Result
@@ -30,9 +31,9 @@ from dsdb.sql.text.plurals import counted
 
 PORTALS_MAX = 1_000
 """Portals of one session."""
-PART_ROWS = 1_024
+PART_ROWS = 256
 PART_BYTES = 64 << 10
-"""Rows, or bytes of their columns, that are encoded before other tasks run."""
+"""Most rows, or bytes of their columns, that are encoded between two turns."""
 
 
 RowForm: TypeAlias = tuple[bytes, tuple[Callable[[Any], bytes], ...], RowsEncoder]
@@ -77,8 +78,9 @@ class OpenRows:
         _, self._encoders, self.encode = row_form(self.columns, binary if self.columns else (), (settings.formats, encoding))
         self._rows: list[Row] = result.rows or []
         self._at = 0
-        self.part_rows = PART_ROWS
-        """Rows of a whole part."""
+        self._part_rows = slice_rows(len(self.columns))
+        self._parts: Iterator[list[Row]] = iter(())
+        """The rest of the current batch."""
         self._batches: AsyncIterator[pa.RecordBatch] | None = result.batches
         self.sent = 0
         """Number of rows that were returned."""
@@ -91,13 +93,15 @@ class OpenRows:
     async def next_part(self, rows_max: int) -> list[Row]:
         """Return the next rows, [] at the end."""
         while self._at >= len(self._rows):
-            batch = None if self._batches is None else await anext(self._batches, None)
-            if batch is None:
-                self._batches = None
-                return []
-            self._rows, self._at = rows_of_batch(batch, self.columns), 0
-            self.part_rows = min(PART_ROWS, PART_BYTES * batch.num_rows // (batch.nbytes + 1) + 1)
-        part = self._rows[self._at : self._at + min(self.part_rows, rows_max)]
+            self._rows, self._at = next(self._parts, []), 0
+            if not self._rows:
+                batch = None if self._batches is None else await anext(self._batches, None)
+                if batch is None:
+                    self._batches = None
+                    return []
+                self._parts = rows_in_parts(batch, self.columns)
+                self._part_rows = min(slice_rows(len(self.columns)), PART_BYTES * batch.num_rows // (batch.nbytes + 1) + 1)
+        part = self._rows[self._at : self._at + min(self._part_rows, rows_max)]
         self._at += len(part)
         self.sent += len(part)
         return part
@@ -108,7 +112,7 @@ class OpenRows:
 
     async def aclose(self) -> None:
         """Stop the query, on all nodes."""
-        batches, self._batches, self._rows, self._at = self._batches, None, [], 0
+        batches, self._batches, self._rows, self._at, self._parts = self._batches, None, [], 0, iter(())
         close = getattr(batches, "aclose", None)
         if close is not None:
             await close()
