@@ -14,9 +14,11 @@ Invariants:
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from itertools import chain
 
 import msgspec
 
+from dsdb.scheduler import turn
 from dsdb.sql.bind.context.session import current_database
 from dsdb.sql.bind.definitions.deparse.constraint_text import constraints_of, relation_name
 from dsdb.sql.bind.definitions.deparse.display import display_for_dumps
@@ -131,14 +133,22 @@ async def create_statements(
     """
     place = Place(catalog, database, Names(catalog, database.database_id, database.name, ()), execution.session)
     writer = _DumpWriter(place)
-    made = [*writer.before_tables(), *writer.created(writer.tables)]
+    made = await _with_turns(chain(writer.before_tables(), writer.created(writer.tables)))
     for sequence in writer.sequences:
         if past is None:
             execution.access.check(sequence.desc, Right.SELECT)
         last_value, is_called = await sequence_position(execution, sequence.desc, past)
         text = f"SELECT setval({quoted_text(relation_name(sequence.desc, catalog))}, {last_value}, {str(is_called).lower()})"
         made.append(_statement("position", sequence, text, [writer.creator(sequence)]))
-    return [*made, *writer.after_tables()]
+    return [*made, *await _with_turns(writer.after_tables())]
+
+
+async def _with_turns(statements: Iterable[CreateStatement]) -> list[CreateStatement]:
+    found = []
+    for statement in statements:
+        found.append(statement)
+        await turn()
+    return found
 
 
 class _DumpWriter:

@@ -26,7 +26,6 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.virtual.indexes import layout_of, names_holder
 from dsdb.sql.pg_catalog.catalog_view import CatalogView, Relation, relation_oid
-from dsdb.sql.resources.slices import SLICE_ROWS_MAX
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.styles.formats import FORMAT_SETTINGS
@@ -37,6 +36,8 @@ PART_BYTES = 600
 VALUE_BYTES = 16
 """Memory of a part without its rows, and of a value in a row.  Most values are shared with other rows."""
 PARTS_OF_STEP = 32
+ROWS_OF_STEP = 16
+"""Cached parts that a step checks, and rows that it makes."""
 Steps: TypeAlias = Generator[None, None, T]
 """Work that yields wherever its caller should let other tasks run."""
 Producer: TypeAlias = Callable[[CatalogView], Iterable[Row]]
@@ -162,7 +163,7 @@ class CachedTable:
         only = None if self._is_one_part else () if relation is None else (relation,)
         view = CatalogView(self._execution, _Recorder(self._catalog, lookups), only)
         rows, made = list[Row](), iter(self._produce(view))
-        while len(more := list(islice(made, SLICE_ROWS_MAX))) == SLICE_ROWS_MAX:
+        while len(more := list(islice(made, ROWS_OF_STEP))) == ROWS_OF_STEP:
             rows += more
             yield
         part = _Part(rows + more, self._catalog, relation, lookups)
@@ -171,6 +172,7 @@ class CachedTable:
             self._is_volatile = True
         else:
             self._keep(oid, self._context() if view.uses_session else None, part)
+        yield
         return part
 
     def _context(self) -> object:

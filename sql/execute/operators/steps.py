@@ -7,6 +7,7 @@ Invariants:
 from __future__ import annotations  # each plan makes closures, which would evaluate and keep theirs
 
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from operator import add, itemgetter
 from typing import Any, TypeAlias
 
@@ -29,6 +30,9 @@ from dsdb.sql.table.table_rows import Row, picker
 from dsdb.sql.types.default_order import with_default_order
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.python_source import Source
+
+CATALOG_ROWS = 16
+"""Rows between two turns of a step with functions that read the catalogue.  Printing a definition takes up to a millisecond."""
 
 Step: TypeAlias = Callable[[Sequence[Row], Run], Awaitable[Sequence[Row]]]
 """Turns a batch into another."""
@@ -65,6 +69,16 @@ def _awaiting(step: Keep | Compute, columns: Sequence[str], compile_: Compiler) 
     return rows_of
 
 
+async def _in_short_slices(step: Step, rows: Sequence[Row], run: Run) -> Sequence[Row]:
+    if len(rows) <= CATALOG_ROWS:
+        return await step(rows, run)
+    found: list[Row] = []
+    for at in range(0, len(rows), CATALOG_ROWS):
+        found += await step(rows[at : at + CATALOG_ROWS], run)
+        await run.pause()
+    return found
+
+
 def compile_step(step: Keep | Compute, columns: Sequence[str], compile_: Compiler) -> Step:
     """Compile a step of planned scalars.  Unless effects show the order, those that need no waiting are evaluated for the whole batch."""
     scalars, are_awaited = step.scalars, [not isinstance(node, ColumnRef) and not is_immediate(node) for node in step.scalars]
@@ -72,7 +86,8 @@ def compile_step(step: Keep | Compute, columns: Sequence[str], compile_: Compile
         source, is_long = Source("step", "rows, run", is_async=True), long_values_test(scalars, positions_of(columns))
         source.line(f"return {write_steps(source, 'rows', columns, [simplified(step, columns)], is_long)}")
         function: Step = source.function()
-        return function
+        reads_catalog = any(isinstance(part, Call) and part.overload.reads_catalog for node in scalars for part in nodes_in(node))
+        return partial(_in_short_slices, function) if reads_catalog else function
     places, count = sorted(range(len(scalars)), key=are_awaited.__getitem__), are_awaited.count(False)
     if not count or (isinstance(step, Compute) and (count == 1 or has_effects(scalars) or may_lengthen(scalars))):
         return _awaiting(step, columns, compile_)

@@ -6,6 +6,9 @@ from dsdb.sql.plan.operators import VirtualScan
 from dsdb.sql.plan.tree.engine_parts import ENGINE_VIRTUAL_ROW_COST
 from dsdb.sql.session.context.pg_catalog_port import PgCatalog
 
+SCAN_WORK = 20
+"""What a scan takes of its statement's time until a pause, besides its rows.  The budget leaves it out, as the planner does."""
+
 
 def compile_virtual_scan(scan: VirtualScan, compile_: Compiler) -> Producer:
     """Compile a scan of a virtual table."""
@@ -18,6 +21,7 @@ def compile_virtual_scan(scan: VirtualScan, compile_: Compiler) -> Producer:
         rows = await (table.all(scan.wanted) if pairs is None else table.find(pairs, scan.wanted, is_repeated=scan.is_correlated))
         # The budget rests on assumed sizes, so it grows with the real ones.  Only a plan that reads rows again and again uses it up.
         run.meter.left += (table.rows_seen - seen) * ENGINE_VIRTUAL_ROW_COST
+        run.meter.pace.work += SCAN_WORK
         if run.meter.spend(len(rows) // 4):
             await run.pause()
         return await give(rows, run, consume, wanted)
