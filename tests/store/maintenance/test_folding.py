@@ -22,13 +22,14 @@ from dsdb.storage.columnar.scans.all_versions import plain_entries
 from dsdb.storage.datum import Kind
 from dsdb.storage.encoding.row_arrow import LayoutColumn
 from dsdb.storage.encoding.row_codec import RowLayout, codec_for
-from dsdb.storage.engine.port import Family
+from dsdb.storage.engine.port import Family, WriteBatch
 from dsdb.storage.keys import Span, index_prefix, prefix_span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.store import Store, StoreConfig
 from dsdb.store.maintenance.folding import is_worth_folding
 from dsdb.store.maintenance.range_checksum import checksum
 from dsdb.store.requests.removals import Removals
+from dsdb.store.shared.cuts_ahead import CutsAhead
 from dsdb.store.state.stored_state import ReplicaKeys
 from tests.storage.merged_rows import merge_rows
 from tests.storage.small_pages import small_pages
@@ -178,6 +179,49 @@ def test_a_split_cuts_the_block_that_straddles_its_key() -> None:
         assert versions_on(cluster, 1) == versions_on(cluster, 2) == before
         whole = size_of(cluster.store(1), TABLES) + size_of(cluster.store(1), RangeId(11)) + size_of(cluster.store(1), RangeId(12))
         assert whole < size_of(cluster.store(2), TABLES) + size_of(cluster.store(2), RangeId(11)) + size_of(cluster.store(2), RangeId(12))
+
+    simulate(3, body, config=CONFIG)
+
+
+@pytest.mark.parametrize("folds_meanwhile", [False, True])
+def test_a_split_uses_a_cut_from_the_thread_unless_the_block_has_changed(folds_meanwhile: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    gate, in_the_loop, run, cut = trio.Event(), [], CutsAhead.run, maintenance.cut
+
+    class Slow(InlineDisk):
+        async def run(self, call: Callable[[], T]) -> T:
+            done = call()
+            await gate.wait()
+            return done
+
+    def noted_cut(blocks: Blocks, batch: WriteBatch, bound: bytes) -> bool:
+        is_cut = cut(blocks, batch, bound)
+        in_the_loop.extend([bound] if is_cut and not hasattr(blocks.reader, "release") else [])
+        return is_cut
+
+    workers = iter([InlineDisk(), Slow(), InlineDisk()])
+    monkeypatch.setattr(CutsAhead, "run", lambda self, _, wake: run(self, next(workers), wake))
+    monkeypatch.setattr(maintenance, "cut", noted_cut)
+
+    async def body(cluster: Cluster) -> None:
+        leader = await filled(cluster)
+        await trio.sleep(RESTED_S)
+        for store in cluster.network.stores.values():
+            store.folding.is_on = False
+        for number in range(40):
+            await cluster.put(key(number), row(-number))
+        await trio.sleep(RESTED_S)
+        before = versions_on(cluster, 1)
+        await leader.serve(SplitRequest(TABLES, key(21), RangeId(11)))
+        await trio.sleep(1.0)
+        [slow] = [store for store in cluster.network.stores.values() if store.descriptor(RangeId(11)) is None]
+        slow.folding.is_on = folds_meanwhile
+        await trio.sleep(RESTED_S)
+        gate.set()
+        await cluster.eventually(lambda: slow.descriptor(RangeId(11)) is not None)
+        assert len(in_the_loop) == folds_meanwhile
+        for number in (1, 2, 3):
+            assert blocks_on(cluster, number, Span(TABLE.start, key(21))) > 0
+            assert versions_on(cluster, number) == before
 
     simulate(3, body, config=CONFIG)
 
