@@ -51,8 +51,8 @@ SHARE, URGENT_SHARE = 0.1, 0.5
 """Share of the time that a pass takes: normally, and once the heap has doubled."""
 REST_S = 0.02
 """Time between two slices of a pass."""
-SLICE_MAX_S = 0.02
-"""No step begins after this time."""
+SLICE_MAX_S = {SHARE: 0.0025, URGENT_SHARE: 0.02}
+"""No step begins after this time.  An urgent pass keeps its share even on a busy node, because memory runs out otherwise."""
 _AGING = 1 if HAS_GENERATIONS else 0
 """A collection of this generation moves its survivors into the oldest."""
 _FULL = 2
@@ -137,7 +137,7 @@ class GarbageCollector:
         steps = cycles.steps([sys.modules, trio.lowlevel.current_root_task()])
         before, share = sys.getallocatedblocks(), SHARE
         looked_at, rested_s = trio.current_time(), REST_S
-        while self._run_slice(steps, min(rested_s * share / (1 - share), SLICE_MAX_S)):
+        while self._run_slice(steps, min(rested_s * share / (1 - share), SLICE_MAX_S[share])):
             now = trio.current_time()
             if share == SHARE and now - looked_at >= LOOK_S:
                 looked_at = now

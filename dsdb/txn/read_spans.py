@@ -9,6 +9,7 @@ Sans-I/O.
 """
 
 from collections.abc import Container, Iterable, Sequence
+from operator import sub
 
 import msgspec
 
@@ -124,9 +125,10 @@ def condense(spans: Iterable[Span], count_max: int) -> tuple[Span, ...]:
     """Return at most `count_max` disjoint, ascending spans that cover all of these.  The smallest gaps are filled."""
     found = joined_spans(spans)
     if len(found) > count_max:
-        gaps = [_distance(found[at - 1].end, found[at].start) for at in range(1, len(found))]
-        kept = sorted(sorted(range(1, len(found)), key=lambda at: gaps[at - 1], reverse=True)[: count_max - 1])
-        found = [Span(found[first].start, found[last - 1].end) for first, last in zip([0, *kept], [*kept, len(found)])]
+        starts, ends = zip(*found)
+        gaps = [0, *map(sub, _numbers(starts[1:]), _numbers(ends))]
+        kept = sorted(sorted(range(1, len(found)), key=gaps.__getitem__, reverse=True)[: count_max - 1])
+        found = [Span(starts[first], ends[last - 1]) for first, last in zip([0, *kept], [*kept, len(found)])]
     return tuple(found)
 
 
@@ -148,13 +150,9 @@ _TABLE_BYTES = 5
 """Keys of one table share these first bytes if ids are small.  If not, only the result is less tight."""
 
 
-def _distance(low: bytes, high: bytes) -> int:
-    """Return the distance of two keys as numbers, precise enough to tell neighbours in a table from keys of different tables."""
-    return _number(high) - _number(low)
-
-
-def _number(key: bytes) -> int:
-    return int.from_bytes(key[:_DISTANCE_BYTES].ljust(_DISTANCE_BYTES, b"\x00"), "big")
+def _numbers(keys: Iterable[bytes]) -> list[int]:
+    """Return keys as numbers, precise enough to tell neighbours in a table from keys of different tables."""
+    return [int.from_bytes(key[:_DISTANCE_BYTES].ljust(_DISTANCE_BYTES, b"\x00"), "big") for key in keys]
 
 
 def spans_outside(spans: Iterable[Span], whole: Span) -> list[Span]:

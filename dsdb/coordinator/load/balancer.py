@@ -74,7 +74,7 @@ STALLED_S = 15.0
 """Targets are given up if no range has moved towards them for this long."""
 REST_PER_ITEM_S = 0.0005
 """Least time between two groupings, for each range and table.  It keeps them below about 2 % of the time."""
-TURN_S = 0.01
+TURN_S = 0.001
 """Computations let the event loop run after this long."""
 
 HOT_PART = 0.7

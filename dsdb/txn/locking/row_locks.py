@@ -288,6 +288,8 @@ class TxnLocks(msgspec.Struct, eq=False):
         timeout_s: limits the wait for other holders in each request.  savepoint: the latest that is kept.
         may_borrow: a recent timestamp will do (rule 53).  earlier: as in LockedReadRequest.  Raises RowLockedError, DeadlockError, KvError.
         """
+        if len(keys) >= LOCKED_KEYS_MAX:
+            await turn()  # this node's own store answers without a wait
         if ts is not None and len(keys) > 1 and not self._is_contended and len(groups := self._groups_of_round(keys)) > 1:
             await self._before_locking(ts)
             if (reply := await self._lock_free(groups, ts, wait, mode, savepoint)).values:

@@ -143,8 +143,8 @@ class EngineFunctions:
                 self._root.create_function(
                     name,
                     _with_parameters(partial(self._call, name), len(function.arguments)),
-                    [duckdb.sqltype(engine_type(type_)) for type_ in function.arguments],
-                    duckdb.sqltype(engine_type(function.result)),
+                    [self._root.sqltype(engine_type(type_)) for type_ in function.arguments],
+                    self._root.sqltype(engine_type(function.result)),
                     type=PythonUDFType.ARROW,
                     # By default the engine accepts a NULL result only if an argument is NULL.
                     null_handling=FunctionNullHandling.SPECIAL,

@@ -261,8 +261,8 @@ def with_functions(
             connection.create_function(
                 name := f"{function.engine_name} {run}",
                 _on_arrays(function, workers),
-                [duckdb.sqltype(engine_type(type_)) for type_ in function.arguments],
-                duckdb.sqltype(engine_type(function.result)),
+                [connection.sqltype(engine_type(type_)) for type_ in function.arguments],
+                connection.sqltype(engine_type(function.result)),
                 type=PythonUDFType.ARROW,
                 null_handling=FunctionNullHandling.SPECIAL,
             )

@@ -33,8 +33,10 @@ from dsdb.sql.table.table_rows import Row, picker
 from dsdb.sql.types.sql_type import BOOL
 from dsdb.storage.python_source import Source
 
-INLINE_ROWS_MAX = 10_000
+INLINE_ROWS_MAX = 2_500
 """More rows are sorted or folded in a thread."""
+JSON_CALLS = 20
+"""An aggregate that builds JSON takes as long as so many others."""
 _HELD_ROWS = "the rows that the statement sorts or groups need"
 
 OfGroup: TypeAlias = Callable[[Sequence[Row]], Any]
@@ -136,7 +138,7 @@ def write_aggregate(aggregate: Aggregate, pipeline: Pipeline, flow: Flow) -> Non
     def take(batch: Batch) -> None:
         if len(sets) > 1:
             pipeline.line(f"run.meter.spend(len({batch.items}) * {pipeline.bind(len(sets), 'sets')} // 4)")
-        rows_max = INLINE_ROWS_MAX // max(len(sets) * len(calls) // 2, 1)
+        rows_max = INLINE_ROWS_MAX // max(len(sets) * sum([JSON_CALLS if "json" in call.overload.name else 1 for call in calls]) // 2, 1)
         rows = _write_work(of_all_sets if len(sets) > 1 else groupings[0], batch.items, rows_max, pipeline.source)
         pipeline.line(f"if run.meter.spend(len({rows}) * {pipeline.bind(len(calls), 'calls')}): await run.pause()")
         pipeline.give(Batch(rows, aggregate.columns), flow, is_short=len(sets) == 1 and not aggregate.keys)

@@ -10,7 +10,7 @@ from typing import Any, TypeAlias
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Run
-from dsdb.sql.functions.texts.regex import takes_pattern
+from dsdb.sql.functions.texts.regex import finds_all_matches, takes_pattern
 from dsdb.sql.ir.relational import own_nodes
 from dsdb.sql.ir.scalars import Call, ColumnRef, Constant, Parameter, Scalar
 from dsdb.sql.plan.assumptions import LENGTHENING
@@ -24,6 +24,8 @@ with deferrable_imports():
 
 BATCH_BYTES = 4 << 20
 """Large values that an operator should make at a time."""
+MATCHED_BYTES_MAX = 4 << 10
+"""Texts in which the event loop finds all matches of a pattern.  Each match takes some 10 µs."""
 ITEM_BYTES = 16
 """Memory that is assumed for an item of an array."""
 _BYTES_EACH: dict[type, int] = {str: 1, bytes: 1, tuple: ITEM_BYTES}
@@ -39,7 +41,7 @@ def long_values_test(scalars: Sequence[Scalar], positions: Mapping[str, int]) ->
     """Compile the test for some scalars; None if they only call functions that are quick at any length."""
     calls = [node for node in own_nodes(*scalars) if isinstance(node, Call)]
     # The engine lacks the functions that are written in Python, and calls them too.
-    slow = [node for node in calls if node.overload.name in LENGTHENING or node.overload.calls_udf]
+    slow = [node for node in calls if node.overload.name in LENGTHENING or node.overload.calls_udf or finds_all_matches(node.overload.name)]
     patterns = [part for node in calls if takes_pattern(node.overload.name) for part in own_nodes(*node.arguments[1:2])]
     if any(isinstance(part, Constant) and _backtracks(part.value) for part in patterns):
         return lambda rows, values: True
@@ -48,7 +50,8 @@ def long_values_test(scalars: Sequence[Scalar], positions: Mapping[str, int]) ->
         return None
     parts = own_nodes(*slow)
     constants = _size([part.value for part in parts if isinstance(part, Constant)])
-    if constants > BYTES_MAX or may_lengthen(scalars):
+    bytes_max = MATCHED_BYTES_MAX if any(finds_all_matches(node.overload.name) for node in slow) else BYTES_MAX
+    if constants > bytes_max or may_lengthen(scalars):
         return lambda rows, values: True
     columns, parameters = _places(parts, positions)
 
@@ -56,7 +59,7 @@ def long_values_test(scalars: Sequence[Scalar], positions: Mapping[str, int]) ->
         if any(_backtracks(values[at]) for at in pattern_parameters) or any(_backtracks(row[at]) for at in pattern_columns for row in rows):
             return True
         fixed = constants + _size([values[at] for at in parameters])
-        return len(rows) * fixed + _size([row[at] for row in rows for at in columns]) > BYTES_MAX
+        return len(rows) * fixed + _size([row[at] for row in rows for at in columns]) > bytes_max
 
     return is_long
 

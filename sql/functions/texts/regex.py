@@ -21,6 +21,11 @@ def takes_pattern(name: str) -> bool:
     return name.removesuffix("ANY").removesuffix("ALL") in ("~", "~*", "substring", "SUBSTRING_SIMILAR", "ALL_MATCHES") or "regexp" in name
 
 
+def finds_all_matches(name: str) -> bool:
+    """Tell whether a function may go on after the first match of its pattern."""
+    return name in ("regexp_replace", "regexp_count", "regexp_split_to_array", "ALL_MATCHES")
+
+
 def matches(ignores_case: bool) -> Callable[[str, str], bool]:
     """Return the function of the operator `~`, or `~*` if the case is ignored."""
     options = Options(ignores_case=ignores_case)

@@ -10,7 +10,7 @@ Invariants:
 - At most `ROWS_AT_ONCE` rows of a block are built between two chunks, so that other code can run soon.
 """
 
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 from itertools import islice
 from operator import lt
@@ -22,7 +22,7 @@ from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MAX_TIMESTAMP
-from dsdb.storage.versions import SUFFIX_BYTES, VALUE
+from dsdb.storage.versions import SUFFIX_BYTES, VALUE, user_key_of
 
 ROWS_AT_ONCE = 1024
 """Rows of a block that are built at once.  With 16 columns this takes 2 to 4 ms."""
@@ -89,7 +89,8 @@ def _current_rows(blocks: Blocks, span: Span) -> Iterator[_Chunk]:
 
 def _older_versions(blocks: Blocks, span: Span) -> Iterator[_Chunk]:
     for entry in blocks.entries(span):
-        found = [each for each in zip(*blocks.history(entry)) if span.contains(each[0][:-SUFFIX_BYTES])]
-        for start in range(0, len(found), ROWS_AT_ONCE):
-            chunk = found[start : start + ROWS_AT_ONCE]
-            yield [key for key, _ in chunk], [stored for _, stored in chunk]
+        keys, stored = blocks.history(entry)
+        low, high = (bisect_left(keys, bound, key=user_key_of) for bound in span)
+        for start in range(low, high, ROWS_AT_ONCE):
+            end = min(start + ROWS_AT_ONCE, high)
+            yield keys[start:end], stored[start:end]
