@@ -195,6 +195,9 @@ failover: $(STAMP) ## the pause of writes after a node dies
 background: $(STAMP) ## small statements beside long work, and that work beside PostgreSQL's
 	$(RUN) bench.background $(ARGS)
 
+stalls: $(STAMP) ## the places that hold the event loop or the interpreter's lock
+	$(RUN) bench.stalls $(ARGS)
+
 ranges: $(STAMP) ## the cost of very many ranges
 	$(RUN) bench.ranges $(ARGS)
 

@@ -9,6 +9,6 @@ __main__ ─▶ run ─▶ sides/*                   `make bench`: start dsdb an
              └──▶ results ▸ report                medians and ratios
 
 background ◀─ disturbances                   small statements beside long work
-ledger, heavy, scans                         what statements cost, and how long they hold the event loop
+ledger, stalls, scans                        what statements cost, and how long they hold the event loop
 join, vectors                                what a new node costs others; the recall of the vector index
 """

@@ -14,6 +14,7 @@ import trio
 import dsdb
 from bench.disturbances import fill, schema
 from bench.stalls.cases import CASES, CLUSTER_CASES
+from bench.stalls.counted import LINES_PER_MS, CountedWatch
 from bench.stalls.nodes import Nodes, Stall
 from bench.stalls.timed import TimedWatch
 from dsdb.env.garbage_collector import COLLECTOR
@@ -24,21 +25,22 @@ AFTER_S = 0.3
 """Time for the clean-up of a case."""
 
 
-def search(name: str, work: Callable[[], object], watch: TimedWatch) -> bool:
+def search(name: str, work: Callable[[], object], watch: TimedWatch | CountedWatch) -> bool:
     """Run a case, and print the longest stall of each place.  Return whether it is free of stalls and errors."""
     watch.stalls.clear()
     began_s, failure = time.process_time(), ""
     try:
-        work()
+        with watch.watching():
+            work()
+            time.sleep(AFTER_S)
     except (psycopg.Error, dsdb.Error, OSError) as error:
         failure = f"  failed: {error}"
-    time.sleep(AFTER_S)
     click.echo(f"{name}: {time.process_time() - began_s:.1f} s of processor time{failure}")
     places: dict[tuple[str, str], list[Stall]] = {}
     for stall in sorted(watch.stalls, reverse=True):
-        places.setdefault((stall.held, stall.place), []).append(stall)
-    for (held, place), stalls in places.items():
-        click.echo(f"  {stalls[0].size:6.1f} ms {len(stalls):3}× {held}  {place}")
+        places.setdefault((stall.unit, stall.place), []).append(stall)
+    for (unit, place), stalls in places.items():
+        click.echo(f"  {stalls[0].size:8,.0f} {unit} {len(stalls):4}×  {place}")
     return not places and not failure
 
 
@@ -46,28 +48,29 @@ def search(name: str, work: Callable[[], object], watch: TimedWatch) -> bool:
 @click.argument("names", nargs=-1, type=click.Choice([*CASES, *CLUSTER_CASES]))
 @click.option("--rows", type=click.IntRange(min=2_000), default=200_000, show_default=True, help="All other sizes follow from it.")
 @click.option("--limit", "limit_ms", default=5.0, show_default=True, help="Milliseconds from which work is a stall.")
-def main(names: Sequence[str], rows: int, limit_ms: float) -> None:
+@click.option("--counted", is_flag=True, help="Count lines in place of time, as the tests do.  That suits a busy machine.")
+def main(names: Sequence[str], rows: int, limit_ms: float, counted: bool) -> None:
     """Search for work that holds the event loop or the interpreter's lock."""
     with contextlib.ExitStack() as stack:
-        timed = stack.enter_context(TimedWatch(limit_ms))
+        watch = CountedWatch(limit_ms * LINES_PER_MS) if counted else TimedWatch(limit_ms)
 
-        def watch(poller: Poller) -> None:
-            timed.watch(poller)
+        def prepare(poller: Poller) -> None:
+            watch.watch(poller)
             # As in `dsdb start`, once for the process.
             if not gc.isenabled():
                 eviction_listeners.append(COLLECTOR.note_evicted)
                 trio.lowlevel.spawn_system_task(COLLECTOR.run)
 
         gc.disable()
-        nodes = Nodes(stack, watch)
+        nodes = Nodes(stack, prepare)
         database = nodes.database(rows)
-        are_free = [search("load", partial(database.run, *schema(), *fill(rows)), timed)]
+        are_free = [search("load", partial(database.run, *schema(), *fill(rows)), watch)]
         for name in names or [*CASES, *CLUSTER_CASES]:
             if (case := CASES.get(name)) is None:
-                are_free.append(search(name, partial(CLUSTER_CASES[name], nodes), timed))
+                are_free.append(search(name, partial(CLUSTER_CASES[name], nodes), watch))
                 continue
             database.run(*case.before)
-            are_free.append(search(name, partial(case.run, database), timed))
+            are_free.append(search(name, partial(case.run, database), watch))
             database.run(*case.after, *(fill(rows) if case.spoils_table else ()))
     sys.exit(0 if all(are_free) else 1)
 

@@ -129,10 +129,9 @@ _COPIED = DISTURBANCES["copy-in"]
 _VIEWS = "CREATE VIEW v0 AS SELECT * FROM j0; " + "".join(
     f"CREATE VIEW v{at + 1} AS SELECT j.* FROM v{at} v JOIN j{at + 1} j ON j.id = v.next; " for at in range(7)
 )
-CASES = {
-    # Texts and parameters.
-    "keys": _form(16_000, lambda count: (f"SELECT amount FROM j0 WHERE id IN ({_listed('?', count)})", range(count))),
-    "parameters": _form(16_000, lambda count: (f"SELECT id FROM j0 WHERE next IN ({_listed('?', count)})", range(count))),
+FORMS = {
+    "keys": _form(16_000, lambda count: (f"SELECT amount FROM j0 WHERE id IN ({_listed('?', count)})", [*range(count)])),
+    "parameters": _form(16_000, lambda count: (f"SELECT id FROM j0 WHERE next IN ({_listed('?', count)})", [*range(count)])),
     "literals": _form(24_000, lambda count: f"SELECT id FROM j0 WHERE next IN ({_listed('#', count)})"),
     "array": _form(200_000, lambda count: ("SELECT id FROM j0 WHERE id = ANY (?)", [[*range(count)]])),
     "any-values": _form(8_000, lambda count: f"SELECT id FROM j0 WHERE next = ANY (VALUES {_listed('(#)', count)})"),
@@ -141,14 +140,18 @@ CASES = {
     "columns": _form(1_600, lambda count: f"SELECT {_listed('next + #', count)} FROM j0"),
     "union": _form(100, lambda count: _listed("SELECT next + # FROM j0", count, " UNION ALL ")),
     "with": _form(400, lambda count: f"WITH {_listed('c# AS (SELECT # AS x)', count)} SELECT x FROM c0"),
-    "values": _form(6_000, lambda count: (f"INSERT INTO copied (id, amount) VALUES {_listed('(? + 1, ?)', count)}", range(2 * count)))._replace(
-        before=_COPIED.before, after=_COPIED.after
-    ),
-    "update-in": _form(8_000, lambda count: (f"UPDATE j1 SET amount = 0 WHERE next IN ({_listed('?', count)})", range(count))),
+    "values": _form(
+        6_000, lambda count: (f"INSERT INTO copied (id, amount) VALUES {_listed('(? + 1, ?)', count)}", [*range(2 * count)])
+    )._replace(before=_COPIED.before, after=_COPIED.after),
+    "update-in": _form(8_000, lambda count: (f"UPDATE j1 SET amount = 0 WHERE next IN ({_listed('?', count)})", [*range(count)])),
     "script": _form(1_000, lambda count: _listed("SELECT next FROM j0 WHERE id = #", count, "; ")),
     "bytes": _form(VALUE_BYTES, lambda count: ("SELECT length(?), count(*) FROM j0", [b"\\x00" * (count // 4)])),
     "text": _form(VALUE_BYTES // 2, lambda count: ("SELECT length($1), md5($1), $1 LIKE '%b%'", ["a'" * count])),
     "regexp": _form(VALUE_BYTES // 40, lambda count: ("SELECT length(regexp_replace(?, 'a', 'b', 'g'))", ["ac" * count])),
+}
+"""Large texts and parameters, which do not read the large table."""
+CASES = {
+    **FORMS,
     # Planning.
     "new-joins": Disturbance("", lambda database: database.run(*[new_join(tables) for tables in range(2, 9)])),
     "views": _statements("SELECT * FROM v7 WHERE id = 1", "UPDATE j0 SET amount = 1 FROM v7 WHERE v7.id = 1 AND j0.id = v7.next")._replace(
@@ -170,7 +173,7 @@ CASES = {
     "alter": _statements(
         "CREATE TABLE copied AS SELECT * FROM loaded",
         "ALTER TABLE copied ADD CHECK (amount >= 0), ADD FOREIGN KEY (id) REFERENCES loaded",
-        "ALTER TABLE copied ALTER amount TYPE TEXT",
+        "ALTER TABLE copied ALTER customer TYPE TEXT",
         "TRUNCATE copied",
         after=_COPIED.after,
     ),

@@ -1,12 +1,14 @@
-"""Real nodes in the threads of this process, whose event loops a watch observes."""
+"""Real nodes in the threads of this process, whose event loops a watch observes; and the places of their stalls."""
 
 import contextlib
 import sys
 import tempfile
 import threading
+from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from pathlib import Path
+from types import FrameType
 from typing import NamedTuple
 
 import trio
@@ -19,14 +21,42 @@ from dsdb.node.node import Node
 from dsdb.node.node_config import NodeConfig
 
 PATIENCE_S = 120.0
+PLACE_FRAMES = 4
+PLACE_PART = 0.6
+"""The place of a stall is the innermost call that took so much of it."""
+
+Stack = tuple[str, ...]
 
 
 class Stall(NamedTuple):
-    """Work without a yield.  size: milliseconds or lines.  held: what others wait for."""
+    """Work without a yield."""
 
     size: float
-    held: str
+    unit: str
     place: str
+
+
+def stack_of(frame: FrameType | None) -> Stack:
+    """Return dsdb's functions on a stack, the outermost first."""
+    found = []
+    while frame is not None:
+        if (module := frame.f_globals.get("__name__", "")).startswith("dsdb."):
+            found.append(f"{module.rpartition('.')[2]}:{frame.f_code.co_qualname.replace('.<locals>', '')}")
+        elif frame.f_code.co_name == "<module>":
+            found.append(f"import {module}")
+        frame = frame.f_back
+    return tuple(reversed(found))
+
+
+def place_of(samples: Counter[Stack]) -> str:
+    """Return the place that weighted samples have in common."""
+    calls = Counter[Stack]()
+    for stack, weight in samples.items():
+        for depth in range(len(stack)):
+            calls[stack[: depth + 1]] += weight
+    common = max((call for call, weight in calls.items() if weight >= PLACE_PART * samples.total()), key=len, default=())
+    parts = [call[-1] for call, weight in calls.most_common() if call[:-1] == common and weight >= 0.2 * samples.total()]
+    return " ▸ ".join([*common[-PLACE_FRAMES:], *([" + ".join(parts)] if parts else [])])
 
 
 class Nodes:
