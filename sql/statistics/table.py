@@ -12,9 +12,9 @@ from typing import Any
 
 import msgspec
 import pyarrow as pa
-from dsdb.sql.resources.planning_work import expect_tokens
 
 from dsdb.large_imports import deferrable_imports
+from dsdb.sql.resources.planning_work import expect_tokens
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.encoding.row_arrow import LayoutColumn, array_to_datums, field_name
