@@ -51,7 +51,7 @@ class Differences:
     def split_and_whole(self, query: Query, label: str = "") -> None:
         """Compare tables of one range with split ones."""
         for executor in self._executors(query.text):
-            whole, split = self.ours.run(query.over()), self.ours.run(query.over("_split"))
+            whole, split = (query.comparable(self.ours.run(query.over(suffix))) for suffix in ("", "_split"))
             self._keep(difference(whole, split, query.order), query.over("_split"), f"{label} {executor} split")
 
     def two_texts(self, first: str, second: str, label: str = "") -> None:

@@ -12,7 +12,6 @@ from __future__ import annotations
 import argparse
 import contextlib
 import random
-import re
 import sys
 import tempfile
 import time
@@ -22,7 +21,7 @@ from pathlib import Path
 
 from dsdb.cli.processes import ProcessCluster
 from tests.differential.conditions import PASSING, BrokenError, Condition, Conditions
-from tests.differential.difference import difference, without_trailing_zeros
+from tests.differential.difference import difference
 from tests.differential.expressions import Expressions
 from tests.differential.peers import Dsdb, Outcome, Peer, Postgres
 from tests.differential.planner_queries import PlannerQueries, SimpleExpressions
@@ -39,7 +38,6 @@ QUERIES = 25
 """Number of queries in each part of a round, and of pairs of `relations`."""
 CHANGES = 8
 REFUSED = "0A000"
-MERGES_SIDES = re.compile(r" (UNION(?! ALL)|INTERSECT|EXCEPT) ")
 
 
 class Round:
@@ -122,9 +120,7 @@ class Round:
             first, second = self.conditions.ask(text, Conditions.ALL[0]), self.conditions.ask(text, condition)
             return not first.sqlstate and bool(difference(first, second))
 
-        if MERGES_SIDES.search(query.text):
-            asked, other = without_trailing_zeros(asked), without_trailing_zeros(other)
-        self._keep(difference(asked, other, query.order), query.text, label, differs)
+        self._keep(difference(query.comparable(asked), query.comparable(other), query.order), query.text, label, differs)
 
     def _unlike_postgres(self, text: str) -> bool:
         assert self._postgres is not None

@@ -11,7 +11,9 @@ from collections.abc import Mapping
 
 import msgspec
 
+from tests.differential.difference import without_trailing_zeros
 from tests.differential.expressions import Expressions
+from tests.differential.peers import Outcome
 from tests.differential.tables import TABLES
 
 _AGGREGATES = [
@@ -82,6 +84,10 @@ class Query(msgspec.Struct, frozen=True):
     def over(self, suffix: str = "") -> str:
         """Return the text for the tables with a suffix."""
         return self.text.replace("@@", suffix)
+
+    def comparable(self, outcome: Outcome) -> Outcome:
+        """Drop from an outcome what the query leaves open."""
+        return without_trailing_zeros(outcome) if re.search(r" (UNION(?! ALL)|INTERSECT|EXCEPT) ", self.text) else outcome
 
 
 class Queries:
