@@ -25,7 +25,7 @@ from dsdb.kv.intent_requests import LayChangesReply, LayChangesRequest, Prewrite
 from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block_rows import Places
 from dsdb.storage.columnar.blocks.provisional import RowAction, keys_among
-from dsdb.storage.columnar.format.packed_keys import PackedKeys
+from dsdb.storage.columnar.format.key_run import KeyRun
 from dsdb.storage.columnar.point_reads import newest_in_blocks
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import index_span_of
@@ -43,22 +43,23 @@ LOOKED_UP_KEYS = 2_048
 _WITH_VALUES = frozenset({RowAction.PUT, RowAction.INSERT})
 
 
-def check_changes(request: LayChangesRequest) -> PackedKeys:
+def check_changes(request: LayChangesRequest) -> KeyRun:
     """Return the keys of a block to lay.  Raises InvalidRequest if it is damaged or too large."""
     entry, actions = block_intents.check_lay(request.block), set(request.actions)
     try:
-        keys = keys_among(entry, request.block.chunks).packed()
+        keys = keys_among(entry, request.block.chunks)
     except CorruptionError as error:
         raise KvError(InvalidRequest(str(error))) from error
     has_actions = len(request.actions) == entry.rows and max(actions) <= max(RowAction)
-    has_keys = (len(keys), keys[0], keys[-1]) == (entry.rows, entry.first_key, entry.last_key) and index_span_of(keys[0]).contains(keys[-1])
+    first, last = keys.key(0), keys.key(keys.rows - 1)
+    has_keys = (keys.rows, first, last) == (entry.rows, entry.first_key, entry.last_key) and index_span_of(first).contains(last)
     if not has_actions or not has_keys or len(entry.layouts) < bool(actions & _WITH_VALUES):
         raise KvError(InvalidRequest("a block of changes needs keys of one index, an action for each, and the columns of new rows"))
     return keys
 
 
 def lay(
-    replica: Replica, request: LayChangesRequest, packed: PackedKeys, running: Collection[bytes]
+    replica: Replica, request: LayChangesRequest, laid: KeyRun, running: Collection[bytes]
 ) -> Generator[None, None, LayBlockCommand | LayChangesCommand | LayChangesReply]:
     """Lay a block intent, and yield between the parts of that work.  Raises IntentConflict, KvError.
 
@@ -71,10 +72,10 @@ def lay(
     if standing is not None:
         # The request was sent twice.
         return LayChangesReply(standing.ts, standing.actions)
-    is_new = request.actions.count(RowAction.INSERT) == len(packed)
+    is_new = request.actions.count(RowAction.INSERT) == laid.rows
     if is_new and isinstance(exclusive := block_intents.lay(replica, block), LayBlockCommand):
         return exclusive
-    keys = list(packed)
+    keys = laid.keys()
     term, found = replica.lease_term, _Lookup(replica, request, keys, running)
     found.meet_foreign_blocks()
     for begin in range(0, len(keys), LOOKED_UP_KEYS):

@@ -10,7 +10,7 @@ LOOKED_UP_KEYS_MAX = 10_000
 GATHER_ROWS = 65_536
 GATHER_BYTES = 16 << 20
 """Rows, or bytes of Arrow data, that are computed and sorted together, and written as some blocks."""
-ENTRIES_GATHERED = 8
+ENTRIES_GATHERED = 16
 """The factor for index entries that are sorted together.  They are small, and come in no order, so fewer need to wait in a file."""
 BLOCK_ROWS_MAX = 16_384
 BLOCK_BYTES_MAX = 8 << 20
