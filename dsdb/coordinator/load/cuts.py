@@ -66,11 +66,14 @@ class _Line:
         """The part of `loads` from newer samples."""
         self.groups: set[int] = set()
 
-    def cut(self, shares: Sequence[float]) -> list[bytes]:
+    def cut(self, shares: Sequence[float]) -> Steps[list[bytes]]:
         """Return the positions at which the pieces after the first begin."""
         positions = sorted(self.loads)
-        before = list(accumulate([self.loads[position] for position in positions], initial=0.0))
-        recent = list(accumulate([self.recent[position] for position in positions], initial=0.0))
+        yield
+        before = list(accumulate(map(self.loads.__getitem__, positions), initial=0.0))
+        yield
+        recent = list(accumulate(map(self.recent.__getitem__, positions), initial=0.0))
+        yield
         chosen = set(range(len(positions))) if 1 < len(shares) >= len(positions) / FEW_POSITIONS else set()
         for share in accumulate(shares[:-1]):
             wanted = before[-1] * share / sum(shares)
@@ -121,7 +124,7 @@ class Cutter:
         layout, starts = self._layout, self._layout.shapes.schema_starts
         found = []
         for line in (yield from self._lines(lambda key, index, _, group: (group, starts.get(index.schema_id)))).values():
-            for position in line.cut(self._shares(line)):
+            for position in (yield from line.cut(self._shares(line))):
                 sides = [(prefix, starts[schema_id] < position) for prefix, schema_id in layout.shapes.tables]
                 keys = [prefix for (_, before), (prefix, side) in pairwise(sides) if side != before]
                 found.append(Cut([key for key in keys if layout.group_of(key) in line.groups]))
@@ -142,7 +145,7 @@ class Cutter:
             return name, tenant
 
         for name, line in (yield from self._lines(locate)).items():
-            if tenants := line.cut(self._shares(line)):
+            if tenants := (yield from line.cut(self._shares(line))):
                 borders = self._used.borders(families[name], layout)
                 found += [Cut([index.prefix + tenant for index in families[name]], borders) for tenant in tenants]
             yield
@@ -150,8 +153,11 @@ class Cutter:
 
     def _between_tables(self) -> Steps[list[Cut]]:
         lines = yield from self._lines(lambda key, index, _, group: ((group, index.schema_id), index.table_prefix))
-        pieces = [(line, len(self._shares(line))) for line in lines.values()]
-        return [Cut([key]) for line, count in pieces if count > 1 for key in line.cut([1.0] * count * TABLE_PIECES)]
+        keys: list[bytes] = []
+        for line in lines.values():
+            if (count := len(self._shares(line))) > 1:
+                keys += yield from line.cut([1.0] * count * TABLE_PIECES)
+        return [Cut([key]) for key in keys]
 
     def _between_rows(self) -> Steps[list[Cut]]:
         families, found = self._layout.grouping.families, []
@@ -160,7 +166,7 @@ class Cutter:
         )
         for line in lines.values():
             if len(line.loads) >= ROWS_LEAST * len(shares := self._shares(line)):
-                found += [Cut([key]) for key in line.cut(shares)]
+                found += [Cut([key]) for key in (yield from line.cut(shares))]
             yield
         return found
 
