@@ -47,6 +47,7 @@ from dsdb.storage.arrays import ShapedArray
 from dsdb.storage.datum import Datum
 from dsdb.storage.errors import UnknownLayoutError
 from dsdb.storage.python_source import Source
+from dsdb.timeline import Purpose, spending
 
 
 class Scope(enum.IntEnum):
@@ -332,7 +333,8 @@ def _compose(cached: CachedPlan, statement: ParsedStatement, scope: Scope) -> At
         has_effects=not isinstance(plan, QueryPlan) or plan.has_effects,
         needs_block=is_alone and statement.as_of is None and cached.attempts.needs_block,
     )
-    function = cached.attempts[scope] = _function_of(case)
+    with spending(Purpose.PLANNING):
+        function = cached.attempts[scope] = _function_of(case)
     return function
 
 

@@ -101,9 +101,10 @@ class ExplainPlan:
                 tree.names, analysis.stages, analysis.counts, services.runner.node_id, execution.parameters, services.statistics.of
             )
             describer = Describer(facts, has_costs=options.has_costs)
-            node = describer.node(tree.root, execution.parameters[: -len(STATEMENT_VALUES)])
-            stages = list(node.stages) or await self._row_stages(tree.root, node, describer, execution)
-            code = await run_in_thread(_code_lines, tree.root) if options.has_code else []
+            with spending(Purpose.PLANNING):
+                node = describer.node(tree.root, execution.parameters[: -len(STATEMENT_VALUES)])
+                stages = list(node.stages) or await self._row_stages(tree.root, node, describer, execution)
+                code = await run_in_thread(_code_lines, tree.root) if options.has_code else []
         else:
             node, code = Node(title="Utility Statement"), []
 
@@ -148,7 +149,8 @@ class _Analysis:
             return ALL
 
         self.counts = self._compiler.counts
-        produce, begun = self._compiler(self._tree.root), time.perf_counter()
+        with spending(Purpose.PLANNING):
+            produce, begun = self._compiler(self._tree.root), time.perf_counter()
         run = begin_run(execution)
         run.shared[EXPLAINING] = self._run_stages
         await produce(run, drop, ALL)
