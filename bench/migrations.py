@@ -1,13 +1,16 @@
 """`python -m bench.migrations`: what a team's tools do with a schema, on three nodes beside one PostgreSQL.
 
-    create    each table with its keys, a foreign key and two indexes; each statement commits by itself
-    migrate   for each table one transaction, as Django sends it: a column, a constraint, an index, and a row that records it
-    reflect   SQLAlchemy reads all tables
-    dump      pg_dump --schema-only
-    types     asyncpg's query for the types of a result, on a new connection
-    drop      each table by itself
+    create      each table with its keys, a foreign key and two indexes; each statement commits by itself
+    migrate     for each table one transaction, as Django sends it: a column, a constraint, an index, and a row that records it
+    reflect     SQLAlchemy reads all tables
+    dump        pg_dump --schema-only
+    types       asyncpg's query for the types of a result, on a new connection
+    drop        each table by itself
+    alter       one transaction on other tables, of two rows each: it adds a column, drops its default, widens a column and creates an index
+    alter-each  the same with one transaction for each table
 
 The client uses psycopg, at a node that does not issue the timestamps.  Each size has a database of its own.
+The last two parts run in `postgres` mode, in which changes lock their tables; the others in `strict` mode.
 
 Goals: each part in at most TIMES PostgreSQL's time, the type query in TYPES_TIMES; each table of a larger schema in at most GROWTH the
 time of one of the smallest.
@@ -20,6 +23,7 @@ import tempfile
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -38,10 +42,14 @@ TIMES, TYPES_TIMES, GROWTH = 8.0, 3.0, 1.5
 CONNECTIONS = 21
 """Connections whose type queries give a median."""
 OURS = "dsdb"
+_POSTGRES_MODE = "SELECT set_config(name, 'postgres', false) FROM pg_settings WHERE name = 'isolation_mode'"
+"""It has no effect in PostgreSQL."""
 
 
-def _timed(url: str, statements: Iterable[str]) -> float:
+def _timed(url: str, statements: Iterable[str], set_up: Iterable[str] = ()) -> float:
     with psycopg.connect(url, autocommit=True) as connection:
+        for statement in set_up:
+            connection.execute(statement)
         begun = time.perf_counter()
         for statement in statements:
             connection.execute(statement)
@@ -71,6 +79,33 @@ def _migration(tables: int) -> Iterator[str]:
         yield f"CREATE INDEX t{number}_by_created ON t{number} (created)"
         yield f"INSERT INTO applied (name) VALUES ('{number}')"
         yield "COMMIT"
+
+
+def small_tables(prefix: str, tables: int) -> Iterator[str]:
+    """Yield the statements that create tables of two rows.  Each has a foreign key to the one before it."""
+    for number in range(tables):
+        yield (
+            f"CREATE TABLE {prefix}{number} (id BIGINT PRIMARY KEY, name VARCHAR(20) NOT NULL, created TIMESTAMPTZ DEFAULT now(), "
+            f"parent BIGINT REFERENCES {prefix}{max(number - 1, 0)} (id))"
+        )
+        yield f"INSERT INTO {prefix}{number} (id, name, parent) VALUES (1, 'a', 1), (2, 'b', 1)"
+
+
+def alterations(prefix: str, numbers: Iterable[int]) -> Iterator[str]:
+    """Yield one transaction that changes some of the `small_tables`."""
+    yield "BEGIN"
+    for number in numbers:
+        yield f"ALTER TABLE {prefix}{number} ADD COLUMN state VARCHAR(10) NOT NULL DEFAULT 'new'"
+        yield f"ALTER TABLE {prefix}{number} ALTER COLUMN state DROP DEFAULT"
+        yield f"ALTER TABLE {prefix}{number} ALTER COLUMN name TYPE VARCHAR(40)"
+        yield f"CREATE INDEX {prefix}{number}_by_state ON {prefix}{number} (state)"
+    yield "COMMIT"
+
+
+def _alter(url: str, tables: int, *, is_together: bool) -> float:
+    prefix, groups = ("together", [range(tables)]) if is_together else ("each", [range(at, at + 1) for at in range(tables)])
+    statements = [statement for group in groups for statement in alterations(prefix, group)]
+    return _timed(url, statements, [*small_tables(prefix, tables), _POSTGRES_MODE])
 
 
 def _reflect(url: str, tables: int) -> float:
@@ -109,12 +144,14 @@ PARTS: dict[str, Callable[[str, int], float]] = {
     "dump": _dump,
     "types": lambda url, _: statistics.median([asyncio.run(_type_query(url)) for _ in range(CONNECTIONS)]),
     "drop": lambda url, tables: _timed(url, [f"DROP TABLE t{number}" for number in reversed(range(tables))]),
+    "alter": partial(_alter, is_together=True),
+    "alter-each": partial(_alter, is_together=False),
 }
 """In their order.  Each takes the URL and the number of tables, and returns seconds."""
 
 
 class Measured(NamedTuple):
-    """One part at one size.  seconds: by database; processor_s: what all nodes of dsdb took meanwhile."""
+    """One part at one size.  seconds: by database; processor_s: what all nodes of dsdb took meanwhile, with the part's set-up."""
 
     part: str
     tables: int
@@ -150,7 +187,8 @@ def measure(urls: Mapping[str, str], pids: Sequence[int], tables: int, parts: Se
     """Run some parts in a new database of each server, in turns.  pids: of dsdb's nodes."""
     for url in urls.values():
         _timed(url, [f"CREATE DATABASE of{tables}"])
-    for part in [part for part in PARTS if part in parts or part == "create"]:
+    needs_tables = not all(part.startswith("alter") for part in parts)
+    for part in [part for part in PARTS if part in parts or (part == "create" and needs_tables)]:
         seconds, processor_s = {}, 0.0
         for side, url in urls.items():
             before = _processor_s(pids)
@@ -161,7 +199,9 @@ def measure(urls: Mapping[str, str], pids: Sequence[int], tables: int, parts: Se
 
 @click.command()
 @click.option("--tables", type=click.IntRange(min=1), multiple=True, default=SIZES, show_default=True, help="May be repeated.")
-@click.option("--only", type=click.Choice(list(PARTS)), multiple=True, help="Only this part, after `create`; may be repeated.")
+@click.option(
+    "--only", type=click.Choice(list(PARTS)), multiple=True, help="Only this part, after `create` if it needs that; may be repeated."
+)
 @click.option("--against", metavar="COMMIT", help="Also compare with the nodes of another commit.")
 @click.option("--no-postgres", is_flag=True, help="Leave out PostgreSQL.")
 def main(tables: tuple[int, ...], only: tuple[str, ...], against: str | None, no_postgres: bool) -> None:
