@@ -67,6 +67,7 @@ from dsdb.ranges.cache import CachedRange, RangeCache
 from dsdb.ranges.quorum_loss import why_unavailable
 from dsdb.rpc import CallFailed, Method, MethodKind, NotSent, Peers, ReplyLost, RpcError, UnknownMethod
 from dsdb.rpc.errors import STOPPING
+from dsdb.scheduler import turn
 from dsdb.storage.keys import META_PREFIX, SYSTEM_END, Span, key_after, meta_key, prefix_end
 from dsdb.timeline import Purpose, spending
 
@@ -82,6 +83,8 @@ LaterRequest = ChangesRequest | LayChangesRequest | MergeStepRequest | ReadFroze
 """Requests with a method of their own.  An older node refuses an unknown method, but would close the connection, with all requests on it,
 after an unknown request.  So a new type of request belongs here."""
 
+SLICE_SPANS = 128
+"""Spans that are split before other tasks may run."""
 DEADLINE_S = 10.0
 """Time after which a request that found no leaseholder fails."""
 CALL_TIMEOUT_S = 4.0
@@ -326,6 +329,8 @@ class Router:
         for span in spans:
             for entry in await self.ranges(span):
                 pieces.append((entry, span.clipped(Span(entry.start_key, entry.end_key))))
+            if len(pieces) % SLICE_SPANS == SLICE_SPANS - 1:
+                await turn(is_urgent=True)
         return pieces
 
     async def group_keys_by_range(self, keys: Sequence[bytes]) -> list[tuple[CachedRange, tuple[bytes, ...]]]:
