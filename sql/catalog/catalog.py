@@ -9,12 +9,13 @@ Not here: how it is stored (`catalog_rows`), how a new version is made (`catalog
 """
 
 import itertools
-from collections.abc import Container, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 from typing import Any, TypeAlias
 
 import msgspec
 
+from dsdb.scheduler import turn
 from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
 from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.code.named_types import types_within, with_each_type
@@ -39,12 +40,15 @@ from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 _NO_PARENT = 0
 EDITIONS = 1 << 20
 """Editions that one version may have on a node."""
+KINDS = ("role", "database", "schema", "table", "sequence", *MEMBER_KINDS)
+SLICE_DESCRIPTORS = 8
+"""Descriptors that are checked, encoded or decoded before other tasks may run: less than a millisecond."""
 _MEMBER = "member"
 """Members of all kinds share their dictionaries."""
 
 AnyDescriptor: TypeAlias = RoleDescriptor | DatabaseDescriptor | SchemaDescriptor | TableDescriptor | SequenceDescriptor | Member
 Changes: TypeAlias = Mapping[tuple[str, int], tuple[AnyDescriptor | None, AnyDescriptor | None]]
-"""(kind, id) → (descriptor before, descriptor after).  Kinds are `role`, `database`, `schema`, `table`, `sequence`, and MEMBER_KINDS."""
+"""(kind, id) → (descriptor before, descriptor after).  The kind is one of KINDS."""
 
 
 class IndexGarbage(msgspec.Struct, frozen=True, array_like=True):
@@ -224,6 +228,10 @@ class Catalog:
         """Return the tables that have a table in their `referenced_by`."""
         return [self._by_id["table"][number] for number in self._mentioned.get(("child", table_id, ""), ())]
 
+    def tables_using(self, table_id: int) -> Sequence[TableDescriptor]:
+        """Return the tables and views whose foreign keys, queries or policies name a table, oldest first."""
+        return [self._by_id["table"][number] for number in self._mentioned.get(("used", table_id, ""), ())]
+
     def table_by_id(self, table_id: int) -> TableDescriptor | None:
         """Find a table by id."""
         return self._by_id["table"].get(table_id)
@@ -257,13 +265,10 @@ class Catalog:
         parent = None if table is None or table.partition_of is None else tables.get(table.partition_of.parent_id)
         return () if parent is None else (parent, *Catalog.ancestors(self, parent.table_id))
 
-    def fences_of(self, table_ids: Container[int]) -> list[Fence]:
+    def fences_of(self, table_ids: Collection[int]) -> list[Fence]:
         """Return the fences of some tables and their partitions."""
-        return [
-            fence
-            for number, fence in sorted(self.fences.items())
-            if number in table_ids or any(each.table_id in table_ids for each in self.ancestors(number))
-        ]
+        ids = {*table_ids, *[each.table_id for number in table_ids for each in Catalog.family(self, number)]} if self.fences else ()
+        return [self.fences[number] for number in sorted(ids) if number in self.fences]
 
     def sequence(self, schema_id: int, name: str) -> SequenceDescriptor | None:
         """Find a sequence by its exact name.  schema_id: as of `table`."""
@@ -391,47 +396,66 @@ class Catalog:
         draft.version = next(_draft_versions)
         return draft
 
+    def changed_in_steps(self, changes: Changes) -> tuple["Catalog", Iterator[None]]:
+        """Return the same draft, and a short step for each descriptor.  The draft is complete after the last one."""
+        draft = self._copy()
+        draft.version = next(_draft_versions)
+        return draft, draft._replace(self, {key: new for key, (_, new) in changes.items()})
+
+    def with_descriptors_of(self, other: "Catalog") -> "Catalog":
+        """Return a draft that has this version's fences, watches and lease, and all descriptors of another catalogue."""
+        draft = self._copy()
+        draft._by_id, draft._by_name, draft._mentioned, draft._present = other._by_id, other._by_name, other._mentioned, other._present
+        draft._families, draft.temporary_schema_id, draft.version = other._families, other.temporary_schema_id, next(_draft_versions)
+        return draft
+
     def with_objects(self, objects: Mapping[tuple[str, int], AnyDescriptor | None]) -> "Catalog":
         """Return this version with some more descriptors."""
         return self._with(objects)
 
     def _with(self, news: Mapping[tuple[str, int], AnyDescriptor | None]) -> "Catalog":
         """Copy the catalogue with some descriptors replaced, or removed where None.  The copy shares all others with this one."""
+        copied = self._copy()
+        for _ in copied._replace(self, news):
+            pass
+        return copied
+
+    def _copy(self) -> "Catalog":
         copied = Catalog.__new__(Catalog)
-        copied.__dict__.update(self.__dict__)
-        copied._present = {}
-        news = {(_shelf(kind), number): new for (kind, number), new in news.items()}
-        by_id = copied._by_id = dict(self._by_id)
-        by_name = copied._by_name = dict(self._by_name)
-        for kind in sorted({kind for kind, _ in news}):
-            by_id[kind] = dict(by_id[kind])
-        olds = {(kind, number): self._by_id[kind].get(number) for kind, number in news}
-        parents = {(key[0], _parent_of(each)) for found in (olds, news) for key, each in found.items() if each is not None}
-        for kind, parent_id in sorted(parents):
-            by_name[kind, parent_id] = dict(by_name.get((kind, parent_id), _NOTHING))
-        copied._mentioned = _with_mentions(self._mentioned, olds, news)
+        copied.__dict__.update(self.__dict__, _mentioned=self._mentioned)
+        return copied
+
+    def _replace(self, base: "Catalog", news: Mapping[tuple[str, int], AnyDescriptor | None]) -> Iterator[None]:
+        """Change a new copy of `base`, and yield after each descriptor.  A dictionary is copied when it first changes."""
+        self._present, self._by_id, self._by_name = {}, dict(base._by_id), dict(base._by_name)
         # Remove first: a new descriptor may take the name of a removed one.
-        for (kind, number), old in olds.items():
-            if old is not None:
-                del by_id[kind][number]
-                _remove_name(by_name[kind, _parent_of(old)], old)
+        for kind, number in news:
+            if (old := base._by_id[shelf := _shelf(kind)].get(number)) is not None:
+                del _own(self._by_id, base._by_id, shelf)[number]
+                _remove_name(_own(self._by_name, base._by_name, (shelf, _parent_of(old))), old)
+                yield
         for (kind, number), new in news.items():
+            shelf = _shelf(kind)
             if new is not None:
-                by_id[kind][number] = new
-                _add_name(by_name[kind, _parent_of(new)], new)
+                _own(self._by_id, base._by_id, shelf)[number] = new
+                _add_name(_own(self._by_name, base._by_name, (shelf, _parent_of(new))), new)
                 if isinstance(new, SchemaDescriptor) and new.is_temporary:
-                    copied.temporary_schema_id = new.schema_id
-        changed = [number for kind, number in news if kind == "table"] if self._families else []
-        stale = {each.table_id for number in changed for version in (self, copied) for each in Catalog.ancestors(version, number)}
+                    self.temporary_schema_id = new.schema_id
+            before, after = _mentions(base._by_id[shelf].get(number)), _mentions(new)
+            if before != after and self._mentioned is base._mentioned:
+                self._mentioned = base._mentioned.copy()
+            _remove_mentions(self._mentioned, before - after, number)
+            _add_mentions(self._mentioned, after - before, number)
+            yield
+        changed = [number for kind, number in news if kind == "table"] if base._families else []
+        stale = {each.table_id for number in changed for version in (base, self) for each in Catalog.ancestors(version, number)}
         stale.update(changed)
         # A copy, because a plan may look a family up in its thread.
-        copied._families = {number: found for number, found in self._families.copy().items() if number not in stale}
-        return copied
+        self._families = {number: found for number, found in base._families.copy().items() if number not in stale}
 
     def with_fences(self, fences: Iterable[Fence]) -> "Catalog":
         """Return the next edition of this version, which has some more fences."""
-        copied = Catalog.__new__(Catalog)
-        copied.__dict__.update(self.__dict__)
+        copied = self._copy()
         copied.edition, copied.fences = self.edition + 1, self.fences | {fence.table_id: fence for fence in fences}
         return copied
 
@@ -442,14 +466,22 @@ class Catalog:
             return None
         return list(dict.fromkeys([key for change in missed for key in change.changed]))
 
-    def later(
+    async def later(
         self, version: int, recent: tuple[VersionChange, ...], news: Mapping[tuple[str, int], Any], format: int = formats.CLUSTER
     ) -> "Catalog":
         """Return a later version.  news: the descriptors, fences and watches that have changed since this one, None if removed."""
-        copied = self._with({key: new for key, new in news.items() if _shelf(key[0]) in self._by_id})
+        copied = self._copy()
+        for count, _ in enumerate(copied._replace(self, {key: new for key, new in news.items() if key[0] in KINDS}), 1):
+            await pause_after(count)
         copied.version, copied.edition, copied.format, copied.recent = version, version * EDITIONS, format, recent
         copied.fences, copied.watches = _with_news(self.fences, news, "fence"), _with_news(self.watches, news, "watch")
         return copied
+
+
+async def pause_after(count: int) -> None:
+    """Let other tasks run if so many descriptors end a slice.  Schema changes and fenced statements may be waiting for this work."""
+    if count % SLICE_DESCRIPTORS == 0:
+        await turn(is_urgent=True)
 
 
 def key_of(descriptor: AnyDescriptor) -> tuple[str, int]:
@@ -484,7 +516,7 @@ def _remove_name(named: dict[str, Any], old: AnyDescriptor) -> None:
 
 
 def _mentions(descriptor: AnyDescriptor | None) -> set[_Mention]:
-    """Return the names of a table's indexes and constraints, the ids of its row types, children and parent, or what others belong to."""
+    """Return the names of a table's indexes and constraints, the ids of its row types and related tables, or what others belong to."""
     if isinstance(descriptor, PublicationDescriptor):
         return {("publication", descriptor.database_id, "")}
     if isinstance(descriptor, SequenceDescriptor) and descriptor.owner_table_id is not None:
@@ -494,10 +526,15 @@ def _mentions(descriptor: AnyDescriptor | None) -> set[_Mention]:
     schema_id = schema_of(descriptor)
     indexes = {("index", schema_id, index.name) for index in (descriptor.primary, *descriptor.indexes) if index.name}
     constraints = {("constraint", schema_id, each.name) for each in descriptor.row_constraints}
-    row_type_ids = {each.row_type_id for column in descriptor.columns for each in types_within(column.type)}
+    nested = [column.type for column in descriptor.columns if column.type.element is not None or column.type.fields is not None]
+    row_type_ids = {each.row_type_id for type_ in nested for each in types_within(type_)}
     children = {("child", number, "") for number in descriptor.referenced_by}
     parents = set() if descriptor.partition_of is None else {("partition", descriptor.partition_of.parent_id, "")}
-    return indexes | constraints | children | parents | {("row type", number, "") for number in row_type_ids if number}
+    references = [*descriptor.references, *[each for policy in descriptor.policies for each in policy.references]]
+    used = {
+        ("used", number, "") for number in (*[key.parent_id for key in descriptor.foreign_keys], *[each.table_id for each in references])
+    }
+    return indexes | constraints | children | parents | used | {("row type", number, "") for number in row_type_ids if number}
 
 
 def _add_mentions(mentioned: dict[_Mention, tuple[int, ...]], mentions: Iterable[_Mention], number: int) -> None:
@@ -505,20 +542,17 @@ def _add_mentions(mentioned: dict[_Mention, tuple[int, ...]], mentions: Iterable
         mentioned[mention] = tuple(sorted([*mentioned.get(mention, ()), number]))
 
 
-def _with_mentions(
-    known: dict[_Mention, tuple[int, ...]], olds: Mapping[tuple[str, int], Any], news: Mapping[tuple[str, int], Any]
-) -> dict[_Mention, tuple[int, ...]]:
-    """Return the mentions after some descriptors are replaced.  They are copied only if they change."""
-    mentioned = known
-    for key, new in news.items():
-        before, after = _mentions(olds[key]), _mentions(new)
-        if before != after and mentioned is known:
-            mentioned = known.copy()
-        for mention in before - after:
-            if left := tuple([number for number in mentioned.pop(mention) if number != key[1]]):
-                mentioned[mention] = left
-        _add_mentions(mentioned, after - before, key[1])
-    return mentioned
+def _remove_mentions(mentioned: dict[_Mention, tuple[int, ...]], mentions: Iterable[_Mention], number: int) -> None:
+    for mention in mentions:
+        if left := tuple([each for each in mentioned.pop(mention) if each != number]):
+            mentioned[mention] = left
+
+
+def _own(copied: dict[Any, dict[Any, Any]], shared: Mapping[Any, dict[Any, Any]], key: object) -> dict[Any, Any]:
+    """Return an inner dictionary of a shallow copy, which may be changed."""
+    if copied.get(key) is shared.get(key):
+        copied[key] = shared.get(key, {}).copy()
+    return copied[key]
 
 
 def _with_news(known: Mapping[int, Any], news: Mapping[tuple[str, int], Any], kind: str) -> dict[int, Any]:

@@ -208,7 +208,7 @@ class CatalogEditor:
         """Let all transactions use a table again."""
         self.fences[table_id] = None
 
-    def write(self, txn: Transaction) -> NewVersion:
+    async def write(self, txn: Transaction) -> NewVersion:
         """Write the changes to the transaction, and return the new version."""
         if database_ids := changed_code(self.changes):
             check_indexed_routines(self.catalog, self.catalog.changed(self.changes), database_ids)
@@ -221,7 +221,7 @@ class CatalogEditor:
             write_mark(txn, sequence.sequence_id, sequence.increment, Mark(Position(first, False)))
         marks: dict[tuple[str, int], Fence | TableWatch | None] = {("fence", table_id): fence for table_id, fence in self.fences.items()}
         marks |= {("watch", table_id): watch for table_id, watch in self.watches.items()}
-        return write_changes(txn, self.catalog, self.changes, self.discarded, marks=marks, least_format=self.least_format)
+        return await write_changes(txn, self.catalog, self.changes, self.discarded, marks=marks, least_format=self.least_format)
 
     def _discard_indexes(self, old: TableDescriptor, new: TableDescriptor | None) -> None:
         """Record the indexes of a table that its next version lacks as garbage."""

@@ -25,7 +25,19 @@ from typing import Any, TypeAlias
 
 import msgspec
 
-from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, Changes, Fence, IndexGarbage, TableWatch, VersionChange, schema_of
+from dsdb.sql.catalog.catalog import (
+    KINDS,
+    AnyDescriptor,
+    Catalog,
+    Changes,
+    Fence,
+    IndexGarbage,
+    TableWatch,
+    VersionChange,
+    key_of,
+    pause_after,
+    schema_of,
+)
 from dsdb.sql.catalog.cluster_settings import NEW_CLUSTER_VALUES, SETTINGS_KEY
 from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.descriptors import (
@@ -46,13 +58,15 @@ from dsdb.sql.catalog.stored_kinds import MEMBER_KINDS
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.storage import formats
 from dsdb.storage.errors import CorruptionError
-from dsdb.storage.keys import prefix_span, system_key
+from dsdb.storage.keys import Span, point_span, prefix_span, system_key
 
 VERSION_KEY = system_key("catalog", "version")
 CHANGES_KEY = system_key("catalog", "changes")
 CUTS_KEY = system_key("catalog", "cuts")
 CHANGES_MAX = 512
 """Length of the list of changes, in descriptors.  A node that is further behind reads the whole catalogue."""
+READ_ROWS_MAX = 128
+"""Descriptors that one request reads."""
 NEXT_ID_KEY = system_key("next_id", "descriptor")
 FIRST_FREE_ID = FIRST_DATABASE_ID + 1
 _NO_PARENT = 0
@@ -85,12 +99,12 @@ class NewVersion(msgspec.Struct, frozen=True, array_like=True):
     format: int
     rows: Rows
 
-    def applied_to(self, known: Catalog) -> Catalog:
+    async def applied_to(self, known: Catalog) -> Catalog:
         """Return this version, given the one before it.  Raises NewerCatalogError."""
         assert known.version + 1 == self.version, (known.version, self.version)
         check_format(self.format)
-        news = decoded_rows(self.rows)
-        return known.later(self.version, _latest((*known.recent, VersionChange(self.version, tuple(news)))), news, self.format)
+        news = await _decoded_in_slices(self.rows)
+        return await known.later(self.version, _latest((*known.recent, VersionChange(self.version, tuple(news)))), news, self.format)
 
 
 class Cut(msgspec.Struct, array_like=True):
@@ -118,6 +132,14 @@ def stored_rows(news: Mapping[tuple[str, int], object]) -> Rows:
 def decoded_rows(rows: Rows) -> dict[tuple[str, int], Any]:
     """Undo `stored_rows`.  Raises CorruptionError."""
     return {(kind, number): None if value is None else _decoded(_DECODERS[kind], value, kind) for kind, number, value in rows}
+
+
+async def _decoded_in_slices(rows: Iterable[tuple[str, int, bytes | None]]) -> dict[tuple[str, int], Any]:
+    news: dict[tuple[str, int], Any] = {}
+    for count, row in enumerate(rows, 1):
+        news |= decoded_rows((row,))
+        await pause_after(count)
+    return news
 
 
 async def read_cuts(txn: Transaction, version: int) -> Sequence[Cut]:
@@ -166,22 +188,14 @@ async def load_catalog(txn: Transaction, known: Catalog | None = None) -> Catalo
         missed = [change for change in recent if known.version < change.version <= version]
         if len(missed) == version - known.version:
             keys = list(dict.fromkeys(key for change in missed for key in change.changed))
-            values = await txn.get([system_key(*key) for key in keys])
-            news = {key: None if value is None else _decoded(_DECODERS[key[0]], value, key[0]) for key, value in zip(keys, values)}
-            return known.later(version, recent, news, format)
-    return Catalog(
-        version,
-        await _load(txn, "database"),
-        await _load(txn, "table"),
-        await _load(txn, "sequence"),
-        schemas=await _load(txn, "schema"),
-        roles=await _load(txn, "role"),
-        members=[member for kind in MEMBER_KINDS for member in await _load(txn, kind)],
-        fences=await _load(txn, "fence"),
-        watches=await read_watches(txn),
-        recent=recent,
-        format=format,
-    )
+            rows: list[tuple[str, int, bytes | None]] = []
+            for part in [keys[at : at + READ_ROWS_MAX] for at in range(0, len(keys), READ_ROWS_MAX)]:
+                rows += [(*key, value) for key, value in zip(part, await txn.get([system_key(*key) for key in part]))]
+            return await known.later(version, recent, await _decoded_in_slices(rows), format)
+    news: dict[tuple[str, int], object] = {}
+    for kind in (*KINDS, "fence", "watch"):
+        news |= {key_of(each) if kind in KINDS else (kind, each.table_id): each for each in await _load(txn, kind)}
+    return await Catalog(version, (), (), ()).later(version, recent, news, format)
 
 
 async def read_watches(txn: Transaction, table_ids: Sequence[int] | None = None) -> list[TableWatch]:
@@ -210,7 +224,15 @@ def decode_table(stored: bytes) -> TableDescriptor:
 
 
 async def _load(txn: Transaction, kind: str) -> list[Any]:
-    return [_decoded(_DECODERS[kind], value, kind) for _, value in await txn.scan(prefix_span(system_key(kind)))]
+    span, found = prefix_span(system_key(kind)), list[Any]()
+    while True:
+        rows = await txn.scan(span, limit=READ_ROWS_MAX)
+        for _, value in rows:
+            found.append(_decoded(_DECODERS[kind], value, kind))
+            await pause_after(len(found))
+        if len(rows) < READ_ROWS_MAX:
+            return found
+        span = Span(point_span(rows[-1][0]).end, span.end)
 
 
 def _decoded(decode: Callable[[bytes], Any], stored: bytes, what: str) -> Any:
@@ -251,7 +273,7 @@ async def take_id(txn: Transaction, count: int = 1) -> int:
     return taken
 
 
-def write_changes(
+async def write_changes(
     txn: Transaction,
     catalog: Catalog,
     changes: Changes,
@@ -269,34 +291,50 @@ def write_changes(
     news: dict[tuple[str, int], object] = {key: new for key, (_, new) in changes.items()}
     news.update(marks or {})
     news.update({("fence", number): None for kind, number in changes if kind == "table" and number in catalog.fences})
-    rows = stored_rows(news)
-    for kind, number, value in rows:
+    rows: list[tuple[str, int, bytes | None]] = []
+    for (kind, number), stored in news.items():
+        rows.append((kind, number, value := None if stored is None else _encode(stored)))
         if value is None:
             txn.delete(system_key(kind, number))
         else:
             txn.put(system_key(kind, number), value)
-    for (kind, number), (old, new) in changes.items():
-        if (name := _key_of_name(old)) is not None and name != _key_of_name(new):
-            txn.delete(name)
-        if new is not None:
-            continue
-        assert old is not None, "a change of nothing"
-        if kind == "sequence":
-            delete_mark(txn, number)
-        if kind == "table":
-            txn.delete(system_key("ranges", number))
-    for (_, number), (_, new) in changes.items():
-        if (name := _key_of_name(new)) is not None:
-            txn.put(name, _encode(number))
-    for garbage in discarded:
+        await pause_after(len(rows))
+    await _write_names(txn, changes)
+    for count, garbage in enumerate(discarded, 1):
         txn.put(garbage_key(garbage), _encode(garbage))
-    version = catalog.version + 1
-    format = needed_format(changes, max(catalog.format, least_format))
+        await pause_after(count)
+    version, format = catalog.version + 1, await format_after(changes, max(catalog.format, least_format))
     txn.put(VERSION_KEY, _encode((version, format)))
     txn.put(CHANGES_KEY, _encode(_latest((*catalog.recent, VersionChange(version, tuple(news))))))
     if cuts:
         txn.put(CUTS_KEY, _encode((version, cuts)))
-    return NewVersion(version, format, rows)
+    return NewVersion(version, format, tuple(rows))
+
+
+async def _write_names(txn: Transaction, changes: Changes) -> None:
+    """Write the names that have changed, and delete the other rows of dropped objects.  A name may pass from one object to another."""
+    taken: set[bytes] = set()
+    for count, ((kind, number), (old, new)) in enumerate(changes.items(), 1):
+        before, after = _key_of_name(old), _key_of_name(new)
+        if before is not None and before != after and before not in taken:
+            txn.delete(before)
+        # The implicit database has no row for its name yet.
+        if after is not None and (before != after or kind == "database"):
+            txn.put(after, _encode(number))
+            taken.add(after)
+        if new is None and kind == "sequence":
+            delete_mark(txn, number)
+        if new is None and kind == "table":
+            txn.delete(system_key("ranges", number))
+        await pause_after(count)
+
+
+async def format_after(changes: Changes, format: int) -> int:
+    """Return the format of a catalogue after some changes, as far as the fields of their descriptors decide it."""
+    for count, (key, change) in enumerate(changes.items(), 1):
+        format = needed_format({key: change}, format)
+        await pause_after(count)
+    return format
 
 
 def _with_implicit_database(changes: Changes, catalog: Catalog) -> Changes:

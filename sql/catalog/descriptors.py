@@ -375,7 +375,10 @@ class TableDescriptor(msgspec.Struct, frozen=True, kw_only=True):
 
     def index(self, index_id: int) -> IndexDescriptor | None:
         """Find an index by id, the primary one too."""
-        return next((index for index in (self.primary, *self.indexes) if index.index_id == index_id), None)
+        for index in (self.primary, *self.indexes):
+            if index.index_id == index_id:
+                return index
+        return None
 
     def referenced_index(self, column_ids: Sequence[int]) -> IndexDescriptor | None:
         """Return the unique index on some columns, in any order, that a foreign key can refer to; None if there is none."""

@@ -11,11 +11,11 @@ Invariants:
 Not here: publishing a draft (`leases`), and DDL statements (`sql.ddl`).
 """
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator
 
 import msgspec
 
-from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, Changes, IndexGarbage, key_of, schema_of
+from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, Changes, IndexGarbage, key_of, pause_after, schema_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.catalog_rows import Cut, NewVersion, write_changes
 from dsdb.sql.catalog.code.domains import DomainDescriptor
@@ -33,6 +33,7 @@ from dsdb.sql.catalog.row_layouts import is_rewritten, is_same_definition
 from dsdb.sql.catalog.stored.indexed_routines import changed_code, check_indexed_routines, has_indexed_routines
 from dsdb.sql.catalog.stored.needed_ids import needed_ids, place_and_name
 from dsdb.sql.catalog.stored.texts import ids_in, texts_of
+from dsdb.sql.catalog.stored_kinds import MEMBER_KINDS
 from dsdb.sql.errors import DependentObjectsError, SerializationError
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.sql.types.enum_labels import EnumLabels
@@ -101,13 +102,14 @@ class CatalogDraft(msgspec.Struct, frozen=True, kw_only=True):
         """Whether there is nothing to commit, not even rows of a table that was created and dropped again."""
         return not self.changes and not self.discarded
 
-    def fenced(self, *, is_alone: bool) -> list[TableDescriptor]:
+    async def fenced(self, *, is_alone: bool) -> list[TableDescriptor]:
         """Return the tables, as they were before, that nobody else may use while the draft is committed.
 
         is_alone: the transaction has used no rows.  Then it does not matter whether others still write to a table that it drops.
         """
         found: list[TableDescriptor] = []
-        for old, new in self.changes.values():
+        for count, (old, new) in enumerate(self.changes.values(), 1):
+            await pause_after(count)
             if not isinstance(old, TableDescriptor):
                 continue
             if isinstance(new, TableDescriptor) and new.primary.index_id == old.primary.index_id:
@@ -123,28 +125,46 @@ class CatalogDraft(msgspec.Struct, frozen=True, kw_only=True):
 
     def onto(self, catalog: Catalog) -> "CatalogDraft":
         """Apply the changes to another catalogue.  Raises SerializationError if other transactions have changed the same descriptors."""
+        *_, moved = self._steps_onto(catalog)
+        assert moved is not None, "the last step has it"
+        return moved
+
+    async def onto_in_slices(self, catalog: Catalog) -> "CatalogDraft":
+        """Do as `onto`, and let other tasks run meanwhile."""
+        for count, moved in enumerate(self._steps_onto(catalog), 1):
+            if moved is not None:
+                return moved
+            await pause_after(count)
+        raise AssertionError("the last step has it")
+
+    def _steps_onto(self, catalog: Catalog) -> Iterator["CatalogDraft | None"]:
+        """Yield None after the work on each descriptor, and at last the moved draft."""
         others = catalog.changed_since(self.base_version)
         if others is not None and all(kind in ("fence", "watch") for kind, _ in others):
-            return msgspec.structs.replace(self, catalog=catalog.changed(self.changes), base_version=catalog.version)
+            yield msgspec.structs.replace(self, catalog=catalog.with_descriptors_of(self.catalog), base_version=catalog.version)
+            return
         # Tables first: a table of the same name has brought sequences of the same names, and the error should name the table.
-        self.check_unchanged(sorted(self.changes, key=lambda key: key[0] != "table"), catalog)
-        applied = catalog.changed(self.changes)
+        for key in sorted(self.changes, key=lambda key: key[0] != "table"):
+            self.check_unchanged([key], catalog)
+            yield None
+        applied, steps = catalog.changed_in_steps(self.changes)
+        yield from steps
         for old, new in self.changes.values():
             if isinstance(old, SchemaDescriptor) and new is None:
                 _check_empty(old, catalog.changed({key: change for key, change in self.changes.items() if key[0] != "schema"}))
-        _check_public(self.changes, applied)
-        _check_views(self.changes, applied)
+        yield from _check_public(self.changes, applied)
+        yield from _check_views(self.changes, applied)
         _check_rewrites(self.changes, self.catalog, applied)
-        _check_needs(self.changes, self.catalog, applied, others)
+        yield from _check_needs(self.changes, self.catalog, applied, others)
         check_indexed_routines(catalog, applied, changed_code(self.changes))
         indexed = {new.database_id for _, new in self.changes.values() if isinstance(new, TableDescriptor) and has_indexed_routines(new)}
         try:
             check_indexed_routines(self.catalog, applied, indexed)
         except DependentObjectsError as error:
             raise SerializationError("could not serialize access: a function of an index was changed meanwhile", hint=_AGAIN) from error
-        _check_domains(self.changes, applied)
-        _check_configurations(self.changes, self.catalog, catalog, applied)
-        return msgspec.structs.replace(self, catalog=applied, base_version=catalog.version)
+        yield from _check_domains(self.changes, applied)
+        yield from _check_configurations(self.changes, self.catalog, catalog, applied)
+        yield msgspec.structs.replace(self, catalog=applied, base_version=catalog.version)
 
     def check_unchanged(self, keys: Iterable[tuple[str, int]], catalog: Catalog) -> None:
         """Check that another catalogue has the descriptors that some changes replace, and not their names.  Raises SerializationError."""
@@ -164,9 +184,9 @@ class CatalogDraft(msgspec.Struct, frozen=True, kw_only=True):
                 if base.table_by_id(table_id) != present.table_by_id(table_id):
                     raise NotAtOnceError
 
-    def write(self, txn: Transaction, catalog: Catalog, format: int) -> NewVersion:
+    async def write(self, txn: Transaction, catalog: Catalog, format: int) -> NewVersion:
         """Write the changes to the transaction that has read `catalog`, after `onto` has accepted it.  Return the next version."""
-        return write_changes(txn, catalog, self.changes, dict.fromkeys(self.discarded), least_format=format, cuts=self.cuts)
+        return await write_changes(txn, catalog, self.changes, dict.fromkeys(self.discarded), least_format=format, cuts=self.cuts)
 
 
 def empty_draft(catalog: Catalog) -> CatalogDraft:
@@ -183,10 +203,15 @@ def check_used(tables: Collection[int], written: Collection[int], base: Catalog,
 
     written: ids of the tables whose rows it has changed.  Raises OutdatedTableError.
     """
+    changed = present.changed_since(base.version)
+    if changed is not None and not present.fences and all(kind == "watch" for kind, _ in changed):
+        return
     # A table that was created in a draft has no family there.
     for table_id, used in {member.table_id: member for number in tables for member in base.family(number)}.items():
         now = present.table_by_id(table_id)
         fence = present.fences.get(table_id)
+        if now is used and fence is None and table_id not in written:
+            continue
         is_closed = fence is not None and fence.owner != owner and (table_id in written or not fence.admits_readers)
         if is_closed or now is None or not can_outlive(used, now, has_written=table_id in written):
             raise OutdatedTableError(changed_by_others(used, present).message, hint=_AGAIN)
@@ -233,7 +258,7 @@ def _check_empty(schema: SchemaDescriptor, left: Catalog) -> None:
             raise SerializationError(message, hint=_AGAIN)
 
 
-def _check_public(changes: Changes, applied: Catalog) -> None:
+def _check_public(changes: Changes, applied: Catalog) -> Iterator[None]:
     """Check that nothing is in a dropped schema `public`: others may have created something there, or have dropped it."""
     held: list[InSchema] = []
     for _, new in changes.values():
@@ -242,6 +267,7 @@ def _check_public(changes: Changes, applied: Catalog) -> None:
         elif isinstance(new, TableDescriptor | SequenceDescriptor | Member):
             held.append(new)
     for each in filter(is_in_public, held):
+        yield
         if (database := applied.database_by_id(each.database_id)) is not None and not database.has_public:
             message = f'could not serialize access: "{each.name}" was created in schema "public" while that was dropped'
             raise SerializationError(message, hint=_AGAIN)
@@ -263,14 +289,15 @@ def _check_rewrites(changes: Changes, drafted: Catalog, applied: Catalog) -> Non
             raise SerializationError(f'could not serialize access: table "{new.name}" was published meanwhile', hint=_AGAIN)
 
 
-def _check_views(changes: Changes, applied: Catalog) -> None:
+def _check_views(changes: Changes, applied: Catalog) -> Iterator[None]:
     """Check that views and routines find all that they read: others may have made one of a table that this draft drops, or the reverse."""
     held = [each for change in changes.values() for each in change if isinstance(each, TableDescriptor | Member)]
-    changed = {key_of(each)[1] for each in held}
+    changed = {number for (kind, number) in changes if kind == "table" or kind in MEMBER_KINDS}
     for database_id in sorted({each.database_id for each in held}):
         views = [each for each in applied.unordered_relations(database_id) if isinstance(each, TableDescriptor) and each.references]
         readers: list[TableDescriptor | Member] = [*views, *applied.members(database_id)]
         for reader in readers:
+            yield
             for reference in reader.table_references if isinstance(reader, Member) else reader.references:
                 if key_of(reader)[1] in changed or reference.table_id in changed:
                     _check_reference(reference, reader, applied)
@@ -284,7 +311,7 @@ def _check_reference(reference: ViewReference, reader: TableDescriptor | Member,
         raise SerializationError(f"could not serialize access: {what} were changed at the same time", hint=_AGAIN)
 
 
-def _check_needs(changes: Changes, seen: Catalog, applied: Catalog, others: Iterable[tuple[str, int]] | None) -> None:
+def _check_needs(changes: Changes, seen: Catalog, applied: Catalog, others: Iterable[tuple[str, int]] | None) -> Iterator[None]:
     """Check that tables and members still find what they need: others may have used an object that this draft drops, or the reverse.
 
     seen: the catalogue of the draft.  A constant may have been written as a number that no object has.  others: what has
@@ -299,30 +326,33 @@ def _check_needs(changes: Changes, seen: Catalog, applied: Catalog, others: Iter
     before = {number for (kind, number), (old, _) in changes.items() if old is not None and kind != "role"}
     before.update([labels.type_id for old in drops if isinstance(old, DatabaseDescriptor) for labels in old.types])
     for holder in holders:
+        yield
         for number in needed_ids(holder):
             if (number in before or place_and_name(number, seen)) and place_and_name(number, applied) is None:
                 message = f'could not serialize access: an object that "{holder.name}" uses was dropped at the same time'
                 raise SerializationError(message, hint=_AGAIN)
 
 
-def _check_configurations(changes: Changes, own: Catalog, others: Catalog, applied: Catalog) -> None:
+def _check_configurations(changes: Changes, own: Catalog, others: Catalog, applied: Catalog) -> Iterator[None]:
     """Check that the text search configurations in each table have the mappings with which its lexemes were computed."""
     tables = {new.table_id: (new, own) for _, new in changes.values() if isinstance(new, TableDescriptor)}
     for number in sorted({new.database_id for _, new in changes.values() if isinstance(new, ConfigurationDescriptor)}):
         tables = {table.table_id: (table, others) for table in applied.tables(number)} | tables
     for table, seen in [each for each in tables.values() if each[0].query is None]:
+        yield
         for number in [number for stored in texts_of(table) if "::regconfig" in stored.text for number in sorted(ids_in(stored.text))]:
             old, new = seen.member(number), applied.member(number)
             if isinstance(old, ConfigurationDescriptor) and isinstance(new, ConfigurationDescriptor) and old.mapping != new.mapping:
                 raise changed_by_others(new if seen is own else table, others)
 
 
-def _check_domains(changes: Changes, applied: Catalog) -> None:
+def _check_domains(changes: Changes, applied: Catalog) -> Iterator[None]:
     """Check that columns have the present versions of their domains: others may have added one that this draft has not validated."""
     tables = [new for _, new in changes.values() if isinstance(new, TableDescriptor)]
     for database_id in sorted({old.database_id for old, _ in changes.values() if isinstance(old, DomainDescriptor)}):
         tables += [each for each in applied.relations(database_id) if isinstance(each, TableDescriptor)]
     for table in tables:
+        yield
         for type_ in [each for column in table.columns for each in types_within(column.type)]:
             if type_.domain is not None and (
                 applied.member(type_.domain.type_id) is None or applied.present_type(type_).domain != type_.domain

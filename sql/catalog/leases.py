@@ -29,7 +29,7 @@ import trio
 
 from dsdb.sql.catalog.catalog import Catalog, Changes, Fence
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
-from dsdb.sql.catalog.catalog_rows import NewVersion, bootstrap, lock_catalog, read_version, take_id, write_changes
+from dsdb.sql.catalog.catalog_rows import NewVersion, bootstrap, format_after, lock_catalog, read_version, take_id, write_changes
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.draft import CatalogDraft, Exclusion, NotAtOnceError, changed_by_others
 from dsdb.sql.catalog.node_lease import (
@@ -44,7 +44,6 @@ from dsdb.sql.catalog.node_lease import (
     lease_key,
     retried,
 )
-from dsdb.sql.catalog.released.catalog_format import needed_format
 from dsdb.sql.catalog.row_layouts import is_same_definition
 from dsdb.sql.errors import CannotConnectNowError, FeatureNotSupportedError, SerializationError, SqlError, UnknownOutcomeError
 from dsdb.sql.ports.transactions import (
@@ -75,6 +74,8 @@ _DRAIN_POLL_S = 0.05
 
 FENCE_MS = 30_000
 """Time limit of a fence.  Its transaction commits before that, or fails."""
+PROMISED_TABLES_MAX = 256
+"""A commit that fences more tables stores its fences, because it may take longer than nodes keep a promise."""
 FENCE_WAIT_S = 15.0
 """How long a transaction waits for other users of a table that it drops or truncates.  Longer than the lease of a dead node."""
 ROW_WAIT_S = 5.0
@@ -163,7 +164,7 @@ class CatalogLeases(NodeLease):
                 catalog = await lock_catalog(txn, self._stored)
                 if catalog.version != version:
                     return VersionNotice(catalog.version)
-                change = CatalogEditor(catalog, self.take_id).write(txn)
+                change = await CatalogEditor(catalog, self.take_id).write(txn)
                 await txn.commit()
                 return VersionNotice(change.version, change)
             finally:
@@ -218,7 +219,7 @@ class CatalogLeases(NodeLease):
                 return result, None, True
             editor.least_format = max(editor.least_format, await self._checked_format(catalog, editor.changes))
             listings = editor.missing_listings()
-            next_version = write_changes(txn, catalog, listings, ()) if listings else editor.write(txn)
+            next_version = await (write_changes(txn, catalog, listings, ()) if listings else editor.write(txn))
             await txn.commit(deadline=None if editor.before_commit is None else await editor.before_commit(txn))
         finally:
             txn.give_up()
@@ -228,7 +229,7 @@ class CatalogLeases(NodeLease):
 
     async def _checked_format(self, catalog: Catalog, changes: Changes) -> int:
         """Return the format of the catalogue after some changes.  Raises FeatureNotSupportedError if some nodes do not know it."""
-        format = needed_format(changes, catalog.format)
+        format = await format_after(changes, catalog.format)
         if format < formats.CLUSTER:
             format = max(format, self._format_of_texts(catalog, changes))
         if format > catalog.format:
@@ -322,7 +323,7 @@ class CatalogLeases(NodeLease):
         Raises PortError, CannotConnectNowError, SerializationError, UnknownOutcomeError.
         *Durability*: the transaction is durable when `committed` is called.  A failure before that leaves only fences, which it removes.
         """
-        owner, fenced = txn.describe().attempt, draft.fenced(is_alone=is_alone)
+        owner, fenced = txn.describe().attempt, await draft.fenced(is_alone=is_alone)
         promise = await self._promise_for(txn, fenced, exclusion)
         until, promised_at, leased, is_committing = MAX_TIMESTAMP, 0, None, False
         try:
@@ -333,12 +334,12 @@ class CatalogLeases(NodeLease):
             catalog = await self._lock_version(txn, waits=promise is None)
             check(catalog)
             _check_not_fenced(fenced, catalog, owner)
-            draft.onto(catalog)
+            await draft.onto_in_slices(catalog)
             format = await self._checked_format(catalog, draft.changes)
             if promise is not None:
                 promised_at = catalog.version
                 leased = await self._get_promises(txn, VersionNotice(promised_at, promise=promise), fenced, exclusion)
-            change = draft.write(txn, catalog, format)
+            change = await draft.write(txn, catalog, format)
             until = min(until, await deadline(catalog))
             is_committing = True
             await _commit_in_time(txn, until)
@@ -363,7 +364,8 @@ class CatalogLeases(NodeLease):
         owner, table_ids = txn.describe().attempt, {table.table_id for table in fenced}
         if exclusion is None:
             # The commit of a large transaction may take longer than nodes put off their renewals.
-            return Promise(owner, tuple(sorted(table_ids))) if fenced and not txn.has_flushed and self.can_get_promises() else None
+            is_small = 0 < len(fenced) <= PROMISED_TABLES_MAX and not txn.has_flushed
+            return Promise(owner, tuple(sorted(table_ids))) if is_small and self.can_get_promises() else None
         if txn.has_flushed or (self.users and self.users.has_locks(exclusion.modes, exclusion.pid)):
             raise NotAtOnceError
         table_ids.update(exclusion.modes)

@@ -396,9 +396,9 @@ class NodeLease:
         if self._lacks(notice) and notice.change is not None and not self.is_old:
             async with self._renewing:
                 if self._stored is not None and self._stored.version + 1 == notice.version and self._row is not None:
-                    now = await self._fresh_timestamp()
-                    if now < self._row.expiration:
-                        self._use_version(notice.change.applied_to(self._stored), now)
+                    catalog, now = await notice.change.applied_to(self._stored), await self._fresh_timestamp()
+                    if self._row is not None and now < self._row.expiration:
+                        self._use_version(catalog, now)
                         self._forget_expired(now)
         # After a promise the row must stay as it is for a while.  After a failed renewal the node does not know its row.
         if self._lacks(notice) or (notice.promise is not None and (self.is_old or not self._has_renewed)):

@@ -16,8 +16,7 @@ from dsdb.storage.encoding.row_codec import LayoutColumn, RowLayout
 
 def layout_column(column_id: int, sql_type: SqlType) -> LayoutColumn:
     """Return the storage layout of a column."""
-    parts = (sql_type.element, sql_type.fields, sql_type.labels, sql_type.domain, sql_type.ranges)
-    is_built_in = all(part is None for part in parts)
+    is_built_in = sql_type.element is sql_type.fields is sql_type.labels is sql_type.domain is sql_type.ranges is None
     return (_kept_layout if is_built_in else _new_layout)(column_id, sql_type)
 
 
@@ -35,12 +34,18 @@ def _new_layout(column_id: int, sql_type: SqlType) -> LayoutColumn:
 
 
 _kept_layout = lru_cache(maxsize=4_096)(_new_layout)
-"""Each step of a schema change compares the layouts of all columns."""
+_RECENT_MAX = 64
+_recent: dict[int, tuple[tuple[ColumnDescriptor, ...], tuple[LayoutColumn, ...]]] = {}
+"""Tuples of columns and their layouts, by the identity of the tuple.  The steps of a schema change share it, and compare their layouts."""
 
 
-def layout_of(layout_id: int, columns: Iterable[ColumnDescriptor]) -> RowLayout:
+def layout_of(layout_id: int, columns: tuple[ColumnDescriptor, ...]) -> RowLayout:
     """Return the layout of rows with some columns, in their order."""
-    return RowLayout(layout_id=layout_id, columns=tuple([layout_column(column.column_id, column.type) for column in columns]))
+    if (known := _recent.get(id(columns))) is None:
+        if len(_recent) >= _RECENT_MAX:
+            _recent.clear()
+        known = _recent[id(columns)] = columns, tuple([layout_column(column.column_id, column.type) for column in columns])
+    return RowLayout(layout_id=layout_id, columns=known[1])
 
 
 def row_layout(table: TableDescriptor) -> RowLayout:

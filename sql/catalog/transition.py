@@ -107,7 +107,7 @@ def _with_removals(current: TableDescriptor, target: TableDescriptor) -> TableDe
         foreign_keys=tuple([key for key in current.foreign_keys if lowered.can_enforce(key)]),
         checks=tuple([check for check in current.checks if _is_kept(check, current, target)]),
         # Older statements would find NULL in columns that newer ones no longer store.
-        columns=tuple([_replace(column, nullable=column.nullable or column.column_id not in left) for column in current.columns]),
+        columns=tuple([column if column.column_id in left else _replace(column, nullable=True) for column in current.columns]),
     )
 
 
@@ -131,14 +131,17 @@ def completed(table: TableDescriptor) -> TableDescriptor:
 
 
 def _is_same(current: TableDescriptor, target: TableDescriptor) -> bool:
-    last = _last(current, target)
-    return _replace(last, version=current.version) == current
+    if (current.layout_id, current.indexes, current.checks) != (target.layout_id, target.indexes, target.checks):
+        return False
+    return _replace(_last(current, target), version=current.version) == current
 
 
 def _last(current: TableDescriptor, target: TableDescriptor) -> TableDescriptor:
     """Return the target as the version after the current one."""
     layouts = tuple([layout for layout in known_layouts(current) if layout.layout_id != target.layout_id])
-    columns = tuple([_replace(column, is_filling=False, conversion=None) for column in target.columns])
+    columns = target.columns
+    if [column for column in columns if column.is_filling or column.conversion is not None]:
+        columns = tuple([_replace(column, is_filling=False, conversion=None) for column in columns])
     return _replace(
         target,
         version=current.version + 1,
@@ -173,20 +176,21 @@ def _moved_columns(current: TableDescriptor, target: TableDescriptor, work: list
     known = {column.column_id for column in current.columns}
     new = [column for column in target.columns if column.column_id not in known]
     # Older rows have the initial value, if there is one.
-    both = (*current.columns, *map(_hidden, new))
+    both = current.columns + tuple(map(_hidden, new))
     wanted = [layout_of(target.layout_id, target.columns)]
     if new and layout_of(target.layout_id, both) != wanted[0]:
         # Some columns go while others come, so rows in between have both.
         known_ids = [layout.layout_id for layout in known_layouts(current) if layout == layout_of(layout.layout_id, both)]
         unused_id = max(target.layout_id, *(layout.layout_id for layout in known_layouts(current))) + 1
         wanted.insert(0, layout_of(known_ids[0] if known_ids else unused_id, both))
-    unknown = [layout for layout in wanted if layout not in known_layouts(current)]
-    if unknown:
+    if unknown := [layout for layout in wanted if layout not in known_layouts(current)]:
         return _replace(current, layouts=(*current.layouts, *unknown))
     if new:
         return _replace(current, columns=both, layout_id=wanted[0].layout_id, layouts=_others(current, wanted[0]))
     left = {column.column_id for column in target.columns}
     filled = {column.column_id for column in current.columns if column.is_filling and column.column_id in left}
+    if not filled:
+        return current
     work += [Work(WorkKind.FILL_COLUMN, column_id) for column_id in sorted(filled)]
     columns = [_replace(column, is_filling=column.is_filling and column.column_id not in filled) for column in current.columns]
     return _replace(current, columns=tuple(columns))

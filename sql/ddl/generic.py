@@ -72,7 +72,7 @@ def plan_drop(statement: DropObjects, binder: StatementBinder) -> DdlPlan:
                 check_is_no_aggregate(dropped.desc, "Use DROP AGGREGATE to drop aggregate functions.")
             dropped.check_may_drop(access)
             found[dropped.key] = dropped
-        notices += remove_objects(list(found.values()), graph, editor, cascade=statement.cascade)
+        notices += await remove_objects(list(found.values()), graph, editor, cascade=statement.cascade)
         check_is_online(editor, execution)
         return tuple(notices)
 

@@ -4,8 +4,9 @@ Invariants:
 - The graph is derived from one version of the catalogue when a statement needs it.  It is never stored, so it cannot be out of date.
 """
 
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import cached_property
+from typing import TypeAlias
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.rights import Access
@@ -65,11 +66,12 @@ KINDS: tuple[type[CatalogObject], ...] = (
 _NAMED_KINDS: tuple[type[CatalogObject], ...] = (Database, *KINDS)
 _PART_KINDS = tuple([kind for kind in KINDS if issubclass(kind, TablePart)])
 NON_RELATION_KINDS = tuple([kind for kind in KINDS if kind not in (Table, SequenceObject, *_PART_KINDS)])
+_Kinds: TypeAlias = Collection[type[CatalogObject]]
 _BY_DEPENDENCY = RelationIndex()
 """By the ids that relations and their parts need.  So a DROP does not look into the tables that it cannot reach."""
 
 
-def with_parts(place: Place, desc: RelationDescriptor, kinds: Collection[type[CatalogObject]] = _PART_KINDS) -> list[CatalogObject]:
+def with_parts(place: Place, desc: RelationDescriptor, kinds: _Kinds = _PART_KINDS) -> list[CatalogObject]:
     """Return the object of a relation, and after it those of its parts of some kinds."""
     tables = [desc] if isinstance(desc, TableDescriptor) else []
     parts = [kind(place, table, part) for table in tables for kind in _PART_KINDS if kind in kinds for part in kind.parts_of(table)]
@@ -132,15 +134,19 @@ class ObjectGraph:
                 users.setdefault(need.object_id, []).append((each, need.deptype))
         return users
 
+    def _needs_of(self, desc: RelationDescriptor) -> list[int]:
+        return [need.object_id for part in with_parts(self.place, desc) for need in part.needs()]
+
     @cached_property
     def _relations_needing(self) -> Callable[[int], list[RelationDescriptor]]:
-        def needs(desc: RelationDescriptor) -> list[int]:
-            return [need.object_id for part in with_parts(self.place, desc) for need in part.needs()]
+        return _BY_DEPENDENCY.finder(self.place.catalog, self.place.database.database_id, self._needs_of)
 
-        return _BY_DEPENDENCY.finder(self.place.catalog, self.place.database.database_id, needs)
+    async def prepare(self) -> None:
+        """Derive in slices what the first call of `dependents` would derive for all tables at once."""
+        self._relations_needing = await _BY_DEPENDENCY.finder_in_slices(self.place.catalog, self.place.database.database_id, self._needs_of)
 
-    def _users_of(self, number: int) -> list[tuple[CatalogObject, str]]:
-        parts = [part for desc in self._relations_needing(number) for part in with_parts(self.place, desc)]
+    def _users_of(self, number: int, relations: Sequence[RelationDescriptor], kinds: _Kinds) -> list[tuple[CatalogObject, str]]:
+        parts = [part for desc in relations for part in with_parts(self.place, desc, kinds)]
         return [
             *self._users.get(number, ()),
             *[(part, need.deptype) for part in parts for need in part.needs() if need.object_id == number],
@@ -150,17 +156,22 @@ class ObjectGraph:
         """Yield `objects`, which are listed only if the caller asks for the first."""
         yield from self.objects
 
-    def dependents(self, needed: CatalogObject) -> list[tuple[CatalogObject, str]]:
-        """Return the objects that directly depend on one, oldest first, each with the type of its dependency."""
-        found = [(user.part_of or user, deptype) for user, deptype in self._direct(needed)]
+    def dependents(self, needed: CatalogObject, kinds: _Kinds | None = None) -> list[tuple[CatalogObject, str]]:
+        """Return the objects that directly depend on one, oldest first, each with the type of its dependency.
+
+        kinds: of the parts of tables that matter; None for all.
+        """
+        found = [(user.part_of or user, deptype) for user, deptype in self._direct(needed, kinds or _PART_KINDS)]
         found = [pair for pair in found if pair[0].key != needed.key]
         return sorted(found, key=lambda pair: pair[0].object_id or pair[0].stored_in[1])
 
-    def _direct(self, needed: CatalogObject) -> Iterator[tuple[CatalogObject, str]]:
+    def _direct(self, needed: CatalogObject, kinds: _Kinds) -> Iterator[tuple[CatalogObject, str]]:
         if isinstance(needed, Column):
-            column = (needed.table.table_id, needed.desc.column_id)
-            for user in {each.key: each for each, _ in self._users_of(column[0])}.values():
+            catalog, column = self.place.catalog, (needed.table.table_id, needed.desc.column_id)
+            tables = {each.table_id: each for each in (*catalog.family(column[0])[:1], *catalog.tables_using(column[0]))}
+            relations: list[RelationDescriptor] = [*tables.values(), *catalog.owned_sequences(column[0])]
+            for user in {each.key: each for each, _ in self._users_of(column[0], relations, kinds)}.values():
                 yield from ((user, need.deptype) for need in user.needed_columns() if (need.object_id, need.column_id) == column)
         elif needed.object_id:
-            yield from self._users_of(needed.object_id)
+            yield from self._users_of(needed.object_id, self._relations_needing(needed.object_id), kinds)
             yield from ((user, NORMAL) for user in needed.unlisted_dependents(self._all()))

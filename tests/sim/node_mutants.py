@@ -320,7 +320,11 @@ def late_intents_become_versions(patch: pytest.MonkeyPatch) -> None:
 
 def tables_are_emptied_without_a_fence(patch: pytest.MonkeyPatch) -> None:
     """DROP and TRUNCATE do not wait for transactions that still write with the previous catalogue version."""
-    patch.setattr(CatalogDraft, "fenced", lambda self, *, is_alone: [])
+
+    async def none(self: CatalogDraft, *, is_alone: bool) -> list:
+        return []
+
+    patch.setattr(CatalogDraft, "fenced", none)
 
 
 def splits_lose_records(patch: pytest.MonkeyPatch) -> None:

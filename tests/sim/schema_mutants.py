@@ -122,7 +122,11 @@ def transactions_outlive_every_change(patch: pytest.MonkeyPatch) -> None:
 
 def changes_in_transactions_need_no_fence(patch: pytest.MonkeyPatch) -> None:
     """Others write a table while a transaction commits an index for it."""
-    patch.setattr(CatalogDraft, "fenced", lambda self, *, is_alone: [])
+
+    async def none(self: CatalogDraft, *, is_alone: bool) -> list:
+        return []
+
+    patch.setattr(CatalogDraft, "fenced", none)
 
 
 def changes_of_dead_nodes_are_left(patch: pytest.MonkeyPatch) -> None:

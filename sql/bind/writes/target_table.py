@@ -8,7 +8,7 @@ Invariants:
 """
 
 from collections.abc import Collection, Container, Iterable, Mapping, Sequence
-from functools import partial
+from functools import cached_property, partial
 from typing import NamedTuple, Protocol
 
 from sqlglot import exp
@@ -96,7 +96,6 @@ class WriteTarget:
 
     def __init__(self, table: TableDescriptor, database: str, *, schema: str = PUBLIC_SCHEMA) -> None:
         self.table = table
-        self.rows: TableRows = rows_of(table)
         self.relation = _relation(table, (database, schema))
         self.scope = QueryScope((self.relation,), self.relation.columns)
         self.stored_scope = self.scope
@@ -104,6 +103,11 @@ class WriteTarget:
             whole = _relation(table, (database, schema), unhide=True)
             self.stored_scope = QueryScope((whole,), whole.columns)
         self.columns: Mapping[str, int] = {column.engine_name: column.ordinal for column in self.relation.columns}
+
+    @cached_property
+    def rows(self) -> TableRows:
+        """The codec of its rows.  Schema changes bind expressions for many versions whose rows they never see."""
+        return rows_of(self.table)
 
     def position(self, name: str, *, node: exp.Expr | None = None) -> int:
         """Return the position of a column.  Raises UndefinedColumnError."""

@@ -54,6 +54,8 @@ def _orders_padded(table: TableDescriptor, text: str) -> bool:
 
 
 def _has_corrected_patterns(table: TableDescriptor, index: IndexDescriptor, bodies: list[str]) -> bool:
+    if not _texts(index):
+        return False
     if any(_orders_padded(table, " ".join([text, *bodies])) for text in _texts(index)):
         return True
     text = " ".join([*_texts(index), *bodies])

@@ -12,7 +12,7 @@ import re
 import msgspec
 
 from dsdb.sql.catalog.code.named_types import types_within
-from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
+from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.errors import FeatureNotSupportedError, ObjectNotInStateError
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types import collation
@@ -28,9 +28,10 @@ def with_versions(table: TableDescriptor, old: TableDescriptor | None) -> TableD
     old: its last version.  In a new table an index may have a version already, because its entries are copied.
     """
     known = {index.index_id: index.collation_version for index in _indexes(table if old is None else old)}
+    collated = [column for column in table.columns if _has_icu(column.type)]
 
     def stamped(index: IndexDescriptor) -> IndexDescriptor:
-        version = (known.get(index.index_id) or collation.icu_version()) if _needs_icu(table, index) else ""
+        version = (known.get(index.index_id) or collation.icu_version()) if _needs_icu(table, index, collated) else ""
         return index if version == index.collation_version else _replace(index, collation_version=version)
 
     primary, *others = map(stamped, _indexes(table))
@@ -47,17 +48,20 @@ def _indexes(table: TableDescriptor) -> tuple[IndexDescriptor, ...]:
     return (table.primary, *table.indexes)
 
 
-def _needs_icu(table: TableDescriptor, index: IndexDescriptor) -> bool:
+def _needs_icu(table: TableDescriptor, index: IndexDescriptor, collated: list[ColumnDescriptor]) -> bool:
     """Tell whether a collation may decide the entries of an index.  A column's name that is only part of a word counts too."""
     if index.locale is not None and not {index.locale.order, index.locale.cases} <= {collation.CODE_POINTS, ""}:
         return True
     texts = " ".join([index.predicate or "", *[key.text for key in index.expressions]])
     keys = {part.column_id for part in (*index.columns, *table.primary.columns)}
-    types = [column.type for column in table.columns if column.column_id in keys or quoted_name(column.name).strip('"') in texts]
-    return _NAMES_ICU.search(texts) is not None or any(map(_has_icu, (*types, *[key.type for key in index.expressions])))
+    if any(column.column_id in keys or quoted_name(column.name).strip('"') in texts for column in collated):
+        return True
+    return _NAMES_ICU.search(texts) is not None or any(_has_icu(key.type) for key in index.expressions)
 
 
 def _has_icu(type_: SqlType) -> bool:
+    if type_.element is None and type_.fields is None:
+        return bool(collation.order_of(type_.collation))
     return any(collation.order_of(each.collation) for each in types_within(type_))
 
 

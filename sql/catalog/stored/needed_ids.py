@@ -11,8 +11,9 @@ from dsdb.sql.catalog.stored.texts import ids_in, texts_of
 def needed_ids(held: TableDescriptor | Member) -> list[int]:
     """Return the ids in ascending order, without that of its schema, and those of the tables that a table's queries and keys name."""
     if isinstance(held, TableDescriptor):
-        found = {*[id_of_type(column.type) for column in held.columns], *[trigger.routine_id for trigger in held.triggers]}
-        found.update(collation_ids_of(tuple([column.type.item_collation for column in held.columns])))
+        types = [column.type for column in held.columns]
+        found = {*map(id_of_type, types), *[trigger.routine_id for trigger in held.triggers]}
+        found.update(collation_ids_of(tuple(filter(None, [type_.item_collation for type_ in types]))))
         return sorted(found.union(*[ids_in(stored.text) for stored in texts_of(held)]) - {0, held.table_id})
     found = {*type_ids_of(held), *collation_ids_of(held), *held.code_ids, *[reference.table_id for reference in held.table_references]}
 

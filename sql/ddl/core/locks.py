@@ -21,7 +21,7 @@ from typing import TypeVar
 
 import trio
 
-from dsdb.sql.catalog.catalog import AnyDescriptor, Changes, schema_of
+from dsdb.sql.catalog.catalog import KINDS, AnyDescriptor, Changes, schema_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.code.member import Member
@@ -183,8 +183,9 @@ async def _take_together(locks: Sequence[Lock], execution: Execution) -> None:
             for lock in on_tables
             if lock.mode is LockMode.ACCESS_EXCLUSIVE and lock.target.number in execution.services.watches.by_table
         ]
-        await wait_for_holders(watched, execution, lambda held: _is_dump(held) and (held.transaction,))
-        await take_explicit(locks, execution)
+        if not watched or not await take_explicit(locks, execution, patience_s=0):
+            await wait_for_holders(watched, execution, lambda held: _is_dump(held) and (held.transaction,))
+            await take_explicit(locks, execution)
         return
     patience_s, timer = PATIENCE_S if on_tables else math.inf, LockTimer(execution.session)
     while True:
@@ -240,14 +241,18 @@ async def _lacking(changes: Changes, execution: Execution) -> list[Lock]:
     if not changes or not _takes_locks(execution):
         return []
     drafted = {} if execution.draft is None else execution.draft.changes
-    created = {number for (_, number), (old, _) in (*drafted.items(), *changes.items()) if old is None}
     needed: list[Lock] = []
     for key, (old, new) in changes.items():
         if isinstance(old or new, DatabaseDescriptor) and (old is None or new is None):
             return []  # CREATE and DROP DATABASE wait for no lock
         if not has_temporary({key: (old, new)}, execution.catalog):
             needed += _locks_of(key[1], old, new, execution)
-    return execution.session.locks.lacking([lock for lock in needed if lock.target.number not in created])
+    lacking = execution.session.locks.lacking(needed)
+    return [lock for lock in lacking if not _is_created(lock.target.number, drafted) and not _is_created(lock.target.number, changes)]
+
+
+def _is_created(number: int, changes: Changes) -> bool:
+    return any(changes[kind, number][0] is None for kind in KINDS if (kind, number) in changes)
 
 
 def _locks_of(number: int, old: AnyDescriptor | None, new: AnyDescriptor | None, execution: Execution) -> Iterator[Lock]:
@@ -258,7 +263,7 @@ def _locks_of(number: int, old: AnyDescriptor | None, new: AnyDescriptor | None,
         yield object_lock(number, LockMode.ACCESS_EXCLUSIVE if _breaks_dependents(old, new) else LockMode.EXCLUSIVE)
     if new is not None and takes_name(old, new):
         yield _lock_of_name(new)
-    if isinstance(old, TableDescriptor) and _has_writers(old):
+    if isinstance(old, TableDescriptor) and _has_writers(old) and execution.session.locks.lacking([table_lock(old, LockMode.EXCLUSIVE)]):
         if not isinstance(new, TableDescriptor) or not can_outlive(old, new, has_written=False):
             yield table_lock(old, LockMode.EXCLUSIVE)
         elif not can_outlive(old, new, has_written=True):
@@ -270,7 +275,8 @@ def _locks_of(number: int, old: AnyDescriptor | None, new: AnyDescriptor | None,
             parent = execution.catalog.table_by_id(key.parent_id)
             if parent is not None and not enforces(old if isinstance(old, TableDescriptor) else None, [key]):
                 yield table_lock(parent, LockMode.SHARE_ROW_EXCLUSIVE)
-    yield from [object_lock(each, LockMode.ACCESS_SHARE) for each in sorted(_needs(new) - _needs(old))]
+    if needs := _needs(new):
+        yield from [object_lock(each, LockMode.ACCESS_SHARE) for each in sorted(needs - _needs(old))]
 
 
 def _breaks_dependents(old: AnyDescriptor, new: AnyDescriptor | None) -> bool:

@@ -11,7 +11,7 @@ Invariants:
 - An object names its dependencies.  Nothing stores its dependents, which `dsdb.sql.ddl.graph` derives.
 """
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Any, ClassVar, Generic, NamedTuple, Protocol, Self, TypeAlias, TypeVar
 
 import msgspec
@@ -251,7 +251,10 @@ class DependencyGraph(Protocol):
     def find(self, name: ObjectName) -> CatalogObject:
         """Find the object that a statement names.  Raises SqlErrors."""
 
-    def dependents(self, needed: CatalogObject) -> list[tuple[CatalogObject, str]]:
+    async def prepare(self) -> None:
+        """Derive in slices what the first call of `dependents` would derive for all tables at once."""
+
+    def dependents(self, needed: CatalogObject, kinds: Collection[type[CatalogObject]] | None = None) -> list[tuple[CatalogObject, str]]:
         """Return the objects that directly depend on one, oldest first, each with the type of its dependency."""
 
 

@@ -8,7 +8,7 @@ Invariants:
 from collections.abc import Callable, Iterable, Mapping
 from typing import NamedTuple, TypeAlias
 
-from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.catalog import Catalog, pause_after
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.large_objects import users_own
 
@@ -55,6 +55,17 @@ class RelationIndex:
         others = [each for each in self._states.items() if each[0] != database_id]
         self._states = dict([*others[1 - DATABASES_MAX :], (database_id, _State(held, keys, by_key))])
         return lambda key: sorted([held[number] for number in by_key.get(key, ())], key=_id_of)
+
+    async def finder_in_slices(
+        self, catalog: Catalog, database_id: int, keys_of: Callable[[RelationDescriptor], Iterable[int]]
+    ) -> Callable[[int], list[RelationDescriptor]]:
+        """Do as `finder`, and let other tasks run while it derives keys."""
+        known, derived = self._states.get(database_id, _State()), dict[int, frozenset[int]]()
+        for relation in users_own(catalog, database_id, catalog.unordered_relations(database_id)):
+            if id(relation) not in known.held:
+                derived[id(relation)] = frozenset(keys_of(relation))
+                await pause_after(len(derived))
+        return self.finder(catalog, database_id, lambda relation: derived.get(id(relation)) or keys_of(relation))
 
 
 def _id_of(relation: RelationDescriptor) -> int:

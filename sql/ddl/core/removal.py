@@ -9,6 +9,7 @@ Invariants:
 
 from collections.abc import Iterator, Sequence
 
+from dsdb.sql.catalog.catalog import pause_after
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.ddl.core.objects import NORMAL, CatalogObject, DependencyGraph
 from dsdb.sql.errors import DependentObjectsError
@@ -19,15 +20,18 @@ SHOWN_MAX = 100
 """Dependent objects that an error or notice names, as in PostgreSQL."""
 
 
-def remove_objects(targets: Sequence[CatalogObject], graph: DependencyGraph, editor: CatalogEditor, *, cascade: bool) -> tuple[Notice, ...]:
+async def remove_objects(
+    targets: Sequence[CatalogObject], graph: DependencyGraph, editor: CatalogEditor, *, cascade: bool
+) -> tuple[Notice, ...]:
     """Remove objects and, with CASCADE, what depends on them.  Return notices.  Raises DependentObjectsError."""
-    reached, silent = _reached(targets, graph)
+    reached, silent = await _reached(targets, graph)
     reported = [(each, needed) for each, needed in reached if each.key not in silent]
     if reported and not cascade:
         detail = _shown([f"{each.description} depends on {needed.description}" for each, needed in reported])
         raise dependents_error(targets[0].description if len(targets) == 1 else None, detail)
     # Whole objects go first, so that nothing edits the parts of a table that is dropped anyway.  Columns go last, after their indexes.
-    for each in sorted([each for each, _ in reached], key=lambda each: (not each.object_id, each.is_column)):
+    for count, each in enumerate(sorted([each for each, _ in reached], key=lambda each: (not each.object_id, each.is_column)), 1):
+        await pause_after(count)
         each.remove(editor)
         editor.excused.add(each.stored_in)
     lines = [f"drop cascades to {each.description}" for each, _ in reported]
@@ -42,7 +46,7 @@ def dependents_error(dropped: str | None, detail: str) -> DependentObjectsError:
     return DependentObjectsError(message, detail=detail, hint="Use DROP ... CASCADE to drop the dependent objects too.")
 
 
-def _reached(
+async def _reached(
     targets: Sequence[CatalogObject], graph: DependencyGraph
 ) -> tuple[list[tuple[CatalogObject, CatalogObject]], set[tuple[object, ...]]]:
     """Return the targets and all their dependents, each with the object that leads to it; and the keys of those not to report.
@@ -58,6 +62,7 @@ def _reached(
             seen.add(each.key)
             path.append((each, reversed(graph.dependents(each))))
 
+    await graph.prepare()
     for target in targets:
         visit(target)
         while path:
@@ -65,6 +70,7 @@ def _reached(
             if dependent is None:
                 done = path.pop()[0]
                 found.append((done, path[-1][0] if path else done))
+                await pause_after(len(found))
                 continue
             if deptype != NORMAL:
                 silent.add(dependent.key)

@@ -68,7 +68,7 @@ def plan_owned(statement: OwnedStatement) -> DdlPlan:
             raise ObjectInUseError("a role that owns databases cannot drop all that it owns", hint="REASSIGN OWNED gives them away.")
         for each in (Database(place, place.database), *graph.objects):
             _revoke_all(each, ids, editor)
-        notices = remove_objects(owned, graph, editor, cascade=statement.cascade)
+        notices = await remove_objects(owned, graph, editor, cascade=statement.cascade)
         check_is_online(editor, execution)
         return notices
 

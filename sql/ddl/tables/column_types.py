@@ -21,9 +21,10 @@ from dsdb.sql.bind.definitions.tables import check_storable
 from dsdb.sql.bind.definitions.type_changes import WIDER, bind_conversion, column_value, is_assignable, is_cast_of_column, is_readable_as
 from dsdb.sql.bind.definitions.used_columns import check_uses_column, columns_in, ttl_uses_column, uses_column
 from dsdb.sql.bind.scalars.domains import bind_test
-from dsdb.sql.bind.writes.target_table import RowConstraints, WriteTarget, bind_writer, compile_default
+from dsdb.sql.bind.writes.target_table import RowConstraints, WriteTarget, bind_index, compile_default
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.options.operator_classes import check_classes
+from dsdb.sql.catalog.options.vector_indexes import finds_nearest
 from dsdb.sql.catalog.row_layouts import layout_column, with_columns
 from dsdb.sql.catalog.stored.texts import Use, texts_of
 from dsdb.sql.ddl.core.partition_rules import refuse_key_column
@@ -178,15 +179,17 @@ def _retype_sequence(column: ColumnDescriptor, new_type: SqlType, alteration: Al
 
 
 def _check_expressions(alteration: Alteration, name: str) -> None:
-    """Bind all expressions of the table once, because they may not fit the new type of a column."""
+    """Bind the expressions of the table that may not fit the new type of a column."""
     target, binder = WriteTarget(alteration.table, alteration.binder.database.name), alteration.binder
-    for column in alteration.table.columns:
-        try:
-            compile_default(target, column, binder)
-        except DatatypeMismatchError:
-            raise DatatypeMismatchError(f'default for column "{column.name}" cannot be cast automatically to type {column.type}') from None
+    column = alteration.column(name)
+    try:
+        compile_default(target, column, binder)
+    except DatatypeMismatchError:
+        raise DatatypeMismatchError(f'default for column "{name}" cannot be cast automatically to type {column.type}') from None
     RowConstraints(target, binder)
-    bind_writer(target, binder)
+    for index in alteration.table.indexes:
+        if uses_column(alteration.table, index, column.column_id) and (index.expressions or not finds_nearest(index)):
+            bind_index(index, target, binder)
     for stored in texts_of(alteration.table):
         if (stored.use is Use.GENERATED and stored.holder.name == name) or (stored.use in _OF_INDEXES and name in columns_in(stored.text)):
             check_immutable(stored, alteration.table, binder)

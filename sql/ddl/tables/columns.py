@@ -117,7 +117,7 @@ async def drop_column(action: DropColumn, alteration: Alteration) -> None:
         _check_exclusions(alteration, each, cascade=action.cascade)
         _drop_ttl(alteration, each, cascade=action.cascade)
         drop_triggers(alteration, each, cascade=action.cascade)
-        drop_views(alteration, each, cascade=action.cascade)
+        await drop_views(alteration, each, cascade=action.cascade)
         drop_sequence_users(alteration, each, cascade=action.cascade)
         await _remove_column(each, alteration, cascade=action.cascade)
 
@@ -147,7 +147,7 @@ async def _remove_column(column: ColumnDescriptor, alteration: Alteration, *, ca
     for key in alteration.table.foreign_keys:
         if column_id in key.columns:
             drop_foreign_key(alteration, alteration.table, key)
-    drop_key_users(alteration, dropped, alteration.describe(column), cascade=cascade)
+    await drop_key_users(alteration, dropped, alteration.describe(column), cascade=cascade)
     if is_in_key:
         await drop_primary_key(alteration)
     table = alteration.table

@@ -69,11 +69,11 @@ async def drop_constraint(action: DropConstraint, alteration: Alteration) -> Non
     table, name = alteration.table, action.name
     index = next((index for index in table.indexes if index.is_constraint and index.name == name), None)
     if alteration.has_primary_key and table.primary.name == name:
-        drop_key_users(alteration, [table.primary], f"constraint {name} on table {table.name}", cascade=action.cascade)
+        await drop_key_users(alteration, [table.primary], f"constraint {name} on table {table.name}", cascade=action.cascade)
         await drop_primary_key(alteration)
-        drop_grouping_views(alteration, f"constraint {name} on table {table.name}", cascade=action.cascade)
+        await drop_grouping_views(alteration, f"constraint {name} on table {table.name}", cascade=action.cascade)
     elif index is not None:
-        drop_key_users(alteration, [index], f"constraint {name} on table {table.name}", cascade=action.cascade)
+        await drop_key_users(alteration, [index], f"constraint {name} on table {table.name}", cascade=action.cascade)
         alteration.table = _replace(alteration.table, indexes=tuple([other for other in table.indexes if other is not index]))
     elif (key := next((key for key in table.foreign_keys if key.name == name), None)) is not None:
         drop_foreign_key(alteration, table, key)

@@ -12,7 +12,7 @@ from dsdb.sql.ddl.core.objects import CatalogObject
 from dsdb.sql.ddl.core.removal import dependents_error, remove_objects
 from dsdb.sql.ddl.routines.functions import Routine
 from dsdb.sql.ddl.tables.alteration import Alteration
-from dsdb.sql.ddl.tables.objects import Column, Table
+from dsdb.sql.ddl.tables.objects import Column, Table, ViewQuery
 from dsdb.sql.ddl.tables.policies import Policy
 from dsdb.sql.errors import FeatureNotSupportedError, GroupingError, SqlError
 from dsdb.sql.session.state.result import Notice
@@ -20,7 +20,7 @@ from dsdb.sql.session.state.result import Notice
 _replace = msgspec.structs.replace
 
 
-def drop_key_users(alteration: Alteration, dropped: Sequence[IndexDescriptor], what: str, *, cascade: bool) -> None:
+async def drop_key_users(alteration: Alteration, dropped: Sequence[IndexDescriptor], what: str, *, cascade: bool) -> None:
     """Drop the foreign keys and routines that need one of some indexes of the table, which are being dropped.
 
     what: describes the object of the statement.  Raises DependentObjectsError without `cascade`.
@@ -28,7 +28,9 @@ def drop_key_users(alteration: Alteration, dropped: Sequence[IndexDescriptor], w
     table = alteration.table
     targets = {(table.table_id, index.name) for index in dropped}
     routines = [each for each in Routine.every(alteration.graph().place) if alteration.editor.current(each.desc)]
-    _drop_dependents(alteration, [each for each in routines if targets.intersection(conflict_targets(each.desc))], what, cascade=cascade)
+    await _drop_dependents(
+        alteration, [each for each in routines if targets.intersection(conflict_targets(each.desc))], what, cascade=cascade
+    )
     left = [_key_of(index) for index in (table.primary, *table.indexes) if index not in dropped and index.unique]
     lost = [columns for index in dropped if index.unique and (columns := _key_of(index)) not in left]
     users = [(child, key) for child in alteration.children() for key in child.foreign_keys if _uses(key, table, lost)]
@@ -66,17 +68,17 @@ def _key_of(index: IndexDescriptor) -> frozenset[int]:
     return frozenset(part.column_id for part in index.columns)
 
 
-def drop_views(alteration: Alteration, column: ColumnDescriptor, *, cascade: bool) -> None:
+async def drop_views(alteration: Alteration, column: ColumnDescriptor, *, cascade: bool) -> None:
     """Drop the views, routines and other tables' policies that use a column.  Raises DependentObjectsError without `cascade`."""
     table = alteration.table
     found = [each for each in _readers(alteration, column) if each.stored_in != ("table", table.table_id)]
-    _drop_dependents(alteration, found, alteration.describe(column), cascade=cascade)
+    await _drop_dependents(alteration, found, alteration.describe(column), cascade=cascade)
 
 
 def _readers(alteration: Alteration, column: ColumnDescriptor) -> list[CatalogObject]:
     """Return the objects whose stored queries read a column of the table."""
     graph = alteration.graph()
-    users = {each.key: each for each, _ in graph.dependents(Column(graph.place, alteration.table, column))}
+    users = {each.key: each for each, _ in graph.dependents(Column(graph.place, alteration.table, column), (ViewQuery, Policy))}
     readers = [each for each in users.values() if each.COLUMN_USE]
     # A policy's own columns are not in a query.
     return [each for each in readers if not isinstance(each, Policy) or _reads(each, alteration.table, column)]
@@ -105,7 +107,7 @@ def drop_sequence_users(alteration: Alteration, column: ColumnDescriptor, *, cas
                 alteration.editor.excused.add(("table", holder.table_id))
 
 
-def drop_grouping_views(alteration: Alteration, what: str, *, cascade: bool) -> None:
+async def drop_grouping_views(alteration: Alteration, what: str, *, cascade: bool) -> None:
     """Drop the views whose GROUP BY needs the primary key that the table has just lost.  Raises DependentObjectsError without `cascade`."""
     first, catalog = alteration.first, alteration.binder.catalog
     graph = alteration.graph()
@@ -116,7 +118,7 @@ def drop_grouping_views(alteration: Alteration, what: str, *, cascade: bool) -> 
         keyless = _replace(first, columns=(*first.columns, hidden), primary=alteration.table.primary)
         binder = alteration.binder.for_catalog(catalog.changed({("table", first.table_id): (first, keyless)}))
         binder.context.access = None
-        _drop_dependents(alteration, [view for view in views if _is_ungrouped(view.desc, binder)], what, cascade=cascade)
+        await _drop_dependents(alteration, [view for view in views if _is_ungrouped(view.desc, binder)], what, cascade=cascade)
 
 
 def _is_ungrouped(view: TableDescriptor, binder: StatementBinder) -> bool:
@@ -127,10 +129,10 @@ def _is_ungrouped(view: TableDescriptor, binder: StatementBinder) -> bool:
     return False
 
 
-def _drop_dependents(alteration: Alteration, found: Sequence[CatalogObject], what: str, *, cascade: bool) -> None:
+async def _drop_dependents(alteration: Alteration, found: Sequence[CatalogObject], what: str, *, cascade: bool) -> None:
     if found:
         alteration.cascade_to([each.description for each in found], what, cascade=cascade)
-        alteration.notices += remove_objects(found, alteration.graph(), alteration.editor, cascade=True)
+        alteration.notices += await remove_objects(found, alteration.graph(), alteration.editor, cascade=True)
 
 
 def check_no_view_uses(alteration: Alteration, column: ColumnDescriptor) -> None:

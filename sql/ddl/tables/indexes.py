@@ -92,7 +92,7 @@ class DropIndexPlan:
                 hint=f"You can drop constraint {name} on table {table.name} instead.",
             )
         alteration = Alteration(table, editor, execution, self._binder.for_catalog(editor.catalog), self._graph_of)
-        drop_key_users(alteration, [index], f"index {name}", cascade=self._statement.cascade)
+        await drop_key_users(alteration, [index], f"index {name}", cascade=self._statement.cascade)
         table = alteration.table
         left = tuple([other for other in table.indexes if other.index_id != index.index_id])
         return TableChange(found[0], _replace(table, indexes=left), tuple(alteration.notices))

@@ -178,7 +178,7 @@ async def _follow(parent: TableDescriptor, before: TableDescriptor | None, actio
     loses_key = new.primary.parent_index not in ("", *[index.name for index in parent.indexes])
     lost = [index for index in table.indexes if new.index(index.index_id) is None] + [table.primary] * loses_key
     if lost:
-        drop_key_users(alteration, lost, f"index {lost[0].name}", cascade=any(getattr(each, "cascade", False) for each in actions))
+        await drop_key_users(alteration, lost, f"index {lost[0].name}", cascade=any(getattr(each, "cascade", False) for each in actions))
     alteration.table = _replace(new, foreign_keys=alteration.table.foreign_keys, referenced_by=alteration.table.referenced_by)
     alteration.set_access(triggers=new.triggers)
     if loses_key:

@@ -43,6 +43,8 @@ _FIELD_TAKERS = RelationIndex()
 
 def is_row_type_used(old: TableDescriptor, new: TableDescriptor, catalog: Catalog) -> bool:
     """Tell whether the row type of a table changes in a way that concerns others.  `follow_table_change` then needs a transaction."""
+    if (old.columns, old.name, old.schema_id) == (new.columns, new.name, new.schema_id):
+        return False
     before, after = row_type_of(old), row_type_of(new)
     if before == after:
         return False

@@ -25,7 +25,7 @@ from dsdb.sql.catalog.draft import NotAtOnceError
 from dsdb.sql.catalog.jobs.claims import Claim
 from dsdb.sql.catalog.jobs.schema_jobs import SchemaJob
 from dsdb.sql.catalog.temporary import has_temporary
-from dsdb.sql.catalog.transition import Work, has_work, next_step
+from dsdb.sql.catalog.transition import Work, WorkKind, has_work, next_step
 from dsdb.sql.ddl.core.checks import check_changes
 from dsdb.sql.ddl.core.locks import add_to_draft, check_locked, commit_change
 from dsdb.sql.ddl.core.partition_rules import check_partition_change
@@ -44,6 +44,8 @@ from dsdb.sql.table.table_rows import rows_of
 
 SMALL_ROWS_MAX = 1_000
 """Rows of a table on which a change at once (rule 55) may work.  Their entries fit into one commit, for which the table's writers wait."""
+FEW_ROWS_MAX = 32
+"""Rows that a change in a block reads first.  If the table has no more, its work needs no scan of columns."""
 
 
 class TableChange(msgspec.Struct, frozen=True):
@@ -106,13 +108,15 @@ class TableChangePlan:
         check_changes(editor, execution.session)
         follow_table_change(change.old, versions[-1], editor, execution.session)
         await add_to_draft(editor, execution)
-        binder = self._binder.for_catalog(execution.catalog)
         if works:
+            binder = self._binder.for_catalog(execution.catalog)
             # The work may take long, and must not delay other schema changes.
             await execution.check_and_release_catalog()
             self.is_writing = True
-            for table, work in works if await has_rows(change.old, execution) else ():
-                await TableWork(table, binder, execution.services, BlockChunks(execution)).do(work)
+            stored = await _first_rows(change.old, execution, FEW_ROWS_MAX + 1)
+            is_whole = len(stored) <= FEW_ROWS_MAX and all(work.kind is not WorkKind.FILL_COLUMN for _, work in works)
+            for table, work in works if stored else ():
+                await TableWork(table, binder, execution.services, BlockChunks(execution), stored=stored if is_whole else None).do(work)
         return Result(self._tag, notices=change.notices)
 
     async def _run_online(self, execution: Execution) -> Result:
@@ -171,11 +175,17 @@ def needs_statement_job(change: TableChange, binder: StatementBinder) -> bool:
 
 async def has_rows(table: TableDescriptor, execution: Execution) -> bool:
     """Tell whether a table has rows in the open transaction.  Raises NotAtOnceError if they are too many for a change at once."""
-    is_at_once = execution.exclusion is not None
-    [rows] = await execution.txn.scan_many([SpanScan(rows_of(table).span, SMALL_ROWS_MAX + 1 if is_at_once else 1, only_keys=True)])
-    if is_at_once and len(rows) > SMALL_ROWS_MAX:
+    return bool(await _first_rows(table, execution, 1))
+
+
+async def _first_rows(table: TableDescriptor, execution: Execution, count: int) -> list[bytes]:
+    """Return the stored values of a table's first rows.  Raises as `has_rows` does."""
+    span = rows_of(table).span
+    counting = [] if execution.exclusion is None else [SpanScan(span, SMALL_ROWS_MAX + 1, only_keys=True)]
+    rows, *counted = await execution.txn.scan_many([SpanScan(span, count), *counting])
+    if any(len(keys) > SMALL_ROWS_MAX for keys in counted):
         raise NotAtOnceError
-    return bool(rows)
+    return [value for _, value in rows]
 
 
 async def _check_new_columns(change: TableChange, services: Services) -> None:
@@ -194,7 +204,7 @@ def _with_fills_noted(versions: Sequence[TableDescriptor]) -> TableDescriptor:
     """Return the last of some versions that are not stored.  Reads of the past must know which columns the others have filled."""
     table, filled = versions[-1], {column.column_id for each in versions for column in each.columns if column.is_filling}
     columns = [msgspec.structs.replace(each, was_filled=True) if each.column_id in filled else each for each in table.columns]
-    return msgspec.structs.replace(table, columns=tuple(columns))
+    return msgspec.structs.replace(table, columns=tuple(columns)) if filled else table
 
 
 def _all_work(change: TableChange) -> tuple[list[tuple[TableDescriptor, Work]], list[TableDescriptor]]:

@@ -53,7 +53,12 @@ def _follow_roles(session: SessionState, statement: ParsedStatement | None, cata
         if statement is not None and _changes_role(statement):
             return
         raise
-    session.restore_settings(settings.with_roles(user, role, RoleIds(user_id, role_id), catalog.version))
+    role_ids = RoleIds(user_id, role_id)
+    if settings.roles_version is not None and (user, role, role_ids) == (session.user, settings["role"], settings.role_ids):
+        # Each statement of a migration has a version of its own.  New settings would derive all their values again.
+        settings.roles_version = catalog.version
+    else:
+        session.restore_settings(settings.with_roles(user, role, role_ids, catalog.version))
 
 
 def _present(catalog: Catalog, name: str, role_id: int | None, hint: str) -> tuple[str, int | None]:

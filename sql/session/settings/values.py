@@ -38,10 +38,10 @@ def level_of_mode(is_postgres_mode: bool) -> str:
 
 
 class Settings(dict[str, str]):
-    """Values of a session's settings, as text, by lower-case name.  Never changed in place.
+    """Values of a session's settings, as text, by lower-case name.  They never change in place.
 
     lasting: the values after the transaction, without its SET LOCAL; None if they are the same; roles_version: of the catalogue in which
-    its roles have these names.
+    its roles were last found to have these names.
     """
 
     lasting: "Settings | None" = None

@@ -94,7 +94,7 @@ class BlockAttempts:
                             catalog, is_held = self._services.catalogs.acquire_nowait() or await self._services.catalogs.acquire(), True
                             catalog = session.temporary.shown_in(catalog) if session.temporary.number else catalog
                         if transaction.edition != catalog.edition and transaction.catalog is not None:
-                            _move_to(catalog, transaction, transaction.catalog, self._services.catalogs)
+                            await _move_to(catalog, transaction, transaction.catalog, self._services.catalogs)
                         txn.begin_statement()
                     if transaction.calls.results:
                         transaction.calls.restart(ADVISORY_FUNCTIONS)
@@ -195,12 +195,12 @@ class BlockAttempts:
         return transaction.shown_catalog or transaction.catalog
 
 
-def _move_to(catalog: Catalog, transaction: OpenTransaction, base: Catalog, catalogs: CatalogLeases) -> None:
+async def _move_to(catalog: Catalog, transaction: OpenTransaction, base: Catalog, catalogs: CatalogLeases) -> None:
     """Move a transaction from its catalogue to a held one, or release that and raise FencedTableError, SerializationError."""
     try:
         check_unfenced(transaction.used, catalog, transaction.txn)
         check_used(transaction.used, transaction.written, base, catalog, owner=transaction.txn.describe().attempt)
-        transaction.draft = None if transaction.draft is None else transaction.draft.onto(catalog)
+        transaction.draft = None if transaction.draft is None else await transaction.draft.onto_in_slices(catalog)
     except BaseException:
         catalogs.release(catalog.edition)
         raise

@@ -48,14 +48,15 @@ async def keep_catalog(execution: Execution, transaction: OpenTransaction, plan:
 def _needs_no_timestamp(transaction: OpenTransaction, execution: Execution, plan: Plan) -> bool:
     """Tell whether a statement has read only locked rows and own writes, under a lease that lasts well beyond the present (rule 53).
 
-    A commit of writes checks the catalogue exactly.
+    A commit of writes or of schema changes checks the catalogue exactly.
     """
-    txn = execution.txn
-    if txn.isolation is not _READ_COMMITTED or execution.draft is not None:
+    txn, has_edited = execution.txn, execution.draft is not transaction.draft
+    if txn.isolation is not _READ_COMMITTED or (execution.draft is not None and not has_edited):
         return False
     # A cursor or a portal may read later, and needs its snapshot now.
     has_all_rows = isinstance(plan, QueryPlan) and not execution.session.portal_rows_max
-    recent = txn.recent_timestamp() if plan.is_writing or (has_all_rows and (execution.has_locked or transaction.has_written)) else None
+    is_checked = plan.is_writing or (has_edited and not plan.is_reading)
+    recent = txn.recent_timestamp() if is_checked or (has_all_rows and (execution.has_locked or transaction.has_written)) else None
     return recent is not None and recent + LEASE_MARGIN < execution.attempt.leased.lease_expiration
 
 
@@ -124,7 +125,7 @@ async def check_catalog_after_locks(session: SessionState, transaction: OpenTran
     newer = session.temporary.shown_in(await newest_catalog(catalogs))
     if newer.version != catalog.version or newer.edition != catalog.edition:
         check_used(transaction.used, transaction.written, catalog, newer)
-        transaction.draft = None if transaction.draft is None else transaction.draft.onto(newer)
+        transaction.draft = None if transaction.draft is None else await transaction.draft.onto_in_slices(newer)
     transaction.use_catalog(newer)
 
 

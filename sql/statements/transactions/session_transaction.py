@@ -149,7 +149,7 @@ class SessionTransactions:
                 await self.end(session)
             session.locks.undo_attempt()
             calls.restart_transaction()
-            closed = closed if transaction.draft is None else transaction.draft.fenced(is_alone=False)
+            closed = closed if transaction.draft is None else await transaction.draft.fenced(is_alone=False)
             with spending(Purpose.LOCK):
                 await trio.sleep(PAUSE_SECONDS * attempt)
         raise AssertionError("the last attempt raises or returns")

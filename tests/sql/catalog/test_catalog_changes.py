@@ -100,7 +100,7 @@ def test_reading_only_changes_gives_the_same_catalogue_as_reading_all(seed: int,
             catalog = await load_catalog(txn, chance.choice(known))
             editor = CatalogEditor(catalog, lambda txn=txn: take_id(txn))
             edit_something(editor, await editor.new_id(), chance)
-            editor.write(txn)
+            await editor.write(txn)
             if chance.random() < 0.1:
                 # A node of an earlier release writes no list of changes.
                 txn._log = [entry for entry in txn._log if not entry or entry[0] != CHANGES_KEY]
@@ -238,10 +238,10 @@ def test_a_cached_plan_refers_only_to_its_own_tables_and_survives_changes_of_oth
     [statement] = planner.prepare(text)
     plan = planner.plan(session, statement, (), own)
     assert reachable_tables(plan) <= {"t1", "t2"}
-    later = own.later(2, (), {("table", 8): None, ("table", 11): table(11, "new")})
+    later = trio.run(own.later, 2, (), {("table", 8): None, ("table", 11): table(11, "new")})
     assert planner.plan(session, statement, (), later).plan is plan.plan
     if "t1" in text:
-        changed = later.later(3, (), {("table", 10): table(12, "t1")})
+        changed = trio.run(later.later, 3, (), {("table", 10): table(12, "t1")})
         assert planner.plan(session, statement, (), changed).plan is not plan.plan
 
 

@@ -336,7 +336,7 @@ def test_a_drop_looks_only_at_the_tables_that_it_reaches(monkeypatch: pytest.Mon
             "; ".join(["BEGIN", *[f"CREATE TABLE t{number} (id SERIAL PRIMARY KEY)" for number in range(20)], "COMMIT; DROP TABLE t0"])
         )
         seen = set[str]()
-        count_calls(monkeypatch, graph, "with_parts", lambda _, desc: seen.add(desc.name))
+        count_calls(monkeypatch, graph, "with_parts", lambda _, desc, *__: seen.add(desc.name))
         await session.run("DROP TABLE t1")
         assert seen == {"t1", "t1_id_seq"}
 

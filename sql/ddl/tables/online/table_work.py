@@ -8,9 +8,11 @@ Invariants:
 - Work may be repeated, and then changes nothing.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
 from contextlib import aclosing, contextmanager
-from itertools import chain
+from functools import cached_property
+from itertools import chain, pairwise
+from operator import itemgetter
 
 import pyarrow as pa
 
@@ -35,12 +37,14 @@ from dsdb.sql.errors import CheckViolationError, FeatureNotSupportedError, NotNu
 from dsdb.sql.execute.writes.foreign_keys import check_parents
 from dsdb.sql.execute.writes.unique_keys import all_duplicates, duplicate_entry
 from dsdb.sql.ports.counters import Command, Counters, Progress
+from dsdb.sql.ports.transactions import Transaction
 from dsdb.sql.resources.slices import pause
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.table.column_changes import first_of_each
 from dsdb.sql.table.exclusion.entries import ExclusionEntries
 from dsdb.sql.table.exclusion.search import any_conflict
 from dsdb.sql.table.table_rows import Row
+from dsdb.sql.table.violations import unique_violation
 from dsdb.storage.datum import Datum
 from dsdb.storage.timestamp import Timestamp
 
@@ -52,15 +56,25 @@ class TableWork:
     """Does work on one version of a table."""
 
     def __init__(
-        self, table: TableDescriptor, binder: StatementBinder, services: Services, runner: ChunkRunner, since: Timestamp | None = None
+        self,
+        table: TableDescriptor,
+        binder: StatementBinder,
+        services: Services,
+        runner: ChunkRunner,
+        since: Timestamp | None = None,
+        stored: Sequence[bytes] | None = None,
     ) -> None:
-        """since: a timestamp before this node loaded the new indexes."""
+        """since: a timestamp before this node loaded the new indexes; stored: all rows, if they are few and a block has read them."""
         self._since = since
         self._table = table
         self._binder = binder
         self._services = services
         self._runner = runner
-        self._target = WriteTarget(table, binder.database.name)
+        self._stored = stored
+
+    @cached_property
+    def _target(self) -> WriteTarget:
+        return WriteTarget(self._table, self._binder.database.name)
 
     async def do(self, work: Work) -> None:
         """Do one piece of work.  Raises SqlErrors about the first row that is wrong, PortError."""
@@ -68,19 +82,21 @@ class TableWork:
             await self._do(work)
 
     async def _do(self, work: Work) -> None:
-        target, runner = self._target, self._runner
+        runner = self._runner
         match work.kind:
             case WorkKind.LOAD_INDEX:
                 if not runner.is_block:  # there, the next work loads it
-                    await load_index(target, int(work.object), self._binder, self._services, runner)
+                    await load_index(self._target, int(work.object), self._binder, self._services, runner)
             case WorkKind.FILL_INDEX:
-                if runner.is_block:
-                    await load_index(target, int(work.object), self._binder, self._services, runner)
+                if self._stored is not None and not self._index(int(work.object)).method:
+                    await self._write_entries(self._index(int(work.object)), self._few_rows(self._stored))
+                elif runner.is_block:
+                    await load_index(self._target, int(work.object), self._binder, self._services, runner)
                 elif self._index(int(work.object)).refuses_rows:
                     # It must be complete before it is enforced.  Other indexes are corrected by their validation, which follows next.
                     await self._correct_index(int(work.object))
             case WorkKind.FILL_COLUMN:
-                await ColumnBackfill(target, int(work.object), self._binder, self._services, runner).run()
+                await ColumnBackfill(self._target, int(work.object), self._binder, self._services, runner).run()
             case WorkKind.VALIDATE_INDEX:
                 if not runner.is_block:
                     await self._correct_index(int(work.object))
@@ -96,6 +112,24 @@ class TableWork:
         index = self._table.index(index_id)
         assert index is not None, "work on an index of the table"
         return index
+
+    def _few_rows(self, stored: Sequence[bytes]) -> list[Row]:
+        self._runner.note(len(stored))
+        return list(map(self._target.rows.decode, stored))
+
+    async def _write_entries(self, index: IndexDescriptor, rows: Sequence[Row]) -> None:
+        """Fill an ordered index from all rows of its table."""
+        entries = bind_index(index, self._target, self._binder)
+        keyed = sorted([(entries.rows.key(entry), entry) for row in rows for entry in entries.entries(row)], key=itemgetter(0))
+        for (before, _), (key, entry) in pairwise(keyed):
+            if key == before:
+                raise error_of_old_row(unique_violation(entries.rows, [entry[at] for at in entries.rows.key_positions]))
+
+        async def write(txn: Transaction) -> None:
+            for key, entry in keyed:
+                txn.put(key, entries.rows.value(entry))
+
+        await self._runner.run(write)
 
     async def _correct_index(self, index_id: int) -> None:
         # An enforced index has been corrected before.
@@ -130,15 +164,25 @@ class TableWork:
 
     async def _validate_not_null(self, column: ColumnDescriptor) -> None:
         position = self._table.columns.index(column)
-        async with aclosing(read_rows(self._target.rows, [position], self._services, self._runner)) as batches:
+        async with aclosing(self._batches([position])) as batches:
             async for batch in batches:
                 if batch.column(position).null_count:
                     raise error_of_old_row(concerning(NotNullViolationError("a row has NULL"), self._table, column=column.name))
 
+    async def _batches(self, positions: Sequence[int]) -> AsyncGenerator[pa.RecordBatch, None]:
+        """Yield all rows, as `read_rows` does."""
+        if self._stored is not None:
+            self._runner.note(len(self._stored))
+            yield self._target.rows.decode_batch(self._stored)
+            return
+        async with aclosing(read_rows(self._target.rows, positions, self._services, self._runner)) as batches:
+            async for batch in batches:
+                yield batch
+
     async def check_rows(self, check: Callable[[Row, Sequence[Datum]], object], positions: Sequence[int]) -> None:
         """Call a function with each row of the table, and the statement's values.  positions: of the columns that it reads."""
         rows, values = self._target.rows, self._runner.values
-        async with aclosing(read_rows(rows, positions, self._services, self._runner)) as batches:
+        async with aclosing(self._batches(positions)) as batches:
             async for batch in batches:
                 for part in sliced_rows(rows, batch, positions):
                     for row in part:
@@ -148,6 +192,9 @@ class TableWork:
     async def _validate_foreign_key(self, key: ForeignKeyDescriptor) -> None:
         """Check the distinct values of each range, at the timestamp at which they were read."""
         rows, present = self._target.rows, set[bytes]()
+        if self._stored is not None:
+            await check_parents(self._table, key.name, self._few_rows(self._stored), self._binder.catalog, self._runner.reader(), present)
+            return
         positions = [at for at, column in enumerate(self._table.columns) if column.column_id in key.columns]
         async with aclosing(ranges_of(rows, self._services, self._runner)) as ranges:
             async for span, txn in ranges:
