@@ -16,6 +16,7 @@ from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.catalog_rows import read_watches
 from dsdb.sql.errors import SqlError
 from dsdb.sql.locks.lock_rows import Target, TargetKind, decode_queue
+from dsdb.sql.locks.watches import WATCHES_MAX
 from dsdb.sql.ports.transactions import PortError, Transaction
 from dsdb.sql.session.context.services import Services
 
@@ -53,7 +54,10 @@ class IdleWatches:
         txn, now = self._services.begin(), self._clock.now()
         self._idle_since = {watch: self._idle_since.get(watch, now) for watch in await _unused(await read_watches(txn), txn)}
         idle = [watch for watch, since in self._idle_since.items() if now - since >= IDLE_S]
+        for at in range(0, len(idle), WATCHES_MAX):
+            await self._remove(idle[at : at + WATCHES_MAX])
 
+    async def _remove(self, idle: list[TableWatch]) -> None:
         async def check(txn: Transaction) -> None:
             if await _unused(idle, txn) != idle:
                 raise _InUseError
@@ -62,11 +66,14 @@ class IdleWatches:
             editor.watches |= {watch.table_id: None for watch in idle if editor.catalog.watches.get(watch.table_id) == watch}
             editor.before_commit = check
 
-        if idle:
-            await self._services.catalogs.change(edit)
+        await self._services.catalogs.change(edit)
 
 
 async def _unused(watches: Sequence[TableWatch], txn: Transaction) -> list[TableWatch]:
     """Return the watches whose tables have no explicit claims."""
-    stored = await txn.get([Target(watch.database_id, TargetKind.TABLE, watch.table_id).key for watch in watches])
-    return [watch for watch, queue in zip(watches, stored) if all(claim.is_implicit for claim in decode_queue(queue))]
+    unused: list[TableWatch] = []
+    for at in range(0, len(watches), WATCHES_MAX):
+        part = watches[at : at + WATCHES_MAX]
+        stored = await txn.get([Target(watch.database_id, TargetKind.TABLE, watch.table_id).key for watch in part])
+        unused += [watch for watch, queue in zip(part, stored) if all(claim.is_implicit for claim in decode_queue(queue))]
+    return unused

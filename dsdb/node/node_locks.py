@@ -3,6 +3,7 @@
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import AbstractContextManager, suppress
 from functools import partial
+from typing import TypeVar
 
 import trio
 
@@ -18,6 +19,7 @@ from dsdb.sql.locks.keeper import Blocking
 from dsdb.sql.locks.lock_rows import SessionLock, Target
 from dsdb.sql.locks.session_locks import SessionLocks
 from dsdb.sql.session.context.execution import StatementServices
+from dsdb.storage.timestamp import Timestamp
 from dsdb.store import Store
 from dsdb.store.concurrency.wait_graph import Blockers, session_party
 
@@ -27,13 +29,22 @@ SESSION_LOCKS: Method[Sequence[int] | None, Sequence[SessionLock]] = Method(
     71, "session locks", MethodKind.CALL, tuple[int, ...] | None, tuple[SessionLock, ...]
 )
 """Asks a node for `lock_holders.session_locks`."""
+BUSY_TABLES: Method[Timestamp, Sequence[int]] = Method(72, "busy tables", MethodKind.CALL, Timestamp, tuple[int, ...])
+"""Asks a node for `RecentCommits.busy_tables`."""
 ANSWER_S = 2.0
-"""Time limit for its answer."""
+"""Time limit for their answers."""
+RequestT = TypeVar("RequestT")
+ItemT = TypeVar("ItemT")
 
 
 async def serve_session_locks(services: StatementServices, table_ids: Sequence[int] | None) -> Sequence[SessionLock]:
     """Return the table locks of this node's sessions."""
     return session_locks(services, table_ids)
+
+
+async def serve_busy_tables(services: StatementServices, now: Timestamp) -> Sequence[int]:
+    """Return the ids of the tables that this node's sessions often write."""
+    return services.commits.busy_tables(now)
 
 
 class NodeLocks:
@@ -78,17 +89,26 @@ class NodeLocks:
 
     async def session_locks(self, table_ids: Sequence[int] | None) -> list[SessionLock]:
         """Ask this node, and all that it is connected to."""
+        of_others = await self._ask_others(SESSION_LOCKS, table_ids)
+        return [*session_locks(self._services, table_ids), *of_others]
+
+    async def busy_tables(self) -> set[int]:
+        """Ask the same nodes."""
+        now = self._oracle.latest
+        return {*self._services.commits.busy_tables(now), *await self._ask_others(BUSY_TABLES, now)}
+
+    async def _ask_others(self, method: Method[RequestT, Sequence[ItemT]], request: RequestT) -> list[ItemT]:
         others = [entry.node_id for entry in self._directory.entries() if entry.node_id != self._services.catalogs.node_id]
-        answers: dict[NodeId, Sequence[SessionLock]] = {}
+        answers: dict[NodeId, Sequence[ItemT]] = {}
 
         async def ask(node_id: NodeId) -> None:
             with suppress(RpcError):
-                answers[node_id] = await self._peers.call(node_id, SESSION_LOCKS, table_ids, timeout_s=ANSWER_S)
+                answers[node_id] = await self._peers.call(node_id, method, request, timeout_s=ANSWER_S)
 
         async with trio.open_nursery() as nursery:
             for node_id in filter(self._peers.is_connected, others):
                 nursery.start_soon(ask, node_id)
-        return [*session_locks(self._services, table_ids), *[each for node_id in sorted(answers) for each in answers[node_id]]]
+        return [each for node_id in sorted(answers) for each in answers[node_id]]
 
     def waiting(
         self, pid: int, event: str, look: Callable[[], Blocking], interrupt: Callable[[], None], refresh: Callable[[], Awaitable[None]]

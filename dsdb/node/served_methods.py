@@ -16,7 +16,7 @@ from dsdb.node.cluster.range_descriptions import LED_RANGES
 from dsdb.node.cluster.recovery import RECOVER, RECOVERY_STATE
 from dsdb.node.cluster.steering import RANGE_NOTES, SCATTER, UNDERWAY
 from dsdb.node.foreground import FOREGROUND
-from dsdb.node.node_locks import LOCKS_GRANTED, SESSION_LOCKS, serve_session_locks
+from dsdb.node.node_locks import BUSY_TABLES, LOCKS_GRANTED, SESSION_LOCKS, serve_busy_tables, serve_session_locks
 from dsdb.node.parts import NodeParts
 from dsdb.node.sequences import SEQUENCE
 from dsdb.node.store_ports import FRAME, SNAPSHOT, SnapshotInstalled
@@ -44,6 +44,7 @@ def serve_methods(parts: NodeParts) -> None:
     registry.serve_oneway(ANNOUNCE, lambda _, commit: parts.hear_announcement(commit))
     registry.serve_oneway(LOCKS_GRANTED, lambda _, targets: parts.services.locks.look_at(targets))
     registry.serve_calls(SESSION_LOCKS, partial(serve_session_locks, parts.services))
+    registry.serve_calls(BUSY_TABLES, partial(serve_busy_tables, parts.services))
     serve_timestamps(registry, parts.issuer)
     registry.serve_calls(SEQUENCE, parts.sequences.serve, parts.sequences.serve_nowait)
     registry.serve_downloads(FRAGMENT, parts.fragments.serve)

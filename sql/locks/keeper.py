@@ -18,7 +18,7 @@ Not here: the removal of a dead node's claims (`dsdb.jobs.abandoned_locks`).
 import itertools
 import logging
 import math
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence, Set
 from contextlib import AbstractContextManager
 from typing import Protocol, TypeAlias
 
@@ -50,7 +50,8 @@ POLL_S = 0.5
 """Time between two reads of the queues in which claims wait, because wake-ups may be lost."""
 CLAIMS_MAX = 20_000
 """Locks that the sessions of a node may hold or wait for."""
-ROUND_TARGETS_MAX = 256
+ROUND_TARGETS_MAX = 64
+"""Queues that one transaction changes: some milliseconds of work here and at the leaseholder."""
 ATTEMPTS_MAX = 20
 """Rounds in a row that may fail by conflicts before the caller gets an error."""
 ROW_WAIT_S = 1.0
@@ -69,6 +70,9 @@ class LockSignals(Protocol):
 
     def wake(self, node_id: int, targets: Sequence[Target]) -> None:
         """Make another node call `look_at`.  The message may be lost."""
+
+    async def busy_tables(self) -> Set[int]:
+        """Ask all nodes for the ids of the tables that their sessions often write now.  Leave out nodes that do not answer."""
 
     async def session_locks(self, table_ids: Sequence[int] | None) -> list[SessionLock]:
         """Ask all nodes for the locks of their sessions on some tables; with None, for the waits.  Leave out nodes that do not answer."""

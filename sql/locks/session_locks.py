@@ -17,6 +17,7 @@ from itertools import islice
 
 import trio
 
+from dsdb.scheduler import turn
 from dsdb.sql.catalog.catalog import Catalog, TableWatch
 from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.errors import SqlError
@@ -30,7 +31,10 @@ RELEASE_S = 2.0
 """How long the end of a statement waits until its releases are stored.  After that they are stored in the background."""
 DRAFT_MS = 9_000
 """Time limit of a small commit of schema changes.  The lease on locks lasts as long between its regular renewals."""
+RELEASES_MAX = 128
+"""Claims that the end of a statement releases before it lets other tasks run."""
 _NO_TABLES = 0, frozenset[int]()
+_AT_LEAST = {mode: [other for other in LockMode if not mode.conflicts & ~other.conflicts] for mode in LockMode}
 
 
 class LockLostError(SqlError):
@@ -81,6 +85,8 @@ class SessionLocks:
         self._is_lost = False
         self._locked_tables: tuple[int, Set[int]] = _NO_TABLES
         """The result of `locked_tables` for so many of the transaction's first locks."""
+        self._satisfied: tuple[Mapping[int, TableWatch], int] | None = None
+        """Watches, and the number of the transaction's first locks of which none is `missing` under them."""
 
     # Taking and releasing.
 
@@ -103,12 +109,17 @@ class SessionLocks:
         """
         if not watches or not self.pid:
             return []
-        found = [(lock, watches.get(lock.target.number)) for lock in self.of_transaction if lock.is_implicit]
-        return [lock for lock, watch in found if watch is not None and lock.mode.is_among(watch.modes) and not self._has(lock)]
+        known = self._satisfied[1] if self._satisfied is not None and self._satisfied[0] is watches else 0
+        found = [(lock, watches.get(lock.target.number)) for lock in islice(self.of_transaction, known, None) if lock.is_implicit]
+        missing = [lock for lock, watch in found if watch is not None and lock.mode.is_among(watch.modes) and not self._has(lock)]
+        self._satisfied = watches, known if missing else len(self.of_transaction)
+        return missing
 
     def _has(self, lock: Lock) -> bool:
         """Tell whether an implicit lock is granted, or an explicit one that keeps out all that it would."""
-        return any(each in self.claims and self.claims[each].is_granted for each in (lock, *_at_least(lock)))
+        if (claim := self.claims.get(lock)) is not None and claim.is_granted:
+            return True
+        return any(each in self.claims and self.claims[each].is_granted for each in _at_least(lock))
 
     def is_queued(self, lock: Lock) -> bool:
         """Tell whether a lock has a claim that is not granted."""
@@ -139,6 +150,7 @@ class SessionLocks:
 
     def withdraw(self, lock: Lock) -> None:
         """Give up a claim for which the session no longer waits."""
+        self._satisfied = None
         if (claim := self.claims.pop(lock, None)) is not None and self._keeper is not None:
             self._keeper.release(claim)
 
@@ -184,7 +196,7 @@ class SessionLocks:
     def keep_first(self, count: int) -> None:
         """Release the transaction's locks except the first ones, at its end or at a rollback to a savepoint."""
         self.transactions += not count
-        self._locked_tables = _NO_TABLES
+        self._locked_tables, self._satisfied = _NO_TABLES, None
         if not count and not self.claims:
             self.of_transaction.clear()
             return
@@ -198,12 +210,16 @@ class SessionLocks:
 
     def release_unneeded(self, *, besides: Collection[Lock] = ()) -> None:
         """Release the claims that the session no longer needs, in the background."""
-        for lock in [lock for lock in self._doubtful if lock not in besides]:
+        self._release([lock for lock in self._doubtful if lock not in besides])
+
+    def _release(self, doubtful: Sequence[Lock]) -> None:
+        for lock in doubtful:
             del self._doubtful[lock]
             if lock in self.claims and lock not in self._counts and lock not in self.of_transaction and lock not in self._pinned:
                 assert self._keeper is not None, "it has made the claim"
                 self._keeper.release(self.claims.pop(lock), after=self._unknown_until)
                 self._keeper.store_soon()
+                self._satisfied = None
                 self._counts_before.pop(lock, None)
 
     # Statements.
@@ -217,6 +233,10 @@ class SessionLocks:
     async def settle(self) -> None:
         """End a statement: release what is no longer needed, and wait until other sessions can take it.  Never raises."""
         self._counts_before.clear()
+        while len(self._doubtful) > RELEASES_MAX:
+            self._release(list(islice(self._doubtful, RELEASES_MAX)))
+            with trio.CancelScope(shield=True):
+                await turn(is_urgent=True)
         self.release_unneeded()
         self.is_unsettled = False
         if self._keeper is not None:
@@ -276,7 +296,7 @@ class SessionLocks:
 
 def _at_least(lock: Lock) -> list[Lock]:
     """Return the explicit locks that keep out all that a lock would."""
-    return [Lock(lock.target, mode) for mode in LockMode if not lock.mode.conflicts & ~mode.conflicts]
+    return [Lock(lock.target, mode) for mode in _AT_LEAST[lock.mode]]
 
 
 def _lost() -> LockLostError:

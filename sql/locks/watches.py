@@ -25,6 +25,8 @@ from dsdb.sql.ports.transactions import PortError
 
 STORE_S = 2.0
 """How long a new watch delays the renewal of the catalogue's lease."""
+WATCHES_MAX = 96
+"""Watches that one version of the catalogue adds ahead of their locks, or removes: a commit of some milliseconds."""
 
 
 class Watches:

@@ -1,8 +1,8 @@
 """LOCK TABLE, other explicit locks, and the implicit locks by which statements wait for them (`dsdb.sql.locks.watches`)."""
 
 import math
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from functools import partial
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 import trio
 
@@ -26,6 +26,7 @@ from dsdb.sql.errors import (
     WrongObjectTypeError,
 )
 from dsdb.sql.locks.lock_rows import Lock, Target, TargetKind, table_lock
+from dsdb.sql.locks.watches import WATCHES_MAX
 from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.phrases import OnlyName
 from dsdb.sql.parse.session.transactions import LockStatement
@@ -38,8 +39,8 @@ from dsdb.sql.session.state.session_state import SessionState
 
 ATTEMPTS_MAX = 20
 """Times that a watch may change before the claim of a LOCK TABLE is stored."""
-AHEAD_FACTOR, AHEAD_MAX = 16, 400
-"""Further watches to publish with a new one: for each lock of the transaction, and in all.  Each publication costs a schema change."""
+AHEAD_FACTOR = 16
+"""Further watches to publish with a new one: for each like it that exists.  Each publication costs a schema change."""
 _CHANGING = Right.UPDATE | Right.DELETE | Right.TRUNCATE
 _RIGHTS = {LockMode.ACCESS_SHARE: Right.SELECT, LockMode.ROW_EXCLUSIVE: Right.INSERT | _CHANGING}
 """A mode needs one of these rights on the whole table; other modes need one of `_CHANGING`."""
@@ -108,8 +109,8 @@ class LockPlan:
     async def _lock(self, table: TableDescriptor, execution: Execution) -> None:
         lock, may_wait = table_lock(table, self._statement.mode), self._statement.may_wait
         if lock not in execution.session.locks.of_transaction:
-            likely_next = partial(_likely_next, lock, execution)
-            if not await take_explicit([lock], execution, patience_s=math.inf if may_wait else 0, likely_next=likely_next):
+            is_dump = lock.mode is LockMode.ACCESS_SHARE
+            if not await take_explicit([lock], execution, patience_s=math.inf if may_wait else 0, watches_ahead=is_dump):
                 raise LockNotAvailableError(f'could not obtain lock on relation "{table.name}"')
 
 
@@ -118,17 +119,17 @@ async def take_explicit(
     execution: Execution,
     *,
     patience_s: float = math.inf,
-    likely_next: Callable[[], Iterable[int]] = tuple,
+    watches_ahead: bool = True,
     timer: LockTimer | None = None,
 ) -> bool:
     """Take some locks together, until the end of the transaction.  The statement must not hold the catalogue.
 
-    patience_s: how long to stay in their queues; likely_next: see `_watches`.  Return False, without any of them, if that was too short.
-    timer: has counted earlier waits for the same locks.  Raises as `ask_for` and `wait_granted` do.
+    patience_s: how long to stay in their queues; watches_ahead: see `_likely_next`; timer: has counted earlier waits for the same locks.
+    Return False, without any of them, if the patience was too short.  Raises as `ask_for` and `wait_granted` do.
     """
     session, services, may_wait = execution.session, execution.services, patience_s > 0
     for _ in range(ATTEMPTS_MAX):
-        watches = await _watches(locks, services, likely_next)
+        watches = await _watches(locks, execution, watches_ahead=watches_ahead)
         claims = await ask_for(locks, session, services, may_wait=may_wait)
         is_watched = not watches or set(watches) <= set(await read_watches(services.begin(), [watch.table_id for watch in watches]))
         if is_watched and may_wait and not all(claim.is_granted for claim in claims):
@@ -151,24 +152,30 @@ def is_private(table: TableDescriptor, execution: Execution) -> bool:
     return is_created or table.schema_id == execution.catalog.temporary_schema_id
 
 
-def _likely_next(lock: Lock, execution: Execution) -> list[int]:
-    """Return ids of tables that a transaction may lock next: one that shares many tables, as pg_dump does, often goes on in their order.
+async def _likely_next(target: Target, modes: int, execution: Execution) -> list[int]:
+    """Return the ids of tables to watch along with one, because dumps and migrations lock many, often in the order of their ids.
 
-    Such a watch delays only schema changes of its table, by two commits.
+    Their number grows with that of the present watches, so a thousand tables need some ten publications.  A watch makes writers store their
+    locks.  So if it is for their modes, it takes more to begin, and busy tables and their relatives by foreign keys are left out.
     """
-    held = sum(each.mode is LockMode.ACCESS_SHARE and not each.is_implicit for each in execution.session.locks.of_transaction)
-    if lock.mode is not LockMode.ACCESS_SHARE or not held:
+    catalog, signals, delays_writers = execution.catalog, execution.services.locks.signals, LockMode.ROW_EXCLUSIVE.is_among(modes)
+    watches = execution.services.watches.by_table.values()
+    left_out = {watch.table_id for watch in watches if watch.database_id == target.database_id and not modes & ~watch.modes}
+    count = min(AHEAD_FACTOR * (len(left_out) - delays_writers), WATCHES_MAX)
+    if count <= 0:
         return []
-    later = [table.table_id for table in execution.catalog.tables(lock.target.database_id) if table.table_id > lock.target.number]
-    return sorted(later)[: min(AHEAD_FACTOR * held, AHEAD_MAX)]
+    busy = await signals.busy_tables() if delays_writers and signals is not None else ()
+    for table in filter(None, map(catalog.table_by_id, sorted(busy))):
+        left_out.update(table.referenced_by, [key.parent_id for key in table.foreign_keys])
+        left_out.update([each.table_id for each in (*catalog.family(table.table_id), *catalog.ancestors(table.table_id))])
+    relations = catalog.unordered_relations(target.database_id)
+    ids = sorted({each.table_id for each in relations if isinstance(each, TableDescriptor) and each.query is None} - left_out)
+    return [*ids[bisect_right(ids, target.number) :], *reversed(ids[: bisect_left(ids, target.number)])][:count]
 
 
-async def _watches(locks: Sequence[Lock], services: Services, likely_next: Callable[[], Iterable[int]]) -> list[TableWatch]:
-    """Return watches for the modes that conflict with explicit table locks, once all nodes use them.
-
-    New ones are published together, and with those of the tables that likely_next returns.
-    """
-    wanted: dict[Target, int] = {}
+async def _watches(locks: Sequence[Lock], execution: Execution, *, watches_ahead: bool) -> list[TableWatch]:
+    """Return watches for the modes that conflict with explicit table locks, once all nodes use them.  New ones are published together."""
+    services, wanted, ahead = execution.services, dict[Target, int](), dict[Target, int]()
     for lock in locks:
         if lock.target.kind is TargetKind.TABLE and not lock.is_implicit:
             wanted[lock.target] = wanted.get(lock.target, 0) | lock.mode.conflicts
@@ -178,16 +185,18 @@ async def _watches(locks: Sequence[Lock], services: Services, likely_next: Calla
 
     async def edit(editor: CatalogEditor) -> list[TableWatch]:
         present, version = dict(editor.catalog.watches), editor.catalog.version + 1
-        for (database_id, _, table_id), modes in wanted.items():
+        existing = [each for each in ahead.items() if editor.catalog.table_by_id(each[0].number) is not None]
+        for (database_id, _, table_id), modes in (*wanted.items(), *existing):
             known = present[table_id].modes if table_id in present else 0
             if modes & ~known:
-                others = [other for other in likely_next() if other not in present and editor.catalog.table_by_id(other) is not None]
-                for each in (table_id, *others):
-                    present[each] = editor.watches[each] = TableWatch(database_id, each, modes | known, version)
+                present[table_id] = editor.watches[table_id] = TableWatch(database_id, table_id, modes | known, version)
         return sufficient(present)
 
     watches = sufficient(services.watches.by_table)
     if len(watches) < len(wanted):
+        first, modes = next(iter(wanted.items()))
+        for table_id in await _likely_next(first, modes, execution) if watches_ahead else ():
+            ahead[first._replace(number=table_id)] = modes
         try:
             watches = await services.catalogs.change(edit)
         except UnknownOutcomeError as error:

@@ -6,16 +6,19 @@ Invariants:
 - A node remembers its last COMMITS_KEPT commits, and the first STATEMENT_CHARS_MAX characters of their statements.
 """
 
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Iterator, Mapping
+from itertools import chain, islice
 from typing import ClassVar
 
 from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.ports.cluster import WriterInfo
-from dsdb.storage.timestamp import Timestamp
+from dsdb.storage.timestamp import Timestamp, from_milliseconds
 
 COMMITS_KEPT = 4_096
 STATEMENT_CHARS_MAX = 300
+BUSY_SPAN, BUSY_COMMITS_MAX = from_milliseconds(1_000), 1_024
+"""A table is busy if two of the last commits have written to it within so much time."""
 
 
 class ReplayCounters:
@@ -50,6 +53,11 @@ class RecentCommits:
             if committed_at == ts and table_id in statements:
                 return WriterInfo(user=user, pid=pid, statement=without_passwords(statements[table_id]))
         return None
+
+    def busy_tables(self, now: Timestamp) -> list[int]:
+        """Return the ids of the tables that this node's sessions often write now."""
+        recent = [tables for ts, _, _, tables in islice(reversed(self._commits), BUSY_COMMITS_MAX) if ts + BUSY_SPAN > now]
+        return [table_id for table_id, count in Counter(chain.from_iterable(recent)).items() if count > 1]
 
 
 def shortened(text: str) -> str:
