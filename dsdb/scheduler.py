@@ -31,7 +31,7 @@ from typing import Protocol, TypeVar
 
 import msgspec
 import trio
-from trio.lowlevel import checkpoint, current_task
+from trio.lowlevel import checkpoint, checkpoint_if_cancelled, current_task
 
 from dsdb.timeline import Purpose, spending
 
@@ -96,6 +96,11 @@ def begin_work() -> Work:
     return work
 
 
+def leave_work() -> None:
+    """Part a new task from the account of the task that has started it."""
+    _WORK.set(None)
+
+
 async def turn(*, is_long: bool = False, is_urgent: bool = False) -> None:
     """Let other work run if the task has used its slice.  Call it after every 0.1 to 1 ms of work.
 
@@ -146,7 +151,7 @@ class Scheduler:
         self._loop_thread = threading.get_ident()
         self._rests_end = trio.Event()
 
-    def adapt(self, *, is_steady: bool = True, is_full: bool = False, is_awaited: bool = False) -> None:
+    def adapt(self, *, is_steady: bool = False, is_full: bool = False, is_awaited: bool = False) -> None:
         """Take the state of the cluster: whether statements arrive steadily, fill a node, and wait for locks."""
         was_resting, self._is_steady = self.share < 1, is_steady
         self.share = SHARE_MIN if is_full and not is_awaited else 1.0
@@ -172,6 +177,8 @@ class Scheduler:
             with spending(Purpose.NODE):
                 await checkpoint()
             now = self.now()
+        else:
+            await checkpoint_if_cancelled()  # its other waits may all be shielded
         if not is_urgent:  # the time of urgent slices counts towards the next rest
             work.resumed_at = now
         work.slices = min(work.slices + 1, 2 * FREE_SLICES)

@@ -11,6 +11,7 @@ import trio
 import trio.testing
 
 from dsdb.env.poller import Watch, current_poller, install_poller
+from dsdb.env.tasks import BackgroundTasks
 from dsdb.scheduler import CURRENT, FREE_SLICES, SHARE_AWAITED, SHARE_MIN, SLICE_S, STEP_MAX_S, begin_work, in_turn, turn
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the poller needs epoll")
@@ -212,6 +213,25 @@ async def test_cancellation_ends_a_slice_a_wait_and_a_rest(loop, nursery):
     loop.log.clear()
     await trio.sleep(0.2)
     assert "other" in loop.log
+
+
+@scheduled
+async def test_cancellation_reaches_short_work_whose_other_waits_are_shielded(loop, nursery):
+    with trio.move_on_after(0.25) as scope:
+        for _ in range(5):
+            await turn()
+            with trio.CancelScope(shield=True):
+                await trio.sleep(0.1)
+    assert scope.cancelled_caught
+
+
+@scheduled
+async def test_a_background_task_does_not_inherit_the_account_of_long_work(loop, nursery):
+    await turn(is_long=True)
+    CURRENT.scheduler.adapt(is_full=True)
+    async with trio.open_nursery() as tasks:
+        BackgroundTasks().start_job(tasks, "job", lambda: loop.job(steps=5, is_long=False))
+    assert (len(loop.log), loop.slept_s) == (5, 0)
 
 
 @scheduled

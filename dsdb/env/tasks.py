@@ -7,6 +7,7 @@
 
 Invariants:
 - Cancellation is not a failure.
+- Each task has its own account at the scheduler, so long work makes no other task long.
 - Failures are counted by task name.  Names are constants in the code, so their number is bounded.
 
 Not here: errors that a task expects, such as a range without a leaseholder.  The task handles them, or passes their types to `attempt`.
@@ -22,6 +23,7 @@ import trio
 
 from dsdb.env.clock import Clock, SystemClock
 from dsdb.env.traffic import Traffic
+from dsdb.scheduler import leave_work
 from dsdb.timeline import NO_TIMELINE, TIMELINE
 
 log = logging.getLogger("dsdb.tasks")
@@ -156,6 +158,7 @@ class BackgroundTasks:
         await self._run_forever(name, run_and_tell)
 
     async def _run_forever(self, name: str, run: Work) -> None:
+        leave_work()
         task = self._task(name)
         pause_s = PAUSE_MIN_S
         while True:
@@ -171,11 +174,13 @@ class BackgroundTasks:
             pause_s = min(2 * pause_s, PAUSE_MAX_S)
 
     async def _run_job(self, name: str, job: Work, *args: Any) -> None:
+        leave_work()
         self._task(name)
         TIMELINE.set(NO_TIMELINE)  # the statement that has started it does not wait for it
         await self._run_logged(name, name, job, *args)
 
     async def _run_vital(self, name: str, run: Work) -> None:
+        leave_work()
         self._task(name).is_vital = True
         try:
             await run()

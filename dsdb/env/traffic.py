@@ -33,6 +33,8 @@ class ForegroundReport(msgspec.Struct, frozen=True, array_like=True):
     """Not empty if a request has waited for a lock since the last beat.  Nodes of format 4 name the holders, and take b"" for any."""
     stands_for: int = 0
     """Further beats to which the report applies, unless its node sends another one."""
+    is_alone: bool = False
+    """They fill the node, but all come from one session."""
 
 
 class Traffic:
@@ -73,7 +75,10 @@ class Traffic:
         self._is_idle = not any(report.is_active for report in reports)
         self.is_steady = any(report.samples for report in reports)
         if self.scheduler is not None:
-            is_full, is_awaited = any(report.slow for report in reports), any(report.awaited for report in reports)
+            # The only session of a cluster would wait for its own long work.
+            has_company = sum(report.is_active for report in reports) > 1
+            is_full = any(report.slow and (has_company or not report.is_alone) for report in reports)
+            is_awaited = any(report.awaited for report in reports)
             self.scheduler.adapt(is_steady=self.is_steady, is_full=is_full, is_awaited=is_awaited)
 
     async def limit(self, began: float, share_max: float) -> float:

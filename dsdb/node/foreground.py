@@ -1,7 +1,7 @@
 """Tells all nodes whether a gateway runs statements, whether they fill it, and whether any waits for a lock (`dsdb.env.traffic`).
 
 Invariants:
-- Long work alone never makes a node full, whatever it causes in the event loop.  Neither does a single session.
+- Long work alone never makes a node full, whatever it causes in the event loop.
 - A node without statements and waits sends nothing, and one with light traffic sends little.
 """
 
@@ -42,8 +42,10 @@ class Foreground:
         self._directory = parts.directory
         self._peers = parts.peers
         self._processor = processor
-        self._statements = self._handovers = self._waits_begun = 0
-        """Totals at the last beat: of `RunningStatements`, and of the waits for locks."""
+        self._statements = 0
+        """Statements up to the last beat."""
+        self._waiters: set[bytes] = set()
+        """The parties that waited for locks at the last beat."""
         self._measured: tuple[float, float] | None = None
         """The time of the last beat and the loop's short work until then, if that beat had steady traffic."""
         self._standing, self._beats_left = (False, False), 0
@@ -63,20 +65,18 @@ class Foreground:
 
     def _report(self) -> ForegroundReport:
         running, scheduler, before = self._sessions.running, self._traffic.scheduler, self._measured
-        ended, handovers = running.ended - self._statements, running.handovers - self._handovers
-        self._statements, self._handovers, self._measured = running.ended, running.handovers, None
+        ended, self._statements, self._measured = running.ended - self._statements, running.ended, None
         if ended >= TRAFFIC_MIN:
             now, short_s = self._measured = trio.current_time(), self._processor().busy_s - (scheduler.long_s if scheduler else 0.0)
             if before is not None:
-                is_full = min(short_s - before[1], handovers * STATEMENT_MAX_S) >= FULL_PART * (now - before[0])
-                return ForegroundReport(True, ended, ended * is_full, self._awaited())
+                is_full = min(short_s - before[1], ended * STATEMENT_MAX_S) >= FULL_PART * (now - before[0])
+                return ForegroundReport(True, ended, ended * is_full, self._awaited(), is_alone=is_full and len(running.sessions) < 2)
         return ForegroundReport(bool(ended or self._sessions.statistics().running), awaited=self._awaited())
 
     def _awaited(self) -> tuple[bytes, ...]:
         """Tell whether a request has waited for a lock on a row or a table since the last beat."""
-        begun, self._waits_begun = self._waits_begun, self._waits.begun
-        is_awaited = self._leases.fence_waits or any(wait.number <= begun and wait.event != "advisory" for wait in self._waits.states())
-        return (b"",) if is_awaited else ()
+        before, self._waiters = self._waiters, {wait.waiter for wait in self._waits.states() if wait.event != "advisory"}
+        return (b"",) if self._leases.fence_waits or before & self._waiters else ()
 
     def _send(self, report: ForegroundReport) -> None:
         self._traffic.hear(self._node_id, report)

@@ -84,8 +84,6 @@ class RunningStatements:
         """Statements since the start.  Each run of an executemany counts as begun."""
         self.sweep_asleep: trio.Event | None = None
         """Wakes the sweep; None while that is awake."""
-        self.handovers = self.last_session_id = 0
-        """Statements that have ended after one of another session, and the session of the last statement."""
         self.slow_statements = SlowStatements()
         self.statistics = StatementStatistics()
         self.outcomes = StatementOutcomes()
@@ -386,8 +384,6 @@ class Session:
         self._active_s += seconds
         self.ended += 1
         running.ended += 1
-        running.handovers += running.last_session_id != self.session_id
-        running.last_session_id = self.session_id
         if runs == 1:
             running.outcomes.recent.append(seconds)
         elif runs:

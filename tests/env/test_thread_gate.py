@@ -71,7 +71,7 @@ def test_a_busy_loop_closes_the_gate_an_idle_one_opens_it_and_a_cancellation_pas
     async def main():
         install_poller()
         gate, spinner = current_poller()._gate, Spinner()
-        scheduler.CURRENT.scheduler.adapt()
+        scheduler.CURRENT.scheduler.adapt(is_steady=True)
         with trio.fail_after(PATIENCE_S):
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(evaluate_in_thread, spinner)

@@ -38,6 +38,9 @@ def test_all_nodes_yield_to_a_full_one_unless_a_statement_waits_for_a_lock(monke
         assert await share_beside([first, second], 0.1) == 1
         assert await share_beside([first], 0.02) == 1
         assert await share_beside([first, second], 0.03) == SHARE_MIN
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(holder.run, "SELECT pg_sleep(1.2)")
+            assert await share_beside([first], 0.02) == SHARE_MIN
         await trio.sleep(0.6)
         assert (traffic.share, traffic.is_steady) == (1, False)
 
