@@ -1,4 +1,4 @@
-"""Keeps binding and planning from holding the event loop: little work runs there and ends with a turn, more work runs in a thread.
+"""Keeps binding and planning from holding the event loop: little work runs there, more work runs in a thread.
 
     tokens ≤ LOOP_TOKENS_MAX ─ yes ─▶ on the loop ─ `expect_tokens` adds more ──▶ in a thread, from the start
                              └─ no ────────────────────────────────────────────▶ in a thread
@@ -16,7 +16,7 @@ from typing import TypeVar
 
 import trio
 
-from dsdb.scheduler import CURRENT, turn
+from dsdb.scheduler import CURRENT
 from dsdb.sql.resources.worker_thread import is_threadless, mark_statement, run_in_thread
 
 LOOP_TOKENS_MAX = 160
@@ -43,12 +43,6 @@ def expect_tokens(tokens: int) -> None:
         _tokens_left.set(left - tokens)
 
 
-async def planning_turn() -> None:
-    """Let other tasks run between two phases of planning."""
-    if CURRENT.scheduler is not None and not is_threadless():
-        await turn(is_urgent=True)
-
-
 async def plan_once(
     key: Hashable, known: Callable[[], T | None], make: Callable[[], M], keep: Callable[[M], T], tokens: int, *, is_long: bool
 ) -> T:
@@ -60,16 +54,18 @@ async def plan_once(
     if is_threadless() or (CURRENT.scheduler is None and not is_long):
         return keep(make())
     if not is_long and tokens <= LOOP_TOKENS_MAX:
+        if tokens > LOOP_TOKENS_MAX // 2:
+            # The phase before it has taken about as long, and both together would be a stall.
+            await trio.lowlevel.checkpoint()
+            if (found := known()) is not None:
+                return found
         token = _tokens_left.set(LOOP_TOKENS_MAX - tokens)
         try:
-            found = keep(make())
+            return keep(make())
         except _TooMuchWork:
-            found = None
+            pass
         finally:
             _tokens_left.reset(token)
-        if found is not None:
-            await planning_turn()
-            return found
     _running.set(running := _running.get({}))
     while (ended := running.get(key)) is not None:
         await ended.wait()

@@ -63,7 +63,7 @@ from dsdb.sql.parse.transfer.backups import BackupCommand, ScheduleStatement
 from dsdb.sql.parse.transfer.changefeeds import FeedStatement
 from dsdb.sql.parse.transfer.loads import CopyStatement, ImportStatement
 from dsdb.sql.parse.transfer.subscriptions import ReplicationStep, SubscriptionStatement
-from dsdb.sql.resources.planning_work import plan_once, planning_turn
+from dsdb.sql.resources.planning_work import plan_once
 from dsdb.sql.resources.sized_cache import SizedCache
 from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX, VALUES_MAX, run_in_thread
 from dsdb.sql.session.commands.notifications import ChannelPlan
@@ -145,7 +145,6 @@ class StatementPlanner:
         return self._texts.get(text) or await self._parse(text)
 
     async def _parse(self, text: str) -> tuple[ParsedStatement, ...]:
-        await planning_turn()
         with spending(Purpose.PLANNING):
             return self._texts.keep(text, parse_text(text) if len(text) <= SYNCHRONOUS_CHARS_MAX else await run_in_thread(parse_text, text))
 
