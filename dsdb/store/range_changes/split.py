@@ -110,12 +110,13 @@ class RangeSplitter:
 
     async def _prepare_cut(self, replica: Replica, key: bytes) -> None:
         """Compute the cut of the block at a key, while the range still serves.  Raises CorruptionError."""
-        engine = self._context.engine
-        if block_across(Blocks(engine), key) is not None:
-            await self._context.cuts_ahead.begin(replica.machine, key).ended.wait()
-        # Find damage now.  A replica that finds it while it applies the split cannot go on.
-        if (entry := block_across(blocks := Blocks(engine), key)) is not None:
+        with self._context.snapshot() as snapshot:
+            blocks = self._context.blocks_of(snapshot)
+            if (entry := block_across(blocks, key)) is None:
+                return
+            # Find damage now.  A replica that finds it while it applies the split cannot go on.
             blocks.check_chunks(entry)
+        await self._context.cuts_ahead.begin(replica.machine, key).ended.wait()
 
     async def _count_left(self, replica: Replica, key: bytes) -> float:
         """Return the fraction of the range's bytes to the left of a key; one half if counting takes too long."""

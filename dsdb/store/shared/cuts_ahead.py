@@ -20,11 +20,11 @@ import trio
 
 from dsdb.env.disk import Offload
 from dsdb.kv.ids import RangeId
-from dsdb.storage.columnar.blocks.block import Blocks
+from dsdb.storage.columnar.blocks.block import Blocks, SnapshotBlocks
 from dsdb.storage.columnar.folding import maintenance
 from dsdb.storage.columnar.format.directory_entry import BlockEntry
 from dsdb.storage.engine.batch import RecordedBatch
-from dsdb.storage.engine.port import Engine, WriteBatch
+from dsdb.storage.engine.port import Engine, EngineSnapshot, WriteBatch
 from dsdb.storage.errors import StorageError
 from dsdb.store.state.state_machine import StateMachine
 
@@ -84,7 +84,7 @@ class CutsAhead:
             try:
                 snapshot = self._engine.snapshot()
                 try:
-                    cut.result = await worker.run(partial(_compute, Blocks(snapshot), cut.bound))
+                    cut.result = await worker.run(partial(_compute, snapshot, cut.bound))
                 finally:
                     snapshot.release()
             except StorageError:
@@ -96,6 +96,7 @@ class CutsAhead:
                     wake(cut.range_id)
 
 
-def _compute(blocks: Blocks, bound: bytes) -> tuple[BlockEntry | None, RecordedBatch]:
-    maintenance.cut(blocks, changes := RecordedBatch(), bound)
+def _compute(snapshot: EngineSnapshot, bound: bytes) -> tuple[BlockEntry | None, RecordedBatch]:
+    blocks, changes = SnapshotBlocks(snapshot), RecordedBatch()
+    maintenance.cut(blocks, changes, bound)
     return maintenance.block_across(blocks, bound), changes
