@@ -19,18 +19,22 @@ type in a message, a log or a row.  So a new request gets a method of its own (`
 The first release has version 1 of each.  Since version 2 of STORE and CLUSTER, tables have indexes and rows of several layouts.  Since
 version 2 of DUMP, a dump has all objects of a database.  Version 3 of STORE and CLUSTER adds fields to descriptors (`catalog_format`),
 block intents among other rows, and histories of blocks in several parts.  Since version 4, blocks may have pages and several runs
-(version 2 of BLOCK).  Release 0.3 has version 3, and 0.4 has version 4; version 5 is not released yet.
+(version 2 of BLOCK).  Since version 5, rows of runs may have ended (version 3 of BLOCK).  Release 0.3 has version 3, and 0.4 has version 4;
+version 5 is not released yet.
 Since version 2 of BACKUP, a backup has descriptors in place of SQL statements.
 """
 
 STORE = 5
-BLOCK = 2
+BLOCK = 3
 STORE_KEY = 1
 DUMP = 2
 BACKUP = 2
 CLUSTER = 5
 RPC = 1
 PROTOCOL = 1
+
+CLUSTER_WITH_ENDINGS = 5
+"""From this format on, a store may write version 3 of BLOCK, which Raft snapshots carry to other nodes."""
 
 CLUSTER_OF_LAST_RELEASE = 4
 """Nodes of this version serve beside those of the last release, but only in a cluster of this format.  Older clusters upgrade with all

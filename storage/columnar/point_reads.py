@@ -15,7 +15,7 @@ import numpy.typing as npt
 from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.format.directory_entry import BlockEntry
-from dsdb.storage.columnar.format.key_run import WantedKeys
+from dsdb.storage.columnar.format.key_run import Places, WantedKeys
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import (
@@ -25,6 +25,7 @@ from dsdb.storage.versions import (
     NEVER_WRITTEN,
     SUFFIX_BYTES,
     SUFFIXES_END,
+    TOMBSTONE,
     VALUE,
     Intent,
     IntentsFoundError,
@@ -52,9 +53,17 @@ def block_version(blocks: Blocks, key: bytes, ts: Timestamp) -> Version | None:
 
 def _older(blocks: Blocks, entry: BlockEntry, key: bytes, ts: Timestamp) -> tuple[bytes, bytes] | None:
     """Return the newest version of a key at or below `ts` in a block's history, in stored form."""
-    if not entry.history_rows:
-        return None
-    engine_keys, stored = blocks.history(entry)
+    found: list[tuple[bytes, bytes]] = []
+    for run in entry.ended_runs:
+        for row in blocks.rows_of(run, (key,))[1]:
+            if number := blocks.ended(run).numbers.item(row):
+                if (ending := run.endings[number - 1]).is_deletion and ending.ts <= ts:
+                    found.append((key + version_suffix(ending.ts), TOMBSTONE))
+                elif (version := blocks.versions_of(run, (row,))[0]) <= ts:
+                    found.append((key + version_suffix(version), VALUE + blocks.row_values(run, (row,))[0]))
+    if found:
+        return min(found)  # the stored history is older than all runs
+    engine_keys, stored = blocks.stored_versions(entry)
     at = bisect_left(engine_keys, key + version_suffix(ts))
     return None if at == len(engine_keys) or engine_keys[at][:-SUFFIX_BYTES] != key else (engine_keys[at], stored[at])
 
@@ -143,20 +152,30 @@ def _in_blocks(blocks: Blocks, keys: Sequence[bytes], ts: Timestamp, since: Time
 
 
 def matches(blocks: Blocks, entry: BlockEntry, keys: Sequence[bytes]) -> list[tuple[BlockEntry, list[int], list[int]]]:
-    """Return the runs of a block that have some of the keys (ascending), each with the positions of these in `keys`, and their rows."""
+    """Return the runs with current rows for some of the keys (ascending), each with the positions of these in `keys`, and their rows."""
     found, left = [], len(keys) if keys and keys[-1] >= entry.first_key else 0
     wanted = WantedKeys(keys) if left > FEW_KEYS else None
     for run in entry.each_run:
         if not left:
             break
         if wanted is not None:
-            places, rows = [each.tolist() for each in blocks.keys(run).matches(wanted)]
+            places, rows = [each.tolist() for each in live_matches(blocks, run, wanted)]
         else:
             places, rows = blocks.rows_of(run, keys)
+            if run.endings and places:
+                is_live = [not blocks.ended(run).numbers.item(row) for row in rows]
+                places, rows = [*compress(places, is_live)], [*compress(rows, is_live)]
         if places:
             found.append((run, places, rows))
             left -= len(places)
     return found
+
+
+def live_matches(blocks: Blocks, run: BlockEntry, wanted: WantedKeys) -> tuple[Places, Places]:
+    """Return the positions of those of many keys that have current rows in a run, and these rows."""
+    places, rows = blocks.keys(run).matches(wanted)
+    is_live = blocks.ended(run).numbers[rows] == 0 if run.endings else slice(None)
+    return places[is_live], rows[is_live]
 
 
 def _versions(blocks: Blocks, run: BlockEntry, rows: list[int]) -> list[Timestamp]:
@@ -193,22 +212,35 @@ def key_states(blocks: Blocks, keys: Sequence[bytes], since: Timestamp = MIN_TIM
     return found
 
 
-def newest_in_blocks(blocks: Blocks, keys: Sequence[bytes], since: Timestamp) -> tuple[npt.NDArray[np.uint64], npt.NDArray[np.bool_]]:
+def newest_in_blocks(
+    blocks: Blocks, keys: Sequence[bytes], since: Timestamp, *, only_newer: bool = False
+) -> tuple[npt.NDArray[np.uint64], npt.NDArray[np.bool_]]:
     """Return, for many keys (ascending), the timestamps of their newest versions in blocks, and whether these are values.
 
     The timestamp is 0 for a key without a version, and may be 0 for one that was deleted below `since`.
+    only_newer: any version below `since` may be missed, which mostly spares the search.
     """
     newest, is_there = np.zeros(len(keys), np.uint64), np.zeros(len(keys), np.bool_)
     at = 0
     while at < len(keys) and (entry := blocks.entry_at(keys[at])) is not None:
         begin, at = bisect_left(keys, entry.first_key, at), bisect_right(keys, entry.last_key, at)
-        for run, places, rows in matches(blocks, entry, keys[begin:at]):
-            found = begin + np.array(places)
-            is_there[found], newest[found] = True, _versions(blocks, run, rows)
+        if begin == at or (only_newer and entry.max_ts < since):
+            continue
+        for run, places, rows in _many_matches(blocks, entry, keys[begin:at]):
+            is_there[begin + places] = True
+            newest[begin + places] = blocks.versions(run)[rows] if len(rows) > FEW_KEYS else blocks.versions_of(run, rows.tolist())
         for place in (begin + np.flatnonzero(~is_there[begin:at])).tolist() if entry.history_rows and entry.max_ts >= since else ():
             if (older := _older(blocks, entry, keys[place], MAX_TIMESTAMP)) is not None:
                 newest[place] = suffix_ts(older[0][-SUFFIX_BYTES:])
     return newest, is_there
+
+
+def _many_matches(blocks: Blocks, entry: BlockEntry, keys: Sequence[bytes]) -> list[tuple[BlockEntry, Places, Places]]:
+    """Do as `matches`, in arrays."""
+    if len(keys) <= FEW_KEYS:
+        return [(run, np.array(places), np.array(rows)) for run, places, rows in matches(blocks, entry, keys)]
+    wanted = WantedKeys(keys)
+    return [(run, *live_matches(blocks, run, wanted)) for run in entry.each_run]
 
 
 def _heads(blocks: Blocks, entry: BlockEntry, keys: Sequence[bytes]) -> list[tuple[Timestamp, bool]]:
@@ -250,14 +282,18 @@ def changed(blocks: Blocks, span: Span, low: Timestamp, view: View) -> tuple[byt
 
 
 def _change_in(blocks: Blocks, entry: BlockEntry, span: Span, low: Timestamp, high: Timestamp) -> tuple[bytes, Timestamp] | None:
-    for run in entry.each_run:
-        if run.min_ts <= high and low < run.max_ts and (begin := blocks.lower(run, span.start)) < (end := blocks.lower(run, span.end)):
+    for run in (*entry.each_run, *entry.past_runs):
+        endings = [(number, ending.ts) for number, ending in enumerate(run.endings, 1) if low < ending.ts <= high]
+        may_have = endings or (run.min_ts <= high and low < run.max_ts)
+        if may_have and (begin := blocks.lower(run, span.start)) < (end := blocks.lower(run, span.end)):
             versions = blocks.versions(run)[begin:end]
             if len(rows := np.flatnonzero((versions > np.uint64(low)) & (versions <= np.uint64(high)))):
-                row = begin + int(rows[0])
-                return blocks.key(run, row), Timestamp(int(versions[rows[0]]))
+                return blocks.key(run, begin + int(rows[0])), Timestamp(int(versions[rows[0]]))
+            for number, ts in endings:
+                if len(rows := np.flatnonzero(blocks.ended(run).numbers[begin:end] == number)):
+                    return blocks.key(run, begin + int(rows[0])), ts
     newest, oldest = version_suffix(high), version_suffix(low)
-    for engine_key, suffix in ((key, suffix_of(key)) for key in blocks.history(entry)[0]):
+    for engine_key, suffix in ((key, suffix_of(key)) for key in blocks.stored_versions(entry)[0]):
         if newest <= suffix < oldest and span.contains(engine_key[:-SUFFIX_BYTES]):
             return engine_key[:-SUFFIX_BYTES], suffix_ts(suffix)
     return None

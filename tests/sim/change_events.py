@@ -39,6 +39,7 @@ RARE_CHANGES = (
     "rare: changes merged into a block",
     "rare: changes merged into a new block",
     "rare: changes merged into a run",
+    "rare: changes merged as endings",
     "rare: changes merged into the delta",
     "rare: merge begun again",
 )
@@ -59,6 +60,7 @@ class ChangeEvents:
             hooks.wrap(module, "require_written", self._require_written)
         hooks.wrap(merge_changes, "_replace_block", self._replace_block)
         hooks.wrap(merge_changes, "_put_run", self._put_run)
+        hooks.wrap(merge_changes, "_amend", self._amend)
         hooks.wrap(merge_changes, "_put_versions", self._put_versions)
         hooks.wrap(block_merging, "merge_steps", self._merge)
 
@@ -133,6 +135,13 @@ class ChangeEvents:
     def _put_run(self, original: Any) -> Any:
         def wrapped(*args: Any) -> Any:
             self._count("changes merged into a run")
+            return original(*args)
+
+        return wrapped
+
+    def _amend(self, original: Any) -> Any:
+        def wrapped(*args: Any) -> Any:
+            self._count("changes merged as endings")
             return original(*args)
 
         return wrapped

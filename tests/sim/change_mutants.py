@@ -14,6 +14,7 @@ from typing import Any
 
 import pytest
 
+from dsdb.storage.columnar.blocks import runs
 from dsdb.storage.columnar.folding import merge_changes
 from dsdb.store.evaluation import block_changes, intents
 from dsdb.store.evaluation.block_changes import _Lookup
@@ -197,22 +198,27 @@ def repeated_merges_write_rows_twice(patch: Patch) -> None:
 
 def merges_put_rows_under_the_delta(patch: Patch) -> None:
     """A merge puts rows into a block although the delta has older versions of their keys."""
-    rewrite(patch, merge_changes.merge_steps, ("mvcc.stored_keys(blocks.reader, changes.keys)", "set()"))
+    rewrite(patch, merge_changes._are_in_delta, ("mvcc.stored_keys(blocks.reader, keys)", "set()"))
 
 
 def merges_forget_replaced_rows(patch: Patch) -> None:
     """A rewritten block does not keep the replaced rows in its history."""
-    rewrite(patch, merge_changes._merged, (", replaced])", "])"))
+    rewrite(patch, merge_changes._merged, ("*histories, ", ""))
 
 
 def merges_forget_deletions(patch: Patch) -> None:
-    """A rewritten block has no tombstones for its deleted rows."""
-    rewrite(patch, merge_changes._merged, ("(deleted, [TOMBSTONE] * len(deleted)), ", ""))
+    """The deleted rows of a run end as if they were replaced, without tombstones."""
+    rewrite(patch, runs._with_endings, ("((ts, True), ", "((ts, False), "))
+
+
+def merges_forget_earlier_endings(patch: Patch) -> None:
+    """A second ending of a run brings back the rows of the first."""
+    rewrite(patch, runs._with_endings, (" if run.endings else", " if False else"))
 
 
 def runs_take_keys_that_their_block_has(patch: Patch) -> None:
     """An update becomes a run, so the block has its keys twice."""
-    rewrite(patch, merge_changes._may_be_run, (" and not matches(blocks, entry, changes.keys)", ""))
+    rewrite(patch, merge_changes._into_block, ("if not ended and not", "if not changes.is_deleted.any() and not"))
 
 
 def merged_blocks_are_not_read(patch: Patch) -> None:
@@ -263,6 +269,7 @@ MUTANTS = (
     _mutant(merges_put_rows_under_the_delta),
     _mutant(merges_forget_replaced_rows, acts=("repeat",)),
     _mutant(merges_forget_deletions, acts=("repeat",)),
+    _mutant(merges_forget_earlier_endings, acts=("repeat",)),
     _mutant(runs_take_keys_that_their_block_has, acts=("repeat",)),
     _mutant(merged_blocks_are_not_read, acts=("repeat", "read")),
     _mutant(folds_run_during_merges, acts=("repeat", "write")),

@@ -1,6 +1,6 @@
 """Writes rows to an engine as the commit of a block intent does."""
 
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 
 import pyarrow as pa
 from msgspec.structs import replace
@@ -18,14 +18,22 @@ from dsdb.storage.versions import Intent
 
 
 def merge_rows(
-    engine: Engine, blocks: Blocks, keys: list[bytes], layout: RowLayout, columns: Sequence[pa.Array], ts: Timestamp, limits: BlockLimits
+    engine: Engine,
+    blocks: Blocks,
+    keys: list[bytes],
+    layout: RowLayout,
+    columns: Sequence[pa.Array],
+    ts: Timestamp,
+    limits: BlockLimits,
+    deleted: Container[bytes] = (),
 ) -> int:
     """Lay, merge and remove a block intent.  Return the bytes that the merge wrote."""
     stored, chunks = encode_rows(keys, layout, columns, in_pages=limits.in_pages)
     entry = replace(decode_entry(keys[-1], stored), last_key=keys[-1] + b"\xff\xff")
     put_chunks(batch := engine.new_batch(), entry, chunks)
     engine.write(batch)
-    rows = IntentRows(entry, keys[-1], keys_among(entry, chunks), bytes([RowAction.PUT] * len(keys)), Intent(b"a", keys[0], ts, ts, 1, b""))
+    actions = bytes([RowAction.DELETE if key in deleted else RowAction.PUT for key in keys])
+    rows = IntentRows(entry, keys[-1], keys_among(entry, chunks), actions, Intent(b"a", keys[0], ts, ts, 1, b""))
     written = 0
     for step in filter(None, merge_steps(blocks, [rows], ts, KEY_MAX, limits)):
         step(batch := engine.new_batch())

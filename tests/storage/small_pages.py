@@ -11,6 +11,8 @@ from dsdb.storage.columnar.format import pages
 SMALL_LIMITS = (
     (pages, "PAGE_BYTES", 24),
     (runs, "LATER_PERCENT", range(50, 600)),
+    (runs, "RUNS_MAX", 3),
+    (runs, "ENDINGS_MAX", 4),
     (merge_changes, "RUN_ROWS_MIN", 1),
     (maintenance, "LATER_PART", 2),
 )

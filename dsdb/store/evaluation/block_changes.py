@@ -75,8 +75,9 @@ def lay(
     is_new = request.actions.count(RowAction.INSERT) == laid.rows
     if is_new and isinstance(exclusive := block_intents.lay(replica, block), LayBlockCommand):
         return exclusive
-    keys = laid.keys()
-    term, found = replica.lease_term, _Lookup(replica, request, keys, running)
+    term = replica.lease_term
+    yield
+    found = _Lookup(replica, request, keys := laid.keys(), running)
     found.meet_foreign_blocks()
     for begin in range(0, len(keys), LOOKED_UP_KEYS):
         found.add(begin, begin + LOOKED_UP_KEYS)
@@ -116,7 +117,8 @@ class _Lookup:
         """Look up the versions and single intents of some keys.  The latch keeps them unchanged.  Raises IntentConflict."""
         context, keys, ts = self._replica.context, self._keys[begin:end], self._request.block.ts
         if self._replica.has_blocks:
-            self._newest[begin:end], self._is_there[begin:end] = newest_in_blocks(context.blocks, keys, ts)
+            only_newer = RowAction.INSERT not in self._request.actions[begin:end]
+            self._newest[begin:end], self._is_there[begin:end] = newest_in_blocks(context.blocks, keys, ts, only_newer=only_newer)
         if in_delta := mvcc.stored_keys(context.engine, keys):
             places = list(compress(range(begin, end), map(in_delta.__contains__, keys)))
             for place, state in zip(places, mvcc.key_states(context.engine, sorted(in_delta))):

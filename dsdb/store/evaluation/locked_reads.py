@@ -112,7 +112,9 @@ def free_further(replica: Replica, request: LockedReadRequest, ts: Timestamp) ->
         keys = keys[: bisect_left(keys, min(taken))]
     if not keys:
         return (), MIN_TIMESTAMP
-    in_blocks = Timestamp(int(newest_in_blocks(context.blocks, keys, ts)[0].max())) if replica.has_blocks else MIN_TIMESTAMP
+    in_blocks = (
+        Timestamp(int(newest_in_blocks(context.blocks, keys, ts, only_newer=True)[0].max())) if replica.has_blocks else MIN_TIMESTAMP
+    )
     return keys, max([in_blocks, *[state.ts for key, state in states.items() if key <= keys[-1]]])
 
 

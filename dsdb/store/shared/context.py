@@ -105,7 +105,7 @@ class StoreContext:
         """Requests that wait until a log index is applied here."""
         self.disk_health = DiskHealth(clock, engine)
         """Whether this store's disk, and those of other stores, accept writes."""
-        self.merges_ahead = MergesAhead(engine, config, self.traffic, self.disk_health.has_room)
+        self.merges_ahead = MergesAhead(engine, config, self.traffic, self.disk_health.has_room, self.cluster_format)
         self.cuts_ahead = CutsAhead(engine)
         self.stopping_peers: set[StoreId] = set()
         """Other stores whose nodes are about to end, by their last frames."""

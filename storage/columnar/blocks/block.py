@@ -1,7 +1,8 @@
 """Reads of blocks: entries of the directory, keys, columns and history.
 
 A *row* of a block is a position among all its current rows in key order.  For a block of several runs, the first use of such a position
-reads all its keys.  So readers of few rows ask `each_run` in turn, which loads single pages.
+reads all its keys.  So readers of few rows ask `each_run` in turn, which loads single pages.  A *row* of a run is a position among all
+rows of the run, including those that have ended.
 
 Invariants:
 - A damaged entry and a missing chunk or one of the wrong size raise CorruptionError before they are used.  So does a wrong checksum, if
@@ -12,8 +13,8 @@ A block's entry and chunks must come from one state.  So a reader that pauses, o
 """
 
 from bisect import bisect_right
-from collections.abc import Hashable, Iterator, Mapping, Sequence
-from typing import Any, TypeVar, cast
+from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
+from typing import Any, NamedTuple, TypeVar, cast
 
 import msgspec
 import numpy as np
@@ -25,6 +26,7 @@ from dsdb.storage.columnar.blocks.row_builder import RowBuilder
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.format.chunk import Chunk, Patch, decode_numbers
 from dsdb.storage.columnar.format.directory_entry import (
+    ENDINGS_SLOT,
     HISTORY_SLOT,
     KEYS_SLOT,
     LAYOUTS_SLOT,
@@ -37,7 +39,7 @@ from dsdb.storage.columnar.format.directory_entry import (
     decode_entry,
     mark_at,
 )
-from dsdb.storage.columnar.format.history import History, decode_history
+from dsdb.storage.columnar.format.history import History, decode_history, history_of, joined
 from dsdb.storage.columnar.format.key_run import KeyRun, Places, encode_keys
 from dsdb.storage.columnar.format.packed_keys import PackedKeys
 from dsdb.storage.columnar.format.pages import ONE_PAGE, Page, concatenated
@@ -46,7 +48,7 @@ from dsdb.storage.encoding.row_arrow import LayoutColumn, arrow_type, as_narrow_
 from dsdb.storage.engine.port import EngineSnapshot, Family, Reader
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import KEY_MAX, Span
-from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
+from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 
 with deferrable_imports():
     import pyarrow.compute as pc
@@ -71,6 +73,15 @@ class RunPages(msgspec.Struct, gc=False):
     builders: dict[int, RowBuilder] = {}
     """By the place of the layout."""
     size_bytes: int = 512
+
+
+class EndedRows(NamedTuple):
+    """Which rows of a run have ended."""
+
+    numbers: npt.NDArray[np.uint8]
+    """For each row, the number of its ending, from 1 on; 0 if it is current."""
+    live: Places
+    """The current rows."""
 
 
 class Blocks:
@@ -138,7 +149,7 @@ class Blocks:
     # ---- Pages ----
 
     def rows_of(self, run: BlockEntry, keys: Sequence[bytes]) -> tuple[list[int], list[int]]:
-        """Return the positions of those keys that a run has, and their rows."""
+        """Return the positions of those keys that a run has, and their rows, also if these have ended."""
         places, rows, pages, shift = [], [], self._pages_of(run).keys, run.shifts.get(KEYS_SLOT, 0)
         for place, key in enumerate(keys):
             number = bisect_right(run.fences, key)
@@ -154,9 +165,35 @@ class Blocks:
         if entry.last_key < bound:
             return entry.rows
         if entry.runs:
-            return sum([self.lower(run, bound) for run in entry.runs])
+            return sum([self._live_below(run, self.lower(run, bound)) for run in entry.runs])
         keys, first = self._key_page(entry, bisect_right(entry.fences, bound))
         return first + keys.lower(bound)
+
+    def _live_below(self, run: BlockEntry, row: int) -> int:
+        return int(self.ended(run).live.searchsorted(row)) if run.endings else row
+
+    def live_between(self, run: BlockEntry, begin: int, end: int) -> Sequence[int]:
+        """Return the current rows of a run between two rows."""
+        if not run.endings:
+            return range(begin, end)
+        return cast(Sequence[int], self.ended(run).live.data[self._live_below(run, begin) : self._live_below(run, end)])
+
+    def ended(self, run: BlockEntry) -> EndedRows:
+        """Return the ended rows of a run that has endings."""
+        # A new ending leaves the identity of the run, so that its other parts stay cached.
+        name = "ended", mark_at(run, ENDINGS_SLOT).crc, run.endings
+        found: EndedRows | None = self._cached(run, name)
+        if found is not None:
+            return found
+        stored = np.frombuffer(
+            check_chunk(run, ENDINGS_SLOT, self.reader.get(BLOCK, chunk_key(run.last_key, ENDINGS_SLOT)), True), np.uint8
+        )
+        numbers = np.zeros(run.rows, np.uint8)
+        for number, (ending, bitmap) in enumerate(zip(run.endings, stored.reshape(len(run.endings), -1)), 1):
+            if ending.rows:
+                numbers += np.unpackbits(bitmap, count=run.rows) * np.uint8(number)
+        live = np.flatnonzero(numbers == 0)
+        return self._kept(run, name, EndedRows(numbers, live), numbers.nbytes + live.nbytes)
 
     def key(self, run: BlockEntry, row: int) -> bytes:
         """Return the key of a row of a run."""
@@ -218,11 +255,12 @@ class Blocks:
 
     def keys(self, entry: BlockEntry) -> KeyRun:
         """Return the keys of the current rows.  There must be at least one."""
+        entry = _only_run(entry)
         keys: KeyRun | None = self._cached(entry, KEYS_SLOT)
         if keys is not None:
             return keys
         if entry.runs:
-            merged = self._keys_of_runs(entry).array.take(self._order(entry))
+            merged = PackedKeys.joined([self.keys(run).packed() for run in entry.runs]).array.take(self._order(entry))
             keys = KeyRun(encode_keys(PackedKeys(merged), in_pages=False).pages)
         else:
             keys = KeyRun(self._read(entry, [KEYS_SLOT])[0])
@@ -234,19 +272,27 @@ class Blocks:
         if self._cache is not None:
             self._cache.drop_part(entry, KEYS_SLOT)
 
-    def _keys_of_runs(self, entry: BlockEntry) -> PackedKeys:
-        return PackedKeys.joined([self.keys(run).packed() for run in entry.runs])
-
     def _order(self, entry: BlockEntry) -> Places:
         """Return, for each row of a block of several runs, its position in the concatenation of these."""
         order: Places | None = self._cached(entry, "order")
         if order is not None:
             return order
-        order = self._keys_of_runs(entry).merge_order()
+        first, *later = entry.runs
+        order = np.arange(first.rows)
+        if later:
+            # The first run has most rows, so the others are sorted, and searched in it.
+            keys = PackedKeys.joined([self.keys(run).packed() for run in later])
+            among = keys.merge_order()
+            order = np.insert(order, self.keys(first).find(PackedKeys(keys.array.take(among)))[0], first.rows + among)
+        if len(order) > entry.rows:
+            is_live = [self.ended(run).numbers == 0 if run.endings else np.ones(run.rows, np.bool_) for run in entry.runs]
+            order = order[np.concatenate(is_live)[order]]
+        _require_rows(entry, len(order))
         return self._kept(entry, "order", order, order.nbytes)
 
     def versions(self, entry: BlockEntry) -> npt.NDArray[np.uint64]:
         """Return the timestamps of the current rows."""
+        entry = _only_run(entry)
         if entry.min_ts == entry.max_ts:
             # No read needs these chunks, but a check must find their damage before a Raft snapshot does.
             for run in entry.each_run if self._checks_sums else ():
@@ -264,23 +310,40 @@ class Blocks:
         if numbers is not None:
             return numbers
         of_runs = [decode_numbers(self._read(run, [slot])[0]) for run in entry.each_run]
-        _require_rows(entry, sum(map(len, of_runs)))
+        for run, own in zip(entry.each_run, of_runs):
+            _require_rows(run, len(own))
         whole = np.concatenate(of_runs)[self._order(entry)] if entry.runs else of_runs[0]
         return self._kept(entry, slot, whole, whole.nbytes)
 
     def history(self, entry: BlockEntry) -> History:
-        """Return the history of a block."""
-        if not entry.history_rows:
+        """Return the history of a block, with the versions of its ended rows."""
+        if not (runs := entry.ended_runs):
+            return self.stored_versions(entry)
+        return self._kept_history(entry, "versions", lambda: joined([self.stored_versions(entry), *map(self.ended_versions, runs)]))
+
+    def stored_versions(self, entry: BlockEntry) -> History:
+        """Return the history of a block, without the versions of its ended rows."""
+        if HISTORY_SLOT not in entry.chunks:
             return [], []
         name = "history", mark_at(entry, HISTORY_SLOT).crc
+        return self._kept_history(entry, name, lambda: decode_history(self.stored_history(entry)))
+
+    def _kept_history(self, entry: BlockEntry, name: Hashable, make: Callable[[], History]) -> History:
         found: History | None = self._cached(entry, name)
         if found is not None:
             return found
-        keys, values = decode_history(self.stored_history(entry))
+        keys, values = make()
         return self._kept(entry, name, (keys, values), sum(map(len, keys)) + sum(map(len, values)) + len(keys) * _HISTORY_ROW_BYTES)
 
+    def ended_versions(self, run: BlockEntry, above: Timestamp = MIN_TIMESTAMP) -> History:
+        """Return the rows of a run that have ended above a timestamp, and their tombstones, as a history."""
+        numbers = self.ended(run).numbers
+        rows = np.flatnonzero(np.array([False, *[ending.ts > above for ending in run.endings]])[numbers])
+        deleted_at = np.array([0, *[ending.ts * ending.is_deletion for ending in run.endings]], np.uint64)[numbers[rows]]
+        return history_of(self.keys(run).keys(rows), self.versions(run)[rows], self.row_values(run, rows), deleted_at)
+
     def stored_history(self, entry: BlockEntry) -> bytes:
-        """Return the encoded history of a block that has one."""
+        """Return the encoded history of a block that has such a chunk."""
         return self._stored(entry, HISTORY_SLOT)
 
     def chunks(self, run: BlockEntry, slots: Sequence[int]) -> dict[int, Chunk]:
@@ -336,10 +399,12 @@ class Blocks:
         If a row's layout lacks a column, its value is the default, or NULL.  dictionaries: ids of the columns to return as dictionaries,
         which must be stored as such.  as_narrow: return decimals as `narrow_type`.
         """
+        if entry.runs and _has_dictionaries(only := _only_run(entry), [each for each in target if each.column_id in dictionaries]):
+            entry = only
         if entry.runs:
             order = pa.array(self._order(entry))
             of_runs = zip(*[self.columns(run, target, defaults, as_narrow=as_narrow) for run in entry.runs])
-            merged = [pa.concat_arrays(pieces).take(order) for pieces in of_runs]
+            merged = [(pa.concat_arrays(pieces) if len(pieces) > 1 else pieces[0]).take(order) for pieces in of_runs]
             merged = [array.dictionary_encode() if column.column_id in dictionaries else array for column, array in zip(target, merged)]
             return list(map(replaced, merged, patches)) if patches else merged
         zones = [_zones_of(entry, column.column_id) for column in target]
@@ -423,6 +488,16 @@ class WriterBlocks(Blocks):
     def forget_keys(self, entry: BlockEntry) -> None:
         """Free the cached keys of a block or a run."""
         self._shared.forget_keys(entry)
+
+
+def _only_run(entry: BlockEntry) -> BlockEntry:
+    """Return the run whose rows are exactly the current rows of a block; the block, if it has no such run."""
+    return entry.runs[0] if len(entry.runs) == 1 and not entry.runs[0].endings else entry
+
+
+def _has_dictionaries(run: BlockEntry, columns: Sequence[LayoutColumn]) -> bool:
+    stored = {zone.column for zone in run.zones if zone.is_dictionary}
+    return not columns or stored.intersection(*[layout.columns for layout in run.layouts]).issuperset(columns)
 
 
 def _require_rows(entry: BlockEntry, rows: int) -> None:

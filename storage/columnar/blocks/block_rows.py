@@ -19,7 +19,6 @@ import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
 
-from dsdb.storage import formats
 from dsdb.storage.columnar.blocks.block import BLOCK, INDEX, Blocks
 from dsdb.storage.columnar.format.chunk import Chunk, encode_chunk, encode_numbers
 from dsdb.storage.columnar.format.directory_entry import (
@@ -29,6 +28,7 @@ from dsdb.storage.columnar.format.directory_entry import (
     KEYS_SLOT,
     LAYOUTS_SLOT,
     PAGE_STEP,
+    PAGED_FORMAT,
     VERSIONS_SLOT,
     BlockEntry,
     Zone,
@@ -94,9 +94,14 @@ def read_content(blocks: Blocks, entry: BlockEntry, *, with_history: bool = True
     if not entry.rows:
         return EMPTY._replace(history=history)
     if entry.runs:
-        return in_key_order([read_content(blocks, run) for run in entry.runs])._replace(history=history)
+        return in_key_order([_live_part(blocks, run) for run in entry.runs])._replace(history=history)
     columns = blocks.arrays(entry)
     return Content(blocks.keys(entry).packed(), blocks.versions(entry), entry.layouts, blocks.layout_places(entry), columns, history)
+
+
+def _live_part(blocks: Blocks, run: BlockEntry) -> Content:
+    content = read_content(blocks, run, with_history=False)
+    return with_rows(content, blocks.ended(run).live, EMPTY, np.zeros(0, np.int64)) if run.endings else content
 
 
 def layout_id_of(value: bytes) -> int:
@@ -258,8 +263,11 @@ def _blocks_needed(content: Content, rows_max: int, more_history_bytes: int = 0)
 def replace_block(
     blocks: Blocks, batch: WriteBatch, old: BlockEntry, content: Content, rows_max: int, *, in_pages: bool
 ) -> list[BlockEntry]:
-    """Replace a block's rows by those of a content, and add the content's history to its own.  Returns the new entries."""
-    earlier = blocks.stored_history(old) if old.history_rows else None
+    """Replace a block's rows by those of a content, and add the content's history to its stored one.  Returns the new entries.
+
+    The content must have the versions of the block's ended rows.
+    """
+    earlier = blocks.stored_history(old) if HISTORY_SLOT in old.chunks else None
     remove_block(batch, old)
     if earlier is None or _blocks_needed(content, rows_max, plain_bytes(earlier)) > 1:
         history = content.history if earlier is None else joined([decode_history(earlier), content.history])
@@ -270,7 +278,7 @@ def replace_block(
         new,
         first_key=min(old.first_key, new.first_key),
         last_key=max(old.last_key, new.last_key),
-        history_rows=old.history_rows + new.history_rows,
+        history_rows=old.stored_history_rows + new.history_rows,
         max_ts=max(old.max_ts, new.max_ts),
         chunks=dict(sorted({**new.chunks, HISTORY_SLOT: mark_of(chunks[HISTORY_SLOT])}.items())),
     )
@@ -278,7 +286,7 @@ def replace_block(
 
 
 def encode_block(content: Content, generation: int, *, in_pages: bool) -> tuple[BlockEntry, dict[int, bytes]]:
-    """Encode a content as a block.  Returns its entry, and its pages by slot.  in_pages: all nodes can read `formats.BLOCK`."""
+    """Encode a content as a block.  Returns its entry, and its pages by slot.  in_pages: all nodes can read pages."""
     history_keys = content.history[0]
     bounds = [key[:-SUFFIX_BYTES] for key in (*history_keys[:1], *history_keys[-1:])]
     bounds += [content.keys[0], content.keys[-1]] if content.keys else []
@@ -290,7 +298,7 @@ def encode_block(content: Content, generation: int, *, in_pages: bool) -> tuple[
     marks = {slot: mark_of(chunks[slot]) for slot in sorted(chunks)}
     slots = {zone.column: zone.slot for zone in zones}
     entry = BlockEntry(
-        format=formats.BLOCK if in_pages else FIRST_FORMAT,
+        format=PAGED_FORMAT if in_pages else FIRST_FORMAT,
         generation=generation,
         first_key=min(bounds),
         last_key=max(bounds),

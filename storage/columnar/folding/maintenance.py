@@ -15,6 +15,7 @@ import pyarrow as pa
 from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block import BLOCK, INDEX, Blocks
 from dsdb.storage.columnar.blocks.block_rows import (
+    BLOCK_ROWS_MAX,
     Content,
     cut_content,
     newest_of,
@@ -35,13 +36,13 @@ from dsdb.storage.columnar.format.directory_entry import (
     mark_of,
     zone_of,
 )
-from dsdb.storage.columnar.format.history import encode_history
+from dsdb.storage.columnar.format.history import encode_history, joined
 from dsdb.storage.columnar.format.key_run import fences_of
 from dsdb.storage.columnar.format.pages import ONE_PAGE
 from dsdb.storage.engine.port import WriteBatch
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import EVERYTHING, Span, index_span_of
-from dsdb.storage.timestamp import Timestamp
+from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import DELTA, SUFFIX_BYTES
 
 LATER_PART = 16
@@ -63,9 +64,24 @@ def collect_garbage(
         if looked_at == blocks_max:
             return removed, removed_bytes, entry.first_key
         looked_at += 1
-        count, size = _collect_of(blocks, batch, entry, threshold)
+        count, size = (_collect_ended if entry.ended_runs else _collect_of)(blocks, batch, entry, threshold)
         removed, removed_bytes = removed + count, removed_bytes + size
     return removed, removed_bytes, None
+
+
+def _collect_ended(blocks: Blocks, batch: WriteBatch, entry: BlockEntry, threshold: Timestamp) -> tuple[int, int]:
+    """Rewrite a block with endings, once that frees some of its rows."""
+    if all(ending.ts > threshold for run in entry.ended_runs for ending in run.endings):
+        return 0, 0
+    blocks = blocks.checked()
+    content, stored = read_content(blocks, entry, with_history=False), blocks.stored_versions(entry)
+    # Without the tombstones of ended rows, their older versions in a stored history would be visible again.
+    history = joined([stored, *[blocks.ended_versions(run, MIN_TIMESTAMP if stored[0] else threshold) for run in entry.ended_runs]])
+    kept = retained(content, dict(zip(*history)), threshold)
+    remove_block(batch, entry)
+    rows_max = max(entry.rows, BLOCK_ROWS_MAX)
+    made = write_contents(batch, content._replace(history=kept), entry.generation + 1, in_pages=True, rows_max=rows_max)
+    return entry.history_rows - len(kept[0]), entry.stored_bytes - sum(block.stored_bytes for block in made)
 
 
 def _collect_of(blocks: Blocks, batch: WriteBatch, entry: BlockEntry, threshold: Timestamp) -> tuple[int, int]:
@@ -110,7 +126,8 @@ def merge_runs(blocks: Blocks, batch: WriteBatch, span: Span, rows_max: int) -> 
     Returns the growth in bytes, and the key to continue from after the batch is written; None at the end.
     """
     for entry in blocks.entries(span):
-        if entry.runs and (entry.rows - entry.runs[0].rows) * LATER_PART >= entry.rows:
+        # Garbage collection will rewrite a block with endings, for less.
+        if entry.runs and not entry.ended_runs and (entry.rows - entry.runs[0].rows) * LATER_PART >= entry.rows:
             checked = blocks.checked()
             content = read_content(checked, entry, with_history=False)
             made = replace_block(checked, batch, entry, content, grown_rows_max(entry, rows_max), in_pages=True)
@@ -198,7 +215,9 @@ def _verify_block(blocks: Blocks, entry: BlockEntry) -> None:
             raise CorruptionError(f"{where} has a version in its history that is newer than the current row of key {user.hex()}")
     if entry.runs and (entry.rows, entry.zones) != (len(keys), zones_of_runs(entry.runs)):
         raise CorruptionError(f"the entry of {where} does not match its runs")
-    for run in entry.each_run:
+    for run in (*entry.each_run, *entry.past_runs):
+        if run.endings and np.bincount(blocks.ended(run).numbers).tolist() != [run.live_rows, *[each.rows for each in run.endings]]:
+            raise CorruptionError(f"the entry of {where} does not match its endings")
         _verify_run(run, content if run is entry else read_content(blocks, run), where)
 
 

@@ -1,6 +1,7 @@
 """Writes many versions of one timestamp, which arrive as columns: the rows of a committed block intent (rule 48).
 
     changed keys ─▶ divided by the block that can hold them ─┬─ all of them are new ─▶ a sorted run in that block (`runs`)
+                                                             ├─ the block has few runs ─▶ its old rows end, and a run has the new ones
                                                              ├─ many for their block ─▶ it is rewritten; replaced rows go to its history
                                                              └─ few, or with versions in the delta ─▶ the delta, as single versions
 
@@ -11,13 +12,15 @@ Invariants:
 """
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Callable, Generator, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from functools import partial
+from itertools import chain
 from typing import NamedTuple, TypeAlias
 
 import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block import Blocks
@@ -32,16 +35,17 @@ from dsdb.storage.columnar.blocks.block_rows import (
     write_contents,
 )
 from dsdb.storage.columnar.blocks.provisional import IntentRows, RowAction
-from dsdb.storage.columnar.blocks.runs import grown_rows_max, put_run, runs_kept
+from dsdb.storage.columnar.blocks.runs import Ended, amend, grown_rows_max, may_amend, put_run, runs_kept
 from dsdb.storage.columnar.format.directory_entry import BlockEntry
-from dsdb.storage.columnar.format.history import History, joined
+from dsdb.storage.columnar.format.history import History, history_of, joined
+from dsdb.storage.columnar.format.key_run import WantedKeys
 from dsdb.storage.columnar.format.packed_keys import PackedKeys
-from dsdb.storage.columnar.point_reads import matches, newest_in_blocks
+from dsdb.storage.columnar.point_reads import live_matches, newest_in_blocks
 from dsdb.storage.encoding.row_arrow import LayoutColumn
 from dsdb.storage.engine.port import WriteBatch
 from dsdb.storage.keys import index_span_of
 from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
-from dsdb.storage.versions import SUFFIX_BYTES, TOMBSTONE, VALUE, version_suffix
+from dsdb.storage.versions import TOMBSTONE, version_suffix
 
 DENSE_PART = 16
 """A block is rewritten if one in so many of its rows changes.  A version in the delta costs as much as rewriting some rows, and is folded
@@ -49,7 +53,7 @@ later."""
 CHANGE_BYTES, CHANGES_MIN = 512, 128
 """A block of narrow rows, as indexes have, is rewritten sooner: for one change in so many of its bytes, if these are at least so many."""
 RUN_ROWS_MIN = 64
-"""Fewer new keys for a block cost less in the delta than as a run."""
+"""Fewer changes of a block cost less in the delta than as a run or an ending."""
 VERSION_BYTES = 32
 """Usual size of a version in the delta, without its value."""
 VERSIONS_AT_ONCE = 1_024
@@ -67,6 +71,8 @@ class BlockLimits(NamedTuple):
     rows_max: int
     in_pages: bool = True
     """Whether all nodes can read pages and runs."""
+    has_endings: bool = True
+    """The same for endings."""
 
 
 class _Changes(NamedTuple):
@@ -120,21 +126,10 @@ def merge_steps(
         changes = of_block
         if entry is not None and entry.max_ts >= ts:
             changes = _not_merged(blocks, changes, ts)
-        least = limits.rows_min if entry is None else min(_worth_rewriting(entry), limits.rows_min)
-        are_new = limits.in_pages and entry is not None and _may_be_run(blocks, entry, changes)
-        least = RUN_ROWS_MIN if are_new else least
-        copied_bytes = 0 if entry is None else entry.stored_bytes
-        if len(changes.keys) >= least and (copied_bytes <= VERSION_BYTES * len(changes.keys) or has_room(copied_bytes)):
-            in_delta = mvcc.stored_keys(blocks.reader, changes.keys)
-            is_single = np.zeros(len(changes.keys), np.bool_)
-            if in_delta:
-                is_single[:] = list(map(in_delta.__contains__, changes.keys))
-            if len(changes.keys) - len(in_delta) >= least:
-                if entry is not None and are_new:
-                    yield from _added(blocks, entry, _content_of(blocks, intents, changes.where(~is_single), ts), limits)
-                else:
-                    content = yield from _merged(blocks, entry, intents, changes.where(~is_single), ts)
-                    yield partial(_replace_block, blocks, entry, content, limits)
+        if len(changes.keys) >= min(RUN_ROWS_MIN, _worth_rewriting(entry, limits)):
+            yield None
+            is_single = _are_in_delta(blocks, changes.keys)
+            if (yield from _into_block(blocks, entry, intents, changes.where(~is_single), ts, limits, has_room)):
                 changes = changes.where(is_single)
         for begin in range(0, len(changes.keys), VERSIONS_AT_ONCE):
             part = changes.part(begin, begin + VERSIONS_AT_ONCE)
@@ -142,10 +137,70 @@ def merge_steps(
             yield partial(_put_versions, part.keys, values, ts)
 
 
-def _may_be_run(blocks: Blocks, entry: BlockEntry, changes: _Changes) -> bool:
-    """Tell whether changes are enough for a run, and only add rows to a block."""
-    is_possible = entry.rows > 0 and len(changes.keys) >= RUN_ROWS_MIN and not changes.is_deleted.any()
-    return is_possible and not matches(blocks, entry, changes.keys)
+def _are_in_delta(blocks: Blocks, keys: PackedKeys) -> npt.NDArray[np.bool_]:
+    if not (found := mvcc.stored_keys(blocks.reader, keys)):
+        return np.zeros(len(keys), np.bool_)
+    return np.asarray(pc.is_in(keys.array, PackedKeys.of(sorted(found)).array))
+
+
+def _into_block(
+    blocks: Blocks,
+    entry: BlockEntry | None,
+    intents: Sequence[IntentRows],
+    changes: _Changes,
+    ts: Timestamp,
+    limits: BlockLimits,
+    has_room: Callable[[int], bool],
+) -> Generator[Step, None, bool]:
+    """Yield the steps that write changes into a block.  Return False, without a write, if they cost less in the delta."""
+    count, copied_bytes = len(changes.keys), 0 if entry is None else entry.stored_bytes
+    may_rewrite = copied_bytes <= VERSION_BYTES * count or has_room(copied_bytes)
+    if entry is not None and entry.rows and limits.in_pages and count >= RUN_ROWS_MIN:
+        ended = yield from _ended_by(blocks, entry, changes)
+        # The tombstone of a key without a row needs a stored history.
+        if sum([len(rows.deleted) for rows in ended.values()]) == np.count_nonzero(changes.is_deleted):
+            if not ended and not entry.ended_runs:
+                if may_rewrite:
+                    yield from _added(blocks, entry, _content_of(blocks, intents, changes, ts), limits)
+                return may_rewrite
+            if limits.has_endings:
+                fresh = _content_of(blocks, intents, changes.where(~changes.is_deleted), ts)
+                if may_amend(entry, fresh, len(fresh.keys) - sum(map(len, chain(*ended.values()))), limits.rows_max):
+                    yield from _amended(blocks, entry, ended, fresh, ts)
+                    return True
+    if count < _worth_rewriting(entry, limits) or not may_rewrite:
+        return False
+    content = yield from _merged(blocks, entry, intents, changes, ts)
+    yield partial(_replace_block, blocks, entry, content, limits)
+    return True
+
+
+def _ended_by(blocks: Blocks, entry: BlockEntry, changes: _Changes) -> Generator[None, None, dict[int, Ended]]:
+    """Return the current rows that have the keys of changes, by the number of their run.  Yield after each run."""
+    wanted, found = WantedKeys(changes.keys), {}
+    for number, run in enumerate(entry.each_run):
+        places, rows = live_matches(blocks, run, wanted)
+        if len(rows):
+            found[number] = Ended(rows[changes.is_deleted[places]], rows[~changes.is_deleted[places]])
+        yield None
+    return found
+
+
+def _amended(blocks: Blocks, entry: BlockEntry, ended: Mapping[int, Ended], fresh: Content, ts: Timestamp) -> Iterator[Step]:
+    """Yield the steps that end rows of a block, and add a run."""
+    kept = len(entry.each_run)
+    if fresh.keys:
+        if entry.runs and entry.runs[-1].min_ts == ts and entry.runs[-1].last_key != entry.last_key:
+            # An earlier block intent of the same commit has written this run.
+            kept, fresh = kept - 1, in_key_order([read_content(blocks, entry.runs[-1]), fresh])
+        yield None
+    yield partial(_amend, blocks, entry, ended, kept, fresh, ts)
+
+
+def _amend(
+    blocks: Blocks, entry: BlockEntry, ended: Mapping[int, Ended], kept: int, fresh: Content, ts: Timestamp, batch: WriteBatch
+) -> int:
+    return amend(blocks, batch, entry, ended, kept, fresh, ts).stored_bytes - entry.stored_bytes
 
 
 def _added(blocks: Blocks, entry: BlockEntry, content: Content, limits: BlockLimits) -> Iterator[Step]:
@@ -168,9 +223,12 @@ def _put_run(entry: BlockEntry, kept: int, content: Content, batch: WriteBatch) 
     return put_run(batch, entry, kept, content).stored_bytes - entry.stored_bytes
 
 
-def _worth_rewriting(entry: BlockEntry) -> int:
-    """Return the number of changes from which rewriting a block is cheaper than writing and folding single versions."""
-    return min(max(entry.rows, entry.history_rows) // DENSE_PART + 1, max(entry.stored_bytes // CHANGE_BYTES, CHANGES_MIN))
+def _worth_rewriting(entry: BlockEntry | None, limits: BlockLimits) -> int:
+    """Return the number of changes from which writing a block is cheaper than writing and folding single versions."""
+    if entry is None:
+        return limits.rows_min
+    dense, narrow = max(entry.rows, entry.history_rows) // DENSE_PART + 1, max(entry.stored_bytes // CHANGE_BYTES, CHANGES_MIN)
+    return min(dense, narrow, limits.rows_min)
 
 
 def _by_block(
@@ -204,7 +262,7 @@ def _next_block(blocks: Blocks, keys: PackedKeys, begin: int, end: bytes, limits
 
 def _not_merged(blocks: Blocks, changes: _Changes, ts: Timestamp) -> _Changes:
     """Return the changes that no block has yet.  Only a deletion of a key without a current row needs a look at the history."""
-    newest, is_there = newest_in_blocks(blocks, list(changes.keys), MAX_TIMESTAMP)
+    newest, is_there = newest_in_blocks(blocks, changes.keys, MAX_TIMESTAMP)
     if (may_be_merged := changes.is_deleted & ~is_there).any():
         newest[may_be_merged] = newest_in_blocks(blocks, list(changes.where(may_be_merged).keys), ts)[0]
     return changes.where(newest != np.uint64(ts))
@@ -231,17 +289,18 @@ def _merged(
     """Return the rows of a block with changes, and the history that these add.  Yield between the parts of that work."""
     content = EMPTY if entry is None else read_content(blocks, entry, with_history=False)
     places, found = np.zeros(len(changes.keys), np.int64), np.zeros(len(changes.keys), np.bool_)
-    replaced: History = ([], [])
+    histories: list[History] = []
+    for run in () if entry is None else entry.ended_runs:
+        yield None
+        histories.append(blocks.ended_versions(run))
     if entry is not None and entry.rows:
         places, found = blocks.keys(entry).find(changes.keys)
         yield None
-        suffixes = (np.uint64(MAX_TIMESTAMP) - content.versions[places[found]]).astype(">u8").view(f"V{SUFFIX_BYTES}").tolist()
-        engine_keys = list(map(bytes.__add__, changes.where(found).keys, suffixes))
-        replaced = engine_keys, list(map(VALUE.__add__, blocks.row_values(entry, places[found])))
+        rows, deleted_at = places[found], changes.is_deleted[found] * np.uint64(ts)
+        histories.append(history_of(list(changes.where(found).keys), content.versions[rows], blocks.row_values(entry, rows), deleted_at))
         yield None
-    suffix = version_suffix(ts)
-    deleted = [key + suffix for key in changes.where(changes.is_deleted).keys]
-    history = joined([(deleted, [TOMBSTONE] * len(deleted)), replaced])
+    missing = [key + version_suffix(ts) for key in changes.where(changes.is_deleted & ~found).keys]
+    history = joined([*histories, (missing, [TOMBSTONE] * len(missing))])
     is_kept = np.ones(len(content.keys), np.bool_)
     is_kept[places[found]] = False
     fresh = _content_of(blocks, intents, changes.where(~changes.is_deleted), ts)

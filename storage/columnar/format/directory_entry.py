@@ -4,6 +4,7 @@
     BLOCK   last key │ slot, u16   ▸ chunk: 0 keys, 1 versions, 2 history, 3 layout of each row, 4 … the columns
             last key │ slot │ u8   ▸ a further page of that chunk (`pages`)
             last key │ ff fe │ u8 │ …   the same for a later run (`runs`)
+            name of a run │ ff fd  ▸ a bitmap of the run's rows for each of its endings
 
 Only the block with the least last key at or above a key can hold that key.  One seek finds it.
 
@@ -39,10 +40,13 @@ with deferrable_imports():
 
 FIRST_FORMAT = 1
 """Blocks without pages and runs, which all releases read."""
+PAGED_FORMAT = 2
+"""Blocks with pages and runs, but without endings."""
 SLOT_BYTES = 2
 PAGE_STEP = 1 << 8 * SLOT_BYTES
 """Page n of a chunk has the slot of the chunk plus n times this."""
 KEYS_SLOT, VERSIONS_SLOT, HISTORY_SLOT, LAYOUTS_SLOT, FIRST_COLUMN_SLOT = 0, 1, 2, 3, 4
+ENDINGS_SLOT = 0xFFFD
 ZONE_TEXT_BYTES_MAX = 24
 """Length of a bound of text or bytes.  Longer ones are shortened so that the zone only grows."""
 
@@ -70,6 +74,19 @@ class Zone(msgspec.Struct, frozen=True, array_like=True, gc=False):
     is_dictionary: bool = False
 
 
+class Ending(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """Some rows of a run that one commit has deleted, or replaced by rows of a later run.  They count as history."""
+
+    ts: Timestamp
+    is_deletion: bool
+    rows: int
+
+    @property
+    def versions(self) -> int:
+        """Number of the versions that it adds to the history, with the tombstones."""
+        return self.rows * (1 + self.is_deletion)
+
+
 class BlockEntry(msgspec.Struct, frozen=True, kw_only=True, array_like=True, gc=False):
     """The directory's entry of a block, or the description of one of its runs."""
 
@@ -80,12 +97,13 @@ class BlockEntry(msgspec.Struct, frozen=True, kw_only=True, array_like=True, gc=
     """The least key of a current row or of the history."""
     last_key: bytes
     rows: int
-    """Number of current rows; 0 if the block has only history."""
+    """Number of current rows; 0 if the block has only history.  For a run, the number of all its rows."""
     history_rows: int
+    """Number of versions in the stored history and in endings."""
     max_ts: Timestamp
     """Greatest timestamp of all versions, including the history.  Reads at or above it need neither the versions nor the history."""
     min_ts: Timestamp
-    """Least timestamp of the current rows; meaningless if there are none."""
+    """No current row is older; meaningless if there are none."""
     layouts: tuple[RowLayout, ...]
     """Layouts of the current rows.  If there are several, the chunk in `LAYOUTS_SLOT` has the position here for each row."""
     zones: tuple[Zone, ...]
@@ -101,14 +119,33 @@ class BlockEntry(msgspec.Struct, frozen=True, kw_only=True, array_like=True, gc=
     fences: tuple[bytes, ...] = ()
     """The bounds between the pages of the keys."""
     runs: tuple["BlockEntry", ...] = ()
-    """The runs, if there are several, the oldest first.  The last key of a run is the name under which its chunks are stored."""
+    """The runs with current rows, the oldest first; empty if the block is its own only run.  The last key of a run names its chunks."""
     arrow_bytes: int = 0
     """Size of the decoded columns; known only for later runs."""
+    endings: tuple[Ending, ...] = ()
+    """Of a run.  No row has two."""
+    past_runs: tuple["BlockEntry", ...] = ()
+    """The runs all of whose rows have ended."""
 
     @property
     def each_run(self) -> tuple["BlockEntry", ...]:
         """The runs with the current rows.  Most blocks are their own only run."""
         return self.runs or ((self,) if self.rows else ())
+
+    @property
+    def ended_runs(self) -> list["BlockEntry"]:
+        """The runs that have endings."""
+        return [run for run in (*self.past_runs, *self.runs) if run.endings]
+
+    @property
+    def stored_history_rows(self) -> int:
+        """Number of versions in the chunk of the history."""
+        return self.history_rows - sum([ending.versions for run in self.ended_runs for ending in run.endings])
+
+    @property
+    def live_rows(self) -> int:
+        """Number of a run's rows that have not ended."""
+        return self.rows - sum([ending.rows for ending in self.endings])
 
     @property
     def allows_pages(self) -> bool:
@@ -118,7 +155,7 @@ class BlockEntry(msgspec.Struct, frozen=True, kw_only=True, array_like=True, gc=
     @property
     def stored_bytes(self) -> int:
         """Total size of the chunks."""
-        return sum([mark.size for owner in (self, *self.runs) for mark in owner.chunks.values()])
+        return sum([mark.size for owner in (self, *self.runs, *self.past_runs) for mark in owner.chunks.values()])
 
     def page_slots(self, slot: int) -> range:
         """Return the slots of all pages of a chunk."""
@@ -126,7 +163,7 @@ class BlockEntry(msgspec.Struct, frozen=True, kw_only=True, array_like=True, gc=
 
     def all_slots(self) -> list[tuple["BlockEntry", int]]:
         """Return the slots of all stored values, each with the block or run that names it."""
-        return [(owner, slot) for owner in (self, *self.runs) for slot in sorted(owner.chunks)]
+        return [(owner, slot) for owner in (self, *self.runs, *self.past_runs) for slot in sorted(owner.chunks)]
 
 
 class _Head(msgspec.Struct, array_like=True):

@@ -11,12 +11,18 @@ Invariants:
 
 import struct
 from collections.abc import Sequence
+from itertools import compress
 
 import msgspec
+import numpy as np
+import numpy.typing as npt
 import pyarrow as pa
 
 from dsdb.storage.errors import CorruptionError
+from dsdb.storage.timestamp import MAX_TIMESTAMP
+from dsdb.storage.versions import SUFFIX_BYTES, TOMBSTONE, VALUE
 
+Timestamps = npt.NDArray[np.uint64]
 History = tuple[list[bytes], list[bytes]]
 """Engine keys and stored versions, in the form and order of DELTA."""
 
@@ -37,6 +43,18 @@ def encode_history(history: History) -> bytes:
 def decode_history(stored: bytes) -> History:
     """Decode a history.  Raises CorruptionError."""
     return joined([_decode_part(part) for part in _parts_of(stored)])
+
+
+def history_of(keys: Sequence[bytes], versions: Timestamps, values: Sequence[bytes], deleted_at: Timestamps) -> History:
+    """Return rows (ascending) as a history.  deleted_at: for each, the timestamp of its tombstone, or 0."""
+    has_tombstone = deleted_at > 0
+    # A tombstone is newer than its row, and so precedes it.
+    is_wanted = np.stack([has_tombstone, np.ones(len(keys), np.bool_)], axis=1).reshape(-1)
+    suffixes = (np.uint64(MAX_TIMESTAMP) - np.stack([deleted_at, versions], axis=1).reshape(-1)[is_wanted]).astype(">u8")
+    stored = [TOMBSTONE] * (2 * len(keys))
+    stored[1::2] = map(VALUE.__add__, values)
+    repeated = map(keys.__getitem__, (np.flatnonzero(is_wanted) // 2).tolist())
+    return list(map(bytes.__add__, repeated, suffixes.view(f"V{SUFFIX_BYTES}").tolist())), list(compress(stored, is_wanted.tolist()))
 
 
 def joined(histories: Sequence[History]) -> History:

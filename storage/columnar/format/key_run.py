@@ -295,7 +295,9 @@ class KeyRun:
         if not len(places):
             return places, places
         if self.is_exact and wanted.matrix is not None and wanted.matrix.shape[1] == len(self._shared):
-            places = places[~self._foreign_bytes(wanted.matrix[places]).any(axis=1)]
+            # Comparing all bytes at once is much faster than comparing each key's, and mostly finds none.
+            differs = self._foreign_bytes(wanted.matrix if len(places) == len(keys) else wanted.matrix.take(places, axis=0))
+            places = places[~differs.any(axis=1)] if differs.any() else places
             return places, rows[places]
         rows, found = self.find(keys if len(places) == len(keys) else list(map(list(keys).__getitem__, places.tolist())))
         return places[found], rows[found]

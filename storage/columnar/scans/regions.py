@@ -18,6 +18,7 @@ import numpy.typing as npt
 
 from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block import Blocks
+from dsdb.storage.columnar.blocks.runs import as_of
 from dsdb.storage.columnar.caches.column_cache import MergedDelta, merged_bytes
 from dsdb.storage.columnar.caches.dead_spans import KnownDeadSpans
 from dsdb.storage.columnar.caches.write_tracker import Segment
@@ -220,6 +221,8 @@ def _without_deleted(layer: Layer) -> Layer:
 
 def _block_region(blocks: Blocks, entry: BlockEntry, request: Request, span: Span, over: Layer) -> Region:
     """Return a region of a block: its visible rows in a span, and the rows over them."""
+    if request.view.ts < entry.max_ts:
+        entry = as_of(entry, request.view.ts)
     is_past = request.view.ts < entry.max_ts
     is_wanted = entry.rows > 0 and may_match(entry, request.bounds)
     is_whole = span.start <= entry.first_key and entry.last_key < span.end

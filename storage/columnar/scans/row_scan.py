@@ -16,6 +16,7 @@ from typing import cast
 
 from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block import Blocks
+from dsdb.storage.columnar.blocks.runs import as_of
 from dsdb.storage.columnar.format.directory_entry import BlockEntry
 from dsdb.storage.columnar.scans.overlay import Layer, VersionPicker, cut_layer, merge_layers
 from dsdb.storage.engine.port import SCAN_CHUNK_BYTES, SCAN_CHUNK_ROWS, SINGLE_ROWS, Reader
@@ -26,6 +27,8 @@ ROWS_AT_ONCE = 1024
 """Rows of a block that are built at once.  With 16 columns this takes 2 to 4 ms."""
 
 _Chunk = tuple[list[bytes], list[bytes]]
+_RunRows = tuple[BlockEntry, Sequence[int]]
+"""A run, and some of its current rows, ascending."""
 _Piece = tuple[Span, Layer]
 """A part of a scan's span, and the rows and deletions of the delta in it."""
 
@@ -151,14 +154,15 @@ def _pieces_backwards(reader: Reader, span: Span, view: View, chunk_rows: int, s
 def _merged(blocks: Blocks, part: Span, over: Layer, view: View, rows_max: int, only_keys: bool) -> Iterator[Layer]:
     """Yield the visible rows of a part of the span in ascending pieces; None as value means deleted."""
     at = part.start
-    for entry in blocks.entries(part):
+    for stored in blocks.entries(part):
+        entry = as_of(stored, view.ts) if view.ts < stored.max_ts else stored
         runs, history, last = entry.each_run, _history(blocks, entry, view), min(key_after(entry.last_key), part.end)
         lows, highs = _rows_below(blocks, runs, at), _rows_below(blocks, runs, last)
         while at < last:
-            cuts = [blocks.key(run, low + rows_max) for run, low, high in zip(runs, lows, highs) if high - low > rows_max]
+            cuts = [blocks.key(run, rows[rows_max]) for run, rows in _live(blocks, runs, lows, highs) if len(rows) > rows_max]
             end = min(cuts) if cuts else last
             ends = highs if not cuts else _rows_below(blocks, runs, end) if entry.runs else [lows[0] + rows_max]
-            yield _piece(blocks, zip(runs, lows, ends), view, cut_layer(history, at, end), cut_layer(over, at, end), only_keys)
+            yield _piece(blocks, _live(blocks, runs, lows, ends), view, cut_layer(history, at, end), cut_layer(over, at, end), only_keys)
             at, lows = end, ends
     if over[0]:
         yield cut_layer(over, at, part.end)
@@ -167,14 +171,17 @@ def _merged(blocks: Blocks, part: Span, over: Layer, view: View, rows_max: int, 
 def _merged_backwards(blocks: Blocks, part: Span, over: Layer, view: View, rows_max: int, only_keys: bool) -> Iterator[Layer]:
     """Yield the pieces of `_merged` in descending order.  The rows of each piece ascend."""
     at = part.end
-    for entry in blocks.entries(part, reverse=True):
+    for stored in blocks.entries(part, reverse=True):
+        entry = as_of(stored, view.ts) if view.ts < stored.max_ts else stored
         runs, history, first = entry.each_run, _history(blocks, entry, view), max(entry.first_key, part.start)
         lows, highs = _rows_below(blocks, runs, first), _rows_below(blocks, runs, at)
         while first < at:
-            cuts = [blocks.key(run, high - rows_max) for run, low, high in zip(runs, lows, highs) if high - low > rows_max]
+            cuts = [blocks.key(run, rows[-rows_max]) for run, rows in _live(blocks, runs, lows, highs) if len(rows) > rows_max]
             start = max(cuts) if cuts else first
             begins = lows if not cuts else _rows_below(blocks, runs, start) if entry.runs else [highs[0] - rows_max]
-            yield _piece(blocks, zip(runs, begins, highs), view, cut_layer(history, start, at), cut_layer(over, start, at), only_keys)
+            yield _piece(
+                blocks, _live(blocks, runs, begins, highs), view, cut_layer(history, start, at), cut_layer(over, start, at), only_keys
+            )
             at, highs = start, begins
     if over[0]:
         yield cut_layer(over, part.start, at)
@@ -184,21 +191,26 @@ def _rows_below(blocks: Blocks, runs: Sequence[BlockEntry], bound: bytes) -> lis
     return list(map(blocks.lower, runs, repeat(bound)))
 
 
+def _live(blocks: Blocks, runs: Sequence[BlockEntry], begins: Sequence[int], ends: Sequence[int]) -> Iterable[_RunRows]:
+    return zip(runs, map(blocks.live_between, runs, begins, ends))
+
+
 def _history(blocks: Blocks, entry: BlockEntry, view: View) -> Layer:
     """Return the history of a block that a read in the past sees."""
     return ([], []) if view.ts >= entry.max_ts or not entry.history_rows else VersionPicker(View(view.ts)).take(*blocks.history(entry))
 
 
-def _piece(blocks: Blocks, parts: Iterable[tuple[BlockEntry, int, int]], view: View, history: Layer, over: Layer, only_keys: bool) -> Layer:
-    """Merge the visible rows of a block's history, of its runs between two positions each, and of the delta."""
+def _piece(blocks: Blocks, parts: Iterable[_RunRows], view: View, history: Layer, over: Layer, only_keys: bool) -> Layer:
+    """Merge the visible rows of a block's history, of some rows of its runs, and of the delta."""
     layer, hidden = history, set(over[0])
-    for run, begin, end in parts:
-        if begin == end:
+    for run, live in parts:
+        if not (rows := live):
             continue
-        rows: Sequence[int] = range(begin, end)
-        keys = blocks.keys_between(run, begin, end)
+        keys = blocks.keys_between(run, first := rows[0], rows[-1] + 1)
+        if run.endings:
+            keys = [keys[row - first] for row in rows]
         if view.ts < run.max_ts:
-            is_seen = [version <= view.ts for version in blocks.versions(run).data[begin:end]]
+            is_seen = [version <= view.ts for version in map(blocks.versions(run).item, rows)]
             rows, keys = list(compress(rows, is_seen)), list(compress(keys, is_seen))
         if hidden:
             is_seen = [key not in hidden for key in keys]

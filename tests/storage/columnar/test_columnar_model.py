@@ -169,7 +169,11 @@ class History:
             case "fold all", rows_max, versions_max:
                 self._fold(0, 10**6, rows_max, versions_max)
             case "insert", number:
-                self._insert(random.Random(number))
+                self._merge(random.Random(number), only_new=True)
+            case "change", number:
+                self._merge(random.Random(number), only_new=False)
+            case "pass", back:
+                self.resolved = max(self.resolved, min([self.clock - back, *[intent.ts - 1 for intent in self.intents.values()]]))
             case ("merge runs",):
                 maintenance.merge_runs(self.world.blocks(), batch := self.world.tiers.new_batch(), SPAN, 8)
                 self.world.tiers.write(batch)
@@ -183,21 +187,27 @@ class History:
                 entry = self.world.blocks().entry_at(bound)
                 assert entry is None or entry.first_key >= bound
 
-    def _insert(self, chance: random.Random) -> None:
-        """Commit a block intent with some keys that have no row."""
-        absent = [key for key, state in zip(KEYS, mvcc.key_states(self.world.plain, KEYS)) if not state.is_there and state.intent is None]
-        chosen, layout = sorted(chance.sample(absent, min(len(absent), chance.choice((1, 2, 4))))), chance.choice((OLD, NEW))
-        values = [value for value in map(value_of, chance.sample(range(1000), 60)) if value and value[0] == layout.layout_id][: len(chosen)]
+    def _merge(self, chance: random.Random, *, only_new: bool) -> None:
+        """Commit a block intent with some keys that have no row, or one that also updates and deletes rows."""
+        states = dict(zip(KEYS, mvcc.key_states(self.world.plain, KEYS)))
+        free = [key for key, state in states.items() if not (only_new and state.is_there) and state.intent is None]
+        count = chance.choice((1, 2, 4) if only_new else (3, 8, 16))
+        chosen, layout = sorted(chance.sample(free, min(len(free), count))), chance.choice((OLD, NEW))
+        share = 0 if only_new else chance.choice((0, 0.4, 1))
+        deleted = {key for key in chosen if states[key].is_there and chance.random() < share}
+        values = [
+            value for value in map(value_of, chance.sample(range(1000), 60 if only_new else 200)) if value and value[0] == layout.layout_id
+        ][: len(chosen)]
         if not chosen:
             return
         self.clock += 1
         ts, columns = Timestamp(self.clock), decode_batches(values, LAYOUTS, layout.columns).columns
         # A replica merges again after a crash.
         for _ in range(chance.choice((1, 2))):
-            merge_rows(self.world.tiers, self.world.blocks(), chosen, layout, columns, ts, BlockLimits(3, 8))
+            merge_rows(self.world.tiers, self.world.blocks(), chosen, layout, columns, ts, BlockLimits(3, 8), deleted)
         batch = self.world.plain.new_batch()
         for key, value in zip(chosen, values):
-            mvcc.put(batch, key, ts, value)
+            mvcc.put(batch, key, ts, None if key in deleted else value)
         self.world.plain.write(batch)
 
     def _put(self, rows: Mapping[bytes, bytes | None]) -> None:
@@ -407,8 +417,9 @@ def test_reads_over_blocks_agree_with_a_plain_list_of_versions(program: list[tup
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("kind", ["insert", "change"])
 @pytest.mark.parametrize("seed", seeds(quick=6, long=24))
-def test_reads_over_runs_agree_with_a_plain_list_of_versions(seed: int) -> None:
+def test_reads_over_runs_agree_with_a_plain_list_of_versions(seed: int, kind: str) -> None:
     chance = random.Random(seed)
     history = History(World.made(MemoryEngine(), MemoryEngine(), cache_bytes=chance.choice((5_000, 500_000))))
     live = [number for number in range(100) if (value := value_of(number)) and value[0] in FOLDED_LAYOUTS]
@@ -420,7 +431,8 @@ def test_reads_over_runs_agree_with_a_plain_list_of_versions(seed: int) -> None:
         key, number = chance.choice(KEYS), chance.randrange(1000)
         write = "write", [(each, chance.randrange(1000)) for each in chance.sample(KEYS, 3)]
         others = [write, write, ("fold all", 8, 1000), ("collect", 0), ("cut", key), ("merge runs",), ("intent", key, OTHER, number)]
-        history.apply(("insert", number) if chance.random() < 0.45 else chance.choice(others))
+        others += [("pass", 0), ("collect", 2)] if kind == "change" else []
+        history.apply((kind, number) if chance.random() < 0.45 else chance.choice(others))
         maintenance.verify(history.world.blocks(), SPAN)
         span = chance.choice((SPAN, Span(*sorted(chance.sample(EDGES, 2)))))
         back, passed, low = chance.choice((0, 0, 1, 3)), chance.choice((1, 2, 40)), chance.choice((None, -400, 400))

@@ -11,12 +11,13 @@ from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.blocks.block_rows import remove_chunks
 from dsdb.storage.columnar.blocks.provisional import IntentRows, RowAction, encode_rows, keys_among, put_chunks
+from dsdb.storage.columnar.blocks.runs import as_of
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.folding import merge_changes
 from dsdb.storage.columnar.folding.fold import fold
-from dsdb.storage.columnar.folding.maintenance import verify
+from dsdb.storage.columnar.folding.maintenance import collect_garbage, verify
 from dsdb.storage.columnar.folding.merge_changes import BlockLimits, continues, merge_steps
-from dsdb.storage.columnar.format.directory_entry import decode_entry
+from dsdb.storage.columnar.format.directory_entry import PAGED_FORMAT, decode_entry
 from dsdb.storage.columnar.rows import DeltaRows, FoldedRows
 from dsdb.storage.columnar.scans.all_versions import plain_entries
 from dsdb.storage.columnar.scans.with_intents import WithIntents
@@ -101,7 +102,7 @@ class Twins:
 
     def merge(self, intents: list[IntentRows], *, is_cut: bool) -> None:
         """Take the steps of a merge, or only the first ones."""
-        limits = BlockLimits(self.chance.choice((1, 3, 100)), self.chance.choice((2, 8, 50)))
+        limits = BlockLimits(self.chance.choice((1, 3, 100)), self.chance.choice((2, 8, 50)), has_endings=self.chance.random() < 0.9)
         for step in merge_steps(self.blocks, intents, self.ts, SPAN.end, limits, lambda size_bytes: size_bytes % 4 > 0):
             if step is not None:
                 step(batch := self.engine.new_batch())
@@ -195,3 +196,24 @@ def test_a_block_of_narrow_rows_is_rewritten_for_fewer_changes(text_bytes: int, 
         columns = [pa.array([chance.randbytes(text_bytes) for _ in keys], pa.binary())]
         merge_rows(engine, Blocks(engine), keys, LAYOUTS[3], columns, Timestamp(ts), BlockLimits(2_048, 16_384, in_pages=False))
     assert (engine.first(Family.DELTA, *SPAN) is None) == is_rewritten
+
+
+@pytest.mark.parametrize("has_endings", [True, False])
+def test_scattered_changes_cost_their_own_size_and_leave_nothing_after_collection(has_endings: bool) -> None:
+    engine, chance, limits = MemoryEngine(), random.Random(1), BlockLimits(2_048, 16_384, has_endings=has_endings)
+    keys, blocks = [SPAN.start + b"%04d" % number for number in range(3_000)], Blocks(engine, ColumnCache())
+
+    def merge(some: list[bytes], ts: int, deleted: set[bytes]) -> int:
+        columns = [pa.array([chance.randbytes(50) for _ in some], pa.binary())]
+        return merge_rows(engine, blocks, some, LAYOUTS[3], columns, Timestamp(ts), limits, deleted)
+
+    loaded, updated, deleted = merge(keys, 1, set()), merge(keys[1::10], 2, set()), merge(keys[::3], 3, set(keys))
+    [entry] = blocks.entries(SPAN)
+    assert (updated < loaded / 8, deleted < loaded / 50, entry.format > PAGED_FORMAT) == (has_endings,) * 3
+    assert (as_of(entry, Timestamp(2)).max_ts, as_of(entry, Timestamp(2)).rows) == ((2, 3_000) if has_endings else (3, 2_000))
+    batch = engine.new_batch()
+    assert collect_garbage(blocks, batch, SPAN, Timestamp(3), blocks_max=1)[0] == 2_300
+    engine.write(batch)
+    [entry] = blocks.entries(SPAN)
+    assert (entry.rows, entry.history_rows, entry.format, verify(blocks, SPAN)) == (2_000, 0, PAGED_FORMAT, 1)
+    assert entry.stored_bytes < 0.7 * loaded
