@@ -223,6 +223,8 @@ class RefreshRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     high: Timestamp
     lows: tuple[Timestamp, ...] = ()
     """For each span its own low, at or above `low`; or empty (rule 36).  Older nodes ignore this, and find more conflicts."""
+    is_filtered: bool = False
+    """Reply with the rows that have changed, if they are few, in place of a conflict (rule 61).  Older nodes ignore this too."""
 
     def low_of(self, at: int) -> Timestamp:
         """Return the low of the span at a position."""
@@ -230,7 +232,10 @@ class RefreshRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
 
 
 class RefreshReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
-    """The spans are unchanged."""
+    """The spans are unchanged, except for the keys of `changed`."""
+
+    changed: tuple[tuple[bytes, Timestamp, bytes], ...] = ()
+    """Each row that a changed key had at `low`, or got later: its key, the timestamp of a change, and its value."""
 
 
 class RefuseRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):

@@ -9,11 +9,12 @@ import msgspec
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import Conflict, KvError
 from dsdb.kv.ids import AttemptId
-from dsdb.kv.requests import ReadReply, ReadRequest, RefreshRequest, Write
+from dsdb.kv.requests import ReadReply, ReadRequest, RefreshReply, RefreshRequest, Write
 from dsdb.storage.keys import Span, point_span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.txn.counters import TxnCounters
 from dsdb.txn.range_reads import READ_KEYS_MAX
+from dsdb.txn.read_spans import FilteredRead
 from dsdb.txn.sender import Sender
 
 REFRESH_SPANS_MAX = 1_000
@@ -42,6 +43,8 @@ class CommitPlan(msgspec.Struct, frozen=True, kw_only=True):
     """Keys that had rows at read_ts, and must have rows at the commit timestamp (rule 38).  Ascending; none of them is written."""
     locked: Sequence[bytes] = ()
     """Keys that are locked but not written, ascending."""
+    filtered: tuple[FilteredRead, ...] = ()
+    """Reads besides `reads` (rule 61).  Only a plan without writes has them, because only `refresh` knows them."""
 
 
 async def refresh(sender: Sender, counters: TxnCounters, plan: CommitPlan, spans: tuple[Span, ...] | list[Span], high: Timestamp) -> None:
@@ -50,7 +53,7 @@ async def refresh(sender: Sender, counters: TxnCounters, plan: CommitPlan, spans
     Both are recorded as read at `high`.  Raises KvError, such as Conflict.  Leaseholders push or resolve foreign intents first.
     """
     low = plan.read_ts
-    if low is None or high <= low or not (spans or plan.present):
+    if low is None or high <= low or not (spans or plan.present or plan.filtered):
         return
     counters.refreshes += 1
     refresh_spans = partial(
@@ -61,10 +64,25 @@ async def refresh(sender: Sender, counters: TxnCounters, plan: CommitPlan, spans
         items_max=REFRESH_SPANS_MAX,
         is_reading=True,
     )
-    if plan.present:
-        await all_hold(sender, [partial(refresh_present, sender, plan.attempt, plan.present, high), *([refresh_spans] if spans else [])])
+    if plan.present or plan.filtered:
+        others = [partial(refresh_present, sender, plan.attempt, plan.present, high)] if plan.present else []
+        others += [partial(_refresh_filtered, sender, plan.attempt, read, low, high) for read in plan.filtered] if plan.filtered else ()
+        await all_hold(sender, [*others, *([refresh_spans] if spans else [])])
     else:
         await refresh_spans()
+
+
+async def _refresh_filtered(sender: Sender, attempt: AttemptId, read: FilteredRead, low: Timestamp, high: Timestamp) -> None:
+    """Check that no row which passes the filter of a read has changed, appeared or gone (rule 61).  Raises KvError, such as Conflict."""
+
+    def make(desc: RangeDescriptor, group: tuple[Span, ...]) -> RefreshRequest:
+        return RefreshRequest(desc.range_id, attempt, group, low, high, is_filtered=True)
+
+    by_range = sender.router.group_spans_by_range
+    for _, reply in await sender.send_by_range(read.spans, by_range, make, items_max=REFRESH_SPANS_MAX, is_reading=True):
+        assert isinstance(reply, RefreshReply)
+        if reply.changed and (key := await read.row_filter([(key, value) for key, _, value in reply.changed])) is not None:
+            raise KvError(Conflict(key, next(ts for changed, ts, _ in reply.changed if changed == key)))
 
 
 async def refresh_from_lows(sender: Sender, attempt: AttemptId, checks: Sequence[tuple[Span, Timestamp]], high: Timestamp) -> None:

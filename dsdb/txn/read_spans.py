@@ -3,16 +3,20 @@
 Invariants:
 - They cover every key that was read, also where no row was found.  They may cover more.
 - A key in `present` must only keep a row (rule 38).  Once the transaction writes it, it becomes a span.
+- A span in `filtered` must only keep the rows that pass a filter (rule 61).  Whoever asks for all spans gets it as a plain one.
 - Their number is limited.  If there are too many, the nearest are joined, which may cause a needless restart, never a missed conflict.
 
 Sans-I/O.
 """
 
+from bisect import bisect_right
 from collections.abc import Container, Iterable, Sequence
-from operator import sub
+from operator import attrgetter, sub
+from typing import NamedTuple
 
 import msgspec
 
+from dsdb.sql.ports.transactions import RowFilter
 from dsdb.storage.keys import Span, joined_spans, key_after, point_span
 
 SPANS_MAX = 10_000
@@ -25,6 +29,17 @@ CONDENSED_FROM = 4
 """Spans examined for each span of the result; some milliseconds for 1,000."""
 
 
+FILTERED_MAX = 16
+"""Filtered reads of one transaction.  Further ones count as plain reads."""
+
+
+class FilteredRead(NamedTuple):
+    """Spans, disjoint and ascending, of which a statement has ignored some rows."""
+
+    spans: tuple[Span, ...]
+    row_filter: RowFilter
+
+
 class ReadSpans(msgspec.Struct, eq=False):
     """What one transaction has read."""
 
@@ -34,6 +49,8 @@ class ReadSpans(msgspec.Struct, eq=False):
     _is_merged: bool = True
     present: frozenset[bytes] | set[bytes] = frozenset()
     """Keys of which the transaction only knows that they have rows.  Others only read this."""
+    filtered: tuple[FilteredRead, ...] = ()
+    """Others only read this."""
     values: dict[bytes, bytes | None] = {}
     """The values last read by key, because statements often read a row and change it next.  None for a key without a row."""
 
@@ -81,23 +98,31 @@ class ReadSpans(msgspec.Struct, eq=False):
 
     def few_keys(self, count_max: int) -> list[bytes] | None:
         """Return the keys, ascending, if all reads were of single keys, and so few; else None."""
-        if self.present or len(self._keys) + len(self._spans) > count_max:
+        if self.present or self.filtered or len(self._keys) + len(self._spans) > count_max:
             return None
         keys, spans = self.keys_and_spans()
         return None if spans else sorted(set(keys))
 
     def keys_and_spans(self) -> tuple[Sequence[bytes], Sequence[Span]]:
         """Return the single keys, maybe with repetitions, and the longer spans."""
-        if not self._spans:
+        if not (self._spans or self.filtered):
             return self._keys, ()
         spans = self.merged()
         return [start for start, end in spans if end == start + b"\x00"], [span for span in spans if span.end != span.start + b"\x00"]
 
-    def merged(self) -> tuple[Span, ...]:
+    def merged(self, *, with_filtered: bool = True) -> tuple[Span, ...]:
         """Return the spans, disjoint and ascending."""
         if self._keys or not self._is_merged:
             self._merge()
+        if self.filtered and with_filtered:
+            return tuple(joined_spans([*self._spans, *[span for read in self.filtered for span in read.spans]]))
         return tuple(self._spans)
+
+    def covers(self, span: Span) -> bool:
+        """Tell whether all keys of a span were read."""
+        spans = self.merged()
+        at = bisect_right(spans, span.start, key=attrgetter("start"))
+        return at > 0 and spans[at - 1].covers(span)
 
     def _merge(self) -> None:
         spans, self._keys = joined_spans([*self._spans, *map(point_span, self._keys)]), []
@@ -114,11 +139,17 @@ class UnrecordedReadSpans:
         self._recorded = spans
         self.spans = ReadSpans()
 
-    def keep(self) -> None:
+    def keep(self, row_filter: RowFilter | None = None) -> None:
         """Add them to the recorded spans after all."""
+        recorded, filtered = self._recorded, list[Span]()
         for span in self.spans.merged():
-            self._recorded.add(span)
-        self._recorded.add_present(sorted(self.spans.present))
+            if row_filter is None or len(recorded.filtered) >= FILTERED_MAX or span.end == key_after(span.start):
+                recorded.add(span)
+            else:
+                filtered.append(span)
+        if row_filter is not None and filtered:
+            recorded.filtered += (FilteredRead(tuple(filtered), row_filter),)
+        recorded.add_present(sorted(self.spans.present))
 
 
 def condense(spans: Iterable[Span], count_max: int) -> tuple[Span, ...]:

@@ -205,11 +205,13 @@ class KvTransaction(TxnReads, eq=False):
         if self._flushed is None:
             self._flushed = await self._new_flushed_writes(first_key, snapshot)
             self._own_locks().has_laid = True
-        await self._flushed.register_span(Span(first_key, key_after(last_key)))
+        await self._flushed.register_span(span := Span(first_key, key_after(last_key)))
         self._forget_values()
         mark = max([self._latest_savepoint, *[mark.sequence for mark in self._buffer.marks]])
         prepare = partial(self._before_block, snapshot, ts)
-        return BlockPlace(self._flushed, ts, self._buffer.savepoint(), mark, self._weak is not None, prepare)
+        # A newer version of a row that was read would fail the commit, after all the other blocks.
+        is_checked = self._weak is not None or snapshot.reads.covers(span)
+        return BlockPlace(self._flushed, ts, self._buffer.savepoint(), mark, is_checked, prepare)
 
     async def _before_block(self, snapshot: ReadSnapshot, ts: Timestamp, keys: Sequence[bytes]) -> set[bytes]:
         """Do for the keys of a block what a flush does for its own (rules 37 and 38).  Return those with buffered writes."""

@@ -23,6 +23,7 @@ from typing import NamedTuple, Protocol
 
 import msgspec
 
+from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.writes.bound_write import Write
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.ir.relational import SubQueryKind, own_nodes
@@ -435,6 +436,8 @@ class Mutate(Unary, frozen=True, kw_only=True, eq=False):
     """Whether it is an INSERT of VALUES."""
     is_streamed: bool = False
     """Whether it is an INSERT whose source calls such a function, so that it takes each row before the source makes the next."""
+    tables: tuple[BaseSource, ...] = ()
+    """All uses of tables in the statement.  Empty if it has other writes too, or may read by functions."""
 
 
 class Snapshot(Unary, frozen=True, kw_only=True, eq=False):

@@ -386,11 +386,18 @@ class BlockWriter(Protocol):
         """
 
 
+RowFilter: TypeAlias = Callable[[Sequence[tuple[bytes, bytes]]], Awaitable[bytes | None]]
+"""Takes keys and values.  Returns the key of one that some reads would not have ignored, or None."""
+
+
 class UnrecordedReads(Protocol):
     """Reads that were made without recording them."""
 
-    def keep(self) -> None:
-        """Record them after all.  The read timestamp must not have moved since."""
+    def keep(self, row_filter: RowFilter | None = None) -> None:
+        """Record them after all.  The read timestamp must not have moved since.
+
+        row_filter: a change of a row that it ignores, both before and afterwards, need not be a conflict (rule 61).
+        """
 
 
 class StageRunner(Protocol):

@@ -59,6 +59,7 @@ from dsdb.sql.rows.result_columns import rows_of_batch
 from dsdb.sql.session.context.counts import count_error, count_transaction
 from dsdb.sql.session.context.execution import BlockNeededError, Execution, StatementServices
 from dsdb.sql.session.context.port_failures import CATALOG_ERROR_CLASSES, FencedTableError, tables_in, to_sql_error
+from dsdb.sql.session.locks.tables import keep_writers_out
 from dsdb.sql.session.state.attempt import Attempt
 from dsdb.sql.session.state.cursors import Cursor
 from dsdb.sql.session.state.journal import SessionMark
@@ -85,6 +86,8 @@ with deferrable_imports():
 
 ATTEMPTS_MAX = 20
 """Attempts at a statement.  After the last one the client gets 40001."""
+LARGE_CONFLICTS_MAX = 2
+"""Conflicts after which a large write locks its table.  The second attempt has locked its rows, so others keep adding rows to these."""
 _RENEW_AFTER_OUTAGE_S = 4.0
 """Time for a new lease after an attempt has waited long for ranges.  It covers a fail-over, but not a second outage."""
 _PAUSE_SECONDS = 0.001
@@ -109,6 +112,8 @@ class _Retries(msgspec.Struct):
     spent_s: float = 0.0
     """Time that they have waited for other transactions in vain."""
     has_conflicted: bool = False
+    large_conflicts: int = 0
+    """Attempts that had flushed writes when they found that a row had changed."""
 
     async def prepare(self, error: Exception, failed: Execution) -> bool:
         """Wait until another attempt has a chance, and undo the failed one.  Return whether the next needs a block.  Raises SqlErrors."""
@@ -129,6 +134,10 @@ class _Retries(msgspec.Struct):
         self.start_ts = failed.txn.start_ts
         session.undo_attempt(self.before)
         self.calls.restart_transaction()
+        if type(error) is TransactionRetryError and error.key is not None and error.ts is not None and failed.txn.has_flushed:
+            self.large_conflicts += 1
+            if self.large_conflicts >= LARGE_CONFLICTS_MAX:
+                await keep_writers_out(error.key, failed)
         return needs_block
 
 

@@ -1,4 +1,4 @@
-"""A model of block intents among other rows (rule 48), in one range.
+"""A model of block intents among other rows (rule 48), and of filtered reads (rule 61), in one range.
 
 A history is a list of steps, such as `lay A 0=put 2=delete`.  A step that would have to wait does nothing.  Chance or a written scenario
 chooses the steps.  At the end everything is resolved, and versions and reads are compared with the committed transactions.
@@ -6,6 +6,7 @@ chooses the steps.  At the end everything is resolved, and versions and reads ar
 | step | what happens |
 | --- | --- |
 | `read A 1`, `commit A`, `abort A` | A is serializable; transactions from W on are weak |
+| `scan A` | A reads all keys, and ignores the rows that fail a filter, which every second timestamp passes |
 | `lay A 0=put 1=insert`, `look` | a lookup begins; it looks at the next key, or lays the block.  Rows that are left out are buffered |
 | `put A 1=delete`, `flush A` | a single write is flushed with the buffer; the buffer alone |
 | `savepoint A`, `undo A` | a savepoint or a reader's mark; a rollback to the latest one |
@@ -44,6 +45,8 @@ RULES = {
     "block_voided": "(d) resolving records the span as read at c",
     "block_merge_first": "(d) the block intent stays until all rows are merged",
     "block_merge_once": "(d) a repeated step adds no version",
+    "block_filter_old": "rule 61: a changed row that passed the filter is a conflict",
+    "block_filter_new": "rule 61: a changed row that passes the filter is a conflict",
 }
 KEYS = range(3)
 NOTHING = "nothing"
@@ -77,6 +80,8 @@ class Txn:
     writes: Rows = field(default_factory=dict)
     """What its client has asked for."""
     reads: dict[int, Value] = field(default_factory=dict)
+    scanned: dict[int, Value] | None = None
+    """The rows that have passed the filter of its scan."""
     savepoints: list[tuple[int, Rows]] = field(default_factory=list)
 
     @property
@@ -97,6 +102,10 @@ class Intent:
     exclusive_rows: dict[int, Value] | None = None
     """The rows that the commit of an exclusive block makes visible."""
     older: tuple[tuple[int, Value], ...] = ()
+
+
+def passing(rows: dict[int, Value]) -> dict[int, Value]:
+    return {key: value for key, value in rows.items() if isinstance(value, int) and value % 20 == 0}
 
 
 class Model:
@@ -172,6 +181,10 @@ class Model:
             raise Broken("own")
         if not own:
             txn.reads[key] = self.visible(txn, key, txn.read_ts, sees_blocks=self.has("committed_read"))[1]
+
+    def scan(self, name: str) -> None:
+        if not (txn := self.running(name)).writes:
+            txn.scanned = passing({key: self.visible(txn, key, txn.read_ts, sees_blocks=True)[1] for key in KEYS})
 
     # ---- Writing ----
 
@@ -342,6 +355,11 @@ class Model:
         for key in () if txn.is_weak else txn.reads:
             if self.visible(txn, key, ts, sees_blocks=self.has("refresh"))[0] > txn.read_ts:
                 self.fail(txn)
+        for key in () if txn.is_weak or txn.scanned is None else KEYS:
+            changed_at, value = self.visible(txn, key, ts, sees_blocks=self.has("refresh"))
+            is_wanted = (self.has("filter_old") and key in txn.scanned) or (self.has("filter_new") and passing({key: value}))
+            if changed_at > txn.read_ts and is_wanted:
+                self.fail(txn)
         txn.commit_ts, txn.has_ended = ts, True
 
     def abort(self, name: str) -> None:
@@ -404,6 +422,9 @@ class Model:
             if any(value != self.newest(key, txn.read_ts - 1)[1] for key, value in txn.reads.items()):
                 raise Broken("past")
         for txn in committed:
+            at_commit = passing({key: self.newest(key, txn.commit_ts - 1)[1] for key in KEYS})
+            if not txn.is_weak and txn.scanned not in (None, at_commit):
+                raise Broken("phantom")
             kept = {key: value for key, value in txn.reads.items() if not txn.is_weak or key in txn.writes}
             for key, value in [*kept.items(), *[(key, None) for key, (_, is_new) in txn.writes.items() if is_new]]:
                 if value != self.newest(key, txn.commit_ts - 1)[1]:
@@ -414,7 +435,7 @@ def random_steps(seed: int) -> list[str]:
     """Choose a history."""
     rng, steps = random.Random(seed), list[str]()
     names = rng.choice(("A", "AB", "AW", "AWX", "ABW"))
-    kinds = ["lay"] * 4 + ["read", "read", "put", "flush", "savepoint", "undo", "commit", "commit", "copy", "copy", "resolve", "resolve"]
+    kinds = ["lay"] * 4 + ["read", "commit", "copy", "resolve"] * 2 + ["scan", "put", "flush", "savepoint", "undo"]
     for _ in range(rng.choice((12, 20, 30))):
         kind, name = rng.choice(kinds if rng.random() < 0.97 else ["abort"]), rng.choice(names)
         keys = sorted(rng.sample(KEYS, rng.choice((1, 2, 2)) if kind == "lay" else 1))

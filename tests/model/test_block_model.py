@@ -34,6 +34,8 @@ SCENARIOS = {
     "block_voided": ("zombie", "savepoint A; lay A 0=put; look; undo A; commit A; resolve A; merge; copy 0; look"),
     "block_merge_first": ("lost", "lay A 0=put 1=put; look; look; commit A; resolve A; merge; crash"),
     "block_merge_once": ("twice", "lay A 0=put; look; commit A; resolve A; merge; crash"),
+    "block_filter_old": ("phantom", f"read C 2; {ROW_0}; scan B; put C 0=delete; commit C; read D 1; lay B 1=put; look; commit B"),
+    "block_filter_new": ("phantom", f"scan B; {ROW_0}; read D 1; lay B 1=put; look; commit B"),
 }
 """Clause → the kind of violation without it, and a history that has it."""
 

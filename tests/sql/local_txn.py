@@ -95,7 +95,7 @@ class LocalReads:
         self._spans = spans
         self._aside = aside
 
-    def keep(self) -> None:
+    def keep(self, row_filter: object = None) -> None:
         self._spans += self._aside
 
 

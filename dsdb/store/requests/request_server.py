@@ -53,6 +53,7 @@ from dsdb.storage.versions import View
 from dsdb.store.concurrency.latches import Latch
 from dsdb.store.concurrency.waiter import Waiter
 from dsdb.store.evaluation import evaluate
+from dsdb.store.evaluation.changed_rows import RefreshedRows
 from dsdb.store.evaluation.evaluate import Blocked, IntentConflict, LockConflict, Started, Starter
 from dsdb.store.replica.replica import Replica
 from dsdb.store.replica.write_admission import why_no_transfer
@@ -299,7 +300,7 @@ class RequestServer:
 
         The spans are first recorded as read, so no write at or below the timestamp can follow.
         """
-        rest = list(request.spans)
+        rest, changed = list(request.spans), RefreshedRows()
         until = 0.0
         while rest:
             try:
@@ -312,9 +313,10 @@ class RequestServer:
             try:
                 evaluate.check_block_intents(replica, rest, view)
                 with self._context.snapshot() as snapshot:
-                    rows = replica.rows_of(snapshot)
+                    rows, blocks = replica.rows_of(snapshot), self._context.blocks_of(snapshot)
                     while rest:
-                        for found in rows.changes(rest[0], request.low_of(-len(rest)), view):
+                        asked = rest[0], request.low_of(-len(rest)), view
+                        for found in changed.search(blocks, *asked) if request.is_filtered else rows.changes(*asked):
                             if found is not None:
                                 raise KvError(Conflict(*found))
                             await turn(is_urgent=True)
@@ -325,7 +327,7 @@ class RequestServer:
                 until = until or self._clearer.deadline()
                 intents_met = IntentConflict(met, request.high, is_write=False, is_read=True)
                 await self._clearer.clear(replica, intents_met, Pusher(request.high), until)
-        return RefreshReply()
+        return RefreshReply(tuple(changed.rows))
 
     # ---- Commits ----
 

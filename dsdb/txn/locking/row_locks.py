@@ -69,7 +69,7 @@ SEND_TIMEOUT_S = 2.0
 RANGES_AT_ONCE = 16
 """Ranges that a locking read asks in one round."""
 AWAITED_KEYS = 32
-"""Keys of a large statement for which one request may wait.  It locks the further ones only if they are free."""
+"""Keys of a large statement for which one request may wait, if others hold many.  It locks the further ones only if they are free."""
 RELEASE_WAIT_S = 0.5
 """Longest wait of an ended transaction for the release of its locks."""
 UNLOCKING_MAX = 8
@@ -364,13 +364,15 @@ class TxnLocks(msgspec.Struct, eq=False):
 
         Return their newest version, if it lies above `ts`, else some lower timestamp.  Return None if the caller must read them instead.
         """
-        done, newest = 0, MIN_TIMESTAMP
+        done, newest, size = 0, MIN_TIMESTAMP, 1
         while done < len(keys):
-            awaited, further = keys[done : done + AWAITED_KEYS], keys[done + AWAITED_KEYS : done + AWAITED_KEYS + FURTHER_KEYS_MAX]
+            awaited, further = keys[done : done + size], keys[done + size : done + size + FURTHER_KEYS_MAX]
             count, reply = await self._lock_first(awaited, ts, wait, timeout_s, mode, savepoint, (mode,) * len(awaited), further)
             if not isinstance(reply, LockedReadReply) or reply.newest is None:
                 return None
             done, newest = done + count + reply.further, max(newest, reply.newest)
+            # An awaited key costs as much as a hundred further ones.
+            size = AWAITED_KEYS if reply.further < AWAITED_KEYS else 1
             if ts == self.final_ts and newest > ts:
                 return None
             await turn()

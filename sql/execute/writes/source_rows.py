@@ -10,13 +10,16 @@ Invariants:
 - The returned rows were read, and recorded, at the transaction's read timestamp.
 - Locks only save retries.  A serializable transaction locks the rows of its first search, and a weaker one those of each search until it
   has all.  Many rows are locked only after a conflict, or in a weaker transaction block.
+- A serializable search that finds many rows records the filters of its scans, so writers of other rows are no conflict (`scan_filters`).
 - Many rows stay in Arrow form, in a file if they exceed the memory limit.
 """
 
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing, closing
+from functools import cached_property
 from typing import TypeAlias
 
+import numpy as np
 import pyarrow as pa
 
 from dsdb.scheduler import turn
@@ -31,10 +34,12 @@ from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.run import ALL, Collected, Producer, Run
 from dsdb.sql.execute.operators.steps import Step
 from dsdb.sql.execute.writes.key_groups import KeySorter
+from dsdb.sql.execute.writes.scan_filters import ScanFilters
 from dsdb.sql.plan.operators import Adaptive, EngineQuery, Locking, Mutate
 from dsdb.sql.ports.transactions import LockStrength
 from dsdb.sql.resources.memory_budget import size_of_rows
 from dsdb.sql.resources.slices import SLICE_ROWS_MAX, pause, slices
+from dsdb.sql.resources.worker_thread import evaluate_in_thread
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Result
@@ -90,13 +95,21 @@ class SourceRows:
             if locking is Locking.AFTER_EFFECTS:
                 await self._lock(found, run)
             return found
-        for _ in range(SEARCHES_MAX if run.execution.is_weak else 1):
+        is_weak = run.execution.is_weak
+        locked: Found | None = None
+        locking_searches = SEARCHES_MAX if is_weak else 1
+        while True:
             with txn.unrecorded() as reads:
                 found = await self._search(unrecorded_run(run))
-            if not await self._lock(found, run):
-                reads.keep()
+            if not locking_searches or not await self._lock(found, run, locked):
+                is_filtered = not is_weak and len(found) > bulk_limits.ROWS_ONE_BY_ONE_MAX
+                reads.keep(self._filters.of_run(run) if is_filtered else None)
                 return found
-        return await self._search(run)
+            locked, locking_searches = found, locking_searches - 1
+
+    @cached_property
+    def _filters(self) -> ScanFilters:
+        return ScanFilters(self._mutate.tables, self._compile)
 
     async def _search(self, run: Run) -> Found:
         if self._in_engine is None:
@@ -121,13 +134,15 @@ class SourceRows:
             return found
         return [row for batch in found.to_batches() for row in rows_of_batch(batch, self.columns)]
 
-    async def _lock(self, found: Found, run: Run) -> bool:
-        """Lock the table's rows among the found ones.  Return whether the read timestamp has moved."""
+    async def _lock(self, found: Found, run: Run, locked: Found | None = None) -> bool:
+        """Lock the table's rows among the found ones.  Return whether the read timestamp has moved.  locked: by the search before."""
         write, execution = self._mutate.write, run.execution
         if not len(found) or not _is_locking(execution, len(found)):
             return False
         read_ts, strength = await execution.txn.read_timestamp(), execution.write_strength(deletes=write.deletes)
         if len(found) > bulk_limits.ROWS_ONE_BY_ONE_MAX:
+            if isinstance(found, pa.Table) and isinstance(locked, pa.Table) and self._changing is None:
+                found = await _rows_besides(found, locked, write.target.rows.key_positions, execution)
             await lock_in_order(self._keys(found, run), strength, execution)
         else:
             is_few = not isinstance(found, pa.Table) and len(found) <= SLICE_ROWS_MAX
@@ -158,6 +173,16 @@ class SourceRows:
             for batch in found.select(rows.key_positions).to_batches(max_chunksize=CHECKED_KEYS_MAX):
                 yield rows.keys_of(batch.filter(batch.column(0).is_valid()).columns)
                 await turn()
+
+
+async def _rows_besides(found: pa.Table, known: pa.Table, key_positions: Sequence[int], execution: Execution) -> pa.Table:
+    """Return the found rows whose keys no known row has."""
+    names = [f"key_{at}" for at in key_positions]
+    new, old = (rows.select(key_positions).rename_columns(names) for rows in (found, known))
+    tables = {"new_rows": new.append_column("place", pa.array(np.arange(len(new)))), "old_rows": old}
+    sql = f"SELECT place FROM new_rows ANTI JOIN old_rows USING ({', '.join(names)})"
+    places = (await execution.services.engine.run(sql, tables, is_bounded=True)).column(0).to_numpy()
+    return await evaluate_in_thread(found.filter, np.isin(np.arange(len(found)), places)) if len(places) else found[:0]
 
 
 async def lock_in_order(parts: AsyncGenerator[list[bytes], None], strength: LockStrength, execution: Execution) -> None:

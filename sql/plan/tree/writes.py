@@ -48,6 +48,7 @@ def plan_write(node: Modify, source: Operator, scope: Scope) -> Operator:
         calls_volatile=_calls_volatile(node),
         is_listed=isinstance(node.source, ValuesList),
         is_streamed=write.command == INSERT and _calls_volatile(node.source),
+        tables=(*scope.planning.sources.values(),) if scope.planning.only_numbers and scope.planning.write_count == 1 else (),
     )
 
 

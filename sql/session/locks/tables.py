@@ -3,6 +3,7 @@
 import math
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 
 import trio
 
@@ -30,17 +31,21 @@ from dsdb.sql.locks.watches import WATCHES_MAX
 from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.phrases import OnlyName
 from dsdb.sql.parse.session.transactions import LockStatement
-from dsdb.sql.ports.transactions import DeadlineExceededError
+from dsdb.sql.ports.transactions import DeadlineExceededError, PortError
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.locks.waits import LockTimer, ask_for, wait_for_claim, wait_granted
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.session.state.session_state import SessionState
+from dsdb.storage.errors import KeyFormatError
+from dsdb.storage.keys import decode_index_prefix
 
 ATTEMPTS_MAX = 20
 """Times that a watch may change before the claim of a LOCK TABLE is stored."""
 AHEAD_FACTOR = 16
 """Further watches to publish with a new one: for each like it that exists.  Each publication costs a schema change."""
+WRITERS_WAIT_S = 2.0
+"""Longest wait of `keep_writers_out` for open transactions, because new writers queue behind it."""
 _CHANGING = Right.UPDATE | Right.DELETE | Right.TRUNCATE
 _RIGHTS = {LockMode.ACCESS_SHARE: Right.SELECT, LockMode.ROW_EXCLUSIVE: Right.INSERT | _CHANGING}
 """A mode needs one of these rights on the whole table; other modes need one of `_CHANGING`."""
@@ -144,6 +149,18 @@ async def take_explicit(
         # Nodes may store implicit locks only now, behind these claims.
         await services.catalogs.renew()
     raise CannotConnectNowError("the table cannot be locked now: its watch was removed again and again")
+
+
+async def keep_writers_out(key: bytes, failed: Execution) -> None:
+    """Between two attempts at a statement, lock the table of a key against other writers, if the statement writes it.  Raises SqlErrors."""
+    locks, catalog = failed.session.locks, failed.catalog
+    with suppress(KeyFormatError, PortError):
+        table = catalog.table_by_id(decode_index_prefix(key)[1])
+        lineage = [] if table is None else [table, *catalog.ancestors(table.table_id)]
+        if any(table_lock(each, LockMode.ROW_EXCLUSIVE, is_implicit=True) in locks.of_transaction for each in lineage):
+            # Two such statements would wait for each other's implicit locks.  The next attempt takes them again.
+            locks.give_back([lock for lock in locks.of_transaction if lock.is_implicit])
+            await take_explicit([table_lock(lineage[0], LockMode.SHARE_ROW_EXCLUSIVE)], failed, patience_s=WRITERS_WAIT_S)
 
 
 def is_private(table: TableDescriptor, execution: Execution) -> bool:

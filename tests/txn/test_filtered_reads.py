@@ -1,0 +1,117 @@
+"""A large serializable write ends beside readers and writers, and conflicts only with changes of the rows that it wants (rule 61)."""
+
+import pytest
+import trio
+
+from dsdb.sql.duckdb.engine.query_engine import QueryEngine
+from dsdb.sql.execute.operators import bulk_limits
+from dsdb.store.evaluation import changed_rows
+from tests.differential.test_interleavings import Nodes
+from tests.sim.rare_events import _in_the_loop
+from tests.txn.test_large_transactions import Cluster, engine_in_the_loop, on_nodes  # noqa: F401 (a fixture)
+
+TABLES = (
+    "CREATE TABLE t (id int PRIMARY KEY, kind int, n int)",
+    "ALTER TABLE t SPLIT AT VALUES (15)",
+    "CREATE TABLE p (id int PRIMARY KEY, kind int, n int) PARTITION BY RANGE (id)",
+    "CREATE TABLE p1 PARTITION OF p FOR VALUES FROM (0) TO (15)",
+    "CREATE TABLE p2 (n int, kind int, id int PRIMARY KEY)",
+    "ALTER TABLE p ATTACH PARTITION p2 FOR VALUES FROM (15) TO (99)",
+    "CREATE FUNCTION most() RETURNS int STABLE LANGUAGE plpgsql AS 'BEGIN RETURN (SELECT max(n) FROM t); END'",
+)
+ODD = "UPDATE {} SET n = n + 1 WHERE kind = 1"
+CASES = (
+    ("t", ODD, "UPDATE t SET n = 7 WHERE id = 20", False),
+    ("t", ODD, "INSERT INTO t VALUES (40, 0, 0), (41, NULL, 0)", False),
+    ("t", ODD, "DELETE FROM t WHERE id = 2", False),
+    ("t", ODD, "UPDATE t SET kind = 1 WHERE id = 20", True),
+    ("t", ODD, "INSERT INTO t VALUES (40, 1, 0)", True),
+    ("t", ODD, "UPDATE t SET n = 7 WHERE id IN (2, 4, 6, 8)", True),  # more than one reply may have
+    ("t", "DELETE FROM t WHERE kind = 1 AND 10 / (n + 1) > 0", "UPDATE t SET n = 7 WHERE id = 20", False),
+    ("t", "UPDATE t SET n = (SELECT sum(n) FROM t) WHERE kind = 1", "UPDATE t SET n = 7 WHERE id = 20", True),
+    ("t", f"{ODD} AND id - 1 IN (SELECT id FROM t WHERE n = 0)", "DELETE FROM t WHERE id = 20", True),
+    ("t", f"{ODD} AND id - 1 IN (SELECT id FROM t WHERE n = 0)", "UPDATE t SET n = 7 WHERE id = 20", True),
+    ("t", f"{ODD} AND id > most()", "UPDATE t SET n = 7 WHERE id = 20", True),
+    ("p", ODD, "UPDATE p SET n = 1 WHERE id = 20", False),
+    ("p", ODD, "UPDATE p SET kind = 1 WHERE id = 20", True),
+)
+"""A table, a large write, a small one that commits meanwhile, and whether the large one must run again."""
+
+
+@pytest.fixture(autouse=True)
+def few_are_many(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(bulk_limits, "ROWS_ONE_BY_ONE_MAX", 4)
+    monkeypatch.setattr(bulk_limits, "BLOCK_ROWS_MIN", 2)
+    monkeypatch.setattr(changed_rows, "CHANGES_MAX", 6)
+    monkeypatch.setattr(QueryEngine, "_on_thread", _in_the_loop)
+
+
+class Sessions(Nodes):
+    def __init__(self, cluster: Cluster) -> None:
+        super().__init__(cluster)
+        for pid, (_, state) in enumerate(self._sessions.values(), 1):
+            state.locks.pid = pid
+
+    async def all(self, session: str, *statements: str) -> str:
+        for text in statements:
+            outcome = await self.run(session, text)
+            assert not (len(outcome) == 5 and outcome[:2].isdigit() and " " not in outcome), (text, outcome)
+        return outcome
+
+    async def fill(self, table: str) -> None:
+        await self.all("a", f"DELETE FROM {table}", f"INSERT INTO {table} SELECT i, i % 2, 0 FROM generate_series(1, 30) i")
+
+
+def blocks_laid(cluster: Cluster) -> int:
+    return sum(cluster.of(host).transactions.counters.blocks for host in cluster.hosts)
+
+
+@pytest.mark.long
+def test_only_wanted_rows_conflict() -> None:
+    async def body(cluster: Cluster) -> None:
+        sessions = Sessions(cluster)
+        await sessions.all("a", *TABLES)
+        for table, text, small, conflicts in CASES:
+            large, rows = text.format(table), f"SELECT * FROM {table} ORDER BY id"
+            await sessions.fill(table)
+            expected = await sessions.all("a", small, large, rows)
+            await sessions.fill(table)
+            await sessions.all("1", "BEGIN ISOLATION LEVEL SERIALIZABLE", large)
+            await sessions.all("2", small)
+            before = blocks_laid(cluster)
+            # This reader sees the small write and not the large one, which so must come later.
+            await sessions.all("3", rows)
+            if await sessions.run("1", "COMMIT") == "40001":
+                await sessions.all("1", large)
+            assert (await sessions.all("a", rows), blocks_laid(cluster) > before) == (expected, conflicts), (large, small)
+
+    on_nodes(body)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("level", ["SERIALIZABLE", "READ COMMITTED"])
+def test_it_ends_while_others_keep_adding_and_changing_its_rows(level: str) -> None:
+    async def body(cluster: Cluster) -> None:
+        sessions, added, is_done = Sessions(cluster), 0, False
+        await sessions.all("3", *TABLES[:2], f"SET default_transaction_isolation = '{level}'")
+        await sessions.fill("t")
+
+        async def repeat(session: str, text: str) -> None:
+            nonlocal added
+            number = 100
+            while not is_done:
+                await sessions.all(session, text.format(number := number + 1))
+                added += text.startswith("UPDATE")
+                await trio.sleep(0.005)
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(repeat, "1", "INSERT INTO t VALUES ({}, 1, 0)")
+            nursery.start_soon(repeat, "2", "UPDATE t SET n = n + 1000 WHERE id = 21")
+            nursery.start_soon(repeat, "a", "SELECT * FROM t WHERE id IN (3, 23)")
+            await trio.sleep(0.02)
+            with trio.fail_after(1):
+                await sessions.all("3", ODD.format("t"))
+            is_done = True
+        assert await sessions.all("a", "SELECT sum(n)::int FROM t WHERE id <= 30") == str(15 + 1000 * added)
+
+    on_nodes(body)
