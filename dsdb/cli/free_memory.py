@@ -1,4 +1,4 @@
-"""Gives freed memory back to the system whenever a node's memory has grown.
+"""Gives freed memory back to the system when a node's memory has grown much, and when a node that has grown a little comes to rest.
 
 The C library keeps what the column cache drops, for its own later use, also while Arrow and the query engine allocate elsewhere.
 
@@ -10,6 +10,7 @@ Only for processes of `dsdb start`.
 
 import ctypes
 import sys
+import time
 from collections.abc import Callable
 from typing import NoReturn
 
@@ -21,6 +22,11 @@ from dsdb.env.memory import resident_bytes
 LOOK_S = 1.0
 GROWTH_BYTES = 128 << 20
 """Growth from which memory is released.  Releasing so much takes some tens of milliseconds, in which allocations may wait."""
+IDLE_GROWTH_BYTES = 8 << 20
+"""The same for a node that has been idle for IDLE_LOOKS looks."""
+IDLE_LOOKS = 3
+IDLE_CPU_S = 0.1
+"""Most processor time between two looks at an idle node."""
 
 
 def release_free_memory() -> None:
@@ -31,14 +37,18 @@ def release_free_memory() -> None:
 
 
 async def release_after_growth(
-    resident: Callable[[], int | None] = resident_bytes, release: Callable[[], None] = release_free_memory
+    resident: Callable[[], int | None] = resident_bytes,
+    release: Callable[[], None] = release_free_memory,
+    cpu_s: Callable[[], float] = time.process_time,
 ) -> NoReturn:
     """Watch the memory of the process, until cancelled."""
-    least = resident() or 0
+    least, idle_looks = resident() or 0, 0
     while True:
+        began_s = cpu_s()
         await sleep_to_beat(LOOK_S)
+        idle_looks = idle_looks + 1 if cpu_s() - began_s <= IDLE_CPU_S else 0
         now = resident() or 0
         least = min(least, now)
-        if now - least >= GROWTH_BYTES:
+        if now - least >= (IDLE_GROWTH_BYTES if idle_looks >= IDLE_LOOKS else GROWTH_BYTES):
             await trio.to_thread.run_sync(release)
             least = resident() or 0

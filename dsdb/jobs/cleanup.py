@@ -4,7 +4,7 @@
 
 It also ends resumable imports whose client has not continued for IMPORT_AGE_S, and drops the temporary tables of sessions whose node was
 killed: those of this node after its start, and those of nodes that have been dead for `version_age`.  It runs `slot_watch` and
-`unused_layouts` too.
+`unused_layouts` too.  Every node removes the plans and codecs of dropped tables from its caches.
 
 Invariants:
 - A range is cleared only after its garbage collection threshold has passed the drop.  A statement that still reads the table at an older
@@ -16,7 +16,7 @@ Not here: giving the disk back (`dsdb.store.maintenance.disk_reclaim`).
 """
 
 import logging
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterable
 
 import msgspec
 import trio
@@ -27,9 +27,11 @@ from dsdb.jobs.slot_watch import SlotWatch
 from dsdb.jobs.unused_layouts import UnusedLayouts
 from dsdb.jobs.version_holds import VersionHolds
 from dsdb.kv.errors import KvError
+from dsdb.kv.ids import RangeId
 from dsdb.kv.requests import ClearSpanReply, ClearSpanRequest, CollectGarbageReply, CollectGarbageRequest
 from dsdb.ranges import Router
-from dsdb.sql.catalog.catalog import IndexGarbage
+from dsdb.scheduler import turn
+from dsdb.sql.catalog.catalog import Catalog, IndexGarbage
 from dsdb.sql.catalog.leases import CatalogLeases
 from dsdb.sql.catalog.temporary import all_listed, discard
 from dsdb.sql.errors import SqlError
@@ -45,6 +47,8 @@ IMPORT_AGE_S = 86_400.0
 """How long a resumable import waits for its client."""
 INTERVAL_S = 20.0
 """Time between two checks for dropped tables."""
+BATCH_INDEXES = 64
+"""Garbage rows that one transaction deletes."""
 
 EXPECTED = (KvError, PortError, SqlError)
 """Errors that the next check retries."""
@@ -67,6 +71,7 @@ class Cleanup:
         is_live: Callable[[int], bool] = lambda node_id: True,
         temporary_schemas: Callable[[], Collection[int | None]] = tuple,
         failed_discards: Callable[[], int] = int,
+        evict_dropped: Callable[[Catalog], Iterable[None]] = lambda catalog: (),
         interval_s: float = INTERVAL_S,
         tasks: BackgroundTasks | None = None,
     ) -> None:
@@ -84,6 +89,9 @@ class Cleanup:
         """The number of failed discards when this node last dropped what its own sessions left; None if not since its start."""
         self._dead_since: dict[int, float] = {}
         """When this node first saw that another one is dead, by its clock."""
+        self._evict_dropped = evict_dropped
+        self._evicted_at: int | None = None
+        """The version of the catalogue for which the caches were last searched."""
         self._interval_s = interval_s
         self.slot_watch = SlotWatch(transactions.begin, holds, is_leader)
         self._layouts = UnusedLayouts(router, transactions, clock, holds)
@@ -95,6 +103,7 @@ class Cleanup:
         task_status.started()
         while True:
             await trio.sleep(self._interval_s)
+            await self._tasks.attempt("dropped tables", "caches", self._evict)
             if self._is_leader() or self._looked_after != self._failed_discards():
                 await self._tasks.attempt("dropped tables", "temporary tables", self._drop_temporary, expected=EXPECTED)
             if not self._is_leader():
@@ -103,6 +112,13 @@ class Cleanup:
             await self._tasks.attempt("dropped tables", "replication slots", self.slot_watch.step, expected=EXPECTED)
             await self._tasks.attempt("dropped tables", "list", self._step, expected=EXPECTED)
             await self._tasks.attempt("dropped tables", "layouts", self._remove_layouts, expected=EXPECTED)
+
+    async def _evict(self) -> None:
+        catalog = None if self.catalogs is None else self.catalogs.newest
+        if catalog is not None and catalog.version != self._evicted_at:
+            for _ in self._evict_dropped(catalog):
+                await turn(is_long=True)
+            self._evicted_at = catalog.version
 
     async def _remove_layouts(self) -> None:
         if (catalogs := self.catalogs) is not None:
@@ -142,20 +158,30 @@ class Cleanup:
         threshold = await self._holds.threshold(await txn.read_timestamp())
         # A read of the past tells which rows are old enough, also after a restart.  It is refused for some time after the age was raised.
         aged = {key for key, _ in await self._transactions.begin(read_ts=threshold).scan(listed)}
-        for key, value in rows:
-            if key in aged:
-                await self._tasks.attempt("dropped tables", key.hex(), self._clear, key, _DECODE(value), threshold, expected=EXPECTED)
+        due = [(key, _DECODE(value)) for key, value in rows if key in aged]
+        raised: set[RangeId] = set()
+        for at in range(0, len(due), BATCH_INDEXES):
+            cleared = [
+                (key, garbage)
+                for key, garbage in due[at : at + BATCH_INDEXES]
+                if await self._tasks.attempt("dropped tables", key.hex(), self._clear, garbage, threshold, raised, expected=EXPECTED)
+            ]
+            txn = self._transactions.begin()
+            for key, _ in cleared:
+                txn.delete(key)
+            await txn.commit()
+            for _, garbage in cleared:
+                log.info("removed the rows of a dropped index (table %d, index %d)", garbage.table_id, garbage.index_id)
 
-    async def _clear(self, key: bytes, garbage: IndexGarbage, threshold: Timestamp) -> None:
+    async def _clear(self, garbage: IndexGarbage, threshold: Timestamp, raised: set[RangeId]) -> None:
+        """raised: the ranges that have this threshold already.  Raising it collects a part of the range, which costs more than clearing."""
         span = prefix_span(index_prefix(garbage.database_id, garbage.table_id, garbage.index_id))
         for entry, piece in await self._router.split_spans([span]):
             range_id = entry.desc.range_id
-            raising = CollectGarbageRequest(range_id, threshold, is_one_step=True)
-            collected = await self._router.send(piece.start, lambda _, r=raising: r)  # type: ignore[misc]
-            assert isinstance(collected, CollectGarbageReply)
+            if range_id not in raised:
+                raising = CollectGarbageRequest(range_id, threshold, is_one_step=True)
+                collected = await self._router.send(piece.start, lambda _, r=raising: r)  # type: ignore[misc]
+                assert isinstance(collected, CollectGarbageReply)
+                raised.add(range_id)
             cleared = await self._router.send(piece.start, lambda _, r=range_id, p=piece: ClearSpanRequest(r, Span(*p)))  # type: ignore[misc]
             assert isinstance(cleared, ClearSpanReply)
-        txn = self._transactions.begin()
-        txn.delete(key)
-        await txn.commit()
-        log.info("removed the rows of a dropped index (table %d, index %d)", garbage.table_id, garbage.index_id)

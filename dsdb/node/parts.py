@@ -8,6 +8,7 @@
 
 import logging
 import random
+from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial
 
@@ -71,7 +72,9 @@ from dsdb.session.accept import serve_client
 from dsdb.session.limits import limits_of_node
 from dsdb.session.server import SessionServer
 from dsdb.sql.bind.definitions.needed_format import format_of_texts
+from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.leases import CatalogLeases
+from dsdb.sql.catalog.table_caches import evict_dropped_tables
 from dsdb.sql.duckdb.engine.python_pool import WorkerPool
 from dsdb.sql.duckdb.engine.query_engine import EngineLimits, QueryEngine
 from dsdb.sql.session.context.catalog_moves import CatalogUsers
@@ -249,6 +252,7 @@ class NodeParts:
             temporary_schemas=lambda: self.services.temporary_schemas,
             failed_discards=lambda: self.services.temporary_schemas.failed_discards,
             holds=self.version_holds,
+            evict_dropped=self._evict_dropped,
             tasks=self.tasks,
         )
         self.imports = Imports(node_id=self.identity.node_id, transactions=self.transactions, clock=self._clock)
@@ -416,7 +420,7 @@ class NodeParts:
     def _wire_sql(self) -> None:
         """Create the statement executor, jobs and sessions."""
         self.backup_outcomes = BackupOutcomes()
-        planner = StatementPlanner(self._config.cache_bytes)
+        self.planner = planner = StatementPlanner(self._config.cache_bytes)
         self.services = services = StatementServices(
             call_routine=call_routine,
             call_together=call_together,
@@ -580,6 +584,11 @@ class NodeParts:
         self.router.cache.update(desc, self.identity.store_id if is_leaseholder else None)
         if is_leaseholder:
             self.meta.changed(desc)
+
+    def _evict_dropped(self, catalog: Catalog) -> Iterator[None]:
+        yield from self.planner.evict_dropped(catalog)
+        yield from self.services.catalog_rows.evict_dropped(catalog)
+        yield from evict_dropped_tables(catalog)
 
     def _leads(self, range_id: RangeId) -> bool:
         """Say whether the replica here leads a range, also while its lease still lacks the support of a newly added member."""

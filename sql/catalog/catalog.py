@@ -187,6 +187,12 @@ class Catalog:
         """Find a stored database by id."""
         return self._by_id["database"].get(database_id)
 
+    def has_database(self, database_id: int) -> bool:
+        """Tell whether a database exists, also the implicit one."""
+        return self.database_by_id(database_id) is not None or (
+            database_id == IMPLICIT_DATABASE.database_id and self.implicit_database is not None
+        )
+
     def schema(self, database_id: int, name: str) -> SchemaDescriptor | None:
         """Find a schema other than `public` by its exact name."""
         return self._by_name.get(("schema", database_id), _NOTHING).get(name)

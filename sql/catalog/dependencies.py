@@ -35,7 +35,7 @@ class RecordingCatalog(Catalog):
     @property
     def named_tables(self) -> list[TableDescriptor]:
         """The tables that were found by name, or by id: those of foreign keys and views."""
-        return [found for (method, _), found in self._lookups.items() if method in ("table", "table_by_id") and found is not None]
+        return [found for (method, _), found in list(self._lookups.items()) if method in ("table", "table_by_id") and found is not None]
 
     def is_unchanged_in(self, catalog: Catalog) -> bool:
         """Whether all look-ups give the same result in another catalogue, which has the same format."""

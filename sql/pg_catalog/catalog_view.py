@@ -43,6 +43,7 @@ from dsdb.sql.catalog.object_ids import (
 from dsdb.sql.catalog.rights import Access, Owned
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT, ROOT_ID, RoleDescriptor
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names, schema_name
+from dsdb.sql.catalog.table_caches import table_cache
 from dsdb.sql.catalog.virtual.information_schema import INFORMATION_SCHEMA, INFORMATION_TABLES
 from dsdb.sql.catalog.virtual.own_types import OWN_TYPE_NAMES, ROW_TYPES
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, FUNCTION_TABLES, PG_CATALOG
@@ -54,7 +55,6 @@ from dsdb.sql.ddl.schemas import PublicSchema, Schema
 from dsdb.sql.ddl.tables.objects import relation_object, tables_of
 from dsdb.sql.ddl.types.domains import DomainConstraint
 from dsdb.sql.ddl.types.enums import Enum
-from dsdb.sql.resources.sized_cache import SizedCache
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.text.names import NAME_BYTES_MAX, checked_name_parts, quoted_name
 from dsdb.sql.types.sql_type import SqlType
@@ -76,8 +76,8 @@ _SCHEMAS = (SYSTEM_TABLES, INFORMATION_TABLES, CATALOG_TABLES)
 _MEMBER_KINDS = {kind.DESCRIPTOR: kind for kind in KINDS if issubclass(kind, MemberObject)}
 _COMMENTED_KINDS = frozenset([*[kind for kind in KINDS if kind.DUMPED_AS not in ("", "sequence")], DomainConstraint])
 _MemberT = TypeVar("_MemberT", bound=Member)
-_COLUMN_BYTES = 500
-_extension_users = SizedCache[tuple[TableDescriptor, bool]](bytes_max=64 << 20, entries_max=20_000)
+_TABLES_MAX = 20_000
+_extension_users: dict[int, tuple[TableDescriptor, bool]] = table_cache(lambda known: known[0])
 """By table id: a version of the table, and whether it uses an extension."""
 Relation: TypeAlias = TableDescriptor | SequenceDescriptor
 Wanted: TypeAlias = Mapping[str, Collection[Datum]]
@@ -206,7 +206,9 @@ class CatalogView:
         known = _extension_users.get(table.table_id)
         if known is None or known[0] is not table:
             known = (table, any(map(extensions_used_by, with_parts(self.place, table)[1:])))
-            _extension_users.keep(table.table_id, known, _COLUMN_BYTES * len(table.columns))
+            if len(_extension_users) >= _TABLES_MAX:
+                _extension_users.clear()
+            _extension_users[table.table_id] = known
         return known[1]
 
     def extension_schema_oid(self, name: str | None) -> int:

@@ -16,7 +16,6 @@ Invariants:
 - The cache holds no version of the catalogue in memory.
 """
 
-import threading
 import weakref
 from collections.abc import Callable, Generator, Iterable, Sequence
 from itertools import islice
@@ -44,8 +43,6 @@ Producer: TypeAlias = Callable[[CatalogView], Iterable[Row]]
 """Makes the rows of a table, for the objects that a view lists."""
 _Lookups: TypeAlias = dict[tuple[str, tuple[object, ...] | None], object]
 """The answers of a catalogue, by the name of a method and its arguments, or by that of an attribute and None."""
-_keeping = threading.Lock()
-"""Functions that the engine calls in its threads may make parts too."""
 
 
 class IndexedRows:
@@ -71,7 +68,7 @@ class _Part(IndexedRows):
 
     def __init__(self, rows: Sequence[Row], catalog: Catalog, relation: Relation | None, lookups: _Lookups | None) -> None:
         super().__init__(rows)
-        self._relation, self._lookups = relation, lookups
+        self.relation, self._lookups = relation, lookups
         self._checked = weakref.ref(catalog)
         """The latest version that it is known to serve."""
 
@@ -79,7 +76,7 @@ class _Part(IndexedRows):
         """Tell whether a version of the catalogue, which has the relation, gives the same rows."""
         if self._checked() is catalog:
             return True
-        if self._lookups is None or (relation is not self._relation and relation != self._relation):
+        if self._lookups is None or (relation is not self.relation and relation != self.relation):
             return False
         for (name, arguments), noted in self._lookups.items():
             found = getattr(catalog, name) if arguments is None else getattr(catalog, name)(*arguments)
@@ -188,6 +185,6 @@ class CachedTable:
 
     def _keep(self, oid: int | None, context: object, part: _Part) -> None:
         size = PART_BYTES + len(part.rows) * len(self._table.columns) * VALUE_BYTES
-        with _keeping:
+        with self._cache.changing:
             self._cache.note_database(self._view.database_id, self._catalog)
             self._cache.keep((self._table.table_id, self._view.database_id, oid, context), part, size)

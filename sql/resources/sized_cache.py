@@ -3,16 +3,18 @@
 Large values, such as plans of statements that list many keys, are evicted before all others while they fill more than half of the cache.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any, Generic, TypeVar
 
 V = TypeVar("V")
 
 LARGE_PART = 128
 """A value is large if the cache has room for fewer than so many of its size."""
+STEP_ENTRIES = 256
+"""Entries that a search examines between two pauses."""
 
 eviction_listeners: list[Callable[[object], None]] = []
-"""They get each key and value that any cache evicts to make room.  A node's garbage collector listens."""
+"""They get each key and value that any cache evicts.  A node's garbage collector listens."""
 
 
 class SizedCache(Generic[V]):
@@ -38,14 +40,25 @@ class SizedCache(Generic[V]):
         if size > self._bytes_max // 4:
             return
         while len(self._values) >= self._entries_max or self.size + size > self._bytes_max:
-            oldest = next(iter(self._large if sum(self._large.values()) > self._bytes_max // 2 else self._values))
-            for listener in eviction_listeners:
-                listener((oldest, self.get(oldest)))
-            self._drop(oldest)
+            self.evict(next(iter(self._large if sum(self._large.values()) > self._bytes_max // 2 else self._values)))
         self._values[key], self._sizes[key] = value, size
         self.size += size
         if size > self._bytes_max // LARGE_PART:
             self._large[key] = size
+
+    def keys_where(self, is_useless: Callable[[V], bool]) -> Iterator[object]:
+        """Yield the keys whose values satisfy a condition, and None after some that do not.  The cache may change meanwhile."""
+        for number, key in enumerate(list(self._values), start=1):
+            if (value := self.get(key)) is not None and is_useless(value):
+                yield key
+            elif not number % STEP_ENTRIES:
+                yield None
+
+    def evict(self, key: object) -> None:
+        """Remove the value of a key, if it has one, and tell the listeners."""
+        for listener in eviction_listeners if key in self._values else ():
+            listener((key, self.get(key)))
+        self._drop(key)
 
     def drop_where(self, is_useless: Callable[[Any], bool]) -> None:
         """Remove the values whose keys satisfy a condition."""

@@ -7,7 +7,7 @@ Invariants:
 Not here: the sizes of the caches' entries (`plan_cache`); texts that differ only in their literals (`dsdb.sql.bind.statements`).
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from copy import copy
 from functools import partial
 from typing import TypeVar, assert_never
@@ -37,6 +37,7 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.dependencies import RecordingCatalog
 from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.catalog.rights import acting_role
+from dsdb.sql.catalog.table_caches import is_dropped
 from dsdb.sql.cursors.statements import ClosePlan, DeclarePlan, FetchPlan
 from dsdb.sql.ddl.planning import DdlCommand, plan_ddl, with_partition_changes
 from dsdb.sql.errors import FeatureNotSupportedError, IndeterminateTypeError, UndefinedParameterError
@@ -213,6 +214,15 @@ class StatementPlanner:
             return shared
         cached = self._plans.get((key := statement.key or statement.text, context))
         return cached if cached is not None and cached.version == catalog.version else self._cached_plan(context, catalog, key)
+
+    def evict_dropped(self, catalog: Catalog) -> Iterator[None]:
+        """Remove the plans and descriptions that need a table which a catalogue no longer has.  Yields between short steps."""
+
+        def is_useless(needed: RecordingCatalog) -> bool:
+            return needed.version < catalog.version and any(is_dropped(table, catalog) for table in needed.named_tables)
+
+        yield from map(self._plans.evict, self._plans.keys_where(lambda cached: is_useless(cached.dependencies)))
+        yield from map(self._descriptions.evict, self._descriptions.keys_where(lambda described: is_useless(described[1])))
 
     def _cached_plan(self, context: object, catalog: Catalog, name: object) -> CachedPlan | None:
         key = (name, context)

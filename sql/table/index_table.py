@@ -19,6 +19,7 @@ import msgspec
 
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexColumn, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
+from dsdb.sql.catalog.table_caches import table_cache
 from dsdb.sql.table.table_rows import VERSIONS_KEPT
 from dsdb.sql.types.collation import DEFAULT_NAME
 from dsdb.sql.types.sql_type import BYTEA, UUID
@@ -29,7 +30,7 @@ _PLACE = ColumnDescriptor(column_id=1 << 30, name="place", type=BYTEA, nullable=
 """The second column in the index of an EXCLUDE constraint (`exclusion.rule`), with an id that no table reaches."""
 _TABLES_MAX = 4096
 """Table versions in the cache."""
-_made: dict[tuple[int, int], tuple[TableDescriptor, dict[int, TableDescriptor]]] = {}
+_made: dict[tuple[int, int], tuple[TableDescriptor, dict[int, TableDescriptor]]] = table_cache(lambda made: made[0])
 """(table id, version modulo VERSIONS_KEPT) → the table, and the tables of its indexes by index id."""
 
 

@@ -25,6 +25,7 @@ from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexColumn, IndexDes
 from dsdb.sql.catalog.key_types import check_key_type
 from dsdb.sql.catalog.row_layouts import layout_column, row_layout
 from dsdb.sql.catalog.stored.collation_versions import has_other_version, other_version_error
+from dsdb.sql.catalog.table_caches import table_cache
 from dsdb.sql.errors import DatetimeOverflowError, NumericOutOfRangeError, ProgramLimitError, SqlError
 from dsdb.sql.ports.stages import ColumnBound, TableScan
 from dsdb.sql.resources.limits import KEY_BYTES_MAX, ROW_BYTES_MAX
@@ -304,7 +305,7 @@ _ROWS_MAX = 4096
 """Compiled table versions in the cache."""
 VERSIONS_KEPT = 8
 """Of one table.  Each version lists all earlier layouts, so keeping all would take quadratic memory."""
-_compiled: dict[tuple[int, int, int], TableRows] = {}
+_compiled: dict[tuple[int, int, int], TableRows] = table_cache(lambda rows: rows.table)
 
 
 def rows_of(table: TableDescriptor) -> TableRows:

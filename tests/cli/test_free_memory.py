@@ -8,7 +8,7 @@ import pytest
 import trio
 import trio.testing
 
-from dsdb.cli.free_memory import GROWTH_BYTES, LOOK_S, release_after_growth
+from dsdb.cli.free_memory import GROWTH_BYTES, IDLE_GROWTH_BYTES, IDLE_LOOKS, LOOK_S, release_after_growth
 
 HOLES = """
 from dsdb.cli.free_memory import release_free_memory, resident_bytes
@@ -37,6 +37,24 @@ def test_memory_is_released_once_for_each_growth() -> None:
         patch.setattr(trio.to_thread, "run_sync", _at_once)
         trio.run(main, clock=trio.testing.MockClock(autojump_threshold=0))
     assert released == [6, 3]
+
+
+def test_a_small_growth_is_released_only_when_the_node_rests(monkeypatch: pytest.MonkeyPatch) -> None:
+    resident, released, busy_s = [0], list[float](), 10 * LOOK_S
+
+    async def main() -> None:
+        began = trio.current_time()
+        async with trio.open_nursery() as nursery:
+            clock = lambda: trio.current_time() - began  # noqa: E731
+            nursery.start_soon(release_after_growth, lambda: resident[0], lambda: released.append(clock()), lambda: min(clock(), busy_s))
+            await trio.sleep(LOOK_S / 2)
+            resident[0] = IDLE_GROWTH_BYTES
+            await trio.sleep(3 * busy_s)
+            nursery.cancel_scope.cancel()
+
+    monkeypatch.setattr(trio.to_thread, "run_sync", _at_once)
+    trio.run(main, clock=trio.testing.MockClock(autojump_threshold=0))
+    assert released == [pytest.approx(busy_s + IDLE_LOOKS * LOOK_S, abs=LOOK_S)]
 
 
 async def _at_once(function) -> None:

@@ -1,5 +1,6 @@
 """The clean-up job removes the rows of dropped tables and abandoned imports, and no others."""
 
+import gc
 from collections.abc import Sequence
 
 import pytest
@@ -12,10 +13,11 @@ from dsdb.node import activity
 from dsdb.node.node import Node
 from dsdb.node.node_config import NodeConfig
 from dsdb.node.parts import NodeParts
+from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.storage.engine import Family
 from dsdb.storage.engine.memory import MemoryEngine
-from dsdb.storage.keys import TABLE_PREFIX, index_prefix, prefix_end
+from dsdb.storage.keys import TABLE_PREFIX, index_prefix, prefix_end, prefix_span, system_key
 
 
 async def execute(node: Node, text: str) -> list[tuple[object, ...]]:
@@ -90,6 +92,72 @@ def test_rows_of_a_dropped_table_are_removed_from_all_its_ranges() -> None:
             nursery.cancel_scope.cancel()
 
     trio.run(main)
+
+
+def with_node(scenario) -> None:
+    async def main() -> None:
+        node = Node(NodeConfig(store=None, listen=Address("127.0.0.1", 0)), engine=(engine := MemoryEngine()))
+        async with trio.open_nursery() as nursery:
+            await nursery.start(node.run)
+            await scenario(node, node.parts, engine)
+            nursery.cancel_scope.cancel()
+
+    trio.run(main)
+
+
+def test_many_dropped_tables_raise_the_threshold_of_their_range_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(cleanup, "BATCH_INDEXES", 2)
+    raised, request = [], cleanup.CollectGarbageRequest
+    monkeypatch.setattr(cleanup, "CollectGarbageRequest", lambda *given, **options: raised.append(given[0]) or request(*given, **options))
+
+    async def scenario(node: Node, parts: NodeParts, engine: MemoryEngine) -> None:
+        for name in "abcdef":
+            await execute(node, f"CREATE TABLE {name} (id INT PRIMARY KEY)")
+            await execute(node, f"INSERT INTO {name} VALUES (1), (2)")
+        await execute(node, "ALTER TABLE d SPLIT AT VALUES (2)")
+        await execute(node, "DROP TABLE a, b, d, e, f")
+        await trio.sleep(0.05)
+        holds = holds_of(parts, 0.02)
+        await Cleanup(router=parts.router, transactions=parts.transactions, clock=node._clock, is_leader=lambda: True, holds=holds)._step()
+        assert len(raised) == len(set(raised)) >= 2
+        assert stored_rows(engine) == 2
+        assert not await parts.transactions.begin().scan(prefix_span(system_key("garbage")))
+
+    with_node(scenario)
+
+
+def test_the_descriptors_of_dropped_tables_do_not_pile_up() -> None:
+    async def use(node: Node, name: str) -> None:
+        for text in (
+            "CREATE TABLE {0} (id INT PRIMARY KEY, n INT UNIQUE)",
+            "CREATE TABLE {0}_p (id INT PRIMARY KEY REFERENCES {0}) PARTITION BY RANGE (id)",
+            "CREATE TABLE {0}_p1 PARTITION OF {0}_p DEFAULT",
+            "INSERT INTO {0} VALUES (1, 1)",
+            "INSERT INTO {0}_p VALUES (1)",
+            "ALTER TABLE {0} ADD COLUMN m INT",
+            "SELECT m FROM {0} JOIN {0}_p USING (id) WHERE n = 1",
+            "SELECT attname FROM pg_attribute WHERE attrelid = '{0}'::regclass",
+        ):
+            await execute(node, text.format(name))
+
+    def descriptors() -> int:
+        gc.collect()
+        return sum(type(each) is TableDescriptor and each.name.startswith("passing") for each in gc.get_objects())
+
+    async def scenario(node: Node, parts: NodeParts, _: MemoryEngine) -> None:
+        await use(node, "staying")
+        counts = []
+        for name in ("passing_a", "passing_b", "passing_c"):
+            await use(node, name)
+            await execute(node, f"DROP TABLE {name}_p, {name}")
+            before = descriptors()
+            await parts.cleanup._evict()
+            counts.append(descriptors())
+            assert counts[-1] < before
+        assert counts[2] <= counts[1], counts
+        assert any("staying" in str(key) for key in parts.planner._plans._values)
+
+    with_node(scenario)
 
 
 def test_temporary_tables_of_killed_sessions_are_removed() -> None:

@@ -53,6 +53,8 @@ class RelationIndex:
             if left := by_key.pop(key, frozenset()).symmetric_difference(numbers):
                 by_key[key] = left
         others = [each for each in self._states.items() if each[0] != database_id]
+        if database_id not in self._states:
+            others = [each for each in others if catalog.has_database(each[0])]
         self._states = dict([*others[1 - DATABASES_MAX :], (database_id, _State(held, keys, by_key))])
         return lambda key: sorted([held[number] for number in by_key.get(key, ())], key=_id_of)
 

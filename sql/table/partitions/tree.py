@@ -17,6 +17,7 @@ import numpy as np
 import pyarrow as pa
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.table_caches import table_cache
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.table.partitions.levels import NONE, Level, Limits, Numbers, bound_of, level_of
 from dsdb.sql.table.table_rows import out_of_range, picker, rows_of
@@ -153,7 +154,7 @@ class PartitionTree:
         return rows.key_of([identity[count + self.key_positions.index(places[at])] for at in rows.key_positions])
 
 
-_trees: dict[int, PartitionTree] = {}
+_trees: dict[int, PartitionTree] = table_cache(lambda tree: tree.members[0])
 
 
 def partition_tree(table: TableDescriptor, catalog: Families) -> PartitionTree | None:
