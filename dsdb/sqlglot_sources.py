@@ -6,6 +6,7 @@ versions of dsdb required that package, and pip leaves it installed at an upgrad
 
 import sys
 from collections.abc import Sequence
+from functools import cache
 from importlib.machinery import EXTENSION_SUFFIXES, SOURCE_SUFFIXES, FileFinder, ModuleSpec, SourceFileLoader
 from types import ModuleType
 
@@ -15,7 +16,12 @@ class _SourceFinder:
         """Find the source of a module of sqlglot; None for other modules."""
         if not path or not name.startswith("sqlglot."):
             return None
-        return FileFinder(path[0], (SourceFileLoader, SOURCE_SUFFIXES)).find_spec(name, target)
+        return _finder_in(path[0]).find_spec(name, target)
+
+
+@cache
+def _finder_in(folder: str) -> FileFinder:
+    return FileFinder(folder, (SourceFileLoader, SOURCE_SUFFIXES))
 
 
 def prefer_sources() -> None:

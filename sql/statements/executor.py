@@ -69,7 +69,6 @@ from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.attempt import Scope, run_attempt
 from dsdb.sql.statements.discard import drop_temporary
 from dsdb.sql.statements.executemany import may_run_together
-from dsdb.sql.statements.explain import with_whole_time
 from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.statements.prepared import CALLS, check_columns, resolve_execute
 from dsdb.sql.statements.transactions.block_catalog import client_error, newest_catalog
@@ -82,6 +81,7 @@ from dsdb.storage.timestamp import Timestamp
 from dsdb.timeline import Purpose, spending
 
 with deferrable_imports():
+    from dsdb.sql.statements.explain import with_whole_time
     from dsdb.sql.statements.nested.procedure_run import ProcedureRun
 
 ATTEMPTS_MAX = 20

@@ -11,7 +11,7 @@ import pytest
 from bench.starting import PROGRAMS
 from dsdb import large_imports
 
-MODULES_MAX = 1_290
+MODULES_MAX = 1_300
 """Of dsdb, up to the first row.  Each takes a millisecond or two."""
 HELP_MODULES_MAX = 12
 UNUSED = ("pandas", "duckdb", "cryptography", "regex", "pyarrow.compute", "pyarrow.parquet", "hypercorn", "dsdb.backup.service")

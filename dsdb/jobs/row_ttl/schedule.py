@@ -17,7 +17,6 @@ import trio
 
 from dsdb.env import Clock
 from dsdb.env.tasks import BackgroundTasks
-from dsdb.jobs.row_ttl.expired_rows import ExpiredRows
 from dsdb.jobs.runner import WHY_CHARS_MAX, JobRunner
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.catalog import Catalog
@@ -32,6 +31,7 @@ from dsdb.sql.text.cron import read_cron
 from dsdb.sql.text.names import quoted_name
 
 with deferrable_imports():
+    from dsdb.jobs.row_ttl.expired_rows import ExpiredRows
     from dsdb.sql.bind.definitions.deparse.constraint_text import relation_name
 
 log = logging.getLogger("dsdb.jobs")

@@ -16,6 +16,7 @@ import msgspec
 import pyarrow as pa
 import trio
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.protocol.datums import parameter_datums, parameter_types
 from dsdb.protocol.frames import FrameReader
 from dsdb.protocol.messages import (
@@ -43,7 +44,6 @@ from dsdb.protocol.messages import Notification as NotificationMessage
 from dsdb.protocol.states import NodeSide, SessionPhase
 from dsdb.session.connection import WAITING_ROWS, ClientConnection, ClientGoneError
 from dsdb.session.native.answer import LAST_TYPE, ArrowMessages, chain, error_message, rows_frame, schema_message, with_known_types
-from dsdb.session.native.inputs import InputReader
 from dsdb.session.native.runs import Runs
 from dsdb.session.session import Session
 from dsdb.sql.errors import FeatureNotSupportedError, ProgramLimitError, QueryCanceledError, SqlError
@@ -55,6 +55,9 @@ from dsdb.sql.rows.result_columns import arrow_schema, batch_of_rows, rows_of_ba
 from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.table.table_rows import Row
 from dsdb.timeline import Purpose, spending
+
+with deferrable_imports():
+    from dsdb.session.native.inputs import InputReader
 
 
 class NativeConnection(ClientConnection[ClientMessage]):

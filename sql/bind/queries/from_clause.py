@@ -19,11 +19,11 @@ from dataclasses import replace
 import msgspec
 from sqlglot import exp
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.facts import EXACT_COLUMNS, SHOWS_HIDDEN
 from dsdb.sql.bind.queries.change_functions import bind_changes, is_change_function
 from dsdb.sql.bind.queries.scope import BaseSource, FromItem, QueryScope, Relation, RelationColumn, check_aliases, columns_of, table_columns
 from dsdb.sql.bind.queries.state import Clause, Environment, NamedTable, QueryState, allow_clauses
-from dsdb.sql.bind.queries.table_functions import bind_table_function, named_table
 from dsdb.sql.bind.queries.views import as_referenced, bind_view
 from dsdb.sql.bind.scalars.calls import catalog_calls
 from dsdb.sql.bind.scalars.coerce import coerce, common_type
@@ -73,6 +73,9 @@ from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.builtin.tid import TID
 from dsdb.sql.types.sql_type import DOUBLE
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS
+
+with deferrable_imports():
+    from dsdb.sql.bind.queries.table_functions import bind_table_function, named_table
 
 NO_FROM = FromItem(tree=None, relations=(), visible=(), filterable=())
 """The item of a query without FROM."""

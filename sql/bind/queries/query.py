@@ -19,16 +19,6 @@ from sqlglot import exp
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.queries.order_and_limit import ordered, with_limits
-from dsdb.sql.bind.queries.recursion import (
-    check_recursion,
-    check_search_and_cycle,
-    in_order_of_references,
-    is_endless,
-    references,
-    search_and_cycle_of,
-    with_added_columns,
-    with_carried_columns,
-)
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope, Relation, RelationColumn, outputs_for
 from dsdb.sql.bind.queries.security_barriers import barrier
 from dsdb.sql.bind.queries.select import bind_select
@@ -85,6 +75,16 @@ from dsdb.sql.types.sql_type import INT, TEXT, UNKNOWN, SqlType, TypeName
 
 with deferrable_imports():
     from dsdb.sql.bind.queries.long_values import bind_cells, parsed_rows
+    from dsdb.sql.bind.queries.recursion import (
+        check_recursion,
+        check_search_and_cycle,
+        in_order_of_references,
+        is_endless,
+        references,
+        search_and_cycle_of,
+        with_added_columns,
+        with_carried_columns,
+    )
 
 
 def bind_query(state: QueryState, node: exp.Expr, environment: Environment) -> BoundQuery:

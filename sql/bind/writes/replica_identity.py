@@ -2,15 +2,18 @@
 
 from collections.abc import Iterable
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.stored.reading import own_columns
 from dsdb.sql.catalog.code.publications import ListedTable
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.jobs.migrations import is_way_back
 from dsdb.sql.catalog.policies import DELETE, UPDATE
 from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.catalog.published_tables import FULL_IDENTITY, identity_columns, published_by
 from dsdb.sql.errors import InvalidColumnReferenceError, ObjectNotInStateError
 from dsdb.sql.parse.parser import parse_expression
+
+with deferrable_imports():
+    from dsdb.sql.catalog.jobs.migrations import is_way_back
 
 _VERBS = {UPDATE: "update", DELETE: "delete from"}
 

@@ -21,7 +21,6 @@ from dsdb.large_imports import deferrable_imports
 from dsdb.scheduler import turn
 from dsdb.sql.catalog.descriptors import IndexState
 from dsdb.sql.execute.operators import bulk_limits
-from dsdb.sql.execute.writes.block_ingest import BlockIngest
 from dsdb.sql.execute.writes.ordered_rows import Ordered, duplicate, values_of
 from dsdb.sql.session.context.execution import LOCKED_ROWS_MAX, Execution
 from dsdb.sql.table.column_changes import differing, only_columns
@@ -32,6 +31,8 @@ from dsdb.storage.columnar.blocks.provisional import RowAction
 
 with deferrable_imports():
     import pyarrow.compute as pc
+
+    from dsdb.sql.execute.writes.block_ingest import BlockIngest
 
 SLICE_ROWS = 2_048
 """Single rows that are encoded and buffered between two checkpoints: some milliseconds of work."""

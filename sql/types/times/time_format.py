@@ -10,6 +10,7 @@ import datetime
 import re
 from functools import lru_cache
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.errors import DatetimeOverflowError, IntervalOverflowError, InvalidDatetimeError, ZoneOffsetError
 from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.sql.types.times.calendar import (
@@ -23,10 +24,12 @@ from dsdb.sql.types.times.calendar import (
     is_infinite_timestamp,
 )
 from dsdb.sql.types.times.datetime_input import DateTimeFields
-from dsdb.sql.types.times.interval_input import read_interval
 from dsdb.sql.types.times.time_fields import BadFormatError, FieldOverflowError
 from dsdb.sql.types.times.time_zone import UTC, TimeZone
 from dsdb.storage.datum import DAY_MICROSECONDS, Datum, Interval
+
+with deferrable_imports():
+    from dsdb.sql.types.times.interval_input import read_interval
 
 _SPECIAL_SIGNS = {"epoch": 0, "infinity": 1, "-infinity": -1}
 _ISO = re.compile(r"\d{4}-\d\d-\d\d(?:[ T](?:[01]\d|2[0-3]):\d\d:\d\d(?:\.\d{1,6})?(?:Z|[+-](?:0\d|1[0-5])(?::[0-5]\d)?)?)?", re.ASCII)

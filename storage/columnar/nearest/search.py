@@ -21,7 +21,6 @@ from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.format.directory_entry import BlockEntry, Bounds
 from dsdb.storage.columnar.nearest.distances import INFINITE, Distances, Positions, Query, Vectors, slices
 from dsdb.storage.columnar.nearest.request import Metric, Nearest
-from dsdb.storage.columnar.nearest.signatures import Estimator, Signatures
 from dsdb.storage.columnar.scans.engine_scan import span_regions
 from dsdb.storage.columnar.scans.merge import Columns, Step, block_identity, decode_overlays, forms_of, whole_block_columns
 from dsdb.storage.columnar.scans.regions import DELTA_CHUNK_ROWS, Region, Request
@@ -30,6 +29,8 @@ from dsdb.storage.versions import IntentsFoundError
 
 with deferrable_imports():
     import pyarrow.compute as pc
+
+    from dsdb.storage.columnar.nearest.signatures import Estimator, Signatures
 
 EXACT_ROWS_MAX = 128
 """Comparing so many rows costs no more than estimating a block."""
