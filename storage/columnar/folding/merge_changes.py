@@ -20,8 +20,8 @@ from typing import NamedTuple, TypeAlias
 import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
-import pyarrow.compute as pc
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.blocks.block_rows import (
@@ -46,6 +46,9 @@ from dsdb.storage.engine.port import WriteBatch
 from dsdb.storage.keys import index_span_of
 from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
 from dsdb.storage.versions import TOMBSTONE, version_suffix
+
+with deferrable_imports():
+    import pyarrow.compute as pc
 
 DENSE_PART = 16
 """A block is rewritten if one in so many of its rows changes.  A version in the delta costs as much as rewriting some rows, and is folded
