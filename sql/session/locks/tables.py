@@ -160,7 +160,9 @@ async def keep_writers_out(key: bytes, failed: Execution) -> None:
         if any(table_lock(each, LockMode.ROW_EXCLUSIVE, is_implicit=True) in locks.of_transaction for each in lineage):
             # Two such statements would wait for each other's implicit locks.  The next attempt takes them again.
             locks.give_back([lock for lock in locks.of_transaction if lock.is_implicit])
-            await take_explicit([table_lock(lineage[0], LockMode.SHARE_ROW_EXCLUSIVE)], failed, patience_s=WRITERS_WAIT_S)
+            await take_explicit(
+                [table_lock(lineage[0], LockMode.SHARE_ROW_EXCLUSIVE)], failed, patience_s=WRITERS_WAIT_S, watches_ahead=False
+            )
 
 
 def is_private(table: TableDescriptor, execution: Execution) -> bool:
