@@ -7,7 +7,8 @@ Invariants:
 - The record lists a span before a block is laid there (`FlushedWrites.register_span`).
 - Rows count as laid only after an acknowledgement.  If it is unknown whether they were, the transaction can only be rolled back.
 - A key with a buffered write is left out, because the range would take the flush of that write for a late copy.
-- A block lies in one range.  Rows are divided further only beside steady traffic.
+- A block lies in one range.  Rows are divided further only beside steady traffic.  Then blocks are also sent one at a time, because a
+  replica writes all entries that have arrived in one turn of its loop.
 
 Not here: collecting rows, sorting them and cutting them into blocks (`dsdb.sql.execute.writes.block_ingest`).
 """
@@ -22,6 +23,7 @@ import msgspec
 import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
+import trio
 
 from dsdb.env.disk import Offload
 from dsdb.env.traffic import Traffic
@@ -38,7 +40,9 @@ from dsdb.txn.flushing import FlushedWrites
 from dsdb.txn.sender import CUTS_MAX
 
 YIELDING_BYTES = 1 << 20
-"""Arrow data in a block beside steady traffic.  Small writes queue behind its Raft entry."""
+"""Arrow data and keys of a block beside steady traffic.  Small writes queue behind its Raft entry."""
+SEQUENCE_WAIT_S = 0.2
+"""Longest wait for an earlier block.  Otherwise the time limits of the blocks would add up while a range is unavailable."""
 
 T = TypeVar("T")
 
@@ -76,6 +80,8 @@ class BlockWriter:
         self._worker = worker
         self._traffic = traffic
         self._place: BlockPlace | None = None
+        self._answered: trio.Event | None = None
+        """Of the latest block."""
 
     async def run_in_thread(self, work: Callable[[], T]) -> T:
         """Run a computation in the worker thread, or at once if there is none."""
@@ -136,7 +142,8 @@ class BlockWriter:
             entry = await sender.lookup(keys[begin])
             cut = bisect_left(keys, entry.desc.end_key, begin, end)
             if self._traffic.is_steady:
-                blocks = ceil(sum(column.slice(begin, end - begin).nbytes for column in columns) / YIELDING_BYTES)
+                size = sum(column.slice(begin, end - begin).nbytes for column in columns) + len(keys[begin]) * (end - begin)
+                blocks = ceil(size / YIELDING_BYTES)
                 cut = min(cut, begin + ceil((end - begin) / max(blocks, 1)))
             if begin < cut < end:
                 rest.append((cut, end))
@@ -144,7 +151,7 @@ class BlockWriter:
             part = [column.slice(begin, end - begin) for column in columns]
             stored, chunks = await self.run_in_thread(partial(encode_rows, keys[begin:end], self._layout, part))
             try:
-                await send(begin, end, stored, chunks)
+                await self._in_sequence(partial(send, begin, end, stored, chunks))
             except KvError as error:
                 if not isinstance(error.detail, RangeKeyMismatch):
                     raise
@@ -152,6 +159,18 @@ class BlockWriter:
                 if cuts > CUTS_MAX:
                     raise KvError(Unavailable("ranges were split too often")) from error
                 rest.append((begin, end))
+
+    async def _in_sequence(self, send: Callable[[], Awaitable[None]]) -> None:
+        """Send a block; beside steady traffic only after the one before it."""
+        earlier, answered = self._answered, trio.Event()
+        self._answered = answered
+        try:
+            if self._traffic.is_steady and earlier is not None and not earlier.is_set():
+                with trio.move_on_after(SEQUENCE_WAIT_S):
+                    await earlier.wait()
+            await send()
+        finally:
+            answered.set()
 
     async def _send(self, place: BlockPlace, first: bytes, last: bytes, stored: bytes, chunks: tuple[bytes, ...], actions: bytes) -> bytes:
         """Lay one block.  Return what became of its rows, as in `LayChangesReply`."""
