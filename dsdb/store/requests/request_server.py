@@ -278,8 +278,8 @@ class RequestServer:
         await self._clearer.clear(replica, IntentConflict(intents, ts, is_write=False, is_read=True), Pusher(ts), self._clearer.deadline())
 
     async def _refresh(self, replica: Replica, request: RefreshRequest) -> Reply:
-        # Each slice stands for itself, as a request of its own would.
-        while len(request.spans) > READS_AT_ONCE:
+        # Each slice stands for itself, as a request of its own would.  A filtered request has one reply with all changed rows.
+        while len(request.spans) > READS_AT_ONCE and not request.is_filtered:
             first, request = [
                 msgspec.structs.replace(request, spans=request.spans[part], lows=request.lows[part])
                 for part in (slice(READS_AT_ONCE), slice(READS_AT_ONCE, None))

@@ -599,3 +599,16 @@ def test_whose_time_is_over_when_it_meets_an_intent_again_is_told_of_the_intent(
         assert caught.value.detail == IntentInTheWay(A)
 
     on_two_ranges(body)
+
+
+def test_a_filtered_refresh_of_many_spans_returns_the_changes_of_all() -> None:
+    async def body(desk: TxnDesk) -> None:
+        keys = [b"\x10b%04d" % number for number in range(400)]
+        spans, reader, low = tuple(map(Span, keys[::2], keys[1::2])), desk.cluster.new_attempt(), desk.now()
+        for key in (keys[0], keys[-2]):
+            await desk.write(key, b"1")
+        high = desk.now()
+        reply = await desk.call(keys[0], lambda range_id: RefreshRequest(range_id, reader, spans, low, high, is_filtered=True))
+        assert [key for key, _, _ in reply.changed] == [keys[0], keys[-2]]
+
+    on_two_ranges(body)
