@@ -68,8 +68,8 @@ class Assumptions:
         return found
 
     def required(self) -> "Assumptions":
-        """Return a view that also sees heavy values, for a decision without which there is no plan."""
-        view = Assumptions(self._all_values, self.count)
+        """Return a view that also sees heavy values, and those that the tree lacks, for a decision without which there is no plan."""
+        view = Assumptions(self._all_values)
         view.observed = self.observed
         return view
 

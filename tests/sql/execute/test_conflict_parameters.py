@@ -29,3 +29,13 @@ def test_the_values_of_each_run_choose_the_arbiters(partitions: str) -> None:
                 with pytest.raises(dsdb.Error) as caught:
                     upsert("x", named, rows)
                 assert caught.value.sqlstate == sqlstate
+
+
+def test_the_condition_may_have_the_last_parameter() -> None:
+    with dsdb.connect(autocommit=True) as connection:
+        connection.execute("CREATE TABLE t (a INT, kind TEXT)")
+        for kind in "xy":
+            connection.execute(f"CREATE UNIQUE INDEX ON t (a) WHERE kind = '{kind}'")
+        text = "INSERT INTO t VALUES ($1, $2) ON CONFLICT (a) WHERE kind = $3 DO NOTHING"
+        connection.cursor().executemany(text, [(1, kind, kind) for kind in "xyxy"])
+        assert connection.execute("SELECT kind FROM t ORDER BY 1").fetchall() == [("x",), ("y",)]
