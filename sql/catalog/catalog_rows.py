@@ -190,7 +190,8 @@ async def load_catalog(txn: Transaction, known: Catalog | None = None) -> Catalo
             keys = list(dict.fromkeys(key for change in missed for key in change.changed))
             rows: list[tuple[str, int, bytes | None]] = []
             for part in [keys[at : at + READ_ROWS_MAX] for at in range(0, len(keys), READ_ROWS_MAX)]:
-                rows += [(*key, value) for key, value in zip(part, await txn.get([system_key(*key) for key in part]))]
+                values = await txn.get([system_key(*key) for key in part])
+                rows += [(kind, id_, value) for (kind, id_), value in zip(part, values)]
             return await known.later(version, recent, await _decoded_in_slices(rows), format)
     news: dict[tuple[str, int], object] = {}
     for kind in (*KINDS, "fence", "watch"):

@@ -16,7 +16,7 @@ from dsdb.storage.encoding.row_codec import LayoutColumn, RowLayout
 
 def layout_column(column_id: int, sql_type: SqlType) -> LayoutColumn:
     """Return the storage layout of a column."""
-    is_built_in = sql_type.element is sql_type.fields is sql_type.labels is sql_type.domain is sql_type.ranges is None
+    is_built_in = (sql_type.element, sql_type.fields, sql_type.labels, sql_type.domain, sql_type.ranges) == (None,) * 5
     return (_kept_layout if is_built_in else _new_layout)(column_id, sql_type)
 
 
