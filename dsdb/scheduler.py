@@ -27,7 +27,7 @@ import time
 from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
 from functools import partial
-from typing import Protocol, TypeVar
+from typing import Protocol, TypeAlias, TypeVar
 
 import msgspec
 import trio
@@ -51,6 +51,8 @@ GATES_SHORT_WORK = sys.version_info < (3, 12)
 """Later versions rewrite the bytecode of all threads for each profile hook, which only long work is worth."""
 
 T = TypeVar("T")
+Pause: TypeAlias = Callable[[Callable[[float], bool], int], bool]
+"""Gets a timed wait for an idle loop and the number of threads, and waits.  Returns False if the thread has earned a slice instead."""
 
 
 class Work(msgspec.Struct, eq=False):
@@ -77,7 +79,7 @@ class IdleLoop(Protocol):
     async def wait_idle(self) -> None:
         """Wait until nothing else is ready.  Waiters continue one at a time, the oldest first."""
 
-    def run_gated(self, compute: Callable[[], T], pause: Callable[[threading.Event, int], bool]) -> T:
+    def run_gated(self, compute: Callable[[], T], pause: Pause) -> T:
         """Call a function in a worker thread, which calls `pause` whenever the loop has work (`dsdb.env.thread_gate`)."""
 
 
@@ -216,11 +218,11 @@ class Scheduler:
         def slices() -> float:
             return work.slices + (time.thread_time() - began) / SLICE_S
 
-        def pause(opened: threading.Event, threads: int) -> bool:
+        def pause(wait_idle: Callable[[float], bool], threads: int) -> bool:
             if slices() < FREE_SLICES:
-                return opened.wait(threads * SLICE_S)
+                return wait_idle(threads * SLICE_S)
             paused_at = self.now()
-            is_idle = (opened if self.share == 1 else threading.Event()).wait(threads * SLICE_S * (1 / self._share_min - 1))
+            is_idle = (wait_idle if self.share == 1 else threading.Event().wait)(threads * SLICE_S * (1 / self._share_min - 1))
             now = self.now()
             self.waited_s += now - paused_at
             if self.share < 1:

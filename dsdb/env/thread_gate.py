@@ -9,6 +9,7 @@ makes Python code two or three times slower, so it is suspended until the loop c
 
 Invariants:
 - A pause has a time limit, so the loop can get a lock that the thread holds.
+- The loop waits for no lock that an exception can leave held, as that of an `Event`: a cancellation raises one anywhere in a thread.
 - The loop touches the state of a thread only while that is within `run`.  Afterwards the thread can be traced as before.
 """
 
@@ -20,7 +21,7 @@ import time
 from collections.abc import Callable, Iterator
 from typing import TypeVar
 
-from dsdb.scheduler import SLICE_S
+from dsdb.scheduler import SLICE_S, Pause
 
 T = TypeVar("T")
 
@@ -34,7 +35,8 @@ class ThreadGate:
 
     def __init__(self) -> None:
         self.is_closed = False
-        self._opened = threading.Event()
+        self._closing = threading.Lock()
+        """A new one for each closing, held until the opening."""
         self.computing: dict[int, float] = {}
         """The threads whose hooks are suspended, by the address of their state, with the time until which they may go on in any case."""
         self._threads = 0
@@ -44,8 +46,8 @@ class ThreadGate:
     def close(self) -> None:
         """Have the threads pause at their next call.  Call it whenever the loop has work."""
         if not self.is_closed:
-            self.is_closed = True
-            self._opened.clear()
+            (closing := threading.Lock()).acquire()
+            self.is_closed, self._closing = True, closing
         with self._lock:
             now = time.perf_counter()
             for state in [state for state, until in self.computing.items() if until <= now]:
@@ -56,20 +58,23 @@ class ThreadGate:
         """Let the threads go on."""
         if self.is_closed:
             self.is_closed = False
-            self._opened.set()
+            self._closing.release()
 
-    def run(self, compute: Callable[[], T], pause: Callable[[threading.Event, int], bool]) -> T:
-        """Call a function in this thread, which is not the loop's.
+    def wait_open(self, seconds: float) -> bool:
+        """Wait for the opening, at most so long.  Return whether it has come."""
+        if is_open := (closing := self._closing).acquire(timeout=seconds):
+            closing.release()
+        return is_open
 
-        pause: gets the event of the opening and the number of threads, and waits.  Returns False if the thread has earned a slice instead.
-        """
+    def run(self, compute: Callable[[], T], pause: Pause) -> T:
+        """Call a function in this thread, which is not the loop's."""
         state, has_begun = _thread_state(), False
 
         def hook(_frame: object, event: str, _argument: object) -> None:
             nonlocal has_begun
             # The trace function of `profile_hook` must see the instruction after a call.
             if event != "call":
-                slice_s = 0.0 if has_begun and pause(self._opened, self._threads) else SLICE_S
+                slice_s = 0.0 if has_begun and pause(self.wait_open, self._threads) else SLICE_S
                 with self._lock:
                     _suspend_hooks(state)
                     has_begun, self.computing[state] = True, time.perf_counter() + slice_s

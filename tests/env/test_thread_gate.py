@@ -1,5 +1,6 @@
 """A thread that runs Python code pauses while the event loop has work, and has no hook to pay for otherwise."""
 
+import contextlib
 import gc
 import sys
 import threading
@@ -13,6 +14,7 @@ from dsdb import scheduler
 from dsdb.env import thread_gate
 from dsdb.env.poller import current_poller, install_poller
 from dsdb.env.thread_gate import ThreadGate
+from dsdb.sql.resources.stoppable_work import WorkStopped
 from dsdb.sql.resources.worker_thread import evaluate_in_thread
 
 PATIENCE_S = 30
@@ -40,10 +42,10 @@ def test_a_thread_pauses_once_for_each_closing_and_can_be_traced_afterwards(monk
     monkeypatch.setattr(thread_gate, "SLICE_S", 0.0)
     gate, spinner, pauses = ThreadGate(), Spinner(), threading.Semaphore(0)
 
-    def pause(opened, threads):
+    def pause(wait_open, threads):
         assert threads == 1
         pauses.release()
-        return opened.wait(PATIENCE_S)
+        return wait_open(PATIENCE_S)
 
     with ThreadPoolExecutor(1) as pool:
         result = pool.submit(gate.run, spinner, pause)
@@ -64,6 +66,25 @@ def test_a_thread_pauses_once_for_each_closing_and_can_be_traced_afterwards(monk
         assert pool.submit(is_traceable).result()
 
 
+@pytest.mark.parametrize("calls", [1, 2])
+def test_an_exception_anywhere_in_a_pause_does_not_block_the_loop(calls):
+    gate, left = ThreadGate(), [-1]
+
+    def stop(_frame, event, _argument):
+        left[0] -= event == "c_return"
+        if not left[0]:
+            raise WorkStopped
+
+    with contextlib.suppress(WorkStopped), thread_gate.profile_hook(stop):
+        left[0] = calls
+        gate.wait_open(0)
+    loop = threading.Thread(target=lambda: (gate.close(), gate.open()), daemon=True)
+    loop.start()
+    loop.join(PATIENCE_S)
+    assert not loop.is_alive()
+    assert gate.wait_open(0)
+
+
 @pytest.mark.skipif(sys.platform != "linux", reason="the poller needs epoll")
 def test_a_busy_loop_closes_the_gate_an_idle_one_opens_it_and_a_cancellation_passes_it(monkeypatch):
     monkeypatch.setattr(scheduler, "GATES_SHORT_WORK", True)
@@ -80,7 +101,7 @@ def test_a_busy_loop_closes_the_gate_an_idle_one_opens_it_and_a_cancellation_pas
                 rounds = spinner.rounds
                 while spinner.rounds == rounds:  # its least share
                     await trio.lowlevel.checkpoint()
-                assert await trio.to_thread.run_sync(gate._opened.wait, PATIENCE_S)
+                assert await trio.to_thread.run_sync(gate.wait_open, PATIENCE_S)
                 nursery.cancel_scope.cancel()
             while gate._threads:
                 await trio.to_thread.run_sync(time.sleep, 0.005)
