@@ -24,7 +24,7 @@ from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.ports.cluster import StatementInfo
 from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.text.fingerprint import SCANNED_CHARS_MAX, Fingerprint, scan
-from dsdb.sql.text.scanner import MASKED_STRING, masked, written
+from dsdb.sql.text.scanner import MASKED_STRING, Kind, masked, replaced, written
 from dsdb.sql.types.text_format import format_text
 
 ENTRIES_MAX = 1_000
@@ -41,7 +41,11 @@ _SPACE = re.compile(r"\s+")
 
 def form_of(text: str) -> str:
     """Return a statement without its constants, comments and line breaks."""
-    return _form_of(scan(text if len(text) <= SCANNED_CHARS_MAX else text[:FORM_CHARS_MAX])[0])
+    shown = text if len(text) <= SCANNED_CHARS_MAX else text[:FORM_CHARS_MAX]
+    if "\\'" in shown:
+        # The quick scan would end an E string there if that is cut off, or continued on another line.
+        shown = replaced(shown, lambda part: "''" if part.kind is Kind.STRING else text[part.start : part.end])
+    return _form_of(scan(shown)[0])
 
 
 _known_form = lru_cache(ENTRIES_MAX)(form_of)

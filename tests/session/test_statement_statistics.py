@@ -17,6 +17,8 @@ from dsdb.sql.types.sql_type import TEXT
         ("INSERT INTO t VALUES (1, 'a'), (2, 'b'), (3, 'c')", "INSERT INTO t VALUES (?, …), …"),
         ("SELECT $1, $$ text $$, E'\\n'", "SELECT $1, ?, …"),
         ("INSERT INTO t VALUES ('" + "x" * 5000, "INSERT INTO t VALUES (?"),
+        pytest.param("SELECT E'it\\'s secret" + " " * 20_000 + "'", "SELECT ?", id="cut escapes"),
+        ("SELECT E'a'\n'it\\'s secret', \"b\"", 'SELECT ?, "b"'),
     ],
 )
 def test_the_form_has_no_constants(text: str, form: str) -> None:
