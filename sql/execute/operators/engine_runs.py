@@ -49,7 +49,7 @@ async def stages_of(query: EngineQuery, execution: Execution, keys: Keys) -> Sel
 
     mark_if_long(execution.text)
     with spending(Purpose.PLANNING):
-        statistics_of = execution.services.statistics.of
+        statistics_of = execution.services.statistics.peek  # `of` changes what the loop reads
         stages = await run_in_thread_if_heavy(lambda: scan_long_lists(query.stages(), execution.parameters, statistics_of))
     return stages.with_leaves(by_keys, keeps_texts=True) if keys else stages
 

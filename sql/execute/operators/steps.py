@@ -26,6 +26,7 @@ from dsdb.sql.ir.scalars import Call, ColumnRef, Constant, Scalar, routine_of, t
 from dsdb.sql.plan.operators import Distinct, Filter, Limit, Operator, Project, Values, subplans_in
 from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.resources.memory_budget import HeldRows
+from dsdb.sql.session.state.attempt import PAUSE_COST
 from dsdb.sql.table.table_rows import Row, picker
 from dsdb.sql.types.default_order import with_default_order
 from dsdb.sql.types.sql_type import SqlType
@@ -75,7 +76,10 @@ async def _in_short_slices(step: Step, rows: Sequence[Row], run: Run) -> Sequenc
     found: list[Row] = []
     for at in range(0, len(rows), CATALOG_ROWS):
         found += await step(rows[at : at + CATALOG_ROWS], run)
-        await run.pause()
+        # The meter decides, because the function of a constraint cannot pause.
+        run.meter.pace.work += PAUSE_COST
+        if run.meter.spend(0):
+            await run.pause()
     return found
 
 

@@ -2,6 +2,7 @@
 
 import random
 import struct
+import threading
 from collections.abc import Awaitable, Callable
 from typing import Any
 
@@ -21,6 +22,7 @@ from dsdb.sql.types.sql_type import INT, TEXT, SqlType, TypeName, array_of
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS
 from dsdb.sql.types.text_format import parse_text
 from tests.sql.conformance import LocalDatabase
+from tests.sql.local_statistics import LocalStatistics
 
 ITEMS = {
     TypeName.BOOL: ("t", "f"),
@@ -135,6 +137,28 @@ def test_a_long_list_of_keys_is_scanned_and_finds_the_same_rows(monkeypatch: pyt
         monkeypatch.setattr(long_lists, "KEYS_MIN", 1_000)
         monkeypatch.setattr(search, "_HASHED_ITEMS_MIN", 1_000)
         assert found == [await rows(*query) for query in queries]
+
+    run(test)
+
+
+def test_the_thread_that_plans_a_long_list_requests_no_statistics(monkeypatch: pytest.MonkeyPatch) -> None:
+    threads, of = set(), LocalStatistics.of
+    monkeypatch.setattr(LocalStatistics, "of", lambda *given: threads.add(threading.get_ident()) or of(*given))
+
+    async def test(rows: Rows, _: LocalDatabase) -> None:
+        await rows("CREATE TABLE t (a INT PRIMARY KEY); SET executor = engine")
+        assert await rows("SELECT count(*) FROM t WHERE a = ANY ($1)", Parameter(array_of(INT), tuple(range(2_000)))) == [(0,)]
+        assert threads == {threading.get_ident()}
+
+    run(test)
+
+
+def test_a_function_of_a_check_reads_the_catalogue_for_many_items() -> None:
+    async def test(rows: Rows, _: LocalDatabase) -> None:
+        body = "SELECT max(format_type(x, NULL)) FROM unnest(v) AS x"
+        await rows(f"CREATE FUNCTION last_type(v INT[]) RETURNS TEXT LANGUAGE sql IMMUTABLE AS '{body}'")
+        await rows("CREATE TABLE t (v INT[] CHECK (last_type(v) = 'integer'))")
+        assert await rows("INSERT INTO t VALUES ($1) RETURNING 1", Parameter(array_of(INT), (23,) * 40)) == [(1,)]
 
     run(test)
 
