@@ -173,7 +173,7 @@ def as_of(entry: BlockEntry, ts: Timestamp) -> BlockEntry:
 
 def _with_runs(old: BlockEntry, all_runs: Sequence[BlockEntry]) -> BlockEntry:
     runs, endings = tuple([run for run in all_runs if run.live_rows]), [ending for run in all_runs for ending in run.endings]
-    identity = repr([(run.rows_crc, run.live_rows) for run in all_runs])
+    identity = repr([(run.rows_crc, run.endings, run.chunks.get(ENDINGS_SLOT)) for run in all_runs])
     return BlockEntry(
         format=formats.BLOCK if endings else PAGED_FORMAT,
         generation=old.generation,

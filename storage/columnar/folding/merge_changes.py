@@ -193,9 +193,10 @@ def _amended(blocks: Blocks, entry: BlockEntry, ended: Mapping[int, Ended], fres
     """Yield the steps that end rows of a block, and add a run."""
     kept = len(entry.each_run)
     if fresh.keys:
-        if entry.runs and entry.runs[-1].min_ts == ts and entry.runs[-1].last_key != entry.last_key:
-            # An earlier block intent of the same commit has written this run.
-            kept, fresh = kept - 1, in_key_order([read_content(blocks, entry.runs[-1]), fresh])
+        last = entry.each_run[-1]
+        if last.min_ts == ts and last.last_key != entry.last_key and not last.endings:
+            # An earlier block intent of the same commit has written this run, and no later commit has changed it.
+            kept, fresh = kept - 1, in_key_order([read_content(blocks, last), fresh])
         yield None
     yield partial(_amend, blocks, entry, ended, kept, fresh, ts)
 

@@ -217,3 +217,26 @@ def test_scattered_changes_cost_their_own_size_and_leave_nothing_after_collectio
     [entry] = blocks.entries(SPAN)
     assert (entry.rows, entry.history_rows, entry.format, verify(blocks, SPAN)) == (2_000, 0, PAGED_FORMAT, 1)
     assert entry.stored_bytes < 0.7 * loaded
+
+
+@small_pages()
+def test_a_commit_merges_its_second_block_intent_after_another_has_deleted_rows_of_its_first() -> None:
+    engine, plain = MemoryEngine(), MemoryEngine()
+    blocks = Blocks(engine, ColumnCache())
+    for ts, keys, deleted in ((1, KEYS, ()), (2, KEYS[:10], ()), (3, KEYS[:5], KEYS), (2, KEYS[20:30], ())):
+        merge_rows(engine, blocks, keys, LAYOUTS[1], [pa.array([ts] * len(keys))], Timestamp(ts), BlockLimits(1, 50), deleted)
+        put_all(plain, dict.fromkeys(keys, None if deleted else codec_for(LAYOUTS[1]).encode([ts])), Timestamp(ts))
+    assert verify(blocks, SPAN) == 1
+    assert flat(plain_entries(blocks, SPAN, chunk_rows=7)) == flat(plain.scan(Family.DELTA, *SPAN))
+
+
+@small_pages()
+def test_blocks_whose_endings_have_other_rows_share_nothing_in_a_cache() -> None:
+    """A Raft snapshot brings the blocks of a replica that has merged differently."""
+    cache = ColumnCache()
+    for deleted in (KEYS[:10], KEYS[10:20]):
+        blocks = Blocks(engine := MemoryEngine(), cache)
+        for ts, keys, gone in ((1, KEYS, ()), (2, deleted, deleted)):
+            merge_rows(engine, Blocks(engine), keys, LAYOUTS[1], [pa.array([ts] * len(keys))], Timestamp(ts), BlockLimits(1, 50), gone)
+        [entry] = blocks.entries(SPAN)
+        assert blocks.keys(entry).keys() == [key for key in KEYS if key not in deleted]
