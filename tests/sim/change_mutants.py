@@ -18,6 +18,7 @@ from dsdb.storage.columnar.blocks import runs
 from dsdb.storage.columnar.folding import merge_changes
 from dsdb.store.evaluation import block_changes, intents
 from dsdb.store.evaluation.block_changes import _Lookup
+from dsdb.store.evaluation.changed_rows import RefreshedRows
 from dsdb.store.maintenance.folding import Folding
 from dsdb.store.raft_loop import large_commands
 from dsdb.store.requests.change_reads import ChangeReads
@@ -231,6 +232,19 @@ def folds_run_during_merges(patch: Patch) -> None:
     rewrite(patch, Folding._may_fold, (" and not is_merging", ""))
 
 
+# ---- Filtered reads (rule 61) ----
+
+
+def filtered_reads_miss_old_rows(patch: Patch) -> None:
+    """A filtered refresh does not return the row that a changed key had, so it misses deletions."""
+    rewrite(patch, RefreshedRows.search, ("keys = list(changes)", "keys = []"))
+
+
+def filtered_reads_miss_new_rows(patch: Patch) -> None:
+    """A filtered refresh does not return the rows that a changed key has got, so it misses inserts."""
+    rewrite(patch, RefreshedRows.search, ("version.ts, version.value)", "version.ts, None)"))
+
+
 BUSY = ("change",) * 5 + ("read", "write", "near")
 
 
@@ -273,4 +287,6 @@ MUTANTS = (
     _mutant(runs_take_keys_that_their_block_has, acts=("repeat",)),
     _mutant(merged_blocks_are_not_read, acts=("repeat", "read")),
     _mutant(folds_run_during_merges, acts=("repeat", "write")),
+    _mutant(filtered_reads_miss_old_rows, acts=("sift", "ingest", "clear")),
+    _mutant(filtered_reads_miss_new_rows, acts=("sift", "contend", "write")),
 )

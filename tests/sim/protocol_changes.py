@@ -7,6 +7,7 @@
 | near | reads an area from the replicas of its gateway |
 | follow | reads the changes of an area, as a change stream does |
 | depend | reads two areas of one range, and writes there in a one-range commit |
+| sift | scans an area, ignores its odd rows (rule 61), and lays changes elsewhere; only runs that name it have it |
 
 Invariants, besides those of `protocol_ingest`:
 - Below SERIALIZABLE, a statement overwrites only the versions that it has read.
@@ -79,6 +80,7 @@ class ChangeClients(IngestClients):
     def __init__(self, *args: Any) -> None:
         super().__init__(*args)
         self._acts |= {"change": self._change, "near": self._read_near, "follow": self._follow, "depend": self._depend}
+        self._acts |= {"sift": self._sift}
         self._acts |= {name: partial(self._change, scripts=scripts) for name, scripts in SCRIPTS.items()}
         self._choice = (*KINDS, *SCRIPTS, *("change",) * 7, "near", "near", "follow", "depend")
         self._followed: list[Followed] = []
@@ -164,6 +166,27 @@ class ChangeClients(IngestClients):
             await trio.sleep(chance.choice((0.01, 0.05, 0.2)))
             await self._at[record.number].transactions.begin().get([written])  # so that it cannot commit where it has read
             self._put(txn, record, written, self._value(record))
+
+        await self._transact("ingests", client, record, act, PATIENCE_S)
+
+    async def _sift(self, client: int) -> None:
+        chance, record = self._chance, self.records["ingests"].begin(client)
+        letter, area = chance.randrange(RANGES), self._area()
+        wanted = [key_of(letter, area, row) for row in range(0, ROWS, 2)]
+
+        async def first_wanted(rows: Sequence[tuple[bytes, bytes]]) -> bytes | None:
+            return next((key for key, _ in rows if key in wanted), None)
+
+        async def act(txn: KvTransaction) -> None:
+            with txn.unrecorded() as reads:
+                found = dict(await txn.scan(span_of(letter, area)))
+            reads.keep(first_wanted)
+            for key in wanted:
+                self._note_read(record, key, found.get(key))
+            await trio.sleep(chance.choice((0.01, 0.05, 0.2)))
+            elsewhere = (area + AREAS // 2) % AREAS
+            await self._at[record.number].transactions.begin().get(AREA_KEYS[elsewhere])  # so that it cannot commit where it has read
+            await Statements(self, txn, record, elsewhere).run("put")
 
         await self._transact("ingests", client, record, act, PATIENCE_S)
 

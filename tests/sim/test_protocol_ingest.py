@@ -23,7 +23,7 @@ SEEDS: Seeds = (
     (14, 25.0, ("crash", "split"), KINDS),
     (1, 10.0, ("relaid",), KINDS),
     # Slow disks let two commands resolve the same block intent.
-    (1, 6.0, ("slow disk", "late"), ("ingest", "read", "write")),
+    (15, 6.0, ("slow disk", "late"), ("ingest", "read", "write")),
 )
 CHANGE_SEEDS: Seeds = (
     (2, 8.0, ("block echo", "stalls"), True),
@@ -68,6 +68,11 @@ def test_rows_in_blocks_are_whole_or_not_there_and_rare_events_happen(seeds: See
             if not (too_few := {name: events[name] for name in rare if events[name] < SELDOM.get(name, AT_LEAST)}):
                 return
     raise AssertionError(too_few)
+
+
+@pytest.mark.long
+def test_filtered_reads_are_serializable() -> None:
+    simulate(1, 4.0, ("transfer", "split"), clients=("registers",), ingests=("sift", "contend", "write"))
 
 
 FAILED_ONCE: tuple[tuple[int, float, tuple[str, ...]], ...] = (
