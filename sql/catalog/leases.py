@@ -311,6 +311,7 @@ class CatalogLeases(NodeLease):
         check: Callable[[Catalog], None],
         *,
         is_alone: bool,
+        is_slow: bool,
         exclusion: Exclusion | None,
         committed: Callable[[], None],
         deadline: Callable[[Catalog], Awaitable[Timestamp]],
@@ -318,13 +319,13 @@ class CatalogLeases(NodeLease):
         """Commit a transaction with its draft, and return when every node uses the new version or has lost its lease.
 
         check: is called with the current catalogue, and raises SerializationError if the transaction cannot commit there; is_alone: the
-        transaction has read and written no rows; exclusion: stands in for the locks of a change at once; deadline: is called last, and
-        gives the latest timestamp of the commit.
+        transaction has read and written no rows; is_slow: the commit may outlast promises; exclusion: stands in for the locks of a change
+        at once; deadline: is called last, and gives the latest timestamp of the commit.
         Raises PortError, CannotConnectNowError, SerializationError, UnknownOutcomeError.
         *Durability*: the transaction is durable when `committed` is called.  A failure before that leaves only fences, which it removes.
         """
         owner, fenced = txn.describe().attempt, await draft.fenced(is_alone=is_alone)
-        promise = await self._promise_for(txn, fenced, exclusion)
+        promise = None if is_slow and exclusion is None else await self._promise_for(txn, fenced, exclusion)
         until, promised_at, leased, is_committing = MAX_TIMESTAMP, 0, None, False
         try:
             if fenced and promise is None:

@@ -2,7 +2,7 @@
 
 No replay repeats a schema change, so the client would get every failure of this commit.  But on a busy machine dsdb's own work causes
 some: a node that renews its lease meets the commit half done and ends it (rule 19), or a promise or a lease runs out.  After such a
-failure the commit is repeated, with the same draft and rows.
+failure the commit is repeated, with the same draft and rows.  After a try that has outlasted a promise, it stores its fences.
 
 Invariants:
 - Only a commit that certainly has failed is repeated.  Each try checks the draft, and all that the transaction has read, anew.
@@ -15,6 +15,7 @@ import trio
 
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.draft import CatalogDraft, check_used
+from dsdb.sql.catalog.node_lease import PROMISE_S
 from dsdb.sql.ports.transactions import DeadlineExceededError, DeadlockError, Isolation, TransactionRetryError
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.locks.tables import take_implicit
@@ -39,7 +40,7 @@ async def commit_with_draft(
         if transaction.exclusion is not None and present.version != base.version:
             draft.check_relatives(base, present)
 
-    is_weak = txn.isolation is not Isolation.SERIALIZABLE
+    is_weak, is_slow = txn.isolation is not Isolation.SERIALIZABLE, False
     for tries in range(1, TRIES_MAX + 1):
         # Wait for locks now: behind a fence their holders could not commit.  Weaker levels have locked their rows already.
         if txn.has_flushed:
@@ -55,12 +56,14 @@ async def commit_with_draft(
         mark = txn.savepoint(is_kept=False)
         for sequence in filter(None, map(draft.catalog.sequence_by_id, draft.own_sequences)):
             transaction.own_sequences.store(sequence, txn)
+        began = trio.current_time()
         try:
             await services.catalogs.commit_draft(
                 txn,
                 draft,
                 partial(check, txn.describe().attempt),
                 is_alone=not transaction.has_rows,
+                is_slow=is_slow,
                 exclusion=transaction.exclusion,
                 committed=committed,
                 deadline=partial(session.locks.deadline_of_draft, txn),
@@ -69,6 +72,7 @@ async def commit_with_draft(
         except (TransactionRetryError, DeadlineExceededError) as error:
             if tries == TRIES_MAX or session.transaction is not transaction or not _may_repeat(error, transaction):
                 raise
+        is_slow |= trio.current_time() - began >= PROMISE_S
         txn.repeat_commit(mark)
         await trio.sleep(PAUSE_S * tries)
         if not is_weak:

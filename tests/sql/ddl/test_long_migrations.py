@@ -74,6 +74,25 @@ def test_watches_ahead_leave_out_busy_tables_and_make_the_migration_wait_for_wri
     simulate(body)
 
 
+def test_a_commit_that_always_outlasts_promises_stores_its_fences(monkeypatch: pytest.MonkeyPatch) -> None:
+    commit, tries = leases._commit_in_time, []
+
+    async def commit_late(*arguments) -> None:
+        tries.append(await trio.sleep(6))
+        await commit(*arguments)
+
+    async def body(hosts: Hosts) -> None:
+        _, (a, _, c) = await with_tables(hosts, 2)
+        monkeypatch.setattr(leases, "_commit_in_time", commit_late)
+        for text in alterations("m", range(2)):
+            await c.run(text)
+        assert len(tries) == 2
+        assert await a.run("UPDATE m1 SET name = 'free' WHERE state = 'new' RETURNING name") == [("free",)] * 2
+        assert await a.run("SHOW CONSISTENCY FROM INDEXES") == []
+
+    simulate(body)
+
+
 @pytest.mark.parametrize("is_large", [False, True])
 def test_names_pass_between_tables_of_different_slices(is_large: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     async def body(hosts: Hosts) -> None:
