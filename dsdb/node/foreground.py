@@ -1,5 +1,8 @@
 """Tells all nodes whether a gateway runs statements, whether they fill it, and whether any waits for a lock (`dsdb.env.traffic`).
 
+Statements fill a node if they keep its loop busy.  But the Raft commands of long work do that too, so the statements must also be many,
+or queue up.  The length of their queue does not depend on the speed of the machine or of the statements.
+
 Invariants:
 - Long work alone never makes a node full, whatever it causes in the event loop.
 - A node without statements and waits sends nothing, and one with light traffic sends little.
@@ -26,6 +29,10 @@ FULL_PART = 0.4
 """Statements fill a node if its loop spends this part of the time on short work.  Most of the rest they spend at other nodes."""
 STATEMENT_MAX_S = 0.002
 """At most so much of that work is put down to each statement, because the Raft commands of long work are among it."""
+QUEUE_MIN = 1.5
+"""That limit does not apply while so many short statements run at a time, on average."""
+QUEUE_WEIGHT = 0.3
+"""Weight of the last beat in that average.  So the burst after one stall is no queue."""
 STANDING_BEATS = 8
 """Beats for which a report of light traffic is not repeated."""
 
@@ -44,6 +51,10 @@ class Foreground:
         self._processor = processor
         self._statements = 0
         """Statements up to the last beat."""
+        self._swept = 0, 0
+        """Sweeps up to the last beat, and the short statements that they have found."""
+        self._queue = 0.0
+        """Average number of short statements that run at a time."""
         self._waiters: set[bytes] = set()
         """The parties that waited for locks at the last beat."""
         self._measured: tuple[float, float] | None = None
@@ -66,12 +77,22 @@ class Foreground:
     def _report(self) -> ForegroundReport:
         running, scheduler, before = self._sessions.running, self._traffic.scheduler, self._measured
         ended, self._statements, self._measured = running.ended - self._statements, running.ended, None
-        if ended >= TRAFFIC_MIN:
+        is_queued = self._measure_queue() >= QUEUE_MIN
+        if ended >= (1 if is_queued else TRAFFIC_MIN):
             now, short_s = self._measured = trio.current_time(), self._processor().busy_s - (scheduler.long_s if scheduler else 0.0)
             if before is not None:
-                is_full = min(short_s - before[1], ended * STATEMENT_MAX_S) >= FULL_PART * (now - before[0])
+                full_s = FULL_PART * (now - before[0])
+                is_full = short_s - before[1] >= full_s and (is_queued or ended * STATEMENT_MAX_S >= full_s)
                 return ForegroundReport(True, ended, ended * is_full, self._awaited(), is_alone=is_full and len(running.sessions) < 2)
         return ForegroundReport(bool(ended or self._sessions.statistics().running), awaited=self._awaited())
+
+    def _measure_queue(self) -> float:
+        """Add the last beat to the average number of short statements that run at a time, and return that."""
+        running, (sweeps, found) = self._sessions.running, self._swept
+        self._swept = running.sweeps, running.short_swept
+        last = (running.short_swept - found) / max(running.sweeps - sweeps, 1)
+        self._queue += QUEUE_WEIGHT * (min(last, 2 * QUEUE_MIN) - self._queue)
+        return self._queue
 
     def _awaited(self) -> tuple[bytes, ...]:
         """Tell whether a request has waited for a lock on a row or a table since the last beat."""

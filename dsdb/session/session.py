@@ -20,7 +20,7 @@ import msgspec
 import trio
 
 from dsdb.protocol.errors import ProtocolError
-from dsdb.scheduler import Work, begin_work
+from dsdb.scheduler import FREE_SLICES, Work, begin_work
 from dsdb.session.limits import SessionLimits
 from dsdb.session.slow_statements import SLOW_S, STATEMENT_CHARS_MAX, SlowStatements
 from dsdb.session.spans import Spans
@@ -55,6 +55,8 @@ _LOG = logging.getLogger(__name__)
 NEVER = float("inf")
 MARKS_MAX = 256
 """The sweep sums the marks of a statement's timeline once there are so many."""
+SHORT_S = 0.5
+"""A statement that runs for longer is not short, even if it computes little: it sleeps, streams or waits for a lock."""
 _CONNECTION_FAILURE = "08006"
 _IDLE_STATES = {
     TransactionStatus.NONE: "idle",
@@ -82,6 +84,8 @@ class RunningStatements:
         """Those that a timeout may end between two statements."""
         self.begun = self.ended = 0
         """Statements since the start.  Each run of an executemany counts as begun."""
+        self.sweeps = self.short_swept = 0
+        """Sweeps since the start, and the sum of the short statements that each has found running."""
         self.sweep_asleep: trio.Event | None = None
         """Wakes the sweep; None while that is awake."""
         self.slow_statements = SlowStatements()
@@ -201,6 +205,8 @@ class Session:
         """Stop the running statement after its timeout.  If it has run for a while, start to read the connection."""
         if self.running_id and (now > self._timeline.lateness.since or len(self._timeline.marks) >= MARKS_MAX):
             self._timeline.fold(now)
+        if self.running_id and self._work.slices < FREE_SLICES and now - self._began < SHORT_S:
+            self._running_statements.short_swept += 1
         if not self.running_id:
             self.is_swept = now - self._idle_since < self.limits.sweep_seconds
         elif now >= self._transaction_deadline:

@@ -12,10 +12,10 @@ from tests.sim.advisory_sessions import open_session
 from tests.sql.locks.test_advisory_locks import Background, two_nodes
 
 
-async def send(client, seconds: float, pause_s: float = 0.02) -> None:
+async def send(client, seconds: float, pause_s: float = 0.02, text: str = "SELECT 1") -> None:
     until = trio.current_time() + seconds
     while trio.current_time() < until:
-        await client.run("SELECT 1")
+        await client.run(text)
         await trio.sleep(pause_s)
 
 
@@ -54,6 +54,33 @@ def test_all_nodes_yield_to_a_full_one_unless_a_statement_waits_for_a_lock(monke
 
     monkeypatch.setattr(foreground, "STATEMENT_MAX_S", 0.01)
     monkeypatch.setattr("dsdb.node.node.ProcessorTimes", lambda: ProcessorTimes(0.0, trio.current_time()))
+    simulate(body)
+
+
+@pytest.mark.parametrize(
+    ("clients", "pause_s", "statement_s", "busy", "share"),
+    [
+        pytest.param(3, 0, 0.1, 1, SHARE_MIN, id="30 slow ones a second"),
+        pytest.param(3, 0, 0.1, 0.2, 1, id="they leave the loop idle"),
+        pytest.param(3, 0.025, 0.005, 1, 1, id="100 quick ones a second"),
+        pytest.param(1, 0, 0.01, 1, 1, id="100 a second without a pause"),
+    ],
+)
+def test_few_statements_fill_a_node_only_if_they_queue_up(clients, pause_s, statement_s, busy, share, monkeypatch) -> None:
+    async def body(hosts: Hosts) -> None:
+        one, two = await two_nodes(hosts)
+        sessions, traffic = [await open_session(one.node) for _ in range(clients)], two.parts.tasks.traffic
+        traffic.scheduler, shares = Scheduler(None, trio.current_time), []
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon((await open_session(one.node)).run, "SELECT pg_sleep(2)")
+            for session in sessions:
+                nursery.start_soon(send, session, 2, pause_s, f"SELECT pg_sleep({statement_s})")
+            for _ in range(8):
+                await trio.sleep(0.24)
+                shares.append(traffic.share)
+        assert min(shares) == shares[-1] == share
+
+    monkeypatch.setattr("dsdb.node.node.ProcessorTimes", lambda: ProcessorTimes(0.0, busy * trio.current_time()))
     simulate(body)
 
 
