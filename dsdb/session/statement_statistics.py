@@ -14,7 +14,7 @@ import json
 import re
 from collections.abc import Sequence, Sized
 from functools import lru_cache
-from operator import attrgetter
+from operator import itemgetter
 
 import msgspec
 import trio
@@ -91,6 +91,8 @@ class StatementStatistics:
 
     def __init__(self) -> None:
         self._entries: dict[tuple[str, str, str], _Entry] = {}
+        self._by_age: list[tuple[tuple[str, str, str], float]] = []
+        """The keys and their `ended` as last sorted, the oldest last.  A migration has a new form in each statement."""
 
     def record(
         self,
@@ -107,8 +109,7 @@ class StatementStatistics:
         form = _known_form(text) if len(text) <= FORM_CHARS_MAX else form_of(text)
         if (entry := self._entries.get((user, database, form))) is None:
             if len(self._entries) >= ENTRIES_MAX:
-                ends = list(map(attrgetter("ended"), self._entries.values()))
-                del self._entries[list(self._entries)[ends.index(min(ends))]]
+                self._evict()
             entry = self._entries[user, database, form] = _Entry()
         entry.runs += runs
         if has_failed:
@@ -124,9 +125,20 @@ class StatementStatistics:
             if _HAS_PLAN.fullmatch(form):
                 entry.example = _example_of(text, parameters) or entry.example
 
+    def _evict(self) -> None:
+        """Remove the entry that has run longest ago."""
+        while True:
+            if not self._by_age:
+                self._by_age = sorted([(key, entry.ended) for key, entry in self._entries.items()], key=itemgetter(1))[::-1]
+            key, ended = self._by_age.pop()
+            if self._entries[key].ended == ended:
+                del self._entries[key]
+                return
+
     def reset(self) -> None:
         """Forget all runs."""
         self._entries.clear()
+        self._by_age.clear()
 
     def describe(self, node_id: int, now_us: int) -> list[StatementInfo]:
         """Return the entries, those that took most time in all first.  now_us: the wall clock."""

@@ -35,6 +35,9 @@ def test_runs_are_counted_and_old_forms_make_room() -> None:
         assert len(found) == ENTRIES_MAX
         assert (found[0].statement, found[0].runs, found[0].errors, found[0].mean_ms, found[0].worst_ms) == ("SELECT c5", 2, 1, 2.0, 3.0)
         assert "SELECT c0" not in {each.statement for each in found}
+        for text in ("SELECT c1", "SELECT new"):
+            counted.record(user="root", database="d", text=text, seconds=0.001, has_failed=False, now=trio.current_time())
+        assert {each.statement for each in found} - {each.statement for each in counted.describe(1, 0)} == {"SELECT c2"}
 
     trio.run(main)
 
