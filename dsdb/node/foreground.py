@@ -29,8 +29,8 @@ FULL_PART = 0.4
 """Statements fill a node if its loop spends this part of the time on short work.  Most of the rest they spend at other nodes."""
 STATEMENT_MAX_S = 0.002
 """At most so much of that work is put down to each statement, because the Raft commands of long work are among it."""
-QUEUE_MIN = 1.5
-"""That limit does not apply while so many short statements run at a time, on average."""
+QUEUE_MIN = 2.5
+"""That limit does not apply while so many short statements run at a time, on average.  100 writes a second reach 1.5 beside a job."""
 QUEUE_WEIGHT = 0.3
 """Weight of the last beat in that average.  So the burst after one stall is no queue."""
 STANDING_BEATS = 8

@@ -60,10 +60,10 @@ def test_all_nodes_yield_to_a_full_one_unless_a_statement_waits_for_a_lock(monke
 @pytest.mark.parametrize(
     ("clients", "pause_s", "statement_s", "busy", "share"),
     [
-        pytest.param(3, 0, 0.1, 1, SHARE_MIN, id="30 slow ones a second"),
-        pytest.param(3, 0, 0.1, 0.2, 1, id="they leave the loop idle"),
+        pytest.param(4, 0, 0.1, 1, SHARE_MIN, id="40 slow ones a second"),
+        pytest.param(4, 0, 0.1, 0.2, 1, id="they leave the loop idle"),
         pytest.param(3, 0.025, 0.005, 1, 1, id="100 quick ones a second"),
-        pytest.param(1, 0, 0.01, 1, 1, id="100 a second without a pause"),
+        pytest.param(2, 0, 0.02, 1, 1, id="100 a second that a job delays"),
     ],
 )
 def test_few_statements_fill_a_node_only_if_they_queue_up(clients, pause_s, statement_s, busy, share, monkeypatch) -> None:
