@@ -73,6 +73,8 @@ class RangeCache:
                 return entry
         if known is not None and leaseholder is None:
             leaseholder = known.leaseholder if desc.replica_on(known.leaseholder or StoreId(0)) else None
+        elif leaseholder is None:
+            leaseholder = self._leaseholder_at_split(desc)
         for entry in overlapping:
             self.evict(entry)
         if known is not None:
@@ -101,6 +103,16 @@ class RangeCache:
     def entries(self) -> list[CachedRange]:
         """Return all entries in key order."""
         return [self._by_start[start] for start in self._starts]
+
+    def _leaseholder_at_split(self, desc: RangeDescriptor) -> StoreId | None:
+        """Guess the leaseholder of a side of a split: that of the other side, or of the whole range.  One store leads all three."""
+        position = bisect_left(self._starts, desc.start_key)
+        for entry in map(self._by_start.__getitem__, self._starts[max(position - 1, 0) : position + 1]):
+            is_whole = entry.start_key < desc.start_key < entry.end_key
+            is_side = entry.end_key == desc.start_key or entry.start_key == desc.end_key
+            if (is_whole or is_side) and entry.desc.generation + is_whole == desc.generation and entry.desc.replicas == desc.replicas:
+                return entry.leaseholder
+        return None
 
     def _overlapping(self, desc: RangeDescriptor) -> list[CachedRange]:
         position = max(bisect_right(self._starts, desc.start_key) - 1, 0)

@@ -128,7 +128,7 @@ class Store(LoopEvents):
         self._leaseholders: dict[RangeId, Replica] = {}
         """Replicas here whose lease has begun and, as far as this store knows, not ended; `holds_lease` tells for sure."""
         self.local_reads = LocalReads(self._context, self._replicas)
-        self.descriptors_from = self.local_reads.descriptors_from
+        self.descriptors_from = self._context.descriptors_from = self.local_reads.descriptors_from
         self._loop = RaftLoop(self._context, self._replicas, disk, transport, self)
         self._context.closed_receiver = ClosedTimestampReceiver(self._refresh_closed)
         self.closed_timestamps = ClosedTimestampExchange(self._context, self._replicas, self._leaseholders, self._loop, incarnation)
@@ -388,6 +388,7 @@ class Store(LoopEvents):
                 replica.raft.read_index(b"split")
                 self._loop.mark(replica.range_id)
                 made.raft.campaign()
+                made.first_lease_due = self._context.clock.now() + self.config.first_lease_wait_s
             self.loads.on_split(replica, made, command.right.start_key)
             for vote in self._splitter.take_votes(made.range_id):
                 made.raft.step(vote)

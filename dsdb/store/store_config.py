@@ -50,6 +50,8 @@ class StoreConfig(msgspec.Struct, frozen=True, kw_only=True):
     """Requests that may wait for latches in one range; more are answered Unavailable."""
     proposal_timeout_s: float = 5.0
     """A command that is not applied after this long is answered AmbiguousResult: the range has probably lost its quorum."""
+    first_lease_wait_s: float = 0.25
+    """How long after a split requests wait for the election of the new range.  With the router's back-off they would return too late."""
     low_water_wait_s: float = 3.0
     """How long a write waits for the low water of a new lease."""
     vouched_wait_s: float = 2.0

@@ -192,3 +192,11 @@ def test_the_error_is_a_replicas_answer_unless_nodes_are_known_to_be_down(deadli
             await router.send(b"", lambda _: ReadRequest(SYSTEM_RANGE, (b"",), Timestamp(5)), deadline_s=deadline_s)
 
     run_in_simulated_time(main)
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_both_sides_of_a_split_keep_the_leaseholder(order: int) -> None:
+    cache = router_to(ScriptedStore()).cache
+    left = RangeDescriptor(RANGE, SYSTEM_END, KEY, 2, (HERE,), ReplicaId(2))
+    right = RangeDescriptor(RangeId(3), KEY, KEY_MAX, 2, (HERE,), ReplicaId(2))
+    assert [cache.update(desc).leaseholder for desc in (left, right)[::order]] == [HERE.store_id] * 2

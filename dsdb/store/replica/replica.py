@@ -13,11 +13,14 @@ Invariants:
 Not here: the checks of a request (`evaluation/evaluate`); when the effects of the core are performed (`raft_loop/loop`).
 """
 
+import contextlib
 import logging
 import math
 from collections.abc import Sequence
 from functools import cached_property
+from itertools import islice
 
+import trio
 from msgspec.structs import replace
 
 from dsdb.kv.descriptor import RangeDescriptor
@@ -137,6 +140,8 @@ class Replica(Leaseholder):
         """When to ask the other members whether this replica was removed, after some time without a leader."""
         self.split_from: tuple[RangeId, int] | None = None
         """For a replica that a split created here: the left side's range id and the log index of the split."""
+        self.first_lease_due = 0.0
+        """Until then requests wait for the lease, because this replica campaigns after a split; 0 once the lease has begun."""
         self.snapshots_sent: dict[ReplicaId, int] = {}
         """Replicas that took a Raft snapshot from a leader of this range, with its index.  They apply no earlier entries."""
         self.is_changing = False
@@ -312,7 +317,7 @@ class Replica(Leaseholder):
 
     def start_lease(self, term: int) -> bool:
         """Note that the first entry of our own term is applied.  Return whether a low water must be fetched."""
-        self.lease_term = term
+        self.lease_term, self.first_lease_due = term, 0.0
         self.context.to_measure.add(self.range_id)
         self.recheck_lease()
         self._give_up_older(term)
@@ -354,6 +359,14 @@ class Replica(Leaseholder):
             context.deadlines.add(waiter, context.clock.now(), context.config.low_water_wait_s, detail)
             await waiter.wait()
             self.require_lease()
+
+    async def wait_first_lease(self) -> None:
+        """Wait until the first lease has its low water, at most until `first_lease_due`."""
+        waiter: Waiter[None] = Waiter()
+        self._low_waiters += (waiter,)
+        with trio.move_on_after(max(self.first_lease_due - self.context.clock.now(), 0.0)), contextlib.suppress(KvError):
+            await waiter.wait()
+        self.first_lease_due = 0.0
 
     def end_lease(self) -> None:
         """Fail all requests that wait for the lease.  Proposed commands stay pending, because they may still be committed."""
@@ -430,13 +443,19 @@ class Replica(Leaseholder):
         """Raise RangeKeyMismatch unless both keys lie in the range."""
         descriptor = self.machine.state.descriptor
         if not (descriptor.start_key <= first and last < descriptor.end_key):
-            raise KvError(RangeKeyMismatch((descriptor,)))
+            raise self._mismatch(first)
 
     def require_span(self, span: Span) -> None:
         """Raise RangeKeyMismatch unless the span lies in the range."""
         descriptor = self.machine.state.descriptor
         if not (descriptor.start_key <= span.start and span.end <= descriptor.end_key):
-            raise KvError(RangeKeyMismatch((descriptor,)))
+            raise self._mismatch(span.start)
+
+    def _mismatch(self, first: bytes) -> KvError:
+        """Return the error for keys from `first` on.  It also names the range that has them, whose meta entry may be unwritten yet."""
+        key = max(first, self.descriptor.end_key)
+        following = [desc for desc in islice(self.context.descriptors_from(key), 1) if desc.start_key <= key]
+        return KvError(RangeKeyMismatch((self.descriptor, *following)))
 
     async def wait_latch(self, latch: Latch) -> None:
         """Wait until a latch is granted; release it if the wait fails.  Raises KvError."""

@@ -6,7 +6,7 @@
     try_start ─▶ reads, and small writes up to their proposal, if nothing has to be waited for: they need no task
 
 Invariants:
-- Every wait has a limit: for latches, low water, timestamps, foreign intents and proposals.
+- Every wait has a limit: for the first lease of a new range, latches, low water, timestamps, foreign intents and proposals.
 - After every wait, evaluation checks the lease and the keys again.
 """
 
@@ -141,7 +141,9 @@ class RequestServer:
         replica = self.replica(request.range_id)
         started: Started = None
         try:
-            if start is not None:
+            if replica.first_lease_due:
+                pass  # `serve` waits for it
+            elif start is not None:
                 started = start(replica, request) if replica.low_water_term == replica.lease_term != 0 else None
             elif isinstance(request, ReadRequest):
                 ts = self._context.timestamps.fresh_nowait() if request.ts is None else request.ts
@@ -168,7 +170,11 @@ class RequestServer:
 
     async def serve(self, request: Request) -> Reply:
         """Serve any request.  Raises KvError."""
-        return await self.handlers[type(request)](self.replica(request.range_id, request), request)
+        replica, handle = self.replica(request.range_id, request), self.handlers[type(request)]
+        if replica.first_lease_due:
+            await replica.wait_first_lease()
+            return await self.serve(request)
+        return await handle(replica, request)
 
     def _scan_ts(self, request: ScanRequest) -> Timestamp | None:
         """Return the timestamp of a scan, or None if it must be fetched from the oracle.

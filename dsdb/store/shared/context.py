@@ -1,12 +1,13 @@
 """The ports, settings and queues that all replicas of a store share."""
 
 import random
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, NoReturn
 
 from dsdb.env.clock import Clock
 from dsdb.env.tasks import BackgroundTasks
+from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import KvError, Unavailable
 from dsdb.kv.ids import AttemptId, RangeId, StoreId
 from dsdb.kv.intent_requests import Pusher, TxnMeta
@@ -133,6 +134,8 @@ class StoreContext:
         """Requests that came to replicas of this store."""
         self.follower_reads = 0
         """Reads of the past answered without a lease, for metrics."""
+        self.descriptors_from: Callable[[bytes], Iterable[RangeDescriptor]] = lambda _: ()
+        """Yields the descriptors of the replicas here that end after a key, in key order."""
         self.on_unreadable: Callable[[RangeId, StorageError], KvError] = _raise_unreadable
         """Called with a range that could not be read.  Returns the error to answer, and has the replica checked for damage."""
         self.committing: set[AttemptId] = set()

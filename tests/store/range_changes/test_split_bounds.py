@@ -168,3 +168,20 @@ def test_a_split_at_any_bytes_leaves_every_row_and_its_versions_in_one_range(see
             assert rows == [(key(number), expected) for number in range(ROWS)]
 
     simulate(1, body)
+
+
+# ---- Requests that meet a split ----
+
+
+def test_a_request_for_the_right_side_waits_for_its_election() -> None:
+    async def body(cluster: Cluster) -> None:
+        await cluster.put(key(30), b"x")
+        await cluster.replicate(TABLES, [2])
+        store = await cluster.wait_leaseholder(TABLES)
+        await trio.sleep(1)  # a store that has just started does not vote
+        await store.serve(SplitRequest(TABLES, key(20), RangeId(50)))
+        assert not store.holds_lease(RangeId(50))
+        assert store.try_serve(read := ReadRequest(RangeId(50), (key(30),), None)) is None
+        assert list((await store.serve(read)).values) == [b"x"]
+
+    simulate(2, body)

@@ -285,7 +285,8 @@ def test_hooks_tell_of_descriptors_and_leases() -> None:
         assert told == [(8, 2, False), (2, 2, True), (8, True)]
         assert descriptor_for(desk.store, B).range_id == 8  # type: ignore[union-attr]
         assert descriptor_for(desk.store, A).range_id == 2  # type: ignore[union-attr]
-        assert await desk.refusal(ReadRequest(TABLES, (B,), None)) == RangeKeyMismatch((descriptor_for(desk.store, A),))  # type: ignore[arg-type]
+        sides = (descriptor_for(desk.store, A), descriptor_for(desk.store, B))
+        assert await desk.refusal(ReadRequest(TABLES, (B,), None)) == RangeKeyMismatch(sides)  # type: ignore[arg-type]
 
     on_one_store(body)
 
