@@ -181,10 +181,13 @@ class RaftNode(Election):
         self._adopt(Membership(voters=(self.replica,)))
         return self.membership
 
-    def campaign(self) -> None:
+    def campaign(self, *, is_new: bool = False) -> None:
         """Start a pre-vote now, if this replica is a voter, has applied all committed membership changes, and no promise forbids it to
-        campaign."""
+        campaign.  is_new: the group has just been created, so no pre-vote has to protect a leader."""
         if self._may_campaign() and not self._must_not_vote():
+            if is_new:
+                self._start_campaign(is_transfer=False)
+                return
             self._elapsed = 0
             self._draw_timeout()
             self._pre_campaign()

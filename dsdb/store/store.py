@@ -137,7 +137,7 @@ class Store(LoopEvents):
         self._lock_handover = LockHandover(self._context, self._loop.outbox)
         self._serving = RequestServer(self._context, self._replicas)
         self.abandoned_txns = AbandonedTxns(self._context, self._replicas)
-        self._splitter = RangeSplitter(self._context, self._replicas, self._serving)
+        self._splitter = RangeSplitter(self._context, self._replicas, self._loop)
         self._sender = SnapshotSender(self._context, self._replicas, self._loop, transport)
         self._receiver = SnapshotReceiver(self._context, self._replicas, self._loop, self._on_installed)
         self.snapshot_rates, self.cluster_format = (self._sender.throttle, self._receiver.throttle), self._context.cluster_format
@@ -183,7 +183,7 @@ class Store(LoopEvents):
             self._loop,
             self.ticker,
             self.closed_timestamps,
-            listeners=(self._sender.receive, self.consistency.receive, self._repairing.receive, self._lock_handover.receive),
+            listeners=[part.receive for part in (self._sender, self.consistency, self._repairing, self._lock_handover, self._splitter)],
             keep_vote=self._splitter.keep_vote,
             halt=self._halt,
         )
@@ -380,6 +380,7 @@ class Store(LoopEvents):
             state, intents = right
             made = Replica(self._context, replica.replica_id, state)
             made.split_from = (replica.range_id, split_at)
+            made.split_at = replica.split_at = self._context.clock.now()
             made.machine.intents = intents
             self._add(made)
             self.ticker.admit(made, self._context.clock.now())
@@ -387,8 +388,8 @@ class Store(LoopEvents):
                 # A round of heartbeats tells the followers at once that the split is committed; until then they lack the right side.
                 replica.raft.read_index(b"split")
                 self._loop.mark(replica.range_id)
-                made.raft.campaign()
-                made.first_lease_due = self._context.clock.now() + self.config.first_lease_wait_s
+                made.raft.campaign(is_new=True)
+                made.first_lease_due = made.split_at + self.config.first_lease_wait_s
             self.loads.on_split(replica, made, command.right.start_key)
             for vote in self._splitter.take_votes(made.range_id):
                 made.raft.step(vote)
@@ -563,7 +564,7 @@ class Store(LoopEvents):
 
     def announce_stop(self) -> None:
         """Tell other stores with all further frames that this node is about to end, so that they hand it no leases."""
-        self._loop.outbox.is_stopping = True
+        self._loop.outbox.is_stopping = self._context.is_stopping = True
 
     def stores_refusing_writes(self) -> dict[StoreId, DiskState]:
         """Return the stores that take no writes, with the causes: this one, and others by their last frames."""

@@ -37,6 +37,7 @@ class _PendingFrame:
     __slots__ = (
         "checksums",
         "closed",
+        "cuts",
         "damaged",
         "grant",
         "inquiries",
@@ -62,6 +63,7 @@ class _PendingFrame:
         self.wrong: list[DamageNotice] = []
         self.locks: list[tuple[RangeId, tuple[PassedLock, ...]]] = []
         self.installed: list[tuple[RangeId, ReplicaId, int]] = []
+        self.cuts: list[tuple[RangeId, bytes]] = []
 
 
 class Outbox:
@@ -161,6 +163,10 @@ class Outbox:
         """Tell a store that a third replica has taken a Raft snapshot, and so skips the splits up to its index."""
         self._to(to).installed.append((range_id, replica_id, index))
 
+    def announce_cut(self, to: StoreId, range_id: RangeId, key: bytes) -> None:
+        """Tell a store that a range is about to be split at a key."""
+        self._to(to).cuts.append((range_id, key))
+
     def flush(self) -> bool:
         """Send a frame to every store for which there is something to send.  Return whether there was any."""
         if not self._messages:
@@ -197,6 +203,7 @@ class Outbox:
                     disk=disk,
                     locks=tuple(frame.locks),
                     installed=tuple(frame.installed),
+                    cuts=tuple(frame.cuts),
                 ),
             )
         return True

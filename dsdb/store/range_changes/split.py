@@ -29,10 +29,11 @@ from dsdb.storage.mvcc import stored_prefix_of
 from dsdb.storage.timestamp import MIN_TIMESTAMP
 from dsdb.store.evaluation.intents import RECORD_LATCHES
 from dsdb.store.load.range_size import count_bytes
+from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.replica.replica import Replica
 from dsdb.store.requests.removals import COUNT_S
-from dsdb.store.requests.request_server import RequestServer
 from dsdb.store.shared.context import StoreContext
+from dsdb.store.shared.messages import StoreFrame
 from dsdb.store.state.commands import SplitCommand
 from dsdb.store.state.open_intents import OpenIntents
 from dsdb.store.state.provisional_blocks import put_all
@@ -58,10 +59,10 @@ EARLY_VOTES_MAX = 4
 class RangeSplitter:
     """Splits ranges at their leaseholders, and creates the right sides on all replicas."""
 
-    def __init__(self, context: StoreContext, replicas: dict[RangeId, Replica], serving: RequestServer) -> None:
+    def __init__(self, context: StoreContext, replicas: dict[RangeId, Replica], loop: RaftLoop) -> None:
         self._context = context
         self._replicas = replicas
-        self._serving = serving
+        self._loop = loop
         self._early_votes: dict[RangeId, list[Vote]] = {}
 
     async def serve(self, replica: Replica, request: SplitRequest) -> Reply:
@@ -70,6 +71,7 @@ class RangeSplitter:
         if replica.low_water_term != replica.lease_term:
             await replica.wait_low_water()
         self._check(replica, request)
+        replica.split_at = self._context.clock.now()
         await self._prepare_cut(replica, request.key)
         counted = await self._count_left(replica, request.key)
         latch = replica.latches.acquire((), (replica.descriptor.span, RECORD_LATCHES))
@@ -116,7 +118,19 @@ class RangeSplitter:
                 return
             # Find damage now.  A replica that finds it while it applies the split cannot go on.
             blocks.check_chunks(entry)
+        # The right side has no leader until a follower has made the cut too.
+        for member in replica.descriptor.replicas:
+            if member.replica_id != replica.replica_id:
+                self._loop.outbox.announce_cut(member.store_id, replica.range_id, key)
+        self._loop.schedule()
         await self._context.cuts_ahead.begin(replica.machine, key).ended.wait()
+
+    def receive(self, frame: StoreFrame) -> None:
+        """Begin to compute the cuts that a leaseholder announces."""
+        for range_id, key in frame.cuts:
+            replica = self._replicas.get(range_id)
+            if replica is not None and not replica.is_installing and range_id not in self._context.cuts_ahead.waiting:
+                self._context.cuts_ahead.begin(replica.machine, key)
 
     async def _count_left(self, replica: Replica, key: bytes) -> float:
         """Return the fraction of the range's bytes to the left of a key; one half if counting takes too long."""

@@ -108,6 +108,8 @@ class StoreContext:
         """Whether this store's disk, and those of other stores, accept writes."""
         self.merges_ahead = MergesAhead(engine, config, self.traffic, self.disk_health.has_room, self.cluster_format)
         self.cuts_ahead = CutsAhead(engine)
+        self.is_stopping = False
+        """This store's node is about to end."""
         self.stopping_peers: set[StoreId] = set()
         """Other stores whose nodes are about to end, by their last frames."""
         self.to_report: set[RangeId] = set()

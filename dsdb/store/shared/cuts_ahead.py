@@ -1,7 +1,7 @@
 """Computes the cut of a block for a split in a worker thread, so that the Raft loop only has to write the result.
 
     leaseholder: `begin` ─▶ the thread ─▶ it latches the range, and proposes the split ─▶ `put`     the range serves meanwhile
-    follower: meets the split ─▶ `begin` ─▶ the thread ─▶ `put`                                     its later commands wait
+    follower: hears of the cut, or meets the split ─▶ `begin` ─▶ the thread ─▶ `put`                commands after the split wait
 
 A cut changes no result of a read, so it is written in a batch of its own, ahead of the split.
 
@@ -73,7 +73,9 @@ class CutsAhead:
                 return True
             if cut.is_awaited:
                 return False
-        cut = self.waiting[machine.descriptor.range_id] = self.begin(machine, bound)
+        if cut is None or cut.bound != bound or cut.ended.is_set():
+            cut = self.begin(machine, bound)
+        self._cuts[machine] = self.waiting[machine.descriptor.range_id] = cut
         cut.is_awaited = True
         return True
 

@@ -141,6 +141,8 @@ class StoreFrame(msgspec.Struct, frozen=True, array_like=True, kw_only=True, omi
     """Ranges whose leases the sender hands to the receiver, with their row locks."""
     installed: tuple[tuple[RangeId, ReplicaId, int], ...] = ()
     """Replicas that have taken a Raft snapshot from the sender, with its log index."""
+    cuts: tuple[tuple[RangeId, bytes], ...] = ()
+    """Ranges that the sender is about to split inside a block, with the keys.  This is only a hint."""
 
 
 class SnapshotHeader(msgspec.Struct, frozen=True, array_like=True, kw_only=True):
