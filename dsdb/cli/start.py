@@ -52,6 +52,7 @@ from dsdb.node.shutdown_notice import describe_shutdown
 from dsdb.node.store_directory import check_place, full_disk_at_start
 from dsdb.session.spans import checked_endpoint
 from dsdb.sql.resources.sized_cache import eviction_listeners
+from dsdb.sql.types.collation import built_in_collations
 from dsdb.storage.encryption.encrypted_store import EncryptedStore, check_plain
 from dsdb.storage.encryption.secret_key import KeySource
 from dsdb.storage.errors import DiskError, OpenFilesError, StorageError, full_disk_reason
@@ -336,6 +337,7 @@ def run_node(settings: ProcessSettings, member: Member | None = None) -> NoRetur
         end_with_supervisor(lambda: _leave(0))
     sys.setswitchinterval(SWITCH_INTERVAL_S)
     pa.set_cpu_count(config.cores)  # Arrow knows neither quotas nor the other processes
+    built_in_collations()  # importing ICU holds the interpreter for 50 ms, and every pg_dump needs it
     # Exempt the imported objects: a full collection of them stops the interpreter for 100 ms, every few seconds under load.
     gc.collect()
     gc.freeze()

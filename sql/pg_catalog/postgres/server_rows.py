@@ -33,6 +33,7 @@ from dsdb.sql.types.times.calendar import SECOND_MICROSECONDS
 from dsdb.sql.types.times.time_zone import abbreviated_zone
 from dsdb.sql.types.times.zone_abbreviations import CHANGING, FIXED, OF_SUMMER
 
+_BUILT_IN: Fields = {"collnamespace": PG_CATALOG_OID, "collowner": ROOT_OID}
 _DATABASE_GRANTS = DatabaseDescriptor(database_id=0, name="").grants
 _USAGE = (Grant(PUBLIC_ID, Right.USAGE),)
 _DEFAULT_COLLATION: Fields = {"collprovider": "d", "collisdeterministic": True, "collencoding": -1}
@@ -128,7 +129,8 @@ def access_method_rows(_: CatalogView) -> Rows:
 
 def collation_rows(view: CatalogView) -> Rows:
     """Yield pg_collation."""
-    yield from _built_in_collations()
+    yield {**_BUILT_IN, "oid": DEFAULT_OID, "collname": DEFAULT_NAME, **_DEFAULT_COLLATION}
+    yield from map(_built_in_collation, built_in_collations())
     for each in view.members(CollationDescriptor):
         place: Fields = {"collnamespace": schema_oid(each.schema_id), "collowner": role_oid(each.owner_id)}
         named: Fields = {"oid": object_oid(each.collation_id), "collname": each.name}
@@ -136,13 +138,9 @@ def collation_rows(view: CatalogView) -> Rows:
 
 
 @functools.cache
-def _built_in_collations() -> list[Fields]:
-    place: Fields = {"collnamespace": PG_CATALOG_OID, "collowner": ROOT_OID}
-    rows: list[Fields] = [{**place, "oid": DEFAULT_OID, "collname": DEFAULT_NAME, **_DEFAULT_COLLATION}]
-    for each in built_in_collations():
-        fields = _collation(each, None if is_of_icu(each.name) else each.name)
-        rows.append({**place, "oid": built_in_oid(each.name), "collname": each.name, **fields})
-    return rows
+def _built_in_collation(collation: Collation) -> Fields:
+    name = collation.name
+    return {**_BUILT_IN, "oid": built_in_oid(name), "collname": name, **_collation(collation, None if is_of_icu(name) else name)}
 
 
 def _collation(collation: Collation, libc_locale: str | None) -> Fields:
