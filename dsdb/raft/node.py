@@ -91,7 +91,7 @@ class RaftNode(Election):
             self._elapsed = 0
             self._draw_timeout()
             if self._must_not_vote() or not self._may_campaign():
-                self._seek_leader()
+                self.seek_leader()
             else:
                 self._pre_campaign()
 
@@ -110,7 +110,7 @@ class RaftNode(Election):
             self._heartbeat_elapsed = 0
             self._heartbeat_idle()
 
-    def _seek_leader(self) -> None:
+    def seek_leader(self) -> None:
         """Send pre-votes only to find the current leader, from a replica that knows none and may not campaign.
 
         A leader answers a member's pre-vote with a heartbeat.  A removed former leader also sends them, because voters that missed the

@@ -380,19 +380,22 @@ class Store(LoopEvents):
             state, intents = right
             made = Replica(self._context, replica.replica_id, state)
             made.split_from = (replica.range_id, split_at)
-            made.split_at = replica.split_at = self._context.clock.now()
             made.machine.intents = intents
             self._add(made)
-            self.ticker.admit(made, self._context.clock.now())
+            now = self._context.split_at = self._context.clock.now()
+            self.ticker.admit(made, now)
             if was_leader:
                 # A round of heartbeats tells the followers at once that the split is committed; until then they lack the right side.
                 replica.raft.read_index(b"split")
                 self._loop.mark(replica.range_id)
                 made.raft.campaign(is_new=True)
-                made.first_lease_due = made.split_at + self.config.first_lease_wait_s
+                made.first_lease_due = now + self.config.first_lease_wait_s
             self.loads.on_split(replica, made, command.right.start_key)
-            for vote in self._splitter.take_votes(made.range_id):
+            for vote in (votes := self._splitter.take_votes(made.range_id)):
                 made.raft.step(vote)
+            if votes:
+                # The election may be over.  Without asking, this replica would fall behind by a heartbeat with each split of a series.
+                made.raft.seek_leader()
             self.on_descriptor(made)
 
         return begin

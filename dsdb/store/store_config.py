@@ -53,7 +53,7 @@ class StoreConfig(msgspec.Struct, frozen=True, kw_only=True):
     first_lease_wait_s: float = 0.25
     """How long after a split requests wait for the election of the new range.  With the router's back-off they would return too late."""
     split_rest_s: float = 0.5
-    """Beside steady traffic, a lease stays for so long after a split.  A follower that is still busy with it would take over slowly."""
+    """Beside steady traffic, a store keeps its leases for so long after a split.  A follower that is busy with splits takes over slowly."""
     low_water_wait_s: float = 3.0
     """How long a write waits for the low water of a new lease."""
     vouched_wait_s: float = 2.0

@@ -71,7 +71,6 @@ class RangeSplitter:
         if replica.low_water_term != replica.lease_term:
             await replica.wait_low_water()
         self._check(replica, request)
-        replica.split_at = self._context.clock.now()
         await self._prepare_cut(replica, request.key)
         counted = await self._count_left(replica, request.key)
         latch = replica.latches.acquire((), (replica.descriptor.span, RECORD_LATCHES))

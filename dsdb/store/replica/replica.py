@@ -142,8 +142,6 @@ class Replica(Leaseholder):
         """For a replica that a split created here: the left side's range id and the log index of the split."""
         self.first_lease_due = 0.0
         """Until then requests wait for the lease, because this replica campaigns after a split; 0 once the lease has begun."""
-        self.split_at = -math.inf
-        """When a split of this range was last requested or applied here, or has created it."""
         self.snapshots_sent: dict[ReplicaId, int] = {}
         """Replicas that took a Raft snapshot from a leader of this range, with its index.  They apply no earlier entries."""
         self.is_changing = False

@@ -529,9 +529,9 @@ class RequestServer:
             raise KvError(Unavailable(f"range {replica.range_id} cannot be handed over {why}"))
         if target.replica_id != replica.replica_id:
             context = self._context
-            is_splitting = context.clock.now() < replica.split_at + context.config.split_rest_s
+            is_splitting = context.clock.now() < context.split_at + context.config.split_rest_s
             if is_splitting and context.tasks.traffic.is_steady and not context.is_stopping:
-                raise KvError(Unavailable(f"range {replica.range_id} cannot be handed over while it is being split"))
+                raise KvError(Unavailable(f"range {replica.range_id} cannot be handed over while ranges are being split"))
             # From now on the Raft core reports no lease.
             replica.recheck_lease()
             if not replica.raft.transfer_leadership(target.replica_id):

@@ -1,5 +1,6 @@
 """The ports, settings and queues that all replicas of a store share."""
 
+import math
 import random
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
@@ -108,6 +109,8 @@ class StoreContext:
         """Whether this store's disk, and those of other stores, accept writes."""
         self.merges_ahead = MergesAhead(engine, config, self.traffic, self.disk_health.has_room, self.cluster_format)
         self.cuts_ahead = CutsAhead(engine)
+        self.split_at = -math.inf
+        """When this store last applied a split."""
         self.is_stopping = False
         """This store's node is about to end."""
         self.stopping_peers: set[StoreId] = set()
