@@ -30,9 +30,11 @@ FULL_PART = 0.4
 STATEMENT_MAX_S = 0.002
 """At most so much of that work is put down to each statement, because the Raft commands of long work are among it."""
 QUEUE_MIN = 2.5
-"""That limit does not apply while so many short statements run at a time, on average.  100 writes a second reach 1.5 beside a job."""
+"""That limit does not apply while so many short statements run at a time, on average."""
 QUEUE_WEIGHT = 0.3
-"""Weight of the last beat in that average.  So the burst after one stall is no queue."""
+"""Weight of the last beat in that average and in the rate.  So the burst after one stall is no queue."""
+SAME_RATE = 0.7
+"""A queue does not count while the rate is within this factor of the last one without a queue: long work only delays a light load."""
 STANDING_BEATS = 8
 """Beats for which a report of light traffic is not repeated."""
 
@@ -55,6 +57,8 @@ class Foreground:
         """Sweeps up to the last beat, and the short statements that they have found."""
         self._queue = 0.0
         """Average number of short statements that run at a time."""
+        self._rate = self._calm_rate = 0.0
+        """Average number of statements in a beat: now, and when less than one last ran at a time."""
         self._waiters: set[bytes] = set()
         """The parties that waited for locks at the last beat."""
         self._measured: tuple[float, float] | None = None
@@ -77,7 +81,7 @@ class Foreground:
     def _report(self) -> ForegroundReport:
         running, scheduler, before = self._sessions.running, self._traffic.scheduler, self._measured
         ended, self._statements, self._measured = running.ended - self._statements, running.ended, None
-        is_queued = self._measure_queue() >= QUEUE_MIN
+        is_queued = self._note_queue(ended)
         if ended >= (1 if is_queued else TRAFFIC_MIN):
             now, short_s = self._measured = trio.current_time(), self._processor().busy_s - (scheduler.long_s if scheduler else 0.0)
             if before is not None:
@@ -86,13 +90,16 @@ class Foreground:
                 return ForegroundReport(True, ended, ended * is_full, self._awaited(), is_alone=is_full and len(running.sessions) < 2)
         return ForegroundReport(bool(ended or self._sessions.statistics().running), awaited=self._awaited())
 
-    def _measure_queue(self) -> float:
-        """Add the last beat to the average number of short statements that run at a time, and return that."""
+    def _note_queue(self, ended: int) -> bool:
+        """Add the last beat to the averages, and return whether the load makes short statements queue up."""
         running, (sweeps, found) = self._sessions.running, self._swept
         self._swept = running.sweeps, running.short_swept
         last = (running.short_swept - found) / max(running.sweeps - sweeps, 1)
         self._queue += QUEUE_WEIGHT * (min(last, 2 * QUEUE_MIN) - self._queue)
-        return self._queue
+        self._rate += QUEUE_WEIGHT * (ended - self._rate)
+        if self._queue < 1:
+            self._calm_rate = self._rate
+        return self._queue >= QUEUE_MIN and not SAME_RATE * self._calm_rate < self._rate < self._calm_rate / SAME_RATE
 
     def _awaited(self) -> tuple[bytes, ...]:
         """Tell whether a request has waited for a lock on a row or a table since the last beat."""

@@ -84,6 +84,22 @@ def test_few_statements_fill_a_node_only_if_they_queue_up(clients, pause_s, stat
     simulate(body)
 
 
+def test_a_light_load_that_keeps_its_rate_fills_no_node_even_if_it_queues_up(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body(hosts: Hosts) -> None:
+        one, two = await two_nodes(hosts)
+        sessions, traffic = [await open_session(one.node) for _ in range(5)], two.parts.tasks.traffic
+        traffic.scheduler = Scheduler(None, trio.current_time)
+        for statement_s in (0.005, 0.04):
+            async with trio.open_nursery() as nursery:
+                for session in sessions:
+                    nursery.start_soon(send, session, 2, 0.05 - statement_s, f"SELECT pg_sleep({statement_s})")
+                await trio.sleep(1.9)
+                assert (traffic.share, traffic.is_steady) == (1, True)
+
+    monkeypatch.setattr("dsdb.node.node.ProcessorTimes", lambda: ProcessorTimes(0.0, trio.current_time()))
+    simulate(body)
+
+
 def test_a_limit_holds_only_beside_statements_and_a_silent_node_limits_nothing() -> None:
     async def body(hosts: Hosts) -> None:
         traffic = (await two_nodes(hosts))[0].parts.tasks.traffic
