@@ -21,6 +21,7 @@ import os
 import shutil
 import sys
 import threading
+import time
 import weakref
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -41,6 +42,7 @@ from dsdb.storage.engine.rocksdb_errors import classify, clear_error_frames
 from dsdb.storage.engine.rocksdb_files import STATISTICS, check_manifest, directory_bytes, remove_saved_options, table_files
 from dsdb.storage.engine.rocksdb_options import FULL_COMPACTION, OPEN_FILES_MAX, database_options, family_options
 from dsdb.storage.engine.rocksdb_state import State
+from dsdb.storage.engine.write_back import STEP_S, WriteBack
 from dsdb.storage.errors import (
     DamagedFileError,
     DiskError,
@@ -56,6 +58,7 @@ WRITE_BUFFER_BYTES_DEFAULT = 32 << 20
 
 _FAMILIES: Final = tuple(Family)
 _WITHOUT_ROWS = frozenset({Family.META, Family.RAFT})
+_RUNNING_JOBS = ("rocksdb.num-running-flushes", "rocksdb.num-running-compactions")
 
 _open_engines: "weakref.WeakValueDictionary[tuple[int, int], RocksEngine]" = weakref.WeakValueDictionary()
 """The open engines of this process, by device and inode of their directories."""
@@ -164,6 +167,7 @@ class RocksEngine:
     def __init__(self, database: Rdict, directory: Path) -> None:
         self._directory = directory
         self._synced = SyncNote(directory)
+        self._write_back, self._write_back_due_at = WriteBack(directory), 0.0
         self._full: str | None = None
         """The error of the last write, if a full disk refused it."""
         self._free_space = FreeSpaceCheck(directory)
@@ -359,6 +363,10 @@ class RocksEngine:
             # After a failed sync the content of the disk is unknown, whatever the reason was.
             raise classify((DamagedFileError if str(error).startswith("Corruption") else DiskError)(str(error))) from None
         self._synced.write(sequence)
+        if (now := time.monotonic()) >= self._write_back_due_at:
+            self._write_back_due_at = now + STEP_S
+            if any(map(database.property_int_value, _RUNNING_JOBS)):
+                self._write_back.step()
 
     def flush(self) -> None:
         """Write all memtables to table files.  Blocks, and releases the GIL."""

@@ -28,8 +28,10 @@ OPEN_FILES_MAX = 512
 META_PART_BYTES = 8 << 10
 """Size of the parts in which indexes and filters of table files are read and cached."""
 BACKGROUND_JOBS = 2
-BYTES_PER_SYNC = 1 << 20
-"""Table files are synced in steps of this size, so that a sync of the log does not wait for the whole output of a compaction."""
+TABLE_BYTES_PER_S_MAX = 1_280 << 20
+"""Flushes and compactions write at a twentieth of this rate, and faster while they lag behind.  Bursts would delay the syncs of the log."""
+REFILL_US, FLUSHES_FIRST = 2_000, 10
+"""The period of that limit, with which the rate doubles in three seconds; and the turns of flushes for one turn of a compaction."""
 
 
 def database_options(*, create: bool, write_buffer_bytes: int, open_files_max: int = OPEN_FILES_MAX) -> rocksdict.Options:
@@ -46,7 +48,7 @@ def database_options(*, create: bool, write_buffer_bytes: int, open_files_max: i
     options.set_max_total_wal_size(4 * write_buffer_bytes)
     options.set_max_open_files(open_files_max)
     options.set_max_background_jobs(BACKGROUND_JOBS)
-    options.set_bytes_per_sync(BYTES_PER_SYNC)
+    options.set_auto_tuned_ratelimiter(TABLE_BYTES_PER_S_MAX, REFILL_US, FLUSHES_FIRST)
     options.set_keep_log_file_num(LOG_FILES_MAX)
     options.set_max_log_file_size(LOG_FILE_BYTES_MAX)
     options.set_stats_dump_period_sec(0)

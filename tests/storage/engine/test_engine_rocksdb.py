@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 import rocksdict
 
-from dsdb.storage.engine import log_repair, rocksdb_reads, rocksdb_state
+from dsdb.storage.engine import log_repair, rocksdb_reads, rocksdb_state, write_back
 from dsdb.storage.engine.log_repair import NOTE_NAME
 from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.engine.port import SCAN_CHUNK_BYTES, Family
@@ -657,3 +657,22 @@ def test_scan_chunks_of_large_rows_are_short(directory: Path, made: str, reverse
     assert list(read.items()) == sorted(values.items(), reverse=reverse)
     snapshot.release()
     engine.close()
+
+
+def test_syncs_hand_a_growing_table_file_to_the_disk_in_steps(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    steps = []
+    monkeypatch.setattr(write_back, "STEP_BYTES_MAX", 1 << 16)
+    monkeypatch.setattr(write_back, "_sync_file_range", lambda _file, begin, size, _flags: steps.append((begin.value, size.value)))
+    monkeypatch.setattr("dsdb.storage.engine.rocksdb_options.TABLE_BYTES_PER_S_MAX", 20 << 20)
+    with contextlib.closing(RocksEngine.open(directory, create=True)) as engine:
+        # On a busy machine a whole flush may pass between two syncs.
+        for _ in range(20):
+            write(engine, range(200), bytes(16_000), Family.BLOCK)
+            (flush := threading.Thread(target=engine.flush)).start()
+            while flush.is_alive():
+                engine.sync()
+                flush.join(write_back.STEP_S)
+            if (1 << 16, 1 << 16) in steps:
+                break
+    assert {(0, 1 << 16), (1 << 16, 1 << 16)} <= set(steps)
+    assert max(size for _, size in steps) == 1 << 16
