@@ -337,9 +337,15 @@ class Blocks:
 
     def ended_versions(self, run: BlockEntry, above: Timestamp = MIN_TIMESTAMP) -> History:
         """Return the rows of a run that have ended above a timestamp, and their tombstones, as a history."""
-        numbers = self.ended(run).numbers
-        rows = np.flatnonzero(np.array([False, *[ending.ts > above for ending in run.endings]])[numbers])
-        deleted_at = np.array([0, *[ending.ts * ending.is_deletion for ending in run.endings]], np.uint64)[numbers[rows]]
+        return self.as_history(run, self.ended_rows(run, above))
+
+    def ended_rows(self, run: BlockEntry, above: Timestamp) -> Places:
+        """Return the rows of a run that have ended above a timestamp."""
+        return np.flatnonzero(np.array([False, *[ending.ts > above for ending in run.endings]])[self.ended(run).numbers])
+
+    def as_history(self, run: BlockEntry, rows: Places) -> History:
+        """Return some ended rows of a run, and their tombstones, as a history."""
+        deleted_at = np.array([0, *[ending.ts * ending.is_deletion for ending in run.endings]], np.uint64)[self.ended(run).numbers[rows]]
         return history_of(self.keys(run).keys(rows), self.versions(run)[rows], self.row_values(run, rows), deleted_at)
 
     def stored_history(self, entry: BlockEntry) -> bytes:

@@ -19,9 +19,11 @@ import numpy as np
 
 from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block import Blocks
+from dsdb.storage.columnar.format.directory_entry import BlockEntry
+from dsdb.storage.columnar.format.history import joined
 from dsdb.storage.errors import CorruptionError
-from dsdb.storage.keys import Span
-from dsdb.storage.timestamp import MAX_TIMESTAMP
+from dsdb.storage.keys import Span, key_after
+from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import SUFFIX_BYTES, VALUE, user_key_of
 
 ROWS_AT_ONCE = 1024
@@ -89,8 +91,22 @@ def _current_rows(blocks: Blocks, span: Span) -> Iterator[_Chunk]:
 
 def _older_versions(blocks: Blocks, span: Span) -> Iterator[_Chunk]:
     for entry in blocks.entries(span):
-        keys, stored = blocks.history(entry)
-        low, high = (bisect_left(keys, bound, key=user_key_of) for bound in span)
-        for start in range(low, high, ROWS_AT_ONCE):
-            end = min(start + ROWS_AT_ONCE, high)
-            yield keys[start:end], stored[start:end]
+        yield from history_chunks(blocks, entry, span)
+
+
+def history_chunks(blocks: Blocks, entry: BlockEntry, span: Span, after: Timestamp = MIN_TIMESTAMP) -> Iterator[_Chunk]:
+    """Yield the history of a block within a span.  A chunk has all versions of its keys; those at or below `after` may be missing."""
+    keys, stored = blocks.stored_versions(entry)
+    ended = [(run, blocks.ended_rows(run, after)) for run in entry.ended_runs]
+    at, run_rows = span.start, ROWS_AT_ONCE // (len(ended) + 1) + 1
+    while at < span.end:
+        low = bisect_left(keys, at, key=user_key_of)
+        ended = [(run, rows[rows.searchsorted(blocks.lower(run, at)) :]) for run, rows in ended if len(rows)]
+        cuts = [blocks.key(run, int(rows[run_rows])) for run, rows in ended if len(rows) > run_rows]
+        if low + ROWS_AT_ONCE < len(keys):
+            cuts.append(key_after(user_key_of(keys[low + ROWS_AT_ONCE - 1])))
+        at = min([span.end, *cuts])
+        high = bisect_left(keys, at, low, key=user_key_of)
+        built = [blocks.as_history(run, rows[:count]) for run, rows in ended if (count := rows.searchsorted(blocks.lower(run, at)))]
+        if built or low < high:
+            yield joined([(keys[low:high], stored[low:high]), *built])

@@ -9,7 +9,6 @@ Invariants:
 - The work between two entries is bounded by the size of a block, however many blocks have changed.
 """
 
-from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 from heapq import merge
 
@@ -18,7 +17,7 @@ import numpy as np
 from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.format.directory_entry import BlockEntry
-from dsdb.storage.columnar.scans.all_versions import ROWS_AT_ONCE
+from dsdb.storage.columnar.scans.all_versions import ROWS_AT_ONCE, history_chunks
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
@@ -40,8 +39,6 @@ from dsdb.storage.versions import (
 _Entry = tuple[bytes, bytes]
 PAUSE = b""
 """Stands for a stored version where none was found for a while, so that the caller can do other work."""
-VERSIONS_AT_ONCE = 4_096
-"""Old versions that are looked at between two pauses."""
 
 
 def changed_versions(blocks: Blocks, span: Span, after: Timestamp, view: View) -> Iterator[_Entry]:
@@ -111,19 +108,10 @@ def _current_rows(blocks: Blocks, span: Span, after: Timestamp, until: Timestamp
 
 def _older_versions(blocks: Blocks, span: Span, after: Timestamp, newest: bytes, oldest: bytes) -> Iterator[_Entry]:
     for entry in _changed_blocks(blocks, span, after):
-        engine_keys, stored = blocks.history(entry)
-        begin, end = bisect_left(engine_keys, span.start, key=_key_of), bisect_left(engine_keys, span.end, key=_key_of)
-        while begin < end:
-            last_key = _key_of(engine_keys[min(begin + VERSIONS_AT_ONCE, end) - 1])
-            stop = bisect_right(engine_keys, last_key, begin, end, key=_key_of)
-            yield from [each for each in zip(engine_keys[begin:stop], stored[begin:stop]) if newest <= suffix_of(each[0]) < oldest]
-            yield _pause_after(last_key)
-            begin = stop
+        for engine_keys, stored in history_chunks(blocks, entry, span, after):
+            yield from [each for each in zip(engine_keys, stored) if newest <= suffix_of(each[0]) < oldest]
+            yield _pause_after(engine_keys[-1][:-SUFFIX_BYTES])
         yield _pause_after(entry.last_key)
-
-
-def _key_of(engine_key: bytes) -> bytes:
-    return engine_key[:-SUFFIX_BYTES]
 
 
 def _pause_after(key: bytes) -> _Entry:

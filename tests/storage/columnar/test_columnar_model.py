@@ -19,7 +19,7 @@ from dsdb.storage.columnar.folding import maintenance
 from dsdb.storage.columnar.folding.fold import fold
 from dsdb.storage.columnar.folding.merge_changes import BlockLimits
 from dsdb.storage.columnar.format.directory_entry import Bounds, chunk_key
-from dsdb.storage.columnar.scans import measure, merge, row_scan
+from dsdb.storage.columnar.scans import all_versions, measure, merge, row_scan
 from dsdb.storage.columnar.scans.all_versions import plain_entries
 from dsdb.storage.columnar.scans.changed_versions import PAUSE, changed_versions
 from dsdb.storage.columnar.scans.engine_scan import SELECTED, scan_tables
@@ -67,6 +67,7 @@ def few_rows() -> Iterator[None]:
     """Read half of a block row by row even if the block has few rows."""
     with pytest.MonkeyPatch.context() as patch, small_pages():
         patch.setattr(point_reads, "FEW_KEYS", 3)
+        patch.setattr(all_versions, "ROWS_AT_ONCE", 2)
         patch.setattr(merge, "FEW_ROWS_SHARE", 2)
         patch.setattr(row_builder, "FEW_ROWS", 2)
         patch.setattr(row_builder, "ROWS_FOR_PAGE", 0)
@@ -533,8 +534,8 @@ def test_readers_of_changes_can_pause_after_each_block(monkeypatch: pytest.Monke
     after = Timestamp(history.clock)
     for step in (("write all", 2), ("fold", 0, 1_000, 3, 1_000)):
         history.apply(step)
-    read, history_of = [], Blocks.history
-    monkeypatch.setattr(Blocks, "history", lambda blocks, entry: read.append(entry) or history_of(blocks, entry))
+    read, history_of = [], Blocks.stored_versions
+    monkeypatch.setattr(Blocks, "stored_versions", lambda blocks, entry: read.append(entry) or history_of(blocks, entry))
     counts = [len(read) for _ in changed_versions(history.world.blocks(), SPAN, after, View(Timestamp(history.clock)))]
     assert counts[-1] > 3
     assert max(later - earlier for earlier, later in zip([0, *counts], counts)) == 1
