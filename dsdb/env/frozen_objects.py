@@ -94,14 +94,18 @@ def thaw(objects: Iterable[object]) -> None:
 def thaw_parts(value: object, count_max: int) -> int:
     """Thaw a value and the objects nearest to it, but no classes, modules or global variables.  Return how many."""
     found: dict[int, object] = {}
-    level = [value]
-    while level and len(found) < count_max:
-        tracked = filter(gc.is_tracked, level[: 4 * count_max])
-        new = {id(each): each for each in tracked if id(each) not in found and not issubclass(type(each), _SHARED)}
+    level: Iterable[object] = [value]
+    while room := count_max - len(found):
+        tracked = filter(gc.is_tracked, islice(level, 4 * room))
+        new = dict(islice(((id(each), each) for each in tracked if id(each) not in found and not issubclass(type(each), _SHARED)), room))
+        if not new:
+            break
         found |= new
-        level = gc.get_referents(*[each.__closure__ if type(each) is FunctionType else each for each in new.values()])
-    thaw(islice(found.values(), count_max))
-    return min(len(found), count_max)
+        # The objects are read lazily, because the value may refer to a catalogue, whose next level is huge.
+        parts = (each.__closure__ if type(each) is FunctionType else each for each in new.values())
+        level = chain.from_iterable(map(gc.get_referents, parts))
+    thaw(found.values())
+    return len(found)
 
 
 def _calling(*functions: Callable[[], object]) -> Iterator[object]:

@@ -50,7 +50,7 @@ BLOCK_INTERVAL_S = 0.001
 SHARE, URGENT_SHARE = 0.1, 0.5
 """Share of the time that a pass takes: normally, and once the heap has doubled."""
 REST_S = 0.02
-"""Time between two slices of a pass."""
+"""Time between two slices of a pass.  An urgent pass rests less, so that its slices stay short unless the node is busy."""
 SLICE_MAX_S = {SHARE: 0.0025, URGENT_SHARE: 0.02}
 """No step begins after this time.  An urgent pass keeps its share even on a busy node, because memory runs out otherwise."""
 _AGING = 1 if HAS_GENERATIONS else 0
@@ -143,7 +143,7 @@ class GarbageCollector:
                 looked_at = now
                 share = URGENT_SHARE if sys.getallocatedblocks() > 2 * blocks else SHARE
             # On a busy node the rest takes longer, and the next slice makes up for it.
-            await beats.sleep(REST_S)
+            await beats.sleep(min(REST_S, SLICE_MAX_S[SHARE] * (1 - share) / share))
             rested_s = trio.current_time() - now
         self.passes += 1
         log.debug("a pass of the garbage collector kept %d objects and freed %d", cycles.live, cycles.freed)
