@@ -48,6 +48,7 @@ IMPORTS = (
     *("dsdb.cli.start", "dsdb.cli.shell.command", "dsdb.cli.import_export", "dsdb.cli.cert", "dsdb.driver.cursor", "dsdb.cli.main"),
     *("dsdb.cli.migrate.command", "psycopg", "dsdb.cli.node_commands", "dsdb.cli.debug", "dsdb.cli.dump", "rich.table", "rich.progress"),
     *("dsdb.node.http.application", "dsdb.node.http.metrics", "dsdb.node.http.server", "dsdb.node.http.statements", "dsdb.node.embedded"),
+    *("numpy.ma", "numpy.random", "pyarrow.csv", "hypercorn.trio.tcp_server", "icu"),
 )
 """Modules that nodes and commands import, directly or through others."""
 OPTIONS = {"stdin", "stdout", "stderr", "text", "env", "cwd", "process_group", "pass_fds"}

@@ -11,10 +11,11 @@ from pathlib import Path
 from types import FrameType
 from typing import NamedTuple
 
+import pyarrow as pa
 import trio
 
 from bench.disturbances import Database
-from dsdb.cli.start import SWITCH_INTERVAL_S
+from dsdb.cli.start import SWITCH_INTERVAL_S, import_libraries
 from dsdb.env import Address
 from dsdb.env.poller import Poller, install_poller
 from dsdb.node.node import Node
@@ -69,6 +70,8 @@ class Nodes:
         self.nodes: list[Node] = []
         stack.callback(sys.setswitchinterval, sys.getswitchinterval())
         sys.setswitchinterval(SWITCH_INTERVAL_S)
+        import_libraries()
+        pa.array([None])  # this imports pandas, which `dsdb start` prevents
         self.add()
 
     def database(self, rows: int, name: str = "defaultdb") -> Database:

@@ -43,6 +43,7 @@ from dsdb.env.garbage_collector import COLLECTOR
 from dsdb.env.huge_pages import collapse_while_busy
 from dsdb.env.poller import install_poller
 from dsdb.env.watchdog import STALL_LIMIT_S, Watchdog
+from dsdb.large_imports import import_without_collections
 from dsdb.node.cluster.founding import WAITS
 from dsdb.node.damaged_store import StoreDamagedError
 from dsdb.node.http.access import checked_origin
@@ -337,7 +338,7 @@ def run_node(settings: ProcessSettings, member: Member | None = None) -> NoRetur
         end_with_supervisor(lambda: _leave(0))
     sys.setswitchinterval(SWITCH_INTERVAL_S)
     pa.set_cpu_count(config.cores)  # Arrow knows neither quotas nor the other processes
-    built_in_collations()  # importing ICU holds the interpreter for 50 ms, and every pg_dump needs it
+    import_libraries()
     # Exempt the imported objects: a full collection of them stops the interpreter for 100 ms, every few seconds under load.
     gc.collect()
     gc.freeze()
@@ -348,6 +349,13 @@ def run_node(settings: ProcessSettings, member: Member | None = None) -> NoRetur
     except BaseException as error:  # the root of the process: log every error
         _fail(error, is_alone=member is None)
     _leave(0)
+
+
+def import_libraries() -> None:
+    """Import what libraries would import at their first use, and then stall all sessions for 50 ms or more."""
+    built_in_collations()  # ICU, which every pg_dump needs
+    for name in ("numpy.ma", "numpy.random", "pyarrow.csv", "hypercorn.trio.tcp_server"):
+        import_without_collections(name)
 
 
 def _with_readable_store(config: NodeConfig, key: KeySource | None) -> NodeConfig:
