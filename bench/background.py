@@ -163,7 +163,7 @@ def report(name: str, runs: Sequence[Run], quiet_ms: float, *, is_kept: bool) ->
 @click.option("--rows", type=click.IntRange(min=1_000), default=ROWS, show_default=True)
 @click.option("--rate", type=click.FloatRange(min=20), default=RATE, show_default=True, help="Small statements a second.")
 @click.option("--only", type=click.Choice(list(DISTURBANCES)), multiple=True, help="Only this disturbance; may be repeated.")
-@click.option("--runs", type=click.IntRange(min=1), default=1, show_default=True, help="Runs of each beside the clients.")
+@click.option("--runs", type=click.IntRange(min=1), default=1, show_default=True, help="Runs of each disturbance.")
 @click.option("--same-table", is_flag=True, help="The clients update the large table, in rows that no disturbance changes.")
 @click.option("--full", is_flag=True, help="The clients fill the nodes.  Measure their rate instead of latencies.")
 @click.option("--no-idle", is_flag=True, help="Leave out the run on the idle cluster.")
@@ -210,11 +210,13 @@ def main(
             disturbance = DISTURBANCES[name]
             if name == "copy-in":
                 copy_text(rows)  # making the text is not measured
-            postgres_s = theirs.time_alone(disturbance) if theirs and disturbance.is_in_postgres else 0.0
-            # The idle run comes last, so that the clients meet the nodes' empty caches.
-            found = [measure_loaded(ours, clients, disturbance, rate, busy_cores) for _ in range(runs)]
-            idle_s = 0.0 if no_idle else ours.time_alone(disturbance)
-            is_reached &= report(name, [run._replace(idle_s=idle_s, postgres_s=postgres_s) for run in found], quiet_ms, is_kept=is_kept)
+            found = []
+            for _ in range(runs):
+                postgres_s = theirs.time_alone(disturbance) if theirs and disturbance.is_in_postgres else 0.0
+                # The idle run comes last, so that the clients meet the nodes' empty caches.
+                run = measure_loaded(ours, clients, disturbance, rate, busy_cores)
+                found.append(run._replace(idle_s=0.0 if no_idle else ours.time_alone(disturbance), postgres_s=postgres_s))
+            is_reached &= report(name, found, quiet_ms, is_kept=is_kept)
     sys.exit(0 if is_reached else 1)
 
 
