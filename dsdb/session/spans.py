@@ -84,7 +84,8 @@ class Spans:
         own = Resource.create({"service.name": "dsdb", "service.version": __version__, "dsdb.node_id": node_id})
         # OTEL_SERVICE_NAME and OTEL_RESOURCE_ATTRIBUTES have the last word.
         self._provider = TracerProvider(resource=own.merge(OTELResourceDetector().detect()), shutdown_on_exit=False)
-        self._provider.add_span_processor(BatchSpanProcessor(OTLPSpanExporter(endpoint), QUEUED_MAX, DELAY_MS, BATCH_MAX))
+        self._exporter = OTLPSpanExporter(endpoint)
+        self._provider.add_span_processor(BatchSpanProcessor(self._exporter, QUEUED_MAX, DELAY_MS, BATCH_MAX))
         self._tracer = self._provider.get_tracer("dsdb", __version__)
         self._propagator, self._no_parent = TraceContextTextMapPropagator(), Context()
         self._server, self._error = SpanKind.SERVER, StatusCode.ERROR
@@ -112,6 +113,8 @@ class Spans:
 
     async def close(self) -> None:
         """Send the queued spans, for CLOSE_S at most."""
-        with trio.move_on_after(CLOSE_S, shield=True):
+        with trio.move_on_after(CLOSE_S, shield=True) as waiting:
             await trio.to_thread.run_sync(self._provider.shutdown, abandon_on_cancel=True)
+        if waiting.cancelled_caught:
+            self._exporter.shutdown()  # the SDK would keep trying for half a minute
         logging.getLogger("opentelemetry").removeHandler(self._complaints)

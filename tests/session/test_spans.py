@@ -109,6 +109,10 @@ def test_a_receiver_that_never_answers_holds_up_nothing(monkeypatch: pytest.Monk
         for _ in range(5 * spans.BATCH_MAX):
             exported.record(state, split_trace("SELECT 1"), Times(), None)
         trio.run(exported.close)
+        # The SDK's thread would go on in later tests, and its random backoff makes Hypothesis fail.
+        for thread in [each for each in threading.enumerate() if each.name.startswith("Otel")]:
+            thread.join(60)
+            assert not thread.is_alive()
     assert len([record for record in caplog.records if "spans may be lost" in record.getMessage()]) == 1
 
 
