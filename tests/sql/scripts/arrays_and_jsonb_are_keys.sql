@@ -124,7 +124,7 @@ CREATE UNIQUE INDEX ON tagged (docs);
 ---
 CREATE INDEX
 
-CREATE UNIQUE INDEX ON tagged (amounts);
+CREATE UNIQUE INDEX ON tagged (amounts) WHERE id <= 6;
 ---
 23505 could not create unique index "tagged_amounts_idx"
 detail: Key (amounts)=({1.0}) is duplicated.
