@@ -1,4 +1,4 @@
-"""No statement, job or output runs many lines without a yield, nor more of them for a larger input.  `make stalls` runs all cases."""
+"""No statement, job or output runs many lines without a yield, nor more of them for a larger input."""
 
 import contextlib
 
@@ -36,7 +36,7 @@ def longest(name: str, database: Database, watch: CountedWatch) -> Stall:
     watch.stalls.clear()
     with watch.watching():
         case.run(database)
-    database.run(*case.after)
+    database.run(*case.after, *(fill(database.rows) if case.spoils_table else ()))
     # A module is imported only once.
     return max([each for each in watch.stalls if "import " not in each.place], default=Stall(0, "lines", ""))
 
@@ -50,6 +50,15 @@ def test_no_step_is_long_or_grows_with_the_input(watched) -> None:
             stalls.append(longest(name, database._replace(rows=times * (FORM_ROWS if name in FORMS else ROWS)), watch))
     assert not {name: stalls for name, stalls in found.items() if max(stalls).size > LINES_MAX}
     assert not {name: large for name, (small, large) in found.items() if large.size > max(LINES_FREE, small.size * TIMES / 2)}
+
+
+def test_no_other_case_has_a_long_step(watched) -> None:
+    """Their batches still fill at these sizes, so growth proves nothing."""
+    database, watch = watched
+    database.run(*fill(TIMES * ROWS))
+    rows = {name: TIMES * (FORM_ROWS if name in FORMS else ROWS) for name in CASES if name not in (*OF_FORMS, *OF_TABLE)}
+    found = {name: longest(name, database._replace(rows=count), watch) for name, count in rows.items()}
+    assert not {name: stall for name, stall in found.items() if stall.size > LINES_MAX + LINES_FREE}
 
 
 def test_the_search_names_a_planted_stall(watched, monkeypatch: pytest.MonkeyPatch) -> None:

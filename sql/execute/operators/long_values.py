@@ -24,7 +24,7 @@ with deferrable_imports():
 
 BATCH_BYTES = 4 << 20
 """Large values that an operator should make at a time."""
-MATCHED_BYTES_MAX = 4 << 10
+MATCHED_BYTES_MAX = 1 << 10
 """Texts in which the event loop finds all matches of a pattern.  Each match takes some 10 µs."""
 ITEM_BYTES = 16
 """Memory that is assumed for an item of an array."""

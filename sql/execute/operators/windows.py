@@ -30,6 +30,8 @@ from dsdb.sql.table.table_rows import Row
 
 FOLDED_ROWS = 8
 """Folding this many rows has a cost of 1."""
+PARTITION_COST = 3
+"""Cost of one call over a partition, without its rows."""
 _WHAT = "the rows of a window need"
 
 Frame: TypeAlias = tuple[range, ...]
@@ -108,7 +110,7 @@ def _compile_call(call: AggregateCall, columns: Sequence[str], compile_: Compile
     condition = None if call.condition is None else projecting([call.condition], columns, compile_)
 
     async def evaluate(part: Partition, run: Run) -> list[Any]:
-        if run.meter.spend(1 + len(part.rows) // 4):
+        if run.meter.spend(PARTITION_COST + len(part.rows) // 4):
             await run.pause()
         if condition is not None and aggregate is not None:
             passes = [truth is True for (truth,) in await condition(part.rows, run)]

@@ -191,7 +191,7 @@ def cast_rows(_: CatalogView) -> Rows:
     """Yield pg_cast.  As in PostgreSQL, it leaves out the casts from and to text, which all types have."""
     types = [SqlType(name) for name, each in sorted(DEFINITIONS.items()) if each.entry.category not in "APX"]
     pairs = [(source, target) for source in types for target in types if source != target and source.is_text == target.is_text]
-    casts = [(source, target, context) for source, target in pairs if (context := cast_context(source, target)) is not None]
+    casts = ((source, target, context) for source, target in pairs if (context := cast_context(source, target)) is not None)
     for oid, (source, target, context) in enumerate(casts, start=_CASTS_FROM):
         how: Fields = {"castcontext": _CONTEXTS[context], "castmethod": "b" if cast_function(source, target) is None else "f"}
         yield how | {"oid": oid, "castsource": type_oid(source), "casttarget": type_oid(target)}
