@@ -15,7 +15,7 @@ from typing import Literal
 
 import msgspec
 
-from dsdb.sql.errors import DuplicateObjectError, InvalidParameterError, InvalidTextError, ProgramLimitError
+from dsdb.sql.errors import DuplicateObjectError, InvalidParameterError, InvalidTextError, ProgramLimitError, SerializationError
 from dsdb.sql.text.names import quoted_name
 
 _GAP = 1 << 48
@@ -53,8 +53,11 @@ class EnumLabels(msgspec.Struct, frozen=True, array_like=True):
         return found
 
     def label(self, number: int) -> str:
-        """Return the label of a number."""
-        return next(label for known, label in self.values if known == number)
+        """Return the label of a number.  Raises SerializationError if the label is newer than this version of the type."""
+        for known, label in self.values:
+            if known == number:
+                return label
+        raise SerializationError(f"enum {self} has got a new label meanwhile", hint="Run the transaction again.")
 
     @property
     def labels(self) -> tuple[str, ...]:

@@ -89,6 +89,19 @@ def test_only_wanted_rows_conflict() -> None:
 
 
 @pytest.mark.long
+def test_a_row_with_a_newer_label_conflicts() -> None:
+    async def body(cluster: Cluster) -> None:
+        sessions = Sessions(cluster)
+        await sessions.all("a", "CREATE TYPE mood AS ENUM ('a', 'c')", TABLES[0], "ALTER TABLE t ADD mood mood DEFAULT 'a'")
+        await sessions.fill("t")
+        await sessions.all("1", "BEGIN ISOLATION LEVEL SERIALIZABLE", f"{ODD.format('t')} AND mood::text < 'c'")
+        await sessions.all("2", "ALTER TYPE mood ADD VALUE 'b'", "UPDATE t SET mood = 'b', kind = 1 WHERE id = 20", "SELECT * FROM t")
+        assert await sessions.run("1", "COMMIT") == "40001"
+
+    on_nodes(body)
+
+
+@pytest.mark.long
 @pytest.mark.parametrize("level", ["SERIALIZABLE", "READ COMMITTED"])
 def test_it_ends_while_others_keep_adding_and_changing_its_rows(level: str) -> None:
     async def body(cluster: Cluster) -> None:
