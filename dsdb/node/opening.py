@@ -101,7 +101,7 @@ async def open_store(
         else:
             identity = _identity_of(reply, clock)
         with _as_start_errors(config):
-            engine = _founded(config, engine, identity, is_first=reply is None)
+            engine = _founded(config, engine, identity, reply)
     except BaseException:
         if engine is not None:
             engine.close()
@@ -126,9 +126,7 @@ def _replace_store(store: Path, replaced: NodeId, reply: JoinReply, clock: Clock
     identity = _identity_of(reply, clock)
 
     def fill(new: Engine) -> bool:
-        # The node may have no --join, so the store must know the others from its first moment.
-        Directory(new).merge(reply.nodes)
-        Store.create(new, identity, first=False)
+        _create_store(new, identity, reply)
         return True
 
     kept = exchange_engine(store, fill)
@@ -153,13 +151,20 @@ async def _replay_long_log(store: Path) -> None:
         log.warning("%s", line)
 
 
-def _founded(config: NodeConfig, engine: Engine | None, identity: StoreIdentity, *, is_first: bool) -> Engine:
+def _founded(config: NodeConfig, engine: Engine | None, identity: StoreIdentity, reply: JoinReply | None) -> Engine:
     """Write the identity into the engine, which is created if there is none.  Raises StorageError, OSError."""
     if engine is None:
         assert config.store is not None, "a store in memory always has its engine"
-        return make_engine(config.store, lambda new: Store.create(new, identity, first=is_first))
-    Store.create(engine, identity, first=is_first)
+        return make_engine(config.store, lambda new: _create_store(new, identity, reply))
+    _create_store(engine, identity, reply)
     return engine
+
+
+def _create_store(engine: Engine, identity: StoreIdentity, reply: JoinReply | None) -> None:
+    if reply is not None:
+        # The node may restart without --join, so the addresses must become durable with its identity.
+        Directory(engine).merge(reply.nodes)
+    Store.create(engine, identity, first=reply is None)
 
 
 async def _join(config: NodeConfig, network: Network, clock: Clock) -> JoinReply:

@@ -63,6 +63,11 @@ def test_hosts_that_leave_and_come_back_lose_nothing_and_leave_nothing_behind() 
 
 
 @pytest.mark.long
+def test_a_host_that_loses_power_just_after_it_has_joined_finds_its_cluster() -> None:
+    simulate(6, 5, ("members",), clients=("insert", "count"))
+
+
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [7001, 7005])
 def test_seeds_whose_writers_wait_for_flushed_transactions(seed: int) -> None:
     simulate(seed, 20)
