@@ -192,7 +192,8 @@ def _plan_set_operation(node: Compound, scope: Scope, request: Request) -> Opera
         raise NoOrderError
     below = [each for each in request.conditions if scope.is_trial and may_filter_sides(node, each)]
     pushed = Request(tuple(below), request.order, request.rows if is_union else ALL_ROWS) if scope.is_trial else WHOLE
-    left, right = (_plan_side(side, names, scope, pushed) for side in (node.left, node.right))
+    sides = map(_with_duplicates, (node.left, node.right)) if is_union and node.is_distinct else (node.left, node.right)
+    left, right = (_plan_side(side, names, scope, pushed) for side in sides)
     plan = appended([left, right], request.order, scope)
     if is_union:
         plan = distinct(plan, [scope.planning.column(name) for name in names], scope) if node.is_distinct else plan
@@ -207,6 +208,13 @@ def _plan_set_operation(node: Compound, scope: Scope, request: Request) -> Opera
             is_all=not node.is_distinct,
         )
     return filtered(plan, [each for each in request.conditions if not any(each is other for other in below)], scope)
+
+
+def _with_duplicates(side: Query) -> Query:
+    """Turn the UNIONs of a side into UNION ALL, because the UNION above them removes their duplicates."""
+    if isinstance(side, Compound) and side.operator is SetOperator.UNION:
+        return replace(side, left=_with_duplicates(side.left), right=_with_duplicates(side.right), is_distinct=False)
+    return side
 
 
 def _plan_side(side: Query, names: tuple[str, ...], scope: Scope, request: Request) -> Operator:

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+import dsdb
 from dsdb.protocol.frames import REQUEST_BYTES_MAX, RESPONSE_BYTES_MAX
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import (
@@ -85,3 +86,10 @@ def test_the_manual_lists_the_limits() -> None:
     manual = DOCS.read_text()
     assert "\n".join(limits.limit_lines()) in manual
     assert f"Text and parameters together: {REQUEST_BYTES_MAX >> 20} MiB. A row of a result: {RESPONSE_BYTES_MAX >> 20} MiB." in manual
+
+
+def test_the_longest_union_runs() -> None:
+    with dsdb.connect(autocommit=True) as connection:
+        connection.execute("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (0), (1)")
+        text = " UNION ".join([f"SELECT id FROM t WHERE id = {number % 3}" for number in range(101)])
+        assert connection.execute(f"{text} ORDER BY 1").fetchall() == [(0,), (1,)]
