@@ -35,7 +35,7 @@ from dsdb.storage.python_source import Source
 
 INLINE_ROWS_MAX = 2_500
 """More rows are sorted or folded in a thread."""
-JSON_CALLS = 20
+JSON_CALLS = 60
 """An aggregate that builds JSON takes as long as so many others."""
 _HELD_ROWS = "the rows that the statement sorts or groups need"
 
