@@ -244,9 +244,11 @@ def spending(purpose: Purpose) -> Iterator[None]:
 
 
 @contextmanager
-def waiting_for_lock() -> Iterator[None]:
-    """Count the time in the context as a wait for a lock of an unknown holder, also if the statement runs at another node."""
+def waiting_for_lock(blocker: Blocker | None = None) -> Iterator[None]:
+    """Count the time in the context as a wait for a lock, also if the statement runs at another node."""
     watch = TIMELINE.get().begin_lock_wait()
+    if watch is not None and blocker is not None:
+        watch.blame(blocker)
     try:
         yield
     finally:

@@ -333,7 +333,7 @@ def _run_machine(settings: ProcessSettings, wanted: str | None) -> NoReturn:
 def run_node(settings: ProcessSettings, member: Member | None = None) -> NoReturn:
     """Run a node until the process ends.  member: its link to the supervisor, if it is one of several."""
     config = settings.node
-    open_log(config.store, level=settings.log_level, format=settings.log_format, to_stderr=settings.log_stderr)
+    has_crashed = open_log(config.store, level=settings.log_level, format=settings.log_format, to_stderr=settings.log_stderr)
     if member is not None:
         end_with_supervisor(lambda: _leave(0))
     sys.setswitchinterval(SWITCH_INTERVAL_S)
@@ -345,7 +345,7 @@ def run_node(settings: ProcessSettings, member: Member | None = None) -> NoRetur
     # The objects made while the node opens stay, so collections would find nothing, and take a third of the time.
     gc.disable()
     try:
-        trio.run(_serve, config, Watchdog(limit_s=settings.stall_limit_s, end=_end_stalled), member, clock=LoopClock())
+        trio.run(_serve, config, Watchdog(limit_s=settings.stall_limit_s, end=_end_stalled), member, has_crashed, clock=LoopClock())
     except BaseException as error:  # the root of the process: log every error
         _fail(error, is_alone=member is None)
     _leave(0)
@@ -466,7 +466,7 @@ def _leave_after(seconds: float) -> None:
     timer.start()
 
 
-async def _serve(config: NodeConfig, watchdog: Watchdog, member: Member | None) -> None:
+async def _serve(config: NodeConfig, watchdog: Watchdog, member: Member | None, has_crashed: bool) -> None:
     poller = install_poller()
     node = Node(config, listener=member, http_listener=None if member is None else member.http)
     if member is not None:
@@ -484,6 +484,8 @@ async def _serve(config: NodeConfig, watchdog: Watchdog, member: Member | None) 
             nursery.start_soon(_read_certificates_on_hangup, node)
         await nursery.start(node.run)
         watchdog.is_serving, watchdog.on_stall = True, node.note_stall
+        if has_crashed:
+            node.note_crash()
         eviction_listeners.append(COLLECTOR.note_evicted)
         nursery.start_soon(COLLECTOR.run)
         nursery.start_soon(release_after_growth)

@@ -1,4 +1,4 @@
-"""Writes a node's fail-overs, lost leases and stalls to the event log.
+"""Writes a node's fail-overs, lost leases, stalls and crashes to the event log.
 
     incidents of one kind   x x x x         x   x       x                     x
     events                       ▲ GATHER_S      ▲ PAUSE_MIN_S, then twice as long, …   after a quiet pause: GATHER_S again
@@ -77,6 +77,10 @@ class Incidents:
         batch.total_s += seconds
         if seconds > batch.worst_s:
             batch.worst_s, batch.place = seconds, place
+
+    def note_crash(self) -> None:
+        """Note that this node has restarted after a crash.  If all nodes crash together, no other event shows that."""
+        self._events.record("crash", RangeId(0), f"node {self._node_id} has restarted after a crash, a kill or a loss of power")
 
     def _add(self, kind: _Kind, range_id: RangeId | None, ago_s: float = 0.0) -> _Batch:
         batch = kind.batch = kind.batch or _Batch(self._clock.wall_ms() - int(ago_s * 1000))

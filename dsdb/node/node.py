@@ -167,6 +167,11 @@ class Node:
         if self.parts is not None:
             self.parts.incidents.note_stall(seconds, place)
 
+    def note_crash(self) -> None:
+        """Write to the event log that the node's last process did not stop in order."""
+        if self.parts is not None:
+            self.parts.incidents.note_crash()
+
     def refresh_certificates(self) -> bool:
         """Reload the certificates if their files have changed.  Return whether the node uses certificates."""
         if self._credentials is not None:

@@ -39,7 +39,10 @@ COMPLAINT_S = 60.0
 _MODULES = ("opentelemetry.sdk.trace", "opentelemetry.exporter.otlp.proto.http")
 _BOOLEANS = re.compile(r"""("[^"]*")|(?<![\w$])(?:true|false)\b""", re.IGNORECASE)
 """A form keeps these literals.  Quoted names are matched to be skipped."""
-_SYNTAX_ERROR = "42601"
+_SET_VALUE = re.compile(r"\A((?:ALTER\b.*?\b)?SET\b.*?(?:=|\bTO\b)).*", re.IGNORECASE)
+"""The value of a setting needs no quotes."""
+_MISQUOTED = ("42601", "42703")
+"""After a syntax error or an unknown column, any word may be a value without its quotes."""
 
 
 def checked_endpoint(url: str) -> str:
@@ -93,8 +96,8 @@ class Spans:
     def record(self, state: SessionState, traced: TracedText, times: Times, sqlstate: str | None) -> None:
         """Queue the span of a statement that ends now, if the sampler wants it.  sqlstate: of its error."""
         parts, ended_ns = times.parts(), time.time_ns()
-        # In a text that does not parse, any word may be a value that has lost its quotes.
-        form = "" if sqlstate == _SYNTAX_ERROR else _BOOLEANS.sub(lambda found: found[1] or "?", form_of(traced.text))
+        form = "" if sqlstate in _MISQUOTED else _BOOLEANS.sub(lambda found: found[1] or "?", form_of(traced.text))
+        form = _SET_VALUE.sub(r"\1 ?", form)
         verb = re.match(r"[( ]*([A-Za-z]{1,12})\b", form)
         name = "SQL" if verb is None else verb[1].upper()
         parent = self._propagator.extract(traced.headers(), self._no_parent)

@@ -2,16 +2,24 @@
 
 import json
 import random
+import time
+from contextlib import closing
+from pathlib import Path
 
+import psycopg
 import pytest
 import trio
 
+from dsdb.cli.processes import NodeProcess
 from dsdb.env import Address
 from dsdb.node.incidents import Incidents
+from dsdb.sql.ddl.tables.online.table_work import TableWork
+from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.timeline import BEGINS, ENDS, PARTS, Lateness, Purpose, Timeline
 from tests.node.hosts import Host, Hosts, has_replicas, simulate, until
 from tests.session.postgres_client import Client, query
 from tests.sim.network import SimClock
+from tests.sim.rare_events import _in_the_loop
 from tests.sim.simulated_time import run_in_simulated_time
 
 WHOLE = " + ".join(f"{part}_ms" for part in PARTS)
@@ -116,6 +124,49 @@ def test_waits_for_locks_name_their_holders_at_any_node() -> None:
             assert not is_remote or (plan["Round Trips"] > 0 and plan["Remote Wait Time"] > 0), plan
 
     simulate(body)
+
+
+def test_a_wait_for_a_schema_change_names_no_session(monkeypatch: pytest.MonkeyPatch) -> None:
+    work = TableWork.do
+
+    async def slowly(*arguments) -> None:
+        await trio.sleep(1)
+        await work(*arguments)
+
+    async def body(hosts: Hosts) -> None:
+        host = await hosts.start(Host("a", Address("10.0.0.1", 7432)))
+        (first, _), (second, _) = await connect(hosts, host), await connect(hosts, host)
+        await values(first, "CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t SELECT generate_series(1, 2000)")
+        monkeypatch.setattr(TableWork, "do", slowly)
+        await first.stream.send_all(query("ALTER TABLE t ADD CHECK (id > 0)"))
+        await trio.sleep(0.3)
+        assert not await values(second, "ALTER TABLE t DROP v")
+        [slow] = await rows(second, "SELECT * FROM system.slow_statements WHERE statement LIKE '%DROP v'")
+        assert (slow["lock_wait_ms"] > 500, slow["lock_type"], slow["blocker_pid"]) == (True, "relation", None), slow
+
+    monkeypatch.setattr(QueryEngine, "_on_thread", _in_the_loop)
+    simulate(body)
+
+
+@pytest.mark.long
+def test_a_client_that_does_not_read_and_a_crash_show(tmp_path: Path) -> None:
+    def wait_for_row(node: NodeProcess, text: str) -> None:
+        with psycopg.connect(f"postgresql://root@{node.address}/defaultdb", autocommit=True) as connection:
+            deadline = time.monotonic() + 60
+            while not connection.execute(text).fetchall():
+                assert time.monotonic() < deadline, text
+                time.sleep(0.1)
+
+    node = NodeProcess(tmp_path / "store").start()
+    try:
+        with closing(psycopg.connect(f"postgresql://root@{node.address}/defaultdb")) as idle:
+            idle.pgconn.send_query(b"SELECT repeat(md5(n::text), 10) FROM generate_series(1, 100000) n")
+            waiting = "wait_event = 'ClientWrite' AND client_wait_ms > 500"
+            wait_for_row(node, f"SELECT 1 FROM system.sessions JOIN pg_stat_activity USING (pid) WHERE {waiting}")
+        node.kill()
+        wait_for_row(node.start(), "SELECT 1 FROM system.events WHERE kind = 'crash' HAVING count(*) = 1")
+    finally:
+        node.terminate()
 
 
 def test_a_failover_is_an_event_and_a_wait_for_other_nodes_but_a_handover_is_neither() -> None:

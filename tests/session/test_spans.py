@@ -71,6 +71,10 @@ def test_spans_continue_the_trace_and_have_no_values(monkeypatch: pytest.MonkeyP
             for parent, text in enumerate(failing, 4):
                 with pytest.raises(psycopg.Error):
                     connection.execute(f"{comment(parent)} {text}")
+            for parent, text in enumerate(("SELEC %s", 'SELECT "secret", %s'), 10):
+                with pytest.raises(psycopg.Error):
+                    connection.execute(f"{text} {comment(parent).replace('%', '%%')}", (1,))
+            connection.execute("SET app.tenant = secret")
             connection.execute("VALUES (1) /*traceparent='00-nonsense'*/")
         with dsdb.connect(f"dsdb://127.0.0.1:{port}", autocommit=True) as own:
             own.execute(f"DELETE FROM t WHERE v = $1 {comment(9)};", ("secret",))
@@ -88,7 +92,7 @@ def test_spans_continue_the_trace_and_have_no_values(monkeypatch: pytest.MonkeyP
     found = [span for request in requests for resource in request.resource_spans for scope in resource.scope_spans for span in scope.spans]
     assert b"secret" not in b"".join(bodies)
     children = {int.from_bytes(span.parent_span_id): span for span in found if span.trace_id.hex() == TRACE}
-    assert sorted(children) == [1, 2, 4, 5, 6, 7, 9]
+    assert sorted(children) == [1, 2, 4, 5, 6, 7, 9, 10, 11]
     assert {"CREATE", "VALUES"} <= {span.name for span in found if not span.parent_span_id}
     facts = {at: {each.key: getattr(each.value, each.value.WhichOneof("value")) for each in children[at].attributes} for at in children}
     assert (children[1].name, children[1].trace_state) == ("INSERT", "shop=1")

@@ -46,8 +46,11 @@ def log_path(store: Path | None) -> Path | None:
     return None if store is None else store / "dsdb.log"
 
 
-def open_log(store: Path | None, *, level: str = "info", format: str = "text", to_stderr: bool = False) -> None:
-    """Send log lines to the store's file, and to standard error if asked or if there is no store.  Exits if the file cannot be written."""
+def open_log(store: Path | None, *, level: str = "info", format: str = "text", to_stderr: bool = False) -> bool:
+    """Send log lines to the store's file, and to standard error if asked or if there is no store.  Exits if the file cannot be written.
+
+    Return whether the file shows that the last process did not stop in order.
+    """
     handlers: list[logging.Handler] = [logging.StreamHandler()] if to_stderr or store is None else []
     left = None
     if (path := log_path(store)) is None:
@@ -79,11 +82,12 @@ def open_log(store: Path | None, *, level: str = "info", format: str = "text", t
         at_terminal.setFormatter(logging.Formatter("dsdb: %(message)s"))
         REFUSALS.addHandler(at_terminal)
     threading.excepthook = lambda args: log.critical("a thread ended by an error: %s", args.thread, exc_info=args.exc_value)
-    if left and LAST_WORDS not in left:
+    if has_crashed := bool(left and LAST_WORDS not in left):
         log.warning(
             "the process before this one was killed, or the machine lost its power, "
             "unless the lines above say why it ended, or the disk was too full for its last line"
         )
+    return has_crashed
 
 
 def tell(notice: str, *, err: bool = False, is_logged: bool = True) -> None:

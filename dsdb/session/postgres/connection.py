@@ -211,6 +211,9 @@ class PostgresConnection(ClientConnection[ClientMessage]):
 
     async def _fail(self, message: ClientMessage, error: Exception) -> type:
         """Answer a message with an error.  Return the class of the message that the client has sent."""
+        parse = message.form.parse if isinstance(message, Run) else message
+        if isinstance(parse, Parse) and not self.session.running_id:
+            self.session.begin_statement(QUERY if parse is not message else _EXTENDED, parse.text)  # for statistics and spans
         shown = self.session.fail_statement(error)
         if self._unchecked is not None:
             await self._fail_parse(shown)
@@ -600,7 +603,8 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         The client may read its rows as slowly as it likes.  This waits until the kernel takes more of them, and can be cancelled meanwhile.
         """
         try:
-            await self._link.stream.wait_send_all_might_not_block()
+            with spending(Purpose.CLIENT_WRITE):
+                await self._link.stream.wait_send_all_might_not_block()
         except (trio.BrokenResourceError, trio.ClosedResourceError):
             raise ClientGoneError from None
         await self._flush_whole()

@@ -33,7 +33,7 @@ from dsdb.sql.locks.lock_rows import table_lock
 from dsdb.sql.ports.transactions import DeadlineExceededError
 from dsdb.sql.session.context.execution import BlockNeededError, Execution
 from dsdb.sql.session.state.result import Notice, Result
-from dsdb.timeline import Purpose, spending
+from dsdb.timeline import Blocker, waiting_for_lock
 
 T = TypeVar("T")
 Edit: TypeAlias = Callable[[Execution, CatalogEditor], Awaitable[tuple[Notice, ...]]]
@@ -202,7 +202,7 @@ async def wait_for_change(table: TableDescriptor, execution: Execution, give_up_
                 detail=f"Job {table.pending[0].job_id} runs: {table.pending[0].statement}",
                 hint="SHOW JOBS shows its progress, CANCEL JOB ends it.",
             )
-        with spending(Purpose.LOCK):
+        with waiting_for_lock(Blocker("relation", catalogs.node_id)):
             await trio.sleep(_POLL_S)
         polls += 1
         if polls % _POLLS == 0:

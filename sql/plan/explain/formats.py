@@ -89,7 +89,7 @@ def _time_lines(times: Times) -> Iterator[str]:
 
 def _holder(blocker: Blocker) -> str:
     if blocker.pid is None:
-        return f"a job or an ended session of node {blocker.node_id}"
+        return "a job or an ended session"
     return f"process {blocker.pid}" + (f" (user {blocker.user}): {' '.join(blocker.statement.split())}" if blocker.user else "")
 
 
