@@ -92,3 +92,8 @@ def test_a_removed_replica_goes_although_it_does_not_know_all_voters() -> None:
 @pytest.mark.long
 def test_clients_with_references_and_clients_that_ingest_have_separate_keys() -> None:
     Run(47003, 120.0, elastic=True, ingests=True).simulate(Counter())
+
+
+@pytest.mark.long
+def test_a_deadlock_across_a_slow_link_is_found() -> None:
+    Run(8122, 120.0, elastic=True).simulate(Counter())

@@ -13,6 +13,8 @@ from dsdb.rpc import Peers
 from dsdb.storage.timestamp import Timestamp
 from dsdb.store.concurrency.wait_graph import Blockers, WaitGraph, session_party
 from dsdb.txn.locking.deadlocks import DeadlockDetector, WaitsRequest
+from tests.txn import test_large_transactions as clusters
+from tests.txn.test_filtered_reads import TABLES, Sessions
 
 NODES = [NodeId(number) for number in (1, 2, 3)]
 
@@ -151,3 +153,38 @@ def test_a_queue_that_moves_is_no_longer_searched_until_its_holder_is_stuck() ->
                 assert nodes.victims == [waiter]
 
     on_nodes(body)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("delay_s", [0.15, 0.3])
+def test_real_locks_are_searched_with_slow_messages(delay_s: float, monkeypatch: pytest.MonkeyPatch) -> None:
+    serve = DeadlockDetector.serve
+
+    async def serve_slowly(detector: DeadlockDetector, request: WaitsRequest) -> Any:
+        await trio.sleep(delay_s)
+        reply = await serve(detector, request)
+        await trio.sleep(delay_s)
+        return reply
+
+    async def body(cluster: clusters.Cluster) -> None:
+        sessions, outcomes = Sessions(cluster), []
+        await sessions.all("a", TABLES[0])
+        await sessions.fill("t")
+        await cluster.wait_balanced()
+        for own in "12":
+            await sessions.all(own, "BEGIN ISOLATION LEVEL READ COMMITTED", f"UPDATE t SET n = 1 WHERE id = {own}")
+
+        async def cross(own: str, other: str) -> None:
+            outcomes.append(await sessions.run(own, f"UPDATE t SET n = 2 WHERE id = {other}"))
+            await sessions.run(own, "ROLLBACK")
+
+        with trio.fail_after(15):
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(cross, "1", "2")
+                await trio.sleep(0.2)
+                nursery.start_soon(cross, "2", "1")
+        assert sorted(outcomes) == ["40P01", "UPDATE 1"]
+
+    monkeypatch.setattr(WaitGraph, "_reachable", lambda *_: [])  # as if the rows had different leaseholders
+    monkeypatch.setattr(DeadlockDetector, "serve", serve_slowly)
+    clusters.on_nodes(body)

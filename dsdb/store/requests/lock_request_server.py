@@ -189,7 +189,13 @@ class LockRequestServer:
         """
         clock, locks = self._context.clock, replica.locks
         began = clock.now()
-        is_victim = False
+        is_victim = has_changed = False
+        signal: Pending[None] = Pending()
+
+        def note_change() -> None:
+            nonlocal has_changed
+            has_changed = True
+            signal.settle(None)
 
         def interrupt() -> None:
             nonlocal is_victim
@@ -197,25 +203,28 @@ class LockRequestServer:
                 locks.let_pass(claim, clock.now())
             else:
                 is_victim = True
-            changed.settle(None)
+            note_change()
 
         while claim.state is ClaimState.WAITING:
             if (newer := _newer(replica, claim.keys, newer_than)) is not None:
                 return newer
             if is_victim:
                 raise KvError(LockNotAvailable(claim.key, is_deadlock=True))
-            left_s = until - clock.now()
-            if left_s <= 0:
+            if clock.now() >= until:
                 if self._timestamp_failed_at is not None and self._timestamp_failed_at >= began - self._context.config.timestamp_wait_s:
                     raise KvError(Unavailable("no timestamp from the oracle, for which the holders of the lock wait as well"))
                 raise KvError(LockNotAvailable(claim.key))
-            changed: Pending[None] = Pending()
-            claim.on_change = partial(changed.settle, None)
+            claim.on_change, has_changed = note_change, False
             known = self._context.waits.waiting(claim.attempt, claim.rank[0], "tuple", partial(locks.blockers, claim), interrupt)
             with waiting_for_lock() if is_brief else known:
-                await beats.wait_at_most(min(left_s, LOOK_S), changed)
-            if claim.state is ClaimState.WAITING:
-                locks.expire(claim.key, clock.now())
+                # The wait keeps its number from look to look, because a search for deadlocks must meet it in three rounds of messages.
+                while True:
+                    await beats.wait_at_most(min(max(until - clock.now(), 0.0), LOOK_S), signal)
+                    if claim.state is ClaimState.WAITING:
+                        locks.expire(claim.key, clock.now())
+                    signal = Pending()
+                    if has_changed or clock.now() >= until or _newer(replica, claim.keys, newer_than) is not None:
+                        break
         if claim.state is ClaimState.REFUSED:
             if (newer := _newer(replica, claim.keys, newer_than)) is not None:
                 return newer

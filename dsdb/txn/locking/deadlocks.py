@@ -34,8 +34,8 @@ PAUSE_SEARCHES = 10
 """Where nodes answer slowly, the pause may grow to the time of so many searches, up to REPEAT_S."""
 REPEAT_S = 0.5
 """Interval of searches while waits last and none begins."""
-ANSWER_S = 0.5
-"""Time limit for a node's answer."""
+ANSWER_S = 1.0
+"""Time limit for a node's answer.  A longer one would not help, because a request waits for a lock only for two seconds at a time."""
 
 
 class WaitsRequest(msgspec.Struct, frozen=True, array_like=True):
