@@ -90,13 +90,14 @@ def a_cache_that_evicts_cycles_stays_level_and_collections_stay_small() -> None:
     vars(garbage_collector)["REST_S"] = 1e-6
 
     async def main() -> None:
-        collector, cache, most = GarbageCollector(), deque[Thing](maxlen=1_000), 0
+        # A pass is due by the growth of the whole heap, so the cache must be large beside the imported modules.
+        collector, cache, most = GarbageCollector(), deque[Thing](maxlen=2_000), 0
         async with trio.open_nursery() as nursery:
             nursery.start_soon(collector.run)
             await trio.sleep(0.1)
             sizes = watch_collections()
             for _ in range(60):
-                cache.extend(tree() for _ in range(100))
+                cache.extend(tree() for _ in range(200))
                 await trio.sleep(1.1)
                 most = max(most, Thing.alive)
             assert most < 4 * 21 * len(cache), most
