@@ -28,10 +28,10 @@ OPEN_FILES_MAX = 512
 META_PART_BYTES = 8 << 10
 """Size of the parts in which indexes and filters of table files are read and cached."""
 BACKGROUND_JOBS = 2
-TABLE_BYTES_PER_S_MAX = 1_280 << 20
+TABLE_BYTES_PER_S_MAX = 2_560 << 20
 """Flushes and compactions write at a twentieth of this rate, and faster while they lag behind.  Bursts would delay the syncs of the log."""
-REFILL_US, FLUSHES_FIRST = 2_000, 10
-"""The period of that limit, with which the rate doubles in three seconds; and the turns of flushes for one turn of a compaction."""
+REFILL_US, FLUSHES_FIRST = 1_000, 10
+"""The period of that limit, with which the rate doubles within two seconds; and the turns of flushes for one turn of a compaction."""
 
 
 def database_options(*, create: bool, write_buffer_bytes: int, open_files_max: int = OPEN_FILES_MAX) -> rocksdict.Options:
