@@ -46,7 +46,7 @@ STEPS = (
     Step("tpch", "bench.tpch", 1),
     Step("ingest", "bench.ingest --rounds 1", 1, has_goals=True),
     Step("bulk", "bench.bulk", 2),
-    Step("migrations", "bench.migrations --tables 100", 6),
+    Step("migrations", "bench.migrations --tables 100", 8),
     Step("background", "bench.background", 15, has_goals=True),
     Step("failover", "bench.failover --kills 10", 2, has_goals=True),
     Step("subscriptions", "bench.subscriptions", 3, has_goals=True),
