@@ -42,7 +42,7 @@ EVICTED_OBJECTS_MAX = 3_000
 GROWTH = 1.25
 """Growth of the heap from which a pass is due."""
 LIVE_GROWTH = 1.6
-"""The same after a pass that has found the growth alive, as it is while a node fills its caches."""
+"""The same after a pass that has found the growth alive, as it is while a node fills its caches; until a cache evicts a value."""
 PASS_INTERVAL_S = 600.0
 """A pass is also due after this time, because a few dead objects may hold large buffers."""
 BLOCK_INTERVAL_S = 0.001
@@ -86,6 +86,8 @@ class GarbageCollector:
         """Objects of evicted values since the last `_collect`.  Python does not count them as new."""
         self._has_frozen = False
         """Whether objects were frozen since the heap was last measured."""
+        self._growth = GROWTH
+        """Growth of the heap from which the next pass is due."""
 
     async def run(self) -> NoReturn:
         """Freeze all objects, then collect until cancelled.  They stay frozen, so that a stopping node does not pause either."""
@@ -97,11 +99,10 @@ class GarbageCollector:
         self._thread = threading.get_ident()
         try:
             blocks: float = sys.getallocatedblocks()
-            growth = GROWTH
             while True:
-                await self._wait_pass_due(blocks, growth)
+                await self._wait_pass_due(blocks)
                 before, blocks = blocks, await self._run_pass(blocks)
-                growth = LIVE_GROWTH if blocks > (1 + growth) / 2 * before else GROWTH
+                self._growth = LIVE_GROWTH if blocks > (1 + self._growth) / 2 * before else GROWTH
         finally:
             self._thread = None
             gc.callbacks.remove(self._watch)
@@ -110,6 +111,7 @@ class GarbageCollector:
     def note_evicted(self, value: object) -> None:
         """Let the next collections examine a value that is probably garbage.  In other threads, leave it to a pass."""
         if threading.get_ident() == self._thread:
+            self._growth = GROWTH
             if self._thawed > SURVIVORS_MAX:
                 self._collect()
             began = self._clocks()
@@ -120,7 +122,7 @@ class GarbageCollector:
         self._thawed = 0
         gc.collect(_FULL if self._aged > SURVIVORS_MAX else _AGING)
 
-    async def _wait_pass_due(self, blocks: float, growth: float) -> None:
+    async def _wait_pass_due(self, blocks: float) -> None:
         """blocks: the size of the live heap, in blocks of Python's allocator."""
         due_at = trio.current_time() + max(PASS_INTERVAL_S, blocks * BLOCK_INTERVAL_S)
         while trio.current_time() < due_at:
@@ -128,8 +130,10 @@ class GarbageCollector:
             self._collect()
             if self._has_frozen:
                 self._has_frozen = False
-                if sys.getallocatedblocks() > growth * blocks:
+                if (size := sys.getallocatedblocks()) > self._growth * blocks:
                     return
+                # Python rarely gives memory back, so garbage must not pile up to the size of an earlier peak.
+                blocks = min(blocks, size)
 
     async def _run_pass(self, blocks: float) -> float:
         """Take the last size of the live heap, and return the new one.  Growth during the pass does not count: it may be garbage."""
