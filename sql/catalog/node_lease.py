@@ -215,6 +215,14 @@ class NodeLease:
         """Whether the lease may expire soon, after a quiet time."""
         return self._now() - self._renewed_at > self._duration_s / 2
 
+    def covers_long_commit(self, latest: Timestamp) -> bool:
+        """Tell whether two thirds of the lease are left, as they are between the renewals of a busy node.
+
+        latest: the newest timestamp that this node knows.  A new oracle skips timestamps, so the clock alone does not tell.
+        """
+        left = 0 if self._current is None else self._current.lease_expiration - latest
+        return left >= self._duration * 2 // 3 and self._now() - self._renewed_at <= self._duration_s / 3
+
     async def renew_if_old(self) -> None:
         """Renew the lease if it `is_old`.  Raises what `renew` raises."""
         if self.is_old:

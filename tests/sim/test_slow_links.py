@@ -5,11 +5,13 @@
 
 from collections.abc import Awaitable, Callable
 from itertools import count, islice
+from unittest import mock
 
 import pytest
 import trio
 
 from bench.links.statements import KINDS, LAYOUTS, SERIALIZABLE, filled, set_up
+from dsdb.txn.transaction import KvTransaction
 from tests.sim.simulated_time import run_in_simulated_time
 from tests.sim.slow_cluster import NODES, Session, SlowCluster
 
@@ -170,5 +172,16 @@ def test_leases_stay(round_trip_ms: int) -> None:
                 nursery.start_soon(count_up, cluster.session(node), trio.current_time() + 20, commits)
         assert [parts.lease_changes for parts in cluster.parts.values()] == before
         assert await cluster.session(FAR).execute("SELECT v FROM t WHERE id IN (1, 5)") == [(len(commits),)] * 2
+
+    on_cluster(scenario)
+
+
+def test_flushed_commits_share_the_lease_on_the_catalogue() -> None:
+    async def scenario(cluster: SlowCluster) -> None:
+        await make_five_ranges(cluster)
+        session, update = cluster.session(FAR), "UPDATE t SET v = v + 1 WHERE id = 1"
+        with mock.patch.object(KvTransaction, "is_full", property(lambda txn: bool(txn.buffered_writes))):
+            for statements in (["BEGIN", update, "COMMIT"], [update]):
+                assert min([await round_trips(session, *statements) for _ in range(2)]) <= 8
 
     on_cluster(scenario)

@@ -466,7 +466,7 @@ class SessionTransactions:
         catalogs = self._services.catalogs
         await transaction.txn.wait_for_large()
         # The commit of flushed writes may take long, and must end within the lease.
-        if transaction.txn.has_flushed or catalogs.is_old:
+        if catalogs.is_old or (transaction.txn.has_flushed and not catalogs.covers_long_commit(self._services.latest_issued())):
             await catalogs.renew()
         base = transaction.catalog
         assert base is not None, "it has written"

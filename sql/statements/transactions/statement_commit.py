@@ -30,8 +30,8 @@ async def _commit_with_channels(execution: Execution, plan: Plan) -> None:
 
 async def _commit_writes(execution: Execution) -> None:
     await execution.txn.wait_for_large()
-    if execution.txn.has_flushed:
-        # It has run for long, so the lease may have expired, or expire soon.
+    if execution.txn.has_flushed and not execution.services.catalogs.covers_long_commit(execution.services.latest_issued()):
+        # The commit must end within the lease.  A renewal takes four round trips, during which others wait for the locked rows.
         await execution.services.catalogs.renew(execution.services.clock() - execution.attempt.began)
     if not execution.holds_catalog and execution.attempt.written:
         await _hold_catalog_again(execution)
