@@ -43,6 +43,7 @@ from dsdb.sql.ir.relational import (
     CommonTable,
     Compound,
     CteReference,
+    Derived,
     Modify,
     Output,
     Query,
@@ -252,6 +253,8 @@ def _combined(state: QueryState, node: exp.SetOperation, left: BoundQuery, right
             check_determinate(common)
         # A literal may be longer than the other side's CHAR(n).
         types.append(without_fixed_length(common) if UNKNOWN in (ours.type, theirs.type) else common)
+    if isinstance(node, exp.Union) and node.args.get("distinct"):
+        left, right = _with_duplicates(node.this, left, types), _with_duplicates(node.expression, right, types)
     left, right = cast_query(state, left, types), cast_query(state, right, types)
     if node.args.get("distinct") or not isinstance(node, exp.Union):
         for found in left.columns:
@@ -267,6 +270,17 @@ def _combined(state: QueryState, node: exp.SetOperation, left: BoundQuery, right
         select, columns = _wrap(state, bound)
         return BoundQuery(tree=replace(select, is_distinct=True, distinct_on=tuple(bound.values())), columns=columns)
     return bound
+
+
+def _with_duplicates(side: exp.Expr, bound: BoundQuery, types: Sequence[SqlType]) -> BoundQuery:
+    """Remove the DISTINCT ON that stands for a UNION, in a side of another UNION that compares the same types."""
+    tree = bound.tree
+    if not isinstance(side, exp.Union) or any(map(side.args.get, ("with_", "order", "limit", "offset"))):
+        return bound
+    if not isinstance(tree, Select) or not isinstance(tree.first, Derived) or [found.type for found in bound.columns] != types:
+        return bound
+    columns = [msgspec.structs.replace(found, engine_name=name) for found, name in zip(bound.columns, tree.first.query.columns)]
+    return BoundQuery(tree=tree.first.query, columns=tuple(columns))
 
 
 def _output(bound: BoundQuery, at: int) -> Scalar:

@@ -88,8 +88,9 @@ def test_the_manual_lists_the_limits() -> None:
     assert f"Text and parameters together: {REQUEST_BYTES_MAX >> 20} MiB. A row of a result: {RESPONSE_BYTES_MAX >> 20} MiB." in manual
 
 
-def test_the_longest_union_runs() -> None:
+@pytest.mark.parametrize("type_", ["int", "numeric"])
+def test_the_longest_union_runs(type_: str) -> None:
     with dsdb.connect(autocommit=True) as connection:
-        connection.execute("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (0), (1)")
+        connection.execute(f"CREATE TABLE t (id {type_} PRIMARY KEY); INSERT INTO t VALUES (0), (1)")
         text = " UNION ".join([f"SELECT id FROM t WHERE id = {number % 3}" for number in range(101)])
         assert connection.execute(f"{text} ORDER BY 1").fetchall() == [(0,), (1,)]
