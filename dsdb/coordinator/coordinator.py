@@ -203,7 +203,7 @@ class Coordinator:
         if not collector.is_complete or not self._is_leader():
             return BUSY_INTERVAL_S
         self._warn(view)
-        self._health.note(view.stores.values(), collector.silence_s)
+        self._health.note(view.stores.values(), collector.silence_s, self._clock.now())
         if len(view.ranges) > 2 or view.groups:
             await balancer.regroup()
         pause_s = await self._plan(view)
@@ -432,13 +432,15 @@ class HealthEvents:
 
     def __init__(self, events: EventSink) -> None:
         self._events = events
-        self._silent_s: dict[NodeId, float] = {}
-        """Silent nodes, and how long they had been so in the last round."""
+        self._silent_since: dict[NodeId, float] = {}
+        """Silent nodes, and when each last answered or was first asked."""
+        self._heard: set[NodeId] = set()
+        """Nodes that have answered this coordinator.  The silence of another node may have begun before it took over."""
         self._dead: set[NodeId] = set()
         self._full: set[NodeId] = set()
         self._known: set[NodeId] = set()
 
-    def note(self, stores: Iterable[StoreView], silence_s: Callable[[StoreId], float]) -> None:
+    def note(self, stores: Iterable[StoreView], silence_s: Callable[[StoreId], float], now: float) -> None:
         """Record what has changed since the last round.  silence_s: how long a store has not answered, 0 if it does."""
         is_first = not self._known
         for store in stores:
@@ -450,11 +452,13 @@ class HealthEvents:
             if store.node_state is NodeState.DECOMMISSIONED:
                 continue
             if quiet_s >= SILENT_S:
-                if node_id not in self._silent_s:
+                if node_id not in self._silent_since:
                     self._record(node_id, "does not answer")
-                self._silent_s[node_id] = quiet_s
-            elif not quiet_s and node_id in self._silent_s:
-                self._record(node_id, f"answers again, after {self._silent_s.pop(node_id):.0f} s")
+                    self._silent_since[node_id] = now - quiet_s
+            elif not quiet_s:
+                if (since := self._silent_since.pop(node_id, None)) is not None:
+                    self._record(node_id, f"answers again, after {'' if node_id in self._heard else 'at least '}{now - since:.0f} s")
+                self._heard.add(node_id)
             self._note_one(self._dead, store, store.state is StoreState.DEAD, "is taken for lost: its replicas are replaced", None)
             why = "it is overloaded, or its disk is slow" if store.is_slow else "its disk is full"
             self._note_one(self._full, store, store.is_full, f"takes no writes: {why}", "takes writes again")

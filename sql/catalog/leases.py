@@ -104,6 +104,7 @@ class CatalogLeases(NodeLease):
     outdated_nodes(format): returns the members of the cluster that do not know a format of the catalogue.
     learn_nodes: asks all nodes which members and versions they know, so that `outdated_nodes` misses none.
     absent_nodes: returns the other members that `notify` cannot reach now.
+    on_format(old, new): is called when a change of this node has raised the version of the cluster.
     """
 
     def __init__(
@@ -117,11 +118,12 @@ class CatalogLeases(NodeLease):
         learn_nodes: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint,
         absent_nodes: Callable[[], Sequence[int]] = tuple,
         on_catalog: Callable[[Catalog], None] = lambda _: None,
+        on_format: Callable[[int, int], None] = lambda _old, _new: None,
         format_of_texts: Callable[[Catalog, Changes], int] = lambda catalog, _: catalog.format,
         duration_ms: int = LEASE_DURATION_MS,
     ) -> None:
         super().__init__(node_id, transactions, fresh_timestamp, on_catalog, duration_ms)
-        self._format_of_texts = format_of_texts
+        self._format_of_texts, self._on_format = format_of_texts, on_format
         self._notify, self.absent_nodes = notify, absent_nodes
         self._outdated_nodes, self._learn_nodes = outdated_nodes, learn_nodes
         self.fence_waits = 0
@@ -225,6 +227,8 @@ class CatalogLeases(NodeLease):
             txn.give_up()
         if listings:
             taken[:] = ids
+        elif editor.least_format > catalog.format:
+            self._on_format(catalog.format, editor.least_format)
         return result, next_version, not listings
 
     async def _checked_format(self, catalog: Catalog, changes: Changes) -> int:
@@ -354,6 +358,8 @@ class CatalogLeases(NodeLease):
                 if fenced and exclusion is None:
                     await self.lift_fences(owner)
             raise
+        if format > catalog.format:
+            self._on_format(catalog.format, format)
         await self._finish(change, committed, leased)
 
     def can_get_promises(self) -> bool:

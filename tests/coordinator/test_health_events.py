@@ -14,7 +14,7 @@ def test_changes_of_health_are_recorded_once() -> None:
     sink = Sink()
     health = HealthEvents(sink)
 
-    def note(silent: dict[int, float], *, nodes: int = 2, dead: int = 0, full: int = 0) -> list[str]:
+    def note(silent: dict[int, float], *, nodes: int = 2, dead: int = 0, full: int = 0, now: float = 6.0) -> list[str]:
         """Return what is recorded of a round."""
         stores = [
             StoreView(
@@ -26,15 +26,18 @@ def test_changes_of_health_are_recorded_once() -> None:
             for number in range(1, nodes + 1)
         ]
         begun = len(sink)
-        health.note(stores, lambda store_id: silent.get(store_id, 0.0))
+        health.note(stores, lambda store_id: silent.get(store_id, 0.0), now)
         return sink[begun:]
 
     assert note({}) == note({1: 2.0}) == note({}) == []
     assert note({1: 6.0}) == ["node 1 does not answer"]
     assert note({1: 300.0}, dead=1) == ["node 1 is taken for lost: its replicas are replaced"]
     assert note({1: 311.0}, dead=1) == []
-    assert note({}, full=2) == ["node 1 answers again, after 311 s", "node 2 takes no writes: its disk is full"]
+    assert note({}, full=2, now=320) == ["node 1 answers again, after 320 s", "node 2 takes no writes: its disk is full"]
     assert note({}, nodes=3) == ["node 2 takes writes again", "node 3 has joined"]
+    # A new coordinator does not know when a silence began.
+    health = HealthEvents(sink)
+    assert note({1: 6.0}) + note({}, now=8) == ["node 1 does not answer", "node 1 answers again, after at least 8 s"]
 
 
 def test_a_decommissioned_node_stops_without_an_event() -> None:
@@ -43,5 +46,5 @@ def test_a_decommissioned_node_stops_without_an_event() -> None:
         StoreView(store_id=StoreId(1), node_id=NodeId(1), state=StoreState.DEAD, node_state=NodeState.DECOMMISSIONED),
         StoreView(store_id=StoreId(2), node_id=NodeId(2), state=StoreState.DEAD, node_state=NodeState.DECOMMISSIONING),
     ]
-    HealthEvents(sink).note(stores, lambda _: 300.0)
+    HealthEvents(sink).note(stores, lambda _: 300.0, 300.0)
     assert sink == ["node 2 does not answer", "node 2 is taken for lost: its replicas are replaced"]

@@ -1,7 +1,9 @@
 """A store has the format of its cluster, whichever version made it."""
 
 import pytest
+import trio
 
+from dsdb.coordinator.events import read_events
 from dsdb.env import Address
 from dsdb.storage import formats
 from dsdb.store import read_identity
@@ -32,5 +34,8 @@ def test_a_node_that_joins_during_an_upgrade_can_go_back_until_the_version_is_ra
         await until(lambda: _has_format(two, formats.CLUSTER))
         three = await hosts.start(Host("h3", Address("10.0.0.3", 7432)), two)
         assert await _has_format(three, formats.CLUSTER)
+        await trio.sleep(2)
+        told = [event.what for _, event in await read_events(one.parts.transactions) if event.kind == "version"]
+        assert told == [f"the cluster's version was raised from {last} to {formats.CLUSTER}"]
 
     simulate(body)
