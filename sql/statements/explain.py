@@ -29,7 +29,7 @@ from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.explain_options import ExplainOptions
 from dsdb.sql.pg_catalog.redaction import Viewer
 from dsdb.sql.plan.engine.select import SelectPlan
-from dsdb.sql.plan.explain.formats import Counts, Node, Summary, json_text, text_of
+from dsdb.sql.plan.explain.formats import Counts, Node, Summary, document_text, text_of
 from dsdb.sql.plan.explain.nodes import Describer, Facts
 from dsdb.sql.plan.explain.report import QueryReport
 from dsdb.sql.plan.explain.stages import StageLines, add_counts, explain_stages
@@ -110,7 +110,9 @@ class ExplainPlan:
 
         def lines(times: Times) -> list[str]:
             summary = Summary(seconds, viewer.shown_times(times)) if seconds is not None and options.has_summary else None
-            return [json_text(node, stages, options, summary)] if options.is_json else [*text_of(node, options, summary), *code]
+            return (
+                [document_text(node, stages, options, summary)] if options.format != "TEXT" else [*text_of(node, options, summary), *code]
+            )
 
         result = _Explained("EXPLAIN", columns=plan_columns(options, execution.session), lines=lines, has_times=seconds is not None)
         result.show(before)
@@ -201,7 +203,7 @@ def _first_in_engine(operator: Operator) -> Iterator[EngineQuery]:
 
 def plan_columns(options: ExplainOptions, session: SessionState) -> tuple[ResultColumn, ...]:
     """Return the column of a plan.  Programs of dsdb's own driver expect JSON as a text, and parse it themselves."""
-    return (ResultColumn("QUERY PLAN", JSON if options.is_json and session.is_postgres_client else TEXT),)
+    return (ResultColumn("QUERY PLAN", JSON if options.format == "JSON" and session.is_postgres_client else TEXT),)
 
 
 class _Stopwatch:

@@ -21,7 +21,7 @@ CREATE TABLE name AS query""",
     "CREATE VIEW": "CREATE [OR REPLACE] VIEW name [(column, …)] AS query\nCREATE MATERIALIZED VIEW name AS query",
     "DELETE": "DELETE FROM table [USING table, …] [WHERE condition] [RETURNING value, …]",
     "DROP": "DROP TABLE | VIEW | INDEX | SEQUENCE | SCHEMA | DATABASE [IF EXISTS] name [CASCADE]",
-    "EXPLAIN": "EXPLAIN [ANALYZE] [(FORMAT JSON)] statement",
+    "EXPLAIN": "EXPLAIN [ANALYZE] [(FORMAT JSON | XML | YAML)] statement",
     "INSERT": """INSERT INTO table [(column, …)] VALUES (value, …), … | query
     [ON CONFLICT [(column, …)] DO NOTHING | DO UPDATE SET column = value, …] [RETURNING value, …]""",
     "MERGE": """MERGE INTO table USING table | (query) AS name ON condition

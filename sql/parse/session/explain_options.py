@@ -14,7 +14,7 @@ class ExplainOptions(msgspec.Struct, frozen=True, kw_only=True):
     """analyze: run the statement.  has_timing: of each node.  has_summary: the time of the whole run."""
 
     analyze: bool = False
-    is_json: bool = False
+    format: str = "TEXT"
     has_costs: bool = True
     has_timing: bool = True
     has_summary: bool = True
@@ -29,19 +29,19 @@ def take_explain_options(parser: Parser) -> ExplainOptions:
         parser.take("VERBOSE")
         return ExplainOptions(analyze=analyze)
     written = take_options(parser, "EXPLAIN", _OPTIONS)
-    if (form := written.pop("format", "text").upper()) not in ("TEXT", "JSON"):
-        raise FeatureNotSupportedError(f"EXPLAIN has the formats TEXT and JSON, not {form}")
+    if (form := written.pop("format", "text").upper()) not in ("TEXT", "JSON", "XML", "YAML"):
+        raise FeatureNotSupportedError(f"EXPLAIN has the formats TEXT, JSON, XML and YAML, not {form}")
     given = {name: switch_of(name, value) for name, value in written.items()}
     analyze = given.get("analyze", False)
     for name in ("wal", "timing"):
         if given.get(name) and not analyze:
             raise InvalidParameterError(f"EXPLAIN option {name.upper()} requires ANALYZE")
-    if given.get("code") and form == "JSON":
+    if given.get("code") and form != "TEXT":
         raise InvalidParameterError("EXPLAIN option CODE requires FORMAT TEXT")
     has_costs, has_timing, has_summary = (given.get(name, True) for name in ("costs", "timing", "summary"))
     return ExplainOptions(
         analyze=analyze,
-        is_json=form == "JSON",
+        format=form,
         has_costs=has_costs,
         has_timing=has_timing,
         has_summary=has_summary,

@@ -1,9 +1,10 @@
-"""The nodes of an explained plan, and their two formats.
+"""The nodes of an explained plan, and their formats.
 
     Limit  (cost=8.00..11.00 rows=3) (actual time=0.210..0.214 rows=3 loops=1)
       ->  Index Scan Backward using orders_pkey on orders o  (cost=8.00..1008.00 rows=1000) (actual time=0.190..0.191 rows=3 loops=1)
 
 JSON is a list of stages, the gateway first.  The gateway also has the text as `lines`, and the tree as `Plan`, with PostgreSQL's keys.
+XML and YAML have the same content.
 """
 
 from collections.abc import Iterator, Sequence
@@ -12,6 +13,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from dsdb.sql.parse.session.explain_options import ExplainOptions
+from dsdb.sql.plan.explain.markup import xml_text, yaml_text
 from dsdb.sql.plan.explain.stages import StageLines, stage_document, text_lines
 from dsdb.sql.plan.operators import Estimate
 from dsdb.timeline import Blocker, Times
@@ -70,12 +72,15 @@ def text_of(root: Node, options: ExplainOptions, summary: Summary | None) -> lis
     return [*_lines(msgspec.structs.replace(root, details=details), options), *ending]
 
 
-def json_text(root: Node, stages: Sequence[StageLines], options: ExplainOptions, summary: Summary | None) -> str:
-    """Return EXPLAIN (FORMAT JSON)."""
+def document_text(root: Node, stages: Sequence[StageLines], options: ExplainOptions, summary: Summary | None) -> str:
+    """Return EXPLAIN in the format JSON, XML or YAML."""
     gateway, *others = list(map(stage_document, stages)) or [{"stage": "gateway"}]
     gateway |= {"lines": text_of(root, options, summary), "Plan": _document(root, options)}
     gateway |= {} if summary is None else _time_document(summary.times) | {"Execution Time": round(summary.run_s * 1e3, 3)}
-    return msgspec.json.format(msgspec.json.encode([gateway, *others]), indent=2).decode()
+    encoded = msgspec.json.encode([gateway, *others])
+    if options.format == "JSON":
+        return msgspec.json.format(encoded, indent=2).decode()
+    return (xml_text if options.format == "XML" else yaml_text)(msgspec.json.decode(encoded))
 
 
 def _time_lines(times: Times) -> Iterator[str]:

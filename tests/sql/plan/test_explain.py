@@ -3,9 +3,11 @@
 import json
 import re
 from collections.abc import Iterator
+from xml.etree import ElementTree
 
 import pyarrow as pa
 import pytest
+import yaml
 
 import dsdb
 from dsdb.driver.connection import Connection
@@ -141,3 +143,14 @@ def test_a_broadcast_join_runs_where_most_rows_are(connection: Connection, monke
     found = connection.execute(sql).fetchall()
     assert [count for _, _, count in found] == [ROWS // 10] * 10
     assert [int(total) for _, total, _ in found] == [sum(range(digit, ROWS, 10)) for digit in range(10)]
+
+
+@pytest.mark.parametrize("executor", ["engine", "auto"])
+def test_xml_and_yaml_have_the_content_of_json(connection: Connection, executor: str) -> None:
+    connection.execute(f"SET executor = {executor}")
+    query = "SELECT count(*) FROM t JOIN s USING (k) WHERE id < 9 AND name <> '<&\"é: #\n\x01\x85'"
+    stages = json.loads(text(connection, f"EXPLAIN (FORMAT JSON) {query}"))
+    assert yaml.safe_load(text(connection, f"EXPLAIN (FORMAT YAML) {query}")) == stages
+    root = ElementTree.fromstring(text(connection, f"EXPLAIN (ANALYZE, FORMAT XML) {query}"))
+    assert root.findtext("{*}Query/{*}Plan/{*}Node-Type") == stages[0]["Plan"]["Node Type"]
+    assert '<&"é' in "".join(root.itertext())
