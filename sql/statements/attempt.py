@@ -39,6 +39,7 @@ from dsdb.sql.statements.audit import note_failure, note_statement
 from dsdb.sql.statements.executemany import ExecuteMany, may_run_together
 from dsdb.sql.statements.plan_cache import CachedPlan
 from dsdb.sql.statements.planning import StatementPlanner
+from dsdb.sql.statements.prepared import check_columns
 from dsdb.sql.statements.table_use import checked_reads, enter_tables, finish_statement
 from dsdb.sql.statements.transactions.block_catalog import keep_catalog, note_use
 from dsdb.sql.statements.transactions.recording import is_recorded, record_result
@@ -255,6 +256,14 @@ _RUN: list[_Duty] = [
         """has_runs = session.next_runs and {0}(statement, execution.services)
 result = await ({1}(cached, execution, last).run() if has_runs else plan.run(execution))""",
         *(may_run_together, ExecuteMany),
+    ),
+    # Clients repeat a statement whose result has changed its columns, so it must fail before its commit.
+    (
+        lambda case: case.is_query and not case.is_pure,
+        """if (told := session.described) and told.columns and told.columns != result.columns:
+    if told.statement.text == statement.text and not attempt.is_replay:
+        await {0}(told.columns, result)""",
+        check_columns,
     ),
     # Foreign keys and AFTER triggers see all rows of the statement, and may fail it.  So may a lost lock.
     (lambda case: not case.is_plain_read, "await {0}(execution)", finish_statement),

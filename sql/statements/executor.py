@@ -159,10 +159,12 @@ class StatementExecutor:
         *,
         begin: Begin = Begin.NO,
         is_counted: bool = True,
+        described: PreparedStatement | None = None,
     ) -> Result:
         """Run one statement in the session's transaction, or in a new one, which it commits.  begin: begin a transaction block first.
 
         is_counted: it is the client's own statement.  Read the result's batches before the session's next statement.
+        described: a write fails before its commit if its result has other columns than these.
         Raises OverloadedError, and other SqlErrors.  An open transaction has then failed, or has ended if its COMMIT failed.
         *Cancellation*: before the commit is sent, it only fails an open transaction.  Afterwards it waits for the outcome, which
         `session.has_committed` tells.
@@ -173,6 +175,7 @@ class StatementExecutor:
         if slots.running >= slots.limit and is_counted and transaction is None and not session.locks.claims:
             await slots.wait(statement.text)
         slots.running += is_counted
+        session.described = described
         try:
             is_of_rows = type(statement.tree) in ROW_STATEMENTS
             if is_of_rows and transaction is not None:
@@ -205,6 +208,7 @@ class StatementExecutor:
             raise
         finally:
             slots.running -= is_counted
+            session.described = None
             if slots.line:
                 slots.admit_next()
             locks = session.locks
@@ -228,7 +232,9 @@ class StatementExecutor:
         call = await resolve_execute(self._services, session, statement, parameters) if isinstance(statement.tree, CALLS) else None
         if call is not None:
             session.next_runs = ()
-            return await check_columns(call, await self.run(session, call.statement, call.parameters, begin=begin, is_counted=False))
+            described = PreparedStatement(statement=call.statement, types=(), columns=call.columns)
+            running = self.run(session, call.statement, call.parameters, begin=begin, is_counted=False, described=described)
+            return await check_columns(call.columns, await running)
         if session.transaction is not None or begin:
             result = await self._transactions.run(session, statement, parameters, begin)
             if result is not None:

@@ -7,7 +7,7 @@ Invariants:
 - A prepared statement belongs to its session.  A rollback neither removes nor restores it.
 - PREPARE finds the same errors as running the statement would, and decides the types of all parameters.
 - The arguments are evaluated once, also if the statement is retried.
-- The result has the columns that it had at PREPARE.
+- The result has the columns that it had at PREPARE.  Otherwise the statement fails, and commits nothing.
 """
 
 from collections.abc import Sequence
@@ -130,9 +130,9 @@ async def resolve_execute(
     return PreparedCall(statement=described, parameters=values, columns=None)
 
 
-async def check_columns(call: PreparedCall, result: Result) -> Result:
+async def check_columns(columns: Sequence[ResultColumn] | None, result: Result) -> Result:
     """Return the result of a prepared statement.  Raises FeatureNotSupportedError if it has other columns than at PREPARE."""
-    if call.columns is None or [_signature(column) for column in call.columns] == [_signature(column) for column in result.columns]:
+    if columns is None or [_signature(column) for column in columns] == [_signature(column) for column in result.columns]:
         return result
     if result.batches is not None:
         async with aclosing(result.batches):  # type: ignore[type-var]
@@ -140,8 +140,10 @@ async def check_columns(call: PreparedCall, result: Result) -> Result:
     raise ChangedResultError("cached plan must not change result type", hint="DEALLOCATE the statement, and PREPARE it again.")
 
 
-def _signature(column: ResultColumn) -> tuple[str, TypeName]:
-    return column.name, column.type.name
+def _signature(column: ResultColumn) -> tuple[str, TypeName, TypeName, int]:
+    """Return the facts by which a client decodes a column."""
+    item = column.type.element or column.type
+    return column.name, column.type.name, item.name, 0 if item.ranges is None else item.ranges.own.type_id
 
 
 async def _arguments(

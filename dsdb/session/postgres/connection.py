@@ -91,7 +91,7 @@ from dsdb.sql.resources.worker_thread import BYTES_MAX, SYNCHRONOUS_CHARS_MAX, V
 from dsdb.sql.session.settings.values import Settings
 from dsdb.sql.session.state.cursors import DuplicateCursorError, UndefinedCursorError
 from dsdb.sql.session.state.result import Parameter, Result
-from dsdb.sql.statements.prepared import PreparedCall, check_columns
+from dsdb.sql.statements.prepared import check_columns
 from dsdb.sql.statements.transactions.session_transaction import failed_transaction
 from dsdb.sql.text.scanner import masked
 from dsdb.sql.types.sql_type import UNKNOWN
@@ -288,7 +288,9 @@ class PostgresConnection(ClientConnection[ClientMessage]):
                 found += await self.session.executor.prepare_in_thread(part)
         return found
 
-    async def run_statement(self, statement: ParsedStatement, parameters: tuple[Parameter, ...], is_last: bool) -> Result:
+    async def run_statement(
+        self, statement: ParsedStatement, parameters: tuple[Parameter, ...], is_last: bool, portal: Portal | None = None
+    ) -> Result:
         """Run a statement, and send its notices.  Raises SqlError.
 
         is_last: no other statement of the same transaction follows.
@@ -297,11 +299,12 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         if type(tree) is FetchStatement and (fetched := self._portals.get(tree.name)) is not None and fetched.tag is None:
             await self._open_portal(tree.name, fetched)
         state.has_committed, session.parameters = False, parameters
+        described = None if portal is None or portal.is_described else portal.prepared.described
         if is_last or state.transaction is not None or type(tree) is TransactionStatement:
-            result = await session.executor.run(state, statement, parameters)
+            result = await session.executor.run(state, statement, parameters, described=described)
         else:
             self._is_implicit = True
-            result = await session.executor.run(state, statement, parameters, begin=Begin.IMPLICIT)
+            result = await session.executor.run(state, statement, parameters, begin=Begin.IMPLICIT, described=described)
         if self._is_implicit:
             if state.transaction is None:
                 self._is_implicit = False
@@ -407,7 +410,8 @@ class PostgresConnection(ClientConnection[ClientMessage]):
             return Bind
         session.begin_statement(QUERY, portal.prepared.text)
         session.parameters, portal.is_described, self._has_run = portal.parameters, form.execute.is_described, True
-        result = await session.executor.run(state, portal.prepared.statement, portal.parameters)  # type: ignore[arg-type]
+        described = None if portal.is_described else portal.prepared.described
+        result = await session.executor.run(state, portal.prepared.statement, portal.parameters, described=described)  # type: ignore[arg-type]
         if result.notices:
             self.queue(b"".join(map(notice_response, result.notices)))
         tag = await self._answer(result, portal.binary, portal)
@@ -531,7 +535,8 @@ class PostgresConnection(ClientConnection[ClientMessage]):
             return
         if portal.tag is None and not message.rows_max:
             assert prepared.statement is not None, "a cursor has a tag"
-            tag = await self._answer(await self.run_statement(prepared.statement, portal.parameters, is_last), portal.binary, portal)
+            result = await self.run_statement(prepared.statement, portal.parameters, is_last, portal)
+            tag = await self._answer(result, portal.binary, portal)
             self._outbox.append(command_complete(tag))
             return
         if portal.tag is None:
@@ -562,7 +567,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         assert isinstance(statement, ParsedStatement), portal.prepared.text
         self._state.portal_rows_max = 0 if statement.row_tree is None else rows_max
         try:
-            result = await self.run_statement(statement, portal.parameters, False)
+            result = await self.run_statement(statement, portal.parameters, False, portal)
         finally:
             self._state.portal_rows_max = 0
         portal.tag, portal.has_rows = result.tag, result.has_rows
@@ -656,7 +661,7 @@ async def _as_described(result: Result, prepared: Prepared) -> Result:
     if described.columns is None and prepared.was_told and result.batches is None:
         # Only running it tells the columns of BACKUP and the like, and a client cannot read rows that it was told not to expect.
         return Result(result.tag)
-    return await check_columns(PreparedCall(statement=described.statement, parameters=(), columns=described.columns), result)
+    return await check_columns(described.columns, result)
 
 
 def reported_settings(settings: Settings, told: Settings | None = None) -> bytes:

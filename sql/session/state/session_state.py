@@ -67,6 +67,8 @@ class SessionState:
     """Whether the client is the process that embeds the node."""
     portal_rows_max = 0
     """Rows that the client takes first of the running query; 0 for all."""
+    described: PreparedStatement | None = None
+    """The description of the running statement, if the client relies on an earlier one."""
     ended_transactions = 0
     """Transactions that have ended, and statements outside one."""
     product = "dsdb"
