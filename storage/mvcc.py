@@ -328,7 +328,13 @@ def engine_span(reader: Reader, span: Span) -> Span:
 
 def is_surely_empty(reader: Reader, span: Span) -> bool:
     """Return True if one seek shows that a span has no entries."""
-    start, end = engine_span(reader, span)
+    start, end = span
+    if start[-1:] == b"\x00" or end[-1:] == b"\x00":
+        # Exact bounds cost a seek each, so try wider ones first.
+        beyond = end[:-1] + SUFFIXES_END if end[-1:] == b"\x00" else end
+        if reader.empty_until(DELTA, start, beyond) >= beyond:
+            return True
+        start, end = engine_span(reader, span)
     return reader.empty_until(DELTA, start, end) >= end
 
 

@@ -64,6 +64,9 @@ class Rows(Protocol):
         Raises IntentsFoundError at a chunk with conflicting intents.  Earlier chunks are valid.
         """
 
+    def first_rows(self, span: Span, view: View, reverse: bool, rows_max: int, bytes_max: int, only_keys: bool) -> FirstRows:
+        """Return the rows of a span up to some limits, but at least one.  Raises IntentsFoundError."""
+
 
 class DeltaRows:
     """Rows of a span without blocks."""
@@ -101,6 +104,10 @@ class DeltaRows:
         source = Skipping(known, None, view.ts).entries
         for part in known.remaining(span, view.ts, reverse=reverse):
             yield from mvcc.scan(self._reader, part, view, reverse=reverse, chunk_rows=chunk_rows, source=source)
+
+    def first_rows(self, span: Span, view: View, reverse: bool, rows_max: int, bytes_max: int, only_keys: bool) -> FirstRows:
+        """Read the rows of a span up to some limits, but at least one."""
+        return _first_rows(self, span, view, reverse, rows_max, bytes_max, only_keys)
 
 
 class FoldedRows:
@@ -151,7 +158,28 @@ class FoldedRows:
 
     def first_rows(self, span: Span, view: View, reverse: bool, rows_max: int, bytes_max: int, only_keys: bool) -> FirstRows:
         """Read the rows of a span up to some limits, but at least one."""
+        known = self._dead.known()
+        if not (known.spans and any(known.within(span, view.ts))):
+            found = self._first_rows_of_block(span, view, reverse, rows_max, only_keys)
+            if found is not None:
+                return found if found[2] <= bytes_max or len(found[0]) == 1 else _cut_to_size([*found[0]], [*found[1]], bytes_max)
         return _first_rows(self, span, view, reverse, rows_max, bytes_max, only_keys)
+
+    def _first_rows_of_block(self, span: Span, view: View, reverse: bool, rows_max: int, only_keys: bool) -> FirstRows | None:
+        """The fast path: one run has all the first rows of a span, and the delta has nothing up to the last of them."""
+        blocks, (start, end) = self._blocks, span
+        entry = blocks.entry_at(end if reverse else start)
+        if entry is None or entry.runs or not entry.rows or view.ts < entry.max_ts or end <= max(start, entry.first_key):
+            return None
+        rows, keys = blocks.first_keys(entry, span, reverse, min(rows_max, row_scan.ROWS_AT_ONCE))
+        if not (is_over := len(keys) < rows_max):
+            span = Span(keys[0], end) if reverse else Span(start, key_after(keys[-1]))
+        elif len(keys) == row_scan.ROWS_AT_ONCE or (start < entry.first_key if reverse else entry.last_key < end):
+            return None
+        if not mvcc.is_surely_empty(blocks.reader, span):
+            return None
+        values, step = [b""] * len(keys) if only_keys else blocks.row_values(entry, rows), -1 if reverse else 1
+        return tuple(keys)[::step], tuple(values)[::step], sum(map(len, values)), is_over
 
 
 class CachedRows:
@@ -195,7 +223,7 @@ class CachedRows:
         found = self._spans.first_rows(span, view.ts, reverse, rows_max, only_keys)
         if found is not None and found[2] <= bytes_max:
             return found
-        found = _first_rows(self._stored, span, view, reverse, rows_max, bytes_max, only_keys)
+        found = self._stored.first_rows(span, view, reverse, rows_max, bytes_max, only_keys)
         if len(found[0]) <= ROWS_MAX and found[2] <= VALUE_BYTES_MAX and self._spans.is_due(span[not reverse]):
             # The scan does not need further rows, so it must not fail for them.
             with suppress(IntentsFoundError, CorruptionError):
@@ -226,13 +254,16 @@ def _first_rows(rows: Rows, span: Span, view: View, reverse: bool, rows_max: int
         values += chunk_values
         size += sum(map(len, chunk_values))
         if len(keys) >= rows_max or (size > bytes_max and len(keys) > 1):
-            size -= sum(map(len, values[rows_max:]))
-            del keys[rows_max:], values[rows_max:]
-            while size > bytes_max and len(keys) > 1:
-                keys.pop()
-                size -= len(values.pop())
-            return tuple(keys), tuple(values), size, False
+            return _cut_to_size(keys[:rows_max], values[:rows_max], bytes_max)
     return tuple(keys), tuple(values), size, True
+
+
+def _cut_to_size(keys: list[bytes], values: list[bytes], bytes_max: int) -> FirstRows:
+    size = sum(map(len, values))
+    while size > bytes_max and len(keys) > 1:
+        keys.pop()
+        size -= len(values.pop())
+    return tuple(keys), tuple(values), size, False
 
 
 def cut_after(span: Span, last_key: bytes, reverse: bool) -> tuple[Span, Span | None]:

@@ -205,9 +205,21 @@ class Blocks:
         found: list[bytes] = []
         while begin < end:
             keys, first = self._key_page(run, begin >> run.shifts.get(KEYS_SLOT, ONE_PAGE))
-            found += keys.keys(range(begin - first, min(end - first, keys.rows)))
+            found += keys.between(begin - first, min(end - first, keys.rows))
             begin = first + keys.rows
         return found
+
+    def first_keys(self, run: BlockEntry, span: Span, reverse: bool, rows_max: int) -> tuple[range, list[bytes]]:
+        """Return the first or last rows of a run within a span, and their keys, both ascending."""
+        (start, end), fences = span, run.fences
+        if (number := bisect_right(fences, start)) == bisect_right(fences, end):
+            page, first = self._key_page(run, number)
+            low, high = first + page.lower(start), first + page.lower(end)
+        else:
+            page, low, high = None, self.lower(run, start), self.lower(run, end)
+        if high - low > rows_max:
+            low, high = (high - rows_max, high) if reverse else (low, low + rows_max)
+        return range(low, high), self.keys_between(run, low, high) if page is None else page.between(low - first, high - first)
 
     def _key_page(self, run: BlockEntry, number: int) -> tuple[KeyRun, int]:
         """Return a page of a run's keys, and its first row."""

@@ -3,6 +3,9 @@
     few rows, or scattered ones     one compiled loop over rows for each layout, which has no work before the first
     many rows of each page          one step of NumPy or Arrow for each page
 
+A *stripe* is a series of rows that have the same pages.  The loop gets the buffers of a stripe as one flat tuple, because scattered rows
+spend most of their time on misses of the processor's cache, one for each object on the way to a value.
+
 Invariants:
 - The result is the same as that of `RowCodec.encode`.
 """
@@ -20,7 +23,7 @@ import pyarrow as pa
 
 from dsdb.storage.columnar.format.directory_entry import PAGE_STEP, BlockEntry
 from dsdb.storage.columnar.format.key_run import Places
-from dsdb.storage.columnar.format.pages import ONE_PAGE, Encoding, Page
+from dsdb.storage.columnar.format.pages import NUMBER_READERS, ONE_PAGE, Encoding, Page, read_bounds
 from dsdb.storage.encoding.row_batches import joined_rows
 from dsdb.storage.encoding.row_codec import RowLayout, codec_for
 from dsdb.storage.encoding.row_head import LAYOUT_ID_BYTES, HeadShape
@@ -28,12 +31,13 @@ from dsdb.storage.encoding.row_head import LAYOUT_ID_BYTES, HeadShape
 _AS_BYTES = {"f": "4s", "d": "8s", "iiq": "16s"}
 """Fixed columns whose chunks have the bytes of the row's head already."""
 
-FEW_ROWS = 160
+FEW_ROWS = 256
 """Up to this number of rows, and ROWS_FOR_PAGE more for each further page, the loop is faster."""
 ROWS_FOR_PAGE = 12
 
-_Build: TypeAlias = Callable[[Sequence[int], Mapping[int, Page], int, Sequence[int]], list[bytes]]
-"""Rows, pages by slot, and the fields `least_shift` and `columns` of a `RowBuilder` ─▶ values."""
+_Stripes: TypeAlias = dict[int, tuple[object, ...]]
+_Build: TypeAlias = Callable[[Sequence[int], Mapping[int, Page], _Stripes, int, Sequence[int]], list[bytes]]
+"""Rows, pages by slot, and the fields `stripes`, `least_shift` and `columns` of a `RowBuilder` ─▶ values."""
 
 
 @lru_cache(maxsize=4096)
@@ -44,39 +48,52 @@ def _compile(layout: RowLayout) -> _Build:
     fixed = [f"v{at}" for at in columns if letters[at]]
     ends = [f"(end := end + len(v{at}))" for at in shape.variable]
     head = f"pack({', '.join([str(shape.layout_id), f'''nulls.to_bytes({shape.bitmap_bytes}, 'little')''', *fixed, *ends])})"
+    reads = [_read_of_column(at, letters[at]) for at in columns]
+    fields = {f"{name}{at}": term for at in columns for name, term in reads[at][0].items()}
     lines = [
-        "def build(rows, pages, least_shift, columns):",
-        f"    ({''.join(f'slot{at}, shift{at}, mask{at}, ' for at in columns)}) = columns",
-        "    values, part = [], None",
+        "def build(rows, pages, stripes, least_shift, columns):",
+        "    values, stripe = [], None",
         "    for row in rows:",
-        "        if row >> least_shift != part:",
-        "            part = row >> least_shift",
-        *[f"            page{at} = pages[slot{at} + (row >> shift{at}) * {PAGE_STEP}]" for at in columns],
+        "        if row >> least_shift != stripe:",
+        "            if (stripe := row >> least_shift) not in stripes:",
+        *[f"                page{at} = pages[columns[{3 * at}] + (row >> columns[{3 * at + 1}]) * {PAGE_STEP}]" for at in columns],
+        f"                stripes[stripe] = ({''.join(f'{term}, ' for term in fields.values())})",
+        f"            [{', '.join(fields)}] = stripes[stripe]",
         "        nulls = end = 0",
-        *[f"        {line}" for at in columns for line in _lines_of_column(at, letters[at])],
+        *[f"        {line}" for _, own in reads for line in own],
         f"        values.append(join(({head}, {''.join(f'v{at}, ' for at in shape.variable)})))",
         "    return values",
     ]
     pack = struct.Struct(f"<I{shape.bitmap_bytes}s{''.join(letters)}{'I' * len(shape.variable)}").pack
     scope: dict[str, Any] = {"pack": pack, "join": b"".join, "DICTIONARY": Encoding.DICTIONARY}
+    scope |= {"readers": NUMBER_READERS, "bounds": read_bounds}
     exec("\n".join(lines), scope)
     return cast(_Build, scope["build"])
 
 
-def _lines_of_column(position: int, letter: str) -> list[str]:
-    """Return the statements that read one value of a row.  For integers and texts they spell out `Page.value`, which halves their time."""
+def _read_of_column(position: int, letter: str) -> tuple[dict[str, str], list[str]]:
+    """Return a column's fields in a stripe, with their expressions, and the statements that read one value from them.
+
+    For integers and texts they spell out `Page.value`, which halves their time.
+    """
     page, value, is_integer = f"page{position}", f"v{position}", letter[-1:] not in ("", "s")
+    fields = {"mask": f"columns[{3 * position + 2}]", "validity": f"{page}.validity"}
+    number = f"readers[width{position}](numbers{position}, at * width{position})[0]"
     if is_integer:
-        read = f"{value} = {page}.least + {page}.numbers.item(at)"
+        fields |= {name: f"{page}.{name}" for name in ("width", "numbers", "least")}
+        read = f"{value} = least{position} + {number}"
     elif not letter:
-        read = f"at = {page}.numbers.item(at) if {page}.encoding is DICTIONARY else at; "
-        read += f"{value} = {page}.data[{page}.offsets.item(at) : {page}.offsets.item(at + 1)]"
+        fields |= {name: f"{page}.{name}" for name in ("width", "data", "offsets")}
+        fields["numbers"] = f"{page}.numbers if {page}.encoding is DICTIONARY else None"
+        read = f"low, high = bounds(offsets{position}, 4 * (at if numbers{position} is None else {number})); "
+        read += f"{value} = data{position}[low:high]"
     else:
+        fields["page"] = page
         # A page has the small values of a wide decimal as integers.
         read = f"{value} = {page}.value(at); {value} = {value}.to_bytes(16, 'little', signed=True) if type({value}) is int else {value}"
-    return [
+    return fields, [
         f"at = row & mask{position}",
-        f"if {page}.validity and not {page}.validity[at >> 3] >> (at & 7) & 1:",
+        f"if validity{position} and not validity{position}[at >> 3] >> (at & 7) & 1:",
         f"    {value} = {0 if is_integer else b''!r}; nulls |= {1 << position}",
         f"else: {read}",
     ]
@@ -91,6 +108,8 @@ class RowBuilder(msgspec.Struct, gc=False):
     """Slot, shift and mask of the first column of the layout, then of the second, and so on."""
     least_shift: int
     """Rows that are equal after this shift have the same pages."""
+    stripes: _Stripes = {}
+    """The fields of the stripes that the loop has read, by `row >> least_shift`."""
 
     @classmethod
     def of(cls, run: BlockEntry, place: int) -> "RowBuilder":
@@ -108,7 +127,7 @@ class RowBuilder(msgspec.Struct, gc=False):
     def values(self, rows: Sequence[int], pages: Mapping[int, Page]) -> list[bytes]:
         """Return the stored values of at least one row.  They should ascend or descend.  Raises KeyError if a page is missing."""
         if len(rows) <= FEW_ROWS + ROWS_FOR_PAGE * (abs(rows[-1] - rows[0]) >> self.least_shift):
-            return self.build(rows, pages, self.least_shift, self.columns)
+            return self.build(rows, pages, self.stripes, self.least_shift, self.columns)
         shape, places = self.shape, np.arange(rows.start, rows.stop, rows.step) if isinstance(rows, range) else np.array(rows, np.int64)
         heads = np.zeros((len(rows), shape.head_bytes), np.uint8)
         heads[:, :LAYOUT_ID_BYTES] = list(shape.layout_id.to_bytes(LAYOUT_ID_BYTES, "little"))
@@ -144,7 +163,7 @@ def _fixed_values(page: Page, rows: Places, width: int) -> npt.NDArray[np.uint8]
     if page.encoding is not Encoding.INTEGERS:
         raw: npt.NDArray[np.uint8] = np.frombuffer(page.data, np.uint8).reshape(page.rows, -1)[rows, :width]
         return raw
-    numbers = page.numbers[rows].astype("<i8") + page.least
+    numbers = page.number_array()[rows].astype("<i8") + page.least
     # A page has the small values of a wide decimal as integers.
     words = np.stack([numbers, numbers >> 63], axis=1) if width > numbers.itemsize else numbers[:, None]
     return words.view(np.uint8)[:, :width]
@@ -152,7 +171,6 @@ def _fixed_values(page: Page, rows: Places, width: int) -> npt.NDArray[np.uint8]
 
 def _texts(page: Page, rows: Places, valid: npt.NDArray[np.uint8] | None) -> pa.Array:
     """Return values of variable length; empty ones for NULL."""
-    assert page.offsets is not None, "a column of variable length has them"
-    values = pa.Array.from_buffers(pa.binary(), len(page.offsets) - 1, [None, pa.py_buffer(page.offsets), pa.py_buffer(page.data)])
-    at = page.numbers[rows] if page.encoding is Encoding.DICTIONARY else rows
+    values = pa.Array.from_buffers(pa.binary(), len(page.offsets) // 4 - 1, [None, pa.py_buffer(page.offsets), pa.py_buffer(page.data)])
+    at = page.number_array()[rows] if page.encoding is Encoding.DICTIONARY else rows
     return values.take(pa.array(at)) if valid is None else values.take(pa.array(at, mask=valid == 0)).fill_null(b"")

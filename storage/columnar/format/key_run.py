@@ -17,10 +17,12 @@ Invariants:
 - `find` is exact for any key and for any bound of a span.
 """
 
+import struct
 from bisect import bisect_left, bisect_right
-from collections.abc import Sequence
-from itertools import accumulate, pairwise, repeat
-from operator import eq
+from collections.abc import Callable, Sequence
+from functools import lru_cache
+from itertools import accumulate, chain, pairwise, repeat
+from operator import eq, itemgetter
 from typing import Any
 
 import msgspec
@@ -39,6 +41,8 @@ with deferrable_imports():
 WORD_BYTES = 8
 _FEW_KEYS = 32
 """Up to this number of keys are decoded one by one, which is then faster than as a matrix."""
+_FEW_ADJACENT_KEYS = 8
+"""The same for consecutive rows."""
 _DECODED_PART = 8
 """All keys are decoded at once if one in so many is needed, or is searched for where words do not decide."""
 _ROWS_JOINED = 64
@@ -134,6 +138,16 @@ def _shared_beginning(first: bytes, last: bytes) -> bytes:
     return first[:length]
 
 
+@lru_cache(maxsize=64)
+def _template_of(shared: bytes, differing: tuple[int, ...]) -> tuple[bytes, bytes, Callable[[bytes], tuple[int, ...]]]:
+    """Return a template for `%` that fills in the differing bytes, the key with zeros there, and a function that picks them from a key."""
+    if any(not 0 <= place < len(shared) for place in differing):
+        raise CorruptionError("keys of a block differ behind their ends")
+    same = [shared[before + 1 : place] for before, place in pairwise((-1, *differing, len(shared)))]
+    pick: Any = itemgetter(*differing) if len(differing) > 1 else lambda key: tuple(map(key.__getitem__, differing))
+    return b"%c".join([piece.replace(b"%", b"%%") for piece in same]), b"\x00".join(same), pick
+
+
 class WantedKeys:
     """At least one key to search for in several runs.  These mostly make their words of the same bytes."""
 
@@ -180,17 +194,14 @@ class KeyRun:
             fits = len(self._ends) == self.rows + 1 and int(self._ends[-1]) == len(self._rests)
             self.is_exact = False
         else:
-            if any(not 0 <= place < len(self._shared) for place in self._differing_places):
-                raise CorruptionError("keys of a block differ behind their ends")
-            same = [self._shared[before + 1 : place] for before, place in pairwise((-1, *self._differing_places, len(self._shared)))]
-            self._format = b"%c".join([piece.replace(b"%", b"%%") for piece in same])
-            """The template for `%`, which fills in the differing bytes."""
+            self._format, self._shared, self._pick = _template_of(self._shared, self._differing_places)
             width = len(self._differing_places)
             self.is_exact = width <= WORD_BYTES
             fits = len(self._rests) == (0 if self.is_exact else self.rows * width)
             fits = fits and (not self.is_exact or self.rows == 0 or int(self.words.max()) >> 8 * width == 0)
         if self.rows == 0 or not fits:
             raise CorruptionError("the keys of a block do not fit together")
+        self._first_word = self._word_view[0]
 
     @property
     def size_bytes(self) -> int:
@@ -211,19 +222,28 @@ class KeyRun:
         if rows is not None and self._ends is not None and len(rows) * _DECODED_PART > self.rows:
             return list(map(self.keys().__getitem__, np.asarray(rows).tolist()))
         if rows is not None and (len(rows) <= _FEW_KEYS or self._ends is not None):
-            few = rows.tolist() if isinstance(rows, np.ndarray) else rows
-            if not self.is_exact:
-                return list(map(self.key, few))
-            template, view, width = self._format, self._word_view, len(self._differing_places)
-            return [template % tuple(view[row].to_bytes(width, "big")) for row in few]
+            return list(map(self.key, rows.tolist() if isinstance(rows, np.ndarray) else rows))
         if self._ends is not None:
-            shared, rests = self._shared, self._rests
-            return [shared + rests[start:end] for start, end in pairwise(self._ends.tolist())]
-        if rows is not None:
-            rows = np.arange(rows.start, rows.stop, rows.step) if isinstance(rows, range) else np.asarray(rows, np.int64)
-        matrix = self._matrix(rows)
+            return self.between(0, self.rows)
+        matrix = self._matrix(None if rows is None else np.asarray(rows, np.int64))
         keys: list[bytes] = matrix.view(f"V{len(self._shared)}").reshape(-1).tolist() if self._shared else [b""] * len(matrix)
         return keys
+
+    def between(self, begin: int, end: int) -> list[bytes]:
+        """Return the keys of consecutive rows."""
+        shared, rests, width = self._shared, self._rests, len(self._differing_places)
+        if self._ends is not None:
+            return [shared + rests[low:high] for low, high in pairwise(self._ends[begin : end + 1].tolist())]
+        if not self.is_exact:
+            rests, step = rests[begin * width : end * width], width
+        elif end - begin > _FEW_ADJACENT_KEYS:
+            rests, step = self.words[begin:end].astype(">u8").tobytes(), WORD_BYTES
+        else:
+            return [*map(self._format.__mod__, map(tuple, map(int.to_bytes, self._word_view[begin:end], repeat(width))))]
+        joined, length = bytearray(shared) * (end - begin), len(shared)
+        for at, place in enumerate(self._differing_places, step - width):
+            joined[place::length] = rests[at::step]
+        return [*chain.from_iterable(struct.iter_unpack(f"{length}s", joined))]
 
     def packed(self) -> PackedKeys:
         """Return all keys."""
@@ -247,42 +267,41 @@ class KeyRun:
 
     def lower(self, bound: bytes) -> int:
         """Return the number of keys below a bound, which may be any byte string."""
+        shared = self._shared
         if self._ends is not None:
-            shared = self._shared
             if not bound.startswith(shared):
                 return 0 if bound <= shared else self.rows
             word = _word_of(bound[len(shared) :])
         else:
-            word = self._word_of_bound(bound)
+            # The bound is cut or filled up to the length of the keys.  No key lies between the two.
+            padded = bound[: len(shared)] + shared[len(bound) :]
+            rest = self._pick(padded)
+            if (key := self._format % rest) != padded:
+                # The first common byte in which the bound differs from all keys decides the comparison.  Ignore the rest of the bound.
+                parted = len(shared) - ((int.from_bytes(key) ^ int.from_bytes(padded)).bit_length() + 7) // 8
+                kept = bisect_left(self._differing_places, parted)
+                rest = rest[:kept] + (255 if key < padded else 0,) * (len(rest) - kept)
+            if self.is_exact:
+                return bisect_left(self._word_view, int.from_bytes(rest) + (key < bound))
+            word = int.from_bytes(rest[:WORD_BYTES])
         low = bisect_left(self._word_view, word)
         if low == self.rows or self._word_view[low] != word:
             return low
-        if self.is_exact:
-            return low + (self.key(low) < bound)
         return bisect_left(range(self.rows), bound, low, bisect_right(self._word_view, word, low), key=self.key)
-
-    def _word_of_bound(self, bound: bytes) -> int:
-        """Return a word for a bound: keys with a lower word are below the bound, and keys with a higher word are not."""
-        length = len(self._shared)
-        padded = bound[:length].ljust(length, b"\x00")
-        rest = tuple(map(padded.__getitem__, self._differing_places))
-        key = self._format % rest
-        if key != padded:
-            # At the first common byte in which the bound differs from all keys, the comparison is decided.  Ignore the rest of the bound.
-            parted = length - ((int.from_bytes(key, "big") ^ int.from_bytes(padded, "big")).bit_length() + 7) // 8
-            kept = bisect_left(self._differing_places, parted)
-            rest = rest[:kept] + (255 if key < padded else 0,) * (len(rest) - kept)
-        return int.from_bytes(rest[:WORD_BYTES], "big")
 
     def row_of(self, key: bytes) -> int | None:
         """Return the row of a key; None if the block does not have it."""
         if not self.is_exact:
             row = self.lower(key)
-        elif len(key) == len(self._shared):
-            row = bisect_left(self._word_view, int.from_bytes(map(key.__getitem__, self._differing_places), "big"))
-        else:
+            return row if row < self.rows and self.key(row) == key else None
+        if len(key) != len(self._shared) or self._format % (rest := self._pick(key)) != key:
             return None
-        return row if row < self.rows and self.key(row) == key else None
+        word, words = int.from_bytes(rest), self._word_view
+        # Serial keys without gaps need no search.
+        if 0 <= (row := word - self._first_word) < self.rows and words[row] == word:
+            return row
+        row = bisect_left(words, word)
+        return row if row < self.rows and words[row] == word else None
 
     def matches(self, wanted: WantedKeys) -> tuple[Places, Places]:
         """Return the positions of the wanted keys that are here, and their rows.
@@ -330,7 +349,7 @@ class KeyRun:
         return places, found
 
     def _find_exactly(self, matrix: npt.NDArray[np.uint8]) -> tuple[Places, npt.NDArray[np.bool_]]:
-        """Find keys that are as long as the block's, whose words have all differing bytes.  This is `_word_of_bound` for many keys."""
+        """Find keys that are as long as the block's, whose words have all differing bytes.  This is `lower` for many keys."""
         words, differs = _words_of(matrix, self._differing_places), self._foreign_bytes(matrix)
         if not differs.any():
             places = np.searchsorted(self.words, words)

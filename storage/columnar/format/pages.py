@@ -33,6 +33,10 @@ PAGES_MAX = 64
 SECTION_BYTES_MAX = 2**31 - 1
 """Limit of a section, because the offsets of Arrow's strings have 32 bits."""
 UNSIGNED: dict[int, np.dtype[Any]] = {1: np.dtype("<u1"), 2: np.dtype("<u2"), 4: np.dtype("<u4"), 8: np.dtype("<u8")}
+NUMBER_READERS = {width: struct.Struct(f"<{letter}").unpack_from for width, letter in zip((0, 1, 2, 4, 8), "BBHIQ")}
+"""By width: the numbers of a `Page`, and an offset in bytes ─▶ a tuple with one number."""
+read_bounds = struct.Struct("=2i").unpack_from
+"""The offsets of a `Page`, and an offset in bytes ─▶ the bounds of one value."""
 ONE_PAGE = 32
 """The shift of a chunk that is not divided."""
 _LEAST_COMPRESSED_BYTES = 512
@@ -220,9 +224,12 @@ class Page(msgspec.Struct, frozen=True, gc=False):
     least: int
     """The base, as a signed number."""
     validity: bytes
-    numbers: Numbers
+    width: int
+    """Bytes of a number; 0 if all rows share one zero byte."""
+    numbers: bytes
     data: bytes
-    offsets: npt.NDArray[np.int32] | None
+    offsets: bytes
+    """Those of `offsets_of`; empty for values of fixed length."""
     size_bytes: int
     """Approximate memory use."""
 
@@ -232,20 +239,24 @@ class Page(msgspec.Struct, frozen=True, gc=False):
         encoding, width, rows, base, sections = plain = opened(stored)
         _require(len(sections[0]) in (0, (rows + 7) // 8) and (encoding is not _RAW or len(sections[2]) == rows * width))
         numbers = numbers_of(plain)
-        offsets = offsets_of(plain, numbers) if encoding >= _TEXT else None
-        size_bytes = sum(map(len, sections)) + (0 if offsets is None else offsets.nbytes) + 384
-        numbers = np.ndarray(rows, np.uint8, bytes(1), strides=(0,)) if numbers is None else numbers
-        return cls(encoding, rows, base - (base >> 63 << 64), sections[0], numbers, sections[2], offsets, size_bytes)
+        offsets = offsets_of(plain, numbers).tobytes() if encoding >= _TEXT else b""
+        size_bytes = sum(map(len, sections)) + len(offsets) + 384
+        width, packed = (0, b"\x00") if numbers is None else (width, sections[1])
+        return cls(encoding, rows, base - (base >> 63 << 64), sections[0], width, packed, sections[2], offsets, size_bytes)
+
+    def number_array(self) -> Numbers:
+        """Return the number of each row."""
+        return np.ndarray(self.rows, UNSIGNED[self.width or 1], self.numbers, strides=(self.width,))
 
     def value(self, row: int) -> Any:
         """Return a value: an integer (a decimal unscaled), otherwise bytes; None for NULL."""
         if self.validity and not self.validity[row >> 3] >> (row & 7) & 1:
             return None
-        if self.encoding is _INTEGERS:
-            return self.least + self.numbers.item(row)
-        if self.offsets is None:
+        if self.encoding is _RAW:
             width = len(self.data) // self.rows
             return self.data[row * width : (row + 1) * width]
-        if self.encoding is _DICTIONARY:
-            row = self.numbers.item(row)
-        return self.data[self.offsets.item(row) : self.offsets.item(row + 1)]
+        (number,) = NUMBER_READERS[self.width](self.numbers, row * self.width)
+        if self.encoding is _INTEGERS:
+            return self.least + number
+        begin, end = read_bounds(self.offsets, 4 * (number if self.encoding is _DICTIONARY else row))
+        return self.data[begin:end]

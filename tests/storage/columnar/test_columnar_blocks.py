@@ -131,6 +131,7 @@ def test_keys_round_trip_and_are_found(
     assert key_run_of(run.packed()[len(keys) // 2 :]).keys() == keys[len(keys) // 2 :]
     assert [run.key(row) for row in range(run.rows)] == keys
     assert run.keys(np.array([run.rows - 1])) == keys[-1:]
+    assert run.between(0, min(2, run.rows)) + run.between(min(2, run.rows), run.rows) == keys
     assert list(run.words) == sorted(run.words)
     asked = sorted({*map(shape, others), *keys[::3]})
     places, found = run.find(asked)

@@ -19,6 +19,7 @@ from dsdb.storage.columnar.folding import maintenance
 from dsdb.storage.columnar.folding.fold import fold
 from dsdb.storage.columnar.folding.merge_changes import BlockLimits
 from dsdb.storage.columnar.format.directory_entry import Bounds, chunk_key
+from dsdb.storage.columnar.rows import FoldedRows
 from dsdb.storage.columnar.scans import all_versions, measure, merge, row_scan
 from dsdb.storage.columnar.scans.all_versions import plain_entries
 from dsdb.storage.columnar.scans.changed_versions import PAUSE, changed_versions
@@ -309,6 +310,8 @@ def ask(history: History, question: Question) -> None:
         chunks = row_scan.scan_rows(world.blocks(), question.span, view, reverse=question.reverse, chunk_rows=chunk_rows)
         rows = [row for chunk in chunks for row in zip(*chunk)]
         assert rows == (list(plain.items())[::-1] if question.reverse else list(plain.items()))
+        keys, values, _, is_over = FoldedRows(world.blocks()).first_rows(question.span, view, question.reverse, chunk_rows, 1 << 30, False)
+        assert (list(zip(keys, values)), is_over) == (rows[:chunk_rows], len(rows) < chunk_rows)
         if mvcc.is_surely_empty(world.blocks().reader, question.span):
             chunks = row_scan.scan_folded(world.blocks(), question.span, view, question.reverse, chunk_rows, only_keys=False)
             assert [row for chunk in chunks for row in zip(*chunk)] == rows
