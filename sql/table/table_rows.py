@@ -4,7 +4,7 @@
                                                                     with USING HASH, a bucket before the columns   (`key_buckets`)
                                                         ──▶  value: all columns                          (`storage.encoding.row_codec`)
 
-The value repeats the key's columns.  So a scan reads values only, and finds the original spelling (1.50, `30 days`), which keys lose.
+The value repeats the key's columns.  So a scan needs no keys, and finds the original spelling (1.50, `30 days`), which keys lose.
 A row that was stored before a column was added has an older layout.  It decodes with the column's initial value.
 
 Invariants:
@@ -128,6 +128,13 @@ class TableRows:
         if self.table.layouts:
             return self.decode
         return self._codec.decoder([at if at in wanted else None for at in range(len(self.layout.columns))])
+
+    def key_decoder(self, wanted: Collection[int]) -> Callable[[bytes], Row] | None:
+        """Return a function like that of `decoder` for a row's key; None unless keys hold the wanted columns exactly."""
+        places = {position: place for place, position in enumerate(self.key_positions) if position in wanted}
+        if len(places) < len(wanted):
+            return None
+        return self.key_codec.row_decoder([*map(places.get, range(len(self.layout.columns)))], self.columns_offset)
 
     def scan(
         self,

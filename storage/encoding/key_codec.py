@@ -18,7 +18,7 @@ Not here: the bytes before the columns (`keys`); which values need a conversion 
 import functools
 import struct
 from collections.abc import Callable, Sequence
-from itertools import groupby
+from itertools import groupby, repeat
 from typing import Any, NamedTuple, TypeVar
 
 import msgspec
@@ -187,6 +187,34 @@ class KeyCodec:
             values.append(value)
         return tuple(values), offset
 
+    def row_decoder(self, places: Sequence[int | None], offset: int) -> Callable[[bytes], tuple[Datum, ...]] | None:
+        """Compile a function from a key, whose columns begin at `offset`, to a row.  places: the column of each value; None for NULL.
+
+        Return None unless all columns up to the last wanted one are integers or ascending texts, which keys hold exactly.
+        """
+        columns = self.columns[: max([place + 1 for place in places if place is not None], default=0)]
+        if not columns:
+            # The key is the unused default of `next`, so counting rows calls no Python function for each.
+            constant: Callable[..., Any] = functools.partial(next, repeat((None,) * len(places)))
+            return constant
+        if not all(each.convert is None and (_is_integer(each) or (each.kind is Kind.TEXT and not each.descending)) for each in columns):
+            return None
+
+        def define(key: bytes) -> tuple[Datum, ...]:
+            values, _ = self.decode_from(key, offset)
+            return tuple([None if place is None else values[place] for place in places])
+
+        source = Source("row_of_key", "key")
+        with source.block("try"):
+            terms = _write_reads(source, columns, offset)
+            row = "".join(["None, " if place is None else f"{terms[place]}, " for place in places])
+            source.line(f"if 2{''.join([f' == tag{at}' for at in range(len(columns))])}: return ({row})")
+        # After a NULL the reads are out of step, and may fail.
+        source.line(f"except {source.bind((struct.error, ValueError, IndexError), 'errors')}: pass")
+        source.line(f"return {source.bind(define, 'define')}(key)")
+        decode: Callable[[bytes], tuple[Datum, ...]] = source.function()
+        return decode
+
     def encode_batch(self, columns: Sequence[pa.Array], prefix: bytes = b"") -> list[bytes]:
         """Return the keys of `encode_array` as a list."""
         keys: list[bytes] = self.encode_array(columns, prefix).to_pylist()
@@ -247,6 +275,31 @@ def _converted(column: KeyColumn, array: pa.Array) -> pa.Array:
         return array
     held = [None if value is None else column.convert(value) for value in array_to_datums(column.source, array)]
     return datums_to_arrow(LayoutColumn(column_id=0, kind=column.kind, shape=column.shape if column.fields else None), held)
+
+
+def _is_integer(column: KeyColumn) -> bool:
+    return column.kind in key_parts.INTEGER_BOUNDS
+
+
+def _write_reads(source: Source, columns: Sequence[KeyColumn], offset: int) -> list[str]:
+    """Write the reads of integers and texts from `key`, and return their expressions.  These hold if the tag of each column is PRESENT."""
+    terms, start = [], str(offset)
+    for are_integers, group in groupby(enumerate(columns), lambda pair: _is_integer(pair[1])):
+        letters, names = ">", ""
+        for at, column in group:
+            if not are_integers:
+                source.line(f"tag{at}, end{at} = key[{start}], key.index(0, {start})")
+                terms.append(f"key[{start} + 1 : end{at}].decode()")
+                start = f"end{at} + 1"
+                continue
+            width, least, _ = key_parts.INTEGER_BOUNDS[column.kind]
+            letters, names = f"{letters}B{_STRUCT_LETTERS[width]}", f"{names}tag{at}, number{at}, "
+            term = f"{256**width - 1 + least} - number{at}" if column.descending else f"number{at} + {least}"
+            terms.append(f"{term} == 1" if column.kind is Kind.BOOL else term)
+        if are_integers:
+            source.line(f"{names}= {source.bind(struct.Struct(letters).unpack_from, 'unpack')}(key, {start})")
+            start += f" + {struct.calcsize(letters)}"
+    return terms
 
 
 def _packed(column: KeyColumn, operand: str, bind: Callable[[object], str]) -> tuple[str, str]:

@@ -150,7 +150,7 @@ class _Lookup:
     async def _items(self, joined: Sequence[tuple[Row, Pairs]], run: Run) -> list[Any]:
         reader, entries = self._reader, [*chain(*map(_SECOND, joined))]
         reader.counter.note(run.execution, 0, len(entries))
-        stored: list[Any] = [*map(_SECOND, entries)]
+        stored: list[Any] = [*map(reader.stored_of, entries)]
         if reader.looks_up and entries:
             run.meter.spend(int((len(entries) - 1) * LOOKUP_COST))
             stored = await run.reader.get(reader.keys_of_rows(entries, run))

@@ -5,7 +5,8 @@
                  a skipped column: first find its values, one request each
     a search     the next keys from inverted indexes ─▶ get the rows ─▶ conditions
 
-A scan reads only keys if it needs no values: for a long OFFSET, for a consumer that counts, and for entries that end with their row's key.
+A scan reads only keys if it needs no values: for a long OFFSET, for a consumer that counts, for entries that end with their row's key,
+and if keys hold all wanted columns.  The key then stands for the stored row.
 
 Invariants:
 - The transaction records what a scan has read, also of an index.  So a concurrent insert of a matching row is a conflict.
@@ -63,7 +64,7 @@ BYTES_OF_ROW = 256
 
 Pairs: TypeAlias = Sequence[tuple[bytes, bytes]]
 """Keys with their values."""
-_value_of, _span_scan = itemgetter(1), partial(tuple.__new__, SpanScan)
+_key_of, _value_of, _span_scan = itemgetter(0), itemgetter(1), partial(tuple.__new__, SpanScan)
 
 
 class _Progress(msgspec.Struct, eq=False):
@@ -171,10 +172,12 @@ class ScanReader:
         self._entries = rows_of(access.table)
         """The codec of the rows or entries in the spans."""
         self._rows, self.counter = rows_of(scan.table), _counter_of(scan)
-        self._only_counts, self.looks_up = only_counts, scan.index is not None and not scan.is_covering and not only_counts
-        self.decode: Callable[[bytes], Row] = {b"": (None,) * len(scan.columns)}.__getitem__
-        if not only_counts:
-            self.decode = (self._entries if scan.is_covering else self._rows).decoder(scan.wanted)
+        self.looks_up = scan.index is not None and not scan.is_covering and not only_counts
+        codec, wanted = self._entries if scan.is_covering else self._rows, () if only_counts else scan.wanted
+        of_key = None if self.looks_up or access.is_point or scan.search is not None else codec.key_decoder(wanted)
+        self.decode: Callable[[bytes], Row] = of_key or codec.decoder(wanted)
+        self.stored_of: Callable[[tuple[bytes, bytes]], bytes] = _value_of if of_key is None else _key_of
+        """Picks the argument of `decode` from a key and its value."""
         self._key_bytes = self._bytes_of_row_key() if self.looks_up else 0
         has_several = not (access.is_point or access.has_one_span)
         self._is_merged = has_several and scan.is_ordered and bool(scan.merged or self._entries.buckets)
@@ -214,7 +217,7 @@ class ScanReader:
         """Do what `row_keys` does for the result of `read`."""
         if not self._key_bytes:
             return self.row_keys(map(_value_of, entries), run.values)
-        return [*map(self._rows.prefix.__add__, map(itemgetter(slice(-self._key_bytes, None)), map(itemgetter(0), entries)))]
+        return [*map(self._rows.prefix.__add__, map(itemgetter(slice(-self._key_bytes, None)), map(_key_of, entries)))]
 
     async def located(self, run: Run) -> Sequence[Any]:
         """Return the keys or spans, of any number and size.  Up to SPANS_MAX cost nothing: the engine would not read them faster."""
@@ -246,7 +249,7 @@ class ScanReader:
         pairs = pairs[skipped:] if skipped else pairs
         if self.looks_up:
             return await self.rows_at(self.keys_of_rows(pairs, run), run)
-        return [b""] * len(pairs) if self._only_counts else [*map(_value_of, pairs)]
+        return [*map(self.stored_of, pairs)]
 
     def _count(self, progress: _Progress, wanted: int, run: Run) -> int:
         """Return how many rows to read next."""
@@ -266,7 +269,7 @@ class ScanReader:
 
     async def read(self, spans: Sequence[Span], limit: int, run: Run, only_keys: bool = False) -> Sequence[Pairs]:
         """Read the first rows or entries of each span."""
-        how = limit, self.scan.is_backwards, only_keys or self._only_counts or self._key_bytes > 0
+        how = limit, self.scan.is_backwards, only_keys or self.stored_of is _key_of or self._key_bytes > 0
         found = await run.reader.scan_many([*map(_span_scan, map(add, zip(spans), repeat(how)))])
         count = sum(map(len, found))
         if self._count_read is not None:

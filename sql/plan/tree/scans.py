@@ -267,10 +267,11 @@ class _TableReads:
             startup = spans * SPAN_COST + path.skips * SKIP_COST + first
             cost = max(path.read, 1.0 if access.is_narrowed or (index is not None and index.predicate) else ROWS_DEFAULT)
         share = min(max(rows, 1e-9) / max(path.read, 1e-9), 1.0) if conditions else 1.0
+        row_key = index.row_key if index is not None and is_covering else rows_of(stored).key_positions
         return Scan(
             columns=tuple([names.get(position, "") for position in range(len(stored.columns))]),
             # Row locks find a row by its key.
-            wanted=frozenset([*rows_of(stored).key_positions, *[position for position, name in names.items() if name in needed]]),
+            wanted=frozenset([*row_key, *[position for position, name in names.items() if name in needed]]),
             estimate=Estimate(rows, startup + cost + looked_up * LOOKUP_COST, startup, access.is_single),
             input_name=source.input_name,
             table=source.table,

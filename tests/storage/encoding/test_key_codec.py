@@ -72,6 +72,24 @@ def test_keys_of_each_kind_sort_and_round_trip(kind: Kind, data: st.DataObject, 
 
 
 @unhurried
+@given(st.lists(st.sampled_from([Kind.INT, Kind.BOOL, Kind.DATE, Kind.TIME, Kind.TIMESTAMP, Kind.TEXT]), min_size=1, max_size=4), st.data())
+def test_wanted_integers_and_texts_are_decoded_exactly(kinds: list[Kind], data: st.DataObject) -> None:
+    codec = KeyCodec([KeyColumn(kind=kind, descending=kind is not Kind.TEXT and data.draw(st.booleans())) for kind in kinds])
+    values = [data.draw(KEY_DATUMS[kind]) for kind in kinds]
+    places = data.draw(st.lists(st.sampled_from([*range(len(kinds)), None]), max_size=4))
+    decode = codec.row_decoder(places, 1)
+    assert decode is not None
+    for null_at in range(len(kinds) + 1):
+        row = [None if at == null_at else value for at, value in enumerate(values)]
+        assert repr(decode(codec.encode(row, b"p"))) == repr(tuple(None if place is None else row[place] for place in places))
+
+
+@pytest.mark.parametrize("kind", [Kind.DECIMAL, Kind.FLOAT, Kind.INTERVAL])
+def test_a_key_that_loses_the_spelling_gives_no_row(kind: Kind) -> None:
+    assert KeyCodec([KeyColumn(kind=kind)]).row_decoder([0], 0) is None
+
+
+@unhurried
 @given(columns_and_rows(rows=1), st.binary(max_size=3))
 def test_a_key_decodes_after_its_prefix(given_: Any, prefix: bytes) -> None:
     columns, (row,) = given_
