@@ -3,7 +3,7 @@
 The C library keeps what the column cache drops, for its own later use, also while Arrow and the query engine allocate elsewhere.
 
 Invariants:
-- A node whose memory does not grow releases nothing, so it does not pay for getting the same pages again.
+- A node whose memory has stopped growing soon releases nothing more, so it does not pay for getting the same pages again.
 
 Only for processes of `dsdb start`.
 """
@@ -25,8 +25,10 @@ GROWTH_BYTES = 128 << 20
 IDLE_GROWTH_BYTES = 8 << 20
 """The same for a node that has been idle for IDLE_LOOKS looks."""
 IDLE_LOOKS = 3
-IDLE_CPU_S = 0.1
-"""Most processor time between two looks at an idle node."""
+IDLE_CPU_S = 0.2
+"""Most processor time between two looks at an idle node.  A pass of the garbage collector takes half of that."""
+REPEATS = 10
+"""Further releases after a growth, each after IDLE_LOOKS idle looks.  A resting node still frees memtables and cached plans."""
 
 
 def release_free_memory() -> None:
@@ -42,13 +44,15 @@ async def release_after_growth(
     cpu_s: Callable[[], float] = time.process_time,
 ) -> NoReturn:
     """Watch the memory of the process, until cancelled."""
-    least, idle_looks = resident() or 0, 0
+    least, idle_looks, repeats = resident() or 0, 0, 0
     while True:
         began_s = cpu_s()
         await sleep_to_beat(LOOK_S)
         idle_looks = idle_looks + 1 if cpu_s() - began_s <= IDLE_CPU_S else 0
         now = resident() or 0
         least = min(least, now)
-        if now - least >= (IDLE_GROWTH_BYTES if idle_looks >= IDLE_LOOKS else GROWTH_BYTES):
+        is_idle = idle_looks >= IDLE_LOOKS
+        has_grown = now - least >= (IDLE_GROWTH_BYTES if is_idle else GROWTH_BYTES)
+        if has_grown or (is_idle and repeats):
             await trio.to_thread.run_sync(release)
-            least = resident() or 0
+            least, idle_looks, repeats = resident() or 0, 0, REPEATS if has_grown else repeats - 1

@@ -4,7 +4,7 @@
 
 It also ends resumable imports whose client has not continued for IMPORT_AGE_S, and drops the temporary tables of sessions whose node was
 killed: those of this node after its start, and those of nodes that have been dead for `version_age`.  It runs `slot_watch` and
-`unused_layouts` too.  Every node removes the plans and codecs of dropped tables from its caches.
+`unused_layouts` too.  Every node removes the plans, codecs and rows of dropped tables from its caches.
 
 Invariants:
 - A range is cleared only after its garbage collection threshold has passed the drop.  A statement that still reads the table at an older

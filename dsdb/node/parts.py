@@ -590,6 +590,7 @@ class NodeParts:
         yield from self.planner.evict_dropped(catalog)
         yield from self.services.catalog_rows.evict_dropped(catalog)
         yield from evict_dropped_tables(catalog)
+        yield from self.store.evict_tables(lambda table_id: catalog.table_by_id(table_id) is None)
 
     def _leads(self, range_id: RangeId) -> bool:
         """Say whether the replica here leads a range, also while its lease still lacks the support of a newly added member."""

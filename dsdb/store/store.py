@@ -127,6 +127,7 @@ class Store(LoopEvents):
         self._replicas: dict[RangeId, Replica] = {}
         self._leaseholders: dict[RangeId, Replica] = {}
         """Replicas here whose lease has begun and, as far as this store knows, not ended; `holds_lease` tells for sure."""
+        self.evict_tables = self._context.row_cache.evict_tables
         self.local_reads = LocalReads(self._context, self._replicas)
         self.descriptors_from = self._context.descriptors_from = self.local_reads.descriptors_from
         self._loop = RaftLoop(self._context, self._replicas, disk, transport, self)

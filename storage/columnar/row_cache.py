@@ -16,8 +16,8 @@ Invariants:
 Not here: block intents, which the engine does not show; the lease and the latches, which a read checks first.  For the event loop only.
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from itertools import repeat, starmap
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from itertools import chain, repeat, starmap
 
 from dsdb.storage.columnar import point_reads
 from dsdb.storage.columnar.blocks.block import Blocks
@@ -25,8 +25,8 @@ from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.format.directory_entry import first_key_of
 from dsdb.storage.engine.batch import RecordedBatch
 from dsdb.storage.engine.port import Family
-from dsdb.storage.errors import CorruptionError
-from dsdb.storage.keys import INDEX_PREFIX_BYTES, index_span_of
+from dsdb.storage.errors import CorruptionError, KeyFormatError
+from dsdb.storage.keys import INDEX_PREFIX_BYTES, TABLE_PREFIX, decode_id, index_span_of
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import DELTA, INTENT, SUFFIX_BYTES, TOMBSTONE, VALUE, Newest, decode_intent
 
@@ -35,6 +35,8 @@ BUDGET_PART = 8
 VALUE_BYTES_MAX = 64 << 10
 """Larger rows are not cached: a seek costs little beside decoding them."""
 EVICTED_AT_ONCE = 16
+STEP_KEYS = 1_000
+"""Keys that a search examines between two pauses."""
 _ENTRY_BYTES, _INTENT_BYTES = 220, 400
 """Memory of an entry, and of an intent, beside keys and values."""
 _INDEX = Family.INDEX
@@ -54,6 +56,8 @@ class RowCache:
         """No key is in both."""
         self._prefixes: set[bytes] = set()
         """The first bytes of all cached keys.  So a load into one table leaves the rows of the others cached."""
+        self._leaving: set[bytes] = set()
+        """Prefixes that have left `_prefixes`, while `evict_tables` still removes their keys."""
 
     def __len__(self) -> int:
         return len(self._recent) + len(self._older)
@@ -105,6 +109,24 @@ class RowCache:
             self.size_bytes -= _size_bytes(dict([self._older.popitem() for _ in range(min(len(self._older), EVICTED_AT_ONCE))]))
         self._column_cache.lend(self.size_bytes)
 
+    def evict_tables(self, is_dropped: Callable[[int], bool]) -> Iterator[None]:
+        """Remove the rows of dropped tables, by id.  Yields between short steps, where reads and writes may run, but no second search."""
+        for number, prefix in enumerate(sorted(self._prefixes), start=1):
+            if (table_id := _table_of(prefix)) is not None and is_dropped(table_id):
+                self._leaving.add(prefix)
+                self._prefixes.discard(prefix)
+            if not number % STEP_KEYS:
+                yield
+        keys = [*self._recent, *self._older] if self._leaving else []
+        while keys:
+            dropped = [key for key in keys[-STEP_KEYS:] if key[:INDEX_PREFIX_BYTES] in self._leaving]
+            del keys[-STEP_KEYS:]
+            for entries in (self._recent, self._older):
+                self.size_bytes -= _size_bytes({key: entries.pop(key) for key in dropped if key in entries})
+            self._column_cache.lend(self.size_bytes)
+            yield
+        self._leaving = set()
+
     # ---- Writes ----
 
     def note_write(self, batch: RecordedBatch) -> None:
@@ -145,11 +167,19 @@ class RowCache:
     def _may_have(self, first: bytes, last: bytes) -> bool:
         """Tell whether a cached key may lie between two keys."""
         # A bound of the delta may end with a timestamp, and then lies above its key.
-        return any(first[: len(prefix)] <= prefix <= last for prefix in self._prefixes)
+        return any(first[: len(prefix)] <= prefix <= last for prefix in chain(self._prefixes, self._leaving))
 
     def _clear(self) -> None:
         self._recent, self._older, self._prefixes, self.size_bytes = {}, {}, set(), 0
         self._column_cache.lend(0)
+
+
+def _table_of(prefix: bytes) -> int | None:
+    """Return the table id in the first bytes of a key; None for a system key, and for ids that are too long for these bytes."""
+    try:
+        return decode_id(prefix, decode_id(prefix, 1)[1])[0] if prefix.startswith(TABLE_PREFIX) else None
+    except KeyFormatError:
+        return None
 
 
 def _spans_of(batch: RecordedBatch) -> list[tuple[bytes, bytes]]:

@@ -8,7 +8,7 @@ import pytest
 import trio
 import trio.testing
 
-from dsdb.cli.free_memory import GROWTH_BYTES, IDLE_GROWTH_BYTES, IDLE_LOOKS, LOOK_S, release_after_growth
+from dsdb.cli.free_memory import GROWTH_BYTES, IDLE_GROWTH_BYTES, IDLE_LOOKS, LOOK_S, REPEATS, release_after_growth
 
 HOLES = """
 from dsdb.cli.free_memory import release_free_memory, resident_bytes
@@ -21,12 +21,13 @@ print(before - resident_bytes())
 """
 
 
-def test_memory_is_released_once_for_each_growth() -> None:
+def test_a_busy_node_releases_once_for_each_growth() -> None:
     resident, released = [5 * GROWTH_BYTES], list[int]()
 
     async def main() -> None:
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(release_after_growth, lambda: resident[0], lambda: released.append(resident[0] // GROWTH_BYTES))
+            busy_s = trio.current_time
+            nursery.start_soon(release_after_growth, lambda: resident[0], lambda: released.append(resident[0] // GROWTH_BYTES), busy_s)
             for size in (5, 5, 6, 6, 2, 3):
                 resident[0] = size * GROWTH_BYTES
                 await trio.sleep(3 * LOOK_S)
@@ -39,7 +40,7 @@ def test_memory_is_released_once_for_each_growth() -> None:
     assert released == [6, 3]
 
 
-def test_a_small_growth_is_released_only_when_the_node_rests(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_small_growth_is_released_only_when_the_node_rests_and_then_a_few_times(monkeypatch: pytest.MonkeyPatch) -> None:
     resident, released, busy_s = [0], list[float](), 10 * LOOK_S
 
     async def main() -> None:
@@ -49,12 +50,12 @@ def test_a_small_growth_is_released_only_when_the_node_rests(monkeypatch: pytest
             nursery.start_soon(release_after_growth, lambda: resident[0], lambda: released.append(clock()), lambda: min(clock(), busy_s))
             await trio.sleep(LOOK_S / 2)
             resident[0] = IDLE_GROWTH_BYTES
-            await trio.sleep(3 * busy_s)
+            await trio.sleep(10 * busy_s)
             nursery.cancel_scope.cancel()
 
     monkeypatch.setattr(trio.to_thread, "run_sync", _at_once)
     trio.run(main, clock=trio.testing.MockClock(autojump_threshold=0))
-    assert released == [pytest.approx(busy_s + IDLE_LOOKS * LOOK_S, abs=LOOK_S)]
+    assert released == [pytest.approx(busy_s + (1 + at) * IDLE_LOOKS * LOOK_S, abs=LOOK_S) for at in range(1 + REPEATS)]
 
 
 async def _at_once(function) -> None:

@@ -3,7 +3,8 @@
     Raft logs ─ entries that are no longer needed ─▶ truncated ─┐
     dropped rows, old versions, aborted loads, removed replicas ┴─▶ `FreedSpans` ─ deletions have ebbed ─▶ flush ─▶ compact in steps
 
-The flush ends the write-ahead logs, which hold a copy of recent writes.
+The flush ends the write-ahead logs, which hold a copy of recent writes.  It frees the memtables too, so a store also flushes when its
+writes have ceased.
 
 Invariants:
 - Nothing here changes the result of a read.
@@ -12,7 +13,7 @@ Invariants:
 """
 
 import logging
-from contextlib import suppress
+from contextlib import closing, suppress
 from functools import partial
 from typing import NoReturn
 
@@ -40,6 +41,8 @@ LOG_AGE_S = 20.0
 """Least time for which applied entries stay in a log that is not long."""
 IDLE_BYTES_MIN, BUSY_BYTES_MIN = 4 << 20, 64 << 20
 """Least freed bytes for a flush and compactions, without traffic of small statements and with it."""
+RESTING_BYTES_MIN, RESTING_GROWTH_BYTES = 8 << 20, 128 << 10
+"""Memtables of at least the first size are flushed if they have grown by at most the second since the last look."""
 EBBED_PART = 8
 """Deletions have ebbed if at most one in so many freed bytes came since the last look."""
 STEP_BYTES = 128 << 20
@@ -60,6 +63,8 @@ class DiskReclaim:
         """Freed bytes at the last look."""
         self._left_bytes = 0
         """Freed bytes that the last round did not find worth a compaction."""
+        self._unflushed_bytes = 0
+        """Size of the memtables at the last look."""
         self._applied: dict[RangeId, int] = {}
         """Range with a large log → its applied index at `_applied_at`."""
         self._applied_at = context.clock.now()
@@ -77,6 +82,7 @@ class DiskReclaim:
             if self._context.clock.now() - self._applied_at >= LOG_AGE_S:
                 await self._context.tasks.attempt("disk space", "logs", self._truncate_logs)
             await self._context.tasks.attempt("disk space", "files", self._look)
+            await self._context.tasks.attempt("disk space", "memtables", self._flush_at_rest)
             await sleep_to_beat(LOOK_S)
 
     def _load(self) -> None:
@@ -115,6 +121,17 @@ class DiskReclaim:
             with suppress(WriteStallError, DiskFullError):
                 await self._reclaim()
                 self._save()
+
+    async def _flush_at_rest(self) -> None:
+        before, self._unflushed_bytes = self._unflushed_bytes, self._memtable_bytes()
+        has_ceased = self._unflushed_bytes - before <= RESTING_GROWTH_BYTES and not self._context.traffic.is_steady
+        if has_ceased and self._unflushed_bytes >= RESTING_BYTES_MIN:
+            with closing(DiskThread("dsdb-compact")) as thread, suppress(WriteStallError, DiskFullError):
+                await thread.run(self._context.engine.flush)
+
+    def _memtable_bytes(self) -> int:
+        space = self._context.engine.disk_space()
+        return 0 if space is None else space.unflushed_bytes
 
     def _needs_room(self) -> bool:
         """Say whether the disk has only its reserve left, and a flush or a compaction would give some room."""

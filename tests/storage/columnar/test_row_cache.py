@@ -17,7 +17,7 @@ from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.engine.port import Family
 from dsdb.storage.engine.rocksdb import RocksEngine
 from dsdb.storage.errors import CorruptionError, DiskFullError
-from dsdb.storage.keys import Span, point_span, prefix_span
+from dsdb.storage.keys import Span, index_prefix, point_span, prefix_span
 from dsdb.storage.versions import Intent, IntentsFoundError, View
 from tests.sim import row_cache_mutants
 from tests.storage.columnar.test_dead_spans import OTHER, OWN, Table, codec, key_of
@@ -190,6 +190,26 @@ def test_hot_rows_stay_in_a_full_cache_that_the_garbage_collector_does_not_visit
     for entries in (table.row_cache._recent, table.row_cache._older):
         assert not any(map(gc.is_tracked, entries.values()))
         assert not gc.is_tracked(entries) or gc.is_tracked({}), "since Python 3.14 all dictionaries are tracked"
+
+
+def test_the_rows_of_dropped_tables_leave_and_writes_meanwhile_are_followed(monkeypatch):
+    monkeypatch.setattr(row_cache, "STEP_KEYS", 4)
+    table = CachedTable()
+    cache = table.row_cache
+    kept, dropped = ([index_prefix(300, table_id, 1) + key for key in KEYS] for table_id in (400, 401))
+    cache.newest([*kept, *KEYS])
+    size_bytes = cache.size_bytes
+    cache.newest(dropped)
+    list(cache.evict_tables(lambda table_id: table_id != 400))
+    assert (cache.size_bytes, cache.peek(dropped)) == (size_bytes, [None] * len(dropped))
+
+    steps = cache.evict_tables(lambda _: True)
+    while None not in cache.peek(kept):
+        next(steps)
+    table.write(lambda _, batch: batch.delete_range(Family.DELTA, *prefix_span(index_prefix(300, 400, 1))))
+    assert cache.peek(kept) == [None] * len(kept)
+    list(steps)
+    assert cache.size_bytes == 0
 
 
 def test_a_range_without_blocks_does_not_read_the_damaged_block_of_the_next():

@@ -56,6 +56,28 @@ def test_the_engine_lists_the_files_of_each_family(tmp_path: Path) -> None:
     engine.close()
 
 
+def test_a_resting_store_frees_its_memtables(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(disk_reclaim, "LOOK_S", 0.25)
+
+    async def main() -> None:
+        node = Node(NodeConfig(store=tmp_path, listen=Address("127.0.0.1", 0), http=None))
+        async with trio.open_nursery() as nursery:
+            await nursery.start(node.run)
+            assert node.parts is not None
+            engine = node.parts.store._context.engine
+            batch = engine.new_batch()
+            batch.put(BLOCK, b"a", bytes(disk_reclaim.RESTING_BYTES_MIN))
+            engine.write(batch)
+
+            async def has_flushed() -> bool:
+                return bool(engine.table_files(BLOCK))
+
+            await until(has_flushed)
+            node.stop()
+
+    trio.run(main)
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("statement", ["DROP TABLE t", "DELETE FROM t", "UPDATE t SET value = ''"])
 def test_a_store_shrinks_after_a_restart_and_says_so(statement: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
