@@ -41,7 +41,7 @@ from dsdb.errors import (
     UnknownOutcome,
     Warning,
 )
-from dsdb.large_imports import defer_imports
+from dsdb.large_imports import defer_imports, import_without_collections
 from dsdb.sqlglot_sources import prefer_sources
 
 if TYPE_CHECKING:
@@ -67,6 +67,7 @@ def connect(target: str | os.PathLike[str] | None = None, *, autocommit: bool | 
     from DSDB_PASSWORD or from ~/.pgpass.
     """
     defer_imports()
+    import_without_collections("dsdb.driver.connection")
     from dsdb.driver.connection import connect as connect_driver
 
     return connect_driver(target, autocommit=autocommit, password=password)

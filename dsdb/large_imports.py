@@ -5,6 +5,7 @@
 
 These are plain imports until `defer_imports` is called.  From then on each name is a stand-in.  Its first use imports the module, and
 puts the real object in its place.  A stand-in supports calls, attributes, items, `in`, `isinstance` and annotations (a house rule).
+Likewise, `deferrable_pattern` compiles a regular expression at its first use.
 
 Invariants:
 - A server defers nothing.  So no client waits for an import, and the node keeps running while pip replaces its files.
@@ -18,13 +19,14 @@ import functools
 import gc
 import importlib
 import os
+import re
 import sys
 import threading
 from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from types import ModuleType, SimpleNamespace
-from typing import Any
+from typing import Any, AnyStr, cast
 
 REST_S = 0.002
 """Pause after each import in the background, in which a statement can import what it needs."""
@@ -44,8 +46,11 @@ if hasattr(os, "register_at_fork"):
 
 def import_without_collections(name: str) -> ModuleType:
     """Import a module.  Imports make objects that stay: collections among them find nothing, and would take a fifth of the time."""
+    if _is_imported(name):
+        return sys.modules[name]
     was_enabled, modules = gc.isenabled(), len(sys.modules)
-    gc.disable()
+    if was_enabled:  # otherwise another thread may be about to enable it
+        gc.disable()
     try:
         return importlib.import_module(name)
     finally:
@@ -129,6 +134,22 @@ class _StandIn:
                 self._value = module if self._name is None else getattr(module, self._name)
                 self._home.update({name: self._value for name, value in self._home.copy().items() if value is self})
         return self._value
+
+
+def deferrable_pattern(pattern: AnyStr, flags: int = 0) -> re.Pattern[AnyStr]:
+    """Compile a regular expression, perhaps at its first use.  Use only the result's attributes: the functions of `re` may refuse it."""
+    return cast("re.Pattern[AnyStr]", _DeferredPattern(pattern, flags)) if _is_deferring else re.compile(pattern, flags)
+
+
+class _DeferredPattern:
+    """Keeps each attribute of the compiled pattern that was read, so that later uses run no Python code."""
+
+    def __init__(self, pattern: str | bytes, flags: int) -> None:
+        self.pattern, self._flags = pattern, flags
+
+    def __getattr__(self, name: str) -> Any:
+        setattr(self, name, value := getattr(re.compile(self.pattern, self._flags), name))
+        return value
 
 
 def _is_imported(name: str) -> bool:

@@ -616,13 +616,13 @@ def readers_know_only_ascii(tree: Tree) -> Iterator[Fault]:
             continue
         functions = [node for node in source.nodes if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda))]
         for node in source.nodes:
-            if not isinstance(node, ast.Call) or not isinstance(node.func, ast.Attribute):
+            if not isinstance(node, ast.Call):
                 continue
-            if isinstance(node.func.value, ast.Name) and node.func.value.id == "re":
+            if getattr(getattr(node.func, "value", node.func), "id", "") in ("re", "deferrable_pattern"):
                 text = ast.unparse(node)
                 if _UNICODE_CLASS.search(text) and not re.search(r"re\.(ASCII|UNICODE)", text):
                     yield source.fault(node, "a pattern with Unicode's classes", "add re.ASCII, or re.UNICODE if they are meant")
-            elif node.func.attr in _UNICODE_METHODS and not node.args:
+            elif isinstance(node.func, ast.Attribute) and node.func.attr in _UNICODE_METHODS and not node.args:
                 is_in_function = any(each.lineno <= node.lineno <= (each.end_lineno or 0) for each in functions)
                 if is_in_function and not _ONLY_ASCII.search(source.lines[node.lineno - 1]):
                     yield source.fault(node, f"{node.func.attr}() knows all of Unicode", "use dsdb.sql.text.characters")

@@ -120,6 +120,7 @@ PLANTED: tuple[tuple[Rule, str, str, int], ...] = (
     (possessive_groups_are_guarded, "sql/a.py", 'PATTERN = r"a(?:-a+)*+"', 2),
     (readers_know_only_ascii, "sql/types/a.py", "def f(text):\n    return text.strip()", 3),
     (readers_know_only_ascii, "sql/types/a.py", r'NUMBER = re.compile(r"\d+")', 2),
+    (readers_know_only_ascii, "sql/types/a.py", r'NUMBER = deferrable_pattern(r"\d+")', 2),
     (libraries_are_declared, "sql/a.py", "import requests", 2),
     (libraries_are_declared, "dsdb/driver/a.py", "import pandas", 2),
     (only_the_binder_reads_parse_trees, "sql/execute/a.py", "import sqlglot", 2),

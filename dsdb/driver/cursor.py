@@ -1,6 +1,5 @@
 """A cursor runs statements of its connection, and returns their rows as tuples, Arrow tables or data frames."""
 
-import html
 from collections.abc import Iterable, Iterator, Sequence
 from types import TracebackType
 from typing import IO, TYPE_CHECKING, Any, NoReturn, Protocol
@@ -22,6 +21,8 @@ from dsdb.sql.ports.transaction_status import TransactionStatus
 from dsdb.sql.types.sql_type import SqlType
 
 with deferrable_imports():
+    import html
+
     from dsdb.files.client_columns import for_clients
 
 if TYPE_CHECKING:

@@ -18,7 +18,7 @@ from dsdb.driver.giving import Given
 from dsdb.driver.statement_text import value_of
 from dsdb.driver.tables import TableSource, is_table
 from dsdb.files.options import TEXT_FORMATS, reading_options
-from dsdb.large_imports import deferrable_imports
+from dsdb.large_imports import deferrable_imports, deferrable_pattern
 from dsdb.sql.text.scanner import MASKED_NAME, MASKED_STRING, masked, substituted, written
 
 with deferrable_imports():
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from dsdb.sql.parse.table_reads import TableRead
 
 # These patterns search masked texts.
-_OPTION = re.compile(rf"\s*,\s*(\w+)\s*(?:=>|:=|=)\s*(?:({MASKED_STRING})|(\w+))")
+_OPTION = deferrable_pattern(rf"\s*,\s*(\w+)\s*(?:=>|:=|=)\s*(?:({MASKED_STRING})|(\w+))")
 _FILE_CALL = re.compile(
     rf"\bread_(?P<format>parquet|csv|json|arrow|xlsx)\s*\(\s*(?P<name>{MASKED_STRING})(?P<options>(?:{_OPTION.pattern})*)\s*\)",
     re.IGNORECASE,
@@ -40,7 +40,7 @@ _FILE_CALL = re.compile(
 _AFTER_FROM = re.compile(rf"(?:\b(?:from|join|using)|,)\s*({MASKED_NAME})", re.IGNORECASE)
 _NAME = re.compile(MASKED_NAME)
 _BLANKS = re.compile(r"\s+")
-_STAR = re.compile(r"(?:\b(?:select|distinct|all|natural)\b|[,.)])\s*\*|\bnatural\b", re.IGNORECASE)
+_STAR = deferrable_pattern(r"(?:\b(?:select|distinct|all|natural)\b|[,.)])\s*\*|\bnatural\b", re.IGNORECASE)
 
 QUERY_CHARS_MAX = 512 * 1024
 """Longer statements are not searched for variables.  They are INSERTs of many rows, or the node refuses them."""

@@ -10,8 +10,9 @@ import warnings
 from pathlib import Path
 
 from dsdb.errors import InterfaceError
+from dsdb.large_imports import deferrable_pattern
 
-_LINE = re.compile(r"(?!#)" + ":".join([r"((?:\\.|[^:\\])*)"] * 5))
+_LINE = deferrable_pattern(r"(?!#)" + ":".join([r"((?:\\.|[^:\\])*)"] * 5))
 
 
 class Password(str):

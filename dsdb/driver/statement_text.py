@@ -7,10 +7,11 @@ import re
 from collections.abc import Sequence
 
 from dsdb.errors import error_of
+from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.errors import SqlError
 from dsdb.sql.text.scanner import after_comments, is_in_body, masked, unquoted
 
-_WORD = re.compile(r"[a-z]*", re.IGNORECASE)
+_WORD = deferrable_pattern(r"[a-z]*", re.IGNORECASE)
 _RETURNING = re.compile(r"(?<![\w$])returning(?![\w$])", re.IGNORECASE)
 _READING = frozenset({"select", "show", "values", "table"})
 
@@ -20,11 +21,11 @@ _INSERT_ROW = rf"""\s*insert\s+into\s+                 # nothing clever: no comm
         (?:\((?P<columns>[\w\s,"]*)\)\s*)?
         values\s*
         (?P<row>\((?:\s*{_PARAMETER}\s*,)*\s*{_PARAMETER}\s*\))"""
-_INSERT_BEGIN = re.compile(_INSERT_ROW, re.IGNORECASE | re.VERBOSE)
-_INSERT = re.compile(
+_INSERT_BEGIN = deferrable_pattern(_INSERT_ROW, re.IGNORECASE | re.VERBOSE)
+_INSERT = deferrable_pattern(
     _INSERT_ROW + r"""\s*(?P<rest>(?:on\s+conflict\s*(?:\([\w\s,"]*\)\s*)?do\s+nothing\s*)?);?\s*""", re.IGNORECASE | re.VERBOSE
 )
-_ITEM = re.compile(r"(\?|\$\d+)([^?$]*?)\s*(?:,\s*(?=[?$])|\)$)")
+_ITEM = deferrable_pattern(r"(\?|\$\d+)([^?$]*?)\s*(?:,\s*(?=[?$])|\)$)")
 
 
 def skip_comments(sql: str) -> str:

@@ -20,6 +20,7 @@ import msgspec
 
 from dsdb.driver.passwords import Password
 from dsdb.errors import InterfaceError
+from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.text.plurals import counted
 from dsdb.tls.host import split_host_port
@@ -38,9 +39,9 @@ TLS_OPTIONS = ("sslmode", "sslrootcert", "sslcert", "sslkey", "certs_dir")
 _SCHEME = "dsdb://"
 _HOST = r"(?:\[[0-9a-fA-F:.]+\]|[\w-]+(?:\.[\w-]+)*)"
 _SURE_HOST = rf"(?:{_HOST}:\d+|[^/@?,\s]+@{_HOST}|localhost|\d+\.\d+\.\d+\.\d+|\[[0-9a-fA-F:.]+\])"
-_LIKE_URL = re.compile(rf"{_SURE_HOST}(?:,{_HOST}(?::\d+)?)*(?:/[^/?]*)?(?:\?.*)?")
+_LIKE_URL = deferrable_pattern(rf"{_SURE_HOST}(?:,{_HOST}(?::\d+)?)*(?:/[^/?]*)?(?:\?.*)?")
 """A URL without dsdb://.  Its first host must have a port or a user, or be an IP address or localhost."""
-_MISTYPED_URL = re.compile(rf"(?:\w\w+:/|dsdb:|dsdb//).*|(?:dsdb)?/+{_SURE_HOST}(?:[,/?].*)?", re.DOTALL)
+_MISTYPED_URL = deferrable_pattern(rf"(?:\w\w+:/|dsdb:|dsdb//).*|(?:dsdb)?/+{_SURE_HOST}(?:[,/?].*)?", re.DOTALL)
 """Mistyped URLs, which must not create a directory: dsdb:/h1, dsdb//h1, dsdb:h1, //h1:7432, postgresql://h1."""
 _SETTINGS = (
     *("application_name", "statement_timeout", "lock_timeout", "idle_in_transaction_session_timeout"),

@@ -21,10 +21,10 @@ import msgspec
 import pyarrow as pa
 
 from dsdb.kv.ids import AttemptId, RangeId
+from dsdb.large_imports import deferrable_imports
 from dsdb.scheduler import turn
 from dsdb.sql.ports.stages import ColumnBound, TableScan
 from dsdb.storage.columnar.format.directory_entry import Bounds
-from dsdb.storage.columnar.nearest.search import Search
 from dsdb.storage.columnar.scans.engine_scan import SELECTED, selected_row_count
 from dsdb.storage.columnar.scans.merge import Columns, Step
 from dsdb.storage.columnar.scans.overlay import Layer
@@ -36,6 +36,9 @@ from dsdb.storage.keys import Span, key_after
 from dsdb.storage.mvcc import Intent, IntentsFoundError
 from dsdb.storage.timestamp import Timestamp
 from dsdb.txn import Overlay
+
+with deferrable_imports():
+    from dsdb.storage.columnar.nearest.search import Search
 
 BATCH_ROWS = 16_384
 """Rows collected before a batch is returned."""

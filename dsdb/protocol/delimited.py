@@ -26,6 +26,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 
+from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.types.array_format import repeated
 
 if TYPE_CHECKING:
@@ -35,8 +36,8 @@ END_MARK = b"\\."
 CONTROL_CHARACTERS = {"b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v"}
 """By the letter that follows a backslash."""
 
-_END_LINE = re.compile(rb"\\\.(?<![^\r\n]..)(?![^\r\n])")
-_ESCAPE = re.compile(rb"\\(?:x([0-9a-fA-F]{1,2})|([0-7]{1,3})|(.))", re.DOTALL)
+_END_LINE = deferrable_pattern(rb"\\\.(?<![^\r\n]..)(?![^\r\n])")
+_ESCAPE = deferrable_pattern(rb"\\(?:x([0-9a-fA-F]{1,2})|([0-7]{1,3})|(.))", re.DOTALL)
 
 
 class Field(NamedTuple):

@@ -15,20 +15,18 @@ from functools import partial
 from typing import Any, NamedTuple, TypeAlias
 
 from dsdb.sql.functions.json import access, columns
-from dsdb.sql.functions.python_udfs import define_udf
+from dsdb.sql.functions.json.operators import AS_TEXT_UDF, MEMBER_UDF
 from dsdb.sql.functions.sort_keys import engine_canonical_json
 from dsdb.sql.text.characters import is_digits
 from dsdb.sql.text.names import quoted_text
 from dsdb.sql.types.engine_operands import Operand, literal_of, once
 from dsdb.sql.types.json_text import canonical_numbers, jsonb_text, value_of
-from dsdb.sql.types.sql_type import JSON, JSONB, TEXT
+from dsdb.sql.types.sql_type import JSONB, TEXT
 
 CONTAINED_CHARS_MAX = 300
 """Longest constant of @> that is printed as tests.  Each test parses the document."""
 KEYS_MAX = 16
 """Most steps of a path, and keys of ?| and ?&."""
-_MEMBER = define_udf("json member", [JSON, TEXT], JSON, access.member, on_columns=columns.members)
-_AS_TEXT = define_udf("json as text", [JSON], TEXT, access.as_text, on_columns=columns.as_texts)
 _ELEMENT, _STEP, _CONTAINS = '"py ->(jsonb,int4)"', '"py JSON_SUBSCRIPT(jsonb,text)"', '"py @>(jsonb,jsonb)"'
 _TYPE_OF = """invoke(lambda t: CASE t[1] WHEN '{{' THEN 'object' WHEN '[' THEN 'array' WHEN '"' THEN 'string' WHEN 'n' THEN 'null'
     WHEN 't' THEN 'boolean' WHEN 'f' THEN 'boolean' ELSE CASE WHEN t IS NOT NULL THEN 'number' END END, {0})"""
@@ -83,7 +81,7 @@ class _Part(Operand):
 
 
 def _key_step(key: str | None) -> Step | None:
-    return Step(f'."{key}"', _MEMBER, f"'{key}'", key=key) if key is not None and columns.PLAIN_KEY.fullmatch(key) else None
+    return Step(f'."{key}"', MEMBER_UDF, f"'{key}'", key=key) if key is not None and columns.PLAIN_KEY.fullmatch(key) else None
 
 
 def key_steps(key: Operand) -> list[Step | None]:
@@ -165,7 +163,7 @@ def part_as_text(text: str) -> str | None:
 def _exact(document: str, steps: Sequence[Step], *, as_text: bool) -> str:
     for step in steps:
         document = f"{step.function}({document}, {step.argument})"
-    return f"{_AS_TEXT}({document})" if as_text else document
+    return f"{AS_TEXT_UDF}({document})" if as_text else document
 
 
 def _corrected(steps: Sequence[Step], as_text: bool, document: str, found: str) -> str:

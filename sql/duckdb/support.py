@@ -17,10 +17,13 @@ Not here: errors that depend on values, after which the row executor runs the qu
 import itertools
 from collections.abc import Iterator, Set
 
-from dsdb.sql.duckdb.rewrites import only_extends
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.ir.properties import has_effects
 from dsdb.sql.ir.relational import Block, CommonTable, CteReference, Modify, Relational, Select
 from dsdb.sql.ir.rewriting import Tree, free_columns, has_query, relations_in
+
+with deferrable_imports():
+    from dsdb.sql.duckdb.rewrites import only_extends
 
 
 def supports(tree: Tree, parameters: Set[str], lazy_recursions: Set[str]) -> bool:

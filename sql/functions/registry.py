@@ -19,7 +19,7 @@ Not here: the overloads (the other modules of this folder), CASE, COALESCE, IN a
 import enum
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from functools import cached_property, lru_cache, partial
+from functools import cache, cached_property, lru_cache, partial
 from typing import Any
 
 import msgspec
@@ -159,6 +159,7 @@ BY_NAME: dict[str, list[Overload]] = {}
 """All overloads by name, in the order in which they were defined."""
 
 
+@cache
 def type_of_code(code: str) -> SqlType:
     """Return the type for a code in a signature, such as int4 or text[]."""
     item = SqlType(TYPE_CODES[code.removesuffix("[]")])
@@ -174,9 +175,8 @@ def define(signature: str, **fields: Any) -> None:
     match = _SIGNATURE.fullmatch(signature)
     assert match is not None, signature
     variadic = match[2].endswith("...")
-    arguments = tuple(code.strip() for code in match[2].removesuffix("...").split(",")) if match[2].strip() else ()
-    assert all(code.removesuffix("[]") in TYPE_CODES or code in _ANY_TYPES for code in (*arguments, match[3])), signature
-    fields["since"] = max(int(match[4] or fields.get("since", 1)), *map(_since, (*arguments, match[3])))
+    arguments, since = _parse_codes(match[2].removesuffix("..."))
+    fields["since"] = max(int(match[4] or fields.get("since", 1)), since, _since(match[3]))
     if fields.get("evaluate") is not None and not fields.pop("takes_infinity", False):
         given = fields["evaluate"]
         knowing = partial(with_infinities, match[1], arguments, match[3])
@@ -206,7 +206,16 @@ def define(signature: str, **fields: Any) -> None:
     BY_NAME.setdefault(overload.name, []).append(overload)
 
 
+@cache
+def _parse_codes(text: str) -> tuple[tuple[str, ...], int]:
+    """Return the type codes in a list, and the first version of the cluster that has all of them."""
+    codes = tuple(map(str.strip, text.split(","))) if text.strip() else ()
+    return codes, max(map(_since, codes), default=1)
+
+
+@cache
 def _since(code: str) -> int:
+    assert code.removesuffix("[]") in TYPE_CODES or code in _ANY_TYPES, code
     return (TypeName.ANYRANGE if code in RANGE_CODES else TYPE_CODES.get(code.removesuffix("[]"), TypeName.UNKNOWN)).since
 
 

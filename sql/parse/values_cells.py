@@ -18,6 +18,7 @@ from typing import NamedTuple
 
 from sqlglot import exp
 
+from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.errors import SqlSyntaxError
 from dsdb.sql.parse.trees import START, Fact, find_all
 from dsdb.sql.parse.writes import WRITES
@@ -32,13 +33,13 @@ ROWS_MIN = 16
 _LISTS_MAX = 64
 """So many words VALUES of a statement are examined."""
 
-_VERB = re.compile(r"(?:(insert)|with|select|update|delete|merge|values)\b|\(", re.IGNORECASE)
-_VALUES = re.compile(r"values(?<![\w$]values)(?=\s*+(?:\(|--|/\*))", re.IGNORECASE)
+_VERB = deferrable_pattern(r"(?:(insert)|with|select|update|delete|merge|values)\b|\(", re.IGNORECASE)
+_VALUES = deferrable_pattern(r"values(?<![\w$]values)(?=\s*+(?:\(|--|/\*))", re.IGNORECASE)
 _WORD = re.compile(r"[\w$]++")
 _PLAIN = r"""[^'"$()\[\],;?/\-*]++|(?<![eE])'[^']*+'|"[^"]*+"|-(?!-)|\$[0-9]"""
-_CELL = re.compile(rf"\s*+((?>(?:{_PLAIN}|\((?>(?:{_PLAIN}|,)*)\)|\[(?>(?:{_PLAIN}|,)*)\])+))(,|\)(?:\s*+,\s*+\()?)")
+_CELL = deferrable_pattern(rf"\s*+((?>(?:{_PLAIN}|\((?>(?:{_PLAIN}|,)*)\)|\[(?>(?:{_PLAIN}|,)*)\])+))(,|\)(?:\s*+,\s*+\()?)")
 """Matches a usual cell and what follows it.  `_cell_end` finds the end of any other."""
-_LITERAL = re.compile(r"(?:-?[0-9.]++(?:e[+-]?[0-9]++)?|'[^']*+(?:''[^']*+)*'|null|true|false)\s*+", re.IGNORECASE)
+_LITERAL = deferrable_pattern(r"(?:-?[0-9.]++(?:e[+-]?[0-9]++)?|'[^']*+(?:''[^']*+)*'|null|true|false)\s*+", re.IGNORECASE)
 _PARAMETER = re.compile(r"(?<![\w$])\$([0-9]{1,9})")
 _STAR = re.compile(r"\.\s*+\*")
 

@@ -17,24 +17,29 @@ import re
 from functools import partial
 from urllib.parse import unquote
 
+from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.text.scanner import Kind, after_comments, part_at, parts_of
 
 STARS = "****"
 _KEYWORD = re.compile(r"\bpassword", re.IGNORECASE)
 _OF_SUBSCRIPTIONS = re.compile(r"\bsubscription\b", re.IGNORECASE)
 _CONNECTION = re.compile(r"\bconnection\b", re.IGNORECASE)
-_IN_CONNINFO = re.compile(r"((?:\A|['\"]|\$\w*\$)\s*(?:\w+\s*=\s*(?:'+[^']*'+|[^\s'\"$]+)\s+){0,30}?(?:ssl)?password\s*=).*", re.DOTALL)
+_IN_CONNINFO = deferrable_pattern(
+    r"((?:\A|['\"]|\$\w*\$)\s*(?:\w+\s*=\s*(?:'+[^']*'+|[^\s'\"$]+)\s+){0,30}?(?:ssl)?password\s*=).*", re.DOTALL
+)
 """A connection string, alone or in quotes, from its start to the end of the text: how its password ends depends on the quotes around."""
 _SCHEME = r"[a-z][a-z0-9+]{0,15}://"
-_IN_LITERAL = re.compile(rf"((?:[EU]?&?'|\$\w*\$)\s*)({_SCHEME}.*?)('|\$\w*\$|)", re.IGNORECASE | re.DOTALL)
-_IN_PROSE = re.compile(rf"{_SCHEME}(?:[^\s'\"]|''|['\"](?=[^\s'\"/]*@))*?(?=[:,;.)]?(?:\s|$)|['\"](?!'|[^\s'\"/]*@))", re.IGNORECASE)
-_ALONE = re.compile(rf"{_SCHEME}(?!.*: ).*", re.IGNORECASE | re.DOTALL)
-_OF_PLACES = re.compile(r"\b(?:changefeed|backup|restore|schedule|import|copy)\b", re.IGNORECASE)
-_SERVERS = re.compile(r"(?:[\w.-]*|\[[\w:.%]*\])(?::\d*)?(?:,(?:[\w.-]*|\[[\w:.%]*\])(?::\d*)?)*")
+_IN_LITERAL = deferrable_pattern(rf"((?:[EU]?&?'|\$\w*\$)\s*)({_SCHEME}.*?)('|\$\w*\$|)", re.IGNORECASE | re.DOTALL)
+_IN_PROSE = deferrable_pattern(
+    rf"{_SCHEME}(?:[^\s'\"]|''|['\"](?=[^\s'\"/]*@))*?(?=[:,;.)]?(?:\s|$)|['\"](?!'|[^\s'\"/]*@))", re.IGNORECASE
+)
+_ALONE = deferrable_pattern(rf"{_SCHEME}(?!.*: ).*", re.IGNORECASE | re.DOTALL)
+_OF_PLACES = deferrable_pattern(r"\b(?:changefeed|backup|restore|schedule|import|copy)\b", re.IGNORECASE)
+_SERVERS = deferrable_pattern(r"(?:[\w.-]*|\[[\w:.%]*\])(?::\d*)?(?:,(?:[\w.-]*|\[[\w:.%]*\])(?::\d*)?)*")
 """Hosts with their ports, or a bucket."""
-_OPTION = re.compile(r"(?<=[?&#])([^=&#]*=)?([^&]*)")
-_TELLING = re.compile(r"token|secret|key|sig|pass|pwd|auth|credential|code|jwt", re.IGNORECASE)
-_HARMLESS = re.compile(
+_OPTION = deferrable_pattern(r"(?<=[?&#])([^=&#]*=)?([^&]*)")
+_TELLING = deferrable_pattern(r"token|secret|key|sig|pass|pwd|auth|credential|code|jwt", re.IGNORECASE)
+_HARMLESS = deferrable_pattern(
     r"region|endpoint_override|scheme|allow_bucket_\w+|retry_limit_seconds|certs|ssl(?:mode|\..*\.location)"
     r"|security\.protocol|sasl\.mechanism|compression\.type|message\.max\.bytes"
 )

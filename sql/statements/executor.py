@@ -29,7 +29,6 @@ from dsdb.scheduler import turn
 from dsdb.sql.bind.context.effects import ROW_STATEMENTS, check_read_only, may_run_in_one_commit, needs_implicit_block, writes_rows
 from dsdb.sql.bind.context.session import names_of
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement
-from dsdb.sql.bind.statements.nested import assignment_to
 from dsdb.sql.catalog.draft import Exclusion
 from dsdb.sql.cursors.lazy_rows import FetchedRows
 from dsdb.sql.errors import (
@@ -41,7 +40,6 @@ from dsdb.sql.errors import (
     UnknownOutcomeError,
 )
 from dsdb.sql.functions.call_record import CallRecord
-from dsdb.sql.history.as_of import past_timestamp
 from dsdb.sql.parse.parser import ExplainStatement, ParsedStatement
 from dsdb.sql.parse.session.calls import CallStatement, DoStatement
 from dsdb.sql.parse.session.transactions import TransactionStatement
@@ -81,6 +79,8 @@ from dsdb.storage.timestamp import Timestamp
 from dsdb.timeline import Purpose, spending
 
 with deferrable_imports():
+    from dsdb.sql.bind.statements.nested import assignment_to
+    from dsdb.sql.history.as_of import past_timestamp
     from dsdb.sql.statements.explain import with_whole_time
     from dsdb.sql.statements.nested.procedure_run import ProcedureRun
 

@@ -2,18 +2,21 @@
 
 from contextlib import AbstractContextManager, nullcontext
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.context.effects import is_always_serializable, only_validates
 from dsdb.sql.catalog.catalog_rows import read_table
 from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.ddl.core.locks import exclude, lock_named
 from dsdb.sql.execute.writes.statement_end import run_queue
-from dsdb.sql.history.as_of import check_rows_stayed
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.ports.transactions import Isolation
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.context.port_failures import check_unfenced
 from dsdb.sql.session.locks.tables import take_implicit
 from dsdb.sql.statements.plan_cache import CachedPlan
+
+with deferrable_imports():
+    from dsdb.sql.history.as_of import check_rows_stayed
 
 
 async def enter_tables(cached: CachedPlan, execution: Execution) -> None:

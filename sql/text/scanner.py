@@ -22,6 +22,7 @@ from collections.abc import Callable, Iterator
 from functools import cache
 from typing import NamedTuple
 
+from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.errors import CharacterError, InvalidEscapeError, SqlError, SqlSyntaxError
 from dsdb.sql.text.characters import or_non_ascii
 
@@ -32,7 +33,7 @@ MASKED_NAME = r'(?:"#+"|[^\W\d][\w$]*)'
 
 _OPENING = re.compile(r"""['"$]|--|/\*""")
 _IN_WORD = re.compile(or_non_ascii("A-Za-z0-9_$"))
-_DOLLAR_TAG = re.compile(rf"\$(?:{or_non_ascii('A-Za-z_')}{or_non_ascii('A-Za-z0-9_')}*+)?\$")
+_DOLLAR_TAG = deferrable_pattern(rf"\$(?:{or_non_ascii('A-Za-z_')}{or_non_ascii('A-Za-z0-9_')}*+)?\$")
 _LINE_COMMENT = re.compile(r"--[^\n\r]*+")
 _COMMENT_SIGN = re.compile(r"/\*|\*/")
 _SPACE = re.compile(r"\s*+")
@@ -41,10 +42,10 @@ _ESCAPE_BODY = re.compile(r"[^'\\]*+(?:(?:''|\\.)[^'\\]*+)*", re.DOTALL)
 _NAME_BODY = re.compile(r'[^"]*+(?:""[^"]*+)*')
 _CONTINUATION = re.compile(r"[ \t\f]*+(?:--[^\n\r]*+)?[\n\r](?:[ \t\n\r\f]++|--[^\n\r]*+[\n\r])*'")
 _UESCAPE = re.compile(r"uescape(?![\w$])", re.IGNORECASE)
-_BACKSLASH_ESCAPE = re.compile(
+_BACKSLASH_ESCAPE = deferrable_pattern(
     r"''|(?P<bytes>(?:\\[0-7]{1,3}|\\x[0-9a-fA-F]{1,2})+)|(?P<points>(?:\\u[0-9a-fA-F]{4}|\\U[0-9a-fA-F]{8})+)|\\(?P<other>.)", re.DOTALL
 )
-_CREATE_ROUTINE = re.compile(r"create\s+(?:or\s+replace\s+)?(?:function|procedure)\b", re.IGNORECASE)
+_CREATE_ROUTINE = deferrable_pattern(r"create\s+(?:or\s+replace\s+)?(?:function|procedure)\b", re.IGNORECASE)
 _ATOMIC = re.compile(r"\bbegin\s+atomic\b", re.IGNORECASE)
 _CONTROLS = {"b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t"}
 

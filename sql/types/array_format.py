@@ -9,6 +9,7 @@ from typing import Any
 
 import msgspec
 
+from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.errors import ArraySubscriptError, InvalidTextError, ProgramLimitError
 from dsdb.sql.text.characters import BLANKS
 from dsdb.storage.arrays import DIMENSIONS_MAX, Array, ShapedArray, firsts_of, from_nested, lengths_of, make_array, nested, shaped_like
@@ -24,8 +25,8 @@ def repeated(pattern: str) -> str:
 
 
 _BLANK = f"[{BLANKS}]*"
-_BOUNDS = re.compile(rf"{_BLANK}((?:\[[+-]?\d+(?::[+-]?\d+)?\]{_BLANK})+)={_BLANK}", re.ASCII)
-_ITEM = re.compile(
+_BOUNDS = deferrable_pattern(rf"{_BLANK}((?:\[[+-]?\d+(?::[+-]?\d+)?\]{_BLANK})+)={_BLANK}", re.ASCII)
+_ITEM = deferrable_pattern(
     rf"""{_BLANK}(?:
     "(?P<quoted>(?:[^"\\]|\\.)*)"
     | (?P<plain>(?:[^"\\{{}},\s]|\\.)(?:[^"\\{{}},]|\\.)*)
@@ -34,11 +35,11 @@ _ITEM = re.compile(
 )
 _AFTER_LIST = re.compile(rf"{_BLANK}(.?)", re.DOTALL)
 _IN_QUOTES = repeated(r'[^"\\]++|\\.')
-_USUAL_ITEM = re.compile(rf'"{_IN_QUOTES}"|NULL(?=[,}}])|(?![nN][uU][lL][lL][,}}])[^"\\{{}},\s]++', re.DOTALL | re.ASCII)
-_USUAL = re.compile(rf"\{{(?:{_USUAL_ITEM.pattern}){repeated(f',(?:{_USUAL_ITEM.pattern})')}\}}", re.DOTALL | re.ASCII)
+_USUAL_ITEM = deferrable_pattern(rf'"{_IN_QUOTES}"|NULL(?=[,}}])|(?![nN][uU][lL][lL][,}}])[^"\\{{}},\s]++', re.DOTALL | re.ASCII)
+_USUAL = deferrable_pattern(rf"\{{(?:{_USUAL_ITEM.pattern}){repeated(f',(?:{_USUAL_ITEM.pattern})')}\}}", re.DOTALL | re.ASCII)
 """An array as programs write it, without blanks or escapes outside of quotes.  It is split without a step for each item."""
 _ESCAPED = re.compile(r"\\(.)", re.DOTALL)
-_QUOTED = re.compile(r'[\s"\\{},]|\A\Z|\Anull\Z', re.IGNORECASE | re.ASCII)
+_QUOTED = deferrable_pattern(r'[\s"\\{},]|\A\Z|\Anull\Z', re.IGNORECASE | re.ASCII)
 
 
 _decode_items = msgspec.json.Decoder(list[msgspec.Raw]).decode

@@ -15,15 +15,16 @@ from typing import Any
 
 import msgspec
 
+from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidTextError
 from dsdb.sql.text.characters import BLANKS
 from dsdb.sql.types.sql_type import RowFields, SqlType, TypeName
 from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.encoding.composite_codec import ValueShape, composite_decoder, encode_composite
 
-_NEEDS_QUOTES = re.compile(r'[(),"\\\t-\r ]')
-_FIELD = re.compile(r'(?:[^,)"\\]++|\\.|"(?:[^"\\]++|\\.|(?!))*+"|(?!))*+', re.DOTALL)
-_PIECE = re.compile(r'\\(.)|"((?:[^"\\]++|\\.|""|(?!))*+)"', re.DOTALL)
+_NEEDS_QUOTES = deferrable_pattern(r'[(),"\\\t-\r ]')
+_FIELD = deferrable_pattern(r'(?:[^,)"\\]++|\\.|"(?:[^"\\]++|\\.|(?!))*+"|(?!))*+', re.DOTALL)
+_PIECE = deferrable_pattern(r'\\(.)|"((?:[^"\\]++|\\.|""|(?!))*+)"', re.DOTALL)
 _ESCAPE = re.compile(r'\\(.)|"(")', re.DOTALL)
 _SELF_DESCRIBED = ValueShape(Kind.ROW, (ValueShape(Kind.BYTES), ValueShape(Kind.BYTES)))
 _TYPES_CACHED_MAX = 1_024

@@ -27,6 +27,7 @@ import struct
 from collections.abc import Callable
 from typing import Any, Final, TypeAlias
 
+from dsdb.large_imports import deferrable_pattern
 from dsdb.storage.datum import DAY_MICROSECONDS, INT64_MAX, INT64_MIN, MONTH_DAYS, Datum, Interval, Kind
 from dsdb.storage.errors import KeyFormatError
 from dsdb.storage.keys import escape
@@ -89,7 +90,7 @@ def _decode_text(key: bytes, offset: int) -> Decoded:
         raise KeyFormatError(f"text that is not UTF-8 at byte {offset} of key {key.hex()}") from error
 
 
-_ESCAPED = re.compile(rb"(?:[^\x00]|\x00\xff)*\x00\x01", re.DOTALL)
+_ESCAPED = deferrable_pattern(rb"(?:[^\x00]|\x00\xff)*\x00\x01", re.DOTALL)
 
 
 def _decode_bytes(key: bytes, offset: int) -> Decoded:
@@ -112,7 +113,7 @@ _SHORT_EXPONENT_MAX = 100
 """Exponents up to this absolute value take one byte.  Others take a byte 00 or ff and eight more."""
 _DIGIT_TO_NIBBLE = bytes.maketrans(bytes(range(10)), b"123456789a")
 _NIBBLE_TO_DIGIT = bytes.maketrans(b"123456789a", b"0123456789")
-_DIGITS = re.compile(
+_DIGITS = deferrable_pattern(
     b"(?:%s)*(?:\\x00|[\\x10\\x20\\x30\\x40\\x50\\x60\\x70\\x80\\x90\\xa0])"
     % b"|".join(b"[\\x%02x-\\x%02x]" % (high * 16 + 1, high * 16 + 10) for high in range(1, 11))
 )

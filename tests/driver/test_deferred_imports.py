@@ -1,6 +1,7 @@
 """An embedded node returns its first row without its rarely used modules, and imports these when statements need them."""
 
 import builtins
+import re
 import subprocess
 import sys
 import textwrap
@@ -11,7 +12,7 @@ import pytest
 from bench.starting import PROGRAMS
 from dsdb import large_imports
 
-MODULES_MAX = 1_300
+MODULES_MAX = 1_240
 """Of dsdb, up to the first row.  Each takes a millisecond or two."""
 HELP_MODULES_MAX = 12
 UNUSED = ("pandas", "duckdb", "cryptography", "regex", "pyarrow.compute", "pyarrow.parquet", "hypercorn", "dsdb.backup.service")
@@ -65,6 +66,16 @@ def test_the_help_imports_no_command():
     modules = modules_after(PROGRAMS["dsdb --help"])
     assert not {"pyarrow", "trio", "rocksdict", "sqlglot", "msgspec"} & set(modules)
     assert sum(name.startswith("dsdb") for name in modules) <= HELP_MODULES_MAX
+
+
+def test_a_pattern_is_compiled_at_its_first_use_but_at_once_in_a_server(monkeypatch):
+    monkeypatch.setattr(large_imports, "_is_deferring", False)
+    assert large_imports.deferrable_pattern("a+") is re.compile("a+")
+    monkeypatch.setattr(large_imports, "_is_deferring", True)
+    assert large_imports.deferrable_pattern("a+", re.IGNORECASE).findall("aA b a") == ["aA", "a"]
+    invalid = large_imports.deferrable_pattern("(")
+    with pytest.raises(re.error):
+        invalid.match("")
 
 
 @pytest.fixture

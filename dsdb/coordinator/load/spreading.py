@@ -11,7 +11,6 @@ Invariants:
 import heapq
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from statistics import fmean, median
 
 import msgspec
 
@@ -24,8 +23,12 @@ from dsdb.coordinator.load.usage import SampledTxn
 from dsdb.coordinator.plan_context import PlanContext, overlap_of
 from dsdb.coordinator.view import RangeView, Site, site_of
 from dsdb.kv.ids import StoreId
+from dsdb.large_imports import deferrable_imports
 from dsdb.store.load.range_settings import SplitLimits
 from dsdb.store.reports.range_load import PROCESSES_LEAST
+
+with deferrable_imports():
+    from statistics import fmean, median
 
 POWER = 6
 """The *strain* of the cluster is the sum of (load ÷ mean load) to this power.  So the busiest nodes count most, but not alone."""

@@ -27,12 +27,11 @@ import trio
 from dsdb.env.beats import sleep_to_beat
 from dsdb.env.disk import Offload
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId
+from dsdb.large_imports import deferrable_imports
 from dsdb.scheduler import in_turn
 from dsdb.storage.columnar.blocks.block import SnapshotBlocks
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.folding import maintenance
-from dsdb.storage.columnar.folding.fold import fold
-from dsdb.storage.columnar.folding.foldable import FoldRegion, foldable
 from dsdb.storage.encoding.row_codec import RowLayout
 from dsdb.storage.engine.port import Family, WriteBatch
 from dsdb.storage.errors import CorruptionError, DiskFullError, KeyFormatError, WriteStallError
@@ -43,6 +42,10 @@ from dsdb.store.replica.replica import Replica
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.state.state_machine import StateMachine
 from dsdb.store.store_config import StoreConfig
+
+with deferrable_imports():
+    from dsdb.storage.columnar.folding.fold import fold
+    from dsdb.storage.columnar.folding.foldable import FoldRegion, foldable
 
 log = logging.getLogger("dsdb.store")
 

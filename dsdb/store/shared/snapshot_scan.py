@@ -6,10 +6,10 @@ from types import TracebackType
 from msgspec.structs import replace
 
 from dsdb.kv.errors import KvError
+from dsdb.large_imports import deferrable_imports
 from dsdb.storage.columnar.blocks.block import SnapshotBlocks
 from dsdb.storage.columnar.caches.dead_spans import KnownDeadSpans
 from dsdb.storage.columnar.format.directory_entry import Bounds
-from dsdb.storage.columnar.nearest.search import Search
 from dsdb.storage.columnar.rows import DeltaRows, FoldedRows, Rows
 from dsdb.storage.columnar.scans.engine_scan import scan_tables
 from dsdb.storage.columnar.scans.merge import Columns, Step, scan_steps
@@ -20,6 +20,9 @@ from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, EngineSnapshot
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import Span
 from dsdb.storage.versions import View
+
+with deferrable_imports():
+    from dsdb.storage.columnar.nearest.search import Search
 
 BLOCKS_AT_ONCE = 8
 """Blocks for which one step looks up newer versions; each holds the event loop for some 0.3 ms."""

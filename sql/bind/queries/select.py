@@ -15,13 +15,12 @@ from dataclasses import replace
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.queries.expansion import Expansions, with_expansions
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.queries.from_clause import bind_from, push_down, scope_of
 from dsdb.sql.bind.queries.group_by import Grouper, Grouping, GroupKey, distinct_sets, grouped_column
 from dsdb.sql.bind.queries.order_and_limit import ordered, with_limits
 from dsdb.sql.bind.queries.outer_aggregates import lift_above_groups
 from dsdb.sql.bind.queries.output_names import output_name
-from dsdb.sql.bind.queries.row_locks import bind_locks
 from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery, PushdownSource, QueryScope, RelationColumn
 from dsdb.sql.bind.queries.state import Clause, Environment, QueryState, allow_clauses
 from dsdb.sql.bind.scalars.coerce import require_equality
@@ -60,6 +59,10 @@ from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of, find, find_all
 from dsdb.sql.rows.result_columns import Origin
 from dsdb.sql.types.sql_type import INT
+
+with deferrable_imports():
+    from dsdb.sql.bind.queries.expansion import Expansions, with_expansions
+    from dsdb.sql.bind.queries.row_locks import bind_locks
 
 _CLAUSES = (
     *("with_", "expressions", "from_", "joins", "where", "group", "having", "windows", "distinct", "order", "limit", "offset"),

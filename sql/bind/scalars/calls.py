@@ -11,6 +11,7 @@ from contextlib import suppress
 import msgspec
 from sqlglot import exp
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.scalars.aggregates import bind_aggregate_call, bind_user_aggregate, finish_aggregate
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.catalog_functions import OBJECT_CALLS
@@ -25,7 +26,6 @@ from dsdb.sql.bind.scalars.record_functions import RECORD_FUNCTIONS, constructed
 from dsdb.sql.bind.scalars.records import bind_with_field, place_of_field
 from dsdb.sql.bind.scalars.rewritten_calls import REWRITTEN_CALLS
 from dsdb.sql.bind.scalars.routines.calls import ResolvedCall, resolve_function
-from dsdb.sql.bind.scalars.routines.inlining import bind_routine_call
 from dsdb.sql.bind.scalars.routines.references import bind_operator_function
 from dsdb.sql.bind.scalars.routines.search_configurations import SEARCH_CALLS
 from dsdb.sql.bind.scalars.row_values import field_of
@@ -73,6 +73,9 @@ from dsdb.sql.types.sql_type import (
 )
 from dsdb.sql.types.text_format import parse_text
 from dsdb.storage.arrays import Numbers, ShapedArray, firsts_of, lengths_of
+
+with deferrable_imports():
+    from dsdb.sql.bind.scalars.routines.inlining import bind_routine_call
 
 _NOW = frozenset({"now", "transaction_timestamp", "statement_timestamp"})
 _SETTINGS = ("current_database", "current_schema", "current_user", "version")

@@ -20,11 +20,14 @@ from typing import Any
 
 import msgspec
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.transition import decode_target
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage import formats
+
+with deferrable_imports():
+    from dsdb.sql.catalog.transition import decode_target
 
 RELEASED_FIELDS: Mapping[str, int] = {
     "RoleDescriptor": 17, "Membership": 2, "DatabaseDescriptor": 22, "EnumLabels": 5, "Grant": 5, "DefaultGrant": 4, "TypeOwner": 2,

@@ -11,6 +11,7 @@ import re
 
 import msgspec
 
+from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.catalog.code.named_types import types_within
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.port import CatalogSnapshot
@@ -18,19 +19,19 @@ from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.indexed_routines import indexed_routine_ids, reached
 from dsdb.sql.types.sql_type import TypeName
 
-_CORRECTED = re.compile(r"jsonb?_typeof|jsonb_path_|@\?|@@|make_timestamptz|\bFF[1-6]\b|\bMSK\b", re.IGNORECASE)
+_CORRECTED = deferrable_pattern(r"jsonb?_typeof|jsonb_path_|@\?|@@|make_timestamptz|\bFF[1-6]\b|\bMSK\b", re.IGNORECASE)
 """What the texts of such expressions contain.  A name that merely looks so costs speed until REINDEX, never a row."""
-_PARSED_OTHERWISE = re.compile(r"\b(?:OPERATOR|like)\s*\(|~~|\^@|!~\*?\s*(?:ANY|ALL|SOME)\b", re.IGNORECASE)
+_PARSED_OTHERWISE = deferrable_pattern(r"\b(?:OPERATOR|like)\s*\(|~~|\^@|!~\*?\s*(?:ANY|ALL|SOME)\b", re.IGNORECASE)
 """The same for the bodies of users' functions: b55d6884 gave these forms another precedence or meaning."""
-_CORRECTED_IN_5 = re.compile(r"regexp_|~\*(?<!~~\*)|\(\?[a-z]*i|\bsubstring\s*\((?![^,()']*(?:,|\sFROM)\s*\d)", re.IGNORECASE)
+_CORRECTED_IN_5 = deferrable_pattern(r"regexp_|~\*(?<!~~\*)|\(\?[a-z]*i|\bsubstring\s*\((?![^,()']*(?:,|\sFROM)\s*\d)", re.IGNORECASE)
 """The same for 96ead508, which chose other groups of regular expressions, and ignored the case of more letters."""
-_MATCHES = re.compile(r"~|\b(?:I?LIKE|SIMILAR|RLIKE|REGEXP)\b", re.IGNORECASE)
-_COLLATED_MATCHES = re.compile(r"~\*|(?<!~)~(?!~)|\b(?:ILIKE|SIMILAR|RLIKE|REGEXP)\b", re.IGNORECASE)
+_MATCHES = deferrable_pattern(r"~|\b(?:I?LIKE|SIMILAR|RLIKE|REGEXP)\b", re.IGNORECASE)
+_COLLATED_MATCHES = deferrable_pattern(r"~\*|(?<!~)~(?!~)|\b(?:ILIKE|SIMILAR|RLIKE|REGEXP)\b", re.IGNORECASE)
 """The operators in which 96ead508 ignored the collation.  For CITEXT they are `_MATCHES`."""
 _READING = r'(?<!\w){}"?\)?(?:::| AS )(?:\w[\w ]*\[\]|tsvector|tsquery)'
 """The casts of a column of text in which 96ead508 took other characters for blanks."""
-_ORDERING = re.compile(r"(?<![-<>@#])[<>](?![-<>@])|\b(?:BETWEEN|greatest|least|min|max|array_sort|ORDER)\b", re.IGNORECASE)
-_PADDED_CAST = re.compile(r"\bCHAR(?:ACTER)?\b(?! VARYING)", re.IGNORECASE)
+_ORDERING = deferrable_pattern(r"(?<![-<>@#])[<>](?![-<>@])|\b(?:BETWEEN|greatest|least|min|max|array_sort|ORDER)\b", re.IGNORECASE)
+_PADDED_CAST = deferrable_pattern(r"\bCHAR(?:ACTER)?\b(?! VARYING)", re.IGNORECASE)
 _NOT_EQUATED = r'(?<!\w){}(?!\w|"?\s*(?:=|<>|!=|(?:NOT|IN|IS|I?LIKE)\b(?! BETWEEN)))'
 """96ead508 ordered CHAR(n) with its padding.  That needs `_ORDERING`, and such a cast or a column that is not just tested for equality."""
 _FORMAT_OF_PATTERNS = 5

@@ -3,10 +3,9 @@
 A default that takes its values from a sequence is stored as `nextval('16390'::regclass)`.  In a column it becomes an `IdentityKind`.
 """
 
-import re
-
 import msgspec
 
+from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IdentityKind, TableDescriptor
 from dsdb.sql.catalog.object_ids import descriptor_id, object_oid
@@ -14,7 +13,7 @@ from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.errors import UndefinedObjectError
 from dsdb.sql.types.sql_type import SqlType
 
-_NEXT_VALUE = re.compile(r"nextval\('(\d+)'::regclass\)")
+_NEXT_VALUE = deferrable_pattern(r"nextval\('(\d+)'::regclass\)")
 
 
 def domains_of(type_: SqlType, catalog: CatalogSnapshot) -> list[DomainDescriptor]:

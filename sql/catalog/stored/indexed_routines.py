@@ -9,6 +9,7 @@ Invariants:
 import re
 from collections.abc import Iterable
 
+from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.catalog.catalog import Changes
 from dsdb.sql.catalog.code.operators import OperatorDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
@@ -19,7 +20,7 @@ from dsdb.sql.catalog.stored.texts import ids_in, routine_ids_in
 from dsdb.sql.errors import DependentObjectsError
 
 _NAME = r'(?:[^\W\d][\w$]*|"(?:[^"]|"")+")'
-_CALL = re.compile(rf"(?:({_NAME})\s*\.\s*)?(?<![\w$])({_NAME})\s*\(")
+_CALL = deferrable_pattern(rf"(?:({_NAME})\s*\.\s*)?(?<![\w$])({_NAME})\s*\(")
 """What may be a call, also in a literal or a comment."""
 _IMPLIED = {
     **dict.fromkeys(("in", "case", "nullif", "distinct"), ("=",)),
@@ -29,7 +30,7 @@ _IMPLIED = {
     "!=": ("<>",),
 }
 """The operators that some words stand for."""
-_OPERATOR = re.compile(rf"(?:\(\s*({_NAME})\s*\.\s*)?((?<!:)[-+*/<>=~!@#%^&|`?]+|\b(?:{'|'.join(_IMPLIED)})\b)", re.IGNORECASE)
+_OPERATOR = deferrable_pattern(rf"(?:\(\s*({_NAME})\s*\.\s*)?((?<!:)[-+*/<>=~!@#%^&|`?]+|\b(?:{'|'.join(_IMPLIED)})\b)", re.IGNORECASE)
 """The same for an operator."""
 
 

@@ -21,6 +21,7 @@ from typing import NamedTuple, TypeAlias, TypeVar, cast
 
 import msgspec
 
+from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.catalog.code.collations import COLLATION_SCHEMA
 from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.code.triggers import TriggerDescriptor
@@ -34,13 +35,13 @@ TYPE_SCHEMA, LABEL_SCHEMA, ROUTINE_SCHEMA, OPERATOR_SCHEMA = "pg_type", "pg_enum
 OID_END = 1 << 30
 """Oids from here on belong to array types, indexes and constraints, which have no ids of their own."""
 
-_ID = re.compile(
+_ID = deferrable_pattern(
     r"""'(?P<oid>\d+)'::reg(?:class|type|namespace|config)\b|"""
     rf"""\b(?:{TYPE_SCHEMA}|{LABEL_SCHEMA}|{COLLATION_SCHEMA}|(?P<routine>{ROUTINE_SCHEMA}|{OPERATOR_SCHEMA}))\."(?P<type>\d+)"|"""
     r"""'(?:[^']|'')*'|"(?:[^"]|"")*\""""
 )
 """An id, or a literal or quoted name, inside which nothing is an id."""
-_LABELS = re.compile(rf"""'(?P<numbers>[^']*)'(?P<cast>::{LABEL_SCHEMA}\."(?P<type>\d+)")|'(?:[^']|'')*'|"(?:[^"]|"")*\"""")
+_LABELS = deferrable_pattern(rf"""'(?P<numbers>[^']*)'(?P<cast>::{LABEL_SCHEMA}\."(?P<type>\d+)")|'(?:[^']|'')*'|"(?:[^"]|"")*\"""")
 """The number of a label or an array of them, or else a literal or quoted name."""
 _replace = msgspec.structs.replace
 _HolderT = TypeVar("_HolderT", bound=TableDescriptor | Member)

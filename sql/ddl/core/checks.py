@@ -19,6 +19,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.context.session import Session
 from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, key_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
@@ -29,11 +30,13 @@ from dsdb.sql.catalog.object_ids import DATABASE_OWNER
 from dsdb.sql.catalog.rights import Access, denied, has_only_root, role_ids
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, Grant, Right, RoleDescriptor
 from dsdb.sql.catalog.stored.needed_ids import needed_ids, place_and_name
-from dsdb.sql.catalog.transition import decode_target
 from dsdb.sql.ddl.core.partition_rules import check_partition_change
 from dsdb.sql.errors import FeatureNotSupportedError, InsufficientPrivilegeError, UndefinedObjectError
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.types.enum_labels import EnumLabels
+
+with deferrable_imports():
+    from dsdb.sql.catalog.transition import decode_target
 
 T = TypeVar("T")
 TYPE_FIELDS = ("types", "type_owners", "type_comments", "type_grants")

@@ -11,12 +11,9 @@ import pyarrow as pa
 from dsdb.large_imports import deferrable_imports
 from dsdb.scheduler import turn
 from dsdb.sql.duckdb.engine.spool import SpoolPart
-from dsdb.sql.execute.engine_queries.query_inputs import ChangeInputs
 from dsdb.sql.execute.operators.run import ALL, Collected, Producer, Run
 from dsdb.sql.plan.engine.select import LeafPlan, SelectPlan
-from dsdb.sql.plan.explain.report import QueryReport
 from dsdb.sql.plan.operators import EngineQuery
-from dsdb.sql.plan.runs.strategy import Strategy
 from dsdb.sql.resources.memory_budget import UNCOUNTED_ROWS, HeldRows
 from dsdb.sql.resources.slices import SLICE_ROWS_MAX
 from dsdb.sql.resources.worker_thread import is_statement_heavy, mark_if_long, run_in_thread_if_heavy
@@ -29,8 +26,11 @@ from dsdb.sql.table.table_rows import Row
 from dsdb.timeline import Purpose, spending
 
 with deferrable_imports():
+    from dsdb.sql.execute.engine_queries.query_inputs import ChangeInputs
     from dsdb.sql.execute.engine_queries.select import QueryRun
+    from dsdb.sql.plan.explain.report import QueryReport
     from dsdb.sql.plan.runs.long_lists import scan_long_lists
+    from dsdb.sql.plan.runs.strategy import Strategy
 
 PART_BYTES_MAX = 16 << 20
 """Rows of a result that take more memory go to the spool, however few they are."""

@@ -23,10 +23,8 @@ from typing import Any, TypeAlias
 
 import msgspec
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.execute.operators.batching import Lockstep
-from dsdb.sql.execute.operators.inverted_search import InvertedSearch
-from dsdb.sql.execute.operators.matching_rows import lock_ahead, lock_matching, present
-from dsdb.sql.execute.operators.nearest import compile_nearest
 from dsdb.sql.execute.operators.pipeline import Batch, Compiler, Flow, Pipeline
 from dsdb.sql.execute.operators.read_ahead import write_read_ahead
 from dsdb.sql.execute.operators.row_loops import Convert, Keep, write_conditions
@@ -44,6 +42,11 @@ from dsdb.sql.table.table_rows import Row, picker, rows_of
 from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.python_source import Source
+
+with deferrable_imports():
+    from dsdb.sql.execute.operators.inverted_search import InvertedSearch
+    from dsdb.sql.execute.operators.matching_rows import lock_ahead, lock_matching, present
+    from dsdb.sql.execute.operators.nearest import compile_nearest
 
 FILTERED_ROWS_MIN = 32
 """A scan whose conditions keep few rows reads at least this many at first."""

@@ -4,16 +4,19 @@ from functools import cached_property
 
 import pyarrow as pa
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.writes.bound_write import write_of
 from dsdb.sql.catalog.policies import INSERT
 from dsdb.sql.execute.operators.run import ALL, begin_run, collect
-from dsdb.sql.execute.plans.point_runs import PointRuns, point_runs
 from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.execute.writes.mutate import ROW_COUNT
 from dsdb.sql.execute.writes.source_rows import SENT_ROWS
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Result
+
+with deferrable_imports():
+    from dsdb.sql.execute.plans.point_runs import PointRuns, point_runs
 
 
 class WritePlan(QueryPlan):

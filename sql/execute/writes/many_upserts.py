@@ -32,7 +32,6 @@ from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.operators.engine_runs import row_parts
 from dsdb.sql.execute.writes.bulk_changes import batches_of
 from dsdb.sql.execute.writes.key_groups import KeyGroups, KeySorter, Places, keys_in_pieces
-from dsdb.sql.execute.writes.on_conflict import OnConflict, RepeatedKeyError
 from dsdb.sql.execute.writes.source_rows import SEARCHES_MAX, lock_in_order
 from dsdb.sql.execute.writes.step_forms import Phase, WriteSteps
 from dsdb.sql.execute.writes.writing import Writing
@@ -49,6 +48,8 @@ from dsdb.storage.keys import Span, key_after
 
 with deferrable_imports():
     import pyarrow.compute as pc
+
+    from dsdb.sql.execute.writes.on_conflict import OnConflict, RepeatedKeyError
 
 SCANNED_ROWS_PER_KEY = 16
 """A lookup costs about as much as scanning this many rows, and making their keys."""

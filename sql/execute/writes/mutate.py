@@ -28,6 +28,7 @@ import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.writes.bound_write import MERGE, NOTHING
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.errors import CardinalityViolationError
@@ -38,7 +39,6 @@ from dsdb.sql.execute.operators.run import ALL, Run, with_counted
 from dsdb.sql.execute.writes.bulk_changes import batches_of
 from dsdb.sql.execute.writes.key_groups import KeySorter, keys_in_pieces
 from dsdb.sql.execute.writes.many_upserts import ManyUpserts, MovedKeyError
-from dsdb.sql.execute.writes.on_conflict import OnConflict, RoutedConflict
 from dsdb.sql.execute.writes.source_rows import SourceRows, is_in_memory
 from dsdb.sql.execute.writes.step_forms import ROW_BY_ROW_COST, Condition, WriteSteps
 from dsdb.sql.execute.writes.steps import CompiledWrite
@@ -51,6 +51,9 @@ from dsdb.sql.session.state.result import Result
 from dsdb.sql.table.column_changes import table_batch
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.python_source import Source
+
+with deferrable_imports():
+    from dsdb.sql.execute.writes.on_conflict import OnConflict, RoutedConflict
 
 ROW_COUNT = object()
 """In `Run.shared`: the number of rows that the statement itself has changed, without those of its WITH."""

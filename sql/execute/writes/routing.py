@@ -24,10 +24,10 @@ import msgspec
 import numpy as np
 import pyarrow as pa
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.scheduler import turn
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.writes.bound_write import Action, SequenceDefault, Write
-from dsdb.sql.bind.writes.leaf_writes import bind_leaf_write, row_id_of
 from dsdb.sql.bind.writes.partition_keys import PartitionKeys
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.lock_modes import LockMode
@@ -36,8 +36,6 @@ from dsdb.sql.errors import CheckViolationError, FeatureNotSupportedError, conce
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.operators.run import Run
 from dsdb.sql.execute.writes.bulk_changes import batches_of
-from dsdb.sql.execute.writes.column_values import ColumnValues
-from dsdb.sql.execute.writes.late_writes import LateWrites
 from dsdb.sql.execute.writes.step_forms import Batch, ColumnStep, Phase, Rows, WriteSteps
 from dsdb.sql.execute.writes.writing import MOVING, Writing
 from dsdb.sql.locks.lock_rows import table_lock
@@ -48,6 +46,11 @@ from dsdb.sql.table.column_changes import datum_rows, table_batch
 from dsdb.sql.table.partitions.levels import Numbers
 from dsdb.sql.table.partitions.tree import PartitionTree
 from dsdb.sql.table.table_rows import Row, picker
+
+with deferrable_imports():
+    from dsdb.sql.bind.writes.leaf_writes import bind_leaf_write, row_id_of
+    from dsdb.sql.execute.writes.column_values import ColumnValues
+    from dsdb.sql.execute.writes.late_writes import LateWrites
 
 ROUTED_ROWS = 8_192
 """Rows whose leaves are found between two checkpoints."""

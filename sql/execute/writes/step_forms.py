@@ -23,12 +23,12 @@ import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.execute.operators.long_values import long_values_test
 from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.row_loops import positions_of
 from dsdb.sql.execute.operators.run import Run
 from dsdb.sql.execute.operators.steps import Step, projecting
-from dsdb.sql.execute.writes.column_values import ColumnValues
 from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.ir.evaluate import ScalarWriter
 from dsdb.sql.ir.relational import own_nodes
@@ -39,6 +39,9 @@ from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.session.state.attempt import PAUSE_COST
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.python_source import Source
+
+with deferrable_imports():
+    from dsdb.sql.execute.writes.column_values import ColumnValues
 
 Rows: TypeAlias = Sequence[Row]
 Batch: TypeAlias = pa.RecordBatch

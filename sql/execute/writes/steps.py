@@ -28,9 +28,6 @@ from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.run import Run
-from dsdb.sql.execute.writes.column_casts import ColumnConverter, assignment
-from dsdb.sql.execute.writes.column_values import ColumnValues
-from dsdb.sql.execute.writes.referring_rows import checking_lock
 from dsdb.sql.execute.writes.routing import Leaves, Route, descended, within_bounds
 from dsdb.sql.execute.writes.step_forms import Batch, ColumnStep, Condition, Phase, RowCode, Rows, Scalars, WriteStep, WriteSteps
 from dsdb.sql.execute.writes.triggers import TableTriggers, compile_triggers
@@ -50,6 +47,10 @@ from dsdb.storage.python_source import Source, tuple_of
 
 with deferrable_imports():
     import pyarrow.compute as pc
+
+    from dsdb.sql.execute.writes.column_casts import ColumnConverter, assignment
+    from dsdb.sql.execute.writes.column_values import ColumnValues
+    from dsdb.sql.execute.writes.referring_rows import checking_lock
 
 PENDING_BYTES_MAX = 2 << 20
 """Encoded rows that a write gathers, unless their unique keys must be checked together."""

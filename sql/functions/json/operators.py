@@ -8,12 +8,15 @@ from collections.abc import Callable
 from functools import partial
 
 from dsdb.sql.errors import InvalidParameterError
-from dsdb.sql.functions.json import access, editing
+from dsdb.sql.functions.json import access, columns, editing
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
 from dsdb.sql.text.characters import BLANKS
 from dsdb.sql.types.json_text import canonical_numbers, json_typeof, jsonb_text, normalised, value_of
-from dsdb.sql.types.sql_type import JSONB, TEXT
+from dsdb.sql.types.sql_type import JSON, JSONB, TEXT
+
+MEMBER_UDF = define_udf("json member", [JSON, TEXT], JSON, access.member, on_columns=columns.members)
+AS_TEXT_UDF = define_udf("json as text", [JSON], TEXT, access.as_text, on_columns=columns.as_texts)
 
 
 def _member_text(text: str, key: str) -> str | None:

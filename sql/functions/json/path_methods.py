@@ -15,6 +15,7 @@ from typing import Any
 
 import msgspec
 
+from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.errors import (
     FeatureNotSupportedError,
     InvalidTextError,
@@ -41,7 +42,7 @@ TIME_METHODS = {"date": DATE, "time": TIME, "time_tz": TIMETZ, "timestamp": TIME
 """The methods that convert to one type."""
 ZONED = (TIMETZ, TIMESTAMPTZ)
 _OF_DAY = (TIME, TIMETZ)
-_ISO = re.compile(
+_ISO = deferrable_pattern(
     r"\s*(?:(?P<date>[0-9]+-\s*[0-9]+-\s*[0-9]+)(?P<between>[ T])?)?\s*"
     r"(?P<time>[0-9]+:\s*[0-9]+:\s*[0-9]+(?P<fraction>\.[0-9]+)?)?(?P<zone>.*)",
     re.ASCII | re.DOTALL,

@@ -10,6 +10,7 @@ from decimal import Decimal
 from functools import lru_cache
 from typing import Any, NamedTuple
 
+from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidTextError, SqlSyntaxError
 from dsdb.sql.functions.json import path
 from dsdb.sql.functions.json.path import Items, Predicate, Run, Step
@@ -24,7 +25,7 @@ _DIGITS = r"[0-9](?:_?[0-9])*"
 _LETTER = r"A-Za-z_\x01-\x08\x0e-\x1f\x7f"
 """The ASCII characters that are no signs, digits or blanks."""
 _IN_WORD = or_non_ascii(f"0-9{_LETTER}")
-_TOKEN = re.compile(
+_TOKEN = deferrable_pattern(
     r'\s*(?:(?P<string>"(?:[^"\\]|\\.)*")|(?P<based>0[xX][0-9a-fA-F](?:_?[0-9a-fA-F])*|0[oO][0-7](?:_?[0-7])*|0[bB][01](?:_?[01])*)'
     rf"|(?P<number>(?:(?:0|[1-9](?:_?[0-9])*)(?:\.(?:{_DIGITS})?)?|\.{_DIGITS})(?:[eE][+-]?{_DIGITS})?)"
     rf'|(?P<variable>\$(?:{_IN_WORD}+|"(?:[^"\\]|\\.)*"))'
@@ -32,7 +33,7 @@ _TOKEN = re.compile(
     rf"|(?P<word>{or_non_ascii(_LETTER)}{_IN_WORD}*))",
     re.DOTALL | re.ASCII,
 )
-_ESCAPE = re.compile(r"\\(?:x([0-9a-fA-F]{2})|u([0-9a-fA-F]{4})|u\{([0-9a-fA-F]{1,6})\}|(.))", re.DOTALL)
+_ESCAPE = deferrable_pattern(r"\\(?:x([0-9a-fA-F]{2})|u([0-9a-fA-F]{4})|u\{([0-9a-fA-F]{1,6})\}|(.))", re.DOTALL)
 _ESCAPED = {"b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v", "x": "\0", "u": "\0"}
 """The last two lack their digits."""
 _PATHS_MAX = 1_024

@@ -13,13 +13,14 @@ from functools import lru_cache
 
 import msgspec
 
+from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidTextError, NumericOutOfRangeError, SqlSyntaxError
 from dsdb.sql.functions import decimals
 from dsdb.sql.functions.memory_limits import check_length
 from dsdb.sql.functions.registry import define
 from dsdb.sql.types.builtin.numeric import EXACT
 
-_TOKEN = re.compile(
+_TOKEN = deferrable_pattern(
     r'"(?P<quoted>(?:[^"\\]|\\.)*)"?|(?P<word>EEEE|FM|MI|PL|SG|SP|PR|RN|TH|[90.,BCDGLSV]|eeee|fm|mi|pl|sg|sp|pr|rn|th|[bcdglsv])|(?P<other>\\"|.)',
     re.DOTALL,
 )

@@ -14,6 +14,7 @@ from functools import lru_cache
 from itertools import accumulate, product
 from typing import Any, NamedTuple
 
+from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.errors import InvalidParameterError, SqlSyntaxError
 from dsdb.sql.functions.search.conversion import JSON_SCALAR, define_configured
 from dsdb.sql.functions.search.dictionaries import dictionaries_of, is_too_long, lexeme_of
@@ -29,7 +30,7 @@ _COMPOUNDS = frozenset({"url", "numhword", "asciihword", "hword"})
 """Tokens whose parts follow them, and are shown instead."""
 _NO_WORDS = _COMPOUNDS | {BLANK, TAG}
 _POOR_ENDS = _NO_WORDS | {"sfloat", "version", "float", "int", "uint", "protocol", "entity"}
-_OPTION = re.compile(
+_OPTION = deferrable_pattern(
     r"""[\s,]*(?:"(?P<quoted_name>[^"]*)"|(?P<name>[^\s,="][^\s=]*))\s*=\s*
     (?:E?'(?P<single>(?:[^']|''|(?!))*+)'|"(?P<double>(?:[^"]|""|(?!))*+)"|(?P<bare>[^\s'"][^\s,]*))""",
     re.VERBOSE | re.ASCII,

@@ -12,6 +12,7 @@ import unicodedata
 from collections.abc import Iterator
 from functools import lru_cache
 
+from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.types.unicode_letters import OTHER_LETTERS
 
 TOKEN_TYPES = {
@@ -57,7 +58,7 @@ _PARENT = r"\.\.(?![^/\s])"
 _NAME = rf"\w(?:[\w-]++|\.\w|{_HOPS}[~.]?\w|(?!))*+(?:{_HOPS}{_PARENT})?"
 _PATH = rf"{_HOPS}(?:[~.]?{_NAME}|{_PARENT})"
 _WORD = rf"(?:[A-Za-z{_LETTER}]|\d++{_INNER}){_INNER}*+"
-_TOKEN = re.compile(
+_TOKEN = deferrable_pattern(
     "|".join(
         [
             rf"(?P<asciiword>[A-Za-z]++(?![-_.@:/\d{_LETTER}{_MARK}]))",
@@ -79,7 +80,9 @@ _TOKEN = re.compile(
     re.ASCII | re.DOTALL,
 )
 _ATTRIBUTES = r"""(?:[\w\s=#/:.&?%~-]|'(?:[^'\\]|\\.\\?+|(?!))*+'|"(?:[^"\\]|\\.\\?+|(?!))*+"|(?!))*+>"""
-_TAG = re.compile(rf"<(?:(?:/[A-Za-z]|[A-Za-z:_])[{_ALNUM}:_.-]*+(?:/?>|\s{_ATTRIBUTES})|(?:![Dd]|\?x){_ATTRIBUTES})", re.ASCII | re.DOTALL)
+_TAG = deferrable_pattern(
+    rf"<(?:(?:/[A-Za-z]|[A-Za-z:_])[{_ALNUM}:_.-]*+(?:/?>|\s{_ATTRIBUTES})|(?:![Dd]|\?x){_ATTRIBUTES})", re.ASCII | re.DOTALL
+)
 _CODE_TAG = re.compile(r"<(/?)(?:script|style)[\s>]", re.ASCII | re.IGNORECASE)
 """The text between such tags is blank."""
 _HAS_DIGIT = re.compile("[0-9]").search

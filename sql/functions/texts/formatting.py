@@ -6,6 +6,7 @@ parse_ident() takes a quoted name apart, and pg_size_bytes() reads a size.
 import re
 from decimal import ROUND_HALF_UP, Decimal
 
+from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.errors import InvalidParameterError, InvalidTextError, NullNotAllowedError, NumericOutOfRangeError
 from dsdb.sql.functions.memory_limits import check_length
 from dsdb.sql.functions.python_udfs import define_udf
@@ -17,7 +18,7 @@ from dsdb.sql.types.builtin.numeric import EXACT
 from dsdb.sql.types.engine_operands import PrintedCall
 from dsdb.sql.types.sql_type import TEXT
 
-_SPECIFIER = re.compile(r"(?:(\d+)\$)?(-*)(?:(\d+)|(\*)(?:(\d+)\$)?)?(.?)", re.DOTALL | re.ASCII)
+_SPECIFIER = deferrable_pattern(r"(?:(\d+)\$)?(-*)(?:(\d+)|(\*)(?:(\d+)\$)?)?(.?)", re.DOTALL | re.ASCII)
 _HINT = 'For a single "%" use "%%".'
 
 
@@ -105,7 +106,7 @@ def _engine_format(call: PrintedCall) -> str:
     return f"{_ENGINE_FORMAT}({call.operands[0]}, concat('', {', '.join(map(_encoded, call.operands[1:])) or chr(39) * 2}))"
 
 
-_NAME = re.compile(rf'\s*(?:"((?:[^"]|"")*)"|({or_non_ascii("A-Za-z_")}{or_non_ascii("A-Za-z0-9_$")}*))\s*', re.ASCII)
+_NAME = deferrable_pattern(rf'\s*(?:"((?:[^"]|"")*)"|({or_non_ascii("A-Za-z_")}{or_non_ascii("A-Za-z0-9_$")}*))\s*', re.ASCII)
 _CAPITALS = {capital: capital + 32 for capital in range(ord("A"), ord("Z") + 1)}
 
 
@@ -144,7 +145,7 @@ def _pretty_decimal_size(size: Decimal) -> str:
     return f"{size:f} bytes" if size.copy_abs() < 10_240 else _pretty_size(int(size))
 
 
-_SIZE = re.compile(r"\s*([+-]?(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:[eE][+-]?[0-9]{1,5})?)\s*(.*?)\s*", re.ASCII | re.DOTALL)
+_SIZE = deferrable_pattern(r"\s*([+-]?(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:[eE][+-]?[0-9]{1,5})?)\s*(.*?)\s*", re.ASCII | re.DOTALL)
 _UNIT_BYTES = {"": 1, "bytes": 1, **{unit.lower(): 1_024**power for power, unit in enumerate(_UNITS, start=1)}}
 
 

@@ -17,6 +17,7 @@ from collections import Counter
 from functools import lru_cache
 from typing import NamedTuple
 
+from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.errors import DatetimeOverflowError, FeatureNotSupportedError, InvalidDatetimeError, ZoneOffsetError
 from dsdb.sql.functions.registry import define
 from dsdb.sql.text.characters import BLANKS, ascii_lower, is_digits
@@ -81,11 +82,13 @@ _WORDS = {
 _ISO_WORDS = frozenset({"IYYY", "IYY", "IY", "I", "IW", "ID", "IDDD"})
 _DATE_PARTS = frozenset({"year", "month", "day", "day of year", "week", "week of month"})
 _TIME_PARTS = frozenset({"hour", "minute", "second", "millisecond", "microsecond", "seconds of day", "half"})
-_ZONE = re.compile(r"(?P<name>[A-Za-z]+)|(?P<sign>[+ -]?)(?P<hours>[0-9]{1,9})(?::(?P<minutes>[0-9]{1,9}))?")
+_ZONE = deferrable_pattern(r"(?P<name>[A-Za-z]+)|(?P<sign>[+ -]?)(?P<hours>[0-9]{1,9})(?::(?P<minutes>[0-9]{1,9}))?")
 _CHOICES = "|".join(map(re.escape, sorted(_WORDS, key=lambda word: -len(word))))
-_FORMAT = re.compile(rf'(?:(FM)|TM)?({_CHOICES})(?:(TH)|SP)?|"((?:[^"\\]|\\.)*)"?|FM|(?:\\(?="))?(.)', re.IGNORECASE | re.DOTALL | re.ASCII)
-_NUMBER = re.compile(r"[+-]?[0-9]{1,99}")
-_THOUSANDS = re.compile(r"([+-]?[0-9]{1,6}),([0-9]{1,3})")
+_FORMAT = deferrable_pattern(
+    rf'(?:(FM)|TM)?({_CHOICES})(?:(TH)|SP)?|"((?:[^"\\]|\\.)*)"?|FM|(?:\\(?="))?(.)', re.IGNORECASE | re.DOTALL | re.ASCII
+)
+_NUMBER = deferrable_pattern(r"[+-]?[0-9]{1,99}")
+_THOUSANDS = deferrable_pattern(r"([+-]?[0-9]{1,6}),([0-9]{1,3})")
 _NUMBER_END = 2**31
 
 

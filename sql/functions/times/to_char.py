@@ -13,6 +13,7 @@ from collections.abc import Callable, Sequence
 from functools import lru_cache, partial
 from typing import NamedTuple
 
+from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.errors import InvalidDatetimeError
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
@@ -208,7 +209,7 @@ _WORDS: dict[str, _Number | _Name | _Zone | _Rare] = {
     **_names(),
     **_ZONES,
 }
-_TOKEN = re.compile(
+_TOKEN = deferrable_pattern(
     r'"(?P<quoted>(?:[^"\\]|\\.)*)"?|(?P<prefix>FM|fm|TM|tm)?(?:(?P<word>'
     + "|".join(re.escape(word) for word in sorted(_WORDS, key=lambda word: (-len(word), word)))
     + r')(?P<suffix>TH|th|SP)?|(?:\\(?="))?(?P<other>.)|$)',

@@ -15,6 +15,7 @@ from typing import TypeAlias
 import msgspec
 from sqlglot import exp
 
+from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.errors import InvalidParameterError, SqlSyntaxError
 from dsdb.sql.parse.admin.cluster import ScatterStatement
 from dsdb.sql.parse.cursor import TableName
@@ -22,7 +23,7 @@ from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.phrases import is_string, take_value
 from dsdb.sql.ports.placement_constraints import Constraints, read_constraints
 
-_BYTES = re.compile(r"\s*(\d+)\s*([a-z]*)\s*", re.IGNORECASE)
+_BYTES = deferrable_pattern(r"\s*(\d+)\s*([a-z]*)\s*", re.IGNORECASE)
 _UNITS = {"": 1, "b": 1, "kb": 1000, "kib": 1 << 10, "mb": 1000**2, "mib": 1 << 20, "gb": 1000**3, "gib": 1 << 30}
 VALUE_MIN = {"max_bytes": 64 << 10, "load_requests": 10, "load_bytes": 64 << 10}
 """Lowest value of each setting, besides 0 for never.  Smaller ranges would cost more than their data."""

@@ -17,11 +17,14 @@ from enum import Enum
 
 import msgspec
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.dialect.grammar import Parser
-from dsdb.sql.parse.transfer.copy_command import take_head
 from dsdb.sql.parse.transfer.copy_format import VERBOSITIES, ValueOptions
+
+with deferrable_imports():
+    from dsdb.sql.parse.transfer.copy_command import take_head
 
 _CLIENT_HINT = "Use dsdb sql, dsdb import, dsdb export or cursor.copy, which read and write files on the client."
 """Hint of the errors for statements that name files."""

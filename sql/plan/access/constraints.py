@@ -12,13 +12,13 @@ Invariants:
 
 from __future__ import annotations  # each plan makes closures, which would evaluate and keep theirs
 
-import re
 from collections.abc import Callable, Mapping, Sequence
 from decimal import Decimal
 from typing import Any, TypeAlias
 
 import msgspec
 
+from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.bind.scalars.database_order import before_ordering
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.ir.evaluate import compile_scalar, is_fixed
@@ -261,7 +261,7 @@ def _like_prefix(pattern: str, escape: str = "\\") -> str:
     return "".join(found)
 
 
-_ANCHORED = re.compile(r"\^((?:[\w @:/,=-](?![*?{]))*)")
+_ANCHORED = deferrable_pattern(r"\^((?:[\w @:/,=-](?![*?{]))*)")
 
 
 def _regex_prefix(pattern: str) -> str:

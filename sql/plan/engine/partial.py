@@ -40,11 +40,10 @@ from dataclasses import replace
 
 import msgspec
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.scalars.overloads import make_call
-from dsdb.sql.duckdb.casts import engine_type
-from dsdb.sql.duckdb.printer import render
 from dsdb.sql.functions import decimals
 from dsdb.sql.functions.aggregates.statistics import SPREADS, engine_exact_spread
 from dsdb.sql.functions.sort_keys import engine_extreme
@@ -83,10 +82,14 @@ from dsdb.sql.ir.scalars import (
     is_constant,
     sorted_values,
 )
-from dsdb.sql.plan.engine.block_rows import BlockRows, block_rows, read_once
 from dsdb.sql.plan.engine.join_keys import KeyEdge
 from dsdb.sql.ports.stages import PartitionOrder
 from dsdb.sql.types.sql_type import BIGINT, DOUBLE, NUMERIC, SqlType, TypeName
+
+with deferrable_imports():
+    from dsdb.sql.duckdb.casts import engine_type
+    from dsdb.sql.duckdb.printer import render
+    from dsdb.sql.plan.engine.block_rows import BlockRows, block_rows, read_once
 
 _SELF_COMBINING = {
     **{name: name for name in ("min", "max", "any_value", "bool_and", "bool_or", "bit_and", "bit_or", "bit_xor")},

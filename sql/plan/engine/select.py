@@ -24,30 +24,33 @@ from functools import cache, partial
 
 import msgspec
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.queries.change_functions import ChangesSource
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.scalars.calls import catalog_calls
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.virtual.system_tables import is_virtual
-from dsdb.sql.duckdb.rewrites import rewrite_for_engine
 from dsdb.sql.ir.properties import is_grouped, is_volatile, window_calls
 from dsdb.sql.ir.relational import Output, Query, Select, TableInput
 from dsdb.sql.ir.rewriting import column_names, nodes_in, written_order
 from dsdb.sql.ir.scalars import ColumnRef, Scalar
 from dsdb.sql.plan.access.constraints import ConstraintReader
 from dsdb.sql.plan.access.index_paths import IndexPath, index_paths
-from dsdb.sql.plan.access.key_order import key_direction
 from dsdb.sql.plan.access.spans import KeyAccess, key_access, primary_access
 from dsdb.sql.plan.engine.join_keys import KeyEdge, edges_to, key_edges
 from dsdb.sql.plan.engine.partial import LeafTail, PartialQuery, SplitQuery, split
 from dsdb.sql.plan.engine.partition_groups import GroupSource, PartitionGroup, with_groups
-from dsdb.sql.plan.engine.repartition import repartition_blocks
 from dsdb.sql.rows.client_tables import is_given
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import NUMERIC
 from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.keys import Span, point_span
+
+with deferrable_imports():
+    from dsdb.sql.duckdb.rewrites import rewrite_for_engine
+    from dsdb.sql.plan.access.key_order import key_direction
+    from dsdb.sql.plan.engine.repartition import repartition_blocks
 
 
 class LeafPlan(msgspec.Struct, frozen=True, kw_only=True):

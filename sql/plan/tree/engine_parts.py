@@ -17,11 +17,10 @@ from functools import cache, partial
 
 import msgspec
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.queries.from_clause import push_down
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.bind.queries.whole_query import WholeQuery
-from dsdb.sql.catalog.virtual.indexes import layout_of
-from dsdb.sql.duckdb.evaluation_order import has_guarded_query
 from dsdb.sql.functions import FunctionKind
 from dsdb.sql.ir.relational import GroupElement, Item, Output, Query, Select, TableInput, filler, outputs_of
 from dsdb.sql.ir.rewriting import column_names, find_relations, rewritten, with_scalars_rewritten
@@ -51,6 +50,10 @@ from dsdb.sql.plan.tree.scope import EngineOnlyError, Executor, OwnRead, Request
 from dsdb.sql.rows.client_tables import given_descriptor
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import BOOL
+
+with deferrable_imports():
+    from dsdb.sql.catalog.virtual.indexes import layout_of
+    from dsdb.sql.duckdb.evaluation_order import has_guarded_query
 
 ENGINE_COST = 1_000
 """The least cost of a query in the engine, and that of each table in it.  A row in the row executor takes about 3 µs;

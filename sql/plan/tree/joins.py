@@ -20,6 +20,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.scalars.system_columns import with_key_conditions
 from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.ir.properties import has_volatile
@@ -45,8 +46,10 @@ from dsdb.sql.plan.tree.engine_parts import cheaper_executor
 from dsdb.sql.plan.tree.scalars import RUN_COST, filtered, is_correlated, plan_scalar, with_scalars
 from dsdb.sql.plan.tree.scans import key_columns
 from dsdb.sql.plan.tree.scope import ALL_ROWS, WHOLE, EngineOnlyError, NoOrderError, Order, Request, Scope
-from dsdb.sql.plan.tree.sub_queries import as_join
 from dsdb.sql.types.sql_type import BOOL
+
+with deferrable_imports():
+    from dsdb.sql.plan.tree.sub_queries import as_join
 
 SETS_MAX = 6
 """Sets of items of one size that the search extends."""

@@ -11,10 +11,10 @@ from typing import NamedTuple, assert_never
 
 import msgspec
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.queries.state import UserName
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.duckdb.evaluation_order import has_guarded_query
 from dsdb.sql.ir.properties import has_effects
 from dsdb.sql.ir.relational import (
     CommonTable,
@@ -52,7 +52,6 @@ from dsdb.sql.plan.rewrites.rules import rewrite
 from dsdb.sql.plan.tree.blocks import plan_block
 from dsdb.sql.plan.tree.effects import plan_calls_last, plan_locking
 from dsdb.sql.plan.tree.engine_parts import UNKNOWN, adaptive, as_in_engine, as_query, engine_query
-from dsdb.sql.plan.tree.expansions import plan_expansion
 from dsdb.sql.plan.tree.partitions import plan_partitions
 from dsdb.sql.plan.tree.results import distinct
 from dsdb.sql.plan.tree.scalars import appended, filtered, plan_scalar, projected, with_scalars
@@ -61,6 +60,10 @@ from dsdb.sql.plan.tree.scope import ALL_ROWS, WHOLE, EngineOnlyError, Executor,
 from dsdb.sql.plan.tree.writes import plan_write, with_snapshot
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.statistics.table import TableStatistics
+
+with deferrable_imports():
+    from dsdb.sql.duckdb.evaluation_order import has_guarded_query
+    from dsdb.sql.plan.tree.expansions import plan_expansion
 
 RECURSION_STEPS = 10
 """Steps that a recursive query is expected to take."""

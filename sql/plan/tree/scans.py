@@ -14,6 +14,7 @@ from functools import cached_property, partial
 
 import msgspec
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.ir.properties import has_volatile, is_effect, is_harmless
@@ -41,7 +42,6 @@ from dsdb.sql.ir.scalars import (
 )
 from dsdb.sql.plan.access.index_paths import IndexPath, index_paths
 from dsdb.sql.plan.access.inverted_paths import InvertedPath, inverted_path
-from dsdb.sql.plan.access.key_order import KeyOrder, key_order
 from dsdb.sql.plan.access.nearest_paths import nearest_order
 from dsdb.sql.plan.access.spans import KeyAccess, primary_access, skipping_access
 from dsdb.sql.plan.estimates.selectivity import ROWS_DEFAULT, Selectivity
@@ -49,9 +49,12 @@ from dsdb.sql.plan.operators import EngineWork, Estimate, Operator, Scan, Values
 from dsdb.sql.plan.rewrites.conditions import with_new_parts
 from dsdb.sql.plan.tree.scalars import appended, filtered, is_correlated, is_immediate, plan_scalar, projected
 from dsdb.sql.plan.tree.scope import WHOLE, EngineOnlyError, NoOrderError, OwnRead, Request, Scope
-from dsdb.sql.plan.tree.virtual_scans import plan_virtual_scan
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.types.sql_type import BOOL
+
+with deferrable_imports():
+    from dsdb.sql.plan.access.key_order import KeyOrder, key_order
+    from dsdb.sql.plan.tree.virtual_scans import plan_virtual_scan
 
 LOOKUP_COST = 3.0
 """Cost of reading a row by its key."""

@@ -22,6 +22,7 @@ from functools import partial
 
 import trio
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.context.effects import catalog_change, check_read_only, is_always_serializable, is_refused_in_block
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.draft import OutdatedTableError, check_used
@@ -37,7 +38,6 @@ from dsdb.sql.errors import (
     UnknownOutcomeError,
 )
 from dsdb.sql.functions.call_record import CallRecord
-from dsdb.sql.history.as_of import past_timestamp
 from dsdb.sql.parse.admin.show import ShowStatement
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.cursors import CloseStatement, FetchStatement
@@ -59,16 +59,19 @@ from dsdb.sql.session.state.session_state import SessionState, is_plain_setting
 from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.statements.transactions.block_attempts import BlockAttempts
 from dsdb.sql.statements.transactions.block_catalog import client_error, newest_catalog
-from dsdb.sql.statements.transactions.conflict_errors import error_of_block
 from dsdb.sql.statements.transactions.draft_commit import commit_with_draft
 from dsdb.sql.statements.transactions.notifications import changing_channels, notify_alone
 from dsdb.sql.statements.transactions.recording import record_failure
 from dsdb.sql.statements.transactions.replay import CONFLICTS, PAUSE_SECONDS, Replayer
-from dsdb.sql.statements.transactions.table_fences import fencing_tables
 from dsdb.sql.statements.transactions.temporary_commit import TemporaryCommit
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.timestamp import Timestamp
 from dsdb.timeline import BEGINS, COMMIT, ENDS, TIMELINE, Purpose, spending
+
+with deferrable_imports():
+    from dsdb.sql.history.as_of import past_timestamp
+    from dsdb.sql.statements.transactions.conflict_errors import error_of_block
+    from dsdb.sql.statements.transactions.table_fences import fencing_tables
 
 ALONE_ATTEMPTS_MAX = 20
 """Transactions of a statement that needs a block of its own; then the client gets 40001."""

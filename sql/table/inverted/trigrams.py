@@ -12,6 +12,7 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 
+from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.table.inverted.operator_class import EVERYTHING, INVERTED_CLASSES, InvertedClass, Need, Search, all_of, any_of, at_least
 from dsdb.sql.text.pattern_letters import without_letters
 from dsdb.sql.types.collation import is_turkic
@@ -21,7 +22,7 @@ from dsdb.sql.types.sql_type import SqlType
 _ROUNDING = 1e-4
 """A similarity is a REAL, so a share slightly below a threshold may reach it."""
 _GROUPS_MAX = 50
-_TOKEN = re.compile(
+_TOKEN = deferrable_pattern(
     r"""\\(?P<escaped>[^0-9A-Za-z]) | (?P<other>\\[dswDSWmMyYAZnrt] | [.^$] | \[\^?\]?(?:\[:\w+:\]|\\[^c]|[^]\[\\])*\])
     | (?P<optional>(?:[*?]|\{\d+,?\d*\})\??) | (?P<repeated>\+\??) | (?P<open>\((?:\?:)?(?!\?)) | (?P<end>[)|]) | (?P<plain>[^\\\[{(])""",
     re.VERBOSE | re.DOTALL,

@@ -4,6 +4,7 @@ import re
 from collections.abc import Callable
 from typing import Any
 
+from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.errors import NumericOutOfRangeError
 from dsdb.sql.text.characters import BLANKS
 from dsdb.sql.types.sql_type import Cast, CastContext, SqlType, TypeDefinition, TypeName, define_casts, define_types, invalid_text
@@ -17,7 +18,7 @@ _FORMS = (
     *[form.replace(".", r"\.").replace("x", r"\s*([0-9a-f]{1,2}+)") for form in _GROUPED],
 )
 """The spellings that PostgreSQL reads, with a group for each byte."""
-_LONG_FORM = re.compile(
+_LONG_FORM = deferrable_pattern(
     r"(?i)\s*([0-9a-f]{2}(?:[:.-]?[0-9a-f]{2}){5}(?:(?:[:.-]?[0-9a-f]{2}){2})?[:.-]?+)(?:\s*|[^0-9a-f\x80-\U0010ffff])", re.ASCII
 )
 """PostgreSQL reads pairs of bytes, and so ignores one last byte.  dsdb refuses only a last digit, which shows that the address is cut."""

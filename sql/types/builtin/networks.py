@@ -8,11 +8,11 @@ Not here: their functions and operators (`dsdb.sql.functions.network`).
 import functools
 import ipaddress
 import itertools
-import re
 import struct
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
+from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.errors import InvalidTextError
 from dsdb.sql.types.sql_type import (
     Cast,
@@ -31,8 +31,8 @@ V4_BITS, V6_BITS = 32, 128
 _FAMILIES = {V4_BITS: 2, V6_BITS: 3}
 """The first byte of the binary form, by the bits of an address."""
 _ADDRESSES_CACHED_MAX = 1_024
-_V4 = re.compile(r"(?:([0-9]{1,99}(?:\.[0-9]{1,99}){0,3})(\.?)|0[xX]([0-9a-fA-F]{1,8}))(?:/([0-9]{1,99}))?")
-_V6 = re.compile(r"([0-9a-fA-F:.]+)(?:/(0|[1-9][0-9]{0,2}))?")
+_V4 = deferrable_pattern(r"(?:([0-9]{1,99}(?:\.[0-9]{1,99}){0,3})(\.?)|0[xX]([0-9a-fA-F]{1,8}))(?:/([0-9]{1,99}))?")
+_V6 = deferrable_pattern(r"([0-9a-fA-F:.]+)(?:/(0|[1-9][0-9]{0,2}))?")
 _OCTET_PATTERN = "(25[0-5]|2[0-4][0-9]|1[0-9]{2}|[1-9]?[0-9])"
 _CLASSES = ((240, 32), (224, 8), (192, 24), (128, 16), (0, 8))
 """The least first byte of each class of IPv4 networks, with the length of its prefix."""

@@ -15,6 +15,7 @@ from decimal import ROUND_HALF_UP, Context, Decimal, InvalidOperation
 from functools import lru_cache
 from typing import Any
 
+from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, NumericOutOfRangeError
 from dsdb.sql.text.characters import BLANKS
 from dsdb.sql.types.builtin.integers import DIGITS, PREFIXED_INTEGER, casts_of_numbers
@@ -36,7 +37,7 @@ DIGITS_MAX = 1_000
 """Most digits of a DECIMAL, before and after the point together."""
 EXACT = Context(prec=DIGITS_MAX * 2 + 100, rounding=ROUND_HALF_UP, Emax=999_999, Emin=-999_999)
 """Decimal context with enough digits to compute the sum or product of two DECIMALs without rounding."""
-_DECIMAL = re.compile(rf"[+-]?(?:{DIGITS}(?:\.(?:{DIGITS})?)?|\.{DIGITS})(?:[eE][+-]?[0-9](?:_?[0-9]){{0,5}})?")
+_DECIMAL = deferrable_pattern(rf"[+-]?(?:{DIGITS}(?:\.(?:{DIGITS})?)?|\.{DIGITS})(?:[eE][+-]?[0-9](?:_?[0-9]){{0,5}})?")
 _SPECIAL_DECIMAL = re.compile(r"nan|[+-]?inf(?:inity)?", re.IGNORECASE | re.ASCII)
 _ONE = Decimal(1)
 _INFINITY, _NEGATIVE_INFINITY = 0xD000, 0xF000

@@ -10,6 +10,7 @@ import struct
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
+from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.errors import NumericOutOfRangeError
 from dsdb.sql.types.sql_type import (
     Cast,
@@ -25,8 +26,8 @@ from dsdb.sql.types.sql_type import (
 from dsdb.storage.datum import Datum
 
 XID8, PG_SNAPSHOT = SqlType(TypeName.XID8), SqlType(TypeName.PG_SNAPSHOT)
-_ID = re.compile(r"\s*([+-]?)(?:0[xX]([0-9a-fA-F]+)|(0[0-7]*)|([1-9][0-9]*))\s*", re.ASCII)
-_SNAPSHOT = re.compile(r"([0-9]{1,20}):([0-9]{1,20}):((?:[0-9]{1,20},)*(?:[0-9]{1,20})?)")
+_ID = deferrable_pattern(r"\s*([+-]?)(?:0[xX]([0-9a-fA-F]+)|(0[0-7]*)|([1-9][0-9]*))\s*", re.ASCII)
+_SNAPSHOT = deferrable_pattern(r"([0-9]{1,20}):([0-9]{1,20}):((?:[0-9]{1,20},)*(?:[0-9]{1,20})?)")
 _BINARY = struct.Struct("!Q")
 
 

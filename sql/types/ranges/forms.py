@@ -14,6 +14,7 @@ import struct
 from collections.abc import Callable, Iterable
 from typing import Any, TypeAlias
 
+from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.errors import InvalidDataError, InvalidTextError
 from dsdb.sql.text.characters import BLANKS
 from dsdb.sql.types.key_forms import key_form
@@ -28,12 +29,12 @@ Writer: TypeAlias = Callable[[Any], str]
 
 _VALUES_CACHED_MAX = 256
 """For each type.  One operand of most operators is the same for all rows."""
-_USUAL = re.compile(r'[(\[](?:"([^"\\]*)"|([^"\\,)\]]+))?,(?:"([^"\\]*)"|([^"\\,)\]]+))?[)\]]')
+_USUAL = deferrable_pattern(r'[(\[](?:"([^"\\]*)"|([^"\\,)\]]+))?,(?:"([^"\\]*)"|([^"\\,)\]]+))?[)\]]')
 """Matches a range without escapes."""
-_BOUND = re.compile(r'(?:[^,)\]"\\]++|\\.|"(?:[^"\\]++|\\.|(?!))*+"|(?!))*+', re.DOTALL)
+_BOUND = deferrable_pattern(r'(?:[^,)\]"\\]++|\\.|"(?:[^"\\]++|\\.|(?!))*+"|(?!))*+', re.DOTALL)
 _ESCAPES = re.compile(r'\\(.)|"((?:[^"\\]++|\\.|""|(?!))*+)"', re.DOTALL)
 _QUOTED_ESCAPES = re.compile(r'[\\"](.)', re.DOTALL)
-_ITEM = re.compile(
+_ITEM = deferrable_pattern(
     rf'[{BLANKS}]*+(empty|[(\[](?:[^)\]"\\]++|\\.|"(?:[^"\\]++|\\.|(?!))*+"|(?!))*+[)\]])[{BLANKS}]*+', re.DOTALL | re.IGNORECASE | re.ASCII
 )
 _IS_EMPTY, _HAS_LOWER, _HAS_UPPER, _NO_LOWER, _NO_UPPER = 1, 2, 4, 8, 16

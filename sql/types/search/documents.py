@@ -5,6 +5,7 @@ import struct
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias
 
+from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.errors import ProgramLimitError, SqlSyntaxError
 from dsdb.sql.text.characters import WORD_BLANKS
 from dsdb.sql.types.encodings import decode_value
@@ -26,13 +27,13 @@ _SUFFIXES = ("", "C", "B", "A")
 _WEIGHT_SHIFT = 14
 QUOTED = r"'(?P<quoted>(?:[^'\\]|''|\\.|(?!))++)'"
 """Matches a lexeme in quotes."""
-_ENTRY = re.compile(
+_ENTRY = deferrable_pattern(
     rf"[{WORD_BLANKS}]*(?:{QUOTED}|(?P<bare>(?:[^{WORD_BLANKS}'\\]|\\.)(?:[^{WORD_BLANKS}:\\]|\\.|(?!))*+))"
     rf"(?::(?P<places>[^{WORD_BLANKS}]*))?",
     re.DOTALL,
 )
-_PLACE = re.compile(r"([0-9]++)[0-9dD]*+(?:([a-cA-C*])[0-9]*+)?")
-_CANONICAL_ENTRY = re.compile(r"'((?:[^']|''|(?!))++)'(?::([^ ]+))?")
+_PLACE = deferrable_pattern(r"([0-9]++)[0-9dD]*+(?:([a-cA-C*])[0-9]*+)?")
+_CANONICAL_ENTRY = deferrable_pattern(r"'((?:[^']|''|(?!))++)'(?::([^ ]+))?")
 
 
 def quoted_lexeme(lexeme: str) -> str:

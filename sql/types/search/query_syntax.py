@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import lru_cache
 from typing import NamedTuple, TypeAlias
 
+from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.errors import ProgramLimitError, SqlSyntaxError
 from dsdb.sql.text.characters import WORD_BLANKS
 from dsdb.sql.types.search.documents import LEXEME_BYTES_MAX, QUOTED, WEIGHTS, unescaped
@@ -23,14 +24,14 @@ _Token: TypeAlias = Term | tuple[str, int]
 
 _ENDS = f"{WORD_BLANKS}!&|()<"
 """The characters that end an operand."""
-_OPERAND = re.compile(
+_OPERAND = deferrable_pattern(
     rf"[{WORD_BLANKS}]*(?:(?P<sign>[!(])|(?:{QUOTED}|(?P<bare>(?:[^'\\:{_ENDS}]|\\.)(?:[^\\:{_ENDS}]|\\.|(?!))*+))"
     r"(?::(?P<marks>[a-dA-D*]*))?)",
     re.DOTALL,
 )
-_OPERATOR = re.compile(f"[{WORD_BLANKS}]*(?:(?P<sign>[&|)])|<(?P<distance>-|[0-9]+)>(?=.))", re.DOTALL)
-_WEB_OPERAND = re.compile(f'[{_ENDS}]*+(?:(?P<sign>-)|"(?P<phrase>[^"]*)"?|(?P<bare>.[^{_ENDS}":]*))', re.DOTALL)
-_WEB_OPERATOR = re.compile(rf"[{_ENDS}]*+(?:(?P<or>[oO][rR])(?=[^\w-][{WORD_BLANKS}]*+.)|(?=.))", re.DOTALL | re.UNICODE)
+_OPERATOR = deferrable_pattern(f"[{WORD_BLANKS}]*(?:(?P<sign>[&|)])|<(?P<distance>-|[0-9]+)>(?=.))", re.DOTALL)
+_WEB_OPERAND = deferrable_pattern(f'[{_ENDS}]*+(?:(?P<sign>-)|"(?P<phrase>[^"]*)"?|(?P<bare>.[^{_ENDS}":]*))', re.DOTALL)
+_WEB_OPERATOR = deferrable_pattern(rf"[{_ENDS}]*+(?:(?P<or>[oO][rR])(?=[^\w-][{WORD_BLANKS}]*+.)|(?=.))", re.DOTALL | re.UNICODE)
 
 
 class _Part(NamedTuple):

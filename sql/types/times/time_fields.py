@@ -12,6 +12,7 @@ import re
 from collections.abc import Container
 from typing import NamedTuple
 
+from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.text.characters import BLANKS, split_at_blanks
 
 MONTH_NAMES: tuple[str, ...] = ("january", "february", "march", "april", "may", "june")
@@ -86,7 +87,7 @@ _FORMS = (
     (FieldKind.WORD, r"(?:[+-]\s*)?[a-z]+"),
 )
 """The first form that fits wins."""
-_FIELD = re.compile("|".join(f"(?P<f{number}>{form})" for number, (_, form) in enumerate(_FORMS)), re.ASCII)
+_FIELD = deferrable_pattern("|".join(f"(?P<f{number}>{form})" for number, (_, form) in enumerate(_FORMS)), re.ASCII)
 _SEPARATORS = re.compile(r"""[ \t\n\v\f\r!-*,/:-@\[-`{-~]*""")
 _NAME_REST = re.compile(r"[-/.+\d][-/.+_:a-z\d]*", re.ASCII)
 
@@ -119,7 +120,7 @@ def _end_of_separators(text: str, at: int) -> int:
     return at if found is None else found.end()
 
 
-_CLOCK = re.compile(r"(\d+):(\d*)(?::(\d*))?(\.\d*)?", re.ASCII)
+_CLOCK = deferrable_pattern(r"(\d+):(\d*)(?::(\d*))?(\.\d*)?", re.ASCII)
 
 
 def read_clock(text: str, *, is_minutes: bool = False) -> tuple[int, int, int, int]:

@@ -18,6 +18,7 @@ import struct
 import zoneinfo
 from functools import lru_cache
 
+from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.errors import InvalidParameterError
 from dsdb.sql.text.characters import ascii_lower
 from dsdb.sql.types.times.calendar import (
@@ -36,9 +37,9 @@ _MICROSECOND = datetime.timedelta(microseconds=1)
 _EPOCH = datetime.datetime(1970, 1, 1)
 _FIRST, _LAST = -62_000_000_000 * SECOND_MICROSECONDS, 253_000_000_000 * SECOND_MICROSECONDS
 """The times between which `datetime` can compute, with some days to spare."""
-_POSIX = re.compile(r"(?:<([a-z0-9:+-]*)>|([a-z]*))([+-]?)(\d{1,3})(?::(\d\d))?(?::(\d\d))?", re.IGNORECASE | re.ASCII)
+_POSIX = deferrable_pattern(r"(?:<([a-z0-9:+-]*)>|([a-z]*))([+-]?)(\d{1,3})(?::(\d\d))?(?::(\d\d))?", re.IGNORECASE | re.ASCII)
 _HOURS_MAX = 167
-_POSIX_SUMMER = re.compile(
+_POSIX_SUMMER = deferrable_pattern(
     r"([a-z]{3,8}|<[a-z0-9+-]{3,8}>)[+-]?\d\d?(?::\d\d){0,2}([a-z]{3,8}|<[a-z0-9+-]{3,8}>)(?:[+-]?\d\d?(?::\d\d){0,2})?"
     r"(?P<changes>(?:,[mj]?[\d.]{1,7}(?:/[\d:+-]{1,10})?){2})?",
     re.IGNORECASE | re.ASCII,

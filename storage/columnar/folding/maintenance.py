@@ -12,6 +12,7 @@ import msgspec
 import numpy as np
 import pyarrow as pa
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block import BLOCK, INDEX, Blocks
 from dsdb.storage.columnar.blocks.block_rows import (
@@ -25,7 +26,6 @@ from dsdb.storage.columnar.blocks.block_rows import (
     write_contents,
 )
 from dsdb.storage.columnar.blocks.runs import grown_rows_max, zones_of_runs
-from dsdb.storage.columnar.folding.fold import retained
 from dsdb.storage.columnar.format.directory_entry import (
     HISTORY_SLOT,
     KEYS_SLOT,
@@ -44,6 +44,9 @@ from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import EVERYTHING, Span, index_span_of
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import DELTA, SUFFIX_BYTES
+
+with deferrable_imports():
+    from dsdb.storage.columnar.folding.fold import retained
 
 LATER_PART = 16
 """`merge_runs` rewrites a block if one in so many of its rows is in a later run."""

@@ -11,11 +11,11 @@ from typing import NamedTuple
 import msgspec
 from sqlglot import exp
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
 from dsdb.sql.bind.scalars.routines.arguments import as_parsed
 from dsdb.sql.bind.scalars.routines.calls import resolved_by_position
-from dsdb.sql.bind.scalars.routines.inlining import bind_routine_call
 from dsdb.sql.bind.scalars.routines.polymorphism import actual_types, example_of, identity, in_family_of, is_polymorphic
 from dsdb.sql.bind.scalars.routines.resolution import accepts, signature_type
 from dsdb.sql.bind.stored.notes import note_since
@@ -38,6 +38,9 @@ from dsdb.sql.parse.dialect.nodes import CatalogCall
 from dsdb.sql.parse.parser import parse_expression, position_of
 from dsdb.sql.parse.trees import copy_of, find_all, without_positions
 from dsdb.sql.types.sql_type import RECORD, TEXT, TRIGGER, UNKNOWN, VARCHAR, SqlType
+
+with deferrable_imports():
+    from dsdb.sql.bind.scalars.routines.inlining import bind_routine_call
 
 
 class FoundFunction(NamedTuple):
