@@ -51,11 +51,13 @@ STEPS = (
     Step("failover", "bench.failover --kills 10", 2, has_goals=True),
     Step("subscriptions", "bench.subscriptions", 3, has_goals=True),
     Step("moving-site", "tests.migrate.moving_site", 1, has_goals=True),
-    Step("tenants-3", "bench.scale_out --load a --nodes 3", 1, has_goals=True),
-    Step("tenants-6", "bench.scale_out --load a --nodes 6", 1, has_goals=True),
-    Step("django-3", "bench.scale_out --load c --nodes 3", 1, has_goals=True),
-    Step("django-6", "bench.scale_out --load c --nodes 6", 1, has_goals=True),
-    Step("tpcc-3", "bench.scale_out --load d --nodes 3", 1, has_goals=True),
+    Step("tenants-3", "bench.scale_out --load a --nodes 3 --against=", 2, has_goals=True),
+    Step("tenants-6", "bench.scale_out --load a --nodes 6 --against=", 2, has_goals=True),
+    Step("django-3", "bench.scale_out --load c --nodes 3 --against=", 1, has_goals=True),
+    Step("django-6", "bench.scale_out --load c --nodes 6 --against=", 1, has_goals=True),
+    Step("tpcc-3", "bench.scale_out --load d --nodes 3 --against=", 2, has_goals=True),
+    Step("no-tenants-6", "bench.scale_out --load e --nodes 6 --against=", 1, has_goals=True),
+    Step("gateway", "bench.scale_out --load f", 1, has_goals=True),
 )
 
 

@@ -1,1 +1,1 @@
-"""Do more nodes serve more?  Four loads, on clusters of processes here, and on simulated ones in `tests/sim/scale_out.py`."""
+"""Do more nodes serve more?  Six loads, on clusters of processes here, and on simulated ones in `tests/sim/scale_out.py`."""

@@ -1,6 +1,8 @@
-"""A layout that needs no warm-up: each node leads an equal share of the tenants, or else of the tables.  This runs inside a node."""
+"""A layout that needs no warm-up: each node leads an equal share of the tenants, random keys or tables.  This runs inside a node."""
 
 import contextlib
+import itertools
+import uuid
 from typing import Any
 from unittest.mock import patch
 
@@ -12,7 +14,9 @@ from dsdb.kv.ids import NodeId, StoreId
 from dsdb.kv.requests import ChangeReplicasRequest, Request, TransferLeaseRequest
 from dsdb.node.parts import NodeParts
 from dsdb.raft.messages import ReplicaId
-from dsdb.sql.table.table_rows import rows_of
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.table.table_rows import rows_of, value_encoder
+from dsdb.sql.types.sql_type import TEXT, UUID
 from dsdb.storage.keys import index_prefix, table_prefix
 
 NO_SPLITS = "ALTER CLUSTER CONFIGURE RANGES (load_requests = 0, load_bytes = 0)"
@@ -52,6 +56,8 @@ def shares_of(parts: NodeParts, nodes: int, tenants: int) -> dict[bytes, int]:
     catalog = parts.leases.newest
     assert catalog is not None
     tables = sorted((table for each in catalog.databases() for table in catalog.tables(each.database_id)), key=lambda table: table.table_id)
+    if random_shares := _shares_of_random_keys(tables, nodes):
+        return random_shares
     if not tenants:
         firsts = {share: tables[share * len(tables) // nodes] for share in range(nodes)}
         return {table_prefix(table.database_id, table.table_id): share for share, table in firsts.items()}
@@ -64,6 +70,18 @@ def shares_of(parts: NodeParts, nodes: int, tenants: int) -> dict[bytes, int]:
         for index in (table.primary, *table.indexes):
             prefix = index_prefix(table.database_id, table.table_id, index.index_id)
             shares |= {rows_of(table).key_codec.encode_prefix([1 + share * tenants // nodes], prefix): share for share in range(nodes)}
+    return shares
+
+
+def _shares_of_random_keys(tables: list[TableDescriptor], nodes: int) -> dict[bytes, int]:
+    """Cut each table whose key is a UUID into equal parts, and its indexes as if they began with hexadecimal text."""
+    shares = {}
+    for table, share in itertools.product(tables, range(nodes)):
+        if table.columns[0].type == UUID:
+            bound = uuid.UUID(int=(share << 128) // nodes)
+            for index in (table.primary, *table.indexes):
+                prefix = index_prefix(table.database_id, table.table_id, index.index_id)
+                shares[prefix + (value_encoder(UUID)(bound) if index is table.primary else value_encoder(TEXT)(bound.hex))] = share
     return shares
 
 

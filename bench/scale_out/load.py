@@ -37,6 +37,25 @@ class Load(NamedTuple):
     """Whether clients write values into the text, as Django does.  Otherwise they prepare their statements."""
     tenants: int = 0
     """Keys of several columns begin with a number from 1 to this one; 0 if keys have no tenant."""
+    homes: str = ""
+    """A query for each tenant's number and the node that has its leases; empty if clients cannot choose a node."""
+    has_one_gateway: bool = False
+    """Whether all clients use the same node."""
+
+
+class RoutingChance(random.Random):
+    """Random numbers for clients that choose a node for each transaction."""
+
+    tenant = 0
+    """Of the transaction that has just begun, until the client resets it."""
+
+
+def draw_tenant(chance: random.Random, count: int) -> int:
+    """Draw a transaction's tenant from 1 to count, before its first statement."""
+    tenant = chance.randint(1, count)
+    if isinstance(chance, RoutingChance):
+        chance.tenant = tenant
+    return tenant
 
 
 class StatementError(Exception):

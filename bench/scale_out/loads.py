@@ -1,5 +1,12 @@
-"""The four loads, by the letters that options take."""
+"""The loads, by the letters that options take."""
 
-from bench.scale_out import blog, tenants, tpcc
+from bench.scale_out import blog, no_tenants, tenants, tpcc
 
-LOADS = {"a": tenants.in_keys(), "b": tenants.in_schemas(), "c": blog.blog(), "d": tpcc.tpcc()}
+LOADS = {
+    "a": tenants.in_keys(),
+    "b": tenants.in_schemas(),
+    "c": blog.blog(),
+    "d": tpcc.tpcc(),
+    "e": no_tenants.mixed(),
+    "f": no_tenants.through_gateway(),
+}

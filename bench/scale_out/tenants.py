@@ -2,7 +2,7 @@
 
 import random
 
-from bench.scale_out.load import BEGIN, COMMIT, Load, Transaction
+from bench.scale_out.load import BEGIN, COMMIT, Load, Transaction, draw_tenant
 
 ACCOUNTS, ENTRIES = 20, 60
 """Of each tenant, at first."""
@@ -14,13 +14,13 @@ def in_keys(tenants: int = 240) -> Load:
     joined = "SELECT e.id, e.amount, a.name FROM entries e JOIN accounts a ON a.tenant = e.tenant AND a.id = e.account WHERE e.tenant = $1"
 
     def read_entry(chance: random.Random) -> Transaction:
-        yield f"{joined} AND e.id = $2", chance.randint(1, tenants), chance.randrange(ENTRIES)
+        yield f"{joined} AND e.id = $2", draw_tenant(chance, tenants), chance.randrange(ENTRIES)
 
     def list_entries(chance: random.Random) -> Transaction:
-        yield f"{joined} AND e.account = $2 ORDER BY e.id LIMIT 3", chance.randint(1, tenants), chance.randrange(ACCOUNTS)
+        yield f"{joined} AND e.account = $2 ORDER BY e.id LIMIT 3", draw_tenant(chance, tenants), chance.randrange(ACCOUNTS)
 
     def book(chance: random.Random) -> Transaction:
-        tenant, account, amount = chance.randint(1, tenants), chance.randrange(ACCOUNTS), chance.randint(1, 99)
+        tenant, account, amount = draw_tenant(chance, tenants), chance.randrange(ACCOUNTS), chance.randint(1, 99)
         yield BEGIN
         yield "UPDATE accounts SET balance = balance + $1 WHERE tenant = $2 AND id = $3", amount, tenant, account
         yield "INSERT INTO entries VALUES ($1, $2, $3, $4)", tenant, chance.randrange(ENTRIES, _IDS), account, amount
@@ -41,17 +41,20 @@ def in_schemas(tenants: int = 30) -> Load:
     """Return the load that has a schema for each tenant."""
     schemas = [f"tenant{number}" for number in range(tenants)]
 
+    def draw_schema(chance: random.Random) -> str:
+        return schemas[draw_tenant(chance, tenants) - 1]
+
     def joined(schema: str) -> str:
         return f"SELECT e.id, e.amount, a.name FROM {schema}.entries e JOIN {schema}.accounts a ON a.id = e.account"
 
     def read_entry(chance: random.Random) -> Transaction:
-        yield f"{joined(chance.choice(schemas))} WHERE e.id = $1", chance.randrange(entries)
+        yield f"{joined(draw_schema(chance))} WHERE e.id = $1", chance.randrange(entries)
 
     def list_entries(chance: random.Random) -> Transaction:
-        yield f"{joined(chance.choice(schemas))} WHERE e.account = $1 ORDER BY e.id LIMIT 3", chance.randrange(accounts)
+        yield f"{joined(draw_schema(chance))} WHERE e.account = $1 ORDER BY e.id LIMIT 3", chance.randrange(accounts)
 
     def book(chance: random.Random) -> Transaction:
-        schema, account, amount = chance.choice(schemas), chance.randrange(accounts), chance.randint(1, 99)
+        schema, account, amount = draw_schema(chance), chance.randrange(accounts), chance.randint(1, 99)
         yield BEGIN
         yield f"UPDATE {schema}.accounts SET balance = balance + $1 WHERE id = $2", amount, account
         yield f"INSERT INTO {schema}.entries VALUES ($1, $2, $3)", chance.randrange(entries, _IDS), account, amount

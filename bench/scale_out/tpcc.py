@@ -5,7 +5,7 @@ Unlike in the standard, clients do not pause, each transaction draws its warehou
 
 import random
 
-from bench.scale_out.load import BEGIN, COMMIT, ROLLBACK, Load, Rows, Statement, Transaction
+from bench.scale_out.load import BEGIN, COMMIT, ROLLBACK, Load, Rows, Statement, Transaction, draw_tenant
 from bench.scale_out.tpcc_tables import CHECKS, DISTRICTS, TABLES, fill
 
 _DISTRICT = "d_w_id = $1 AND d_id = $2"
@@ -37,7 +37,7 @@ class _Transactions:
         self._warehouses, self._items, self._customers = warehouses, items, customers
 
     def _district(self, chance: random.Random) -> tuple[int, int]:
-        return chance.randint(1, self._warehouses), chance.randint(1, DISTRICTS)
+        return draw_tenant(chance, self._warehouses), chance.randint(1, DISTRICTS)
 
     def _perhaps_remote(self, chance: random.Random, home: int, share: float) -> int:
         if self._warehouses == 1 or chance.random() >= share:
@@ -105,7 +105,7 @@ class _Transactions:
         yield COMMIT
 
     def delivery(self, chance: random.Random) -> Transaction:
-        home, carrier = chance.randint(1, self._warehouses), chance.randint(1, 10)
+        home, carrier = draw_tenant(chance, self._warehouses), chance.randint(1, 10)
         oldest = "SELECT no_o_id FROM new_order WHERE no_w_id = $1 AND no_d_id = $2 ORDER BY no_o_id LIMIT 1 FOR UPDATE"
         yield BEGIN
         for district in range(1, DISTRICTS + 1):
