@@ -52,6 +52,9 @@ class ClusterView(Protocol):
     async def ranges(self, span: Span) -> list["RangeInfo"]:
         """Return the ranges that overlap a span, in key order."""
 
+    async def leaseholder(self, spans: Sequence[Span]) -> "LeaseholderInfo":
+        """Return the node with most leases of the ranges in some spans.  Raises PortError."""
+
     async def configure_ranges(self, database_id: int, table_id: int, changes: Mapping[str, int | Constraints | None]) -> list[str]:
         """Change settings of a table's ranges, by field name of RangeSettingsInfo.
 
@@ -106,6 +109,15 @@ class ClusterView(Protocol):
 
     async def waits(self) -> tuple[list["WaitInfo"], list[str]]:
         """Return the waits of all nodes, and a sentence for each node that did not answer."""
+
+
+class LeaseholderInfo(NamedTuple):
+    """A node, with its advertised address."""
+
+    node_id: int
+    host: str
+    port: int
+    locality: str
 
 
 class RangeInfo(msgspec.Struct, frozen=True, kw_only=True):

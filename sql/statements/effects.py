@@ -8,6 +8,7 @@ from typing import Any
 import trio
 
 from dsdb.large_imports import deferrable_imports
+from dsdb.sql.admin.leaseholders import find_leaseholder
 from dsdb.sql.errors import NullNotAllowedError, NumericOutOfRangeError
 from dsdb.sql.functions.sessions.effects import LARGE_OBJECT_FUNCTIONS, OF_SNAPSHOTS
 from dsdb.sql.functions.sessions.seeded_random import seeded_values
@@ -84,6 +85,7 @@ _FUNCTIONS: dict[str, Callable[..., Awaitable[Any]]] = {
     "SEEDED_RANDOM": _seeded_random,
     "CURSOR_KEY": _cursor_key,
     "ROW_VERSION": row_version,
+    "LEASEHOLDER": find_leaseholder,
     "pg_sleep": _sleep,
     "pg_notify": notify,
     "pg_export_snapshot": export_snapshot,

@@ -21,6 +21,7 @@ from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.sql.ports.cluster import (
     AuditEvent,
     EventInfo,
+    LeaseholderInfo,
     LoadSample,
     LockInfo,
     NodeInfo,
@@ -554,6 +555,9 @@ class LocalCluster:
             for number, (start, end) in enumerate(itertools.pairwise(bounds), start=1)
         ]
         return [info for info in found if span.overlaps(Span(info.start_key, info.end_key))]
+
+    async def leaseholder(self, spans: Sequence[Span]) -> LeaseholderInfo:
+        return LeaseholderInfo(1, "localhost", 7432, "")
 
     async def configure_ranges(self, database_id: int, table_id: int, changes: Mapping[str, int | Constraints | None]) -> list[str]:
         defaults = {"max_bytes": 67108864, "load_requests": 1000, "load_bytes": 16777216, "replicas": 3}

@@ -5,7 +5,7 @@ It also splits ranges and stores the settings of tables' ranges.  `steering` has
 
 import hashlib
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 
 import trio
 
@@ -19,6 +19,7 @@ from dsdb.kv.errors import KvError, sentence
 from dsdb.kv.requests import DescribeReply, DescribeRequest
 from dsdb.node.activity import Activity
 from dsdb.node.cluster.administration import Administration
+from dsdb.node.cluster.leaseholders import main_leaseholder
 from dsdb.node.cluster.node_directory import Directory, NodeEntry
 from dsdb.node.cluster.range_checks import RangeChecks
 from dsdb.node.cluster.range_descriptions import FEW, PAUSE_RANGES, RangeDescriptions
@@ -26,7 +27,7 @@ from dsdb.node.cluster.splitting import RangeBounds
 from dsdb.ranges import Router
 from dsdb.rpc import RpcError
 from dsdb.scheduler import turn
-from dsdb.sql.ports.cluster import EventInfo, NodeInfo, RangeInfo, RangeSettingsInfo, RefusedError
+from dsdb.sql.ports.cluster import EventInfo, LeaseholderInfo, NodeInfo, RangeInfo, RangeSettingsInfo, RefusedError
 from dsdb.sql.ports.placement_constraints import Constraints
 from dsdb.sql.ports.transactions import RangeUnavailableError
 from dsdb.storage.keys import EVERYTHING, Span
@@ -184,6 +185,16 @@ class NodeClusterView:
             found.append(_range_info(desc, answer))
             key = desc.end_key
         return found
+
+    async def leaseholder(self, spans: Sequence[Span]) -> LeaseholderInfo:
+        """Return the node with most leases of the ranges in some spans.  Raises PortError."""
+        try:
+            store_id = await main_leaseholder(self._router, spans)
+        except KvError as error:
+            raise RangeUnavailableError(sentence(error.detail)) from error
+        if (entry := self._directory.of_store(store_id)) is None:
+            raise RangeUnavailableError(f"the address of store {store_id} is not known yet")
+        return LeaseholderInfo(entry.node_id, entry.host, entry.port, _locality_text(entry.locality))
 
     async def nodes(self) -> list[NodeInfo]:
         """Describe the nodes as the coordinator knows them.  Without a coordinator, count replicas and leases by asking the ranges."""

@@ -18,10 +18,11 @@ from dsdb.sql.bind.scalars.row_values import field_of, make_row
 from dsdb.sql.catalog.virtual.information_schema import INFORMATION_SCHEMA, InformationDomain
 from dsdb.sql.errors import UndefinedFunctionError
 from dsdb.sql.functions.domains import RULE, TESTED_VALUE
+from dsdb.sql.functions.sessions.effects import LEASEHOLDER_FIELDS
 from dsdb.sql.ir.scalars import TESTED, Comparator, Or, Scalar, call_by_key, case_of, column, connected, constant
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.types.builtin.pg_lsn import PG_LSN
-from dsdb.sql.types.sql_type import BIGINT, BOOL, INT, NAME, OID, TEXT, TIMESTAMPTZ, SqlType, array_of, row_of
+from dsdb.sql.types.sql_type import BIGINT, BOOL, INT, NAME, OID, REGCLASS, TEXT, TIMESTAMPTZ, SqlType, array_of, row_of
 
 _ROWS: dict[str, tuple[str, dict[str, SqlType]]] = {
     "pg_get_object_address": ("ADDRESS_OF", {"classid": OID, "objid": OID, "objsubid": INT}),
@@ -87,6 +88,14 @@ def _bind_slot_row(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) ->
     return cast(_call(node, list(map(binder.bind, arguments)), function), row, explicit=True)
 
 
+def _bind_leaseholder(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
+    # The table may be known only when the statement runs, so the values of its key travel as texts.
+    bound = list(map(binder.bind, arguments))
+    table = [cast(each, REGCLASS, explicit=True) if each.type.is_text else each for each in bound[:1]]
+    text = _call(node, [*table, *[cast(value, TEXT, explicit=True) for value in bound[1:]]], "LEASEHOLDER")
+    return cast(text, row_of(list(LEASEHOLDER_FIELDS), LEASEHOLDER_FIELDS.values()), explicit=True)
+
+
 def _bind_renamed(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     return _call(node, list(map(binder.bind, arguments)), *_RENAMED[node.name])
 
@@ -119,6 +128,7 @@ def with_information_check(value: Scalar, domain: InformationDomain) -> Scalar:
 OBJECT_CALLS: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], Scalar]] = {
     **dict.fromkeys(_ROWS, _bind_row),
     **dict.fromkeys(_SLOT_ROWS, _bind_slot_row),
+    "dsdb_leaseholder": _bind_leaseholder,
     **dict.fromkeys(_RENAMED, _bind_renamed),
     **dict.fromkeys(_TRUE_FIELDS, _bind_true_field),
 }

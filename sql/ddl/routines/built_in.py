@@ -73,13 +73,14 @@ _SIGNATURES = {
         pg_partition_ancestors(regclass):*regclass pg_partition_tree(regclass):*record pg_sleep_for(interval):void
         pg_create_logical_replication_slot(name,name,bool,bool):record pg_replication_slot_advance(name,pg_lsn):record
         pg_control_checkpoint():record pg_control_system():record
+        dsdb_leaseholder(regclass):record dsdb_leaseholder(regclass,each...):record
         pg_sleep_until(timestamptz):void set_limit(float4):float4 timeofday():text""",
 }
 """A star marks a function that returns a set, and three dots a variadic one."""
-_SINCE = dict.fromkeys(("pg_control_checkpoint", "pg_control_system", "pg_snapshot_xip", "txid_snapshot_xip"), 5)
+_SINCE = dict.fromkeys(("dsdb_leaseholder", "pg_control_checkpoint", "pg_control_system", "pg_snapshot_xip", "txid_snapshot_xip"), 5)
 """Later functions get later oids, so that released ones keep theirs."""
 _SIGNATURE = re.compile(r"(\w+)\((.*?)(\.\.\.)?\):(\*?)(.+)")
-_TAKES_NULL = re.compile(r".*(_build_|populate_|_to_record).*|\w+(?<!multi)range|string_to_table|pg_collation_for")
+_TAKES_NULL = re.compile(r".*(_build_|populate_|_to_record).*|\w+(?<!multi)range|string_to_table|pg_collation_for|dsdb_leaseholder")
 _FIRST_OID = 8_000
 _WITH_UNDERSCORE = (
     "date", "time", "timetz", "timestamp", "timestamptz", "interval", "bit", "varbit", "numeric", "uuid", "json", "jsonb", "macaddr",

@@ -6,6 +6,7 @@ Not here: what they do (`dsdb.sql.statements.effects`, `dsdb.sql.large_objects`)
 """
 
 from dsdb.sql.functions.registry import Volatility, define
+from dsdb.sql.types.sql_type import INT, TEXT
 
 NEXT_VALUE = "nextval"
 SLEEP = "pg_sleep"
@@ -14,6 +15,8 @@ OF_SNAPSHOTS = frozenset({EXPORT_SNAPSHOT, "pg_current_snapshot", "txid_current_
 """Functions that need the timestamp of their statement's reads."""
 CURSOR_KEY = "CURSOR_KEY(text,int8,text,int8)"
 """A column of the key of a cursor's current row, by the cursor's name, the table's id and name, and its place in the key."""
+LEASEHOLDER_FIELDS = {"node_id": INT, "host": TEXT, "port": INT, "locality": TEXT}
+"""The row of dsdb_leaseholder()."""
 _SIGNATURES = """
     nextval(regclass) -> int8
     nextval(text) -> int8
@@ -59,6 +62,8 @@ for _signature in (*map(str.strip, _SIGNATURES.strip().splitlines()), *_ADVISORY
     define(_signature, has_effect=True, volatility=Volatility.VOLATILE, strict=not _signature.startswith(("set_config", "pg_notify")))
 for _prefix in ("pg", "txid"):
     define(f"{_prefix}_current_snapshot() -> {_prefix}_snapshot", has_effect=True, volatility=Volatility.STABLE)
+for _values in ("", ", text..."):
+    define(f"LEASEHOLDER(regclass{_values}) -> text since=5", has_effect=True, volatility=Volatility.VOLATILE, strict=False)
 define("CURSOR_KEY(text, int8, text, int8) -> each", has_effect=True, volatility=Volatility.STABLE, strict=False)
 
 
