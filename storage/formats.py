@@ -36,6 +36,9 @@ PROTOCOL = 1
 CLUSTER_WITH_ENDINGS = 5
 """From this format on, a store may write version 3 of BLOCK, which Raft snapshots carry to other nodes."""
 
+CLUSTER_WITH_FENCED_READS = 5
+"""From this format on, queries may read without a timestamp, because every schema change waits for them."""
+
 CLUSTER_OF_LAST_RELEASE = 4
 """Nodes of this version serve beside those of the last release, but only in a cluster of this format.  Older clusters upgrade with all
 nodes stopped (`in_effect`).  Nodes of releases do not say which format they know, so they count as knowing this one."""

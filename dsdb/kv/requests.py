@@ -24,7 +24,7 @@ from dsdb.kv.lock_requests import LockReply, LockRequest
 from dsdb.kv.merge_requests import MergeReply, MergeRequest, MergeStepReply, MergeStepRequest, ReadFrozenReply, ReadFrozenRequest
 from dsdb.storage.encoding.lookups import Lookups
 from dsdb.storage.keys import Span
-from dsdb.storage.timestamp import Timestamp
+from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import Intent
 
 NODE_COMMIT_ITEMS_MAX = 512
@@ -48,6 +48,8 @@ class ReadRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """The attempt's flushed writes above this sequence are hidden (rule 35)."""
     lookups: Lookups | None = None
     """Which keys the gateway will read next, given these rows."""
+    known_ts: Timestamp = MIN_TIMESTAMP
+    """If it is set, and `ts` is None, the reply may be fenced (rule 62).  Any issued timestamp will do; older nodes ignore it."""
 
 
 class ReadAhead(msgspec.Struct, frozen=True, array_like=True):
@@ -64,6 +66,8 @@ class ReadReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
     values: tuple[bytes | None, ...]
     ahead: ReadAhead | None = None
     """Some of the rows at `ts` that the request's lookups lead to."""
+    fenced_to: Timestamp = MIN_TIMESTAMP
+    """Set in a fenced reply.  Its rows hold from `ts` up to this timestamp and beyond, but neither is a fresh one."""
 
 
 class ScanRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
@@ -88,7 +92,8 @@ class ScanRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     only_keys: bool = False
     """Whether the values in the reply may be empty, which saves building them from blocks."""
     lookups: Lookups | None = None
-    """As in ReadRequest."""
+    known_ts: Timestamp = MIN_TIMESTAMP
+    """Both as in ReadRequest."""
 
 
 class ScanReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
@@ -102,7 +107,8 @@ class ScanReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
     more: "tuple[ScanReply, ...]" = ()
     """The replies to the first of the further scans.  The caller asks again for the others."""
     ahead: ReadAhead | None = None
-    """As in ReadReply."""
+    fenced_to: Timestamp = MIN_TIMESTAMP
+    """Both as in ReadReply."""
 
 
 class VouchRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):

@@ -73,6 +73,7 @@ from dsdb.session.limits import limits_of_node
 from dsdb.session.server import SessionServer
 from dsdb.sql.bind.definitions.needed_format import format_of_texts
 from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.lease_trust import LeaseTrust
 from dsdb.sql.catalog.leases import CatalogLeases
 from dsdb.sql.catalog.table_caches import evict_dropped_tables
 from dsdb.sql.duckdb.engine.python_pool import WorkerPool
@@ -182,6 +183,7 @@ class NodeParts:
             self.router.cache.update(desc)
         self.oracle = OracleClient(node_id=node_id, issuer=self.issuer, cache=self.router.cache, peers=self.peers, clock=clock)
         self._timestamps.use(self.oracle)
+        self.oracle.before_round = self.store.read_fences.before_round
         self.txn_counters = TxnCounters()
         self.cleaner = TxnCleaner(self.router, self.oracle, self.txn_counters, self.tasks, self.peers)
         self.lock_heartbeats = LockHeartbeats(self.router, self.oracle, self.tasks)
@@ -315,6 +317,7 @@ class NodeParts:
             node_id=self.identity.node_id,
             transactions=self.transactions.begin,
             fresh_timestamp=self.transactions.fresh_timestamp,
+            trust=LeaseTrust(self._clock.now, lambda: self.oracle.latest),
             notify=partial(ask_to_renew, self.peers, self.directory, self.identity.node_id),
             outdated_nodes=lambda format: outdated_nodes(self.directory, self.router, format),
             learn_nodes=lambda: self.membership.learn_all_nodes(self.router),

@@ -37,6 +37,8 @@ CALL_TIMEOUT_S = 1.5
 """Limit for one try of one round."""
 ROUNDS_IN_FLIGHT_MAX = 2
 """A second round may start while the first is in flight.  That halves the wait of requests that just missed the first."""
+SLOW_ROUND_S = 0.01
+"""If the last round has been in flight for so long, the oracle is far away, and the next request starts a further one."""
 RECENT_S = 1.0
 """Greatest age of a timestamp that counts as recent."""
 PAUSE_S = 0.01
@@ -87,6 +89,10 @@ class OracleClient:
         """The requests for the next round."""
         self._retrying = 0
         self._rounds_in_flight = 0
+        self._sent_at = -math.inf
+        """When the last round was sent."""
+        self.before_round: Callable[[], Callable[[Timestamp], None] | None] = lambda: None
+        """Called before each round.  Its result is called with the highest timestamp that was issued before those of the round."""
         self._turn = 0
         self._latest = MIN_TIMESTAMP
         """The highest timestamp that this node received or observed, …"""
@@ -155,7 +161,7 @@ class OracleClient:
         answer = _Answer()
         TIMELINE.get().round_trips += 1
         self._waiting.append(answer)
-        if len(self._waiting) == 1:
+        if len(self._waiting) == 1 or self._rounds_in_flight >= ROUNDS_IN_FLIGHT_MAX:
             self._send_soon()
         return answer
 
@@ -167,21 +173,24 @@ class OracleClient:
             poller.call_soon(self._send_round)
 
     def _send_round(self) -> None:
-        if not self._waiting or self._rounds_in_flight >= ROUNDS_IN_FLIGHT_MAX:
+        now = self._clock.now()
+        if not self._waiting or (self._rounds_in_flight >= ROUNDS_IN_FLIGHT_MAX and now < self._sent_at + SLOW_ROUND_S):
             return
         answers, self._waiting, target = self._waiting, [], self.other_node()
-        request = IssueRequest(len(answers) * SPACING)
+        request, after_round, self._sent_at = IssueRequest(len(answers) * SPACING), self.before_round(), now
         try:
-            call = None if target is None else self._peers.begin_call(target, ISSUE, request, deadline=self._clock.now() + CALL_TIMEOUT_S)
+            call = None if target is None else self._peers.begin_call(target, ISSUE, request, deadline=now + CALL_TIMEOUT_S)
         except NotSent:
             call = None
         if call is None:
             _fail(answers)
         else:
             self._rounds_in_flight += 1
-            call.when_settled(partial(self._end_round, answers))
+            call.when_settled(partial(self._end_round, answers, after_round))
 
-    def _end_round(self, answers: list[Pending[Timestamp]], call: Pending[IssueReply]) -> None:
+    def _end_round(
+        self, answers: list[Pending[Timestamp]], after_round: Callable[[Timestamp], None] | None, call: Pending[IssueReply]
+    ) -> None:
         self._rounds_in_flight -= 1
         try:
             last = self._take(call.result(), len(answers) * SPACING)
@@ -190,6 +199,8 @@ class OracleClient:
             answers, self._waiting = answers + self._waiting, []
             _fail(answers)
             return
+        if after_round is not None:
+            after_round(Timestamp(last - len(answers) * SPACING))
         for place, answer in enumerate(answers, 1 - len(answers)):
             answer.settle(Timestamp(last + place * SPACING))
         if self._waiting:

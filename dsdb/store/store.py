@@ -42,6 +42,8 @@ from dsdb.store.leases.closed_timestamp_exchange import ClosedTimestampExchange
 from dsdb.store.leases.intent_scanner import IntentScanner
 from dsdb.store.leases.lock_handover import LockHandover
 from dsdb.store.leases.low_water import LowWaterFetcher
+from dsdb.store.leases.read_fences import ReadFences
+from dsdb.store.leases.read_leases import ReadLeases
 from dsdb.store.leases.ticker import PERIOD_BITS, Ticker
 from dsdb.store.maintenance.consistency_check import ConsistencyChecker
 from dsdb.store.maintenance.disk_reclaim import DiskReclaim
@@ -128,15 +130,14 @@ class Store(LoopEvents):
         self._leaseholders: dict[RangeId, Replica] = {}
         """Replicas here whose lease has begun and, as far as this store knows, not ended; `holds_lease` tells for sure."""
         self.evict_tables = self._context.row_cache.evict_tables
-        self.local_reads = LocalReads(self._context, self._replicas)
-        self.descriptors_from = self._context.descriptors_from = self.local_reads.descriptors_from
         self._loop = RaftLoop(self._context, self._replicas, disk, transport, self)
+        self._add_readers()
         self._context.closed_receiver = ClosedTimestampReceiver(self._refresh_closed)
         self.closed_timestamps = ClosedTimestampExchange(self._context, self._replicas, self._leaseholders, self._loop, incarnation)
         self._intent_scanner = IntentScanner(self._context)
         self.ticker = Ticker(self._context, self._replicas, self._loop, self.closed_timestamps)
         self._lock_handover = LockHandover(self._context, self._loop.outbox)
-        self._serving = RequestServer(self._context, self._replicas)
+        self._serving = RequestServer(self._context, self._replicas, self.read_fences)
         self.abandoned_txns = AbandonedTxns(self._context, self._replicas)
         self._splitter = RangeSplitter(self._context, self._replicas, self._loop)
         self._sender = SnapshotSender(self._context, self._replicas, self._loop, transport)
@@ -155,11 +156,17 @@ class Store(LoopEvents):
         self._add_handlers(disk)
         self.merges = RangeMerger(self._context, self._replicas, disk, self._serving)
         self._inbox = self._make_inbox()
-        self._low_waters = LowWaterFetcher(self._serving.fresh, config.tick_interval_s)
+        self._low_waters = LowWaterFetcher(self._serving.fresh, self._context)
         self._fatal: CorruptionError | None = None
         """The error with which the store must stop."""
         self._add_callbacks()
         self._load()
+
+    def _add_readers(self) -> None:
+        self.read_fences = ReadFences(self._context)
+        self.read_leases = ReadLeases(self._context, self._replicas, self._loop, self.read_fences)
+        self.local_reads = LocalReads(self._context, self._replicas, self.read_fences, self.read_leases)
+        self.descriptors_from = self._context.descriptors_from = self.local_reads.descriptors_from
 
     def _add_callbacks(self) -> None:
         self._descriptor_callbacks: list[Callable[[RangeDescriptor, bool], None]] = []
@@ -178,13 +185,14 @@ class Store(LoopEvents):
         self._serving.handlers[DescribeRequest] = lambda replica, request: describe(disk, replica, request)
 
     def _make_inbox(self) -> Inbox:
+        parts = self._sender, self.consistency, self._repairing, self._lock_handover, self._splitter, self.read_leases
         return Inbox(
             self._context,
             self._replicas,
             self._loop,
             self.ticker,
             self.closed_timestamps,
-            listeners=[part.receive for part in (self._sender, self.consistency, self._repairing, self._lock_handover, self._splitter)],
+            listeners=[part.receive for part in parts],
             keep_vote=self._splitter.keep_vote,
             halt=self._halt,
         )
@@ -226,6 +234,8 @@ class Store(LoopEvents):
                 tasks.start_vital(nursery, "raft ticks", self._run_ticks)
                 tasks.start_vital(nursery, "raft batches", self._loop.append_batching.run)
                 tasks.start_soon(nursery, "low water of leases", self._low_waters.run)
+                tasks.start_soon(nursery, "fences of reads", self.read_fences.run)
+                tasks.start_soon(nursery, "read leases", self.read_leases.run)
                 tasks.start_soon(nursery, "intents of ranges", self._intent_scanner.run)
                 tasks.start_soon(nursery, "raft snapshots sent", self._sender.run)
                 tasks.start_soon(nursery, "raft snapshots received", self._receiver.run)
@@ -598,6 +608,8 @@ class Store(LoopEvents):
             "dead_spans": float(len(self._context.dead_spans)),
             "block_intents": float(sum(len(replica.machine.provisional) for replica in replicas)),
             "follower_reads": float(self._context.follower_reads),
+            "read_lease_reads": float(self.read_leases.reads),
+            "read_lease_revocations": float(self.read_leases.revocations),
             **count_held(replicas),
             "deadlocks": float(self._context.waits.deadlocks),
             "turns": float(self._loop.turns),

@@ -37,6 +37,8 @@ class TxnCounters:
         "blocks": "Columnar blocks that transactions have laid before their commits",
         "unpackings": "Always 0: transactions read and change their own blocks in place",
         "abandoned": "Large transactions aborted here because their gateways were silent",
+        "fenced_queries": "Queries that needed no timestamp from the oracle",
+        "fenced_queries_failed": "Queries that tried that, and then took one",
     }
     """Descriptions of the metrics, by attribute."""
 
@@ -68,6 +70,8 @@ class TxnCounters:
         self.blocks = 0
         self.unpackings = 0
         self.abandoned = 0
+        self.fenced_queries = 0
+        self.fenced_queries_failed = 0
 
     def note_node_commit(self, written_ranges: int) -> None:
         """Count a commit that one node has run."""

@@ -6,9 +6,10 @@
 
 A read without a timestamp takes one from the oracle.  If another node is the oracle and leads one of the ranges, the first round asks only
 that range, whose reply brings the timestamp.  Small reads that this node's own store serves without a wait need no round (`LocalRanges`).
+A query with a `FencedSnapshot` asks for fenced replies instead.  A leaseholder that cannot give one takes the timestamp.
 
 Invariants:
-- All keys and spans are read at the same timestamp.  If none was given, the oracle issued it after the read began (rule 5).
+- All keys and spans are fenced, or read at the same timestamp.  If none was given, the oracle issued it after the read began (rule 5).
 - A scan sees the writes that were buffered when it began, and no later ones.
 - The span that a scan has covered includes the places without rows (rule 3).
 - A range may answer only the first keys or scans of a request.
@@ -26,14 +27,15 @@ from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import KvError, RangeKeyMismatch, Unavailable
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.lock_requests import LockMode
-from dsdb.kv.requests import ReadRequest, ScanReply, ScanRequest
+from dsdb.kv.requests import ReadReply, ReadRequest, ScanReply, ScanRequest
 from dsdb.ranges.cache import CachedRange
 from dsdb.ranges.router import FirstTry
 from dsdb.scheduler import turn
 from dsdb.storage.encoding.lookups import Lookups
 from dsdb.storage.keys import Span
-from dsdb.storage.timestamp import Timestamp
+from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.txn.buffer import Overlay
+from dsdb.txn.isolation.fenced_snapshot import FencedSnapshot
 from dsdb.txn.isolation.rows_ahead import ExpectedLookups, RowsAhead
 from dsdb.txn.sender import BUDGET_MIN_S, CUTS_MAX, FEW_ITEMS, Sender
 
@@ -52,7 +54,7 @@ _Read: TypeAlias = tuple[CachedRange, ReadRequest | ScanRequest]
 
 
 class LocalRanges(Protocol):
-    """The ranges that this node leads.  Each call returns None if the read needs a request after all, and then has taken no lock."""
+    """The ranges that this node serves.  Each call returns None if the read needs a request after all, and then has taken no lock."""
 
     def read(self, keys: Sequence[bytes], ts: Timestamp, attempt: AttemptId | None, sequence: int | None) -> list[bytes | None] | None:
         """Read a few keys, as a ReadRequest does."""
@@ -61,6 +63,15 @@ class LocalRanges(Protocol):
         self, span: Span, ts: Timestamp, attempt: AttemptId | None, sequence: int | None, rows_max: int, reverse: bool, only_keys: bool
     ) -> ScanReply | None:
         """Read the first rows of a span, as a ScanRequest does."""
+
+    def read_fenced(self, keys: Sequence[bytes], known_ts: Timestamp) -> ReadReply | None:
+        """Read a few keys without a timestamp (rule 62)."""
+
+    def scan_fenced(self, span: Span, known_ts: Timestamp, rows_max: int, reverse: bool, only_keys: bool) -> ScanReply | None:
+        """Read the first rows of a span without a timestamp."""
+
+    def serves(self, key: bytes) -> bool:
+        """Tell whether a replica here may read a key."""
 
     def lock(
         self, keys: Sequence[bytes], ts: Timestamp, attempt: AttemptId, start_ts: Timestamp, mode: LockMode, savepoint: int
@@ -117,14 +128,17 @@ class RangeReads(msgspec.Struct, eq=False):
     """As in `ReadRequest`."""
     _expected: ExpectedLookups = None
     ahead: RowsAhead | None = None
-    """The rows that were read ahead, before and by this read."""
+    """The rows that were read ahead, before and by this read.  Fenced ones have MIN_TIMESTAMP."""
+    _fenced: FencedSnapshot | None = None
+    _known_ts: Timestamp = MIN_TIMESTAMP
+    """Set while the requests ask for fenced replies."""
     _cuts: int = 0
     """The last so many rounds have met a split."""
 
     async def get(self, keys: Sequence[bytes]) -> dict[bytes, bytes | None]:
         """Return the values of some keys, at least one.  Raises KvError."""
         sender, owner, is_many, keys_max = self._sender, self._owner, len(keys) > FEW_ITEMS, READ_KEYS_MAX
-        found = self.ahead.values_of(keys) if self.ahead is not None and self.ts == self.ahead.ts else {}
+        found = self.ahead.values_of(keys) if self.ahead is not None and (self.ts or MIN_TIMESTAMP) == self.ahead.ts else {}
         rest = sorted(set(keys).difference(found))
         while part := rest[:ROUND_KEYS_MAX]:
             groups = sender.router.cached_groups(part) or await sender.router.group_keys_by_range(part)
@@ -135,8 +149,8 @@ class RangeReads(msgspec.Struct, eq=False):
                     group, local_keys = group[:local_keys], max(local_keys - len(group), 0)
                 if group:
                     lookups = None if self._expected is None or is_many else self._lookups(entry)
-                    asked = ReadRequest(entry.desc.range_id, group[:keys_max], self.ts, owner, owner is None, True, self._sequence, lookups)
-                    reads.append((entry, asked))
+                    terms = self.ts, owner, owner is None, True, self._sequence, lookups, self._known_ts
+                    reads.append((entry, ReadRequest(entry.desc.range_id, group[:keys_max], *terms)))
             for (_, asked), reply in zip(reads, await self._round(reads)):
                 if reply is not None:
                     found.update(zip(asked.keys, reply.values))
@@ -150,7 +164,7 @@ class RangeReads(msgspec.Struct, eq=False):
     async def scan(self, cursors: list[Cursor]) -> None:
         """Run scans, at least one and none of them empty, to their ends.  Raises KvError."""
         router = self._sender.router
-        if self.ahead is not None and self.ts == self.ahead.ts:
+        if self.ahead is not None and (self.ts or MIN_TIMESTAMP) == self.ahead.ts:
             cursors = list(filter(partial(_needs_request, self.ahead), cursors))
         while cursors:
             # The next piece of a scan is its part in its first range, or in its last one if it runs backwards.
@@ -182,16 +196,21 @@ class RangeReads(msgspec.Struct, eq=False):
         (span, rows_max, reverse), more, range_id = scans[0], tuple(scans[1:]), entry.desc.range_id
         lookups = None if self._expected is None else self._lookups(entry)
         only_keys = only_keys and lookups is None  # the leaseholder follows lookups by the values
-        return entry, ScanRequest(
-            range_id, span, self.ts, rows_max, SCAN_BYTES_MAX, reverse, owner, owner is None, self._sequence, more, only_keys, lookups
-        )
+        terms = owner, owner is None, self._sequence, more, only_keys, lookups, self._known_ts
+        return entry, ScanRequest(range_id, span, self.ts, rows_max, SCAN_BYTES_MAX, reverse, *terms)
 
     def _lookups(self, entry: CachedRange) -> Lookups | None:
         return None if self._expected is None or self._sender.is_led_locally(entry) else self._expected()
 
     async def _first_groups(self, groups: Sequence[tuple[CachedRange, T]]) -> Sequence[tuple[CachedRange, T]]:
-        """Return a group whose leaseholder is the oracle too.  If there is none, take a timestamp, and return all groups."""
-        store = self._sender.oracle.store_id
+        """Return the groups for a round without a timestamp: all if it is fenced, else one whose leaseholder is the oracle too.
+
+        If there is none, take a timestamp, and return all groups.
+        """
+        store, fenced = self._sender.oracle.store_id, self._fenced
+        if fenced is not None and (fenced.low or len(groups) > 1 or groups[0][0].leaseholder != store):
+            self._known_ts = fenced.high
+            return groups
         for group in groups if store is not None else ():
             if group[0].leaseholder == store:
                 return [group]
@@ -216,14 +235,33 @@ class RangeReads(msgspec.Struct, eq=False):
             replies = await self._finish_round(reads, firsts)
         else:
             self._cuts = 0
+        if self._known_ts:
+            self._take_fenced(replies)
         for reply in filter(None, replies):
-            if self.ts is None:
+            if self.ts is None and not reply.fenced_to:
                 # Later transactions of this gateway must count as younger (rule 30).
                 self.ts = reply.ts
                 sender.oracle.observe_fresh(reply.ts)
             if reply.ahead is not None:
-                self.ahead = RowsAhead(reply.ts, reply.ahead) if self.ahead is None else self.ahead.joined(reply.ts, reply.ahead)
+                ts = self.ts or MIN_TIMESTAMP
+                self.ahead = RowsAhead(ts, reply.ahead) if self.ahead is None else self.ahead.joined(ts, reply.ahead)
         return replies
+
+    def _take_fenced(self, replies: list[Any]) -> None:
+        """Add replies to the snapshot.  If one has a timestamp, drop the others, so that they are read there.
+
+        Raises TimestampNeededError.
+        """
+        fenced, self._known_ts = self._fenced, MIN_TIMESTAMP
+        assert fenced is not None
+        for reply in filter(None, replies):
+            if not reply.fenced_to:
+                fenced.is_declined = True
+                fenced.note_timestamp()
+                replies[:] = [each if each is reply else None for each in replies]
+                return
+        for reply in filter(None, replies):
+            fenced.add(reply)
 
     async def _finish_round(self, reads: Sequence[_Read], firsts: Sequence[FirstTry | None]) -> list[Any]:
         """Go on with a round in which a first try has failed, was slow, or could not be made without a wait."""

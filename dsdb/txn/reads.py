@@ -1,6 +1,7 @@
 """The reads of a transaction: at a timestamp from the oracle, under its own writes, and recorded for the refresh at its commit.
 
     get, scan ──▶ the timestamp of the `ReadSnapshot` ──▶ leaseholders (`range_reads`) ──▶ buffered writes are merged in
+              └─▶ before `fence_until`: no timestamp, but a `FencedSnapshot`
     get_locked ──▶ a newer version? ──┬─ SERIALIZABLE: refresh all reads, and move the timestamp
                                       ├─ READ COMMITTED: refresh the statement's reads, and move it; else StatementRetryError
                                       └─ REPEATABLE READ: ConcurrentUpdateError
@@ -28,6 +29,7 @@ from dsdb.kv.lock_requests import EARLIER_KEYS_MAX, LockedReadReply, LockMode, L
 from dsdb.sql.errors import InvalidTransactionStateError
 from dsdb.sql.ports.transactions import (
     ConcurrentUpdateError,
+    Fencing,
     Isolation,
     KeyParts,
     LockStrength,
@@ -42,6 +44,7 @@ from dsdb.txn.buffer import Mark, Overlay
 from dsdb.txn.change_reads import ChangesQuery, read_changes
 from dsdb.txn.commit_plan import CommitPlan, refresh
 from dsdb.txn.isolation.checks import Check
+from dsdb.txn.isolation.fenced_snapshot import FencedSnapshot
 from dsdb.txn.isolation.read_snapshot import ReadSnapshot
 from dsdb.txn.isolation.rows_ahead import ExpectedLookups, RowsAhead
 from dsdb.txn.isolation.weak_level import WeakLevel
@@ -49,7 +52,7 @@ from dsdb.txn.locking.row_locks import TxnLocks
 from dsdb.txn.marked_reader import MarkedReader
 from dsdb.txn.port_errors import changes_collected_error, future_read_error
 from dsdb.txn.range_reads import SCAN_ROWS_MAX, Cursor, RangeReads, ScanAsked
-from dsdb.txn.read_spans import CACHED_KEYS_MAX, UnrecordedReadSpans
+from dsdb.txn.read_spans import CACHED_KEYS_MAX, ReadSpans, UnrecordedReadSpans
 from dsdb.txn.sender import FEW_ITEMS
 from dsdb.txn.writes import TxnWrites
 
@@ -87,6 +90,9 @@ class TxnReads(TxnWrites, eq=False):
     """Not used after a flush, because these rows lack the flushed writes."""
     skipping_ts: Timestamp | None = None
     """The read timestamp at the first `note_skipping`."""
+    fence_until: float = 0.0
+    fenced: FencedSnapshot | None = None
+    """Both as in `dsdb.sql.ports.transactions.Transaction`."""
 
     @property
     def start_ts(self) -> Timestamp | None:
@@ -210,9 +216,17 @@ class TxnReads(TxnWrites, eq=False):
         if (ts := snapshot.ts) is None and (ts := self._sender.oracle.fresh_nowait()) is not None:
             self._set_read_ts(snapshot, ts)
         owner, sequence = self.attempt if self._past is None else None, None if mark is None else mark.sequence
-        values = self._services.local.read(asked, ts, owner, sequence) if ts and len(asked) <= FEW_ITEMS else None
+        local, fenced = self._services.local, None if ts or not self.fence_until else self.fenced or self._begin_fencing()
+        values: list[bytes | None] | None = None
+        if len(asked) <= FEW_ITEMS:
+            if fenced is not None:
+                if (reply := local.read_fenced(asked, fenced.high)) is not None:
+                    fenced.add(reply)
+                    values = list(reply.values)
+            elif ts or local.serves(asked[0]):
+                values = local.read(asked, ts := ts or await self._take_timestamp(snapshot), owner, sequence)
         if values is None:
-            reads = RangeReads(self._sender, owner, ts, sequence, expected, self._ahead if self._flushed is None else None)
+            reads = RangeReads(self._sender, owner, ts, sequence, expected, self._ahead if self._flushed is None else None, fenced)
             try:
                 stored = await reads.get(asked)
             except KvError as error:
@@ -241,11 +255,32 @@ class TxnReads(TxnWrites, eq=False):
 
     def _adopt(self, reads: RangeReads, snapshot: ReadSnapshot) -> bool:
         """Take over the timestamp of a finished read, and its rows ahead.  Return False if another read has set a different one."""
-        assert reads.ts is not None
         self._ahead = reads.ahead
-        if snapshot.ts is None:
+        if snapshot.ts is None and reads.ts is not None:
             self._set_read_ts(snapshot, reads.ts)
         return snapshot.ts == reads.ts
+
+    def _begin_fencing(self) -> FencedSnapshot | None:
+        if self._flushed is None and self._sender.now() < self.fence_until and (known_ts := self._sender.oracle.latest):
+            self.fenced = FencedSnapshot(known_ts)
+        return self.fenced
+
+    def end_fencing(self) -> Fencing:
+        """End the reads without a timestamp, and forget their rows."""
+        fenced, self.fenced, counters = self.fenced, None, self._services.counters
+        assert fenced is not None
+        if not fenced.low:
+            counters.fenced_queries_failed += fenced.is_declined
+            return Fencing.DECLINED if fenced.is_declined else Fencing.UNUSED
+        self._snapshot.reads, self._ahead = ReadSpans(), None
+        if fenced.has_timestamp or fenced.low > fenced.high:
+            counters.fenced_queries_failed += 1
+            return Fencing.FAILED
+        if self._weak is not None:
+            self._weak.borrowed = max(self._weak.borrowed, fenced.low)
+        self._sender.oracle.observe(fenced.high)
+        counters.fenced_queries += 1
+        return Fencing.FENCED
 
     async def exist(self, keys: Sequence[bytes]) -> list[bool]:
         """Tell which keys have rows.  The commit checks that these still have one, and that the others are unchanged (rule 38)."""
@@ -528,20 +563,26 @@ class TxnReads(TxnWrites, eq=False):
             await self.begin_read([scan[0] for scan in scans])
         snapshot, expected, self._expected = self._snapshot, self._expected, None
         owner, sequence = self.attempt if self._past is None else None, None if mark is None else mark.sequence
-        ts, found, wanted, unfinished = snapshot.ts, [], [], []
+        ts, local, fenced, found, wanted, unfinished = snapshot.ts, self._services.local, None, [], [], []
         for scan in scans:
-            cursor, (span, limit, reverse) = Cursor(self._buffer.overlay(scan[:1], mark), *scan), scan[:3]
+            cursor = Cursor(self._buffer.overlay(scan[:1], mark), *scan)
             found.append(cursor.rows)
-            if limit == 0 or span.start >= span.end:
-                continue
-            wanted.append(cursor)
-            if ts is None and (ts := self._sender.oracle.fresh_nowait()) is not None:
+            if cursor.limit != 0 and cursor.span.start < cursor.span.end:
+                wanted.append(cursor)
+        if wanted and ts is None:
+            if (ts := self._sender.oracle.fresh_nowait()) is not None:
                 self._set_read_ts(snapshot, ts)
-            reply = self._services.local.scan(span, ts, owner, sequence, limit or SCAN_ROWS_MAX, reverse, cursor.only_keys) if ts else None
+            elif not (self.fence_until and (fenced := self.fenced or self._begin_fencing())) and local.serves(wanted[0].span.start):
+                ts = await self._take_timestamp(snapshot)
+        for cursor in wanted:
+            span, terms = cursor.span, (cursor.limit or SCAN_ROWS_MAX, cursor.reverse, cursor.only_keys)
+            reply = local.scan(span, ts, owner, sequence, *terms) if ts else None
+            if fenced is not None and (reply := local.scan_fenced(span, fenced.high, *terms)) is not None:
+                fenced.add(reply)
             if reply is None or cursor.take(span, reply):
                 unfinished.append(cursor)
         if unfinished:
-            reads = RangeReads(self._sender, owner, ts, sequence, expected, self._ahead if self._flushed is None else None)
+            reads = RangeReads(self._sender, owner, ts, sequence, expected, self._ahead if self._flushed is None else None, fenced)
             try:
                 await reads.scan(unfinished)
             except KvError as error:
@@ -599,6 +640,8 @@ class TxnReads(TxnWrites, eq=False):
         snapshot.ts, snapshot.taken_at_s = ts, self._sender.now()
         if self._weak is not None:
             self._weak.note_timestamp(ts, snapshot.taken_at_s)
+        if self.fenced is not None:
+            self.fenced.note_timestamp()
 
     def _forget_values(self) -> None:
         """Empty the caches of values, because flushed writes have changed."""

@@ -32,6 +32,7 @@ from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.catalog_rows import NewVersion, bootstrap, format_after, lock_catalog, read_version, take_id, write_changes
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.draft import CatalogDraft, Exclusion, NotAtOnceError, changed_by_others
+from dsdb.sql.catalog.lease_trust import LeaseTrust
 from dsdb.sql.catalog.node_lease import (
     LEASE_DURATION_MS,
     LEASES,
@@ -121,8 +122,9 @@ class CatalogLeases(NodeLease):
         on_format: Callable[[int, int], None] = lambda _old, _new: None,
         format_of_texts: Callable[[Catalog, Changes], int] = lambda catalog, _: catalog.format,
         duration_ms: int = LEASE_DURATION_MS,
+        trust: LeaseTrust | None = None,
     ) -> None:
-        super().__init__(node_id, transactions, fresh_timestamp, on_catalog, duration_ms)
+        super().__init__(node_id, transactions, fresh_timestamp, on_catalog, duration_ms, trust)
         self._format_of_texts, self._on_format = format_of_texts, on_format
         self._notify, self.absent_nodes = notify, absent_nodes
         self._outdated_nodes, self._learn_nodes = outdated_nodes, learn_nodes
@@ -387,7 +389,7 @@ class CatalogLeases(NodeLease):
         keys = [lease_key(node_id) for node_id in self.absent_nodes()]
         while keys and self.absent_nodes():
             txn = self._begin()
-            rows, now = list(await txn.get(keys)), await txn.read_timestamp()
+            rows, now = list(await txn.get(keys)), self._expired_below(await txn.read_timestamp())
             first = first or rows
             if not any(row is not None and row == old and decode_lease(row).expiration >= now for row, old in zip(rows, first)):
                 return
@@ -425,7 +427,7 @@ class CatalogLeases(NodeLease):
                     await txn.advance()
                 with txn.checked(), txn.unrecorded() as reads:
                     rows, *queues = await txn.scan_many(scans)
-                    now = await txn.read_timestamp()
+                    now = self._expired_below(await txn.read_timestamp())
                     live = {key: lease for key, value in rows if (lease := decode_lease(value)).expiration >= now}
                     promised = [node_id for node_id, lease in answers.items() if live.get(lease_key(node_id)) == lease]
                     if len(promised) == len(live) and not any(queues):
@@ -548,7 +550,7 @@ class CatalogLeases(NodeLease):
         is_asked, answers = answers is not None, answers or {}
         while self._drained < version:
             txn = self._begin()
-            rows, now = await txn.scan(LEASES), await txn.read_timestamp()
+            rows, now = await txn.scan(LEASES), self._expired_below(await txn.read_timestamp())
             older = {key for key, value in rows if (lease := decode_lease(value)).version < version and lease.expiration >= now}
             if not older.issubset(map(lease_key, answers)):
                 if is_asked:

@@ -12,7 +12,7 @@ Invariants:
   lease has expired.  Only the newest edition's lease is extended, so a statement that stays behind delays a change no longer than a dead
   node does.
 - A promise is not stored.  It lasts until the node has a later version of the catalogue, whoever has made that (rule 54).
-- A lease has expired when the oracle has issued a later timestamp.  Clocks are not compared.
+- A lease has expired when the oracle has issued a later timestamp, and its node has stopped trusting it (`lease_trust`).
 - An idle node lets its lease expire, and writes nothing.  A node that stops removes it, once no statement can use it.
 
 Not here: changing the catalogue (`leases`), and how running statements move on to a version that does not concern them
@@ -30,6 +30,7 @@ import trio
 
 from dsdb.sql.catalog.catalog import EDITIONS, Catalog, Fence
 from dsdb.sql.catalog.catalog_rows import NewVersion, load_catalog, read_version
+from dsdb.sql.catalog.lease_trust import LeaseTrust
 from dsdb.sql.errors import CannotConnectNowError, SerializationError, SqlError, UnknownOutcomeError
 from dsdb.sql.ports.transactions import (
     AmbiguousCommitError,
@@ -39,6 +40,7 @@ from dsdb.sql.ports.transactions import (
     Transaction,
     TransactionRetryError,
 )
+from dsdb.storage import formats
 from dsdb.storage.errors import DiskFullError
 from dsdb.storage.keys import prefix_span, system_key
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp, from_milliseconds
@@ -113,7 +115,7 @@ class NodeLease:
     """This node's lease on the catalogue.
 
     transactions: begins a transaction; fresh_timestamp: returns a timestamp issued after the call; on_catalog: is called with each version
-    before statements use it.
+    before statements use it; trust: None if no node reads without a timestamp.
     """
 
     def __init__(
@@ -123,7 +125,11 @@ class NodeLease:
         fresh_timestamp: Callable[[], Awaitable[Timestamp]],
         on_catalog: Callable[[Catalog], None],
         duration_ms: int,
+        trust: LeaseTrust | None,
     ) -> None:
+        self._trust = trust
+        self.trusted_until = 0.0
+        """Until then, by the clock of `trust`, the lease holds without a look at the oracle."""
         self.node_id = node_id
         self._begin = transactions
         self._fresh_timestamp = fresh_timestamp
@@ -202,6 +208,16 @@ class NodeLease:
     def is_current(self, catalog: Catalog) -> bool:
         """Tell whether new statements use the same edition."""
         return self._current is not None and self._current.edition == catalog.edition and not self._has_left
+
+    def is_trusted(self, catalog: Catalog) -> bool:
+        """Tell without a timestamp that a catalogue's lease still holds (rule 64)."""
+        return self._trust is not None and self._trust.now() < self.trusted_until and self.is_current(catalog)
+
+    def _expired_below(self, now: Timestamp) -> Timestamp:
+        """Return the expiration below which no node uses a lease any more.  now: a fresh timestamp."""
+        if self._trust is None:
+            return now
+        return min(now, Timestamp(self._trust.issued_before(self._duration_s / 2) + self._duration + 1))
 
     async def has_expired(self, catalog: Catalog) -> bool:
         """Whether a catalogue's lease has expired, so that its tables may have changed."""
@@ -283,7 +299,7 @@ class NodeLease:
 
     async def _renew(self, spent_s: float) -> None:
         self._now = trio.lowlevel.current_clock().current_time
-        began = self._now()
+        began, trusted_until = self._now(), 0.0 if self._trust is None else self._trust.now() + self._duration_s / 2
         txn = self._begin(spent_s=spent_s)
         now = await txn.read_timestamp()
         # Reading the version makes this transaction conflict with a change of the catalogue: one of them commits first.
@@ -299,6 +315,8 @@ class NodeLease:
         await txn.commit(deadline=row.expiration)
         self._row = row
         self._renewed_at = began
+        # The schema changes of older nodes would not wait for it.
+        self.trusted_until = trusted_until if catalog.format >= formats.CLUSTER_WITH_FENCED_READS else 0.0
         catalog.lease_expiration = row.expiration
         self._is_used = False
 
@@ -329,6 +347,8 @@ class NodeLease:
         """Renew the lease while statements use it, until cancelled."""
         pause_s = self._duration_s / 3
         while True:
+            if self._trust is not None:
+                self._trust.issued_before(self._duration_s / 2)
             await trio.sleep(pause_s)
             lags = self._row is not None and self._current is not None and self._row.version < self._current.version
             if not self._is_used and not self._users and not lags and not (self.users and self.users.has_writers()):

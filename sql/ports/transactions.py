@@ -15,7 +15,7 @@ Not here: the interfaces to the cluster itself (`ports.cluster`).
 import builtins
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Container, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
-from enum import IntEnum, StrEnum
+from enum import Enum, IntEnum, StrEnum, auto
 from typing import NamedTuple, Protocol, TypeAlias, TypeVar
 
 import msgspec
@@ -98,11 +98,32 @@ class Reader(Protocol):
         """See `Transaction.scan_many`."""
 
 
+class Fencing(Enum):
+    """The outcome of a query that might have read without a timestamp (rule 62)."""
+
+    FENCED = auto()
+    UNUSED = auto()
+    """It has read at a timestamp, which cost no further message."""
+    DECLINED = auto()
+    """It has read at a timestamp, after a try without one."""
+    FAILED = auto()
+    """It has got TimestampNeededError."""
+
+
 class Transaction(Protocol):
     """The reads and writes of one transaction: a single statement, a transaction block, or a change of the catalogue."""
 
     has_size_limit: bool
     """True, unless it is reset before the first write.  Then it may write any number of bytes."""
+    fence_until: float
+    """A query whose first read comes before this time, by the node's clock, may do without a timestamp; 0 outside such a query."""
+
+    @property
+    def fenced(self) -> object:
+        """Not None if such a query needs `end_fencing`."""
+
+    def end_fencing(self) -> Fencing:
+        """End the reads without a timestamp, and forget their rows."""
 
     @property
     def isolation(self) -> Isolation:
@@ -489,6 +510,10 @@ class StatementRetryError(TransactionRetryError):
 
     The transaction keeps its locks.
     """
+
+
+class TimestampNeededError(TransactionRetryError):
+    """A query cannot go on without a timestamp: call `end_fencing`, and run it again."""
 
 
 class ConcurrentUpdateError(TransactionRetryError):

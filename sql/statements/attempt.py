@@ -27,7 +27,7 @@ from dsdb.sql.functions.call_record import RUNNING_CALLS
 from dsdb.sql.functions.formats import current_formats, enter_formats, leave_formats
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.pg_catalog.functions.reader import StatementReader
-from dsdb.sql.ports.transactions import DeadlineExceededError, TransactionRetryError
+from dsdb.sql.ports.transactions import DeadlineExceededError, TimestampNeededError, TransactionRetryError
 from dsdb.sql.resources.memory_budget import hold_items
 from dsdb.sql.resources.worker_thread import are_heavy, mark_statement, run_in_thread
 from dsdb.sql.session.commands.settings import MissingRoleError
@@ -37,6 +37,7 @@ from dsdb.sql.session.context.port_failures import CATALOG_ERROR_CLASSES, finish
 from dsdb.sql.session.state.result import Parameter, Result, value_of_parameter
 from dsdb.sql.statements.audit import note_failure, note_statement
 from dsdb.sql.statements.executemany import ExecuteMany, may_run_together
+from dsdb.sql.statements.fenced_queries import end_fenced_run, may_read_fenced
 from dsdb.sql.statements.plan_cache import CachedPlan
 from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.statements.prepared import check_columns
@@ -75,6 +76,7 @@ class Case(NamedTuple):
     is_pure: bool
     """Whether it is a plain read without volatile calls."""
     is_only_tree: bool
+    may_read_fenced: bool
     is_reading: bool
     is_always_serializable: bool
     changes_tables: bool
@@ -249,7 +251,24 @@ execution.parameters = await {2}(cached, parameters, last, execution) if is_heav
     ),
 ]
 _RUN: list[_Duty] = [
-    (lambda case: case.is_only_tree, "result = await plan.run_tree(execution)"),
+    (
+        lambda case: case.may_read_fenced,
+        """txn, tries = execution.txn, cached.attempts
+if tries.unfenced_runs:
+    tries.unfenced_runs -= 1
+elif execution.draft is None:
+    txn.fence_until = execution.services.catalogs.trusted_until
+try:
+    result = await plan.run_tree(execution)
+except {0}:
+    pass
+finally:
+    txn.fence_until, runs_again = 0.0, txn.fenced is not None and {1}(cached, execution)
+if runs_again:
+    result = await plan.run_tree(execution)""",
+        *(TimestampNeededError, end_fenced_run),
+    ),
+    (lambda case: case.is_only_tree and not case.may_read_fenced, "result = await plan.run_tree(execution)"),
     (lambda case: not (case.is_only_tree or case.may_run_together), "result = await plan.run(execution)"),
     (
         lambda case: case.may_run_together,
@@ -273,7 +292,8 @@ result = await ({1}(cached, execution, last).run() if has_runs else plan.run(exe
     (lambda case: case.is_alone and case.is_plain_read and case.is_reading and case.reads_past, "await execution.check_lease()"),
     (
         lambda case: case.is_alone and case.is_plain_read and case.is_reading and not case.reads_past,
-        "if (ts := execution.txn.read_ts) is None or ts > attempt.leased.lease_expiration:\n    await execution.check_lease()",
+        """if not attempt.is_fenced and ((ts := execution.txn.read_ts) is None or ts > attempt.leased.lease_expiration):
+    await execution.check_lease()""",
     ),
     (lambda case: case.is_in_block, "if is_held:\n    await {0}(execution, transaction, plan)", keep_catalog),
     # An attempt whose commit fails leaves no entry in the audit log.  The statement that switches the log on may be its first entry.
@@ -333,6 +353,7 @@ def _compose(cached: CachedPlan, statement: ParsedStatement, scope: Scope) -> At
         is_plain_read=cached.is_plain_read,
         is_pure=cached.is_plain_read and isinstance(plan, QueryPlan) and not plan.query.effects.has_volatile,
         is_only_tree=type(plan) is QueryPlan and plan.is_only_tree,
+        may_read_fenced=(is_alone or scope is Scope.SNAPSHOT) and statement.as_of is None and may_read_fenced(cached),
         is_reading=plan.is_reading,
         is_always_serializable=is_always_serializable(statement),
         changes_tables=bool(cached.changed),

@@ -43,6 +43,8 @@ class AttemptFunctions(dict[int, Any]):
 
     needs_block = False
     """Whether the routines of the plan have needed a transaction block.  Its next runs then begin with one."""
+    unfenced_runs = fence_pause = 0
+    """The next runs that take a timestamp without trying fenced reads, and their number after a further failure."""
 
 
 class CachedPlan(SharedPlan, frozen=True, kw_only=True):

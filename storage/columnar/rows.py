@@ -216,7 +216,7 @@ class CachedRows:
         state = self._cache.peek(span[:1])[0] if span.end == span.start + b"\x00" else None
         if state is not None and state.intent is None and state.ts <= low:
             return None
-        return self._stored.changed(span, low, view)
+        return None if self._spans.is_unchanged(span, low) else self._stored.changed(span, low, view)
 
     def first_rows(self, span: Span, view: View, reverse: bool, rows_max: int, bytes_max: int, only_keys: bool) -> FirstRows:
         """Read the rows of a span up to some limits, but at least one."""

@@ -89,6 +89,11 @@ class SpanCache:
         size = sum(map(len, values))
         return (keys[::-1], values[::-1], size, is_over) if reverse else (keys, values, size, is_over)
 
+    def is_unchanged(self, span: Span, low: Timestamp) -> bool:
+        """Tell whether an entry shows that a span has no intent, and no version above `low`."""
+        place = bisect_right(self._bounds, span.start)
+        return bool(place & 1) and span.end <= self._bounds[place] and self._entries[place >> 1].ts <= low
+
     def is_due(self, bound: bytes) -> bool:
         """Count a scan towards a bound that has missed the cache, and tell whether its rows should be kept."""
         if len(self._scans_left) >= COUNTED_MAX:

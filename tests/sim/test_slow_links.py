@@ -19,12 +19,12 @@ ROUND_TRIP_MS = 30
 FAR = 3
 """A node without leases."""
 MOST = {
-    "point read": ((0, 1, 1, 2), (0, 1, 1, 2)),
-    "read by index": ((0, 1, 1, 2), (0, 1, 1, 2)),
-    "range scan": ((0, 1, 1, 2), (0, 1, 1, 2)),
-    "keys in 8 ranges": ((0, 1, 2, 2), (0, 1, 2, 2)),
+    "point read": ((0, 0, 1, 1), (0, 0, 1, 1)),
+    "read by index": ((0, 0, 1, 1), (0, 0, 1, 1)),
+    "range scan": ((0, 0, 1, 1), (0, 0, 1, 1)),
+    "keys in 8 ranges": ((0, 0, 1, 1), (0, 0, 1, 1)),
     "count of 8 ranges": ((0, 1, 2, 2), (0, 1, 2, 2)),
-    "join of 10 rows": ((0, 1, 1, 2), (0, 1, 1, 2)),
+    "join of 10 rows": ((0, 0, 1, 1), (0, 0, 1, 1)),
     "join of whole tables": ((0, 1, 2, 2), (0, 1, 2, 2)),
     "follower read": ((0, 0, 0, 0),),
     "INSERT": ((1, 2, 2, 3), (1, 2, 2, 3)),

@@ -166,6 +166,8 @@ class LocalTransaction:
             self._read_spans += [point_span(key) for key, is_there in stored if not is_there]
         return found
 
+    fenced = None
+
     def recent_timestamp(self) -> None:
         return None
 

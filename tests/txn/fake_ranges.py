@@ -543,7 +543,7 @@ class Link:
     def read(self, *_: object) -> None:
         return None
 
-    scan = lock = read
+    scan = lock = serves = read
 
     async def serve(self, request: Request) -> Reply:
         self.messages_left -= 1

@@ -5,6 +5,7 @@
 
 Reads at a timestamp take no latches.  They wait only for writes that were *evaluated* at or below their timestamp and are not applied yet
 (`blocking_keys`, `blocking_span`).  A write that holds latches but is not evaluated will find the read in the timestamp cache.
+Reads without a timestamp leave a `Fence`, for which later writes wait as for a latch.
 
 Invariants:
 - First come, first served: a latch waits for every earlier latch that it conflicts with, granted or not.  So there is no deadlock.
@@ -58,6 +59,17 @@ class Latch(msgspec.Struct, eq=False):
         return any(own.overlaps(span) for own in self.write_spans for span in spans)
 
 
+class Fence(msgspec.Struct, eq=False):
+    """Keys and spans that were read, or may still be read, and are not in the timestamp cache yet (rules 62 and 63)."""
+
+    on_wanted: Callable[[], None]
+    """Called for each writer that meets the fence.  It may lift the fence at once."""
+    keys: set[bytes] = set()
+    spans: set[Span] = set()
+    blocks: list[Latch] = []
+    """Latches that wait for it."""
+
+
 class Latches:
     """The latches of one range."""
 
@@ -70,25 +82,34 @@ class Latches:
         """All latches that are not released, in order of arrival.  Keyed by `id`, which affects no order."""
         self.waiting = 0
         """Number of latches that are not granted."""
+        self.fences: list[Fence] = []
+        """Add a fence, or keys to one, only where `has_writer` is False."""
 
     def __len__(self) -> int:
         return len(self._all)
 
-    def acquire(self, keys: Sequence[bytes], write_spans: Sequence[Span] = (), read_spans: Sequence[Span] = ()) -> Latch:
-        """Request latches on keys (ascending, distinct) and spans.  If `is_granted` is False, set `on_granted` to learn when it is."""
+    def acquire(
+        self, keys: Sequence[bytes], write_spans: Sequence[Span] = (), read_spans: Sequence[Span] = (), *, passes_fences: bool = False
+    ) -> Latch:
+        """Request latches on keys (ascending, distinct) and spans.  If `is_granted` is False, set `on_granted` to learn when it is.
+
+        passes_fences: the write changes no row of the present.
+        """
         latch = Latch(keys, write_spans, read_spans)
+        ahead: list[Latch | Fence] = [*self.want_fences(keys, write_spans)] if self.fences and not passes_fences else []
         if self._all:
-            for earlier in self._conflicts(latch):
-                earlier.blocks.append(latch)
-                latch.waits_for += 1
-            if latch.waits_for:
-                self.waiting += 1
+            ahead += self._conflicts(latch)
+        for earlier in ahead:
+            earlier.blocks.append(latch)
+        latch.waits_for = len(ahead)
+        self.waiting += bool(ahead)
         return self._enter(latch)
 
     def acquire_nowait(self, keys: Sequence[bytes], read_spans: Sequence[Span] = ()) -> Latch | None:
         """Take latches if they are granted at once; otherwise return None."""
         latch = Latch(keys, (), read_spans)
-        return None if self._all and self._conflicts(latch) else self._enter(latch)
+        is_blocked = (self.fences and self.want_fences(keys)) or (self._all and self._conflicts(latch))
+        return None if is_blocked else self._enter(latch)
 
     def _enter(self, latch: Latch) -> Latch:
         self._last_writer |= dict.fromkeys(latch.keys, latch)
@@ -187,6 +208,41 @@ class Latches:
             self.waiting -= 1
             if latch.on_granted is not None:
                 latch.on_granted()
+
+    # ---- Fences ----
+
+    def has_writer(self, keys: Sequence[bytes], spans: Sequence[Span]) -> bool:
+        """Return whether a latch, granted or not, writes one of some keys or in one of some spans."""
+        if not self._last_writer.keys().isdisjoint(keys):
+            return True
+        for latch in (self._all if spans else self._with_spans).values():
+            if (spans or latch.write_spans) and latch.writes_in(*spans, *map(point_span, keys)):
+                return True
+        return False
+
+    def want_fences(self, keys: Sequence[bytes], spans: Sequence[Span] = ()) -> list[Fence]:
+        """Ask for the end of the fences on some keys (ascending) and spans.  Return those that still stand."""
+        met, count = [], len(keys)
+        for fence in self.fences:
+            is_met = bool(fence.keys) and not fence.keys.isdisjoint(keys)
+            for start, end in fence.spans:
+                is_met = is_met or ((at := bisect_left(keys, start)) < count and keys[at] < end)
+            for span in spans:
+                is_met = is_met or any(map(span.overlaps, fence.spans)) or any(map(span.contains, fence.keys))
+            if is_met:
+                met.append(fence)
+        for fence in met:
+            fence.on_wanted()
+        return list(filter(self.fences.__contains__, met))
+
+    def lift(self, fence: Fence) -> None:
+        """Remove a fence, and grant the latches that waited for it only."""
+        self.fences.remove(fence)
+        for latch in fence.blocks:
+            if not latch.is_released:
+                latch.waits_for -= 1
+                if latch.waits_for == 0:
+                    self._grant([latch])
 
     # ---- Reads ----
 

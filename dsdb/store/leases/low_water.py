@@ -3,7 +3,7 @@
     lease begins ─▶ `want` ─▶ one timestamp of the oracle for all that wait ─▶ `Replica.set_low_water`
 
 Invariants:
-- The timestamp is fetched after the lease began.
+- The timestamp is fetched after the lease began, and after all read leases have expired that an earlier run has promised (rule 63).
 - A lease waits until it has its low water or has ended, even if the task that fetches it fails.
 """
 
@@ -17,6 +17,7 @@ from dsdb.kv.errors import KvError
 from dsdb.storage.timestamp import Timestamp
 from dsdb.store.concurrency.waiter import Waiter
 from dsdb.store.replica.replica import Replica
+from dsdb.store.shared.context import StoreContext
 
 log = logging.getLogger("dsdb.store")
 
@@ -24,10 +25,10 @@ log = logging.getLogger("dsdb.store")
 class LowWaterFetcher:
     """Fetches the low waters for one store."""
 
-    def __init__(self, fresh: Callable[[], Awaitable[Timestamp]], retry_s: float) -> None:
-        """fresh: returns a new timestamp of the oracle, or raises KvError.  retry_s: pause after an error."""
+    def __init__(self, fresh: Callable[[], Awaitable[Timestamp]], context: StoreContext) -> None:
+        """fresh: returns a new timestamp of the oracle, or raises KvError."""
         self._fresh = fresh
-        self._retry_s = retry_s
+        self._context, self._retry_s = context, context.config.tick_interval_s
         self._waiting: list[tuple[Replica, int]] = []
         """New leases and their terms."""
         self._waiter: Waiter[None] | None = None
@@ -45,6 +46,10 @@ class LowWaterFetcher:
             if not self._waiting:
                 self._waiter = Waiter()
                 await self._waiter.wait()
+            is_barred = self._context.liveness.is_barred(self._context.clock.now())
+            if is_barred and any(len(replica.descriptor.replicas) > 1 for replica, _ in self._waiting):
+                await trio.sleep(self._retry_s)
+                continue
             count = len(self._waiting)
             try:
                 low = await self._fresh()

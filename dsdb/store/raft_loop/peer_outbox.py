@@ -20,6 +20,7 @@ from dsdb.store.shared.messages import (
     ClosedUpdate,
     DamageNotice,
     RaftEnvelope,
+    ReadLeaseNote,
     ReplicaNotice,
     StoreFrame,
     SupportGrant,
@@ -44,6 +45,7 @@ class _PendingFrame:
         "installed",
         "locks",
         "missing",
+        "read_leases",
         "removed",
         "request",
         "wants_closed",
@@ -64,6 +66,7 @@ class _PendingFrame:
         self.locks: list[tuple[RangeId, tuple[PassedLock, ...]]] = []
         self.installed: list[tuple[RangeId, ReplicaId, int]] = []
         self.cuts: list[tuple[RangeId, bytes]] = []
+        self.read_leases: list[ReadLeaseNote] = []
 
 
 class Outbox:
@@ -167,6 +170,10 @@ class Outbox:
         """Tell a store that a range is about to be split at a key."""
         self._to(to).cuts.append((range_id, key))
 
+    def tell_read_lease(self, to: StoreId, note: ReadLeaseNote) -> None:
+        """Send a step of a read lease."""
+        self._to(to).read_leases.append(note)
+
     def flush(self) -> bool:
         """Send a frame to every store for which there is something to send.  Return whether there was any."""
         if not self._messages:
@@ -204,6 +211,7 @@ class Outbox:
                     locks=tuple(frame.locks),
                     installed=tuple(frame.installed),
                     cuts=tuple(frame.cuts),
+                    read_leases=tuple(frame.read_leases),
                 ),
             )
         return True

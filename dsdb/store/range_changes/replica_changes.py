@@ -160,6 +160,7 @@ class MembershipChanges:
         await self._check_staying(request)
         new = [added for added in request.add if replica.descriptor.replica_on(added.store_id) is None]
         if new:
+            await self._end_read_leases(replica)
             await self._add_learners(replica, new)
         learners = [added.store_id for added in request.add]
         try:
@@ -194,6 +195,14 @@ class MembershipChanges:
         assert isinstance(reply, ChangeReplicasReply), reply
         if reply.descriptor != descriptor:
             raise KvError(InvalidRequest(f"range {replica.range_id} has changed to generation {reply.descriptor.generation} meanwhile"))
+
+    async def _end_read_leases(self, replica: Replica) -> None:
+        """Wait until the range has no read lease, because a new replica would not have promised it (rule 63)."""
+        context, latches, has_others = self._context, replica.latches, len(replica.descriptor.replicas) > 1
+        fences = latches.want_fences((), [replica.descriptor.span])
+        while any(fence in latches.fences for fence in fences) or (has_others and context.liveness.is_barred(context.clock.now())):
+            await trio.sleep(context.config.tick_interval_s)
+            replica.require_lease()
 
     async def _add_learners(self, replica: Replica, new: list[ReplicaDescriptor]) -> None:
         descriptor = replica.descriptor

@@ -3,6 +3,8 @@
     keys ─▶ the replica that has them ─▶ its lease ─▶ `evaluate`, `locked_reads` ─▶ values
                  └─ none here ───────────────┴─ not held ──┴─ a latch, an intent, a lock ─▶ None: the caller sends a request
 
+A follower with a read lease serves reads too (rule 63).  What it records in its own timestamp cache has no effect.
+
 Invariants:
 - A call never waits and never fails.  A request meets the same obstacle, and waits for it or reports it.
 - A call that returns None has taken no lock.  It may have recorded reads, which can only bump a writer.
@@ -17,14 +19,17 @@ from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import AttemptId, RangeId
 from dsdb.kv.lock_requests import LockMode
-from dsdb.kv.requests import ScanReply
+from dsdb.kv.requests import ReadReply, ScanReply
 from dsdb.storage.errors import StorageError
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.storage.versions import View
 from dsdb.store.concurrency.lock_table import Hold
+from dsdb.store.evaluation import fenced_reads
 from dsdb.store.evaluation.evaluate import EvaluationBlocked, read_keys, scan_span
 from dsdb.store.evaluation.locked_reads import read_newest
+from dsdb.store.leases.read_fences import ReadFences
+from dsdb.store.leases.read_leases import ReadLeases
 from dsdb.store.replica.replica import Replica
 from dsdb.store.shared.context import StoreContext
 
@@ -35,7 +40,8 @@ _KEY_SHARE = LockMode.KEY_SHARE
 class LocalReads:
     """One for each store; implements `dsdb.txn.range_reads.LocalRanges`."""
 
-    def __init__(self, context: StoreContext, replicas: dict[RangeId, Replica]) -> None:
+    def __init__(self, context: StoreContext, replicas: dict[RangeId, Replica], fences: ReadFences, read_leases: ReadLeases) -> None:
+        self._fences, self._read_leases = fences, read_leases
         self._context, self._replicas, self._now = context, replicas, context.clock.now
         self._starts: list[bytes] = []
         """The start keys of the replicas, ascending; empty if the index must be rebuilt."""
@@ -71,15 +77,16 @@ class LocalReads:
             if replica is not None and replica.descriptor.end_key > key and self._replicas.get(replica.range_id) is replica:
                 yield replica.descriptor
 
-    def _serving(self, key: bytes) -> Replica | None:
-        """Return the replica that serves a key at this moment."""
+    def _serving(self, key: bytes, end: bytes = b"") -> Replica | None:
+        """Return the replica that serves a key at this moment.  end: a follower will do if its read lease reaches so far."""
         place = bisect_right(self._starts or self._index(), key)
-        replica = self._ordered[place]
-        if replica is None or not replica.holds_lease(self._now()):
+        if (replica := self._ordered[place]) is None:
             return None
         descriptor = replica.machine.state.descriptor
         if not descriptor.start_key <= key < descriptor.end_key:
             return None
+        if not replica.holds_lease(now := self._now()):
+            return replica if end and self._read_leases.covers(replica, key, end, now) else None
         self._context.requests += 1
         if replica.load is None:
             self._context.to_measure.add(replica.range_id)
@@ -87,7 +94,7 @@ class LocalReads:
 
     def read(self, keys: Sequence[bytes], ts: Timestamp, attempt: AttemptId | None, sequence: int | None) -> list[bytes | None] | None:
         """Read a few keys, in any order and in any ranges, as a ReadRequest does."""
-        if (replica := self._serving(min(keys))) is None:
+        if (replica := self._serving(min(keys), max(keys) + b"\x00")) is None:
             return None
         own, end, found = keys, replica.machine.state.descriptor.end_key, None
         if max(keys) >= end:
@@ -100,7 +107,7 @@ class LocalReads:
             values = read_keys(replica, own, ts, attempt, sequence)
         except _OBSTACLES:
             return None
-        replica.requests += 1
+        replica.requests += replica.lease_term > 0
         if replica.sample is not None:
             replica.sample.note_keys(own)
         return values if found is None else list(map((found | dict(zip(own, values))).__getitem__, keys))
@@ -109,7 +116,7 @@ class LocalReads:
         self, span: Span, ts: Timestamp, attempt: AttemptId | None, sequence: int | None, rows_max: int, reverse: bool, only_keys: bool
     ) -> ScanReply | None:
         """Read the first rows of a span that lies in one range, as a ScanRequest does."""
-        replica = self._serving(span.start)
+        replica = self._serving(*span)
         if replica is None or replica.machine.state.descriptor.end_key < span.end:
             return None
         config, view = self._context.config, View(ts, attempt, replica.passable, replica.committed, sequence)
@@ -118,10 +125,44 @@ class LocalReads:
             reply, _ = scan_span(replica, span, attempt, view, rows_max, config.scan_read_bytes_max, reverse, only_keys)
         except _OBSTACLES:
             return None
-        replica.requests += 1
+        replica.requests += replica.lease_term > 0
         if replica.sample is not None:
             replica.sample.note_scan(span, rows_max, reverse)
         return reply
+
+    def read_fenced(self, keys: Sequence[bytes], known_ts: Timestamp) -> ReadReply | None:
+        """Read a few keys of one range without a timestamp."""
+        replica = self._serving(min(keys), end := max(keys) + b"\x00")
+        if replica is None or replica.machine.state.descriptor.end_key < end:
+            return None
+        try:
+            reply = fenced_reads.read(replica, keys, known_ts, self._fences if replica.lease_term else None)
+        except _OBSTACLES:
+            return None
+        if reply is not None and replica.lease_term:
+            replica.requests += 1
+            if replica.sample is not None:
+                replica.sample.note_keys(keys)
+        return reply
+
+    def scan_fenced(self, span: Span, known_ts: Timestamp, rows_max: int, reverse: bool, only_keys: bool) -> ScanReply | None:
+        """Read the first rows of a span in one range without a timestamp."""
+        replica = self._serving(*span)
+        if replica is None or replica.machine.state.descriptor.end_key < span.end:
+            return None
+        try:
+            reply = fenced_reads.scan(replica, span, known_ts, rows_max, reverse, only_keys, self._fences if replica.lease_term else None)
+        except _OBSTACLES:
+            return None
+        if reply is not None and replica.lease_term:
+            replica.requests += 1
+            if replica.sample is not None:
+                replica.sample.note_scan(span, rows_max, reverse)
+        return reply
+
+    def serves(self, key: bytes) -> bool:
+        """Tell whether a replica here may read a key."""
+        return self._serving(key, key + b"\x00") is not None
 
     def lock(
         self, keys: Sequence[bytes], ts: Timestamp, attempt: AttemptId, start_ts: Timestamp, mode: LockMode, savepoint: int

@@ -1,7 +1,8 @@
 """Serves the requests of other nodes, and adds to a read the rows that its gateway will ask for next.  So a small join is one message.
 
 Invariants:
-- Each added row comes from an ordinary read request of the same attempt at the same timestamp, so rules 3 and 4 hold for it.
+- Each added row comes from an ordinary read request of the same attempt at the same timestamp, so rules 3 and 4 hold for it.  The rows
+  added to a fenced reply are fenced at the same moment (rule 62).
 - It never waits or fails for an added row.  It leaves the row out, and the gateway asks for it.
 """
 
@@ -11,6 +12,7 @@ from itertools import islice
 from operator import itemgetter
 from typing import Protocol
 
+import msgspec
 from msgspec.structs import replace
 
 from dsdb.kv.descriptor import RangeDescriptor
@@ -20,7 +22,7 @@ from dsdb.kv.requests import ReadAhead, ReadReply, ReadRequest, Reply, Request, 
 from dsdb.storage.encoding.lookups import Lookups, compile_chain
 from dsdb.storage.errors import CorruptionError, ValueRangeError
 from dsdb.storage.keys import prefix_span
-from dsdb.storage.timestamp import Timestamp
+from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.store.evaluation.evaluate import Started
 
 ROWS_MAX = 64
@@ -74,14 +76,25 @@ class ReadAheadServer:
         rows = list(islice(rows, ROWS_MAX + 1))
         if len(rows) > ROWS_MAX:
             return reply
+        reader = _Reader(self._store, request.attempt, reply.ts, reply.fenced_to)
         try:
-            return replace(reply, ahead=self._follow(request.lookups, rows, reply.ts, request.attempt))
+            ahead = reader.follow(request.lookups, rows)
         except (KvError, CorruptionError, ValueRangeError):
             return reply  # the gateway meets the same error if it needs the row
+        return replace(reply, ahead=ahead, ts=reader.ts, fenced_to=reader.fenced_to)
 
-    def _follow(
-        self, lookups: Lookups, first_rows: Iterable[tuple[bytes, bytes | None]], ts: Timestamp, attempt: AttemptId | None
-    ) -> ReadAhead | None:
+
+class _Reader(msgspec.Struct):
+    """Reads ahead for one reply."""
+
+    _store: ServingStore
+    _attempt: AttemptId | None
+    ts: Timestamp
+    fenced_to: Timestamp
+    """Both of that reply.  If it is fenced, newer rows raise them."""
+
+    def follow(self, lookups: Lookups, first_rows: Iterable[tuple[bytes, bytes | None]]) -> ReadAhead | None:
+        """Return the rows that some lookups lead to."""
         codec, (first, *steps) = compile_chain(lookups.chain)
         given = codec.decode(lookups.given) if lookups.given else ()
         rows = [given + (first.decode(value) if first.nulls else ()) for key, value in first_rows if value and key.startswith(first.prefix)]
@@ -89,7 +102,7 @@ class ReadAheadServer:
         for prefix, positions, encode_key, decode, nulls, is_scan in steps:
             columns = [map(itemgetter(at), rows) for at in positions]
             keys = [b"" if None in values else encode_key(values, prefix) for values in zip(*columns)]
-            (self._scan if is_scan else self._read)(sorted(set(filter(None, keys))), ts, attempt, found)
+            (self._scan if is_scan else self._read)(sorted(set(filter(None, keys))), found)
             if sum(map(len, filter(None, found.values.values()))) > BYTES_MAX:
                 return None
             if nulls:
@@ -101,24 +114,33 @@ class ReadAheadServer:
                 rows = [row + (decode(value) if (value := found.values.get(key)) else nulls) for row, key in joined]
         return found
 
-    def _read(self, keys: list[bytes], ts: Timestamp, attempt: AttemptId | None, found: ReadAhead) -> None:
+    def _ask(self, request: ReadRequest | ScanRequest) -> Started:
+        if not self.fenced_to:
+            return self._store.try_start(request)
+        reply = self._store.try_start(replace(request, ts=None, known_ts=self.ts))
+        if not isinstance(reply, (ReadReply, ScanReply)) or reply.fenced_to == MIN_TIMESTAMP:
+            return None
+        self.ts, self.fenced_to = reply.ts, max(self.fenced_to, reply.fenced_to)
+        return reply
+
+    def _read(self, keys: list[bytes], found: ReadAhead) -> None:
         """Read ascending keys, up to the first that this store cannot serve at once."""
         while keys and (desc := self._led_range(keys[0])) is not None:
             count = bisect_left(keys, desc.end_key)
-            reply = self._store.try_start(ReadRequest(desc.range_id, tuple(keys[:count]), ts, attempt, may_cut=True))
+            reply = self._ask(ReadRequest(desc.range_id, tuple(keys[:count]), self.ts, self._attempt, may_cut=True))
             if not isinstance(reply, ReadReply):
                 return
             found.values.update(zip(keys, reply.values))
             keys = keys[count:]
 
-    def _scan(self, prefixes: list[bytes], ts: Timestamp, attempt: AttemptId | None, found: ReadAhead) -> None:
+    def _scan(self, prefixes: list[bytes], found: ReadAhead) -> None:
         """Read the rows that begin with ascending prefixes, if one range has them all.  Leave out the spans that have too many."""
         spans = list(map(prefix_span, prefixes))
         if not spans or (desc := self._led_range(spans[0].start)) is None or desc.end_key < spans[-1].end:
             return
         rows_max = min(ROWS_MAX, SCANNED_ROWS_MAX // len(spans))
         more = tuple([(span, rows_max, False) for span in spans[1:]])
-        reply = self._store.try_start(ScanRequest(desc.range_id, spans[0], ts, rows_max, BYTES_MAX, attempt=attempt, more=more))
+        reply = self._ask(ScanRequest(desc.range_id, spans[0], self.ts, rows_max, BYTES_MAX, attempt=self._attempt, more=more))
         for span, part in zip(spans, (reply, *reply.more) if isinstance(reply, ScanReply) else ()):
             if part.resume is None:
                 found.values.update(zip(part.keys, part.values))

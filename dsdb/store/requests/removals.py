@@ -73,7 +73,7 @@ class Removals:
 
     async def _collect_span(self, replica: Replica, span: Span, threshold: Timestamp) -> Reply:
         """Collect garbage of one span.  The latch waits for evaluated writes, which may lie at or below the threshold (rule 31)."""
-        latch = replica.latches.acquire((), (span,))
+        latch = replica.latches.acquire((), (span,), passes_fences=True)
         await replica.wait_latch(latch)
         is_proposed = False
         try:

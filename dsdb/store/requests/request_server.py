@@ -52,9 +52,10 @@ from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp, from_milliseconds
 from dsdb.storage.versions import View
 from dsdb.store.concurrency.latches import Latch
 from dsdb.store.concurrency.waiter import Waiter
-from dsdb.store.evaluation import evaluate
+from dsdb.store.evaluation import evaluate, fenced_reads
 from dsdb.store.evaluation.changed_rows import RefreshedRows
 from dsdb.store.evaluation.evaluate import Blocked, IntentConflict, LockConflict, Started, Starter
+from dsdb.store.leases.read_fences import ReadFences
 from dsdb.store.replica.replica import Replica
 from dsdb.store.replica.write_admission import why_no_transfer
 from dsdb.store.requests.change_reads import ChangeReads
@@ -72,6 +73,7 @@ from dsdb.store.transactions.conflicts import IntentClearer
 
 READS_AT_ONCE = 64
 """Short spans refreshed without a pause: some milliseconds."""
+_READS = (ReadRequest, ScanRequest)
 _SERVED_AT_ONCE = (ReadRequest, LockedReadRequest, ScanRequest, UnlockRequest, KeepLocksRequest, RefreshRequest)
 READ_TS_AGE_MAX = from_milliseconds(100)
 """A commit at an older read timestamp would make its rows seem older than they are."""
@@ -80,8 +82,8 @@ READ_TS_AGE_MAX = from_milliseconds(100)
 class RequestServer:
     """One for each store."""
 
-    def __init__(self, context: StoreContext, replicas: dict[RangeId, Replica]) -> None:
-        self._context = context
+    def __init__(self, context: StoreContext, replicas: dict[RangeId, Replica], fences: ReadFences) -> None:
+        self._context, self._fences = context, fences
         self._replicas = replicas
         self._clearer = IntentClearer(context)
         self._lock_requests = LockRequestServer(context, self._clearer, self.fresh, self.replica)
@@ -145,6 +147,8 @@ class RequestServer:
                 pass  # `serve` waits for it
             elif start is not None:
                 started = start(replica, request) if replica.low_water_term == replica.lease_term != 0 else None
+            elif isinstance(request, _READS) and request.known_ts and (fenced := fenced_reads.serve(replica, request, self._fences)):
+                started = fenced
             elif isinstance(request, ReadRequest):
                 ts = self._context.timestamps.fresh_nowait() if request.ts is None else request.ts
                 started = None if ts is None else evaluate.read(replica, request, ts)

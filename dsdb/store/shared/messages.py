@@ -5,6 +5,7 @@ Invariants:
 - New fields are added at the end only.
 """
 
+import enum
 from collections.abc import AsyncIterator
 from typing import Protocol
 
@@ -105,6 +106,33 @@ class DamageNotice(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The log of the replica is sound, and a Raft snapshot replaces its data in place.  Released versions never set it."""
 
 
+class ReadLeaseStep(enum.IntEnum):
+    """The steps of `read_leases`."""
+
+    ASK = 0
+    PROMISE = 1
+    REFUSE = 2
+    REVOKE = 3
+    RELEASE = 4
+
+
+class ReadLeaseNote(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """A step for the read lease on the keys with a prefix.  Released versions ignore it, so their ranges get no read leases."""
+
+    step: ReadLeaseStep
+    range_id: RangeId
+    prefix: bytes
+    token: int
+    """A random number, which the answer repeats."""
+    term: int = 0
+    generation: int = 0
+    """Both of the holder's replica."""
+    index: int = 0
+    """In the promise of the leaseholder: its log has all writes of these keys up to this index."""
+    duration_s: float = 0.0
+    """Of a promise."""
+
+
 class StoreFrame(msgspec.Struct, frozen=True, array_like=True, kw_only=True, omit_defaults=True):
     """Everything that one store sends another at the end of a turn."""
 
@@ -143,6 +171,7 @@ class StoreFrame(msgspec.Struct, frozen=True, array_like=True, kw_only=True, omi
     """Replicas that have taken a Raft snapshot from the sender, with its log index."""
     cuts: tuple[tuple[RangeId, bytes], ...] = ()
     """Ranges that the sender is about to split inside a block, with the keys.  This is only a hint."""
+    read_leases: tuple[ReadLeaseNote, ...] = ()
 
 
 class SnapshotHeader(msgspec.Struct, frozen=True, array_like=True, kw_only=True):

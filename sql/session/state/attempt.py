@@ -148,6 +148,8 @@ class Attempt(Pace, eq=False):
     """Until when it may keep a version that is no longer the newest."""
     is_committing: bool = False
     """Outside a block: whether its commit may be under way."""
+    is_fenced: bool = False
+    """Whether it has read all its rows without a timestamp, under a valid lease."""
 
     def enter(self, context: AbstractContextManager[object]) -> None:
         """Enter a context until the end of the attempt."""

@@ -48,8 +48,10 @@ async def keep_catalog(execution: Execution, transaction: OpenTransaction, plan:
 def _needs_no_timestamp(transaction: OpenTransaction, execution: Execution, plan: Plan) -> bool:
     """Tell whether a statement has read only locked rows and own writes, under a lease that lasts well beyond the present (rule 53).
 
-    A commit of writes or of schema changes checks the catalogue exactly.
+    A commit of writes or of schema changes checks the catalogue exactly.  A fenced query has done so itself.
     """
+    if execution.attempt.is_fenced:
+        return True
     txn, has_edited = execution.txn, execution.draft is not transaction.draft
     if txn.isolation is not _READ_COMMITTED or (execution.draft is not None and not has_edited):
         return False

@@ -10,6 +10,7 @@ from dsdb.sql.catalog import catalog_rows
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor
+from dsdb.sql.catalog.lease_trust import LeaseTrust
 from dsdb.sql.catalog.leases import CatalogLeases
 from dsdb.sql.errors import CannotConnectNowError
 from dsdb.sql.ports.transactions import AmbiguousCommitError, TransactionRetryError
@@ -118,6 +119,21 @@ def test_a_change_waits_for_a_dead_nodes_lease_to_expire() -> None:
             nursery.cancel_scope.cancel()
 
     trio.run(scenario)
+
+
+def test_a_change_outwaits_the_trust_in_a_lease_although_the_oracle_has_jumped() -> None:
+    async def scenario() -> None:
+        store = LocalStore()
+        changer, cut_off = (leases_on(store, node, trust=LeaseTrust(trio.current_time, lambda: store.clock)) for node in (1, 2))
+        await changer.found()
+        held = await cut_off.acquire()
+        store.clock = held.lease_expiration + 1
+        assert cut_off.is_trusted(held)
+        with trio.fail_after(6):
+            await changer.change(adding("one"), committed=ignore)
+        assert not cut_off.is_trusted(held)
+
+    trio.run(scenario, clock=trio.testing.MockClock(autojump_threshold=0))
 
 
 def test_a_conflicting_change_is_retried() -> None:

@@ -1,0 +1,104 @@
+"""Evaluates reads without a timestamp: they return the newest rows, and the timestamps between which these hold (rule 62).
+
+Each function runs without a wait, and returns None if the read needs a timestamp after all.  `fences` is None under a read lease, whose
+fences stand at the other replicas.
+
+Invariants:
+- The keys of a reply have no undecided intent, no latched write, and no version above its `ts`.
+- Its `fenced_to` was issued before the read, and every later write of these keys lies above all timestamps issued until then.
+"""
+
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from dsdb.kv.requests import ReadReply, ReadRequest, ScanReply, ScanRequest
+from dsdb.storage.columnar.rows import cut_after
+from dsdb.storage.keys import Span, key_after
+from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
+from dsdb.storage.versions import NONE_PASSABLE, IntentsFoundError, View
+from dsdb.store.leases.read_fences import ReadFences
+from dsdb.store.replica.replica import Replica
+
+ROWS_MAX, BYTES_MAX = 256, 256 * 1024
+"""Of a scan, and bytes of any reply.  Beyond them, the search for newer versions costs more than a timestamp."""
+SCANS_MAX = 3
+"""Times that a scan begins again above a newer version."""
+
+
+def serve(replica: Replica, request: ReadRequest | ScanRequest, fences: ReadFences) -> ReadReply | ScanReply | None:
+    """Answer a request at the leaseholder.  Raises KvError."""
+    replica.require_lease()
+    if isinstance(request, ReadRequest):
+        replica.require_keys(min(request.keys), max(request.keys))
+        return read(replica, request.keys, request.known_ts, fences)
+    replies, rows = list[ScanReply](), 0
+    for span, rows_max, reverse in ((request.span, request.rows_max, request.reverse), *request.more):
+        replica.require_span(span)
+        if rows > ROWS_MAX or (reply := scan(replica, span, request.known_ts, rows_max, reverse, request.only_keys, fences)) is None:
+            return None
+        replies.append(reply)
+        rows += len(reply.keys) + 1
+    if len(replies) == 1:
+        return replies[0]
+    ts, fenced_to = max([reply.ts for reply in replies]), max([reply.fenced_to for reply in replies])
+    return replace(replies[0], ts=ts, fenced_to=fenced_to, more=tuple(replies[1:]))
+
+
+def read(replica: Replica, keys: Sequence[bytes], known_ts: Timestamp, fences: ReadFences | None) -> ReadReply | None:
+    """Read keys that the replica serves.  known_ts: any issued timestamp."""
+    machine, values = replica.machine, list[bytes | None]()
+    if machine.provisional.blocks and _has_block_intent(replica, Span(min(keys), key_after(max(keys)))):
+        return None
+    # Garbage collection may have removed a deletion up to its threshold.
+    ts = max(known_ts, machine.state.threshold)
+    for state in replica.rows.newest(keys, ts):
+        if (intent := state.intent) is None:
+            values.append(state.value)
+            ts = max(ts, state.ts)
+        elif not intent.sequence and intent.ts <= (commit_ts := replica.committed.get(intent.attempt_id, MIN_TIMESTAMP)):
+            values.append(intent.value)
+            ts = max(ts, commit_ts)
+        else:
+            return None
+    size = sum(map(len, filter(None, values)))
+    if fences is not None:
+        if size > BYTES_MAX or not fences.add(replica, keys, ()):
+            return None
+        replica.read_bytes += size
+    return ReadReply(ts, tuple(values), None, max(ts, replica.context.timestamps.latest))
+
+
+def scan(
+    replica: Replica, span: Span, known_ts: Timestamp, rows_max: int, reverse: bool, only_keys: bool, fences: ReadFences | None
+) -> ScanReply | None:
+    """Read the first rows of a span that the replica serves.  known_ts: any issued timestamp."""
+    if replica.machine.provisional.blocks and _has_block_intent(replica, span):
+        return None
+    ts, latest, rows = max(known_ts, replica.machine.state.threshold), replica.context.timestamps.latest, replica.rows
+    for _ in range(SCANS_MAX):
+        view = View(ts, None, NONE_PASSABLE, replica.committed)
+        try:
+            keys, values, size, is_over = rows.first_rows(span, view, reverse, min(rows_max, ROWS_MAX), BYTES_MAX, only_keys)
+            if not is_over and len(keys) < rows_max:
+                return None
+            done, resume = (span, None) if is_over else cut_after(span, keys[-1], reverse)
+            change = rows.changed(done, ts, replace(view, ts=MAX_TIMESTAMP))
+        except IntentsFoundError:
+            return None
+        if change is None:
+            if fences is not None:
+                if not fences.add(replica, (), (done,)):
+                    return None
+                replica.read_bytes += size
+            return ScanReply(ts, keys, values, resume, (), None, max(ts, latest))
+        ts = max(change[1], latest)
+    return None
+
+
+def _has_block_intent(replica: Replica, span: Span) -> bool:
+    try:
+        replica.machine.provisional.check_span_read(span, View(MAX_TIMESTAMP))
+    except IntentsFoundError:
+        return True
+    return False

@@ -1,0 +1,272 @@
+"""Read leases: a follower reads the present of a rarely written index without a message (rule 63).
+
+    holder                                  every other replica of the range
+      ASK, four times a second ───────────▶ puts a fence on the index; the leaseholder only if nobody has written there lately
+      reads, once all have answered ◀────── PROMISE
+      stops reading ◀────────────────────── REVOKE: a writer has met the fence of the replica that leads now
+      RELEASE ────────────────────────────▶ after all holders, or their expiration: the fence is recorded and lifted (`read_fences`)
+
+Invariants:
+- While a read lease lasts, nothing is written in its span, whichever replica leads.  All others have promised in the holder's term, and the
+  lease ends with that term at the holder.
+- The holder counts a promise from its request, less the drift of clocks, and the other replica from its receipt.
+- After a RELEASE, the holder ignores the answers to its earlier requests.  After a REVOKE, the same fence backs no further promise.
+
+Not here: a store that has restarted waits for its forgotten promises (`low_water`), and so does a new replica (`replica_changes`).
+"""
+
+import math
+from functools import partial
+from typing import NoReturn, TypeAlias
+
+import msgspec
+from msgspec.structs import replace
+
+from dsdb.env import beats
+from dsdb.env.pending import Pending
+from dsdb.kv.ids import SYSTEM_RANGE, RangeId, StoreId
+from dsdb.storage.keys import INDEX_PREFIX_BYTES, prefix_end, prefix_span
+from dsdb.store.concurrency.latches import Fence
+from dsdb.store.leases.read_fences import ReadFences
+from dsdb.store.raft_loop.loop import RaftLoop
+from dsdb.store.replica.replica import Replica
+from dsdb.store.shared.context import StoreContext
+from dsdb.store.shared.messages import ReadLeaseNote, ReadLeaseStep, StoreFrame
+from dsdb.store.state.commands import ChangeReplicasCommand
+
+READS_MIN = 8
+"""Reads of an index after which a follower asks for a lease.  A revocation costs about as much as so many reads save."""
+QUIET_S = 2.0
+"""A leaseholder promises only if it has watched an index for so long without a write."""
+ASK_AGAIN_S, PAUSE_MAX_S = 1.0, 60.0
+"""Pause after a refusal.  It doubles, up to the maximum, with each lease that was revoked before it had served READS_MIN reads."""
+UNUSED_S = 10.0
+"""A lease that no read has used for so long is not renewed, and a fence for which nobody has asked is removed."""
+LEASES_MAX, INDEXES_MAX = 128, 2_048
+"""Leases for which a store asks at a time; and indexes whose reads it counts, or that it fences."""
+TOKEN_BITS = 62
+
+_Index: TypeAlias = tuple[RangeId, bytes]
+"""A range, and the prefix of an index."""
+
+
+class _Round(msgspec.Struct):
+    """One request to the other replicas, and the lease that their answers make."""
+
+    asked: ReadLeaseNote
+    sent_at: float
+    missing: set[StoreId]
+    until: float = math.inf
+    index: int = 0
+    """From the leaseholder's answer."""
+
+
+class _Demand(msgspec.Struct):
+    """The reads of one index at a follower."""
+
+    end: bytes
+    """Of the index's keys."""
+    reads: int = 0
+    """Since the last revocation."""
+    served: int = 0
+    """Those of them that a lease has served."""
+    read_at: float = 0.0
+    ask_at: float = 0.0
+    pause_s: float = 0.0
+    is_quiet: bool = False
+    """The leaseholder has promised.  Until then it is the only one to be asked."""
+    rounds: dict[int, _Round] = {}
+    """Incomplete ones, by token."""
+    lease: _Round | None = None
+
+
+class _Promise(msgspec.Struct):
+    """The fence of one index at another replica."""
+
+    replica: Replica
+    fence: Fence
+    token: int
+    since: float
+    asked_at: float = 0.0
+    holders: dict[StoreId, float] = {}
+    """Each store that has had a promise, with its expiration; 0 after a release."""
+    is_revoked: bool = False
+    term: int = 0
+    index: int = 0
+    """The applied index at the first promise as the leaseholder of `term`.  It stays, so holders need not keep up with other tables."""
+
+
+class ReadLeases:
+    """Both sides of the exchange, for one store."""
+
+    def __init__(self, context: StoreContext, replicas: dict[RangeId, Replica], loop: RaftLoop, fences: ReadFences) -> None:
+        self._context, self._replicas, self._loop, self._fences, self._now = context, replicas, loop, fences, context.clock.now
+        self._demands: dict[_Index, _Demand] = {}
+        self._asking: dict[_Index, _Demand] = {}
+        """Those of them for which this store asks."""
+        self._promises: dict[_Index, _Promise] = {}
+        self._wake: Pending[None] = Pending()
+        self.reads = self.revocations = 0
+        """Reads that leases have served here, and promises of this store that writers have ended."""
+
+    async def run(self) -> NoReturn:
+        """Renew leases, and end promises."""
+        while True:
+            if not (self._asking or self._promises):
+                self._wake = Pending()
+                await self._wake.wait()
+            now, token = self._now(), self._context.chance.getrandbits(TOKEN_BITS)
+            for index, demand in sorted(self._asking.items()):
+                self._ask(index, demand, token, now)
+            pause_s = self._context.config.support_duration_s / 3
+            for index, promise in sorted(self._promises.items()):
+                if promise.is_revoked or now > promise.asked_at + UNUSED_S:
+                    pause_s = self._context.config.tick_interval_s
+                    self._end_if_free(index, promise)
+            await beats.sleep_to_beat(pause_s)
+
+    def receive(self, frame: StoreFrame) -> None:
+        """Process the notes in a frame."""
+        for note in frame.read_leases:
+            index = note.range_id, note.prefix
+            match note.step:
+                case ReadLeaseStep.ASK:
+                    self._send(frame.sender, self._promise(frame.sender, note) or replace(note, step=ReadLeaseStep.REFUSE))
+                case ReadLeaseStep.PROMISE | ReadLeaseStep.REFUSE if index in self._demands:
+                    self._take_answer(self._demands[index], frame.sender, note)
+                case ReadLeaseStep.REVOKE:
+                    self._release(index)
+                    self._send(frame.sender, replace(note, step=ReadLeaseStep.RELEASE))
+                case ReadLeaseStep.RELEASE if (promise := self._promises.get(index)) is not None and promise.token == note.token:
+                    promise.holders[frame.sender] = 0.0
+                    self._end_if_free(index, promise)
+
+    def _send(self, to: StoreId, note: ReadLeaseNote) -> None:
+        self._loop.outbox.tell_read_lease(to, note)
+        self._loop.schedule()
+
+    # ---- The holder ----
+
+    def covers(self, replica: Replica, start: bytes, end: bytes, now: float) -> bool:
+        """Count a read of a span in a follower's range, and tell whether the follower may serve it at this moment."""
+        index = replica.range_id, start[:INDEX_PREFIX_BYTES]
+        if (demand := self._demands.get(index)) is None:
+            if len(self._demands) >= INDEXES_MAX:
+                self._demands = dict(self._asking)
+            demand = self._demands[index] = _Demand(prefix_end(index[1]))
+        demand.read_at, demand.reads = now, demand.reads + 1
+        if (lease := demand.lease) is not None and now < lease.until and end <= demand.end and _is_current(replica, lease):
+            demand.served, self.reads = demand.served + 1, self.reads + 1
+            return True
+        is_due = demand.reads >= READS_MIN and now >= demand.ask_at and replica.range_id != SYSTEM_RANGE
+        if is_due and index not in self._asking and len(self._asking) < LEASES_MAX:
+            self._asking[index] = demand
+            self._wake.settle(None)
+        return False
+
+    def _ask(self, index: _Index, demand: _Demand, token: int, now: float) -> None:
+        replica, own = self._replicas.get(index[0]), self._context.store_id
+        if any(now > each.sent_at + self._context.config.support_duration_s for each in demand.rounds.values()):
+            # A replica is silent.  The promises of the others would only delay writers.
+            demand.rounds, demand.is_quiet, demand.ask_at = {}, False, now + UNUSED_S / 2
+        leader = None if replica is None else replica.leader_store
+        if replica is None or leader is None or leader == own or now < demand.ask_at or now > demand.read_at + UNUSED_S:
+            del self._asking[index]
+            demand.rounds, demand.is_quiet = {}, False
+            return
+        others = {member.store_id for member in replica.descriptor.replicas} - {own}
+        asked = ReadLeaseNote(ReadLeaseStep.ASK, *index, token, replica.raft.term, replica.descriptor.generation)
+        demand.rounds[token] = _Round(asked, now, others)
+        for store in sorted(others) if demand.is_quiet else (leader,):
+            self._send(store, asked)
+
+    def _take_answer(self, demand: _Demand, sender: StoreId, note: ReadLeaseNote) -> None:
+        if (one := demand.rounds.get(note.token)) is None:
+            return
+        if note.step is ReadLeaseStep.REFUSE:
+            demand.rounds, demand.is_quiet, demand.ask_at = {}, False, self._now() + ASK_AGAIN_S
+            return
+        one.missing.discard(sender)
+        one.until = min(one.until, one.sent_at + note.duration_s * (1 - self._context.config.clock_drift_max))
+        one.index = max(one.index, note.index)
+        if not demand.is_quiet:
+            demand.is_quiet = True
+            for store in sorted(one.missing):
+                self._send(store, one.asked)
+        if one.index and not one.missing:
+            demand.lease = one
+            demand.rounds = {token: later for token, later in demand.rounds.items() if later.sent_at > one.sent_at}
+
+    def _release(self, index: _Index) -> None:
+        self._asking.pop(index, None)
+        if (old := self._demands.get(index)) is not None:
+            pause_s = 0.0 if old.served >= READS_MIN else min(max(2 * old.pause_s, ASK_AGAIN_S), PAUSE_MAX_S)
+            self._demands[index] = _Demand(old.end, ask_at=self._now() + pause_s, pause_s=pause_s)
+
+    # ---- The other replicas ----
+
+    def _promise(self, holder: StoreId, asked: ReadLeaseNote) -> ReadLeaseNote | None:
+        """Return the promise for a request, or None."""
+        replica, now = self._replicas.get(asked.range_id), self._now()
+        if replica is None or not _may_promise(replica, asked) or (promise := self._fenced(replica, asked.prefix)) is None:
+            return None
+        promise.asked_at = now
+        if replica.is_leader:
+            member = replica.descriptor.replica_on(holder)
+            if member is None or now < promise.since + QUIET_S or not replica.holds_lease(now):
+                return None
+            if promise.term != asked.term:
+                promise.term, promise.index = asked.term, replica.machine.applied.index
+            if holder not in promise.holders:
+                replica.raft.announce_commit(member.replica_id)
+                replica.mark_dirty()
+        duration_s = self._context.config.support_duration_s
+        promise.holders[holder] = now + duration_s
+        return replace(asked, step=ReadLeaseStep.PROMISE, index=promise.index if replica.is_leader else 0, duration_s=duration_s)
+
+    def _fenced(self, replica: Replica, prefix: bytes) -> _Promise | None:
+        """Put a fence on an index, unless it has one.  Return None if a writer is there."""
+        index = replica.range_id, prefix
+        if (promise := self._promises.get(index)) is not None:
+            return promise if promise.replica is replica and not promise.is_revoked else None
+        if len(self._promises) >= INDEXES_MAX or replica.latches.has_writer((), [span := prefix_span(prefix)]):
+            return None
+        fence = Fence(partial(self._revoke, index), spans={span})
+        replica.latches.fences.append(fence)
+        promise = self._promises[index] = _Promise(replica, fence, self._context.chance.getrandbits(TOKEN_BITS), self._now())
+        self._wake.settle(None)
+        return promise
+
+    def _revoke(self, index: _Index) -> None:
+        promise, now = self._promises[index], self._now()
+        if not promise.is_revoked:
+            promise.is_revoked = True
+            self.revocations += bool(promise.holders)
+            for holder, until in sorted(promise.holders.items()):
+                if until > now:
+                    self._send(holder, ReadLeaseNote(ReadLeaseStep.REVOKE, *index, promise.token))
+            self._end_if_free(index, promise)
+
+    def _end_if_free(self, index: _Index, promise: _Promise) -> None:
+        """End a promise, unless a holder may still rely on it."""
+        if promise.holders and max(promise.holders.values()) > self._now():
+            return
+        del self._promises[index]
+        if promise.holders and promise.replica.is_leader:
+            self._fences.take_over(promise.replica, promise.fence)
+        else:
+            # Nothing was read under it, or the low water of this replica's next lease covers the reads.
+            promise.replica.latches.lift(promise.fence)
+
+
+def _is_current(replica: Replica, lease: _Round) -> bool:
+    """Tell whether a holder has all rows of its lease, and is still the follower that asked for it."""
+    raft, machine, asked = replica.raft, replica.machine, lease.asked
+    is_same = raft.term == asked.term and machine.state.descriptor.generation == asked.generation
+    return is_same and raft.log.applied == machine.applied.index >= lease.index and replica.is_readable
+
+
+def _may_promise(replica: Replica, asked: ReadLeaseNote) -> bool:
+    """Tell whether a replica has the holder's term and members, and adds none that the holder would not ask."""
+    is_changing = replica.is_changing or any(isinstance(each.command, ChangeReplicasCommand) for each in replica.pending.values())
+    return replica.raft.term == asked.term and replica.descriptor.generation == asked.generation and not is_changing

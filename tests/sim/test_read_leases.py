@@ -1,0 +1,110 @@
+"""Fenced reads and read leases on simulated nodes that are far apart: what they save, and what they cost writers."""
+
+import logging
+from collections import Counter
+
+import pytest
+import trio
+
+from dsdb.sql.errors import SqlError
+from dsdb.store.leases import read_leases
+from tests.sim import read_sim
+from tests.sim.slow_cluster import Session, SlowCluster
+from tests.sim.test_slow_links import ROUND_TRIP_MS, on_cluster, round_trips
+
+READ, WRITE = "SELECT v FROM rates WHERE id = 1", "UPDATE rates SET v = v + 1 WHERE id = 1"
+JOIN = "SELECT b.v FROM rates a JOIN rates b ON b.id = a.id + 1 WHERE a.id BETWEEN 1 AND 5"
+
+
+async def make_tables(cluster: SlowCluster) -> None:
+    """Node 1 is the oracle, and leads the one range of both tables."""
+    await cluster.wait_replicated()
+    for name in ("rates", "orders"):
+        await cluster.session(1).execute(f"CREATE TABLE {name} (id INT PRIMARY KEY, v INT)", f"INSERT INTO {name} VALUES (1, 0), (2, 0)")
+    cluster.lengthen(ROUND_TRIP_MS)
+
+
+async def read_until_local(reader: Session) -> None:
+    with trio.fail_after(8):
+        for _ in range(read_leases.READS_MIN):
+            while await round_trips(reader, READ):
+                pass
+
+
+def test_a_rarely_written_table_is_read_without_a_message_beside_a_busy_one() -> None:
+    async def scenario(cluster: SlowCluster) -> None:
+        await make_tables(cluster)
+        reader, writer = cluster.session(3), cluster.session(1)
+        await read_until_local(reader)
+        for _ in range(15):
+            assert await round_trips(writer, WRITE.replace("rates", "orders")) == 1
+            assert await round_trips(reader, READ.replace("rates", "orders")) == 1
+            assert await round_trips(reader, READ, JOIN) == 0
+        assert await round_trips(reader, "BEGIN", READ, JOIN, "COMMIT") == 1
+        assert await round_trips(reader, "SET isolation_mode = 'postgres'", "BEGIN", READ, JOIN, "COMMIT") == 0
+        assert await round_trips(writer, WRITE) == 2
+        assert await reader.execute(READ) == [(1,)]
+        await trio.sleep(3 * read_leases.UNUSED_S)
+        assert not any(parts.store.read_leases._asking or parts.store.read_leases._promises for parts in cluster.parts.values())
+
+    on_cluster(scenario)
+
+
+def test_a_holder_that_is_cut_off_delays_a_writer_by_one_lease() -> None:
+    async def scenario(cluster: SlowCluster) -> None:
+        await make_tables(cluster)
+        await read_until_local(reader := cluster.session(3))
+        for other in "12":
+            cluster.network.block("3", other)
+            cluster.network.block(other, "3")
+        assert 450 < await round_trips(cluster.session(1), WRITE) * ROUND_TRIP_MS + 150 < 900
+        with pytest.raises(SqlError, match=r"answer|reach|quorum"):
+            await reader.execute(READ)
+
+    on_cluster(scenario)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("change", "rows"),
+    [
+        ("TRUNCATE rates", []),
+        ("ALTER TABLE rates ALTER v TYPE BIGINT USING 7", [(7,)]),
+        (f"ALTER TABLE rates SPLIT AT VALUES (1); {WRITE}", [(1,)]),
+        ("DELETE FROM rates; INSERT INTO rates SELECT i, i FROM generate_series(1, 3000) AS g(i)", [(1,)]),
+    ],
+)
+def test_a_holder_sees_each_kind_of_change_at_once(change: str, rows: list) -> None:
+    async def scenario(cluster: SlowCluster) -> None:
+        await make_tables(cluster)
+        await read_until_local(reader := cluster.session(3))
+        await cluster.session(1).execute(*change.split(";"))
+        assert await reader.execute(READ) == rows
+        await read_until_local(reader)
+        assert await reader.execute(READ) == rows
+
+    on_cluster(scenario)
+
+
+@pytest.mark.long
+def test_a_fence_costs_the_next_write_of_its_row_nothing() -> None:
+    async def scenario(cluster: SlowCluster) -> None:
+        await make_tables(cluster)
+        await cluster.session(1).execute("ALTER TABLE rates CONFIGURE PLACEMENT (lease_preference = 'zone=2')")
+        await trio.sleep(20)
+        await (session := cluster.session(2)).execute(WRITE)
+        for mode in ("strict", "postgres"):
+            await session.execute(f"SET isolation_mode = '{mode}'")
+            assert await round_trips(session, *[READ, WRITE] * 5) == 2 * 5
+
+    on_cluster(scenario)
+
+
+@pytest.mark.long
+def test_queries_fit_the_order_of_commits_under_faults(caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level(logging.CRITICAL)
+    events: Counter[str] = Counter()
+    for seed in range(1, 5):
+        read_sim.simulate(seed, events)
+    kinds = ("reads under a read lease", "read leases revoked", "txn: fenced_queries", "txn: fenced_queries_failed")
+    assert min(events[kind] for kind in kinds) > 10
