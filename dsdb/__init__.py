@@ -10,7 +10,9 @@ The names here are those of PEP 249.  `dsdb.driver` contains the driver and `dsd
 PYTEST_DONT_REWRITE: without this word, pytest warns if a program has imported dsdb before pytest loads its plugin.
 """
 
+import contextlib
 import os
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from dsdb.driver.typeobjects import (
@@ -46,8 +48,10 @@ from dsdb.sqlglot_sources import prefer_sources
 
 if TYPE_CHECKING:
     from dsdb.driver.aio.connection import AsyncConnection
+    from dsdb.driver.aio.pool import AsyncPool
     from dsdb.driver.connection import Connection
     from dsdb.driver.pool import Pool
+    from dsdb.driver.tenants import Tenant
     from dsdb.sql.types.ranges.values import Multirange, Range
 
 prefer_sources()
@@ -60,35 +64,56 @@ threadsafety = 2
 paramstyle = "qmark"
 
 
-def connect(target: str | os.PathLike[str] | None = None, *, autocommit: bool | None = None, password: str | None = None) -> "Connection":
+def connect(
+    target: str | os.PathLike[str] | None = None,
+    *,
+    autocommit: bool | None = None,
+    password: str | None = None,
+    tenant: "Tenant | None" = None,
+) -> "Connection":
     """Connect to a cluster (a dsdb:// URL), to an embedded database in a directory (a path), or to one in memory (None).
 
     Without `autocommit=True` the first statement begins a transaction, and `commit()` ends it.  Without `password`, it comes from the URL,
-    from DSDB_PASSWORD or from ~/.pgpass.
+    from DSDB_PASSWORD or from ~/.pgpass.  tenant: a table's name, or a tuple of that and values of its first key columns; if possible,
+    the connection goes to the node that serves these rows.
     """
     defer_imports()
     import_without_collections("dsdb.driver.connection")
-    from dsdb.driver.connection import connect as connect_driver
+    from dsdb.driver.connection import connect_to
+    from dsdb.driver.io import BLOCKING
+    from dsdb.driver.target import target_of
+    from dsdb.driver.tenants import at_leaseholder
 
-    return connect_driver(target, autocommit=autocommit, password=password)
+    connection = connect_to(parsed := target_of(target, autocommit=autocommit, password=password))
+    return connection if tenant is None else at_leaseholder(connection, tenant, parsed, BLOCKING)
 
 
 async def connect_async(
-    target: str | os.PathLike[str] | None = None, *, autocommit: bool | None = None, password: str | None = None
+    target: str | os.PathLike[str] | None = None,
+    *,
+    autocommit: bool | None = None,
+    password: str | None = None,
+    tenant: "Tenant | None" = None,
 ) -> "AsyncConnection":
     """Connect as `connect` does, for use in asyncio or trio."""
     defer_imports()
-    try:
+    with _needing_async_extra("connect_async()"):
         from dsdb.driver.aio.connection import connect_async as connect_driver
+    return await connect_driver(target, autocommit=autocommit, password=password, tenant=tenant)
+
+
+@contextlib.contextmanager
+def _needing_async_extra(what: str) -> Iterator[None]:
+    try:
+        yield
     except ModuleNotFoundError as error:
         if error.name not in ("anyio", "greenlet"):
             raise
-        raise ModuleNotFoundError(f"connect_async() needs {error.name}: pip install 'dsdb[async]'", name=error.name) from None
-    return await connect_driver(target, autocommit=autocommit, password=password)
+        raise ModuleNotFoundError(f"{what} needs {error.name}: pip install 'dsdb[async]'", name=error.name) from None
 
 
 def __getattr__(name: str) -> object:
-    """Load `Pool` and the classes of ranges at their first use."""
+    """Load the pools and the classes of ranges at their first use."""
     if name in ("Range", "Multirange"):
         from dsdb.sql.types.ranges import values
 
@@ -97,6 +122,10 @@ def __getattr__(name: str) -> object:
         from dsdb.driver.pool import Pool
 
         return Pool
+    if name == "AsyncPool":
+        with _needing_async_extra(name):
+            from dsdb.driver.aio.pool import AsyncPool
+        return AsyncPool
     raise AttributeError(f"module 'dsdb' has no attribute {name!r}")
 
 
@@ -134,4 +163,4 @@ __all__ = [
 ]
 if TYPE_CHECKING:
     # Only for type checkers: at run time, `from dsdb import *` would hide the `Range` of a released program, such as psycopg's.
-    __all__ += ["Multirange", "Range"]
+    __all__ += ["AsyncPool", "Multirange", "Range"]

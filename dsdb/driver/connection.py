@@ -70,7 +70,7 @@ IDLE_IN_TRANSACTION = "25P03"
 class Connection(ConnectionExtensions, Notifications):
     """A PEP 249 connection.  Threads may share it; their statements run one after the other."""
 
-    def __init__(self, target: Target, node: EmbeddedNode | None = None, io: Io = BLOCKING) -> None:
+    def __init__(self, target: Target, node: EmbeddedNode | None = None, io: Io = BLOCKING, wire: Wire | None = None) -> None:
         self._target = target
         self._node = node
         self._io = io
@@ -91,7 +91,7 @@ class Connection(ConnectionExtensions, Notifications):
         # The last error of a statement, without its traceback.
         self._failure: errors.Error | None = None
         self.cancels = 0  # calls of `cancel`
-        self._wire: Wire = open_wire(target, io)
+        self._wire: Wire = wire or open_wire(target, io)
 
     # PEP 249
 

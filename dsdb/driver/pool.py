@@ -6,25 +6,25 @@
 
 Invariants:
 - At most `size_max` connections are open.  A thread that finds all of them in use waits for one.
-- A connection comes back without an open transaction.
 - After a fork(), the child process begins with an empty pool.
+
+Not here: which connection a thread gets (`lending`).
 """
 
 import contextlib
 import os
 import threading
-import time
 from collections.abc import Callable, Iterator
+from functools import partial
 from typing import NoReturn, TypeVar
 
 from dsdb.driver.connection import Connection, connect_to
+from dsdb.driver.io import BLOCKING
+from dsdb.driver.lending import SIZE_MAX, WAIT_S, Lender, check_size, exhausted
 from dsdb.driver.target import target_of
-from dsdb.errors import Error, InterfaceError, OperationalError
+from dsdb.driver.tenants import NodeDialer, Tenant
 
 T = TypeVar("T")
-
-SIZE_MAX = 10
-WAIT_S = 30.0
 
 
 class Pool:
@@ -43,52 +43,55 @@ class Pool:
 
         target, autocommit, password: as for `dsdb.connect`.  wait_s: how long `connection` waits for a free connection.
         """
-        if size_max < 1:
-            raise InterfaceError(f"size_max is {size_max}, expected at least 1")
+        check_size(size_max)
         self._target = target_of(target, autocommit=autocommit, password=password)
         self._size_max = size_max
         self._wait_s = wait_s
-        self._is_closed = False
-        first = connect_to(self._target)
         # Connections to a database in memory are clones of this one, which keeps it.
-        self._memory = first if self._target.is_embedded and self._target.directory is None else None
-        self._begin([] if self._memory is not None else [first])
+        self._memory = connect_to(self._target) if self._target.is_embedded and self._target.directory is None else None
+        self._begin()
+        if self._memory is None:
+            self._lender.give_back(self._lender.take(None))
 
-    def _begin(self, free: list[Connection]) -> None:
+    def _begin(self) -> None:
+        connect: Callable[[], Connection] = partial(connect_to, self._target) if self._memory is None else self._memory.clone
+        self._lender = Lender(connect, NodeDialer(self._target, BLOCKING), self._size_max)
+        self._slots = threading.Semaphore(self._size_max)
         self._process = os.getpid()
-        self._changed = threading.Condition()
-        # Free connections.  The one used last is the next to be used.
-        self._free = free
-        self._open = len(free)
 
     @contextlib.contextmanager
-    def connection(self) -> Iterator[Connection]:
+    def connection(self, *, tenant: Tenant | None = None) -> Iterator[Connection]:
         """Lend a connection for a block: it commits at the end, or rolls back on an exception.
 
-        Raises OperationalError if no connection becomes free in time.
+        tenant: as for `dsdb.connect`.  Raises OperationalError if no connection becomes free in time.
         """
-        connection = self._take()
+        if self._process != os.getpid() and not self._lender.is_closed:
+            self._begin()
+        lender, slots = self._lender, self._slots
+        if not slots.acquire(timeout=self._wait_s):
+            raise exhausted(self._size_max, self._wait_s)
         try:
-            yield connection
-            if not connection.closed:
-                connection.commit()
+            connection = lender.take(tenant)
+            try:
+                yield connection
+                if not connection.closed:
+                    connection.commit()
+            finally:
+                lender.give_back(connection)
         finally:
-            self._give_back(connection)
+            slots.release()
 
-    def run(self, work: Callable[[Connection], T]) -> T:
+    def run(self, work: Callable[[Connection], T], *, tenant: Tenant | None = None) -> T:
         """Call `Connection.run` with a connection of the pool: in a transaction, and again after SQLSTATE 40001."""
-        with self.connection() as connection:
+        with self.connection(tenant=tenant) as connection:
             return connection.run(work)
 
     def close(self) -> None:
         """Close all free connections.  Those in use are closed when they come back."""
-        with self._changed:
-            self._is_closed = True
-            free, self._free = self._free, []
-            self._open -= len(free)
-            self._changed.notify_all()
-        for connection in (*free, *([] if self._memory is None else [self._memory])):
-            connection.close()
+        self._lender.close()
+        self._slots.release()  # each waiting thread fails, and wakes the next
+        if self._memory is not None:
+            self._memory.close()
 
     def __enter__(self) -> "Pool":
         return self
@@ -98,47 +101,3 @@ class Pool:
 
     def __reduce__(self) -> NoReturn:
         raise TypeError("a pool cannot be pickled: create one in each process")
-
-    def _take(self) -> Connection:
-        if self._process != os.getpid():
-            self._begin([])
-        deadline = time.monotonic() + self._wait_s
-        with self._changed:
-            while True:
-                if self._is_closed:
-                    raise InterfaceError("the pool is closed")
-                if self._free:
-                    return self._free.pop()
-                if self._open < self._size_max:
-                    self._open += 1
-                    break
-                if not self._changed.wait(deadline - time.monotonic()):
-                    which = "the pool's connection was" if self._size_max == 1 else f"all {self._size_max} connections of the pool were"
-                    raise OperationalError(
-                        f"{which} in use for {self._wait_s:g} second{'' if self._wait_s == 1 else 's'}",
-                        sqlstate="53300",
-                        hint="Leave the blocks of pool.connection() sooner, or raise size_max.",
-                    )
-        try:
-            return connect_to(self._target) if self._memory is None else self._memory.clone()
-        except BaseException:
-            with self._changed:
-                self._open -= 1
-                self._changed.notify()
-            raise
-
-    def _give_back(self, connection: Connection) -> None:
-        try:
-            if not connection.closed:
-                connection.rollback()
-        except Error:
-            # The node rolls back when the session ends.
-            connection.close()
-        with self._changed:
-            if connection.closed or self._is_closed:
-                self._open -= 1
-            else:
-                self._free.append(connection)
-            self._changed.notify()
-        if self._is_closed:
-            connection.close()

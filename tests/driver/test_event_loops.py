@@ -144,3 +144,27 @@ def test_a_notebook_shows_the_next_rows_without_fetching_them(directory: str) ->
         for thing in (connection, cursor):
             with pytest.raises(TypeError, match="pickled"):
                 copy.copy(thing)
+
+
+@pytest.mark.parametrize("backend", ["asyncio", "trio"])
+def test_an_async_pool_gets_its_connection_back_after_errors_and_cancellation(backend: str) -> None:
+    async def main() -> None:
+        async with dsdb.AsyncPool(size_max=1, wait_s=0.01) as pool:
+            async with pool.connection() as connection:
+                await connection.execute("CREATE TABLE t (id INT PRIMARY KEY)")
+                with pytest.raises(dsdb.OperationalError, match="in use"):
+                    await pool.run(lambda lent: lent.execute("SELECT 1"))
+            for tenant, message in (((42,), "expected a table's name"), ("missing", "does not exist"), (("t", "x"), "invalid input")):
+                with pytest.raises(dsdb.Error, match=message):
+                    await pool.run(lambda lent: lent.execute("SELECT 1"), tenant=tenant)
+            with anyio.CancelScope() as scope:
+                async with pool.connection(tenant=("t", 1)) as connection:
+                    await connection.execute("INSERT INTO t VALUES (1)")
+                    scope.deadline = anyio.current_time() + 0.05
+                    await connection.execute("SELECT pg_sleep(60)")
+            async with pool.connection(tenant="t") as connection:
+                assert await (await connection.execute("SELECT * FROM t")).fetchall() == []
+        with pytest.raises(dsdb.InterfaceError, match="closed"):
+            await pool.run(lambda lent: lent.execute("SELECT 1"))
+
+    anyio.run(main, backend=backend)

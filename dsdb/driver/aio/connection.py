@@ -27,6 +27,7 @@ from dsdb.driver.notifications.backlog import Notify
 from dsdb.driver.notifications.waiting import Notifications, NotifyLimit
 from dsdb.driver.parameters.names import Parameters
 from dsdb.driver.target import Target, target_of
+from dsdb.driver.tenants import Tenant, at_leaseholder
 from dsdb.driver.transaction_blocks import RUN_ATTEMPTS_MAX, pauses
 from dsdb.errors import SerializationFailure
 from dsdb.sql.ports.transaction_status import TransactionStatus
@@ -68,6 +69,11 @@ class AsyncConnection:
     def closed(self) -> bool:
         """Whether `close` was called."""
         return self._blocking.closed
+
+    @property
+    def node_id(self) -> int:
+        """Id of the node that the session is connected to."""
+        return self._blocking.node_id
 
     def cursor(self) -> AsyncCursor:
         """Return a new cursor."""
@@ -149,14 +155,21 @@ class AsyncConnection:
 
 
 async def connect_async(
-    target: str | os.PathLike[str] | None = None, *, autocommit: bool | None = None, password: str | None = None
+    target: str | os.PathLike[str] | None = None,
+    *,
+    autocommit: bool | None = None,
+    password: str | None = None,
+    tenant: Tenant | None = None,
 ) -> AsyncConnection:
     """Connect as `dsdb.connect` does, for use in asyncio or trio."""
     parsed, node = target_of(target, autocommit=autocommit, password=password), None
     if parsed.is_embedded:
         node, parsed = await anyio.to_thread.run_sync(open_node, parsed)
     try:
-        return AsyncConnection(await in_greenlet(Connection, parsed, None, AsyncIo()), parsed, node)
+        blocking = await in_greenlet(Connection, parsed, None, AsyncIo())
+        if tenant is not None:
+            blocking = await in_greenlet(at_leaseholder, blocking, tenant, parsed, AsyncIo())
+        return AsyncConnection(blocking, parsed, node)
     except BaseException:
         if node is not None:
             node.close()

@@ -61,6 +61,20 @@ def scatter(life: Life, name: str) -> str | None:
     return life.ask(f"ALTER TABLE {name} SCATTER").sqlstate if find_table(life, name) else "skipped"
 
 
+@kind()
+def find_leaseholder(draw: Draw) -> Command:
+    return call("leaseholder", stored_table(draw))
+
+
+@command
+def leaseholder(life: Life, name: str) -> str | None:
+    if find_table(life, name) is None:
+        return "skipped"
+    query = f"SELECT node_id FROM dsdb_leaseholder($name${name}$name$) WHERE node_id NOT BETWEEN 1 AND {NODES}"
+    expect_rows("a leaseholder is no node", query, life.ask(query).rows, [])
+    return None
+
+
 @kind(2)
 def wait_for_folding(draw: Draw) -> Command:
     return call("fold")
