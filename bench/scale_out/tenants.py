@@ -34,7 +34,8 @@ def in_keys(tenants: int = 240) -> Load:
         f"INSERT INTO accounts SELECT t, n, 'account ' || n, {ENTRIES // ACCOUNTS} {each}(0, {ACCOUNTS - 1}) n",
         f"INSERT INTO entries SELECT t, n, n % {ACCOUNTS}, 1 {each}(0, {ENTRIES - 1}) n",
     ]
-    return Load("tenants in keys", set_up, {read_entry: 2, list_entries: 2, book: 1}, _checks(["public"]), tenants=tenants)
+    homes = f"SELECT n, node_id FROM generate_series(1, {tenants}) n, dsdb_leaseholder('accounts', n)"
+    return Load("tenants in keys", set_up, {read_entry: 2, list_entries: 2, book: 1}, _checks(["public"]), tenants=tenants, homes=homes)
 
 
 def in_schemas(tenants: int = 30) -> Load:
@@ -71,7 +72,8 @@ def in_schemas(tenants: int = 30) -> Load:
             f"INSERT INTO {schema}.entries SELECT n, n % {accounts}, 1 FROM generate_series(0, {entries - 1}) n",
         ]
     mix = {read_entry: 2, list_entries: 2, book: 1}
-    return Load("a schema for each tenant", set_up, mix, _checks(schemas), warm_up=30 * tenants, has_literals=True)
+    homes = f"SELECT n, node_id FROM generate_series(1, {tenants}) n, dsdb_leaseholder('tenant' || n - 1 || '.accounts')"
+    return Load("a schema for each tenant", set_up, mix, _checks(schemas), warm_up=30 * tenants, has_literals=True, homes=homes)
 
 
 def _checks(schemas: list[str]) -> dict[str, str]:
