@@ -81,7 +81,7 @@ def _shares_of_random_keys(tables: list[TableDescriptor], nodes: int) -> dict[by
             bound = uuid.UUID(int=(share << 128) // nodes)
             for index in (table.primary, *table.indexes):
                 prefix = index_prefix(table.database_id, table.table_id, index.index_id)
-                shares[prefix + (value_encoder(UUID)(bound) if index is table.primary else value_encoder(TEXT)(bound.hex))] = share
+                shares[prefix + (value_encoder(UUID)(bound.bytes) if index is table.primary else value_encoder(TEXT)(bound.hex))] = share
     return shares
 
 
