@@ -28,6 +28,7 @@ nav:
       - SQLAlchemy: guides/sqlalchemy.md
       - Data frames: guides/data-frames.md
       - Slow queries: guides/slow-queries.md
+      - Several regions: guides/regions.md
       - Routing tenants: guides/tenants.md
       - Moving data: guides/data.md
       - Changefeeds: guides/changefeeds.md

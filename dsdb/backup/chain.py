@@ -127,7 +127,9 @@ def at_moment(chain: Sequence[Link], moment: Timestamp) -> Manifest:
     if following.timestamp == moment:
         return following
     saved = _of_statements(chain[place - 1].saved, following) if following.definitions is None else _of_definitions(chain[place], moment)
-    return msgspec.structs.replace(saved, timestamp=moment, time=time_text(moment))
+    # Rules have no history.  Objects that were dropped after the moment have theirs only in the earlier backup.
+    rules = {**following.rules, **chain[max(place - 1, 0)].saved.rules}
+    return msgspec.structs.replace(saved, timestamp=moment, time=time_text(moment), rules=rules)
 
 
 def _of_definitions(following: Link, moment: Timestamp) -> Manifest:

@@ -26,6 +26,7 @@ from dsdb.backup.descriptor_rewrite import DescriptorRewrite
 from dsdb.backup.index_copies import IndexCopies, has_whole_indexes
 from dsdb.backup.jobs import running
 from dsdb.backup.new_oids import object_columns
+from dsdb.backup.range_rules import read_rules, with_new_ids, write_rules
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.catalog_rows import load_catalog
@@ -45,6 +46,7 @@ from dsdb.sql.routines.python.trust import untrusted_warnings
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice
 from dsdb.storage.timestamp import Timestamp
+from dsdb.store.load.range_settings import StoredSettings
 
 SETTLE_TRIES = 150
 SETTLE_PAUSE_S = 0.2
@@ -64,6 +66,8 @@ class Clone:
         """New ids by old ones."""
         self._positions: dict[int, Position] = {}
         """Of the sequences, by their old ids."""
+        self._rules: dict[int, StoredSettings] = {}
+        """Of ranges, by the new ids of their objects."""
 
     async def run(self) -> tuple[Notice, ...]:
         """Create the database, and return notices.  Raises SqlErrors, PortError."""
@@ -118,6 +122,7 @@ class Clone:
         old_ids = sorted({template.database_id, *definitions.parts, *(labels.type_id for labels in template.types)})
         self._ids = dict(zip(old_ids, await services.catalogs.take_ids(len(old_ids))))
         self._positions = await services.sequences.positions(definitions.sequences, txn)
+        self._rules = with_new_ids(await read_rules(txn, template.database_id), self._ids)
         tables = [settled(table) for table in catalog.tables(template.database_id)]
         copies = IndexCopies(services, txn, tables, self._ids, template.database_id)
         job = services.steering.begin_import(f"CREATE DATABASE {self._statement.name} TEMPLATE {template.name}", "clone")
@@ -149,6 +154,7 @@ class Clone:
 
         async def before_commit(txn: Transaction) -> Timestamp:
             await copies.keep(txn)
+            write_rules(txn, self._rules, database_id)
             for sequence in definitions.sequences:
                 write_mark(txn, self._ids[sequence.sequence_id], sequence.increment, Mark(self._positions[sequence.sequence_id]))
             return await session.locks.deadline_under(editor.catalog)

@@ -128,7 +128,7 @@ class SavedDuties(msgspec.Struct, frozen=True, kw_only=True):
     schedules: tuple[BackupSchedule, ...] = ()
     feeds: tuple[ChangeFeed, ...] = ()
     rules: dict[int, StoredSettings] = {}
-    """For ranges and placement, by the id of their table."""
+    """For ranges and placement, by the id of their object."""
     hidden_places: tuple[str, ...] = ()
     """The places of schedules and feeds in which stars stand for secrets."""
 
@@ -172,6 +172,8 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     """The tables at the timestamp.  One that is not full has the rows of its latest copy, with the changes since."""
     cluster: SavedCluster | None = None
     """Only in a backup of the cluster, which has no database and no tables itself."""
+    rules: dict[int, StoredSettings] = {}
+    """As in `SavedDuties`, which has them instead in a backup of the cluster."""
 
     # Of an incremental backup:
     since: Timestamp = MIN_TIMESTAMP

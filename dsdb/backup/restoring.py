@@ -32,6 +32,7 @@ from dsdb.backup.jobs import running
 from dsdb.backup.manifest import Manifest, TableFile
 from dsdb.backup.new_oids import NewOids
 from dsdb.backup.old_backups import OldBackup
+from dsdb.backup.range_rules import restore_rules, with_new_ids
 from dsdb.backup.row_source import RowSource
 from dsdb.backup.threads import in_thread
 from dsdb.sql.bind.context.binder import StatementBinder
@@ -41,6 +42,7 @@ from dsdb.sql.bind.writes.target_table import WriteTarget, bind_index
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
+from dsdb.sql.catalog.placed_objects import placed_objects
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
@@ -61,6 +63,7 @@ from dsdb.sql.errors import (
 from dsdb.sql.execute.writes.bulk_changes import open_changes
 from dsdb.sql.parse.transfer.backups import RestoreStatement
 from dsdb.sql.ports.cluster import ImportJob
+from dsdb.sql.ports.placement_constraints import PlacedObject
 from dsdb.sql.routines.python.trust import check_restored
 from dsdb.sql.sequences.counting import counting_of
 from dsdb.sql.session.commands.sequences import set_sequence
@@ -71,6 +74,7 @@ from dsdb.sql.table.writer import TableWriter
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.text.plurals import counted
 from dsdb.storage.timestamp import Timestamp
+from dsdb.store.load.range_settings import StoredSettings
 
 MARK = " (restoring)"
 """Ends the name of a database until it is complete."""
@@ -107,8 +111,17 @@ class RestoredTable(NamedTuple):
 class Restore:
     """One run of RESTORE."""
 
-    def __init__(self, statement: RestoreStatement, execution: Execution, roles: Mapping[int, RoleDescriptor] | None = None) -> None:
-        """roles: as of `DescriptorRewrite`."""
+    def __init__(
+        self,
+        statement: RestoreStatement,
+        execution: Execution,
+        roles: Mapping[int, RoleDescriptor] | None = None,
+        rules: Mapping[int, StoredSettings] | None = None,
+    ) -> None:
+        """roles: as of `DescriptorRewrite`; rules: of ranges, in place of those in the database's manifest."""
+        self._rules = rules
+        self._ruled: list[tuple[PlacedObject, StoredSettings]] = []
+        """The new objects that get rules, once they are defined."""
         self._statement = statement
         self._execution = execution
         self._services = execution.services
@@ -139,6 +152,7 @@ class Restore:
         if statement.database not in (None, saved.database):
             raise InvalidCatalogNameError(f'{chain[0].folder.name} is a backup of database "{saved.database}"')
         await in_thread(check_complete, chain)
+        self._rules = self._rules or saved.rules
         is_whole = saved.is_whole and not statement.tables
         self.database = statement.target or (saved.database if is_whole else self._execution.session.database)
         self._check_target(is_whole=is_whole)
@@ -204,6 +218,7 @@ class Restore:
             async with session.transaction():
                 await session.step(partial(self._define, contents, None))
                 await session.run("COMMIT")
+            self.notices += await restore_rules(self._services, self._ruled, self.database)
             for table_id in contents.rows:
                 load = self._load_of(table_id, contents, job)
                 for files in load.groups:
@@ -252,6 +267,7 @@ class Restore:
             await job.begin_commit()
             await session.run("COMMIT")
             self._execution.session.note_commit()
+        self.notices += await restore_rules(self._services, self._ruled, self.database)
         await self.refresh(session, contents)
 
     # ---- Steps of both ----
@@ -287,6 +303,14 @@ class Restore:
             if table.table_id in wanted
         }
         self.notices += [notice for notice in rewrite.notices if notice not in self.notices]
+        self._note_rules(execution.catalog, target, is_whole=only is None)
+
+    def _note_rules(self, catalog: Catalog, target: DatabaseDescriptor, *, is_whole: bool) -> None:
+        """Find the rules of the new objects.  Single tables bring only their own, and inherit from their new schema and database."""
+        ids = self._new_ids if is_whole else {number: table.table_id for number, table in self.restored_tables.items()}
+        rules = with_new_ids(self._rules or {}, ids)
+        objects = placed_objects(catalog, _replace(target, name=self.database)) if rules else ()
+        self._ruled = [(placed, rules[placed.object_id]) for placed in objects if placed.object_id in rules]
 
     def _load_of(self, table_id: int, contents: Contents, job: ImportJob) -> "_Load":
         old = next(table for table in contents.definitions.tables if table.table_id == table_id)

@@ -152,11 +152,12 @@ async def _restore(statement: RestoreStatement, chain: Chain, moment: Timestamp,
         links = chain.links
         if first.cluster is not None:
             links = await in_thread(read_named, links, moment, _source_of(statement, execution.session.database))
-        restore = Restore(statement, execution)
+        duties = None if first.cluster is None else cluster_at(chain.links, moment).duties
+        restore = Restore(statement, execution, rules=None if duties is None else duties.rules)
         await restore.run(links, moment)
         restores, notices = [restore], restore.notices
-        if first.cluster is not None:
-            notices += omitted_duties(cluster_at(chain.links, moment).duties, restore)
+        if duties is not None:
+            notices += omitted_duties(duties, restore)
     start = execution.services.runner.node_id, folder.name
     rows: list[Row] = [(*start, each.database, time_text(moment), each.tables, each.rows, each.bytes) for each in restores]
     return Result("RESTORE", columns=_DONE, rows=rows, row_count=sum(each.rows for each in restores), notices=tuple(notices))

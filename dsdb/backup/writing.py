@@ -36,6 +36,7 @@ from dsdb.backup.manifest import (
     time_text,
     write_manifest,
 )
+from dsdb.backup.range_rules import read_rules
 from dsdb.backup.table_files import TableFileWriter
 from dsdb.backup.threads import in_thread
 from dsdb.env.control_groups import usable_cores
@@ -194,6 +195,7 @@ class Backup:
         saved = [await self._plan_table(str(number), table, schema_name(catalog, table)) for number, table in enumerate(tables, start=1)]
         if self._folder.key is None:
             self._schema = await self._schema_text(catalog, database, txn, None if is_whole else [table.path for table in saved])
+        rules = await read_rules(txn, database.database_id) if self._whole is None else {}
         return Manifest(
             database=name,
             timestamp=timestamp,
@@ -206,6 +208,7 @@ class Backup:
                 for each in definitions.sequences
             },
             tables=tuple(saved),
+            rules={number: each for number, each in rules.items() if is_whole or number in self._tables},
         )
 
     async def _schema_text(self, catalog: Catalog, database: DatabaseDescriptor, txn: Transaction, only: Sequence[str] | None) -> str:

@@ -13,7 +13,7 @@ Invariants:
 - Releases that know only tables can load a dump that has only tables (`formats.DUMP` 1).
 - A loaded sequence continues after the last value that it gave.
 
-Not dumped: roles, settings, splits and placement.
+Not dumped: roles, settings, splits, and the cluster's placement.
 """
 
 import contextlib
@@ -54,6 +54,7 @@ _NEXTVAL = re.compile(r"nextval\('(.*)'\)")
 _HAS_OBJECTS = re.compile(r"CREATE (UNLOGGED TABLE|TABLE|TYPE|DOMAIN) .* reg(class|type|proc)", re.DOTALL)
 _AFTER_ROWS = re.compile("ALTER TABLE|CREATE (CONSTRAINT )?TRIGGER|CREATE POLICY")
 _SCHEMA = re.compile(r"CREATE SCHEMA (.*)", re.DOTALL)
+_UNDEFINED_TABLE = "42P01"
 _CHECK_VIOLATION = "23514"
 _OF_CONDITIONS = ("22", "42704")
 """SQLSTATEs and classes with which a CHECK fails for the session, as for a setting of the application that it lacks."""
@@ -120,6 +121,8 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     """The options of CREATE DATABASE that give the order of its texts; empty for that of code points."""
     object_files: tuple[str, ...] = ()
     """The files with the bytes of large objects, which `before` creates."""
+    placements: tuple[str, ...] = ()
+    """CONFIGURE PLACEMENT for the database, its schemas and its tables.  One that this cluster refuses is a warning."""
 
 
 class Statement(NamedTuple):
@@ -178,13 +181,26 @@ def dump(connection: "Connection", directory: str, file_format: str) -> Iterator
         if objects.oids or any(each.kind not in _PLAIN or each.schema != _PUBLIC for each in statements):
             manifest = _with_statements(manifest, statements)
         before, rights = (*objects.created, *manifest.before), (*manifest.rights, *objects.rights)
-        manifest = msgspec.structs.replace(manifest, locale=locale, object_files=object_files, before=before, rights=rights)
+        manifest = msgspec.structs.replace(
+            manifest, placements=_placements(connection), locale=locale, object_files=object_files, before=before, rights=rights
+        )
         folder.write(MANIFEST, json.dumps(msgspec.to_builtins(manifest), indent=1, ensure_ascii=False).encode())
     except BaseException:
         for file in written:
             with contextlib.suppress(DatabaseError):
                 folder.remove(file)
         raise
+
+
+def _placements(connection: "Connection") -> tuple[str, ...]:
+    """Return the statements that place the objects of the database; none if the node is too old to list them."""
+    try:
+        rows = connection.execute("SELECT statement FROM system.placements WHERE database_name = ?", [connection.database]).fetchall()
+    except ProgrammingError as error:
+        if error.sqlstate != _UNDEFINED_TABLE:
+            raise
+        return ()
+    return tuple([text for (text,) in rows])
 
 
 def _dump_rows(connection: "Connection", table: Statement, columns: Sequence[str], file: Location, options: FileOptions) -> int:
@@ -268,14 +284,26 @@ def load(
             paths.enter(old_statements.schema_of(statement))
             _grant(connection, statement)
     yield from [(table.name, table.rows) for table in manifest.tables]
-    if manifest.last:
+    if manifest.last or manifest.placements:
         [[search_path]] = connection.execute("SHOW search_path").fetchall()
         connection.execute(f"SET search_path = {_PUBLIC}")
         try:
+            _place(connection, manifest, warn)
             _finish(connection, manifest.last, warn)
         finally:
             with contextlib.suppress(DatabaseError):
                 connection.execute("SELECT set_config('search_path', ?, false)", [search_path])
+
+
+def _place(connection: "Connection", manifest: Manifest, warn: Callable[[str], None]) -> None:
+    """Give the loaded objects their placements, and this database that of the dumped one."""
+    dumped, own = (f"ALTER DATABASE {quoted_name(name)} " for name in (manifest.database, connection.database))
+    for text in manifest.placements:
+        statement = own + text.removeprefix(dumped) if text.startswith(dumped) else text
+        try:
+            connection.execute(statement)
+        except DatabaseError as error:
+            warn(f"a placement was left out, because {error}; to restore it: {statement}")
 
 
 def _before_rows(manifest: Manifest) -> list[str]:

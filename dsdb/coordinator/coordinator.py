@@ -17,11 +17,10 @@ import msgspec
 import trio
 
 from dsdb.coordinator.decommission import Decommissions
-from dsdb.coordinator.desired_state import read_node_states, read_range_settings, write_node_state
+from dsdb.coordinator.desired_state import PlacementReader, read_node_states, read_range_settings, write_node_state
 from dsdb.coordinator.events import EventSink
 from dsdb.coordinator.load.balancer import LoadBalancer
 from dsdb.coordinator.moves import ChangeReplicas, Move, SplitRange, TransferLease, kind_of
-from dsdb.coordinator.placement import Placements
 from dsdb.coordinator.plan import steps
 from dsdb.coordinator.plan_context import PlanContext, Settings
 from dsdb.coordinator.scatter import scatter
@@ -97,6 +96,7 @@ class Coordinator:
     ) -> None:
         """split: splits ranges at keys; raises PortError.  latest_issued, catalog: return the newest that this node knows."""
         self._catalog = catalog
+        self._placements = PlacementReader(transactions)
         self._latest_issued = latest_issued
         self._tasks = tasks or BackgroundTasks(clock)
         self._split = split
@@ -192,7 +192,7 @@ class Coordinator:
         view = collector.view
         states = await read_node_states(self._router)
         stored = await read_range_settings(self._router)
-        view.set_placements(Placements(stored))
+        view.set_placements(await self._placements.resolve(stored, self._catalog()))
         balancer.limits = SplitLimits(stored)
         members = self._members()
         unhealthy = [store_id for store_id, store in view.stores.items() if store.state is not StoreState.LIVE]

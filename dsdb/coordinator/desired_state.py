@@ -1,20 +1,27 @@
 """Reads and writes the desired states of nodes and the settings of ranges, which are rows of the system range.
 
     03 "node" node id       ─▶ NodeState       no row: active
-    03 "ranges" table id    ─▶ StoredSettings  split limits and placement; no row: defaults; CLUSTER_TABLE: the cluster's defaults
+    03 "ranges" object id   ─▶ StoredSettings  split limits and placement; no row: defaults; CLUSTER_TABLE: the cluster's defaults
 
-The row of a table is removed with the table.
+The row of a database, schema or table is removed with it.
 """
 
-from collections.abc import Awaitable, Callable, Mapping
-from typing import Any, TypeVar
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import TypeVar
 
 import msgspec
 
+from dsdb.coordinator.placement import Placements
 from dsdb.coordinator.view import NodeState
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId
 from dsdb.kv.requests import ScanReply, ScanRequest
 from dsdb.ranges import Router
+from dsdb.scheduler import turn
+from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.catalog_rows import load_catalog
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.placed_objects import parents_of
+from dsdb.sql.ports.placement_constraints import PlacedKind, PlacedObject, Rules, public_schema_id
 from dsdb.storage.keys import KEY_MIN, decode_id, prefix_span, system_key
 from dsdb.store.load.range_settings import CLUSTER_TABLE, StoredSettings
 from dsdb.txn import TransactionFactory
@@ -39,8 +46,40 @@ async def read_leaving_nodes(router: Router) -> set[NodeId]:
 
 
 async def read_range_settings(router: Router) -> dict[int, StoredSettings]:
-    """Read the settings of ranges by table id.  Raises KvError."""
+    """Read the settings of ranges by the ids of their objects.  Raises KvError."""
     return await _read(router, "ranges", _RANGE_SETTINGS)
+
+
+class PlacementReader:
+    """Resolves stored settings to placements, and keeps the result until they or the catalogue change."""
+
+    def __init__(self, transactions: TransactionFactory) -> None:
+        self._transactions = transactions
+        self._stored: Mapping[int, StoredSettings] = {}
+        self._catalog: Catalog | None = None
+        """None while no table can inherit from a schema or from another table."""
+        self._placements = Placements({})
+
+    async def resolve(self, stored: Mapping[int, StoredSettings], known: Catalog | None = None) -> Placements:
+        """Return the placements.  known: any version of the catalogue, which saves reading all of it.  Raises PortError, SqlError."""
+        databases = {each.database_id for each in stored.values() if each.kind in (PlacedKind.SCHEMA, PlacedKind.PARTITIONED_TABLE)}
+        # The node's own version may be old.  A table that it lacks would lose its constraints, and its replicas would move.
+        catalog = await load_catalog(self._transactions.begin(), self._catalog or known) if databases else None
+        if stored != self._stored or catalog is not self._catalog:
+            parents = {} if catalog is None else await _parents_of_tables(catalog, sorted(databases))
+            self._stored, self._catalog, self._placements = stored, catalog, Placements(stored, parents)
+        return self._placements
+
+
+async def _parents_of_tables(catalog: Catalog, database_ids: Sequence[int]) -> dict[int, tuple[int, ...]]:
+    parents = {}
+    for database_id in database_ids:
+        for count, table in enumerate(catalog.unordered_relations(database_id), 1):
+            if isinstance(table, TableDescriptor) and not table.is_view and table.partition_key is None:
+                parents[table.table_id] = parents_of(catalog, table)
+            if count % _ROWS == 0:
+                await turn(is_urgent=True)
+    return parents
 
 
 async def _read(router: Router, tag: str, decoder: "msgspec.msgpack.Decoder[T]") -> dict[int, T]:
@@ -82,19 +121,18 @@ async def finish_decommission(transactions: TransactionFactory, node_id: NodeId,
     return True
 
 
-async def change_range_settings(transactions: TransactionFactory, database_id: int, table_id: int, changes: Mapping[str, Any]) -> bool:
-    """Change some settings of a table's ranges.  Return False, and write nothing, if the table does not exist any more.
-
-    changes: fields of StoredSettings; None removes a setting.  Raises PortError.
-    """
+async def change_range_settings(transactions: TransactionFactory, placed: PlacedObject, changes: Rules) -> bool:
+    """Change some settings of an object's ranges.  Return False, and write nothing, if it does not exist any more.  Raises PortError."""
     txn = transactions.begin()
-    key = system_key("ranges", table_id)
-    table, stored = await txn.get([system_key("table", table_id), key])
-    if table is None and table_id != CLUSTER_TABLE:
+    key = system_key("ranges", placed.object_id)
+    is_public = placed.object_id == public_schema_id(placed.database_id)
+    descriptor_key = system_key("database", placed.database_id) if is_public else system_key(placed.kind.word.lower(), placed.object_id)
+    descriptor, stored = await txn.get([descriptor_key, key])
+    if descriptor is None and placed.object_id != CLUSTER_TABLE:
         return False
-    before = StoredSettings(database_id=database_id) if stored is None else _RANGE_SETTINGS.decode(stored)
+    before = StoredSettings(database_id=placed.database_id, kind=placed.kind) if stored is None else _RANGE_SETTINGS.decode(stored)
     after = msgspec.structs.replace(before, **changes)
-    if after == StoredSettings(database_id=after.database_id):
+    if not after.rules:
         txn.delete(key)
     else:
         txn.put(key, _ENCODE(after))

@@ -18,7 +18,7 @@ from collections.abc import Awaitable, Callable, Sequence
 import msgspec
 import trio
 
-from dsdb.coordinator.desired_state import read_range_settings
+from dsdb.coordinator.desired_state import PlacementReader, read_range_settings
 from dsdb.coordinator.events import EventSink
 from dsdb.coordinator.merge_protocol import RangeMerges
 from dsdb.coordinator.placement import Placements
@@ -71,6 +71,7 @@ class Merger:
         self._router = router
         self._transactions = transactions
         self._events = events
+        self._placements = PlacementReader(transactions)
         self._resting: dict[RangeId, tuple[float, float]] = {}
         """Range that could not be merged → end of its rest, and its length."""
 
@@ -90,10 +91,10 @@ class Merger:
             return
         try:
             stored = await read_range_settings(self._router)
-        except KvError as error:
+            limits, placements = SplitLimits(stored), await self._placements.resolve(stored)
+        except (KvError, PortError, SqlError) as error:
             log.info("the settings of ranges were not read: %s", error)
             return
-        limits, placements = SplitLimits(stored), Placements(stored)
         for one in cold:
             try:
                 is_merged = await self._merge(one, limits, placements)
@@ -157,7 +158,7 @@ class Merger:
             raise RefusedError(f"range {right.range_id} has {reply.size_bytes} bytes, and only up to {CONTENTS_BYTES_MAX} can be merged")
         if (left := await self._describe_left(key)) is None:
             return False
-        placements = Placements(await read_range_settings(self._router))
+        placements = await self._placements.resolve(await read_range_settings(self._router))
         if placements.of(left.descriptor) != placements.of(right):
             raise RefusedError(f"range {right.range_id} has another placement than the range before it")
         merged = await self._merges.merge(left.descriptor, right)

@@ -7,15 +7,21 @@ Invariants:
 - Every planned change of replicas has passed `safety`.
 """
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Sequence
+from itertools import combinations
 
 import msgspec
 
 from dsdb.coordinator.moves import ChangeReplicas, Move, SplitRange, Target, TransferLease
 from dsdb.coordinator.placement import REPLICAS, Locality, Placement, replication_factor
-from dsdb.coordinator.safety import refusal_of_change
+from dsdb.coordinator.safety import refusal_of_change, shortfall
 from dsdb.coordinator.view import ClusterView, RangeView, StoreView
 from dsdb.kv.ids import RangeId, StoreId
+
+Misfit = tuple[int, int]
+"""How badly replicas are placed: how many their constraints lack, and then the overlap of their localities."""
+_WIDEST_TIER_WEIGHT, _TIER_BITS = 1 << 48, 6
+"""A common tier weighs 64 times the next.  Nine replicas form 36 pairs, so no spread over zones makes up for a shared region."""
 
 
 class Settings(msgspec.Struct, frozen=True, kw_only=True):
@@ -43,14 +49,14 @@ class PlacementFacts(msgspec.Struct, frozen=True):
     """What a placement means for the current stores.
 
     factor: the number of voters that a range gets; hosts: how many hosts the placement allows;
-    factor_anywhere: the factor without constraints; least_overlap: the least overlap of localities that `factor` voters can have;
+    factor_anywhere: the factor without constraints; least_misfit: the least `misfit` that `factor` voters can have;
     is_preferred_there: an allowed store meets the lease preference.
     """
 
     factor: int
     hosts: int
     factor_anywhere: int
-    least_overlap: int
+    least_misfit: Misfit
     is_preferred_there: bool
 
 
@@ -216,43 +222,44 @@ class PlanContext:
                 factor=factor,
                 hosts=hosts,
                 factor_anywhere=replication_factor(placement, len({store.host for store in keepers})),
-                least_overlap=_least_overlap(stores, factor),
+                least_misfit=_least_misfit(placement, stores, factor),
                 is_preferred_there=any(store.takes_replicas and placement.prefers(store.locality) for store in stores),
             )
         return found
 
     def best_store(
-        self, range_view: RangeView, kept: Sequence[StoreView], placement: Placement, *, must_lead: bool = False
+        self, range_view: RangeView, kept: Sequence[StoreView], placement: Placement, *, must_lead: bool = False, may_wait: bool = False
     ) -> tuple[StoreView | None, bool]:
         """Choose a store for a new replica of a range.  Return it, or None if none is free now, and whether one may be free later.
 
-        It is the store whose locality differs most from those in `kept`; then one with a learner of the range; then one with its group;
-        then the most reliable; then the emptiest.  must_lead: choose only among stores that meet the lease preference.
+        It is the store with the least `misfit` beside those in `kept`; then one with a learner of the range; then one with its group;
+        then the most reliable; then the emptiest.  must_lead: choose only among stores that meet the lease preference;
+        may_wait: choose none while a store with less misfit is busy or not yet reliable.
         """
         hosts = {store.host for store in kept}
         members = {member.store_id for member in range_view.desc.voters}
         learners = {member.store_id for member in range_view.desc.replicas} - members
         best: StoreView | None = None
-        best_key = (0, False, False)
+        best_key = ((0, 0), False, False)
         mates = {store_id for mate in self.view.groups.get(range_view.desc.range_id, ()) for store_id in self.stores_of(mate)} - members
-        is_possible = False
+        fits: list[Misfit] = []
         for store in self.takers:
             store_id = store.store_id
             if store_id in members or store.host in hosts or not placement.allows(store.locality):
                 continue
             if must_lead and not placement.prefers(store.locality):
                 continue
-            is_possible = True
+            fits.append(_misfit_beside(placement, store, kept) if self.has_localities else (0, 0))
             # A replacement waits for the store to which its group goes, or it would be copied twice.
             is_taken = store_id in self.receiving and (store_id not in mates or len(members) < REPLICAS)
             if is_taken or (not store.is_reliable and len(members) >= REPLICAS):
                 continue
-            key = (overlap_with(store, kept) if self.has_localities else 0, store_id not in learners, store_id not in mates)
+            key = (fits[-1], store_id not in learners, store_id not in mates)
             if best is None or key < best_key:
                 best, best_key = store, key
-                if key == (0, not learners, not mates):
+                if key == ((0, 0), not learners, not mates):
                     break
-        return None if best is None or best.store_id in self.receiving else best, is_possible
+        return None if best is None or best.store_id in self.receiving or (may_wait and min(fits) < best_key[0]) else best, bool(fits)
 
 
 def _doubt(store: StoreView) -> int:
@@ -260,33 +267,40 @@ def _doubt(store: StoreView) -> int:
     return 2 * (not store.is_reliable) + store.is_newcomer
 
 
-def _least_overlap(stores: Sequence[StoreView], count: int) -> int:
-    """Return the least overlap of localities that `count` stores on different hosts can have, by a greedy choice."""
+def misfit(placement: Placement, stores: Sequence[StoreView]) -> Misfit:
+    """Rate the stores of a range's voters.  Lower is better."""
+    return shortfall(placement, stores), overlap_of(stores)
+
+
+def _misfit_beside(placement: Placement, store: StoreView, others: Sequence[StoreView]) -> Misfit:
+    """Rate a further store, without the overlap that the others have anyway."""
+    lacking = shortfall(placement, [*others, store]) if placement.constraints else 0
+    return lacking, sum([overlap(store.locality, other.locality) for other in others])
+
+
+def _least_misfit(placement: Placement, stores: Sequence[StoreView], count: int) -> Misfit:
+    """Return the least misfit that `count` stores on different hosts can have, by a greedy choice."""
     chosen: list[StoreView] = []
     for _ in range(count):
         hosts = {store.host for store in chosen}
         free = [store for store in stores if store.host not in hosts]
         if not free:
             break
-        chosen.append(min(free, key=lambda store: (overlap_with(store, chosen), store.store_id)))
-    return overlap_of(chosen)
+        chosen.append(min(free, key=lambda store: (_misfit_beside(placement, store, chosen), store.store_id)))
+    return misfit(placement, chosen)
 
 
 def overlap(one: Locality, other: Locality) -> int:
-    """Count the tiers that two localities have in common, from the widest."""
-    common = 0
+    """Weigh the tiers that two localities have in common, from the widest."""
+    common, weight = 0, _WIDEST_TIER_WEIGHT
     for tier, other_tier in zip(one, other):
         if tier != other_tier:
             break
-        common += 1
+        common += weight or 1
+        weight >>= _TIER_BITS
     return common
-
-
-def overlap_with(store: StoreView, others: Iterable[StoreView]) -> int:
-    """Sum the overlaps of a store's locality with those of others."""
-    return sum([overlap(store.locality, other.locality) for other in others])
 
 
 def overlap_of(stores: Sequence[StoreView]) -> int:
     """Sum the overlaps of the localities of all pairs of stores."""
-    return sum([overlap_with(store, stores[:number]) for number, store in enumerate(stores)])
+    return sum([overlap(one.locality, other.locality) for one, other in combinations(stores, 2)])

@@ -3,7 +3,7 @@
     too few good voters ─▶ replace a lost one, or add one     │ enough ─▶ remove a lost one │ too many ─▶ remove one
     range shared with a table that has a placement ─▶ split   │ learner left by a failed change ─▶ remove it
     replicas closer together than necessary ─▶ replace one    │ no voter meets the lease preference ─▶ replace one
-    lease on a store that should not have it ─▶ transfer it
+    fewer replicas in a region than counted ─▶ replace one    │ lease on a store that should not have it ─▶ transfer it
 
 A voter is lost if its store is dead, its node is being decommissioned, or the placement does not allow its store.  All others are good.
 
@@ -18,7 +18,7 @@ import enum
 from collections.abc import Sequence
 
 from dsdb.coordinator.placement import REPLICAS, Locality, Placement
-from dsdb.coordinator.plan_context import PlanContext, overlap_of
+from dsdb.coordinator.plan_context import Misfit, PlanContext, misfit
 from dsdb.coordinator.view import NodeState, RangeView, StoreState, StoreView, is_joint, voters_of
 from dsdb.kv.descriptor import ReplicaKind
 from dsdb.kv.ids import StoreId
@@ -54,7 +54,7 @@ def may_need_repair(context: PlanContext, range_view: RangeView) -> bool:
         return True
     if facts.is_preferred_there and placement.lease_preference and not _has_preferred(placement, found):
         return True
-    if context.has_localities and overlap_of(found) > facts.least_overlap:
+    if context.has_localities and misfit(placement, found) > facts.least_misfit:
         return True
     leaseholder = None if range_view.leaseholder is None else context.view.stores.get(range_view.leaseholder)
     if leaseholder is None or (leaseholder.takes_replicas and not placement.lease_preference):
@@ -138,10 +138,12 @@ class _Repair:
         live = sum(map(self._is_live, self.voters))
         if 2 * live <= len(self.voters):
             return Verdict.HOPELESS
-        is_wrong = self._fix_voters()
-        # Split the range even while another repair waits for a free store.
+        # No placement is right for the whole of a range that must be split, so only a missing replica is more urgent than that.
+        is_short = len(self.good) + len(self.misplaced) < min(self.goal, REPLICAS)
+        is_wrong = is_short and self._fix_voters()
+        # Split the range even while that repair waits for a free store.
         is_wrong = (self._is_settled and self._cut()) or is_wrong
-        is_wrong = is_wrong or self._fix_learners() or self._fix_spread() or self._fix_preference()
+        is_wrong = is_wrong or self._fix_voters() or self._fix_learners() or self._fix_spread() or self._fix_preference()
         if not self._is_settled:
             return Verdict.MOVED
         if self.fix_lease():
@@ -198,9 +200,10 @@ class _Repair:
         context = self.context
         missing = self.goal - len(self.good)
         is_replacing = bool(self.lost) and len(self.voters) >= self.factor
+        may_wait = is_replacing and all(map(self._is_live, self.voters))
         added: list[StoreView] = []
         for _ in range(1 if is_replacing else missing):
-            store, is_possible = context.best_store(self.range_view, self.good + added, self.placement)
+            store, is_possible = context.best_store(self.range_view, self.good + added, self.placement, may_wait=may_wait)
             self.is_possible = self.is_possible or is_possible
             if store is None:
                 break
@@ -250,10 +253,11 @@ class _Repair:
         three voters it removes two at once, because a range of two would need both stores.
         """
 
-        def key(victim: StoreView) -> tuple[bool, bool, int, bool, int, StoreId]:
+        def key(victim: StoreView) -> tuple[bool, bool, Misfit, bool, int, StoreId]:
             rest = [store for store in self.good if store is not victim]
             is_needed = victim.state is StoreState.LIVE, not _has_preferred(self.placement, rest)
-            return *is_needed, overlap_of(rest), not victim.is_newcomer, -self.context.replicas[victim.store_id], victim.store_id
+            replicas = self.context.replicas[victim.store_id]
+            return *is_needed, misfit(self.placement, rest), not victim.is_newcomer, -replicas, victim.store_id
 
         victims = [store for store in self.good if store is not self.leaseholder and self._has_quorum_without(store.store_id)]
         chosen = [store.store_id for store in sorted(victims, key=key)[: 2 if len(self.voters) == REPLICAS else 1]]
@@ -295,58 +299,62 @@ class _Repair:
         return True
 
     def _fix_spread(self) -> bool:
-        """Replace a voter if another store would lower the overlap of localities."""
+        """Replace a voter if another store would meet more of the numbers in the constraints, or lower the overlap of localities."""
         context = self.context
         if not context.has_localities or self.lost:
             return False
-        before = overlap_of(self.good)
-        if before <= context.facts(self.placement).least_overlap:
+        before = misfit(self.placement, self.good)
+        if before <= context.facts(self.placement).least_misfit:
             return False
-        best: tuple[int, bool, StoreId, StoreView] | None = None
+        best: tuple[Misfit, bool, StoreId, StoreView] | None = None
         for victim in self.good:
             rest = [store for store in self.good if store is not victim]
-            store, is_possible = context.best_store(self.range_view, rest, self.placement)
+            store, is_possible = context.best_store(self.range_view, rest, self.placement, may_wait=True)
             if store is None:
                 self.is_possible = self.is_possible or is_possible
                 continue
-            after = (overlap_of([*rest, store]), victim is self.leaseholder, victim.store_id, store)
+            after = (misfit(self.placement, [*rest, store]), victim is self.leaseholder, victim.store_id, store)
             if after[0] < before and (best is None or after[:3] < best[:3]):
                 best = after
         if best is None:
             return True
-        self.is_possible = True
-        if context.has_room and self.leaseholder.store_id not in context.sending:
-            _, is_leaseholder, victim_id, store = best
-            if is_leaseholder:
-                others = [other for other in self.good if other.store_id != victim_id and other.takes_replicas]
-                if others:
-                    context.transfer(self.range_view, self._best_leaseholder(others).store_id, "its replica goes to another place")
-            else:
-                reason = f"replicas on distinct places: store {store.store_id} instead of {victim_id}"
-                context.change(self.range_view, reason, add=(store,), remove=(victim_id,))
+        aim = "its constraints count replicas" if best[0][0] < before[0] else "replicas on distinct places"
+        self._exchange(best[2], best[3], f"{aim}: store {best[3].store_id} instead of {best[2]}")
         return True
+
+    def _exchange(self, victim: StoreId, store: StoreView, reason: str) -> None:
+        """Replace a good voter.  If it has the lease, only transfer that."""
+        context = self.context
+        self.is_possible = True
+        if not context.has_room or self.leaseholder.store_id in context.sending:
+            return
+        if not context.is_safe(self.range_view, add=(store,), remove=(victim,)):
+            return
+        if victim != self.leaseholder.store_id:
+            context.change(self.range_view, reason, add=(store,), remove=(victim,))
+        elif others := [other for other in self.good if other.store_id != victim and other.takes_replicas]:
+            context.transfer(self.range_view, self._best_leaseholder(others).store_id, "its replica goes to another place")
 
     def _fix_preference(self) -> bool:
         """Replace a voter by one that meets the lease preference, if no voter does and the overlap of localities does not grow."""
         context, placement = self.context, self.placement
         if self.lost or not self.facts.is_preferred_there or not placement.lease_preference or _has_preferred(placement, self.good):
             return False
-        before = overlap_of(self.good)
-        best: tuple[int, int, StoreId, StoreView] | None = None
+        before = misfit(self.placement, self.good)
+        best: tuple[Misfit, tuple[bool, int], StoreId, StoreView] | None = None
         for victim in self.good:
             rest = [store for store in self.good if store is not victim]
-            store, is_possible = context.best_store(self.range_view, rest, placement, must_lead=True)
+            store, is_possible = context.best_store(self.range_view, rest, placement, must_lead=True, may_wait=True)
             self.is_possible = self.is_possible or (is_possible and store is None)
-            if store is None or victim is self.leaseholder:
+            if store is None or not rest:
                 continue
-            after = (overlap_of([*rest, store]), -context.replicas[victim.store_id], victim.store_id, store)
+            rank = victim is self.leaseholder, -context.replicas[victim.store_id]
+            after = (misfit(placement, [*rest, store]), rank, victim.store_id, store)
             if after[0] <= before and (best is None or after[:3] < best[:3]):
                 best = after
         if best is None:
             return self.is_possible
-        self.is_possible = True
-        if context.has_room and self.leaseholder.store_id not in context.sending:
-            context.change(self.range_view, "its placement prefers a leaseholder there", add=(best[3],), remove=(best[2],))
+        self._exchange(best[2], best[3], "its placement prefers a leaseholder there")
         return True
 
     def fix_lease(self) -> bool:

@@ -10,6 +10,7 @@ Invariants:
   gets only one more, because two replicas need both stores, unless the single replica has to leave its store.
 - A live replica is exchanged for a better distribution only while all stores of the range are reliable.  Afterwards a quorum is on stores
   that are not newcomers, so that several newcomers may leave at the same time.
+- No exchange takes a replica from where constraints count on it.  One that they ask for is no matter of distribution, and does not wait.
 - The system range never moves to a newcomer for a better distribution, because every statement needs it.
 
 A plan is old when it is carried out, so the leaseholder checks again what it can see (`dsdb/store/range_changes/replica_changes.py`).
@@ -54,8 +55,17 @@ def refusal_of_change(
         if not store.is_reliable and len(voters) >= REPLICAS:
             return f"store {store.store_id} has not been there for long enough"
     if add and any(_may_stay(store, placement) for store in before if store.store_id in remove):
-        return _refusal_of_exchange(desc, before, after, add)
+        lacking, lacked = shortfall(placement, after), shortfall(placement, before)
+        if lacking > lacked:
+            return "its constraints need the replica where it is"
+        if lacking == lacked:
+            return _refusal_of_exchange(desc, before, after, add)
     return None
+
+
+def shortfall(placement: Placement, stores: Sequence[StoreView]) -> int:
+    """Count the replicas that constraints with numbers still ask for, if a range has these stores."""
+    return placement.shortfall([store.locality for store in stores]) if placement.constraints else 0
 
 
 def _refusal_of_exchange(

@@ -311,6 +311,11 @@ def _refusal_by_placements(view: ClusterView, node_id: NodeId, hosts: set[Locali
                 f"too few for {counted(factor, 'replica')}: "
                 "add a node there, or change the placement, first"
             )
+        with_node = {store.host: store.locality for store in allowed}
+        without = {store.host: store.locality for store in allowed if store.node_id != node_id}
+        if placement.shortfall(list(without.values())) > placement.shortfall(list(with_node.values())):
+            rule = constraints_text(placement.constraints)
+            return f"without node {node_id} too few nodes would be left for {rule}: add a node there, or change the placement, first"
     return None
 
 

@@ -8,10 +8,14 @@ from dsdb.sql.bind.context.session import find_table, names_of
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.catalog.cluster_settings import ClusterSetting, cluster_setting
 from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.placed_objects import placed_database, placed_schema, placed_table
+from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS
 from dsdb.sql.ddl.tables.indexes import named_index
 from dsdb.sql.errors import (
     DatatypeMismatchError,
     FeatureNotSupportedError,
+    InsufficientPrivilegeError,
+    InvalidCatalogNameError,
     InvalidColumnReferenceError,
     InvalidParameterError,
     ObjectNotInStateError,
@@ -29,9 +33,10 @@ from dsdb.sql.parse.admin.cluster import (
     SetClusterStatement,
     ShowClusterStatement,
 )
-from dsdb.sql.parse.admin.ranges import ConfigureStatement, SplitAtStatement
+from dsdb.sql.parse.admin.ranges import ConfigureStatement, SplitAtStatement, Subject
 from dsdb.sql.pg_catalog.system.tables import cluster_setting_rows, cluster_settings
 from dsdb.sql.ports.cluster import RefusedError
+from dsdb.sql.ports.placement_constraints import CLUSTER, PlacedObject
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.session.commands.administration import cancel_session, check_superuser
 from dsdb.sql.session.context.execution import Execution
@@ -41,6 +46,7 @@ from dsdb.sql.table.partitions.tree import refuse_partitioned
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.text.plurals import counted
 from dsdb.sql.types.sql_type import BIGINT, TEXT
+from dsdb.storage.formats import CLUSTER_WITH_REGIONS
 
 T = TypeVar("T")
 _SETTING_COLUMNS = tuple(ResultColumn(name, TEXT) for name in ("name", "value", "default_value", "description"))
@@ -100,27 +106,51 @@ class ClusterCommandPlan:
 
 
 class ConfigurePlan:
-    """A planned ALTER TABLE … CONFIGURE or ALTER CLUSTER CONFIGURE: rules for the splits and the placement of ranges."""
+    """A planned ALTER … CONFIGURE: rules for the splits and the placement of ranges."""
 
     is_writing = False
     is_reading = False
 
     def __init__(self, statement: ConfigureStatement, binder: StatementBinder) -> None:
-        self._tag = "ALTER CLUSTER" if statement.table is None else "ALTER TABLE"
-        self._ids = (0, 0)
-        if statement.table is not None:
-            table = find_table(statement.table, binder.catalog, binder.session)
-            binder.access.check_owner(table)
-            refuse_partitioned(table, "CONFIGURE")
-            self._ids = table.database_id, table.table_id
-        else:
-            check_superuser(binder.access, "configure the cluster")
+        self._tag = f"ALTER {statement.kind}"
+        self._placed = _placed_object(statement, binder)
         self._changes = dict(statement.settings)
 
     async def run(self, execution: Execution) -> Result:
         """Store the rules.  Warn about those that the present nodes cannot fulfil.  Raises PortError."""
-        warnings = await _translate_refusal(execution.services.cluster.configure_ranges(*self._ids, self._changes))
+        if execution.catalog.format < CLUSTER_WITH_REGIONS and self._placed.needs_new_format(self._changes):
+            execution.release_catalog()
+            await execution.services.catalogs.raise_format("this placement is", CLUSTER_WITH_REGIONS)
+        warnings = await _translate_refusal(execution.services.cluster.configure_ranges(self._placed, self._changes))
         return Result(self._tag, row_count=None, notices=tuple(Notice(warning, "01000", "WARNING") for warning in warnings))
+
+
+def _placed_object(statement: ConfigureStatement, binder: StatementBinder) -> PlacedObject:
+    """Return the object that a statement names.  The user must own it."""
+    catalog, access = binder.catalog, binder.access
+    if statement.kind == "CLUSTER":
+        check_superuser(access, "configure the cluster")
+        return CLUSTER
+    if statement.kind == "TABLE":
+        table = find_table(statement.name, catalog, binder.session)
+        access.check_owner(table)
+        if statement.subject is Subject.RANGES:
+            refuse_partitioned(table, "CONFIGURE RANGES")
+        return placed_table(catalog, table)
+    name = statement.name[-1]
+    if (database := catalog.database(name) if statement.kind == "DATABASE" else binder.database) is None:
+        raise InvalidCatalogNameError(f'database "{name}" does not exist')
+    if catalog.database_by_id(database.database_id) is None:
+        raise ObjectNotInStateError(f'database "{database.name}" is not stored yet', hint="Create a table or a schema in it first.")
+    if statement.kind == "DATABASE":
+        access.check_owner(database)
+        return placed_database(database)
+    if name in VIRTUAL_SCHEMAS or name.startswith("pg_"):
+        raise FeatureNotSupportedError(f'system schema "{name}" cannot have a placement', hint="Place the database or the cluster.")
+    schema = names_of(catalog, binder.session).schema(name)
+    if not access.owns(database.owner_of_public if schema is None else schema.owner_id):
+        raise InsufficientPrivilegeError(f"must be owner of schema {name}")
+    return placed_schema(database.database_id, schema)
 
 
 async def _raise_version(setting: ClusterSetting, text: str | None, execution: Execution) -> None:

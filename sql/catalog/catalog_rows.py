@@ -10,7 +10,7 @@
     system_key("schema_name", database id, name)    id of a schema
     system_key("role_name", name)               id of a role
     system_key("garbage", database id, table id, index id)   an index that no descriptor names any more: a job deletes its keys
-    system_key("ranges", table id)              settings of ALTER TABLE … CONFIGURE; this module only deletes them, with the table
+    system_key("ranges", id)                    settings of ALTER … CONFIGURE; this module only deletes them, with their object
     system_key("fence", table id)               a table that only one transaction may use, because it is about to empty it
     system_key("watch", table id)               a table on which statements store their locks, because LOCK TABLE uses it
 
@@ -55,6 +55,7 @@ from dsdb.sql.catalog.released.replaced_columns import with_present_columns
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.sequence_rows import delete_mark
 from dsdb.sql.catalog.stored_kinds import MEMBER_KINDS
+from dsdb.sql.ports.placement_constraints import public_schema_id
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.storage import formats
 from dsdb.storage.errors import CorruptionError
@@ -325,8 +326,10 @@ async def _write_names(txn: Transaction, changes: Changes) -> None:
             taken.add(after)
         if new is None and kind == "sequence":
             delete_mark(txn, number)
-        if new is None and kind == "table":
+        if new is None and kind in ("table", "schema", "database"):
             txn.delete(system_key("ranges", number))
+        if kind == "database" and not (isinstance(new, DatabaseDescriptor) and new.has_public):
+            txn.delete(system_key("ranges", public_schema_id(number)))
         await pause_after(count)
 
 

@@ -106,6 +106,7 @@ _OWN_ACTIONS: dict[str, Callable[[Parser, ObjectName], Command]] = {
     "COLLATION": text_rules.parse_alter_collation,
     CONFIGURATION: text_rules.parse_mapping,
     "DATABASE": databases.parse_alter_database,
+    "SCHEMA": databases.parse_alter_schema,
     "DOMAIN": domains.parse_alter_domain,
     "EXTENSION": databases.parse_alter_extension,
     "OPERATOR": aggregates.parse_alter_operator,

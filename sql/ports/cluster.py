@@ -15,7 +15,7 @@ import msgspec
 import trio
 
 from dsdb.sql.ports.counters import Counters, CountsRequest, NodeCounts
-from dsdb.sql.ports.placement_constraints import Constraints
+from dsdb.sql.ports.placement_constraints import Constraints, PlacedObject, Rules
 from dsdb.sql.ports.transaction_ids import TransactionIds
 from dsdb.sql.ports.transactions import LockStrength, PortError
 from dsdb.storage.keys import Span
@@ -55,15 +55,15 @@ class ClusterView(Protocol):
     async def leaseholder(self, spans: Sequence[Span]) -> "LeaseholderInfo":
         """Return the node with most leases of the ranges in some spans.  Raises PortError."""
 
-    async def configure_ranges(self, database_id: int, table_id: int, changes: Mapping[str, int | Constraints | None]) -> list[str]:
-        """Change settings of a table's ranges, by field name of RangeSettingsInfo.
+    async def configure_ranges(self, placed: PlacedObject, changes: Rules) -> list[str]:
+        """Change settings of an object's ranges, by field name of RangeSettingsInfo.
 
-        Ids of 0 change the cluster's defaults; the value None restores a default.  Return warnings about settings that the present nodes
-        cannot fulfil.  Raises RefusedError if a constraint names a locality that no node has.
+        Return warnings about settings that the present nodes cannot fulfil.  Raises RefusedError if a constraint names a locality that no
+        node has, or counts too many replicas.
         """
 
     async def range_settings(self) -> list["RangeSettingsInfo"]:
-        """Return the cluster's defaults, under table id 0, then the settings of the tables that have their own, ordered by id."""
+        """Return the cluster's defaults, under id 0, then the settings of the objects that have their own, ordered by id."""
 
     async def nodes(self) -> list["NodeInfo"]:
         """Return the nodes of the cluster, ordered by id."""
@@ -150,13 +150,14 @@ NO_NOTE = RangeNote()
 
 
 class RangeSettingsInfo(msgspec.Struct, frozen=True, kw_only=True):
-    """Settings of the ranges of a table, or of the cluster.
+    """Settings of the ranges of an object: its own, and else those of the cluster.
 
     A range is split above max_bytes, load_requests a second, or load_bytes a second; 0 disables a rule.  constraints hold for all replicas,
     lease_preference for the leaseholder.
     """
 
-    table_id: int
+    object_id: int
+    own: Rules
     max_bytes: int
     load_requests: int
     load_bytes: int

@@ -114,9 +114,8 @@ def test_duties_come_back_as_of_a_moment_between_backups(source: Connection, emp
     assert ("5 replicas are wanted" in said, "some were changed between then and" in said) == (True, False)
     assert [row[0] for row in rows(empty, "SHOW SCHEDULES")] == ["brief"]
     assert feeds(empty) == [(f"changefeed f into {tmp_path}/g", "paused")]
-    assert "only RESTORE CLUSTER brings back the rules of t (replicas = 7)" in warnings_of(
-        source, f"RESTORE DATABASE defaultdb FROM {place} INTO copy"
-    )
+    assert "7 replicas are wanted" in warnings_of(source, f"RESTORE DATABASE defaultdb FROM {place} INTO copy")
+    assert rows(source, "SELECT name, replicas FROM system.placements WHERE database_name = 'copy'") == [("t", 7)]
 
 
 @pytest.mark.long

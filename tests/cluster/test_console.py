@@ -89,6 +89,8 @@ def test_the_console_shows_the_cluster_and_runs_sql(cluster: ProcessCluster, bro
     wait_until(lambda: browser.point_at(".band canvas") or "replicas on" in browser.text(".chosen"), timeout_s=20)
     browser.open(f"{url}#tables/public/sales")
     browser.wait_for("CREATE INDEX sales_city ON sales (city)", "#main")
+    browser.open(f"{url}#regions")
+    browser.wait_for("No node has a region", "#main")
     browser.open(f"{url}#jobs")
     browser.wait_for("Events", "#main")
     with dsdb.connect(cluster.url, autocommit=True) as connection:

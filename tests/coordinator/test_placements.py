@@ -21,7 +21,16 @@ from tests.coordinator.simulation import World
 
 TABLES = range(250, 262)
 """Table ids around 256, where their encoding grows by a byte."""
-CONSTRAINTS = ("", "zone=z1", "-zone=z2", "zone=nowhere", "-zone=z0,-zone=z1")
+CONSTRAINTS = (
+    "",
+    "zone=z1",
+    "-zone=z2",
+    "zone=nowhere",
+    "-zone=z0,-zone=z1",
+    "{zone=z0: 2}",
+    "{zone=z1: 2, zone=z2: 1}",
+    "{zone=z0: 3, zone=z1: 2}",
+)
 PREFERENCES = ("", "zone=z0", "-zone=z1", "zone=nowhere")
 
 
@@ -99,6 +108,7 @@ def check(world: World, found: RangeView) -> None:
     assert len(voters) <= placement.replicas, (found.desc, placement)
     if len(stores) >= placement.replicas:
         assert len(allowed) == len(voters) == placement.replicas, (found.desc, placement)
+        assert not placement.shortfall([store.locality for store in voters]), (found.desc, placement)
     else:
         assert len(allowed) >= min(len(stores), len(voters)), (found.desc, placement)
     leaseholder = next(store for store in voters if store.store_id == found.leaseholder)
@@ -172,6 +182,8 @@ def test_impossible_placements_are_refused_and_unlikely_ones_cause_a_warning() -
         ("", ""),
         ("  ", ""),
         ("+region=eu", "region=eu"),
+        ("machine=host:1", "machine=host:1"),
+        ('{"+region=eu": 2,region=us:1, "-machine=host:1"}', '{region=eu: 2, region=us: 1, "-machine=host:1"}'),
         (" region = eu , - machine = m-3 ", "region=eu,-machine=m-3"),
         ("-zone=a,-zone=b,-zone=a", "-zone=a,-zone=b"),
     ],
@@ -191,8 +203,18 @@ def test_constraints_are_parsed_and_formatted(text: str, spelled_as: str) -> Non
         ("region=eu,,zone=a", "takes key=value"),
         ("region=eu=us", "takes key=value"),
         ("+-region=eu", "takes key=value"),
-        ('{"+region=eu": 2}', "for all replicas alike"),
-        ("[+region=eu]", "for all replicas alike"),
+        ("[+region=eu]", "takes no list"),
+        ("{region=eu: 2", "closing brace"),
+        ("{}", "takes key=value"),
+        ("{region=eu}", "no number of replicas"),
+        ("{region=eu: 0}", "1 to 9 replicas"),
+        ("{region=eu: two}", "1 to 9 replicas"),
+        ("{-region=eu: 1}", "1 to 9 replicas"),
+        ('{"region=eu,zone=a": 1}', "one key=value before each number"),
+        ("{region=eu: 1, zone=a: 1}", "only one key"),
+        ("{region=eu: 1, -region=eu}", "names region=eu twice"),
+        ("{region=eu: 1, region=us}", "lacks the number of replicas for region=us"),
+        ("{region=eu: 5, region=us: 5}", "at most 9"),
         ("region=eu,region=us", "can never hold: a node has one region, not both eu and us"),
         ("region=eu,-region=eu", "is both wanted and forbidden"),
         (",".join(f"-zone=z{number}" for number in range(17)), "more than 16"),

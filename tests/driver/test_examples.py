@@ -40,7 +40,7 @@ ROOT = Path(__file__).parents[2]
 PAGES = (ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md")))
 WHOLE_PAGES = (
     *("guides/tutorial.md", "guides/postgresql.md", "guides/python.md", "guides/changefeeds.md"),
-    *("guides/django.md", "guides/sqlalchemy.md", "guides/data-frames.md"),
+    *("guides/django.md", "guides/sqlalchemy.md", "guides/data-frames.md", "guides/regions.md"),
 )
 """Pages whose examples build on each other."""
 RUN_ELSEWHERE = (
@@ -288,7 +288,7 @@ def test_the_readme_runs_from_top_to_bottom(terminal: Callable[..., Terminal]) -
 @pytest.mark.parametrize("name", [name for name in WHOLE_PAGES if name not in ("guides/postgresql.md", "guides/changefeeds.md")])
 def test_a_page_runs_from_top_to_bottom(name: str, terminal: Callable[..., Terminal]) -> None:
     reader = terminal()
-    if name != "guides/tutorial.md":
+    if name not in ("guides/tutorial.md", "guides/regions.md"):
         reader.run("sh", "dsdb start")
     reader.read(ROOT / "docs" / name)
 

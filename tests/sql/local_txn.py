@@ -8,7 +8,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import itertools
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 
 import duckdb
 import pyarrow as pa
@@ -36,7 +36,7 @@ from dsdb.sql.ports.cluster import (
 )
 from dsdb.sql.ports.counters import Counters, CountsRequest, NodeCounts
 from dsdb.sql.ports.notifications import ChannelCommands, ListenChange, Notification
-from dsdb.sql.ports.placement_constraints import Constraints
+from dsdb.sql.ports.placement_constraints import Constraints, PlacedObject, Rules
 from dsdb.sql.ports.stages import LeafStage
 from dsdb.sql.ports.transaction_ids import TransactionIds
 from dsdb.sql.ports.transactions import (
@@ -561,16 +561,16 @@ class LocalCluster:
     async def leaseholder(self, spans: Sequence[Span]) -> LeaseholderInfo:
         return LeaseholderInfo(1, "localhost", 7432, "")
 
-    async def configure_ranges(self, database_id: int, table_id: int, changes: Mapping[str, int | Constraints | None]) -> list[str]:
+    async def configure_ranges(self, placed: PlacedObject, changes: Rules) -> list[str]:
         defaults = {"max_bytes": 67108864, "load_requests": 1000, "load_bytes": 16777216, "replicas": 3}
-        settings = {name: value for name, value in {**self.configured.get(table_id, {}), **changes}.items() if value is not None}
-        self.configured[table_id] = settings
+        settings = {name: value for name, value in {**self.configured.get(placed.object_id, {}), **changes}.items() if value is not None}
+        self.configured[placed.object_id] = settings
         return ["there is one node"] if {**defaults, **settings}["replicas"] != 3 else []
 
     async def range_settings(self) -> list[RangeSettingsInfo]:
         defaults = {"max_bytes": 67108864, "load_requests": 1000, "load_bytes": 16777216, **self.configured[0]}
         return [
-            RangeSettingsInfo(table_id=table_id, **{**defaults, **settings})  # type: ignore[arg-type]
+            RangeSettingsInfo(object_id=table_id, own=settings, **{**defaults, **settings})  # type: ignore[arg-type]
             for table_id, settings in sorted(self.configured.items())
             if settings or not table_id
         ]

@@ -13,27 +13,21 @@ import msgspec
 
 from dsdb.backup.descriptor_rewrite import warning
 from dsdb.backup.manifest import SavedDuties
+from dsdb.backup.range_rules import RULES_PREFIX, read_rules, restore_rules
 from dsdb.backup.restoring import Restore
 from dsdb.sql.admin.destinations import normal_directory
 from dsdb.sql.catalog.jobs.backup_schedules import BackupSchedule, backup_schedules
 from dsdb.sql.catalog.jobs.change_feeds import ChangeFeed, FeedState, change_feeds
-from dsdb.sql.errors import SqlError
 from dsdb.sql.passwords.hiding import without_passwords
-from dsdb.sql.ports.cluster import RefusedError
-from dsdb.sql.ports.placement_constraints import Constraints, constraints_text
-from dsdb.sql.ports.transactions import PortError, Transaction
+from dsdb.sql.ports.placement_constraints import CLUSTER
+from dsdb.sql.ports.transactions import Transaction
 from dsdb.sql.session.context.services import Services, TransactionStart
 from dsdb.sql.session.state.result import Notice
 from dsdb.sql.text.names import quoted_name, quoted_text
-from dsdb.storage.keys import decode_id, prefix_span, system_key
+from dsdb.storage.keys import prefix_span, system_key
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, to_milliseconds
-from dsdb.store.load.range_settings import CLUSTER_TABLE, StoredSettings
+from dsdb.store.load.range_settings import CLUSTER_TABLE
 
-RULES_MAX = 1_000_000
-"""Most tables with rules that are read."""
-_RULES = system_key("ranges")
-_LOCAL_RULES = ("constraints", "lease_preference")
-"""The rules that name localities, which another cluster may lack."""
 _NO_SECRETS = "only an encrypted backup has the secrets of its URL"
 _replace = msgspec.structs.replace
 
@@ -43,11 +37,10 @@ async def read_duties(txn: Transaction, *, keeps_secrets: bool) -> SavedDuties:
     schedules, feeds = await backup_schedules(txn), await change_feeds(txn)
     places = [each.place for each in schedules] + [each.place for each in feeds]
     saved = {place: place if keeps_secrets else without_passwords(place) for place in places}
-    rules = await txn.scan(prefix_span(_RULES), limit=RULES_MAX)
     return SavedDuties(
         schedules=tuple([_schedule_without_progress(each, saved[each.place]) for each in schedules]),
         feeds=tuple([_feed_without_progress(each, saved[each.place]) for each in feeds]),
-        rules={decode_id(key, len(_RULES))[0]: msgspec.msgpack.decode(value, type=StoredSettings) for key, value in rules},
+        rules=await read_rules(txn),
         hidden_places=tuple(sorted({shown for place, shown in saved.items() if shown != place})),
     )
 
@@ -57,7 +50,7 @@ async def duties_between(
 ) -> tuple[tuple[Timestamp, SavedDuties], ...]:
     """Return the duties after each change in some time, the oldest first.  Raises InvalidParameterError if its versions are gone."""
     moments: set[Timestamp] = set()
-    for prefix in (system_key("schedule"), system_key("changefeed"), _RULES):
+    for prefix in (system_key("schedule"), system_key("changefeed"), RULES_PREFIX):
         # Most versions are heartbeats.  For each key, keep only the oldest of a run of versions with one definition.
         runs: list[tuple[bytes, object, Timestamp]] = []
         async with aclosing(begin().changes(prefix_span(prefix), since, until, with_base=True)) as pieces:  # type: ignore[type-var]
@@ -73,7 +66,7 @@ async def duties_between(
 
 def _definition(prefix: bytes, stored: bytes) -> object:
     """Return a stored duty without its progress."""
-    if prefix == _RULES:
+    if prefix == RULES_PREFIX:
         return stored
     if prefix == system_key("schedule"):
         schedule = msgspec.msgpack.decode(stored, type=BackupSchedule)
@@ -102,31 +95,10 @@ class DutiesRestore:
         self._services = services
         self.notices: list[Notice] = []
 
-    async def configure_tables(self, restore: Restore) -> None:
-        """Give the tables of a restored database their rules.  They end with the tables if the restore fails.  Raises PortError."""
-        for old_id, table in restore.restored_tables.items():
-            if (rules := self._saved.rules.get(old_id)) is not None:
-                await self._configure(rules, table.database_id, table.table_id, table.name, f' in database "{restore.database}"')
-
     async def configure_cluster(self) -> None:
         """Set the rules for all tables.  Call it after the commit, because nothing would undo it."""
         if (rules := self._saved.rules.get(CLUSTER_TABLE)) is not None:
-            try:
-                await self._configure(rules, 0, CLUSTER_TABLE, None, "")
-            except (PortError, SqlError) as error:
-                self._warn(f"the cluster's rules for ranges and placement may be missing ({error}): they are {_rules_text(_set_in(rules))}")
-
-    async def _configure(self, rules: StoredSettings, database_id: int, table_id: int, table: str | None, where: str) -> None:
-        configure, changes = self._services.cluster.configure_ranges, _set_in(rules)
-        try:
-            warnings = await configure(database_id, table_id, changes)
-        except RefusedError as error:
-            left_out = {name: changes.pop(name) for name in _LOCAL_RULES if name in changes}
-            statement = f"ALTER {'CLUSTER' if table is None else f'TABLE {table}'} CONFIGURE PLACEMENT ({_rules_text(left_out)})"
-            self._warn(f"a placement was left out, because {error}; to restore it{where}: {statement}")
-            warnings = await configure(database_id, table_id, changes)
-        for text in warnings:
-            self._warn(f"the placement of {table or 'the cluster'}{where}: {text}")
+            self.notices += await restore_rules(self._services, [(CLUSTER, rules)])
 
     async def job_rows(self, restores: Sequence[Restore], role_ids: Mapping[int, int]) -> dict[bytes, bytes | None]:
         """Return the rows of the schedules and changefeeds, by their keys.  role_ids: new ones by old ones.  Raises PortError."""
@@ -183,21 +155,10 @@ class DutiesRestore:
 
 
 def omitted_duties(saved: SavedDuties, restore: Restore) -> list[Notice]:
-    """Return a warning if tables that were taken from a backup of the cluster had changefeeds or rules."""
+    """Return a warning if tables that were taken from a backup of the cluster had changefeeds."""
     tables = restore.restored_tables
     parts = [f'changefeed "{feed.name}"' for feed in saved.feeds if feed.table_id in tables]
-    ruled = {table.name: _set_in(saved.rules[old_id]) for old_id, table in tables.items() if old_id in saved.rules}
-    parts += [f"the rules of {name} ({_rules_text(rules)})" for name, rules in ruled.items()]
     return [warning(f"only RESTORE CLUSTER brings back {', '.join(parts)}")] if parts else []
-
-
-def _set_in(rules: StoredSettings) -> dict[str, int | Constraints | None]:
-    return {name: value for name, value in msgspec.structs.asdict(rules).items() if value is not None and name != "database_id"}
-
-
-def _rules_text(rules: Mapping[str, int | Constraints | None]) -> str:
-    values = {name: quoted_text(constraints_text(value)) if isinstance(value, tuple) else value for name, value in rules.items()}
-    return ", ".join([f"{name} = {value}" for name, value in values.items()])
 
 
 def _schedule_text(schedule: BackupSchedule) -> str:

@@ -62,14 +62,13 @@ class ClusterRestore:
         duties = DutiesRestore(cluster.duties, self._services)
         await self._number_roles(cluster.roles)
         for database in cluster.databases:
-            restore = Restore(self._statement, self._execution, self._roles)
+            restore = Restore(self._statement, self._execution, self._roles, cluster.duties.rules)
             self._databases.append((restore, await restore.plan(await in_thread(read_database, chain, database), moment)))
         job = self._services.steering.begin_import(f"RESTORE of the cluster from {chain[0].folder.name}", "restore")
         job.total = sum(contents.row_count for _, contents in self._databases)
         async with running(job), AsyncExitStack() as unpublished:
             for restore, contents in self._databases:
                 await unpublished.enter_async_context(restore.unpublished(contents, job))
-                await duties.configure_tables(restore)
             restores = [restore for restore, _ in self._databases]
             jobs = await duties.job_rows(restores, {old_id: role.role_id for old_id, role in self._roles.items()})
             await job.begin_commit()

@@ -5,13 +5,23 @@ It also splits ranges and stores the settings of tables' ranges.  `steering` has
 
 import hashlib
 import logging
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 
+import msgspec
 import trio
 
 from dsdb.coordinator.desired_state import change_range_settings, read_node_states, read_range_settings
 from dsdb.coordinator.events import read_events
-from dsdb.coordinator.placement import Locality, Place, Placement, placement_warnings, refusal_of_placement, with_settings
+from dsdb.coordinator.placement import (
+    Locality,
+    Place,
+    Placement,
+    declared_placement,
+    placement_warnings,
+    refusal_of_numbers,
+    refusal_of_placement,
+    with_settings,
+)
 from dsdb.coordinator.view import NodeState, StoreView
 from dsdb.flow import Gatherer
 from dsdb.kv.descriptor import RangeDescriptor, ReplicaKind
@@ -28,7 +38,7 @@ from dsdb.ranges import Router
 from dsdb.rpc import RpcError
 from dsdb.scheduler import turn
 from dsdb.sql.ports.cluster import EventInfo, LeaseholderInfo, NodeInfo, RangeInfo, RangeSettingsInfo, RefusedError
-from dsdb.sql.ports.placement_constraints import Constraints
+from dsdb.sql.ports.placement_constraints import PLACEMENT_RULES, PlacedObject, Rules
 from dsdb.sql.ports.transactions import RangeUnavailableError
 from dsdb.storage.keys import EVERYTHING, Span
 from dsdb.store.load.range_settings import CLUSTER_TABLE, RangeSettings, StoredSettings
@@ -41,7 +51,6 @@ ANSWER_S = 1.0
 UNANSWERED_MAX_S = 3.0
 """After waiting this long in total for ranges that do not answer, the limit becomes HURRIED_ANSWER_S."""
 HURRIED_ANSWER_S = 0.1
-PLACEMENT_FIELDS = {"replicas", "constraints", "lease_preference"}
 COUNT_S = 5.0
 """Time limit for asking the coordinator for a list of nodes, and for counting ranges without it."""
 
@@ -93,27 +102,28 @@ class NodeClusterView:
         self.check_structure = range_checks.structure
         self.check_range = range_checks.range
 
-    async def configure_ranges(self, database_id: int, table_id: int, changes: Mapping[str, int | Constraints | None]) -> list[str]:
-        """Change the split limits and the placement of a table's ranges.  table_id: 0 changes the defaults for all tables.
+    async def configure_ranges(self, placed: PlacedObject, changes: Rules) -> list[str]:
+        """Change the split limits and the placement of an object's ranges.
 
         Returns a warning for each wish that the current nodes cannot meet.  Raises PortError, RefusedError.
         """
-        places = await self._places()
-        wanted = with_settings(Placement(), StoredSettings(**{name: value for name, value in changes.items() if name in PLACEMENT_FIELDS}))  # type: ignore[arg-type]
-        if (reason := refusal_of_placement(wanted, places)) is not None:
+        places, stored = await self._places(), await self._range_settings()
+        stored[placed.object_id] = msgspec.structs.replace(stored.get(placed.object_id, StoredSettings()), **changes)
+        placement = declared_placement(stored, (*placed.parents, placed.object_id))
+        given = msgspec.structs.replace(StoredSettings(), **changes)
+        reason = refusal_of_placement(with_settings(Placement(), given), places)
+        if reason is None and (given.replicas or given.constraints):
+            reason = refusal_of_numbers(placement)
+        if reason is not None:
             raise RefusedError(reason)
-        if not await change_range_settings(self._transactions, database_id, table_id, changes):
-            raise RefusedError("the table was dropped meanwhile")
+        if not await change_range_settings(self._transactions, placed, changes):
+            raise RefusedError(f"the {placed.kind} was dropped meanwhile")
         self._hurry_splitter()
         self._wake_coordinator()
-        if not PLACEMENT_FIELDS & changes.keys():
-            return []
-        stored = await self._range_settings()
-        placement = with_settings(Placement(), stored.get(CLUSTER_TABLE, StoredSettings()))
-        return placement_warnings(with_settings(placement, stored.get(table_id, StoredSettings())), places)
+        return placement_warnings(placement, places) if changes.keys() & PLACEMENT_RULES else []
 
     async def _range_settings(self) -> dict[int, StoredSettings]:
-        """Read the stored settings of ranges by table id.  Raises PortError."""
+        """Read the stored settings of ranges by the ids of their objects.  Raises PortError."""
         try:
             return await read_range_settings(self._router)
         except KvError as error:
@@ -134,15 +144,11 @@ class NodeClusterView:
 
     async def range_settings(self) -> list[RangeSettingsInfo]:
         """Describe the settings of ranges, the cluster's defaults first.  Raises PortError."""
-        stored = await self._range_settings()
-        cluster = stored.pop(CLUSTER_TABLE, StoredSettings())
-        default, anywhere = cluster.over(RangeSettings()), with_settings(Placement(), cluster)
+        stored = {CLUSTER_TABLE: StoredSettings(), **await self._range_settings()}
+        default = stored[CLUSTER_TABLE].over(RangeSettings())
         return [
-            _settings_info(CLUSTER_TABLE, default, anywhere),
-            *[
-                _settings_info(table_id, settings.over(default), with_settings(anywhere, settings))
-                for table_id, settings in sorted(stored.items())
-            ],
+            _settings_info(number, settings.rules, settings.over(default), declared_placement(stored, [number]))
+            for number, settings in sorted(stored.items())
         ]
 
     async def ranges(self, span: Span) -> list[RangeInfo]:
@@ -262,9 +268,10 @@ def _locality_text(locality: Locality) -> str:
     return ",".join(f"{key}={value}" for key, value in locality)
 
 
-def _settings_info(table_id: int, settings: RangeSettings, placement: Placement) -> RangeSettingsInfo:
+def _settings_info(object_id: int, own: Rules, settings: RangeSettings, placement: Placement) -> RangeSettingsInfo:
     return RangeSettingsInfo(
-        table_id=table_id,
+        object_id=object_id,
+        own=own,
         max_bytes=settings.max_bytes,
         load_requests=settings.load_requests,
         load_bytes=settings.load_bytes,

@@ -13,7 +13,7 @@ from collections.abc import Mapping
 
 import msgspec
 
-from dsdb.sql.ports.placement_constraints import Constraints
+from dsdb.sql.ports.placement_constraints import Constraints, PlacedKind
 from dsdb.storage.keys import Span, point_span, table_prefix
 
 CLUSTER_TABLE = 0
@@ -40,7 +40,7 @@ class RangeSettings(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class StoredSettings(msgspec.Struct, frozen=True, kw_only=True):
-    """The settings of a table or of the cluster; None where a value is not set."""
+    """The settings of an object; None where a value is not set.  Only tables and the cluster have split limits."""
 
     database_id: int = 0
     max_bytes: int | None = None
@@ -49,6 +49,14 @@ class StoredSettings(msgspec.Struct, frozen=True, kw_only=True):
     replicas: int | None = None
     constraints: Constraints | None = None
     lease_preference: Constraints | None = None
+    kind: PlacedKind = PlacedKind.TABLE
+    """Released versions did not store it, so only the id tells the cluster from a table."""
+
+    @property
+    def rules(self) -> dict[str, int | Constraints | None]:
+        """The values that are set, by name."""
+        fields = msgspec.structs.asdict(self)
+        return {name: value for name, value in fields.items() if value is not None and name not in ("database_id", "kind")}
 
     @property
     def has_split_limits(self) -> bool:

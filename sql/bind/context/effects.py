@@ -86,7 +86,7 @@ def catalog_change(statement: ParsedStatement) -> str | None:
     if isinstance(tree, SplitAtStatement):
         return f"ALTER {tree.kind} ... {tree.action}"
     if isinstance(tree, ConfigureStatement):
-        return f"ALTER {'TABLE ...' if tree.table else 'CLUSTER'} CONFIGURE {tree.subject.value}"
+        return f"ALTER {tree.kind}{' ...' if tree.name else ''} CONFIGURE {tree.subject.value}"
     if isinstance(tree, CreateViewStatement):
         return "CREATE MATERIALIZED VIEW" if tree.is_materialized else "CREATE VIEW"
     if isinstance(tree, ChangeScheduleStatement):

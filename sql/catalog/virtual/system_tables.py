@@ -118,6 +118,10 @@ _COLUMNS: dict[str, tuple[tuple[str, SqlType], ...]] = {
         ("behind", BIGINT),
         ("version", BIGINT),
     ),
+    "placements": (
+        *(("database_name", TEXT), ("kind", TEXT), ("name", TEXT)),
+        *(("replicas", BIGINT), ("constraints", TEXT), ("lease_preference", TEXT), ("statement", TEXT)),
+    ),
     "ranges": (
         ("range_id", BIGINT),
         ("database_name", TEXT),
@@ -142,6 +146,7 @@ _COLUMNS: dict[str, tuple[tuple[str, SqlType], ...]] = {
         ("constraints", TEXT),
         ("lease_preference", TEXT),
     ),
+    "region_survival": (("database_name", TEXT), ("region", TEXT), ("survives", BOOL), ("ranges_lost", BIGINT), ("why_not", TEXT)),
     "sessions": (
         ("pid", BIGINT),
         ("node_id", BIGINT),

@@ -4,7 +4,7 @@ ALTER TABLE | INDEX name SPLIT AT VALUES (…), … | UNSPLIT AT VALUES (…), �
 ALTER TABLE t CONFIGURE RANGES (max_bytes = '16 MiB', load_requests = 500, load_bytes = DEFAULT)
                                             └ a number, or text with a unit                 └ the cluster's setting
 ALTER TABLE t CONFIGURE PLACEMENT (replicas = 5, constraints = 'region=eu,-machine=m3', lease_preference = 'zone=a')
-ALTER TABLE t CONFIGURE PLACEMENT DEFAULT
+ALTER TABLE | SCHEMA | DATABASE name CONFIGURE PLACEMENT DEFAULT
 """
 
 import difflib
@@ -16,20 +16,18 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.large_imports import deferrable_pattern
-from dsdb.sql.errors import InvalidParameterError, SqlSyntaxError
+from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlSyntaxError
 from dsdb.sql.parse.admin.cluster import ScatterStatement
 from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.phrases import is_string, take_value
-from dsdb.sql.ports.placement_constraints import Constraints, read_constraints
+from dsdb.sql.ports.placement_constraints import PLACEMENT_RULES, REPLICAS_MAX, Constraints, read_constraints
 
 _BYTES = deferrable_pattern(r"\s*(\d+)\s*([a-z]*)\s*", re.IGNORECASE)
 _UNITS = {"": 1, "b": 1, "kb": 1000, "kib": 1 << 10, "mb": 1000**2, "mib": 1 << 20, "gb": 1000**3, "gib": 1 << 30}
 VALUE_MIN = {"max_bytes": 64 << 10, "load_requests": 10, "load_bytes": 64 << 10}
 """Lowest value of each setting, besides 0 for never.  Smaller ranges would cost more than their data."""
 VALUE_MAX = 1 << 40
-REPLICAS_MAX = 9
-"""Nine replicas survive the loss of four nodes.  Each further replica adds a message to each write."""
 
 
 class Subject(Enum):
@@ -39,14 +37,15 @@ class Subject(Enum):
     PLACEMENT = "PLACEMENT"
 
 
-SETTING_NAMES = {Subject.RANGES: tuple(VALUE_MIN), Subject.PLACEMENT: ("replicas", "constraints", "lease_preference")}
+SETTING_NAMES = {Subject.RANGES: tuple(VALUE_MIN), Subject.PLACEMENT: PLACEMENT_RULES}
 _ERROR_SUBJECTS = {Subject.RANGES: "ranges have", Subject.PLACEMENT: "a placement has"}
 
 
 class ConfigureStatement(msgspec.Struct, frozen=True, kw_only=True):
-    """ALTER TABLE t CONFIGURE …, or ALTER CLUSTER if table is None.  settings: pairs of name and value; None for DEFAULT."""
+    """ALTER kind name CONFIGURE ….  kind: CLUSTER, DATABASE, SCHEMA or TABLE; settings: pairs of name and value; None for DEFAULT."""
 
-    table: TableName | None
+    kind: str
+    name: TableName
     subject: Subject
     settings: tuple[tuple[str, int | Constraints | None], ...]
 
@@ -70,7 +69,7 @@ def take_range_action(parser: Parser, kind: str, name: TableName) -> RangeStatem
     if kind == "TABLE" and parser.take("SCATTER"):
         return ScatterStatement(table=name)
     if kind == "TABLE" and parser.take("CONFIGURE"):
-        return parse_configure(parser, name)
+        return parse_configure(parser, kind, name)
     if kind not in ("TABLE", "INDEX") or not (verb := parser.take_one("SPLIT", "UNSPLIT")):
         return None
     if verb == "UNSPLIT" and parser.take("ALL"):
@@ -80,11 +79,13 @@ def take_range_action(parser: Parser, kind: str, name: TableName) -> RangeStatem
     return SplitAtStatement(table=name, rows=tuple(rows), kind=kind, action=f"{verb} AT")
 
 
-def parse_configure(parser: Parser, table: TableName | None = None) -> ConfigureStatement:
+def parse_configure(parser: Parser, kind: str = "CLUSTER", name: TableName = ()) -> ConfigureStatement:
     """Parse the words after CONFIGURE.  Raises InvalidParameterError."""
     subject = Subject(parser.expect_one(*Subject.__members__))
-    settings = tuple([(name, None) for name in SETTING_NAMES[subject]]) if parser.take("DEFAULT") else _settings(parser, subject)
-    return ConfigureStatement(table=table, subject=subject, settings=settings)
+    if subject is Subject.RANGES and kind in ("DATABASE", "SCHEMA"):
+        raise FeatureNotSupportedError(f"CONFIGURE RANGES takes a table or the cluster, not a {kind.lower()}")
+    settings = tuple([(each, None) for each in SETTING_NAMES[subject]]) if parser.take("DEFAULT") else _settings(parser, subject)
+    return ConfigureStatement(kind=kind, name=name, subject=subject, settings=settings)
 
 
 def _settings(parser: Parser, subject: Subject) -> tuple[tuple[str, int | Constraints | None], ...]:

@@ -7,6 +7,7 @@ from typing import NamedTuple
 import msgspec
 
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, SqlSyntaxError
+from dsdb.sql.parse.admin.ranges import ConfigureStatement, parse_configure
 from dsdb.sql.parse.cursor import NO_NAME, repeated_option
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.object_names import ObjectName
@@ -112,13 +113,21 @@ def parse_create_database(parser: Parser) -> CreateDatabaseStatement:
     )
 
 
-def parse_alter_database(parser: Parser, name: ObjectName) -> AlterDatabaseStatement | AlterRoleStatement:
+def parse_alter_database(parser: Parser, name: ObjectName) -> AlterDatabaseStatement | AlterRoleStatement | ConfigureStatement:
     """Parse the action of ALTER DATABASE.  Its settings are stored as those of all roles in it."""
-    if parser.is_at("SET", "TABLESPACE") or parser.peek() in ("REFRESH", "CONFIGURE"):
+    if parser.take("CONFIGURE"):
+        return parse_configure(parser, "DATABASE", name.parts)
+    if parser.is_at("SET", "TABLESPACE") or parser.peek() == "REFRESH":
         raise FeatureNotSupportedError("ALTER DATABASE only supports RENAME TO, OWNER TO, SET, RESET, IS_TEMPLATE and ALLOW_CONNECTIONS")
     if parser.peek() in ("SET", "RESET"):
         return AlterRoleStatement(name=None, database=str(name), setting=take_setting_clause(parser))
     return AlterDatabaseStatement(name=str(name), flags=_flags(_take_options(parser, "ALTER", _ALTERABLE)))
+
+
+def parse_alter_schema(parser: Parser, name: ObjectName) -> ConfigureStatement:
+    """Parse the one action of ALTER SCHEMA that other objects lack."""
+    parser.expect("CONFIGURE")
+    return parse_configure(parser, "SCHEMA", name.parts)
 
 
 def _take_options(parser: Parser, verb: str, known: Collection[str]) -> dict[str, str | None]:

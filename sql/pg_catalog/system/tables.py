@@ -23,9 +23,9 @@ from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA, TIME_COLUMNS, 
 from dsdb.sql.pg_catalog.postgres.subscription_rows import lsn_or_null
 from dsdb.sql.pg_catalog.redaction import HIDDEN, Viewer
 from dsdb.sql.pg_catalog.system.key_text import TableNames, bound_text
+from dsdb.sql.pg_catalog.system.placements import placement_rows, range_settings_rows, survival_rows
 from dsdb.sql.pg_catalog.system.statistics import statistics_rows
 from dsdb.sql.ports.cluster import NO_NOTE, RangeInfo, process_id
-from dsdb.sql.ports.placement_constraints import constraints_text
 from dsdb.sql.ports.transactions import LockStrength, PortError
 from dsdb.sql.replication.slots import existing_slots
 from dsdb.sql.session.commands.administration import check_superuser
@@ -205,27 +205,6 @@ async def _table_ranges(execution: Execution) -> list[Row]:
     return rows
 
 
-async def _range_settings(execution: Execution) -> list[Row]:
-    catalog = execution.catalog
-    names = {
-        table.table_id: (database.name, table.name) for database in catalog.databases() for table in catalog.tables(database.database_id)
-    }
-    return [
-        (
-            *names.get(info.table_id, (None, None)),
-            info.max_bytes,
-            info.load_requests,
-            info.load_bytes,
-            info.replicas,
-            constraints_text(info.constraints),
-            constraints_text(info.lease_preference),
-        )
-        for info in await execution.services.cluster.range_settings()
-        # The catalogue may be a little older than the settings.
-        if info.table_id == 0 or info.table_id in names
-    ]
-
-
 async def _settings(execution: Execution) -> list[Row]:
     own: list[Row] = []
     for name, value in execution.session.shown_settings():
@@ -387,8 +366,10 @@ _TABLES: dict[str, Callable[[Execution], Awaitable[Sequence[Row]]]] = {
     "migrations": migration_rows,
     "node_history": _node_history,
     "nodes": node_rows,
-    "range_settings": _range_settings,
+    "placements": placement_rows,
+    "range_settings": range_settings_rows,
     "ranges": _ranges,
+    "region_survival": survival_rows,
     "sessions": _sessions,
     "settings": _settings,
     "slow_statements": _slow_statements,

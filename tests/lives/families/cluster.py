@@ -14,6 +14,11 @@ FOLD_S = 1.0
 INTEGER_INDEXES = """SELECT format('%I.%I', nspname, relname) FROM pg_index JOIN pg_class c ON c.oid = indexrelid
     JOIN pg_namespace n ON n.oid = relnamespace JOIN pg_am m ON m.oid = relam JOIN pg_attribute ON attrelid = indrelid
     WHERE NOT indisexclusion AND attnum = indkey[0] AND atttypid IN (20, 21, 23) AND amname = 'btree' AND nspname !~ '^pg_' ORDER BY 1"""
+PLACEABLE = """SELECT format('DATABASE %I', current_database())
+    UNION SELECT format('SCHEMA %I', nspname) FROM pg_namespace WHERE nspname !~ '^(pg_|information_schema$|system$)'
+    UNION SELECT format('TABLE %I.%I', schemaname, tablename) FROM pg_tables WHERE schemaname !~ '^(pg_|information_schema$|system$)'
+    ORDER BY 1"""
+PLACEMENTS = {"three": "(replicas = 3)", "anywhere": "(constraints = '', lease_preference = '')", "default": "DEFAULT"}
 
 
 def stored_table(draw: Draw) -> Relation:
@@ -73,6 +78,23 @@ def leaseholder(life: Life, name: str) -> str | None:
     query = f"SELECT node_id FROM dsdb_leaseholder($name${name}$name$) WHERE node_id NOT BETWEEN 1 AND {NODES}"
     expect_rows("a leaseholder is no node", query, life.ask(query).rows, [])
     return None
+
+
+@kind(2)
+def place_object(draw: Draw) -> Command:
+    return call("place", draw.random.randrange(100), draw.one("three", "anywhere", "default"))
+
+
+@command
+def place(life: Life, number: str, rules: str) -> None:
+    """Give the database, a schema, a table or a partition a placement, and so ranges of its own.  All listed rules must be accepted."""
+    objects = life.ask(PLACEABLE).rows
+    life.ask(f"ALTER {objects[int(number) % len(objects)][0]} CONFIGURE PLACEMENT {PLACEMENTS[rules]}")
+    query = "SELECT statement FROM system.placements WHERE database_name = current_database()"
+    listed = life.ask(query).rows
+    for (statement,) in listed:
+        life.ask(str(statement))
+    expect_rows("placements have changed by their own statements", query, life.ask(query).rows, listed)
 
 
 @kind(2)

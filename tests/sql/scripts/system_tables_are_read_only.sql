@@ -224,7 +224,7 @@ hint: did you mean "system.ranges"?
 SELECT * FROM system.nothing;
 ---
 42P01 relation "system.nothing" does not exist
-hint: The tables there are audit, events, jobs, leases, locks, migrations, node_history, nodes, range_settings, ranges, sessions, settings, slow_statements, statement_statistics, stores, subscriptions, table_ranges, table_statistics, transactions.
+hint: The tables there are audit, events, jobs, leases, locks, migrations, node_history, nodes, placements, range_settings, ranges, region_survival, sessions, settings, slow_statements, statement_statistics, stores, subscriptions, table_ranges, table_statistics, transactions.
 
 SELECT * FROM nodes;
 ---

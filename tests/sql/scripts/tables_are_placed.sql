@@ -92,10 +92,10 @@ ALTER TABLE t CONFIGURE PLACEMENT (constraints = 'region');
 22023 constraints takes key=value or -key=value, with commas between, not 'region'
 hint: Write 'region=eu,-machine=m3' for: in region eu, and not on machine m3.
 
-ALTER TABLE t CONFIGURE PLACEMENT (constraints = '{"+region=eu": 1}');
+ALTER TABLE t CONFIGURE PLACEMENT (constraints = '{"+region=eu": 0}');
 ---
-22023 constraints holds for all replicas alike: '{"+region=eu": 1}' is not supported
-hint: Write 'region=eu,-machine=m3' for: in region eu, and not on machine m3.
+22023 constraints takes key=value with 1 to 9 replicas, not '"+region=eu": 0'
+hint: -key=value, without a number, keeps all replicas away.
 
 ALTER TABLE t CONFIGURE PLACEMENT (constraints = 'region=eu,region=us');
 ---
@@ -121,9 +121,9 @@ ALTER TABLE nothing CONFIGURE PLACEMENT (replicas = 5);
 ---
 42P01 relation "nothing" does not exist
 
-ALTER DATABASE defaultdb CONFIGURE PLACEMENT (replicas = 5);
+ALTER DATABASE defaultdb CONFIGURE RANGES (max_bytes = 0);
 ---
-0A000 ALTER DATABASE only supports RENAME TO, OWNER TO, SET, RESET, IS_TEMPLATE and ALLOW_CONNECTIONS
+0A000 CONFIGURE RANGES takes a table or the cluster, not a database
 
 BEGIN;
 ---

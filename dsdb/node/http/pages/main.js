@@ -4,6 +4,7 @@ import { h, leavePage, logIn } from "./page.js";
 import { jobsPage, nodesPage } from "./cluster.js";
 import { graphsPage } from "./graphs.js";
 import { rangesPage } from "./ranges.js";
+import { regionsPage } from "./regions.js";
 import { replicationPage } from "./replication.js";
 import { sqlPage } from "./sql.js";
 import { statementsPage } from "./statements.js";
@@ -17,6 +18,7 @@ const PAGES = {
   graphs: ["Graphs", graphsPage],
   ranges: ["Ranges", rangesPage],
   statements: ["Statements", statementsPage],
+  regions: ["Regions", regionsPage],
   jobs: ["Jobs & events", jobsPage],
   replication: ["Replication", replicationPage],
   tables: ["Tables", tablesPage],
