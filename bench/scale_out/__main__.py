@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 
 import click
 
+from bench.links.regions import measure_regions
 from bench.scale_out import counts
 from bench.scale_out.clients import check
 from bench.scale_out.load import COMMITTED, Load, StatementError
@@ -159,14 +160,17 @@ def report(load: Load, nodes: int, rates: dict[str, float], options: Options) ->
 @click.option("--turns", type=click.IntRange(min=1), default=TURNS, help="Slices of each side.")
 @click.option("--profile", type=click.Path(file_okay=False, path_type=Path), help="A folder for py-spy's stacks of the busiest node.")
 @click.option("--show", is_flag=True, help="Print the ranges and the cluster's events.")
-def main(letters: tuple[str, ...], sizes: tuple[int, ...], **given: Any) -> None:
+@click.option("--regions", is_flag=True, help="In place of the loads: round trips between three regions, and the loss of each.")
+def main(letters: tuple[str, ...], sizes: tuple[int, ...], regions: bool, **given: Any) -> None:
     """Project the rate of clusters.
 
     Loads: (a) tenants in keys, (b) a schema for each tenant, (c) Django, (d) TPC-C, (e) no tenants, (f) reads through one gateway.
     """
     end_servers_on_sigterm()
     options, missed = Options(**given), []
-    for letter in letters:
+    for nodes in (sizes or [GOAL_NODES]) if regions else ():
+        missed += measure_regions(nodes)
+    for letter in () if regions else letters:
         for nodes in sizes or [GATEWAY_NODES if LOADS[letter].has_one_gateway else GOAL_NODES]:
             try:
                 missed += report(LOADS[letter], nodes, project(letter, nodes, options), options)

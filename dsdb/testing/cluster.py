@@ -29,14 +29,24 @@ class Cluster:
     """Running nodes with their stores in one directory."""
 
     def __init__(
-        self, directory: Path, *, nodes: int = 3, http: bool = False, options: Sequence[str] = (), settings: Mapping[str, str] | None = None
+        self,
+        directory: Path,
+        *,
+        nodes: int = 3,
+        http: bool = False,
+        options: Sequence[str] = (),
+        settings: Mapping[str, str] | None = None,
+        localities: Sequence[str] = (),
     ) -> None:
         """Start the nodes, and wait until all data is replicated.  Raises RuntimeError, TimeoutError, dsdb.Error.
 
         http: the nodes serve their consoles.  options: further ones of `dsdb start`.  settings: cluster settings.
+        localities: one for each node, as `--locality` takes it.  Nodes get their ids in the order in which they join.
         """
         if nodes < 1:
             raise ValueError(f"nodes is {nodes}, expected at least 1")
+        if localities and len(localities) != nodes:
+            raise ValueError(f"localities has {len(localities)} items, expected one for each of the {nodes} nodes")
         self.network = CutNetwork()
         self.nodes: list[Node] = []
         """In the order of their ids."""
@@ -44,7 +54,8 @@ class Cluster:
             doors = [self.network.open_door() for _ in range(nodes)]
             for number, door in enumerate(doors, 1):
                 join = [doors[0].address] if self.nodes else []
-                self.nodes.append(Node(directory / f"node{number}", advertise=door.address, join=join, http=http, options=options))
+                own = [*options, "--locality", localities[number - 1]] if localities else options
+                self.nodes.append(Node(directory / f"node{number}", advertise=door.address, join=join, http=http, options=own))
                 self.nodes[-1].launch()
             # All start at once: the first door holds back the others until its node has founded the cluster.
             for node, door in zip(self.nodes, doors):

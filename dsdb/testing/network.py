@@ -9,9 +9,12 @@ Invariants:
 """
 
 import contextlib
+import select
 import socket
 import threading
-from collections.abc import Iterable
+import time
+from collections import deque
+from collections.abc import Iterable, Iterator
 from types import TracebackType
 
 import msgspec
@@ -20,6 +23,8 @@ from dsdb.rpc.frames import RPC_MAGIC, FrameReader
 from dsdb.rpc.server import Hello
 
 _READ_BYTES = 256 << 10
+_UNDERWAY_MAX = 256
+"""Pieces of data on their way in one direction of a connection.  Then its sender must wait."""
 UNKNOWN = 0
 """Stands for the ID of a node that has none yet."""
 
@@ -31,6 +36,8 @@ class CutNetwork:
         self.doors: list[Door] = []
         self.delay_s = 0.0
         """Delay of data in each direction."""
+        self.link_delays_s: dict[tuple[int, int], float] = {}
+        """The delays of some links, in place of `delay_s`."""
         self._cut: set[tuple[int, int]] = set()
         self._changed = threading.Condition()
         self._is_closed = False
@@ -72,8 +79,6 @@ class CutNetwork:
         """Wait while a link is cut."""
         with self._changed:
             self._changed.wait_for(lambda: self._is_closed or link not in self._cut)
-        if self.delay_s:
-            threading.Event().wait(self.delay_s)
 
     def close(self) -> None:
         """Close all doors."""
@@ -154,7 +159,7 @@ class Door:
 
     def _pump(self, source: socket.socket, sink: socket.socket, link: tuple[int, int]) -> None:
         try:
-            while data := source.recv(_READ_BYTES):
+            for data in self._delayed(source, link):
                 self._network.wait_open(link)
                 sink.sendall(data)
             self._network.wait_open(link)
@@ -163,6 +168,24 @@ class Door:
         for sock in (source, sink):
             with contextlib.suppress(OSError):
                 sock.shutdown(socket.SHUT_RDWR)
+
+    def _delayed(self, source: socket.socket, link: tuple[int, int]) -> Iterator[bytes]:
+        """Yield the data of a socket, each piece when the link's delay has passed.  It reads on meanwhile, so delays do not add up."""
+        underway: deque[tuple[float, bytes]] = deque()
+        poller = select.poll()
+        poller.register(source, select.POLLIN)
+        while True:
+            wait_ms = int((underway[0][0] - time.monotonic()) * 1000) if underway else 0
+            if not underway or (wait_ms > 0 and underway[-1][1] and len(underway) < _UNDERWAY_MAX and poller.poll(wait_ms)):
+                data = source.recv(_READ_BYTES)
+                underway.append((time.monotonic() + self._network.link_delays_s.get(link, self._network.delay_s), data))
+                continue
+            due, data = underway.popleft()
+            if (left_s := due - time.monotonic()) > 0:
+                time.sleep(left_s)
+            if not data:
+                return
+            yield data
 
 
 def _read_hello(peer: socket.socket) -> tuple[bytes, int]:
