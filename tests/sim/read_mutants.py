@@ -70,9 +70,9 @@ class ReadMutant(node_mutants.Mutant):
 MUTANTS = (
     ReadMutant(fences_are_not_recorded, ("transfer",)),
     ReadMutant(fenced_reads_pass_writers, ("transfer",)),
-    ReadMutant(fenced_replies_are_not_compared, ("transfer", "delays")),
+    ReadMutant(fenced_replies_are_not_compared, ("storm",)),
     ReadMutant(holders_keep_revoked_leases, ("transfer",)),
     ReadMutant(followers_forget_their_promises, ("storm",)),
-    ReadMutant(holders_read_before_they_have_applied, ("slow disk", "resets")),
+    ReadMutant(holders_read_before_they_have_applied, read_sim.CALM),
     ReadMutant(read_leases_outlast_their_promises, ("partition",)),
 )

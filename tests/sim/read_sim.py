@@ -3,7 +3,7 @@
     python -m tests.sim.read_sim --seed N [--search MINUTES]
 
 Rows are counters.  One table is written all the time, and one so rarely that followers get read leases, which begin sooner than usual.
-Some writers commit late, at the timestamp of their first read.
+Some writers commit late, at the timestamp of their first read.  Some queries pause between their reads, and a follower lags.
 
 Invariants:
 - A query returns the rows as of one timestamp that was the oracle's newest at some moment of the query.
@@ -18,9 +18,12 @@ from unittest import mock
 import trio
 
 from dsdb.oracle.issuer import Issuer
+from dsdb.raft.messages import Append
 from dsdb.sql.errors import SqlError
 from dsdb.store.leases import read_fences, read_leases
+from dsdb.store.peer_inbox import Inbox
 from dsdb.txn import KvTransaction
+from dsdb.txn.reads import TxnReads
 from tests.checkers.history import Violation
 from tests.sim import feature_search, node_sim
 from tests.sim.node_clients import Model
@@ -29,6 +32,8 @@ from tests.sim.node_sim import Host, Simulation
 from tests.sim.sql_clients import Session
 
 FAULTS = ("crash", "power", "partition", "one-way out", "one-way in", "link", "delays", "resets", "transfer", "storm", "slow disk", "join")
+CALM = ("transfer",)
+"""The faults of every fourth seed.  Only beside these do followers lag, so that the others are still a quorum."""
 EXPECTED = ("40001", "40003", "55P03", "57P03")
 ROWS = {"busy": (1, 2, 3), "rare": (4, 5, 6)}
 QUERIES = (
@@ -59,6 +64,9 @@ class ReadSimulation(Simulation):
             for _ in range(node_sim.HOSTS):
                 await self.add_host()
             await self.set_up()
+            self.hooks.wrap(TxnReads, "get", self.with_pauses)
+            if self.mix.faults == CALM:
+                self.hooks.wrap(Inbox, "_step", self.with_lag)
             async with trio.open_nursery() as clients:
                 for host in self.hosts:
                     clients.start_soon(self.serve, host, self.query, 0.03)
@@ -82,6 +90,22 @@ class ReadSimulation(Simulation):
         async def wrapped(txn, **options):
             ts = self.commits[trio.lowlevel.current_task()] = await commit(txn, **options)
             return ts
+
+        return wrapped
+
+    def with_pauses(self, get):
+        async def wrapped(txn, *given, **options):
+            if txn.fenced is not None and self.chance.random() < 0.3:
+                await trio.sleep(0.15)
+            return await get(txn, *given, **options)
+
+        return wrapped
+
+    def with_lag(self, step):
+        def wrapped(inbox, sender, range_id, message):
+            is_lagging = int(trio.current_time()) % 6 == inbox._context.store_id and range_id > 1
+            if not (is_lagging and type(message) is Append):
+                step(inbox, sender, range_id, message)
 
         return wrapped
 
@@ -160,8 +184,9 @@ class ReadSimulation(Simulation):
             self.model.events["read leases revoked"] += host.node.parts.store.read_leases.revocations
 
 
-def simulate(seed: int, events: Counter[str] | None = None, faults: tuple[str, ...] = FAULTS) -> Model:
+def simulate(seed: int, events: Counter[str] | None = None, faults: tuple[str, ...] = ()) -> Model:
     """Run one seed.  Raises Violation."""
+    faults = faults or (FAULTS if seed % 4 else CALM)
     eager = mock.patch.multiple(read_leases, READS_MIN=1, QUIET_S=0.0, ASK_AGAIN_S=0.1, PAUSE_MAX_S=0.5, UNUSED_S=2.0)
     with eager, mock.patch.object(read_fences, "CONTENDED_S", 0.05):
         return node_sim.simulate(seed, 8, faults, clients=("count",), events=events, kind=ReadSimulation)
