@@ -172,6 +172,7 @@ class LockClaim:
 
     __slots__ = (
         "attempt",
+        "heard_at",
         "is_noted",
         "keys",
         "locked",
@@ -205,6 +206,8 @@ class LockClaim:
         """One for each key."""
         self.wait = wait
         self.savepoint = savepoint
+        self.heard_at = 0.0
+        """When it began, or when its attempt last sent a heartbeat."""
         self.is_noted = False
         """Its gateway has noted the keys."""
         self.watches_holders = False
@@ -279,6 +282,7 @@ class LockTable:
     def claim(self, claim: LockClaim, now: float) -> LockClaim:
         """Begin a new claim, and return it.  If its state is WAITING, set `on_change` to learn when that changes."""
         self.waiting += 1
+        claim.heard_at = now
         self.heartbeat(claim.attempt, now)
         if now >= self._sweep_at:
             self._sweep(now)
@@ -365,6 +369,8 @@ class LockTable:
         key = claim.key
         if (hold := self._lock_key(key, Hold(claim.rank, claim.mode, claim.savepoint, now, None, claim.is_noted))) is not None:
             claim.taken[key] = hold
+        # A grant is no sign of life: the gateway may have died while the claim waited.
+        self._heard_at[claim.attempt] = claim.heard_at
         claim.may_pass = False
         claim.locked.append(True)
 
@@ -576,6 +582,12 @@ class LockTable:
         """Record a heartbeat of an attempt."""
         if attempt in self._heard_at:
             self._heard_at[attempt] = now
+        for claim in self._claims_of.get(attempt, ()):
+            claim.heard_at = now
+
+    def expires_at(self, key: bytes) -> float:
+        """Return when the first holder of a key will have been silent for too long."""
+        return min(map(self._heard_at.__getitem__, self._holders.get(key, ())), default=math.inf) + self._silence_max_s
 
     def expire(self, key: bytes, now: float) -> None:
         """Release the locks of those holders of a key that were silent for too long."""

@@ -66,8 +66,8 @@ Serve: TypeAlias = Callable[[Replica, Any], Awaitable[Reply]]
 """A handler for one type of request."""
 _Write: TypeAlias = CommitRequest | PrewriteRequest | StageRequest
 
-LOOK_S = 0.5
-"""Interval at which a waiting request checks for holders whose gateways are silent."""
+LOOK_MIN_S, LOOK_S = 0.01, 0.5
+"""Bounds of the interval at which a waiting request checks for holders whose gateways are silent."""
 PUSH_MIN_S = 0.05
 """Least time for a push of a running transaction."""
 
@@ -219,7 +219,8 @@ class LockRequestServer:
             with waiting_for_lock() if is_brief else known:
                 # The wait keeps its number from look to look, because a search for deadlocks must meet it in three rounds of messages.
                 while True:
-                    await beats.wait_at_most(min(max(until - clock.now(), 0.0), LOOK_S), signal)
+                    look_s = min(max(locks.expires_at(claim.key) - clock.now(), LOOK_MIN_S), LOOK_S)
+                    await beats.wait_at_most(min(max(until - clock.now(), 0.0), look_s), signal)
                     if claim.state is ClaimState.WAITING:
                         locks.expire(claim.key, clock.now())
                     signal = Pending()

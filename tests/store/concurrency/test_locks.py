@@ -133,6 +133,17 @@ def test_a_silent_holder_loses_its_locks_to_the_first_in_the_queue() -> None:
     assert ask(locks, 4, b"b", wait=LockWait.NOWAIT, now=2 * SILENCE_S).state is ClaimState.GRANTED
 
 
+def test_the_silence_of_a_waiter_goes_on_when_it_gets_the_lock() -> None:
+    locks = table()
+    for number in (1, 2, 3):
+        ask(locks, number, b"a")
+    locks.heartbeat(attempt(3), 1)
+    locks.release(attempt(1), 2)
+    assert locks.expires_at(b"a") == SILENCE_S
+    locks.expire(b"a", SILENCE_S)
+    assert locks.expires_at(b"a") == 1 + SILENCE_S
+
+
 def test_the_silence_of_a_holder_goes_on_at_the_next_leaseholder() -> None:
     first, second = table(), table()
     ask(first, 1, b"a")
