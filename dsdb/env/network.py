@@ -137,6 +137,10 @@ class TcpStream(NodeStream, trio.abc.HalfCloseableStream):
             return ()
         return tuple([(name[0], name[1]) for name in names if isinstance(name, tuple)])
 
+    def is_silent(self) -> bool:
+        """Say whether the poller knows that nothing has arrived since the last read."""
+        return self._watch is not None and self._watch.is_silent()
+
     async def receive_some(self, max_bytes: int | None = None) -> bytes:
         """Receive at least one byte, or b"" at the end of the stream."""
         bytes_max = max_bytes or (RECEIVE_BYTES if self._is_drained else RECEIVE_BYTES_MORE)

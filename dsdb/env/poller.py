@@ -341,6 +341,10 @@ class Watch:
         self._writer = current_task()
         await trio.lowlevel.wait_task_rescheduled(self._abort_write)
 
+    def is_silent(self) -> bool:
+        """Say whether neither bytes nor the end of the stream have arrived since the last read."""
+        return not self._is_missed
+
     def is_read_by_task(self) -> bool:
         """Say whether the reader is a task, as that of a session is.  Functions read the messages of nodes."""
         return self._take is None and self._reader is not None

@@ -273,8 +273,8 @@ class ClientConnection(abc.ABC, Generic[Message]):
     def _watch(self) -> None:
         if self._is_watching or self.is_reading_input or self._is_at_end or self._fault is not None or self._nursery is None:
             return
-        if self._is_inbox_full:
-            return
+        if self._link.is_silent() or self._is_inbox_full:
+            return  # the next sweep looks again
         self._is_watching = True
         self._watcher_ended = trio.Event()
         self._nursery.start_soon(self._read_during_statement)

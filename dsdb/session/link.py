@@ -27,7 +27,10 @@ class Link:
         """Returns the bytes that have arrived, b"" at the end.  Raises BrokenResourceError, ClosedResourceError, OSError."""
         self.send_nowait: Callable[[bytes], int] = lambda _: 0
         """Sends what the stream takes without waiting, and returns the number of bytes.  Raises BrokenResourceError."""
+        self.is_silent: Callable[[], bool] = lambda: False
+        """Returns True if `receive` is known to wait."""
         if type(stream) is TcpStream:
+            self.is_silent = stream.is_silent
             self.receive, self.send_nowait = partial(stream.receive, read_bytes), stream.send_nowait
 
     async def _receive(self) -> bytes:

@@ -414,7 +414,7 @@ class Session:
     def _report(self, traced: TracedText, now: float) -> None:
         """Tell the log, the slow statements and the spans of a statement that ends, as far as they want it."""
         state, running, seconds = self.state, self._running_statements, now - self._began
-        user, database, times = state.login_user, state.database, self._timeline.times(now)
+        user, database, times = state.login_user, state.database, partial(self._timeline.times, now)
         if seconds >= state.settings.logged_from_s:
             shown = without_passwords(self._text[:STATEMENT_CHARS_MAX])
             _LOG.info("process %d of %r in %r: duration: %.3f ms  statement: %r", state.pid, user, database, seconds * 1000, shown)
@@ -422,7 +422,7 @@ class Session:
             slow = running.slow_statements
             slow.record(user=user, database=database, text=traced.text, parameters=self.parameters, seconds=seconds, times=times)
         if running.spans is not None:
-            running.spans.record(state, traced, times, self._failure)
+            running.spans.record(state, traced, times(), self._failure)
 
     def watch_pause(self) -> None:
         """Have the sweep end the session if it stays idle beyond a timeout."""

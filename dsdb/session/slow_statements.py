@@ -1,12 +1,13 @@
 """The slowest statements of a node in the last hour, for `system.slow_statements`.
 
 Invariants:
-- Statements with the same text, database and user are one entry.  There are at most `ENTRIES_MAX`; the fastest makes room for a new one.
-- A statement faster than `SLOW_S` costs one comparison.
+- Statements with the same text, database and user are one entry.  There are at most `ENTRIES_MAX`; the fastest makes room for a slower one.
+- A statement faster than `SLOW_S` costs one comparison.  A run that sets no record costs little more, because all are slow on an
+  overloaded node.
 """
 
 import json
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 import msgspec
 import trio
@@ -44,20 +45,37 @@ class SlowStatements:
 
     def __init__(self) -> None:
         self._entries: dict[tuple[str, str, str], _Entry] = {}
+        self._floor_s = 0.0
+        """While the list is full, no entry is faster than this, …"""
+        self._oldest = 0.0
+        """… and none has ended before this time."""
 
-    def record(self, *, user: str, database: str, text: str, parameters: Sequence[Parameter], seconds: float, times: Times) -> None:
+    def record(
+        self, *, user: str, database: str, text: str, parameters: Sequence[Parameter], seconds: float, times: Callable[[], Times]
+    ) -> None:
         """Record a run that ends now."""
-        key = (user, database, without_passwords(text[:STATEMENT_CHARS_MAX].strip()))
-        if key not in self._entries and len(self._entries) >= ENTRIES_MAX:
-            self._forget_old()
-            if len(self._entries) >= ENTRIES_MAX:
-                del self._entries[min(self._entries, key=lambda each: self._entries[each].worst_s)]
+        text = text[:STATEMENT_CHARS_MAX].strip()
+        key = user, database, text if (user, database, text) in self._entries else without_passwords(text)
+        if key not in self._entries and not self._make_room(seconds):
+            return
         entry = self._entries.setdefault(key, _Entry())
         entry.runs += 1
         entry.total_s += seconds
         entry.ended = trio.current_time()
         if seconds > entry.worst_s:
-            entry.worst_s, entry.parameters, entry.times = seconds, _shown(parameters), times
+            entry.worst_s, entry.parameters, entry.times = seconds, _shown(parameters), times()
+
+    def _make_room(self, seconds: float) -> bool:
+        """Make room for a new entry, unless all others are slower.  Return whether there is room."""
+        if self._oldest <= trio.current_time() - KEPT_S:
+            self._forget_old()
+        if len(self._entries) < ENTRIES_MAX:
+            self._floor_s = 0.0
+        elif seconds > self._floor_s:
+            self._floor_s, fastest = min([(entry.worst_s, key) for key, entry in self._entries.items()])
+            if seconds > self._floor_s:
+                del self._entries[fastest]
+        return len(self._entries) < ENTRIES_MAX
 
     def describe(self, node_id: int, now_us: int) -> list[SlowStatementInfo]:
         """Return the entries, the slowest first.  now_us: the wall clock."""
@@ -83,6 +101,7 @@ class SlowStatements:
     def _forget_old(self) -> None:
         oldest = trio.current_time() - KEPT_S
         self._entries = {key: entry for key, entry in self._entries.items() if entry.ended > oldest}
+        self._oldest = min([entry.ended for entry in self._entries.values()], default=oldest + KEPT_S)
 
 
 def _shown(parameters: Sequence[Parameter]) -> str:
