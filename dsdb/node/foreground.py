@@ -5,14 +5,14 @@ or queue up.  The length of their queue does not depend on the speed of the mach
 
 Invariants:
 - Long work alone never makes a node full, whatever it causes in the event loop.
-- A node without statements and waits sends nothing, and one with light traffic sends little.
+- A node without statements and waits sends nothing, and one whose state stays the same sends little.
 """
 
 from contextlib import suppress
 from typing import NoReturn
 
 import trio
-from msgspec.structs import replace
+from msgspec.structs import astuple, replace
 
 from dsdb.env.beats import BEAT_S, sleep_to_beat
 from dsdb.env.processor import Processor
@@ -36,7 +36,7 @@ QUEUE_WEIGHT = 0.3
 SAME_RATE = 0.7
 """A queue does not count while the rate is within this factor of the last one without a queue: long work only delays a light load."""
 STANDING_BEATS = 8
-"""Beats for which a report of light traffic is not repeated."""
+"""Beats for which a report is not repeated, unless the state changes."""
 
 
 class Foreground:
@@ -63,8 +63,10 @@ class Foreground:
         """The parties that waited for locks at the last beat."""
         self._measured: tuple[float, float] | None = None
         """The time of the last beat and the loop's short work until then, if that beat had steady traffic."""
-        self._standing, self._beats_left = (False, False), 0
-        """Whether the last report that was sent had statements, and samples; and for how many more beats it stands."""
+        self._standing: tuple[bool, ...] = ()
+        """Which fields of the last report that was sent were set, …"""
+        self._beats_left = 0
+        """… and for how many more beats it stands."""
 
     async def run(self) -> NoReturn:
         """Report until cancelled."""
@@ -108,9 +110,9 @@ class Foreground:
 
     def _send(self, report: ForegroundReport) -> None:
         self._traffic.hear(self._node_id, report)
-        is_calm, kind = not (report.slow or report.awaited), (report.is_active, report.samples > 0)
-        is_known = is_calm and self._beats_left > 0 and kind == self._standing
-        self._standing, self._beats_left = kind, self._beats_left - 1 if is_known else STANDING_BEATS * is_calm
+        state = tuple(map(bool, astuple(report)))
+        is_known = self._beats_left > 0 and state == self._standing
+        self._standing, self._beats_left = state, self._beats_left - 1 if is_known else STANDING_BEATS
         report = replace(report, stands_for=self._beats_left)
         for entry in () if is_known else self._directory.entries():
             if entry.node_id != self._node_id:
