@@ -25,7 +25,7 @@ from typing import Any, Protocol, TypeVar
 import outcome
 import trio
 
-from dsdb.env.processor import waited_s
+from dsdb.env.processor import ProcessorWaits
 
 T = TypeVar("T")
 
@@ -101,6 +101,7 @@ class DiskThread:
         self._average_s = 0.0
         self._gross_average_s = 0.0
         """The same, including waits for a processor.  While it is low, these are not measured."""
+        self._waits = ProcessorWaits()
         self._loop_thread = 0
         """The thread that wants to run calls itself, if there is one."""
         self._event_file = -1
@@ -149,14 +150,14 @@ class DiskThread:
     def _time(self, call: Callable[[], T]) -> T:
         # The event loop may wait for a processor while it holds the GIL, which the end of the call needs.
         threads = {self._loop_thread, threading.get_native_id()} if self._loop_thread and self._gross_average_s > PROMPT_S / 2 else ()
-        queued_s, began = sum(map(waited_s, threads)), time.perf_counter()
+        queued_s, began = sum(map(self._waits.seconds_of, threads)), time.perf_counter()
         try:
             return call()
         finally:
             took_s = time.perf_counter() - began
             self._gross_average_s += AVERAGE_SHARE * (min(took_s, STALL_S) - self._gross_average_s)
             if took_s > PROMPT_S:
-                took_s = max(took_s - (sum(map(waited_s, threads)) - queued_s), 0.0)
+                took_s = max(took_s - (sum(map(self._waits.seconds_of, threads)) - queued_s), 0.0)
             self._average_s += AVERAGE_SHARE * (min(took_s, STALL_S) - self._average_s)
             self._prompt_calls = self._prompt_calls + 1 if took_s <= STALL_S else 0
 
@@ -173,6 +174,7 @@ class DiskThread:
         """Stop the thread after its queued calls."""
         self._queue.put(None)
         self._thread.join()
+        self._waits.close()
         if self._event_file >= 0:
             os.close(self._event_file)
             self._event_file, self._is_event_file_free = -1, False

@@ -4,6 +4,7 @@ import os
 import threading
 import time
 from collections.abc import Callable
+from contextlib import closing
 from typing import NamedTuple, TypeAlias
 
 
@@ -23,16 +24,27 @@ Processor: TypeAlias = Callable[[], ProcessorTimes]
 
 def system_processor() -> ProcessorTimes:
     """Return the times of this process.  Call it in the event loop.  Outside Linux, waits for a processor do not count."""
-    return ProcessorTimes(time.process_time(), time.thread_time() + waited_s(threading.get_native_id()))
+    with closing(ProcessorWaits()) as waits:
+        return ProcessorTimes(time.process_time(), time.thread_time() + waits.seconds_of(threading.get_native_id()))
 
 
-def waited_s(thread_id: int) -> float:
-    """Return how long a thread of this process has waited for a processor so far; 0 if the system does not tell."""
-    try:
-        file = os.open(f"/proc/self/task/{thread_id}/schedstat", os.O_RDONLY)
+class ProcessorWaits:
+    """Reads the kernel's statistics of this process's threads.  Their files stay open, because opening costs far more than reading."""
+
+    def __init__(self) -> None:
+        self._files: dict[int, int] = {}
+        """By thread."""
+
+    def seconds_of(self, thread_id: int) -> float:
+        """Return how long a thread has waited for a processor so far; 0 if the system does not tell."""
         try:
-            return int(os.read(file, 128).split()[1]) / 1e9
-        finally:
-            os.close(file)
-    except OSError:
-        return 0.0
+            if thread_id not in self._files:
+                self._files[thread_id] = os.open(f"/proc/self/task/{thread_id}/schedstat", os.O_RDONLY)
+            return int(os.pread(self._files[thread_id], 128, 0).split()[1]) / 1e9
+        except OSError:
+            return 0.0
+
+    def close(self) -> None:
+        """Close the files."""
+        while self._files:
+            os.close(self._files.popitem()[1])
