@@ -18,6 +18,7 @@ from dsdb.store.requests.request_server import RequestServer
 
 MESSAGES, REQUESTS, COMMANDS = "messages", "requests", "Raft commands"
 """A count is named by one of these, a colon, and a kind.  Messages pass between nodes; requests are all that stores serve."""
+_LOCAL_CALLS = {"read": ReadRequest, "read_fenced": ReadRequest, "scan": ScanRequest, "scan_fenced": ScanRequest, "lock": LockedReadRequest}
 _SHOWN_MIN = 0.005
 
 
@@ -52,7 +53,7 @@ def counting() -> Iterator[Callable[[], Counter[str]]]:
         stack.enter_context(counted(Replica, "propose", commands, type))
         for name in ("try_start", "serve"):
             stack.enter_context(counted(RequestServer, name, requests, type))
-        for name, kind in (("read", ReadRequest), ("scan", ScanRequest), ("lock", LockedReadRequest)):
+        for name, kind in _LOCAL_CALLS.items():
             stack.enter_context(counted(LocalReads, name, requests, _always(kind)))
         yield read
 

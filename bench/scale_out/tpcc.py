@@ -21,7 +21,8 @@ def tpcc(warehouses: int = 18, scale: float = 0.01) -> Load:
     work = _Transactions(warehouses, items, customers)
     mix = {work.new_order: 45, work.payment: 43, work.order_status: 4, work.delivery: 4, work.stock_level: 4}
     homes = f"SELECT n, node_id FROM generate_series(1, {warehouses}) n, dsdb_leaseholder('stock', n)"
-    return Load("TPC-C", [*TABLES, *fill(warehouses, items, customers)], mix, CHECKS, clients=4, warm_up=80, tenants=warehouses, homes=homes)
+    set_up = [*TABLES, *fill(warehouses, items, customers)]
+    return Load("TPC-C", set_up, mix, CHECKS, clients=4, warm_up=80, tenants=warehouses, homes=homes)
 
 
 def _skewed(chance: random.Random, count: int, share: int) -> int:

@@ -1,13 +1,13 @@
 """Serves the requests of other nodes, and adds to a read the rows that its gateway will ask for next.  So a small join is one message.
 
 Invariants:
-- Each added row comes from an ordinary read request of the same attempt at the same timestamp, so rules 3 and 4 hold for it.  The rows
+- Each added row comes from an ordinary local read of the same attempt at the same timestamp, so rules 3 and 4 hold for it.  The rows
   added to a fenced reply are fenced at the same moment (rule 62).
 - It never waits or fails for an added row.  It leaves the row out, and the gateway asks for it.
 """
 
 from bisect import bisect_left
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from itertools import islice
 from operator import itemgetter
 from typing import Protocol
@@ -15,15 +15,14 @@ from typing import Protocol
 import msgspec
 from msgspec.structs import replace
 
-from dsdb.kv.descriptor import RangeDescriptor
-from dsdb.kv.errors import KvError
-from dsdb.kv.ids import AttemptId, RangeId
+from dsdb.kv.ids import AttemptId
 from dsdb.kv.requests import ReadAhead, ReadReply, ReadRequest, Reply, Request, ScanReply, ScanRequest
 from dsdb.storage.encoding.lookups import Lookups, compile_chain
 from dsdb.storage.errors import CorruptionError, ValueRangeError
 from dsdb.storage.keys import prefix_span
-from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
+from dsdb.storage.timestamp import Timestamp
 from dsdb.store.evaluation.evaluate import Started
+from dsdb.store.requests.local_reads import LocalReads
 
 ROWS_MAX = 64
 """A read of more rows gets none added: a further message costs little beside so many."""
@@ -42,18 +41,12 @@ class ServingStore(Protocol):
     async def serve(self, request: Request) -> Reply:
         """Serve any request."""
 
-    def descriptors_from(self, key: bytes) -> Iterator[RangeDescriptor]:
-        """Yield the descriptors of the replicas that end after a key."""
-
-    def holds_lease(self, range_id: RangeId) -> bool:
-        """Tell whether the store may serve a range."""
-
 
 class ReadAheadServer:
     """One for each store."""
 
-    def __init__(self, store: ServingStore) -> None:
-        self._store = store
+    def __init__(self, store: ServingStore, local: LocalReads) -> None:
+        self._store, self._local = store, local
 
     def try_start(self, request: Request) -> Started:
         """Do as `Store.try_start`, and read ahead."""
@@ -76,10 +69,10 @@ class ReadAheadServer:
         rows = list(islice(rows, ROWS_MAX + 1))
         if len(rows) > ROWS_MAX:
             return reply
-        reader = _Reader(self._store, request.attempt, reply.ts, reply.fenced_to)
+        reader = _Reader(self._local, request.attempt, reply.ts, reply.fenced_to)
         try:
             ahead = reader.follow(request.lookups, rows)
-        except (KvError, CorruptionError, ValueRangeError):
+        except (CorruptionError, ValueRangeError):
             return reply  # the gateway meets the same error if it needs the row
         return replace(reply, ahead=ahead, ts=reader.ts, fenced_to=reader.fenced_to)
 
@@ -87,7 +80,7 @@ class ReadAheadServer:
 class _Reader(msgspec.Struct):
     """Reads ahead for one reply."""
 
-    _store: ServingStore
+    _local: LocalReads
     _attempt: AttemptId | None
     ts: Timestamp
     fenced_to: Timestamp
@@ -102,7 +95,8 @@ class _Reader(msgspec.Struct):
         for prefix, positions, encode_key, decode, nulls, is_scan in steps:
             columns = [map(itemgetter(at), rows) for at in positions]
             keys = [b"" if None in values else encode_key(values, prefix) for values in zip(*columns)]
-            (self._scan if is_scan else self._read)(sorted(set(filter(None, keys))), found)
+            if wanted := sorted(set(filter(None, keys))):
+                (self._scan if is_scan else self._read)(wanted, found)
             if sum(map(len, filter(None, found.values.values()))) > BYTES_MAX:
                 return None
             if nulls:
@@ -114,38 +108,27 @@ class _Reader(msgspec.Struct):
                 rows = [row + (decode(value) if (value := found.values.get(key)) else nulls) for row, key in joined]
         return found
 
-    def _ask(self, request: ReadRequest | ScanRequest) -> Started:
-        if not self.fenced_to:
-            return self._store.try_start(request)
-        reply = self._store.try_start(replace(request, ts=None, known_ts=self.ts))
-        if not isinstance(reply, (ReadReply, ScanReply)) or reply.fenced_to == MIN_TIMESTAMP:
-            return None
-        self.ts, self.fenced_to = reply.ts, max(self.fenced_to, reply.fenced_to)
-        return reply
-
     def _read(self, keys: list[bytes], found: ReadAhead) -> None:
-        """Read ascending keys, up to the first that this store cannot serve at once."""
-        while keys and (desc := self._led_range(keys[0])) is not None:
-            count = bisect_left(keys, desc.end_key)
-            reply = self._ask(ReadRequest(desc.range_id, tuple(keys[:count]), self.ts, self._attempt, may_cut=True))
-            if not isinstance(reply, ReadReply):
-                return
+        """Read ascending keys, if this store can serve them without a wait."""
+        if not self.fenced_to:
+            found.values.update(zip(keys, self._local.read(keys, self.ts, self._attempt, None) or ()))
+        elif (reply := self._local.read_fenced(keys, self.ts)) is not None:
+            self.ts, self.fenced_to = reply.ts, max(self.fenced_to, reply.fenced_to)
             found.values.update(zip(keys, reply.values))
-            keys = keys[count:]
+        elif (desc := next(self._local.descriptors_from(keys[0]), None)) and (count := bisect_left(keys, desc.end_key)) < len(keys):
+            self._read(keys[:count], found)
+            self._read(keys[count:], found)
 
     def _scan(self, prefixes: list[bytes], found: ReadAhead) -> None:
-        """Read the rows that begin with ascending prefixes, if one range has them all.  Leave out the spans that have too many."""
-        spans = list(map(prefix_span, prefixes))
-        if not spans or (desc := self._led_range(spans[0].start)) is None or desc.end_key < spans[-1].end:
-            return
-        rows_max = min(ROWS_MAX, SCANNED_ROWS_MAX // len(spans))
-        more = tuple([(span, rows_max, False) for span in spans[1:]])
-        reply = self._ask(ScanRequest(desc.range_id, spans[0], self.ts, rows_max, BYTES_MAX, attempt=self._attempt, more=more))
-        for span, part in zip(spans, (reply, *reply.more) if isinstance(reply, ScanReply) else ()):
-            if part.resume is None:
-                found.values.update(zip(part.keys, part.values))
-                found.spans[span] = part.keys
-
-    def _led_range(self, key: bytes) -> RangeDescriptor | None:
-        desc = next(self._store.descriptors_from(key), None)
-        return desc if desc is not None and desc.start_key <= key and self._store.holds_lease(desc.range_id) else None
+        """Read the rows that begin with some prefixes.  Leave out the spans that have too many."""
+        rows_max, size_bytes = min(ROWS_MAX, SCANNED_ROWS_MAX // len(prefixes)), 0
+        for span in map(prefix_span, prefixes):
+            if not self.fenced_to:
+                reply = self._local.scan(span, self.ts, self._attempt, None, rows_max, False, False)
+            elif (reply := self._local.scan_fenced(span, self.ts, rows_max, False, False)) is not None:
+                self.ts, self.fenced_to = reply.ts, max(self.fenced_to, reply.fenced_to)
+            if reply is None or (size_bytes := size_bytes + sum(map(len, reply.values))) > BYTES_MAX:
+                return
+            if reply.resume is None:
+                found.values.update(zip(reply.keys, reply.values))
+                found.spans[span] = reply.keys
