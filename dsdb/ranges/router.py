@@ -204,6 +204,13 @@ class Router:
             answer.reject(error)
         return None if answer is None else FirstTry(entry, target, request, answer, now, now + deadline_s)
 
+    def tell(self, entry: CachedRange, request: Request) -> None:
+        """Send a request that may be lost to the cached leaseholder, which saves its reply."""
+        if (target := entry.on_store.get(entry.leaseholder)) is not None and target.node_id != self.node_id:
+            self._peers.tell(target.node_id, KV_CALL, request)
+        else:
+            self.begin_at(entry, request, 0.0)
+
     async def send(
         self,
         key: bytes,

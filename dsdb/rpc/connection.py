@@ -137,6 +137,11 @@ class Connection:
         call.timeline.round_trips += 1
         return call
 
+    def tell(self, method: Method[RequestT, Any], request: RequestT) -> None:
+        """Send a request whose reply nobody wants.  It has a call id, because a peer that needs a task for it answers all the same."""
+        if not (self._is_closed or self._send_queue.is_full):
+            self._send_queue.send(encode_frame(ONEWAY, method.number, next(self._call_ids), method.encode(request)))
+
     def cancel(self, call: _Call[Any]) -> None:
         """Tell the peer that nobody waits for a call any more."""
         if self._calls.pop(call.call_id, None) is not None:

@@ -134,6 +134,11 @@ class Peers:
             return None
         return connection.begin_call(method, request, deadline)
 
+    def tell(self, node_id: NodeId, method: Method[RequestT, ReplyT], request: RequestT) -> None:
+        """Call a method without a reply, if there is a connection.  The caller never learns whether it has had an effect."""
+        if (peer := self._peers.get(node_id)) is not None and peer.connection is not None:
+            peer.connection.tell(method, request)
+
     def send(self, node_id: NodeId, method: Method[RequestT, None], message: RequestT) -> bool:
         """Send a one-way message if there is a connection, else start to connect.  Return whether it was sent."""
         peer = self._peers.get(node_id) or self.peer(node_id)

@@ -244,7 +244,7 @@ class _Connection:
         elif isinstance(reply, Pending):
             # It has a time limit of its own, and a CANCEL could not undo it.
             reply.when_settled(partial(self._answer_settled, handler, call_id))
-        else:
+        elif kind == REQUEST:
             self._reply(handler, reply, call_id)
 
     def _start(self, kind: int, handler: Handler, request: Any, call_id: int) -> None:

@@ -155,6 +155,17 @@ def test_a_call_is_served_in_the_reader_or_in_a_new_task() -> None:
     run(body)
 
 
+def test_calls_without_a_reply_are_served_and_disturb_no_other() -> None:
+    async def body(server: Server, peers: Peers, cut: Callable[[], None]) -> None:
+        await peers.call(NodeId(2), ECHO, Ask("a"))
+        for text in ("b", "wait", "wait", "no", "later"):
+            peers.tell(NodeId(2), ECHO, Ask(text))
+        assert await peers.call(NodeId(2), ECHO, Ask("wait")) == Answer("slowly wait")
+        assert len(server.pending) == 1
+
+    run(body)
+
+
 def test_one_task_has_several_calls_under_way_that_are_answered_later() -> None:
     async def body(server: Server, peers: Peers, cut: Callable[[], None]) -> None:
         assert peers.begin_call(NodeId(2), ECHO, Ask("a"), deadline=float("inf")) is None, "there is no connection yet"

@@ -426,6 +426,9 @@ class Wire:
     def begin_call(self, node_id: NodeId, method: Method[Any, Any], request: Any, *, deadline: float) -> _Call | None:
         return self._network.begin_call(self._process, node_id, method, request, deadline - self._process.clock.now())
 
+    def tell(self, node_id: NodeId, method: Method[Any, Any], request: Any) -> None:
+        self._network.begin_call(self._process, node_id, method, request, 2.0)
+
     def is_connected(self, node_id: NodeId) -> bool:
         """Return whether this process believes that it is connected to a node."""
         return self._network.is_connected(self._process, node_id)

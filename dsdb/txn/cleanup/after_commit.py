@@ -70,7 +70,7 @@ HURRY: Method[AttemptId, None] = Method(12, "hurry", MethodKind.ONEWAY, AttemptI
 
 WINDOW_S = 0.15
 """Longest wait of a clean-up."""
-PAUSE_S = 0.05
+PAUSE_S = WINDOW_S
 """A commit that follows a pause this long is cleaned up at once."""
 JOBS_MAX = 64
 """Clean-ups in one batch.  More would save little, and hold up the leaseholders."""

@@ -547,11 +547,12 @@ class TxnLocks(msgspec.Struct, eq=False):
             keys = entry.keys_among(unwritten)
             if entry.keys_among(noted):
                 request = UnlockRequest(entry.desc.range_id, (self.attempt,), commit_ts=ts, last_key=max(keys, default=b""))
-                first = router.begin_at(entry, request, SEND_TIMEOUT_S)
                 # Nobody waits for the reply.  If the request fails, the clean-up still reaches the ranges of the written keys.
-                if keys and first is None:
+                if not keys:
+                    router.tell(entry, request)
+                elif (first := router.begin_at(entry, request, SEND_TIMEOUT_S)) is None:
                     self._unlock_unless_answered(keys, None)
-                elif keys and first is not None and isinstance(first.answer, Pending):
+                elif isinstance(first.answer, Pending):
                     first.answer.when_settled(partial(self._unlock_unless_answered, keys))
 
     def _unlock_unless_answered(self, keys: Sequence[bytes], answer: Pending[Reply] | None) -> None:
