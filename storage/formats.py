@@ -33,6 +33,9 @@ CLUSTER = 5
 RPC = 1
 PROTOCOL = 1
 
+CLUSTER_WITH_CHECKED_INTENTS = 5
+"""From this format on, the requests of a parallel commit may carry the checks of their keys.  An older leaseholder would ignore them."""
+
 CLUSTER_WITH_ENDINGS = 5
 """From this format on, a store may write version 3 of BLOCK, which Raft snapshots carry to other nodes."""
 

@@ -121,6 +121,8 @@ class PrewriteRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     read_ts: Timestamp | None = None
     is_checked: bool = False
     """A key with a version above `read_ts` is a Conflict (rule 37).  Older nodes ignore this."""
+    lows: tuple[Timestamp | None, ...] = ()
+    """One for each key, or empty.  A key with a version above its low is a Conflict (rule 36).  Nodes of format 4 ignore this."""
 
 
 class PrewriteReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
@@ -229,6 +231,8 @@ class StageRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     values: tuple[bytes | None, ...] = ()
     """Their values."""
     spans: tuple[Span, ...] = ()
+    lows: tuple[Timestamp | None, ...] = ()
+    """For `laid`, as in `PrewriteRequest`."""
 
 
 class PushRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):

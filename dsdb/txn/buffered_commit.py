@@ -35,7 +35,7 @@ class BufferedCommit(msgspec.Struct, eq=False):
     async def run(self, plan: CommitPlan) -> Timestamp:
         """Return the commit timestamp.  Raises and handles a cancellation as `KvTransaction.commit` does."""
         one, ts = OneRangeCommit(self._sender, self._counters, plan), None
-        if (first := one.begin()) is not None:
+        if not plan.lows and (first := one.begin()) is not None:
             replies = await first_replies((first,), is_shielded=True)
             if replies and type(reply := replies[0]) is CommitReply:
                 self._counters.one_range_commits += 1
@@ -49,7 +49,7 @@ class BufferedCommit(msgspec.Struct, eq=False):
 
     async def _go_on(self, one: OneRangeCommit) -> Timestamp:
         if self.many is None:
-            if (ts := await one.run()) is not None:
+            if not one.plan.lows and (ts := await one.run()) is not None:
                 return ts
             # The same attempt id is safe, because no copy of the first request can take effect any more.
             self.many = ParallelCommit(self._sender, self._counters, self._cleaner, one.plan, one.bumped_ts)

@@ -45,6 +45,8 @@ class CommitPlan(msgspec.Struct, frozen=True, kw_only=True):
     """Keys that are locked but not written, ascending."""
     filtered: tuple[FilteredRead, ...] = ()
     """Reads besides `reads` (rule 61).  Only a plan without writes has them, because only `refresh` knows them."""
+    lows: Mapping[bytes, Timestamp] = {}
+    """Written keys that are known to be unchanged only up to these timestamps.  Only a `ParallelCommit` checks them (rule 36)."""
 
 
 async def refresh(sender: Sender, counters: TxnCounters, plan: CommitPlan, spans: tuple[Span, ...] | list[Span], high: Timestamp) -> None:

@@ -9,7 +9,8 @@
 
 Invariants:
 - All reads are refreshed up to c before the record is staged at c (rule 12).  The record is never staged lower (rule 14).
-- A key that must be absent is either read before, or gets its intent from a prewrite that checks it.  A stage checks nothing.
+- A key that must be absent is either read before, or gets its intent from a prewrite that checks it.  A stage does not check that.
+- Each request that lays an intent carries the low of its key, if the plan has one.
 - The client gets the outcome in the record, or hears that the outcome is unknown.
 
 Not here: clean-up after the answer (`after_commit`).
@@ -68,10 +69,11 @@ class _Staging:
         keys: tuple[bytes, ...],
         beside: tuple[bytes, ...],
         values: Mapping[bytes, bytes | None],
+        lows: Mapping[bytes, Timestamp],
         *,
         is_final: bool = False,
     ) -> None:
-        self._meta, self._ts, self.beside, self._values, self._is_final = meta, ts, beside, values, is_final
+        self._meta, self._ts, self.beside, self._values, self._lows, self._is_final = meta, ts, beside, values, lows, is_final
         self._promised = () if is_final else (meta.anchor, *[key for key in keys if key != meta.anchor])
         self._spans = spans_of_keys(keys, RECORD_SPANS_MAX) if is_final else ()
         self.laid: tuple[bytes, ...] = ()
@@ -79,8 +81,8 @@ class _Staging:
 
     def request(self, desc: RangeDescriptor) -> StageRequest:
         self.laid = tuple([key for key in self.beside if desc.start_key <= key < desc.end_key])
-        values = tuple([self._values[key] for key in self.laid])
-        return StageRequest(desc.range_id, self._meta, self._ts, self._promised, self._is_final, self.laid, values, self._spans)
+        values, lows = tuple(map(self._values.__getitem__, self.laid)), tuple(map(self._lows.get, self.laid)) if self._lows else ()
+        return StageRequest(desc.range_id, self._meta, self._ts, self._promised, self._is_final, self.laid, values, self._spans, lows)
 
 
 class _Try(NamedTuple):
@@ -135,7 +137,7 @@ class ParallelCommit:
         if not self._unchecked.isdisjoint(beside):
             return []
         meta = self._meta = msgspec.structs.replace(self._meta, first_ts=ts)
-        staging = _Staging(meta, ts, self._keys, beside, self._values)
+        staging = _Staging(meta, ts, self._keys, beside, self._values, plan.lows)
         self._has_sent = self._has_staged = True
         first = sender.router.begin_at(entry, staging.request(entry.desc), sender.budget_s)
         firsts = sender.begin_by_range(groups, partial(self._prewrite_request, ts))
@@ -238,7 +240,7 @@ class ParallelCommit:
 
     async def _begin_stage(self, ts: Timestamp) -> _Try:
         beside = tuple(filterfalse(self._unchecked.__contains__, await self._missing_in_record_range()))
-        staging = _Staging(self._meta, ts, self._keys, beside, self._values)
+        staging = _Staging(self._meta, ts, self._keys, beside, self._values, self._plan.lows)
         self._has_staged = True
         return _Try(staging, self._sender.begin(self._meta.anchor, staging.request), None)
 
@@ -248,7 +250,7 @@ class ParallelCommit:
             laid = await self._prewrite(ts, self._keys)
             if laid.bound:
                 return laid
-        reply = await self._stage(_Staging(self._meta, ts, self._keys, (), self._values, is_final=True))
+        reply = await self._stage(_Staging(self._meta, ts, self._keys, (), {}, {}, is_final=True))
         assert isinstance(reply, BumpReply) or reply.status in (TxnStatus.COMMITTED, TxnStatus.ABORTED, TxnStatus.GONE), reply
         self._counters.two_round_commits += isinstance(reply, RecordReply) and reply.status is TxnStatus.COMMITTED
         return reply
@@ -284,7 +286,8 @@ class ParallelCommit:
 
     def _prewrite_request(self, ts: Timestamp, desc: RangeDescriptor, group: tuple[bytes, ...]) -> PrewriteRequest:
         values, absent = tuple(map(self._values.__getitem__, group)), bytes(map(self._unchecked.__contains__, group))
-        return PrewriteRequest(desc.range_id, self._meta, ts, group, values, 0, (), absent * any(absent), self._plan.read_ts or ts)
+        read_ts, lows = self._plan.read_ts or ts, tuple(map(self._plan.lows.get, group)) if self._plan.lows else ()
+        return PrewriteRequest(desc.range_id, self._meta, ts, group, values, 0, (), absent * any(absent), read_ts, lows=lows)
 
     # ---- After ----
 

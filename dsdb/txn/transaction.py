@@ -15,7 +15,7 @@ Invariants:
 Not here: what a commit checks below SERIALIZABLE (`isolation.weak_level`).
 """
 
-from collections.abc import Awaitable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Collection, Iterable, Mapping, Sequence
 from functools import partial
 from typing import TypeVar
 
@@ -39,6 +39,7 @@ from dsdb.sql.ports.transactions import (
     WriteBlockedError,
 )
 from dsdb.storage.encoding.row_codec import RowLayout
+from dsdb.storage.formats import CLUSTER_WITH_CHECKED_INTENTS
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.timestamp import SPACING, Timestamp
 from dsdb.txn.block_writer import BlockPlace, BlockWriter
@@ -55,6 +56,7 @@ from dsdb.txn.node_commit import NodeCommit
 from dsdb.txn.notifications.sending import COMMIT_MS, FIRST_TRY_MS
 from dsdb.txn.port_errors import deadline_exceeded
 from dsdb.txn.reads import TxnReads
+from dsdb.txn.sender import FEW_ITEMS
 
 T = TypeVar("T")
 
@@ -399,10 +401,10 @@ class KvTransaction(TxnReads, eq=False):
             self._locks.end()
         self.attempt, self._locks = self._services.new_attempt(), None
 
-    async def _settle(self, weak: WeakLevel) -> ReadSnapshot:
+    async def _settle(self, weak: WeakLevel, carried: Collection[bytes] = ()) -> ReadSnapshot:
         """Return the reads that the commit must refresh, all at one timestamp.  Raises PortError, SqlError."""
         try:
-            return await weak.settle(self._sender, self._services.counters, self.attempt)
+            return await weak.settle(self._sender, self._services.counters, self.attempt, carried)
         except KvError as error:
             raise self.port_error(error) from error
 
@@ -425,10 +427,11 @@ class KvTransaction(TxnReads, eq=False):
                     return ts
                 if at_node.is_refused:
                     self._take_new_attempt()
-            snapshot = self._snapshot if weak is None else await self._before_commit(self._settle(weak))
+            lows = {} if weak is None else self._lows_for_intents(weak)
+            snapshot = self._snapshot if weak is None else await self._before_commit(self._settle(weak, lows))
             self._is_committing = True
             commit = BufferedCommit(self._sender, services.counters, services.cleaner)
-            ts = await commit.run(self._plan(snapshot, deadline))
+            ts = await commit.run(replace(self._plan(snapshot, deadline), lows=lows))
         except WriteBlockedError:
             raise
         except BaseException:
@@ -439,6 +442,17 @@ class KvTransaction(TxnReads, eq=False):
             self._locks.announce_commit(self._buffer.by_key, ts)
         self._end_commit(True, None if self._locks is None else self._locks.keys_outside(self._buffer.by_key))
         return ts
+
+    def _lows_for_intents(self, weak: WeakLevel) -> dict[bytes, Timestamp]:
+        """Return the checks of written keys, if the requests that lay their intents can make them, which saves a round (rule 36)."""
+        writes = self._buffer.by_key
+        if len(writes) > FEW_ITEMS or self._services.cluster_format() < CLUSTER_WITH_CHECKED_INTENTS:
+            return {}
+        # A duplicate key must not be reported before a conflict, after which the transaction might write another key.
+        if len(self._sender.router.cached_groups(sorted(writes)) or ()) < 2 or any(write.must_be_absent for write in writes.values()):
+            return {}
+        checks = weak.complete_checks().keys
+        return {key: checks[key].low for key in writes if key in checks}
 
     def _node_commit(self) -> NodeCommit | None:
         """Prepare a commit at one node.  None if the transaction is too large or too widely spread, or one range can check all of it."""

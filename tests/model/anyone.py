@@ -38,7 +38,7 @@ class Attempt:
     __slots__ = (
         *("anchor", "client", "commit_ts", "first_ts", "id", "ignored", "laid", "may_be_staged", "misread", "read_ts", "reads", "seq"),
         *("mark", "spans", "statements", "was_one", "writes"),
-        *("borrowed", "checked", "checks", "latest", "level", "lows", "present", "savepoint", "since", "snapshots"),
+        *("borrowed", "checked", "checks", "latest", "level", "lows", "present", "prewrite_lows", "savepoint", "since", "snapshots"),
     )
 
     def __init__(self, attempt: AttemptId, client: Any) -> None:
@@ -76,6 +76,8 @@ class Attempt:
         """key → (low, sequence) of a key that must stay unchanged, below SERIALIZABLE."""
         self.lows: dict[str, int] = {}
         """key → low of the checks of written keys that a one-range commit carries."""
+        self.prewrite_lows: dict[str, int] = {}
+        """The same for a parallel commit."""
         self.latest = self.savepoint = 0
         """The highest timestamp of its reads; the sequence at its savepoint."""
         self.borrowed = 0

@@ -229,7 +229,7 @@ class Committing(Anyone):
         self, attempt: Attempt, ts: int, missing: list[str], checked: tuple[str, ...], late_refresh: Steps | None
     ) -> Steps:
         """Run one round of a parallel commit.  Returns ("committed", ts), ("failed",) or ("bump", lower bound of the next stage)."""
-        since = dict.fromkeys(() if "prewrite_checks" in self.off else checked, attempt.read_ts)
+        since = dict.fromkeys(() if "prewrite_checks" in self.off else checked, attempt.read_ts) | attempt.prewrite_lows
         jobs = [self.stage(attempt, ts)] + [self.prewrite(attempt, k, ts, attempt.writes[k], since=since.get(k)) for k in missing]
         if late_refresh:
             jobs.append(late_refresh)

@@ -259,6 +259,8 @@ class MixedGateway(Gateway):
             attempt.lows = {k: low for k, (low, _) in attempt.checks.items() if k in attempt.writes and k not in attempt.present}
         elif not attempt.laid and self.world.has_nodes:
             attempt.lows = {k: low for k, (low, _) in attempt.checks.items() if k not in attempt.present}
+        elif not attempt.laid and not self.is_one(attempt) and ts % 2:
+            attempt.lows = {k: low for k, (low, _) in attempt.checks.items() if k in attempt.writes and k not in attempt.present}
         if not (yield from self.refresh_checks(attempt, sorted({*attempt.checks, *attempt.present} - attempt.lows.keys()), ts)):
             return False
         self.world.seen["checks settled"] += 1
@@ -276,8 +278,11 @@ class MixedGateway(Gateway):
         return (yield from super().commit_one(attempt))
 
     def commit_many(self, attempt: Attempt) -> Steps:
-        """Refresh the checks that a one-range commit should have carried, and commit in parallel."""
+        """Refresh the checks that a one-range commit should have carried, or leave them to prewrites, and commit in parallel."""
         carried = list(attempt.lows) if "level_carried_split" not in self.off else []
+        if attempt.read_ts % 2:
+            attempt.prewrite_lows = {k: attempt.lows[k] for k in carried if k in attempt.writes and "level_carried_intent" not in self.off}
+            carried = [k for k in carried if k not in attempt.writes]
         if carried and not (yield from self.refresh_checks(attempt, carried, attempt.read_ts)):
             attempt.anchor = next(iter(attempt.writes))
             return (yield from self.abort_many(attempt))

@@ -34,6 +34,7 @@ LEVEL_RULES: dict[str, str] = {
     "level_commit_latest": "the commit lies at or above the timestamps of all reads, also of plain ones",
     "level_carried": "a one-range commit may carry the checks of its written keys, which the leaseholder makes under its latches",
     "level_carried_split": "... and the gateway, if the commit goes on in many ranges",
+    "level_carried_intent": "... or each prewrite, from the low of its key",
     "level_flush_checked": "a flush fails on a version above the statement's timestamp",
     "level_flush_refresh": "... after the checks of its keys are refreshed up to that timestamp",
     "level_flush_gc": "... which must not lie below the garbage collection threshold",

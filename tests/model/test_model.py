@@ -68,6 +68,7 @@ CAUGHT_WITHIN_HISTORIES = {
     "level_nested": 600,
     "level_written": 200,
     "level_low": 600,
+    "level_carried_intent": 600,
     "level_flush_checked": 600,
     "exist_refresh": 400,
     "exist_gateway": 400,

@@ -9,6 +9,7 @@ from dsdb.sql.ports.transactions import Isolation
 from dsdb.store.evaluation import intents
 from dsdb.store.requests.node_commits import _Commit
 from dsdb.txn import commit_plan
+from dsdb.txn.buffered_commit import BufferedCommit
 from dsdb.txn.isolation import checks
 from dsdb.txn.isolation.checks import Checks
 from dsdb.txn.isolation.read_snapshot import ReadSnapshot
@@ -80,6 +81,12 @@ def flushes_do_not_check(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(intents, "_check_unchanged", lambda *_: None)
 
 
+def intents_carry_no_checks(patch: pytest.MonkeyPatch) -> None:
+    """A parallel commit drops the checks that its gateway has left to the intents (rule 36)."""
+    run = BufferedCommit.run
+    patch.setattr(BufferedCommit, "run", lambda self, plan: run(self, replace(plan, lows={})))
+
+
 def flushes_skip_earlier_statements(patch: pytest.MonkeyPatch) -> None:
     """A flush checks the keys of earlier statements only from the timestamp of the last one (rule 37)."""
     patch.setattr(Checks, "of_keys", lambda self, keys: Checks())
@@ -107,6 +114,7 @@ MUTANTS = (
     Mutant(repeatable_reads_take_new_snapshots, FAULTS, ("levels",)),
     Mutant(statements_keep_nested_snapshots, FAULTS, ("levels",)),
     Mutant(borrowed_reads_are_not_checked, ("storm",), ("levels",), seconds=15.0),
+    Mutant(intents_carry_no_checks, FAULTS, ("levels",)),
     Mutant(flushes_do_not_check, FAULTS, ("levels",)),
     Mutant(flushes_skip_earlier_statements, FAULTS, ("levels",)),
     Mutant(checked_reads_are_forgotten, FAULTS, ("references",)),

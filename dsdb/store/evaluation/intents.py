@@ -75,12 +75,12 @@ def record_latch(attempt: AttemptId) -> bytes:
 
 def check_prewrite(request: PrewriteRequest) -> None:
     """Raise InvalidRequest unless a prewrite is valid."""
-    if not request.keys or not _are_writes(request.keys, request.values) or len(request.absent) not in (0, len(request.keys)):
+    if not request.keys or not _are_writes(request.keys, request) or len(request.absent) not in (0, len(request.keys)):
         raise KvError(InvalidRequest("a prewrite needs keys, ascending, and a value for each"))
 
 
-def _are_writes(keys: Sequence[bytes], values: Sequence[bytes | None]) -> bool:
-    return len(keys) == len(values) and all(key < later for key, later in pairwise(keys))
+def _are_writes(keys: Sequence[bytes], request: PrewriteRequest | StageRequest) -> bool:
+    return len(keys) == len(request.values) == len(request.lows or keys) and all(key < later for key, later in pairwise(keys))
 
 
 class Writes(msgspec.Struct, frozen=True, gc=False):
@@ -93,6 +93,7 @@ class Writes(msgspec.Struct, frozen=True, gc=False):
     absent: bytes = b""
     read_ts: Timestamp | None = None
     is_checked: bool = False
+    lows: Sequence[Timestamp | None] = ()
 
 
 def prewrite(replica: Replica, meta: TxnMeta, ts: Timestamp, writes: Writes) -> PrewriteCommand | PrewriteReply:
@@ -113,7 +114,8 @@ def prewrite(replica: Replica, meta: TxnMeta, ts: Timestamp, writes: Writes) -> 
     blocks = replica.machine.provisional
     met = blocks.foreign_at(keys, meta.attempt)
     in_blocks = own_rows(replica, meta.attempt, keys) if blocks else {}
-    since = min(before(ts), writes.read_ts or MIN_TIMESTAMP) if writes.is_checked else before(ts)
+    lows = [writes.read_ts or MIN_TIMESTAMP] * len(keys) if writes.is_checked else writes.lows
+    since = min([before(ts), *[low for low in lows if low is not None]]) if lows else before(ts)
     states = replica.rows.key_states(keys, since, set(compress(keys, writes.absent)))
     for at, (key, value, stored) in enumerate(zip(keys, writes.values, states)):
         current = (stored.intent and replica.state_after_cleanup(key, stored.intent)) or stored
@@ -128,8 +130,8 @@ def prewrite(replica: Replica, meta: TxnMeta, ts: Timestamp, writes: Writes) -> 
             kept = kept_writes(intent, writes.marks)
             if kept:
                 older.append((len(missing), kept))
-        elif writes.is_checked:
-            _check_unchanged(key, current, writes.read_ts or MIN_TIMESTAMP, threshold)
+        elif lows and (low := lows[at]) is not None:
+            _check_unchanged(key, current, low, threshold)
         if writes.absent and writes.absent[at] and existing is None:
             existing = _existing_since(key, current, intent)
         missing.append(key)
@@ -160,7 +162,7 @@ def prewrite(replica: Replica, meta: TxnMeta, ts: Timestamp, writes: Writes) -> 
 
 
 def _check_unchanged(key: bytes, standing: KeyState, since: Timestamp, threshold: Timestamp) -> None:
-    """Raise KvError unless a key has no version above `since` (rule 37).  From then on, its intent keeps other writers out."""
+    """Raise KvError unless a key has no version above `since` (rules 36 and 37).  From then on, its intent keeps other writers out."""
     if since < threshold:
         # Garbage collection may have removed a deletion.
         raise KvError(BelowThreshold(threshold))
@@ -250,7 +252,7 @@ def check_stage(request: StageRequest) -> None:
         raise KvError(InvalidRequest(f"a record promises {STAGED_KEYS_MAX} keys at most, not {len(request.keys)}"))
     if len(request.spans) > RECORD_SPANS_MAX or (request.spans and not request.is_final):
         raise KvError(InvalidRequest(f"a record names {RECORD_SPANS_MAX} spans at most, and only for a finished transaction"))
-    if len(request.laid) > STAGED_VALUES_MAX or not _are_writes(request.laid, request.values):
+    if len(request.laid) > STAGED_VALUES_MAX or not _are_writes(request.laid, request):
         raise KvError(InvalidRequest(f"a stage may write {STAGED_VALUES_MAX} keys at most, ascending, with a value for each"))
 
 
@@ -287,7 +289,7 @@ def stage(replica: Replica, request: StageRequest) -> StageCommand | PrewriteCom
         return record.reply(has_keys=False)
     laid: PrewriteCommand | None = None
     if request.laid:
-        decided = prewrite(replica, meta, ts, Writes(request.laid, request.values))
+        decided = prewrite(replica, meta, ts, Writes(request.laid, request.values, lows=request.lows))
         if decided.ts > ts:
             return decided if isinstance(decided, PrewriteCommand) else BumpReply(decided.ts)
         laid = decided if isinstance(decided, PrewriteCommand) else None

@@ -423,5 +423,5 @@ def _slice(request: PrewriteRequest, begin: int) -> Writes:
             if end > begin and taken > SLICE_BYTES:
                 break
             end += 1
-    keys, absent = request.keys[begin:end], request.absent[begin:end]
-    return Writes(keys, request.values[begin:end], request.sequence, request.marks, absent, request.read_ts, request.is_checked)
+    keys, absent, lows = request.keys[begin:end], request.absent[begin:end], request.lows[begin:end]
+    return Writes(keys, request.values[begin:end], request.sequence, request.marks, absent, request.read_ts, request.is_checked, lows)

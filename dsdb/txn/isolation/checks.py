@@ -111,6 +111,11 @@ class Checks(msgspec.Struct, eq=False):
         chosen.present = {key: self.present[key] for key in keys if key in self.present}
         return chosen
 
+    def besides(self, keys: Collection[bytes]) -> "Checks":
+        """Return the checks that remain if some of `self.keys` are checked elsewhere."""
+        others = {key: check for key, check in self.keys.items() if key not in keys}
+        return Checks(others, self.spans, dict(self.needed_present()), self.packed, self.oldest)
+
     def of_keys_before(self, savepoint: int | None) -> "Checks":
         """Return the checks of all single keys, or of those that were first made before a savepoint."""
         tables = (self.keys, self.present)

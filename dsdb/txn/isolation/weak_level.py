@@ -10,7 +10,7 @@ Invariants:
 - A key leaves the checks only by a rollback, or when a flush checks it and lays an intent.
 """
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from itertools import groupby
 from operator import itemgetter
 
@@ -168,13 +168,16 @@ class WeakLevel(msgspec.Struct, eq=False):
             return None
         return None if now_s - self._latest_at_s > LATEST_AGE_MAX_S and self.checks.has_any_below(ts) else ts
 
-    async def settle(self, sender: Sender, counters: TxnCounters, attempt: AttemptId) -> ReadSnapshot:
-        """Refresh all checks up to one timestamp, and return them as the reads of a serializable transaction.  Raises KvError."""
+    async def settle(self, sender: Sender, counters: TxnCounters, attempt: AttemptId, carried: Collection[bytes] = ()) -> ReadSnapshot:
+        """Refresh all checks up to one timestamp, and return them as the reads of a serializable transaction.  Raises KvError.
+
+        carried: keys that need no refresh, because the commit checks them from their lows.
+        """
         checks, ts, taken_at_s = self.complete_checks(), self.commit_ts(sender.now()), self._latest_at_s
         if self.latest is None and not self.borrowed:
             return ReadSnapshot()
         if ts is None:
             ts, taken_at_s = await sender.fresh(), sender.now()
-        if checks.has_any_below(ts) and await checks.refresh(sender, attempt, ts):
+        if checks.has_any_below(ts) and await (checks.besides(carried) if carried else checks).refresh(sender, attempt, ts):
             counters.refreshes += 1
         return ReadSnapshot(ts, taken_at_s, checks.as_reads())

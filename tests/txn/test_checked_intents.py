@@ -1,0 +1,53 @@
+"""Below SERIALIZABLE, the requests that lay the intents of a commit at several nodes also check their keys (rule 36)."""
+
+import pytest
+
+from bench.scale_out import by_hand
+from bench.scale_out.counts import REQUESTS, counting, kinds_of
+from dsdb.sql.ports.transactions import Isolation, TransactionRetryError
+from dsdb.storage.formats import CLUSTER
+from dsdb.storage.keys import index_prefix
+from dsdb.txn import KvTransaction, transaction
+from tests.sim.slow_cluster import SlowCluster
+from tests.sim.test_slow_links import on_cluster
+
+KEYS = [index_prefix(100, 1000, 1) + name for name in (b"a", b"b", b"c", b"d")]
+"""Node 1 leads the first two, and node 2 the others."""
+
+
+@pytest.mark.parametrize("is_upgraded", [True, False])
+def test_each_key_is_checked_from_its_own_statement(is_upgraded: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def scenario(cluster: SlowCluster) -> None:
+        async def change(key: bytes) -> None:
+            (other := cluster.parts[1].transactions.begin()).put(key, b"other")
+            await other.commit()
+
+        async def write_all(overwritten: bytes | None) -> KvTransaction:
+            (txn := cluster.parts[3].transactions.begin()).set_isolation(Isolation.READ_COMMITTED)
+            for key in KEYS:
+                await change(key)
+                txn.begin_statement()
+                await txn.get([key])
+                txn.put(key, b"mine")
+                if key == overwritten:
+                    await change(key)
+            return txn
+
+        await cluster.parts[1].cluster.split([KEYS[2]])
+        await by_hand.place(cluster.parts[1], KEYS[2], [2, 1, 3])
+        for key in KEYS:
+            with pytest.raises(TransactionRetryError, match="changed a row"):
+                await (await write_all(key)).commit()
+            assert await cluster.parts[1].transactions.begin().get(KEYS) == [b"other"] * len(KEYS)
+        txn, before = await write_all(None), read()
+        await txn.commit()
+        requests = kinds_of(read() - before, REQUESTS)
+        assert (requests["Stage"], requests["Prewrite"], requests["Refresh"]) == (1, 1, 0 if is_upgraded else 2)
+
+    async def without_moves(cluster: SlowCluster) -> None:
+        with by_hand.without_moves():
+            await scenario(cluster)
+
+    monkeypatch.setattr(transaction, "CLUSTER_WITH_CHECKED_INTENTS", CLUSTER if is_upgraded else CLUSTER + 1)
+    with counting() as read:
+        on_cluster(without_moves)
