@@ -291,8 +291,8 @@ class Watch:
         return any(host.engine is engine and host.node is None for host in self._hosts)
 
     def _acquire(self, original: Any) -> Any:
-        def wrapped(latches: Any, keys: Any, write_spans: Any = (), read_spans: Any = ()) -> Any:
-            latch = original(latches, keys, write_spans, read_spans)
+        def wrapped(latches: Any, keys: Any, write_spans: Any = (), read_spans: Any = (), **terms: bool) -> Any:
+            latch = original(latches, keys, write_spans, read_spans, **terms)
             if latch.waits_for:
                 if RECORD_LATCHES in write_spans:
                     self._events["rare: split waited for what is evaluated"] += 1
