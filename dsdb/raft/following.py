@@ -6,7 +6,7 @@ Invariants:
   down.
 """
 
-from dsdb.raft.messages import Append, AppendReply, Heartbeat, HeartbeatReply, InstallSnapshot
+from dsdb.raft.messages import Append, AppendReply, Durable, Heartbeat, HeartbeatReply, InstallSnapshot
 from dsdb.raft.ready import Role
 from dsdb.raft.state import RaftState
 
@@ -56,6 +56,19 @@ class Following(RaftState):
             )
             return
         self._after_sync += (AppendReply(to=message.sender, sender=self.replica, term=self.term, index=index, commit=log.commit),)
+
+    def _on_durable(self, message: Durable) -> None:
+        if message.term == self.term:
+            self._leader_durable = message.term, message.index
+            self._commit_durable(message.term, message.index)
+
+    def _commit_durable(self, term: int, leader_index: int) -> bool:
+        """Commit the entries that are durable both here and at the leader of a term (rule 66).  Return whether there are new ones."""
+        log, index = self.log, min(leader_index, self.log.stable)
+        if index == leader_index or term != self.term:
+            self._leader_durable = None
+        # Only an entry of that term is sure to be the leader's, and to be committed by a quorum (Raft paper, section 5.4.2).
+        return index > log.commit and log.term(index) == term == self.term and log.commit_to(index)
 
     def _on_heartbeat(self, message: Heartbeat) -> None:
         if not self._accept_leader(message):

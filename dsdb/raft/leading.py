@@ -20,6 +20,7 @@ from dsdb.raft.messages import (
     Append,
     AppendReply,
     ConfigEntry,
+    Durable,
     Entry,
     EntryKind,
     Heartbeat,
@@ -80,6 +81,8 @@ class Leading(Following):
         if own is not None and self.log.stable > own.match:
             own.match = self.log.stable
             self._advance_commit()
+            if self._durable_wanted:
+                self._send_durable(own.match)
 
     def _advance_commit(self) -> None:
         """Commit the entries that a quorum has made durable, and tell the followers."""
@@ -127,6 +130,22 @@ class Leading(Following):
         if progress is not None and progress.known_commit < self.log.commit:
             self.release_appends()
             progress.is_commit_wanted = self._appends_due = True
+
+    def announce_durable(self, to: ReplicaId) -> None:
+        """Send a follower the new entries without deferring, and tell it when they are durable here.  A client waits for them there."""
+        if to != self.replica and self._is_quorum_with(to):
+            self._progress[to].is_deferred = False
+            self._durable_wanted += ((to, self.log.last_index),)
+
+    def _is_quorum_with(self, other: ReplicaId) -> bool:
+        """Whether this replica leads, and can commit its whole log with one other.  A later membership acts only after that commit."""
+        is_settled = other in self._progress and self.log.applied >= self._pending_membership
+        return is_settled and is_quorum(self.membership, (self.replica, other).__contains__)
+
+    def _send_durable(self, durable: int) -> None:
+        for to in filter(self._is_quorum_with, sorted({to for to, index in self._durable_wanted if index <= durable})):
+            self._messages += (Durable(to=to, sender=self.replica, term=self.term, index=durable),)
+        self._durable_wanted = tuple([wanted for wanted in self._durable_wanted if wanted[1] > durable])
 
     def defer_appends(self, quickest: Sequence[ReplicaId]) -> bool:
         """Send new entries only to as many followers as a quorum needs, until `release_appends`.  Return whether any are deferred.

@@ -3,6 +3,7 @@
     leader                          follower
       │ ── Append(prev, entries, commit) ─▶ │   replicates entries and announces the commit index
       │ ◀─ AppendReply(index | rejected) ── │
+      │ ── Durable(index) ────────────────▶ │   lets a follower commit a round trip before it would hear of it
       │ ── Heartbeat(commit, round) ──────▶ │   asks "am I still your leader?" (ticks, read index, lease)
       │ ◀─ HeartbeatReply(round) ────────── │
       │ ── InstallSnapshot(metadata) ─────▶ │   the store streams the data separately
@@ -203,7 +204,16 @@ class TimeoutNow(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag
     term: int
 
 
-Message: TypeAlias = Vote | VoteReply | Append | AppendReply | Heartbeat | HeartbeatReply | InstallSnapshot | TimeoutNow
+class Durable(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=9, gc=False):
+    """Tells a voter that the leader's log is durable up to `index`, and that the two of them are a quorum.  It has no reply."""
+
+    to: ReplicaId
+    sender: ReplicaId
+    term: int
+    index: int
+
+
+Message: TypeAlias = Vote | VoteReply | Append | AppendReply | Heartbeat | HeartbeatReply | InstallSnapshot | TimeoutNow | Durable
 
 _config_entry_encoder = msgspec.msgpack.Encoder()
 _config_entry_decoder = msgspec.msgpack.Decoder(ConfigEntry)

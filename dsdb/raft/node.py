@@ -24,6 +24,7 @@ from dsdb.raft.messages import (
     Append,
     AppendReply,
     ConfigEntry,
+    Durable,
     EntryKind,
     Heartbeat,
     HeartbeatReply,
@@ -44,6 +45,7 @@ from dsdb.raft.status import ProgressState, ProgressStatus, Status
 _HANDLERS: dict[type, str] = {
     Append: "_on_append",
     AppendReply: "_on_append_reply",
+    Durable: "_on_durable",
     Heartbeat: "_on_heartbeat",
     HeartbeatReply: "_on_heartbeat_reply",
     InstallSnapshot: "_on_install_snapshot",
@@ -305,12 +307,14 @@ class RaftNode(Election):
 
         Marks from before a truncation or a change of term or vote are ignored.  The mark of a later Ready covers the entries that remain.
         """
-        if not self.log.synced(index, generation) or self.role is Role.FOLLOWER:
+        if not self.log.synced(index, generation):
             return False
+        if self.role is Role.FOLLOWER:
+            return self._leader_durable is not None and self._commit_durable(*self._leader_durable)
         if self.role is Role.LEADER:
             commit = self.log.commit
             self._own_log_synced()
-            return self.log.commit > commit
+            return self.log.commit > commit or bool(self._messages)
         if self.role is Role.CANDIDATE:
             self._own_vote_synced()
         return True

@@ -44,6 +44,7 @@ class RaftState:
         self.handed_over_term = 0  # the last term in which this replica led and then told a successor to campaign
         self.log = RaftLog(storage, commit=hard.commit, applied=applied, tail_bytes_max=tail_bytes_max)
         self._chance = chance
+        self._leader_durable: tuple[int, int] | None = None  # term and index of the last `Durable`, until this log is durable as far
 
         # Elections.
         self._is_supported = False  # the promise to the store of `followed` holds
@@ -69,6 +70,7 @@ class RaftState:
         self._deferred_commit: int | None = None  # the commit index when Appends were deferred; None while none are
         self._has_deferred = False  # since heartbeats were last due
         self._deferred_bytes = 0  # of the entries proposed since then
+        self._durable_wanted: tuple[tuple[ReplicaId, int], ...] = ()  # followers that get a `Durable` once an index is durable here
         self._transfer_to = NO_REPLICA
         self._is_departing = False  # this leader is no longer a voter, but not all voters know it yet
         self._heartbeat_elapsed = 0  # ticks
@@ -159,6 +161,7 @@ class RaftState:
         self._incoming = ()
         self._outgoing = ()
         self._deferred_commit = None
+        self._durable_wanted = ()
         self._transfer_to = NO_REPLICA
         self._is_departing = False
         self._appends_due = False
