@@ -40,6 +40,13 @@ TABLES = {
 """Name → its columns, and the values of row i."""
 SPLIT_ROWS = 250
 """The table `wide` has ranges of so many rows."""
+_TPC_B = (
+    "UPDATE accounts SET balance = balance + 1 WHERE id = {n}",
+    "SELECT balance FROM accounts WHERE id = {n}",
+    "UPDATE tellers SET balance = balance + 1 WHERE id = {n}",
+    "UPDATE branches SET balance = balance + 1 WHERE id = {n}",
+    "INSERT INTO history VALUES ({n}, 1)",
+)
 
 
 def set_up(layout: Layout) -> list[str]:
@@ -55,7 +62,8 @@ def set_up(layout: Layout) -> list[str]:
         ]
     bounds = ", ".join(f"({key})" for key in range(SPLIT_ROWS, ROWS, SPLIT_ROWS))
     splits = [f"ALTER TABLE {name} SPLIT AT VALUES (2000000000)" for name in ("users", "orders")]
-    return [*statements, *splits, f"ALTER TABLE wide SPLIT AT VALUES {bounds}"]
+    procedure = f"CREATE PROCEDURE pay(n INT) LANGUAGE sql AS $$ {'; '.join(_TPC_B).format(n='n')} $$"
+    return [*statements, procedure, *splits, f"ALTER TABLE wide SPLIT AT VALUES {bounds}"]
 
 
 class Kind(NamedTuple):
@@ -103,16 +111,8 @@ KINDS = (
     *_at_both_levels("DELETE of 5, cascade", "DELETE FROM users WHERE id IN ({n}, {spare}, {spare} + 1, {spare} + 2, {spare} + 3)"),
     *_at_both_levels("upsert", "INSERT INTO items VALUES ({n}, 1) ON CONFLICT (id) DO UPDATE SET v = excluded.v"),
     *_at_both_levels("SELECT FOR UPDATE", "BEGIN", "SELECT v FROM items WHERE id = {n} FOR UPDATE", "COMMIT"),
-    *_at_both_levels(
-        "TPC-B",
-        "BEGIN",
-        "UPDATE accounts SET balance = balance + 1 WHERE id = {n}",
-        "SELECT balance FROM accounts WHERE id = {n}",
-        "UPDATE tellers SET balance = balance + 1 WHERE id = {n}",
-        "UPDATE branches SET balance = balance + 1 WHERE id = {n}",
-        "INSERT INTO history VALUES ({n}, 1)",
-        "COMMIT",
-    ),
+    *_at_both_levels("TPC-B", "BEGIN", *_TPC_B, "COMMIT"),
+    *_at_both_levels("TPC-B as CALL", "CALL pay({n})"),
     Kind("NOTIFY", ("NOTIFY channel, '{n}'",)),
     Kind("CREATE TABLE", (_CREATE,), after=(_DROP,)),
     Kind("ADD COLUMN", ("ALTER TABLE made{n} ADD COLUMN w INT",), before=(_CREATE, _FILL), after=(_DROP,)),

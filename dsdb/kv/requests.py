@@ -10,7 +10,8 @@ Invariants:
 - A commit may be sent again under the same attempt id.  It is applied once, and each copy gets the same answer (rules 8 to 11).
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from hashlib import blake2b
 from operator import attrgetter
 from typing import TypeAlias
 
@@ -20,7 +21,7 @@ from dsdb.kv.change_requests import ChangesReply, ChangesRequest
 from dsdb.kv.descriptor import RangeDescriptor, ReplicaDescriptor
 from dsdb.kv.ids import AttemptId, RangeId, StoreId
 from dsdb.kv.intent_requests import IntentReply, IntentRequest, TxnMeta
-from dsdb.kv.lock_requests import LockReply, LockRequest
+from dsdb.kv.lock_requests import LockMode, LockReply, LockRequest
 from dsdb.kv.merge_requests import MergeReply, MergeRequest, MergeStepReply, MergeStepRequest, ReadFrozenReply, ReadFrozenRequest
 from dsdb.storage.encoding.lookups import Lookups
 from dsdb.storage.keys import Span
@@ -174,6 +175,37 @@ class CommitRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """The highest unwritten key whose lock the commit is to release.  If a split has taken it away, the error is RangeKeyMismatch."""
 
 
+class GuessedScan(msgspec.Struct, frozen=True, array_like=True):
+    """All rows of a span, as an optimistic attempt has guessed them."""
+
+    span: Span
+    rows: int
+    only_keys: bool
+    digest: bytes
+
+
+class Guessed(msgspec.Struct, frozen=True, array_like=True):
+    """What an optimistic attempt has assumed of one range (rule 65).  Needs cluster version 5."""
+
+    keys: tuple[bytes, ...]
+    """Ascending."""
+    digest: bytes
+    """Of the list of their values."""
+    locks: list[tuple[bytes, LockMode]]
+    """Locks that must be free."""
+    scans: list[GuessedScan]
+
+
+def digest_of(items: Sequence[object]) -> bytes:
+    """Return a collision-resistant hash of values or rows."""
+    return blake2b(msgspec.msgpack.encode(items), digest_size=32).digest()
+
+
+def guessed_scan(span: Span, rows: Sequence[tuple[bytes, bytes]], only_keys: bool) -> GuessedScan:
+    """Describe the rows of a span, which ascend."""
+    return GuessedScan(span, len(rows), only_keys, digest_of([key for key, _ in rows] if only_keys else rows))
+
+
 class CommitPart(msgspec.Struct, frozen=True, array_like=True):
     """The writes and checks of a commit in one range.  Each check has the timestamp of its read."""
 
@@ -188,6 +220,7 @@ class CommitPart(msgspec.Struct, frozen=True, array_like=True):
     """Keys that must still have rows (rule 38)."""
     last_locked: bytes = b""
     """As in CommitRequest."""
+    guessed: Guessed | None = None
 
 
 class NodeCommitRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
@@ -205,6 +238,8 @@ class NodeCommitRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     has_other_checks: bool
     """The gateway has refreshed further checks up to `ts`, so the leaseholder may not choose another timestamp."""
     deadline: Timestamp | None
+    watcher: StoreId | None = None
+    """The gateway's store, if it waits for the commands in its own logs (rule 66)."""
 
 
 class CommitReply(msgspec.Struct, frozen=True, array_like=True, tag=True):

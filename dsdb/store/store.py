@@ -61,6 +61,7 @@ from dsdb.store.reports.old_versions import OldVersions
 from dsdb.store.reports.range_load import LoadMonitor
 from dsdb.store.reports.replica_reports import ReplicaReporter, ReplicaStatus, status_of
 from dsdb.store.requests.describe import describe
+from dsdb.store.requests.local_guesses import LocalGuesses
 from dsdb.store.requests.local_reads import LocalReads
 from dsdb.store.requests.request_server import RequestServer
 from dsdb.store.shared.closed_timestamps import ClosedTimestampReceiver
@@ -166,6 +167,7 @@ class Store(LoopEvents):
         self.read_fences = ReadFences(self._context)
         self.read_leases = ReadLeases(self._context, self._replicas, self._loop, self.read_fences)
         self.local_reads = LocalReads(self._context, self._replicas, self.read_fences, self.read_leases)
+        self.local_guesses = LocalGuesses(self._context, self.local_reads.replica_at)
         self.descriptors_from = self._context.descriptors_from = self.local_reads.descriptors_from
 
     def _add_callbacks(self) -> None:

@@ -39,6 +39,8 @@ class TxnCounters:
         "abandoned": "Large transactions aborted here because their gateways were silent",
         "fenced_queries": "Queries that needed no timestamp from the oracle",
         "fenced_queries_failed": "Queries that tried that, and then took one",
+        "optimistic_commits": "Statements that guessed their rows at this node, and committed with one request",
+        "optimistic_attempts_failed": "Statements that guessed their rows, and had to run again",
     }
     """Descriptions of the metrics, by attribute."""
 
@@ -72,6 +74,7 @@ class TxnCounters:
         self.abandoned = 0
         self.fenced_queries = 0
         self.fenced_queries_failed = 0
+        self.optimistic_commits = self.optimistic_attempts_failed = 0
 
     def note_node_commit(self, written_ranges: int) -> None:
         """Count a commit that one node has run."""

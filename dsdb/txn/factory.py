@@ -9,6 +9,7 @@ from dsdb.env.disk import Offload
 from dsdb.kv.ids import AttemptId, NodeId
 from dsdb.oracle import OracleClient
 from dsdb.ranges import Router
+from dsdb.sql.ports.guessing import PAUSE_RUNS_MAX, GuessRecord
 from dsdb.storage.formats import CLUSTER
 from dsdb.storage.timestamp import Timestamp
 from dsdb.txn.cleanup.after_commit import TxnCleaner
@@ -16,6 +17,8 @@ from dsdb.txn.counters import TxnCounters
 from dsdb.txn.limits import TxnLimits
 from dsdb.txn.locking.row_locks import LockHeartbeats
 from dsdb.txn.notifications.sending import Announcement, NotificationSender
+from dsdb.txn.optimistic.attempt import OptimisticTransaction
+from dsdb.txn.optimistic.guesses import LocalReplicas
 from dsdb.txn.range_reads import LocalRanges
 from dsdb.txn.sampling import TxnSampler
 from dsdb.txn.sender import BUDGET_S, RETRY_BUDGET_MIN_S, Sender
@@ -41,6 +44,7 @@ class TransactionFactory:
         heartbeats: LockHeartbeats,
         counters: TxnCounters,
         local: LocalRanges,
+        replicas: LocalReplicas | None = None,
         limits: TxnLimits | None = None,
         worker: Offload | None = None,
         cluster_format: Callable[[], int] = lambda: CLUSTER,
@@ -51,6 +55,7 @@ class TransactionFactory:
         self._router = router
         self._oracle = oracle
         self._attempts = attempts
+        self._replicas = replicas
         self.counters = counters
         self.sampler = TxnSampler()
         self.notifier = NotificationSender(lambda: oracle.latest, announce)
@@ -88,6 +93,14 @@ class TransactionFactory:
         sampler.countdown -= 1
         sample = None if sampler.countdown else sampler.begin(is_retry=start_ts is not None)
         return KvTransaction(self._services, sender, next(self._attempts), read_ts, start_ts, sample)
+
+    def optimistic(self, unused: object, record: GuessRecord, is_bound: bool) -> OptimisticTransaction | None:
+        """Return an optimistic attempt in place of one that has done nothing yet; None if this node has no follower to guess at."""
+        if (replicas := self._replicas) is None or not replicas.follows(None) or not isinstance(unused, KvTransaction):
+            record.pause = PAUSE_RUNS_MAX
+            return None
+        fields = self._services, unused._sender, unused.attempt, None, unused._start_ts, unused._sample
+        return OptimisticTransaction(*fields, is_optimistic=True, replicas=replicas, record=record, is_bound=is_bound)
 
     async def fresh_timestamp(self) -> Timestamp:
         """Take a timestamp from the oracle.  Raises RangeUnavailableError."""

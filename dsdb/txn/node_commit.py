@@ -32,13 +32,26 @@ from dsdb.kv.errors import (
 )
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.intent_requests import RecordReply, TxnMeta, TxnStatus
-from dsdb.kv.requests import BumpReply, CommitPart, CommitReply, NodeCommitRequest, OutcomeReply, RefuseRequest, Reply, Write
+from dsdb.kv.lock_requests import LockMode
+from dsdb.kv.requests import (
+    BumpReply,
+    CommitPart,
+    CommitReply,
+    Guessed,
+    NodeCommitRequest,
+    OutcomeReply,
+    RefuseRequest,
+    Reply,
+    Write,
+    digest_of,
+)
 from dsdb.ranges import CachedRange, FirstTry
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.txn.cleanup.after_commit import CleanupJob, TxnCleaner
 from dsdb.txn.cleanup.conflict_resolution import ConflictResolver
 from dsdb.txn.counters import TxnCounters
 from dsdb.txn.isolation.checks import Check, Checks
+from dsdb.txn.optimistic.guesses import Guesses, LocalReplicas
 from dsdb.txn.sender import Groups, Sender
 
 TRIES_MAX = 2
@@ -46,6 +59,7 @@ TRIES_MAX = 2
 _OF_TRANSACTION = BelowThreshold | Conflict | DeadlinePassed | IntentInTheWay | KeyExists | LockNotAvailable
 """Errors that any other way to commit would give too."""
 
+_MODES = tuple(sorted(LockMode))
 _low_of = attrgetter("low")
 _Groups: TypeAlias = Sequence[tuple[CachedRange | None, Sequence[bytes]]]
 
@@ -70,6 +84,8 @@ class NodeCommit(msgspec.Struct, eq=False):
     """The request went unanswered, so the commit may have released no lock."""
     is_refused: bool = False
     """The attempt has ended without effect, so the transaction needs a new one."""
+    _replicas: LocalReplicas | None = None
+    """Set if the request carries guesses."""
 
     def divide(self, writes: Mapping[bytes, Write], checks: Checks, locked: Sequence[bytes]) -> None:
         """Divide writes and checks among the ranges of the node, and the gateway.  locked: as in `CommitPlan`."""
@@ -102,6 +118,24 @@ class NodeCommit(msgspec.Struct, eq=False):
             else:
                 self.unreleased += keys
 
+    def carry(self, guesses: Guesses, replicas: LocalReplicas) -> bool:
+        """Add the guesses of an optimistic attempt (rule 65).  Return False if another node would have to check some."""
+        values, locks, found = guesses.values, guesses.locks, dict[CachedRange | None, Guessed]()
+        for entry, keys in self._grouped(sorted(values.keys() | locks.keys())) if values or locks else ():
+            read, modes = tuple(filter(values.__contains__, keys)), [(key, _MODES[locks[key]]) for key in keys if key in locks]
+            found[entry] = Guessed(read, digest_of(list(map(values.__getitem__, read))), modes, [])
+        for scan in guesses.scans:
+            entry = self._sender.router.cache.lookup(scan.span.start)
+            if entry is None or entry.end_key < scan.span.end:
+                return False
+            found.setdefault(entry, Guessed((), b"", [], [])).scans.append(scan)
+        for entry, guessed in found.items():
+            if entry is None or (part := self._part_at(entry)) is None:
+                return False
+            self._parts[entry] = replace(part, guessed=guessed)
+        self._replicas = replicas
+        return self._far is None
+
     def _grouped(self, keys: Sequence[bytes]) -> _Groups:
         """Group keys by their ranges.  If one of these is not cached, all keys form one group without a range."""
         groups: _Groups | None = self._sender.router.cached_groups(keys)
@@ -121,22 +155,28 @@ class NodeCommit(msgspec.Struct, eq=False):
         ts: the attempt's own timestamp to try first, at or above all its reads.
         Raises KvError: nothing was written, except for AmbiguousResult.  Cancellation: is delayed while the outcome is unknown.
         """
-        sender, home, far = self._sender, self._home, self._far
+        sender, home, far, replicas = self._sender, self._home, self._far, self._replicas
+        # Only an attempt without locks may be answered early, because the leaseholder releases these later (rule 41).
+        watcher = None if replicas is None else replicas.watcher(self._anchor)
         for _ in range(1 if far is None else TRIES_MAX):
             # An old first_ts would lie below the floor of outcomes.  That of a record must also lie above the low water of its lease.
             first_ts = (sender.oracle.fresh_nowait() if len(self._groups) > 1 else None) or sender.oracle.recent()
-            if first_ts is None or (ts is None and (far is not None or home.leaseholder != sender.oracle.store_id)):
+            if first_ts is None or (ts is None and replicas is None and (far is not None or home.leaseholder != sender.oracle.store_id)):
                 first_ts = await sender.fresh()
                 ts = ts or first_ts
             if ts is not None and far is not None and await far.refresh(sender, attempt, ts):
                 self._counters.refreshes += 1
             meta = TxnMeta(attempt, self._anchor, first_ts, start_ts or MIN_TIMESTAMP)
-            request = NodeCommitRequest(home.desc.range_id, meta, ts, tuple(self._parts.values()), far is not None, deadline)
+            request = NodeCommitRequest(home.desc.range_id, meta, ts, tuple(self._parts.values()), far is not None, deadline, watcher)
             first = sender.router.begin_at(home, request, sender.budget_s)
             reply: object = None if first is None else first.answer
             if isinstance(reply, Pending):
+                if watcher is not None and replicas is not None:
+                    replicas.watch(attempt, len(self._groups), reply)
                 # This wait ignores a cancellation without a cancel scope, which would cost more than it does.
                 await reply.wait_settled(is_shielded=True)
+                if watcher is not None and replicas is not None:
+                    replicas.unwatch(attempt)
                 reply = reply.peek()
             reply = reply or await self._finish(request, first)
             if type(reply) is CommitReply:

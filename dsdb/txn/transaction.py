@@ -54,6 +54,7 @@ from dsdb.txn.locking.query_locks import QueryLocks
 from dsdb.txn.marked_reader import MarkedReader
 from dsdb.txn.node_commit import NodeCommit
 from dsdb.txn.notifications.sending import COMMIT_MS, FIRST_TRY_MS
+from dsdb.txn.optimistic.guesses import RECENT_BYTES_MAX
 from dsdb.txn.port_errors import deadline_exceeded
 from dsdb.txn.reads import TxnReads
 from dsdb.txn.sender import FEW_ITEMS
@@ -82,6 +83,14 @@ class KvTransaction(TxnReads, eq=False):
     """Commits that have met a lock."""
     relies_on_locks: bool = False
     """A query has locked rows."""
+    is_optimistic: bool = False
+    """True only in an `OptimisticTransaction`."""
+
+    def stop_guessing(self) -> None:
+        """Do nothing, because this attempt does not guess."""
+
+    async def confirm_guesses(self) -> None:
+        """Do nothing, for the same reason."""
 
     def describe(self) -> TransactionState:
         """Return the state of the transaction, for system tables and logs."""
@@ -264,6 +273,8 @@ class KvTransaction(TxnReads, eq=False):
         while self._flushed is None:
             try:
                 committed_at = await self._commit_buffer(deadline)
+                if self._buffer.size_bytes <= RECENT_BYTES_MAX:
+                    self._services.recent_writes.commits.append((committed_at, [*self._buffer.by_key.values()]))
                 if self._locks is not None:
                     await self._locks.wait_released()
                 return committed_at
@@ -454,7 +465,7 @@ class KvTransaction(TxnReads, eq=False):
         checks = weak.complete_checks().keys
         return {key: checks[key].low for key in writes if key in checks}
 
-    def _node_commit(self) -> NodeCommit | None:
+    def _node_commit(self, checks: Checks | None = None) -> NodeCommit | None:
         """Prepare a commit at one node.  None if the transaction is too large or too widely spread, or one range can check all of it."""
         writes, services, sender = self._buffer.by_key, self._services, self._sender
         is_small = len(writes) <= NODE_COMMIT_ITEMS_MAX and self._buffer.size_bytes <= services.limits.node_commit_bytes_max
@@ -466,7 +477,8 @@ class KvTransaction(TxnReads, eq=False):
                 return None
             if entry.start_key <= anchor:
                 home = entry
-        checks = self._checks_of_reads(home if len(groups) == 1 else None) if self._weak is None else self._weak.complete_checks()
+        if checks is None:
+            checks = self._checks_of_reads(home if len(groups) == 1 else None) if self._weak is None else self._weak.complete_checks()
         if checks is None or checks.packed or len(checks.keys) + len(checks.spans) + len(checks.present) > NODE_COMMIT_ITEMS_MAX:
             return None
         commit = NodeCommit(sender, services.counters, services.cleaner, groups, anchor, home)

@@ -27,6 +27,7 @@ from dsdb.txn.limits import TxnLimits
 from dsdb.txn.locking.query_locks import QueryLocks
 from dsdb.txn.locking.row_locks import LockHeartbeats, TxnLocks
 from dsdb.txn.notifications.sending import NotificationSender
+from dsdb.txn.optimistic.guesses import RecentWrites
 from dsdb.txn.port_errors import below_threshold_error, port_error
 from dsdb.txn.range_reads import LocalRanges
 from dsdb.txn.sampling import TxnSample
@@ -51,6 +52,7 @@ class TxnServices(msgspec.Struct, frozen=True, kw_only=True):
     has_publications: Callable[[], bool]
     notifier: NotificationSender
     new_attempt: Callable[[], AttemptId]
+    recent_writes: RecentWrites = msgspec.field(default_factory=RecentWrites)
 
 
 class TxnWrites(msgspec.Struct, eq=False):

@@ -126,6 +126,16 @@ class Transaction(Protocol):
         """End the reads without a timestamp, and forget their rows."""
 
     @property
+    def is_optimistic(self) -> bool:
+        """Whether it may guess its reads (rule 65).  It has no timestamp then, and any method may raise GuessFailedError."""
+
+    def stop_guessing(self) -> None:
+        """Go on as an ordinary attempt, before something that a wrong guess must not cause.  Raises GuessFailedError."""
+
+    async def confirm_guesses(self) -> None:
+        """Check the guesses of an attempt that ends without `commit`.  Raises GuessFailedError, PortError."""
+
+    @property
     def isolation(self) -> Isolation:
         """SERIALIZABLE, unless another level was set."""
 

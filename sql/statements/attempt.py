@@ -38,6 +38,7 @@ from dsdb.sql.session.state.result import Parameter, Result, value_of_parameter
 from dsdb.sql.statements.audit import note_failure, note_statement
 from dsdb.sql.statements.executemany import ExecuteMany, may_run_together
 from dsdb.sql.statements.fenced_queries import end_fenced_run, may_read_fenced
+from dsdb.sql.statements.optimistic import guess_in_statement, may_guess
 from dsdb.sql.statements.plan_cache import CachedPlan
 from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.statements.prepared import check_columns
@@ -77,6 +78,7 @@ class Case(NamedTuple):
     """Whether it is a plain read without volatile calls."""
     is_only_tree: bool
     may_read_fenced: bool
+    may_guess: bool
     is_reading: bool
     is_always_serializable: bool
     changes_tables: bool
@@ -168,10 +170,15 @@ def _prepare_for_client(result: Result, execution: Execution, is_in_block: bool)
 async def fail_attempt(error: BaseException, execution: Execution, statement: ParsedStatement, cached: CachedPlan | None) -> None:
     """Complete an error for the client, and audit it.  Raises the error that repeats the statement instead, if that may help."""
     attempt, catalogs, audit = execution.attempt, execution.services.catalogs, execution.services.audit
-    if isinstance(error, BlockNeededError) and attempt.nesting is not None and cached is not None:
-        cached.attempts.needs_block = True
-        cached.attempts.clear()
-    elif isinstance(error, SqlError):
+    if isinstance(error, BlockNeededError) and cached is not None:
+        if attempt.nesting is not None:
+            cached.attempts.needs_block = True
+            cached.attempts.clear()
+        if cached.attempts.needs_block and attempt.may_guess and may_guess(cached.plan):
+            attempt.guess_record = cached.attempts.guesses
+    elif isinstance(error, Exception):
+        attempt.stop_guessing()  # wrong rows may have caused the error
+    if isinstance(error, SqlError):
         # An error such as a missing table may be due to a catalogue whose lease has expired, as on an idle node.  If the statement has
         # released the catalogue, the lease covered all that it read.
         is_of_catalog = error.sqlstate[:2] in CATALOG_ERROR_CLASSES or isinstance(error, MissingRoleError)
@@ -208,6 +215,14 @@ if not attempt.is_replay:
     ),
     # An attempt that would end in BlockNeededError is not even begun.
     (lambda case: case.needs_block, "raise {0}", BlockNeededError),
+    (
+        lambda case: case.may_guess,
+        """if (guesses := cached.attempts.guesses).pause:
+    guesses.pause -= 1
+elif attempt.may_guess:
+    {0}(execution, guesses)""",
+        guess_in_statement,
+    ),
     # A lone query that only reads has one snapshot at every level.
     (
         lambda case: case.is_alone and not (case.is_pure or case.reads_past or case.is_always_serializable),
@@ -354,6 +369,7 @@ def _compose(cached: CachedPlan, statement: ParsedStatement, scope: Scope) -> At
         is_pure=cached.is_plain_read and isinstance(plan, QueryPlan) and not plan.query.effects.has_volatile,
         is_only_tree=type(plan) is QueryPlan and plan.is_only_tree,
         may_read_fenced=(is_alone or scope is Scope.SNAPSHOT) and statement.as_of is None and may_read_fenced(cached),
+        may_guess=is_alone and statement.as_of is None and plan.is_writing and may_guess(plan),
         is_reading=plan.is_reading,
         is_always_serializable=is_always_serializable(statement),
         changes_tables=bool(cached.changed),

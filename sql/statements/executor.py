@@ -43,6 +43,7 @@ from dsdb.sql.functions.call_record import CallRecord
 from dsdb.sql.parse.parser import ExplainStatement, ParsedStatement
 from dsdb.sql.parse.session.calls import CallStatement, DoStatement
 from dsdb.sql.parse.session.transactions import TransactionStatement
+from dsdb.sql.ports.guessing import GuessFailedError
 from dsdb.sql.ports.transaction_status import Begin
 from dsdb.sql.ports.transactions import (
     DeadlineExceededError,
@@ -97,7 +98,7 @@ _SHOWS = re.compile(r"\s*show\b", re.IGNORECASE)
 """These statements have no effect, and must run to have their columns."""
 _FULL_DISK_ERRORS = (CannotConnectNowError, DiskFullError, UnknownOutcomeError)
 """Errors that a full disk may cause."""
-_REPEATED = (BlockNeededError, TransactionRetryError, DeadlineExceededError, FencedTableError)
+_REPEATED = (BlockNeededError, TransactionRetryError, DeadlineExceededError, FencedTableError, GuessFailedError)
 _AUTOCOMMIT = Scope.AUTOCOMMIT
 
 
@@ -112,6 +113,7 @@ class _Retries(msgspec.Struct):
     spent_s: float = 0.0
     """Time that they have waited for other transactions in vain."""
     has_conflicted: bool = False
+    may_guess: bool = True
     large_conflicts: int = 0
     """Attempts that had flushed writes when they found that a row had changed."""
 
@@ -125,12 +127,14 @@ class _Retries(msgspec.Struct):
             await services.catalogs.wait_unfenced(error.table_id)
         elif isinstance(error, DeadlineExceededError):
             await _renew_lease(services, failed.txn)
+        elif isinstance(error, GuessFailedError):
+            self.may_guess = False
         else:
             self.spent_s += services.clock() - failed.attempt.began if isinstance(error, TransactionLateError) else 0.0
-            self.has_conflicted = True
+            self.has_conflicted, self.may_guess = True, False
             with spending(Purpose.LOCK):
                 await trio.sleep(min(_PAUSE_SECONDS * 2**self.count, _PAUSE_SECONDS_MAX))
-        self.count += not isinstance(error, FencedTableError)
+        self.count += not isinstance(error, FencedTableError | GuessFailedError)
         self.start_ts = failed.txn.start_ts
         session.undo_attempt(self.before)
         self.calls.restart_transaction()
@@ -270,6 +274,7 @@ class StatementExecutor:
             if session.temporary.number:
                 catalog = session.temporary.shown_in(catalog)
             execution = Execution(services, session, Attempt(catalog, catalog, retries.calls, retries.has_conflicted, began), catalog, txn)
+            execution.attempt.may_guess = retries.may_guess
             try:
                 return await run_attempt(self._planner, execution, statement, parameters, services.now(), _AUTOCOMMIT)
             except BaseException as error:
@@ -281,7 +286,8 @@ class StatementExecutor:
                     raise
                 needs_block = await retries.prepare(error, execution)
             if needs_block:
-                return await self._transactions.run_alone(session, statement, parameters, calls=retries.calls)
+                record = execution.attempt.guess_record
+                return await self._transactions.run_alone(session, statement, parameters, calls=retries.calls, guess_record=record)
             if retries.count >= ATTEMPTS_MAX or retries.spent_s >= RETRY_SECONDS_MAX:
                 raise _given_up(statement, retries.count, retries.spent_s)
 

@@ -15,6 +15,7 @@ from dsdb.sql.bind.statements.shared_plans import SharedPlan
 from dsdb.sql.errors import IndeterminateTypeError
 from dsdb.sql.functions.formats import in_formats, text_parser
 from dsdb.sql.locks.lock_rows import Lock
+from dsdb.sql.ports.guessing import GuessRecord
 from dsdb.sql.resources.memory_budget import hold_items
 from dsdb.sql.session.context.execution import Plan
 from dsdb.sql.session.state.result import Parameter, value_of_parameter
@@ -45,6 +46,9 @@ class AttemptFunctions(dict[int, Any]):
     """Whether the routines of the plan have needed a transaction block.  Its next runs then begin with one."""
     unfenced_runs = fence_pause = 0
     """The next runs that take a timestamp without trying fenced reads, and their number after a further failure."""
+
+    def __init__(self) -> None:
+        self.guesses = GuessRecord()
 
 
 class CachedPlan(SharedPlan, frozen=True, kw_only=True):

@@ -1,4 +1,4 @@
-"""Planted faults in commits at one node and in carried clean-up (rules 51 and 52), which the protocol simulator must find."""
+"""Planted faults in commits at one node and in carried clean-up (rules 51, 52, 65 and 66), which the protocol simulator must find."""
 
 from typing import Any
 
@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from dsdb.kv.intent_requests import ResolveItem
 from dsdb.kv.requests import NodeCommitRequest
 from dsdb.storage.versions import KeyState
+from dsdb.store.evaluation import guesses
 from dsdb.store.replica.cleanup_queue import CleanupKind, CleanupStep
 from dsdb.store.replica.leaseholder import Leaseholder
 from dsdb.store.requests import lock_request_server
@@ -17,6 +18,7 @@ from dsdb.store.state.open_intents import OpenIntents
 from dsdb.store.transactions.cleanups import Cleanups, _OwnCleanup, propose_steps
 from dsdb.txn import node_commit
 from dsdb.txn.node_commit import NodeCommit
+from dsdb.txn.optimistic.attempt import OptimisticTransaction
 from tests.sim.protocol_mutants import Mutant
 
 
@@ -115,7 +117,33 @@ def kept_intents_outlive_raft_snapshots(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(SnapshotReceiver, "_finish", keeping)
 
 
+def guessed_keys_are_not_compared(patch: pytest.MonkeyPatch) -> None:
+    """A leaseholder checks only the scans of an optimistic attempt (rule 65)."""
+    check = guesses.check_rows
+    patch.setattr(guesses, "check_rows", lambda replica, guessed, *rest: check(replica, replace(guessed, keys=()), *rest))
+
+
+def guessed_scans_are_not_compared(patch: pytest.MonkeyPatch) -> None:
+    """A leaseholder checks only the keys of an optimistic attempt (rule 65)."""
+    check = guesses.check_rows
+    patch.setattr(guesses, "check_rows", lambda replica, guessed, *rest: check(replica, replace(guessed, scans=[]), *rest))
+
+
+def gateways_trust_their_guesses(patch: pytest.MonkeyPatch) -> None:
+    """A gateway that cannot commit with one request reads its guessed rows again, and does not compare them (rule 65)."""
+    are_right = OptimisticTransaction._are_right
+
+    async def trusting(self: OptimisticTransaction, guessed: Any) -> bool:
+        await are_right(self, guessed)
+        return True
+
+    patch.setattr(OptimisticTransaction, "_are_right", trusting)
+
+
 MUTANTS = (
+    Mutant(guessed_keys_are_not_compared, ("gather",), ("guessers", "bank"), seconds=12.0),
+    Mutant(guessed_scans_are_not_compared, ("gather",), ("guessers",), seconds=12.0),
+    Mutant(gateways_trust_their_guesses, ("gather",), ("guessers", "bank"), seconds=12.0),
     Mutant(kept_intents_outlive_their_resolution, ("gather",), ("lists", "bank"), seconds=12.0),
     Mutant(kept_intents_stay_left_of_a_split, ("splits",), ("lists", "bank"), seconds=12.0),
     Mutant(kept_intents_outlive_raft_snapshots, ("snapshots",), ("lists", "bank"), seconds=20.0),

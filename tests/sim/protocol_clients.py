@@ -7,6 +7,7 @@
 | auditors | only read all accounts of the bank as they were, mostly at followers | `bank` |
 | registers | read, set, or compare and set a single key | `register`: linearizable, key by key |
 | claims | insert a ticket without reading it, beside writes in any ranges | at most one succeeds, and a first one is not refused |
+| guessers | as lists; beside them, most first attempts of all these clients are optimistic | the same |
 
 `level_clients` adds clients below SERIALIZABLE.
 
@@ -25,6 +26,7 @@ import msgspec
 import trio
 
 from dsdb.sql.errors import DataCorruptedError, InvalidParameterError
+from dsdb.sql.ports.guessing import GuessFailedError, GuessRecord
 from dsdb.sql.ports.transactions import (
     AmbiguousCommitError,
     KeyExistsError,
@@ -49,6 +51,7 @@ LISTS, ACCOUNTS, REGISTERS = 6, 4, 4
 TICKETS = 256
 TOTAL = ACCOUNTS * 100
 KINDS = ("lists", "bank", "registers")
+GUESSERS = "guessers"
 ATTEMPTS_MAX = 4
 LIMIT_S = 16.0
 """Time limit of a transaction during any fault: its own time limit, plus some for its last calls."""
@@ -167,7 +170,8 @@ class Clients:
     def _acts(self) -> dict[str, Callable[[int], Awaitable[None]]]:
         """Return, for each kind of client, the function that runs one transaction."""
         audit = partial(self._transfer, is_audit=True)
-        return {"lists": self._append, "bank": self._transfer, "auditors": audit, "registers": self._use_register, "claims": self._claim}
+        lists = dict.fromkeys(("lists", GUESSERS), self._append)
+        return {**lists, "bank": self._transfer, "auditors": audit, "registers": self._use_register, "claims": self._claim}
 
     async def _loop(self, client: int) -> None:
         acts = self._acts()
@@ -251,7 +255,7 @@ class Clients:
             for desc in sorted(node.store.descriptors(), key=lambda desc: desc.generation):
                 router.cache.update(desc)
             found = await scan_near(txn, node, span)
-        elif node is not None and node.router is router and self._scans % 2:
+        elif node is not None and node.router is router and self._scans % 2 and not txn.is_optimistic:
             self._events["scans near"] += 1
             found = await scan_near(txn, node, span)
         else:
@@ -390,12 +394,16 @@ class Clients:
         answer: int | Exception = 0
         if past_ms and node.oracle.latest > self._filled_at + (past_ms << COUNTER_BITS):
             read_ts = Timestamp(node.oracle.latest - (past_ms << COUNTER_BITS))
-        for attempt in range(1, attempts + 1):
+        guesses = GUESSERS in self._kinds and read_ts is None and self._chance.random() < 0.7
+        for attempt in range(0 if guesses else 1, attempts + 1):
             record.restart()
             txn = node.transactions.begin(read_ts=read_ts, start_ts=start_ts)
+            txn = txn if attempt else node.transactions.optimistic(txn, GuessRecord(), False) or txn
             try:
                 await act(txn)
                 answer = await txn.commit()
+            except GuessFailedError:
+                continue
             except TransactionRetryError as error:
                 answer = error
                 start_ts = txn.start_ts
@@ -411,6 +419,10 @@ class Clients:
                 await txn.rollback()
             except Exception as error:  # the client raises it again
                 answer = error
+            finally:
+                if not attempt and not (answer and isinstance(answer, int)):
+                    # Guesses count as reads only if the attempt is known to have committed.
+                    record.ops[:] = [op for op in record.ops if not isinstance(op, Read | ReadList)]
             break
         # Set the answer last, so that a client that has given up records an unknown outcome.
         asked.answer = answer

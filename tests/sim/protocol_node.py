@@ -189,6 +189,7 @@ class SimNode:
             router=router,
             oracle=self.oracle,
             local=store.local_reads,
+            replicas=store.local_guesses,
             attempts=attempt_ids(node_id, host.starts),
             cleaner=self.cleaner,
             heartbeats=self.heartbeats,

@@ -26,6 +26,8 @@ class Checker:
         self._entries: dict[tuple[int, int], tuple[Entry, int]] = {}  # (index, term) → (entry, term of the one before)
         self.committed: list[tuple[int, int, bytes]] = []  # (index, term, data), from `born_at` + 1 on
         self._commits: dict[int, int] = {}  # term → the highest index that its leader has committed
+        self.highest_commit = born_at
+        self.memberships: dict[int, Membership] = {}  # term → that of its leader, by which its followers commit too
         self._born_at = born_at  # index of the state before the first entry
         self.acknowledged_index = 0  # of the highest proposal that a client was told to be committed
 
@@ -54,7 +56,7 @@ class Checker:
         """Durability: a newly committed entry is on the disks of a quorum, and is of the leader's own term."""
         index, term = node.commit, node.log.term(node.commit)
         require(term == node.term, "a leader commits by entries of its own term", node.replica, node.term, index, term)
-        self._commits[term] = index
+        self._commits[term], self.highest_commit = max(self._commits.get(term, 0), index), max(self.highest_commit, index)
 
         def has(replica: ReplicaId) -> bool:
             image = disks[replica].durable
@@ -63,7 +65,7 @@ class Checker:
             position = index - image.base[0] - 1
             return position < len(image.log) and image.log[position].term == term
 
-        is_safe = is_quorum(node.membership, has)
+        is_safe = is_quorum(node.membership if node.leader == node.replica else self.memberships[term], has)
         require(is_safe, "a committed entry is durable on a quorum", node.replica, node.term, index, node.membership)
 
     def on_synced(self, node: RaftNode, disk: Disk) -> None:

@@ -24,6 +24,7 @@ class Simulation(World):
     def __init__(self, seed: int, rules: Rules | None = None) -> None:
         super().__init__(seed, rules)
         self._clients_rest_until = 0.0
+        self._announces = seed % 2 == 0  # whether leaders let followers commit early
         self._deferring = random.Random(seed)
         self._after(5, self._client)
         self._after(200, self._nemesis)
@@ -37,6 +38,9 @@ class Simulation(World):
                 placed = node.propose(b"%d" % self._serial + b"." * self.chance.choice((1, 1, 150)))
                 if placed is not None:
                     host.proposed[placed[0]] = placed[1]
+                    if self._announces and self._serial % 3 == 0:
+                        members = node.membership.members()
+                        node.announce_durable(members[self._serial // 3 % len(members)])
             if self.chance.random() < 0.4:
                 context = b"%d" % self._serial
                 if node.read_index(context):

@@ -17,6 +17,7 @@ SECONDS = 12.0
 AT_LEAST = {
     "acknowledged": 1500,
     "appends deferred": 100,
+    "committed first by a follower": 25,
     "crash": 400,
     "joint entered": 10,
     "leader elected": 200,
@@ -141,6 +142,28 @@ class IgnoresOutgoingVoters(RaftNode):
         self._outgoing = []
 
 
+class AnnouncesUnsynced(RaftNode):
+    """The leader tells a follower that entries are durable before its disk has them."""
+
+    def announce_durable(self, to: ReplicaId) -> None:
+        super().announce_durable(to)
+        self._send_durable(self.log.last_index)
+
+
+class AnnouncesWithoutQuorum(RaftNode):
+    """Any follower commits what it and its leader have synced, also a learner or one of five voters."""
+
+    def _is_quorum_with(self, other: ReplicaId) -> bool:
+        return other in self._progress
+
+
+class FollowerCountsUnsynced(RaftNode):
+    """A follower commits what its leader has synced before its own disk has it."""
+
+    def _commit_durable(self, term: int, leader_index: int) -> bool:
+        return self.commit < leader_index and self.log.matches(leader_index, term) and self.log.commit_to(leader_index)
+
+
 @dataclass(frozen=True)
 class Mutant:
     name: str
@@ -165,6 +188,9 @@ MUTANTS = (
     Mutant("hands over without stepping down", Rules(node_class=HandsOverWithoutSteppingDown), 1),
     Mutant("reads without a round", Rules(node_class=ReadsWithoutRound), 25),
     Mutant("outgoing voters ignored", Rules(node_class=IgnoresOutgoingVoters), 2),
+    Mutant("unsynced announced", Rules(node_class=AnnouncesUnsynced), 1),
+    Mutant("announced without a quorum", Rules(node_class=AnnouncesWithoutQuorum), 1),
+    Mutant("follower counts unsynced", Rules(node_class=FollowerCountsUnsynced), 1),
     Mutant("acknowledged before the sync", Rules(acks_after_sync=False), 1, "Replicas send acknowledgements before their disk has synced"),
     Mutant("no sitting out after a restart", Rules(sits_out=False), 1, "A restarted host votes before its old promises have expired"),
     Mutant("support renewed silently", Rules(renews_support=False), 8, "A leader does not learn that support has lapsed and begun anew"),

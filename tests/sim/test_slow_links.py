@@ -27,19 +27,20 @@ MOST = {
     "join of 10 rows": ((0, 0, 1, 1), (0, 0, 1, 1)),
     "join of whole tables": ((0, 1, 2, 2), (0, 1, 2, 2)),
     "follower read": ((0, 0, 0, 0),),
-    "INSERT": ((1, 2, 2, 3), (1, 2, 2, 3)),
-    "INSERT, serial": ((1, 3, 3, 4), (1, 3, 3, 4)),
-    "INSERT, unique index": ((1, 2, 2, 3), (1, 2, 2, 3)),
-    "INSERT, foreign key": ((1, 2, 3, 4), (1, 2, 3, 4)),
-    "INSERT of 20, foreign key": ((1, 2, 3, 4), (1, 2, 3, 4)),
-    "UPDATE": ((1, 2, 3, 4), (1, 2, 3, 4)),
-    "UPDATE, unique index": ((1, 2, 4, 5), (1, 2, 5, 6)),
-    "UPDATE in 8 ranges": ((1, 2, 4, 5), (1, 2, 4, 5)),
-    "DELETE": ((1, 2, 3, 4), (1, 2, 3, 4)),
-    "DELETE of 5, cascade": ((1, 2, 5, 6), (1, 4, 9, 12)),
-    "upsert": ((1, 2, 3, 4), (1, 2, 3, 4)),
+    "INSERT": ((1, 2, 1, 2), (1, 2, 1, 2)),
+    "INSERT, serial": ((1, 3, 2, 3), (1, 3, 2, 3)),
+    "INSERT, unique index": ((1, 2, 1, 2), (1, 2, 1, 2)),
+    "INSERT, foreign key": ((1, 2, 1, 2), (1, 2, 1, 2)),
+    "INSERT of 20, foreign key": ((1, 2, 1, 2), (1, 2, 1, 2)),
+    "UPDATE": ((1, 2, 1, 2), (1, 2, 1, 2)),
+    "UPDATE, unique index": ((1, 2, 1, 2), (1, 2, 1, 2)),
+    "UPDATE in 8 ranges": ((1, 2, 1, 2), (1, 2, 1, 2)),
+    "DELETE": ((1, 2, 1, 2), (1, 2, 1, 2)),
+    "DELETE of 5, cascade": ((1, 2, 1, 2), (1, 3, 1, 2)),
+    "upsert": ((1, 2, 1, 2), (1, 2, 1, 2)),
     "SELECT FOR UPDATE": ((0, 1, 2, 3), (0, 0, 2, 2)),
     "TPC-B": ((1, 2, 5, 6), (1, 2, 5, 6)),
+    "TPC-B as CALL": ((1, 2, 1, 2), (1, 3, 1, 2)),
     "NOTIFY": ((1, 3, 3, 3),),
     "CREATE TABLE": ((3, 8, 8, 8),),
     "ADD COLUMN": ((4, 10, 10, 10),),
@@ -103,7 +104,8 @@ async def write_beside_readers(cluster: SlowCluster) -> None:
 
 async def lock_many_ranges(cluster: SlowCluster) -> None:
     waiter, holder, update = cluster.session(FAR), cluster.session(2), "UPDATE t SET v = 7 WHERE id IN (1, 2, 3, 4, 5)"
-    assert await round_trips(waiter, update) == 4
+    assert await round_trips(waiter, update) <= 2
+    assert await round_trips(waiter, "BEGIN", update, "COMMIT") == 4
     # While it waits for row 3, it must not hold row 5: transactions that lock in key order never deadlock.
     await holder.execute("BEGIN", "SELECT v FROM t WHERE id = 3 FOR UPDATE")
     async with trio.open_nursery() as nursery:

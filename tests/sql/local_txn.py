@@ -103,6 +103,8 @@ class LocalReads:
 class LocalTransaction:
     """Implements `ports.transactions.Transaction` over the store."""
 
+    is_optimistic = False
+
     def __init__(self, store: LocalStore, read_ts: Timestamp | None = None, start_ts: Timestamp | None = None) -> None:
         self.store = store
         self._read_ts = read_ts

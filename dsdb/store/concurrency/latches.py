@@ -235,6 +235,10 @@ class Latches:
             fence.on_wanted()
         return list(filter(self.fences.__contains__, met))
 
+    def is_fenced(self, latch: Latch) -> bool:
+        """Return whether a latch waits for a fence, which will bump any timestamp that was taken before."""
+        return any(latch in fence.blocks for fence in self.fences)
+
     def lift(self, fence: Fence) -> None:
         """Remove a fence, and grant the latches that waited for it only."""
         self.fences.remove(fence)

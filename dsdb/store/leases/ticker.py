@@ -460,7 +460,7 @@ class Ticker:
         enough_until = now + config.support_duration_s * PATIENT_PART
         for store in self._needed_peers(now):
             may_wait = is_busy and liveness.supported_until(store) > enough_until
-            self._loop.outbox.request(store, liveness.request(now, may_wait=may_wait))
+            self._loop.outbox.request(store, liveness.request(now, store, may_wait=may_wait))
         self._loop.outbox.send_owed()
 
     def _ask_support_for(self, replica: Replica, now: float) -> None:

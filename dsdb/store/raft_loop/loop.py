@@ -527,6 +527,8 @@ class RaftLoop:
                 if proposal is not None:
                     self._unwritten.append((replica, proposal))
                     self._after_write.append(partial(replica.finish, proposal, result))
+                elif watches := self._context.commit_watches:
+                    self._after_write.append(partial(watches.note_applied, replica.range_id, command, result))
             last = queue.popleft().index
             if replica.is_destroyed:
                 queue.clear()

@@ -77,6 +77,12 @@ class LocalReads:
             if replica is not None and replica.descriptor.end_key > key and self._replicas.get(replica.range_id) is replica:
                 yield replica.descriptor
 
+    def replica_at(self, key: bytes) -> Replica | None:
+        """Return the replica that has a key, with or without a lease."""
+        place = bisect_right(self._starts or self._index(), key)
+        replica = self._ordered[place]
+        return replica if replica is not None and key < replica.machine.state.descriptor.end_key else None
+
     def _serving(self, key: bytes, end: bytes = b"") -> Replica | None:
         """Return the replica that serves a key at this moment.  end: a follower will do if its read lease reaches so far."""
         place = bisect_right(self._starts or self._index(), key)

@@ -5,10 +5,11 @@
 
 Invariants:
 - Nothing is proposed before everything is checked.  So a bump, and any error but AmbiguousResult, leaves no intent and no record.
-- The request holds no latch while it waits, so requests over several ranges cannot deadlock.
+- The request joins the queues for latches in all its ranges at one moment, and holds none while it waits for another transaction.  So
+  requests over several ranges cannot deadlock.
 """
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from operator import itemgetter
 
@@ -37,7 +38,7 @@ from dsdb.storage.timestamp import Timestamp
 from dsdb.storage.versions import IntentsFoundError, View
 from dsdb.store.concurrency.latches import Latch
 from dsdb.store.concurrency.waiter import Waiter
-from dsdb.store.evaluation import evaluate
+from dsdb.store.evaluation import evaluate, guesses
 from dsdb.store.evaluation.evaluate import Blocked, EvaluationBlocked, IntentConflict, Started
 from dsdb.store.evaluation.intents import record_latch
 from dsdb.store.replica.replica import Replica
@@ -47,19 +48,11 @@ from dsdb.store.transactions.cleanups import Cleanups
 from dsdb.store.transactions.conflicts import IntentClearer
 
 WAITS_MAX = 8
-"""Waits for latches and intents, after which the gateway commits with ordinary requests.  Those keep their place in a queue."""
+"""Waits for writes and intents, after which the gateway commits with ordinary requests.  Those keep their place in a queue."""
 FRESH_MAX = 2
 """Timestamps that a bumped commit fetches.  Then the gateway lays intents, which make readers wait."""
 SEARCH_STEPS_MAX = 16
 """Steps in which the checks of one commit search spans for changes, some milliseconds in all.  The gateway refreshes longer spans."""
-
-
-class _Latched(EvaluationBlocked):
-    """Another request has latched some of these keys."""
-
-    def __init__(self, keys: tuple[bytes, ...]) -> None:
-        super().__init__("waits for latches")
-        self.keys = keys
 
 
 class NodeCommits:
@@ -87,7 +80,8 @@ class NodeCommits:
                 count += len(asked.writes)
         if not parts or not parts[0].keys or count > NODE_COMMIT_ITEMS_MAX:
             raise KvError(InvalidRequest(f"a commit at a node needs writes in its first range, and {NODE_COMMIT_ITEMS_MAX} at most"))
-        return _Commit(request, parts, written, self._cleanups, home, len(written))
+        first_latched = tuple(sorted([*parts[0].keys, record_latch(request.meta.attempt)]))
+        return _Commit(request, parts, written, self._cleanups, home, len(written), first_latched)
 
     def start(self, home: Replica, request: NodeCommitRequest) -> Started:
         """Propose the commit, if nothing has to be waited for.  Raises KvError."""
@@ -105,10 +99,11 @@ class NodeCommits:
     async def serve(self, home: Replica, request: NodeCommitRequest) -> Reply:
         """Commit.  Raises KvError."""
         commit, until, fetched = self._commit_of(home, request), self._clearer.deadline(), 0
-        ts = request.ts or await self._fresh()
+        ts = request.ts
         for _ in range(WAITS_MAX):
+            ts, latches = await commit.wait_latched(ts, self._fresh)
             try:
-                started = commit.propose(ts)
+                started = commit.propose(ts, latches)
             except EvaluationBlocked as obstacle:
                 await self._wait(commit.replica, obstacle, request, until)
                 continue
@@ -116,16 +111,12 @@ class NodeCommits:
                 return await started.wait()
             if request.has_other_checks or fetched == FRESH_MAX or type(started) is not BumpReply:
                 return started
-            ts, fetched = await self._fresh(), fetched + 1
+            ts, fetched = None, fetched + 1
         raise KvError(Unavailable("other transactions were in the way of a commit again and again"))
 
     async def _wait(self, replica: Replica, obstacle: EvaluationBlocked, request: NodeCommitRequest, until: float) -> None:
         if isinstance(obstacle, Blocked):
             await replica.wait_applied(obstacle.latch)
-        elif isinstance(obstacle, _Latched):
-            latch = replica.latches.acquire(obstacle.keys)
-            await replica.wait_latch(latch)
-            replica.latches.release(latch)
         else:
             assert isinstance(obstacle, IntentConflict), obstacle
             other = AttemptId(obstacle.intents[0][1].attempt_id)
@@ -178,18 +169,39 @@ class _Commit(msgspec.Struct, eq=False):
     """The replica that was evaluated last, and has raised an exception if there was one."""
     _left: int
     """Commands that are not applied yet."""
+    _first_latched: tuple[bytes, ...]
+    """The written keys in the anchor's range, and the latch of the record, which a refusal of the attempt takes too."""
     _steps: int = 0
     """Steps in which it has searched spans."""
 
-    def propose(self, ts: Timestamp) -> Waiter[Reply] | CommitReply | BumpReply:
-        """Evaluate at `ts`, and propose the commands.  Raises EvaluationBlocked, KvError."""
-        latches: list[Latch] = []
+    async def wait_latched(self, ts: Timestamp | None, fresh: Callable[[], Awaitable[Timestamp]]) -> tuple[Timestamp, list[Latch]]:
+        """Return a timestamp, a fresh one if there is none, and the granted latches.  Raises KvError.
+
+        The latches come first: they keep new fences out, and the round to the oracle lifts the old ones.
+        """
+        latches, is_fenced = list[Latch](), False
+        for part in self._written:
+            latches.append(part.replica.latches.acquire(part.keys if latches else self._first_latched))
+            is_fenced = is_fenced or part.replica.latches.is_fenced(latches[-1])
         try:
-            for part in self._written:
-                # A refusal of the attempt takes the latch of its record too.
-                self.replica, latched = part.replica, part.keys if latches else (*part.keys, record_latch(self._request.meta.attempt))
-                if (latch := part.replica.latches.acquire_nowait(latched)) is None:
-                    raise _Latched(latched)
+            if ts is None or (is_fenced and not self._request.has_other_checks):
+                ts = await fresh()
+            for part, latch in zip(self._written, latches):
+                part.replica.require_lease()
+                await part.replica.wait_latch(latch)
+        except BaseException:
+            for part, latch in zip(self._written, latches):
+                part.replica.latches.release(latch)
+            raise
+        return ts, latches
+
+    def propose(self, ts: Timestamp, granted: Sequence[Latch] = ()) -> Waiter[Reply] | CommitReply | BumpReply:
+        """Evaluate at `ts`, and propose the commands.  granted: its latches, if it has them.  Raises EvaluationBlocked, KvError."""
+        latches = list(granted)
+        try:
+            for part in () if granted else self._written:
+                if (latch := part.replica.latches.acquire_nowait(part.keys if latches else self._first_latched)) is None:
+                    raise EvaluationBlocked
                 latches.append(latch)
             return self._evaluate(ts) or self._propose_all(ts, latches)
         except IntentsFoundError as error:
@@ -240,6 +252,10 @@ class _Commit(msgspec.Struct, eq=False):
         """Refresh the checks of one range up to `ts` (rules 7, 36 and 38).  written: as `_Part.newest`."""
         replica, attempt = self.replica, self._request.meta.attempt
         threshold = replica.machine.state.threshold
+        if part.guessed is not None:
+            # Locks come first, because a recorded read would bump their holders.
+            guesses.check_locks(replica, part.guessed, written, attempt, ts)
+            guesses.check_rows(replica, part.guessed, attempt, ts)
         # Most checks are of written keys, whose newest versions have just been looked up.
         if others := [(key, low) for key, low in part.unchanged if (written.get(key, ts) > low or low < threshold) and low < ts]:
             keys, lows = zip(*others)
@@ -273,6 +289,8 @@ class _Commit(msgspec.Struct, eq=False):
                     raise
                 raise KvError(AmbiguousResult(str(error))) from error
             latch.evaluated_ts = ts
+            if self._request.watcher is not None and (member := part.replica.descriptor.replica_on(self._request.watcher)) is not None:
+                part.replica.raft.announce_durable(member.replica_id)
             if part.replica.sample is not None:
                 part.replica.sample.note(part.asked)
         if len(self._parts) == 1:

@@ -423,10 +423,12 @@ class RequestServer:
         if recorded is not None:
             return recorded
         latch = replica.latches.acquire(keys, (), request.reads)
-        if not latch.is_granted:
-            await replica.wait_latch(latch)
         is_proposed = False
         try:
+            if not latch.is_granted:
+                if not request.has_other_reads and replica.latches.is_fenced(latch):
+                    ts = await self.fresh()  # the same round lifts the fence
+                await replica.wait_latch(latch)
             decided = await self._evaluate_commit(replica, request, keys, writes, ts)
             if not isinstance(decided, CommitCommand):
                 return decided

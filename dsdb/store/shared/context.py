@@ -31,6 +31,7 @@ from dsdb.store.concurrency.wait_graph import WaitGraph
 from dsdb.store.concurrency.waiter import Deadlines, LogWaits
 from dsdb.store.identity import ClusterFormat
 from dsdb.store.shared.closed_timestamps import ClosedTimestampReceiver, LateCommits
+from dsdb.store.shared.commit_watches import CommitWatches
 from dsdb.store.shared.cuts_ahead import CutsAhead
 from dsdb.store.shared.disk_health import DiskHealth
 from dsdb.store.shared.liveness import Liveness
@@ -103,8 +104,8 @@ class StoreContext:
         self.deadlines, self.commit_latency = Deadlines(), CommitLatency()
         self.waits = WaitGraph()
         """Requests that wait for other transactions."""
-        self.log_waits = LogWaits()
-        """Requests that wait until a log index is applied here."""
+        self.log_waits, self.commit_watches = LogWaits(), CommitWatches()
+        """Requests that wait until a log index, or a commit, is applied here."""
         self.disk_health = DiskHealth(clock, engine)
         """Whether this store's disk, and those of other stores, accept writes."""
         self.merges_ahead = MergesAhead(engine, config, self.traffic, self.disk_health.has_room, self.cluster_format)

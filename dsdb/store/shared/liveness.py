@@ -28,6 +28,8 @@ from dsdb.store.shared.messages import SupportGrant, SupportRequest
 
 PAUSE_S = 2.0
 """The pause that a store of a released version announces before it collects garbage."""
+FAR_S = 0.008
+"""From this round-trip time on, saving one is worth a further message and a follower that cannot batch (rule 66)."""
 ROUND_TRIPS_KEPT = 8
 """The round-trip time to a store is the least of so many, because a busy store answers late."""
 
@@ -59,15 +61,18 @@ class Liveness:
         """Store → the run that got that promise."""
         self._round_trips: dict[StoreId, deque[float]] = {}
         """Store → the seconds that its last grants and their requests were on their way."""
+        self.is_far: dict[StoreId, bool] = {}
+        """Store → what its last request has said."""
 
     # ---- Support that this store receives ----
 
-    def request(self, now: float, *, may_wait: bool = False) -> SupportRequest:
+    def request(self, now: float, to: StoreId | None = None, *, may_wait: bool = False) -> SupportRequest:
         """Create a request whose support counts from now.
 
         may_wait: the grant may wait for another frame.
         """
-        return SupportRequest(self._incarnation, now, self._duration_s, may_wait)
+        is_far = to is not None and min(self._round_trips.get(to, ()), default=0.0) >= FAR_S
+        return SupportRequest(self._incarnation, now, self._duration_s, may_wait, is_far=is_far)
 
     def take_grant(self, sender: StoreId, grant: SupportGrant) -> bool:
         """Count a promise.  Return whether it begins a new period, in which nothing is acknowledged yet."""
@@ -106,6 +111,7 @@ class Liveness:
 
     def take_request(self, sender: StoreId, request: SupportRequest, now: float, new_period: int) -> tuple[SupportGrant, bool]:
         """Promise the requested support.  Return the grant, and whether it begins a new period, which gets the name `new_period`."""
+        self.is_far[sender] = request.is_far
         is_new = sender not in self._promises
         if is_new:
             self._periods[sender] = new_period
@@ -118,6 +124,11 @@ class Liveness:
     def promises(self, store: StoreId) -> bool:
         """Return whether a promise to a store stands.  It does until `lapsed` has returned the store."""
         return store in self._promises
+
+    @property
+    def has_promises(self) -> bool:
+        """Whether a promise to any store stands."""
+        return bool(self._promises)
 
     def lapsed(self, now: float) -> list[StoreId]:
         """Remove the promises that have ended.  Return their stores, ascending."""

@@ -42,6 +42,8 @@ class SupportRequest(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The grant may wait for the next frame to the asking store, whose current promise still lasts a while."""
     will_pause: bool = False
     """Only released versions set it, before they are silent for a moment: the promise lasts longer by that pause."""
+    is_far: bool = False
+    """The sender has measured a long round trip to the receiver, which measures none unless it leads a range too."""
 
 
 class SupportGrant(msgspec.Struct, frozen=True, array_like=True, gc=False):

@@ -18,7 +18,8 @@ from dsdb.scheduler import turn
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.functions.call_record import CallRecord
-from dsdb.sql.ports.transactions import DeadlineExceededError, Reader
+from dsdb.sql.ports.guessing import GuessRecord
+from dsdb.sql.ports.transactions import DeadlineExceededError, Reader, Transaction
 from dsdb.sql.sequences.own_sequences import OwnSequences
 from dsdb.sql.session.state.journal import JournalStatement
 from dsdb.sql.session.state.open_transaction import OpenObject
@@ -29,6 +30,8 @@ PAUSE_COST = 1_000
 """Other tasks run after this much work, in the unit of `Estimate.cost`.  That takes one to three milliseconds."""
 STEPS_OF_PAUSE = 16
 """Nested statements that take about as long."""
+GUESSING_PAUSES_MAX = 32
+"""Pauses after which an optimistic attempt gives up.  Wrong rows could keep a loop from ending."""
 
 
 class Pace(msgspec.Struct, eq=False, kw_only=True):
@@ -150,6 +153,19 @@ class Attempt(Pace, eq=False):
     """Outside a block: whether its commit may be under way."""
     is_fenced: bool = False
     """Whether it has read all its rows without a timestamp, under a valid lease."""
+    may_guess: bool = True
+    """False after an optimistic attempt has failed."""
+    optimistic: Transaction | None = None
+    """Its transaction, if that began as an optimistic one, …"""
+    pauses: int = 0
+    """… and its pauses since."""
+    guess_record: GuessRecord | None = None
+    """That of its plan, if it has found that it needs a block, which may be optimistic."""
+
+    def stop_guessing(self) -> None:
+        """Call it before anything that must not rest on guessed rows (rule 65).  Raises GuessFailedError."""
+        if self.optimistic is not None:
+            self.optimistic.stop_guessing()
 
     def enter(self, context: AbstractContextManager[object]) -> None:
         """Enter a context until the end of the attempt."""
@@ -175,4 +191,7 @@ class Attempt(Pace, eq=False):
             nesting.steps_max -= STEPS_OF_PAUSE
             if nesting.steps > nesting.steps_max:
                 raise OutOfStepError
+        self.pauses += 1
+        if self.pauses == GUESSING_PAUSES_MAX:
+            self.stop_guessing()
         await Pace.pause(self)

@@ -6,6 +6,7 @@ One Execution serves all these transactions, because the calls in progress refer
 
 Invariants:
 - After a conflict the procedure starts again only if it has committed nothing.  Otherwise the client gets 40001.
+- Only the first transaction of the first attempt may be optimistic (rule 65).
 - Each transaction has the catalogue of its own beginning, and delays no schema change.
 """
 
@@ -16,7 +17,9 @@ import trio
 from dsdb.sql.errors import SerializationError, SqlError
 from dsdb.sql.functions.call_record import CallRecord
 from dsdb.sql.parse.parser import ParsedStatement
+from dsdb.sql.parse.session.calls import CallStatement
 from dsdb.sql.pg_catalog.functions.reader import StatementReader
+from dsdb.sql.ports.guessing import GuessFailedError, GuessRecord
 from dsdb.sql.ports.transactions import DeadlineExceededError, PortError
 from dsdb.sql.routines.catalog_release import leave_catalog
 from dsdb.sql.session.context.execution import Execution, StatementServices
@@ -26,6 +29,7 @@ from dsdb.sql.session.state.open_transaction import OpenTransaction
 from dsdb.sql.session.state.result import Notice, Parameter, Result
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.attempt import Scope, run_attempt
+from dsdb.sql.statements.optimistic import guess_in_block
 from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.statements.transactions.block_catalog import newest_catalog, note_use
 from dsdb.sql.statements.transactions.conflict_errors import error_of_block
@@ -33,6 +37,8 @@ from dsdb.sql.statements.transactions.replay import PAUSE_SECONDS
 from dsdb.sql.statements.transactions.session_transaction import ALONE_ATTEMPTS_MAX, SessionTransactions
 from dsdb.storage.errors import CorruptionError
 from dsdb.timeline import Purpose, spending
+
+GUESS_RECORDS_MAX = 1_024
 
 
 class ProcedureRun:
@@ -53,24 +59,36 @@ class ProcedureRun:
     async def run(self, statement: ParsedStatement, parameters: Sequence[Parameter]) -> Result:
         """Run the statement, and commit its last transaction.  Raises SqlErrors."""
         session, attempt = self._session, 0
+        before, may_guess = (session.settings, session.sequence_values.copy(), session.last_sequence), True
         while True:
             attempt += 1
             try:
-                return await self._attempt(statement, parameters)
+                return await self._attempt(statement, parameters, self._guess_record(statement) if may_guess else None)
+            except GuessFailedError:
+                session.return_to(before)
+                attempt -= 1
             except SerializationError:
                 if attempt == ALONE_ATTEMPTS_MAX or self._has_committed:
                     raise
                 session.retry_start_ts = self._execution.txn.start_ts
             finally:
                 await self._transactions.end(session)
+            may_guess = False
             session.locks.undo_attempt()
             self._calls.restart_transaction()
             with spending(Purpose.LOCK):
                 await trio.sleep(PAUSE_SECONDS * attempt)
 
-    async def _attempt(self, statement: ParsedStatement, parameters: Sequence[Parameter]) -> Result:
+    def _guess_record(self, statement: ParsedStatement) -> GuessRecord:
+        """Return the record of a procedure.  All blocks of DO share one."""
+        records, tree = self._transactions.guess_records, statement.tree
+        if len(records) > GUESS_RECORDS_MAX:
+            records.clear()
+        return records.setdefault(tree.query.expressions[0].name if isinstance(tree, CallStatement) else "", GuessRecord())
+
+    async def _attempt(self, statement: ParsedStatement, parameters: Sequence[Parameter], record: GuessRecord | None) -> Result:
         session, services = self._session, self._services
-        transaction = self._begin()
+        transaction = self._begin(None, record)
         try:
             execution = self._execution = await self._new_execution(transaction)
             result = await run_attempt(self._planner, execution, statement, parameters, transaction.now, Scope.PROCEDURE)
@@ -105,9 +123,11 @@ class ProcedureRun:
         root.take_transaction_of(begun)
         session.now, session.caller.reader = transaction.now, StatementReader(root)
 
-    def _begin(self, chained: OpenTransaction | None = None) -> OpenTransaction:
+    def _begin(self, chained: OpenTransaction | None, record: GuessRecord | None = None) -> OpenTransaction:
         transaction = self._transactions.begin(self._session, is_implicit=False)
         transaction.journal.close()
+        if record is not None:
+            guess_in_block(self._session, transaction, self._services, record)
         if chained is not None:
             transaction.level, transaction.read_only = chained.level, chained.read_only
         transaction.calls = self._calls
@@ -137,6 +157,7 @@ class ProcedureRun:
         session, transaction = self._session, self._session.transaction
         assert transaction is not None, "each part of the procedure has one"
         if not commit:
+            self._execution.attempt.stop_guessing()  # its variables would keep unchecked rows
             await self._transactions.end(session)
             return ()
         assert self._execution.plan is not None, "it is running"

@@ -332,6 +332,7 @@ async def _prepare_transaction(statement: ParsedStatement, plan: Plan, root: Exe
             raise FeatureNotSupportedError("a function can only run queries in a statement AS OF SYSTEM TIME")
         return
     if not isinstance(plan, _REPLAYED) and not isinstance(statement.tree, ShowStatement):
+        root.attempt.stop_guessing()
         transaction.journal.close()
     if session.cursors:
         await session.cursors.hold(with_cursors=not isinstance(statement.tree, FetchStatement | CloseStatement))

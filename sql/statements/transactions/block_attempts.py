@@ -152,6 +152,7 @@ class BlockAttempts:
         """
         draft, calls = transaction.draft, transaction.calls
         attempt = Attempt(catalog, catalog, calls, False, 0.0, transaction.may_wait, transaction.own_sequences, calls.is_replay, step)
+        attempt.optimistic = transaction.txn if transaction.txn.is_optimistic else None
         shown = catalog if draft is None else draft.catalog
         execution = Execution(self._services, session, attempt, shown, transaction.txn, True, transaction.is_alone, is_held, draft)
         # With a draft, this is the check of deferred constraints after the job's statement.

@@ -112,7 +112,8 @@ def note_use(execution: Execution, transaction: OpenTransaction, plan: Plan, is_
         transaction.has_rows = transaction.has_written = True
     elif plan.is_reading:
         transaction.has_rows = True
-    if not has_newer_reads or transaction.catalog is None:
+    # An optimistic attempt reads at its end, and checks the catalogue then.
+    if not has_newer_reads or transaction.catalog is None or transaction.txn.is_optimistic:
         return None
     return check_catalog_after_locks(execution.session, transaction, transaction.catalog, execution.services.catalogs)
 

@@ -44,6 +44,7 @@ from dsdb.sql.parse.session.cursors import CloseStatement, FetchStatement
 from dsdb.sql.parse.session.settings import SetStatement
 from dsdb.sql.parse.session.transactions import SetConstraints, TransactionStatement, Verb
 from dsdb.sql.ports.cluster import ImportEnd
+from dsdb.sql.ports.guessing import GuessFailedError, GuessRecord
 from dsdb.sql.ports.transaction_status import Begin, TransactionStatus
 from dsdb.sql.ports.transactions import AmbiguousCommitError, DeadlineExceededError, DeadlockError, PortError, WriteBlockedError
 from dsdb.sql.session.commands.exported_snapshots import import_snapshot
@@ -56,9 +57,10 @@ from dsdb.sql.session.state.journal import Journal, JournalStatement
 from dsdb.sql.session.state.open_transaction import OpenTransaction, TransactionJob
 from dsdb.sql.session.state.result import Notice, Parameter, Result
 from dsdb.sql.session.state.session_state import SessionState, is_plain_setting
+from dsdb.sql.statements.optimistic import guess_in_block
 from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.statements.transactions.block_attempts import BlockAttempts
-from dsdb.sql.statements.transactions.block_catalog import client_error, newest_catalog
+from dsdb.sql.statements.transactions.block_catalog import check_catalog_after_locks, client_error, newest_catalog
 from dsdb.sql.statements.transactions.draft_commit import commit_with_draft
 from dsdb.sql.statements.transactions.notifications import changing_channels, notify_alone
 from dsdb.sql.statements.transactions.recording import record_failure
@@ -90,6 +92,8 @@ class SessionTransactions:
         self._services = services
         self.attempts = BlockAttempts(services, planner)
         self._replayer = Replayer(services, self.attempts)
+        self.guess_records: dict[str, GuessRecord] = {}
+        """By the name of a procedure, because calls with other literals have other plans."""
 
     async def run(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], begin: Begin) -> Result | None:
         """Run a statement that begins, or belongs to, the session's transaction; None if it must run in one of its own.
@@ -123,17 +127,20 @@ class SessionTransactions:
         job: TransactionJob | None = None,
         *,
         calls: CallRecord | None = None,
+        guess_record: GuessRecord | None = None,
     ) -> Result:
         """Run a statement that both changes the catalogue and writes rows in a transaction of its own.  Raises SqlErrors.
 
         If others disturb it, the next attempt first fences the tables that it changes, so that it cannot fail again and again.
-        calls: of an attempt outside a block, whose values of sequences it uses.
+        calls: of an attempt outside a block, whose values of sequences it uses.  guess_record: the first attempt may be optimistic.
         """
         closed: Sequence[TableDescriptor] = ()
-        calls = calls or CallRecord()
+        calls, before = calls or CallRecord(), (session.settings, session.sequence_values.copy(), session.last_sequence)
         for attempt in range(1, ALONE_ATTEMPTS_MAX + 1):
             transaction = self.begin(session, is_implicit=False)
             transaction.is_alone, transaction.job, transaction.calls = True, job, calls
+            if guess_record is not None and attempt == 1:
+                guess_in_block(session, transaction, self._services, guess_record)
             # The fence belongs to this transaction, so the statement must not be repeated in another one.
             if closed:
                 transaction.journal.close()
@@ -145,6 +152,8 @@ class SessionTransactions:
                     await self.commit(session)
                 result.notices += transaction.last_notices
                 return result
+            except GuessFailedError:
+                session.return_to(before)
             except SerializationError:
                 if attempt == ALONE_ATTEMPTS_MAX or session.inputs.is_spent:
                     raise
@@ -407,6 +416,10 @@ class SessionTransactions:
                 await self._run_deferred(session, transaction)
             began, has_temporary = services.clock(), transaction.draft is not None or session.temporary.number
             try:
+                if transaction.txn.is_optimistic and not transaction.has_written:
+                    assert transaction.catalog is not None, "its routine has taken one"
+                    await transaction.txn.confirm_guesses()
+                    await check_catalog_after_locks(session, transaction, transaction.catalog, services.catalogs)
                 if transaction.txn.relies_on_locks:
                     await transaction.txn.confirm_locks()
                 own = TemporaryCommit(session, transaction, services) if has_temporary else None

@@ -1,0 +1,253 @@
+"""An attempt that reads at this node's replicas, without a timestamp, a lock or a message (rule 65).
+
+    first read ─┬─ no follower here has the key ─▶ an ordinary attempt
+                └─ guesses ─▶ commit ─┬─ one node leads all its keys: one request, which carries the guesses
+                                      └─ otherwise: lock and read them all, compare, and commit as a serializable attempt
+
+Invariants:
+- It commits only if all its guesses are true at the commit timestamp, whatever its level.  So it equals an ordinary attempt that took no
+  time and met no lock.
+- GuessFailedError means that nothing was written, and that no lock is left.
+- While it guesses, it has no timestamp.  Everything that asks for one, as a flush or a leaf stage does, fails it.
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import filterfalse, repeat
+from typing import NoReturn
+
+import msgspec
+
+from dsdb.kv.errors import KvError
+from dsdb.kv.requests import NODE_COMMIT_ITEMS_MAX, guessed_scan
+from dsdb.sql.ports.guessing import GuessFailedError, GuessOutcome, GuessRecord
+from dsdb.sql.ports.transactions import AmbiguousCommitError, LockStrength, RowLockedError, RowWait, TransactionRetryError
+from dsdb.storage.encoding.row_codec import RowLayout
+from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
+from dsdb.txn.block_writer import BlockWriter
+from dsdb.txn.buffer import Mark, WriteBuffer
+from dsdb.txn.isolation.checks import Check, Checks
+from dsdb.txn.isolation.read_snapshot import ReadSnapshot
+from dsdb.txn.optimistic.guesses import RECENT_BYTES_MAX, Guesses, LocalReplicas
+from dsdb.txn.range_reads import Cursor, ScanAsked
+from dsdb.txn.transaction import SPACED_WRITES_MAX, KvTransaction
+
+GUESSED_BYTES_MAX = 1024 * 1024
+"""Of all guessed values.  The leaseholder reads and hashes them in one step."""
+CONFIRMING_READS = 4
+"""If the gateway must confirm the guesses itself, they have paid only beyond so many reads."""
+PROMPT_S = 0.5
+"""The timestamp of a commit that took no longer counts as issued just now."""
+_ALWAYS = Check(MIN_TIMESTAMP, 0)
+
+
+class OptimisticTransaction(KvTransaction, eq=False, kw_only=True):
+    """Behaves as its base class once `is_optimistic` is False."""
+
+    replicas: LocalReplicas
+    record: GuessRecord
+    is_bound: bool
+    """Whether it cannot become an ordinary attempt any more, because it has guessed, or its statement relies on that."""
+    _guesses: Guesses = msgspec.field(default_factory=Guesses)
+    _reads: int = 0
+    _items_left: int = NODE_COMMIT_ITEMS_MAX
+    """Keys, scans and rows that it may still read.  Repeated reads count too, which ends a loop that waits for a change."""
+    _bytes_left: int = GUESSED_BYTES_MAX
+    _has_failed: bool = False
+
+    def stop_guessing(self) -> None:
+        """Go on as an ordinary attempt.  Raises GuessFailedError if it is too late for that."""
+        if self.is_optimistic:
+            if self.is_bound:
+                self._fail()
+            self.is_optimistic = False
+            self.record.note(GuessOutcome.UNUSED)
+
+    def _fail(self) -> NoReturn:
+        if not self._has_failed:
+            self._has_failed = True
+            self._services.counters.optimistic_attempts_failed += self._reads > 0
+            self.record.note(GuessOutcome.FAILED if self._reads else GuessOutcome.RESTARTED)
+        raise GuessFailedError
+
+    def _will_guess(self, keys: Sequence[bytes]) -> bool:
+        """Count a read, and tell whether to guess it.  The first one decides.  Raises GuessFailedError."""
+        if not self.is_optimistic:
+            return False
+        self._items_left -= len(keys)
+        if self._items_left < 0 or self._bytes_left < 0 or (keys and not self._reads and not self.replicas.follows(keys[0])):
+            self.stop_guessing()
+        elif keys:
+            self._reads, self.is_bound = self._reads + 1, True
+        return self.is_optimistic
+
+    # ---- Reading ----
+
+    def _guess(self, keys: Sequence[bytes], mark: Mark | None = None, *, only_existence: bool = False) -> list[bytes | None]:
+        guesses, found = self._guesses, self._known_values(keys, mark) if self._buffer.by_key else {}
+        for key in filterfalse(found.__contains__, filter(guesses.values.__contains__, keys)):
+            found[key] = guesses.values[key]
+        if asked := list(filterfalse(found.__contains__, keys)):
+            if (new := self._services.recent_writes.guess(asked, self.replicas)) is None:
+                self._fail()
+            for key, value in new.items():
+                found[key] = (guesses.present if only_existence and value is not None else guesses.values)[key] = value
+            self._bytes_left -= sum(map(len, filter(None, new.values())))
+            if self._sample is not None:
+                self._sample.note_read(asked)
+        return list(map(found.__getitem__, keys))
+
+    async def get(self, keys: Sequence[bytes], mark: Mark | None = None, *, is_recorded: bool = True) -> list[bytes | None]:
+        """Read values by key."""
+        return self._guess(keys, mark) if self._will_guess(keys) else await super().get(keys, mark, is_recorded=is_recorded)
+
+    async def exist(self, keys: Sequence[bytes]) -> list[bool]:
+        """Tell which keys have rows."""
+        if not self._will_guess(keys):
+            return await super().exist(keys)
+        return [value is not None for value in self._guess(keys, only_existence=True)]
+
+    async def get_locked(
+        self,
+        keys: Sequence[bytes],
+        *,
+        wait: RowWait = RowWait.WAIT,
+        timeout_s: float | None = None,
+        strength: LockStrength = LockStrength.UPDATE,
+    ) -> list[tuple[bool, bytes | None]]:
+        """Read keys, and note their locks for the commit."""
+        if wait is RowWait.SKIP:
+            self.stop_guessing()  # it expects to meet locks
+        if not self._will_guess(keys):
+            return await super().get_locked(keys, wait=wait, timeout_s=timeout_s, strength=strength)
+        locks, is_constraint = self._guesses.locks, self._weak is not None and self._snapshot is not self._weak.statement
+        for key in keys:
+            locks[key] = max(strength, locks.get(key, strength))
+        return list(zip(repeat(True), self._guess(keys, only_existence=is_constraint and strength is LockStrength.KEY_SHARE)))
+
+    async def scan_many(self, scans: Sequence[ScanAsked], mark: Mark | None = None) -> list[list[tuple[bytes, bytes]]]:
+        """Read spans, each with a limit and a direction."""
+        if not self._will_guess([scan[0].start for scan in scans]):
+            return await super().scan_many(scans, mark)
+        return [self._guess_scan(Cursor(self._buffer.overlay(scan[:1], mark), *scan)) for scan in scans]
+
+    def _guess_scan(self, cursor: Cursor) -> list[tuple[bytes, bytes]]:
+        if cursor.limit == 0 or cursor.span.is_empty:
+            return []
+        # Each own write may hide a stored row.
+        rows_max = min((cursor.limit or self._items_left) + len(cursor.overlay.keys), self._items_left)
+        reply = self.replicas.scan(cursor.span, rows_max, cursor.reverse) if rows_max > 0 else None
+        if reply is None or cursor.take(cursor.span, reply):
+            self._fail()
+        self._guesses.scans.append(guessed_scan(cursor.covered(), sorted(zip(reply.keys, reply.values)), cursor.only_keys))
+        self._items_left -= len(reply.keys)
+        self._bytes_left -= sum(map(len, reply.values))
+        if self._sample is not None:
+            self._sample.note_read(reply.keys or cursor.span[:1])
+        return cursor.rows
+
+    def rely_on_locks(self, keys: Iterable[bytes], strength: LockStrength) -> None:
+        """Note rows that a query has locked.  Locks that it has skipped cannot be lost."""
+        if not self.is_optimistic:
+            super().rely_on_locks(keys, strength)
+
+    # ---- What needs an ordinary attempt ----
+
+    async def _take_timestamp(self, snapshot: ReadSnapshot) -> Timestamp:
+        self.stop_guessing()
+        return await super()._take_timestamp(snapshot)
+
+    async def advance(self) -> None:
+        """Move the reads to a fresh timestamp."""
+        self.stop_guessing()
+        await super().advance()
+
+    async def lock_keys(self, strengths: Mapping[bytes, LockStrength], *, wait: RowWait, timeout_s: float | None) -> None:
+        """Lock keys without reading them."""
+        self.stop_guessing()
+        await super().lock_keys(strengths, wait=wait, timeout_s=timeout_s)
+
+    def block_writer(self, layout: RowLayout) -> BlockWriter:
+        """Return a writer of columnar blocks."""
+        self.stop_guessing()
+        return super().block_writer(layout)
+
+    # ---- Committing ----
+
+    async def commit(self, *, deadline: Timestamp | None = None, may_wait: bool = True) -> Timestamp:
+        """Commit as the base class does.  While it guesses, it raises GuessFailedError in place of a conflict or a wait for a lock."""
+        if not self.is_bound and not (self._buffer.by_key and self.replicas.watcher(next(iter(self._buffer.by_key)))):
+            self.stop_guessing()
+        if not self.is_optimistic:
+            return await super().commit(deadline=deadline, may_wait=may_wait)
+        self._end_guessing()
+        try:
+            if (ts := await self._commit_guesses(deadline)) is not None:
+                return ts
+            await self.confirm_guesses()
+            return await super().commit(deadline=deadline, may_wait=False)
+        except TransactionRetryError:
+            await self.rollback()
+            self._fail()
+
+    def _end_guessing(self) -> None:
+        """Become a serializable attempt that has read nothing yet."""
+        if self._has_failed or self._bytes_left < 0:
+            self._fail()
+        self.is_optimistic, self._weak, self._expected = False, None, None
+
+    async def _commit_guesses(self, deadline: Timestamp | None) -> Timestamp | None:
+        """Commit with one request.  Return None, without an effect, if that is not possible."""
+        writes, checks = self._buffer.by_key, Checks()
+        if not writes or self.channel_commands is not None or (len(writes) > SPACED_WRITES_MAX and self._services.has_publications()):
+            return None
+        checks.present = dict.fromkeys(self._guesses.present, _ALWAYS)
+        if (commit := self._node_commit(checks)) is None or not commit.carry(self._guesses, self.replicas):
+            return None
+        self._is_committing, began = True, self._sender.now()
+        try:
+            ts = await commit.run(self.attempt, None, self._sender.oracle.fresh_nowait(), deadline)
+        except KvError as error:
+            found = self.port_error(error)
+            self._services.counters.unknown_outcomes += isinstance(found, AmbiguousCommitError)
+            raise found from error
+        if ts is not None:
+            self._note_commit(ts, is_prompt=self._sender.now() - began < PROMPT_S)
+        elif commit.is_refused:
+            self._take_new_attempt()
+        return ts
+
+    def _note_commit(self, ts: Timestamp, *, is_prompt: bool) -> None:
+        services, oracle = self._services, self._sender.oracle
+        # With a recent timestamp, the next commit needs no round to the oracle for its first_ts.
+        (oracle.observe_fresh if is_prompt else oracle.observe)(ts)
+        self._end_commit(True)
+        services.counters.optimistic_commits += 1
+        self.record.note(GuessOutcome.PAID)
+        if self._buffer.size_bytes <= RECENT_BYTES_MAX:
+            services.recent_writes.commits.append((ts, [*self._buffer.by_key.values()]))
+        if self._sample is not None:
+            self._sample.note_commit(self._buffer.by_key)
+
+    async def confirm_guesses(self) -> None:
+        """Lock and read all that it has guessed, and go on as a serializable attempt.  Raises GuessFailedError, PortError."""
+        self._end_guessing()
+        # These reads must pass the attempt's own writes.
+        writes, self._buffer, is_right = self._buffer, WriteBuffer(), False
+        try:
+            is_right = await self._are_right(self._guesses)
+        except (RowLockedError, TransactionRetryError):
+            pass
+        finally:
+            self._buffer = writes
+        if not is_right:
+            await self.rollback()
+            self._fail()
+        self.record.note(GuessOutcome.PAID if self._reads > CONFIRMING_READS else GuessOutcome.RESTARTED)
+
+    async def _are_right(self, guesses: Guesses) -> bool:
+        for strength in sorted(set(guesses.locks.values()), reverse=True):
+            await self.get_locked([key for key, each in guesses.locks.items() if each is strength], wait=RowWait.NOWAIT, strength=strength)
+        if await self.get(list(guesses.values)) != list(guesses.values.values()) or not all(await self.exist(list(guesses.present))):
+            return False
+        found = await self.scan_many([(scan.span, scan.rows + 1, False, scan.only_keys) for scan in guesses.scans])
+        return all(guessed_scan(scan.span, rows, scan.only_keys) == scan for scan, rows in zip(guesses.scans, found))

@@ -1,0 +1,83 @@
+"""The rows that an optimistic attempt has guessed, and their sources: the replicas of its node, and the node's latest commits.
+
+Invariants:
+- Correctness never depends on a source.  A wrong guess only costs another attempt.
+- A guess is never changed or removed, not even by a rollback to a savepoint.
+"""
+
+from collections import deque
+from collections.abc import Sequence
+from typing import Protocol
+
+import msgspec
+
+from dsdb.env.pending import Pending
+from dsdb.kv.ids import AttemptId, StoreId
+from dsdb.kv.requests import GuessedScan, Reply, ScanReply, Write
+from dsdb.sql.ports.transactions import LockStrength
+from dsdb.storage.keys import Span
+from dsdb.storage.timestamp import Timestamp
+
+RECENT_COMMITS, RECENT_KEYS = 64, 512
+"""Commits that are kept for the next guess, and keys of one generation.  A follower lags by some tenths of a second at most."""
+RECENT_BYTES_MAX = 8 * 1024
+"""Larger commits are not kept."""
+
+
+class LocalReplicas(Protocol):
+    """The replicas of this node, with or without a lease."""
+
+    def follows(self, key: bytes | None) -> bool:
+        """Tell whether a follower of a live leader has a key.  Without a key: whether there may be any such follower."""
+
+    def newest(self, key: bytes) -> tuple[Timestamp, bytes | None] | None:
+        """Return the latest write of a key, committed or not; None if no replica here can tell."""
+
+    def scan(self, span: Span, rows_max: int, reverse: bool) -> ScanReply | None:
+        """Return the first rows of a span in the same way."""
+
+    def watcher(self, key: bytes) -> StoreId | None:
+        """Return this store if it would learn of a key's commit from its log well before the reply comes (rule 66)."""
+
+    def watch(self, attempt: AttemptId, ranges: int, answer: Pending[Reply]) -> None:
+        """Settle the answer to a commit at one node, once its commands in so many ranges are applied here."""
+
+    def unwatch(self, attempt: AttemptId) -> None:
+        """End that."""
+
+
+class Guesses(msgspec.Struct, eq=False):
+    """What the commit of one attempt must find true."""
+
+    values: dict[bytes, bytes | None] = {}
+    present: dict[bytes, bytes | None] = {}
+    """Rows that only have to exist (rule 38)."""
+    scans: list[GuessedScan] = []
+    locks: dict[bytes, LockStrength] = {}
+    """The locks that an ordinary attempt would have taken.  They must be free."""
+
+
+class RecentWrites:
+    """The latest writes of this node's transactions, which its followers may not have received yet."""
+
+    def __init__(self) -> None:
+        self.commits: deque[tuple[Timestamp, list[Write]]] = deque(maxlen=RECENT_COMMITS)
+        """Transactions append here.  Only a guess pays for indexing them."""
+        self._young: dict[bytes, tuple[Timestamp, bytes | None]] = {}
+        self._old: dict[bytes, tuple[Timestamp, bytes | None]] = {}
+
+    def guess(self, keys: Sequence[bytes], replicas: LocalReplicas) -> dict[bytes, bytes | None] | None:
+        """Return the likely values of keys; None if one has no usable replica here."""
+        while self.commits:
+            if len(self._young) > RECENT_KEYS:
+                self._old, self._young = self._young, {}
+            ts, writes = self.commits.popleft()
+            for write in writes:
+                self._young[write.key] = ts, write.value
+        values = {}
+        for key in keys:
+            if (stored := replicas.newest(key)) is None:
+                return None
+            own = self._young.get(key) or self._old.get(key)
+            values[key] = own[1] if own is not None and own[0] > stored[0] else stored[1]
+        return values

@@ -1,0 +1,145 @@
+"""Statements that guess their rows at a follower (rules 65 and 66): a wrong guess shows nowhere, and locks still make them wait."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from unittest import mock
+
+import pytest
+import trio
+
+from dsdb.env.pending import Pending
+from dsdb.kv.errors import Refused
+from dsdb.kv.intent_requests import PrewriteReply, RecordReply, TxnMeta, TxnStatus
+from dsdb.kv.requests import CommitReply
+from dsdb.sql.errors import SqlError
+from dsdb.sql.ports.guessing import GuessRecord
+from dsdb.storage.timestamp import MAX_TIMESTAMP
+from dsdb.storage.versions import View
+from dsdb.store.requests.local_guesses import LocalGuesses
+from dsdb.store.shared.commit_watches import CommitWatch, CommitWatches
+from dsdb.store.state.commands import PrewriteCommand, StageCommand
+from tests.sim.slow_cluster import NODES, Session, SlowCluster
+from tests.sim.test_slow_links import FAR, ROUND_TRIP_MS, on_cluster, round_trips
+
+SCHEMA = (
+    "CREATE TABLE t (id INT PRIMARY KEY, v INT CHECK (v >= 0))",
+    "CREATE TABLE child (id INT PRIMARY KEY, parent INT REFERENCES t)",
+    "CREATE SEQUENCE s",
+    "INSERT INTO t VALUES (1, 0), (2, 0), (3, 0)",
+    "CREATE FUNCTION bump(n INT) RETURNS INT LANGUAGE sql AS 'UPDATE t SET v = v + 1 WHERE id = n RETURNING v'",
+    """CREATE PROCEDURE p(what TEXT, INOUT x INT) LANGUAGE plpgsql AS $$ BEGIN
+        SELECT v INTO x FROM t WHERE id = 1 FOR SHARE;
+        CASE what
+            WHEN 'read' THEN RETURN;
+            WHEN 'rollback' THEN ROLLBACK;
+            WHEN 'commit' THEN COMMIT;
+            WHEN 'spin' THEN WHILE x = 0 LOOP END LOOP;
+            WHEN 'poll' THEN WHILE x = 0 LOOP SELECT v INTO x FROM t WHERE id = 1; END LOOP;
+            WHEN 'catch' THEN BEGIN x := 25 / x; EXCEPTION WHEN OTHERS THEN x := -1; END;
+            WHEN 'effect' THEN IF x = 0 THEN PERFORM setval('s', 100); END IF;
+            WHEN 'prepare' THEN EXECUTE 'PREPARE once AS SELECT 1';
+            ELSE NULL;
+        END CASE;
+        UPDATE t SET v = v + 1 WHERE id = 3;
+    END $$""",
+)
+AFTER_WRONG_GUESS = {
+    "UPDATE t SET v = v * 1 WHERE id = 1 RETURNING v": [(5,)],
+    "UPDATE t SET v = 25 / v WHERE id = 1 RETURNING v": [(5,)],
+    "UPDATE t SET v = 5 WHERE id = 1 AND v = 5 RETURNING v": [(5,)],
+    "DELETE FROM t WHERE id = 1 AND v = 0 RETURNING v": [],
+    "INSERT INTO t VALUES (4, 0) ON CONFLICT (id) DO UPDATE SET v = t.v RETURNING v": [(9,)],
+    "INSERT INTO child VALUES (1, 4) RETURNING parent": [(4,)],
+    "SELECT bump(4)": [(10,)],
+    **{f"CALL p('{what}', NULL)": [(5,)] for what in ("read", "rollback", "commit", "spin", "poll", "catch", "effect", "prepare")},
+    "UPDATE t SET v = v WHERE id = 1 RETURNING nextval('s')": [(1,)],
+}
+"""The follower still has row 1 with 0 in place of 5, has row 2, and lacks row 4."""
+
+
+@contextmanager
+def lagging(cluster: SlowCluster) -> Iterator[None]:
+    """Let guesses of keys see the rows as they are now."""
+    view = View(cluster.parts[1].oracle.latest)
+
+    def newest(self: LocalGuesses, key: bytes) -> tuple[int, bytes | None]:
+        return MAX_TIMESTAMP, self._replica_at(key).rows.get_many([key], view)[0]
+
+    with mock.patch.object(LocalGuesses, "newest", newest):
+        yield
+
+
+async def guess_wrongly(cluster: SlowCluster, session: Session) -> None:
+    counters = cluster.parts[FAR].txn_counters
+    with lagging(cluster):
+        await cluster.session(1).execute("UPDATE t SET v = 5 WHERE id = 1", "DELETE FROM t WHERE id = 2", "INSERT INTO t VALUES (4, 9)")
+        for failures, (statement, rows) in enumerate(AFTER_WRONG_GUESS.items(), counters.optimistic_attempts_failed + 1):
+            assert (await session.execute(statement), counters.optimistic_attempts_failed) == (rows, failures), statement
+        with pytest.raises(SqlError, match="foreign key"):
+            await session.execute("INSERT INTO child VALUES (2, 2)")
+    assert await session.execute("SELECT v FROM t WHERE id = 3") == [(7,)]
+
+
+async def meet_locks(cluster: SlowCluster, session: Session, mode: str) -> None:
+    holder, waiting = cluster.session(2), ["UPDATE t SET v = 1 WHERE id = 1", "CALL p('', NULL)", "CALL p('read', NULL)"]
+    await holder.execute("BEGIN", "SELECT FROM t WHERE id = 1 FOR UPDATE")
+    await session.execute("SET lock_timeout = 100")
+    for statement in waiting + ["INSERT INTO child VALUES (3, 1)"] * (mode == "postgres"):
+        with pytest.raises(SqlError) as raised:
+            await session.execute(statement)
+        assert raised.value.sqlstate == "55P03", statement
+    await holder.execute("COMMIT")
+
+
+async def save_round_trips(session: Session) -> None:
+    for statement in ("UPDATE t SET v = v + 1 WHERE id = 1", "CALL p('', NULL)", "SELECT bump(1)"):
+        await session.execute(statement)
+        assert await round_trips(session, *[statement] * 3) == 3, statement
+
+
+async def contend(cluster: SlowCluster, mode: str) -> None:
+    async def count_up(session: Session) -> None:
+        await session.execute(f"SET isolation_mode = '{mode}'", *["UPDATE t SET v = 1 + v WHERE id = 4"] * 30)
+
+    before = cluster.parts[FAR].txn_counters.optimistic_attempts_failed
+    async with trio.open_nursery() as nursery:
+        for node in NODES:
+            nursery.start_soon(count_up, cluster.session(node))
+    assert await cluster.session(1).execute("SELECT v FROM t WHERE id = 4") == [(100,)]
+    assert cluster.parts[FAR].txn_counters.optimistic_attempts_failed - before <= 4
+
+
+@pytest.mark.parametrize("mode", ["strict", "postgres"])
+def test_guesses_change_nothing_but_round_trips(mode: str) -> None:
+    async def scenario(cluster: SlowCluster) -> None:
+        await cluster.wait_replicated()
+        await cluster.session(1).execute(*SCHEMA)
+        cluster.lengthen(ROUND_TRIP_MS)
+        await trio.sleep(4)
+        session = cluster.session(FAR)
+        await session.execute(f"SET isolation_mode = '{mode}'", "SELECT FROM t, child")
+        with mock.patch.object(GuessRecord, "note"):
+            await guess_wrongly(cluster, session)
+            await meet_locks(cluster, session, mode)
+        await save_round_trips(session)
+        await contend(cluster, mode)
+
+    on_cluster(scenario)
+
+
+@pytest.mark.parametrize(
+    ("ts", "result", "answer"),
+    [
+        (5, RecordReply(TxnStatus.STAGING, 5), CommitReply(5)),
+        (4, RecordReply(TxnStatus.STAGING, 4), None),
+        (5, RecordReply(TxnStatus.ABORTED, None), None),
+        (5, Refused(), None),
+    ],
+)
+def test_a_follower_answers_only_a_complete_commit(ts: int, result: object, answer: CommitReply | None) -> None:
+    meta, watch = TxnMeta(bytes(16), b"a", 1, 1), CommitWatch(2, Pending())
+    watches = CommitWatches({meta.attempt: watch})
+    for _ in range(2):
+        watches.note_applied(3, PrewriteCommand(1, 1, meta, 5, (b"b",), (b"row",)), PrewriteReply(5))
+    watches.note_applied(2, StageCommand(1, 1, meta, ts, (b"a", b"b"), False), result)
+    assert watch.answer.peek() == answer
