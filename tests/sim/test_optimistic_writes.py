@@ -143,3 +143,29 @@ def test_a_follower_answers_only_a_complete_commit(ts: int, result: object, answ
         watches.note_applied(3, PrewriteCommand(1, 1, meta, 5, (b"b",), (b"row",)), PrewriteReply(5))
     watches.note_applied(2, StageCommand(1, 1, meta, ts, (b"a", b"b"), False), result)
     assert watch.answer.peek() == answer
+
+
+def test_updates_pass_fences_in_one_round_and_outlive_their_leaseholder() -> None:
+    update = "UPDATE t SET v = v + 1 WHERE id = 1 RETURNING v"
+
+    async def cut_off(cluster: SlowCluster) -> None:
+        await trio.sleep(0.1)
+        for other in "13":
+            cluster.network.block("2", other)
+            cluster.network.block(other, "2")
+
+    async def scenario(cluster: SlowCluster) -> None:
+        await cluster.wait_replicated()
+        await cluster.session(1).execute(*SCHEMA[:4], "ALTER TABLE t CONFIGURE PLACEMENT (lease_preference = 'zone=2')")
+        await trio.sleep(10)
+        cluster.lengthen(ROUND_TRIP_MS)
+        await trio.sleep(4)
+        session = cluster.session(FAR)
+        await session.execute(update, update)
+        assert await round_trips(session, "SELECT v FROM t WHERE id = 1", update) == 1 + 2
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(cut_off, cluster)
+            assert [await session.execute(update) for _ in range(5)] == [[(v,)] for v in range(4, 9)]
+        assert cluster.parts[FAR].txn_counters.node_commits_unanswered == 1
+
+    on_cluster(scenario)
