@@ -10,6 +10,7 @@ Invariants:
   it, and one range more or less does not fill a store.
 - A lease only moves to a store that accepts leases and has a voter of the range.  If load counts, a plan moves at most one lease from or
   to a store, because its load there is only known afterwards.  If only the number counts, it moves many.
+- A lease that is near its clients stays near them (`load.homes`).
 - A range with one replica has no other voter.  Its lease moves with its replica, and only among the processes of one machine: they fail
   together, so the range is as safe as before.
 - The system range's lease is neither counted nor moved.  So a small cluster's few leases stay on the same store, next to the oracle, which
@@ -208,6 +209,7 @@ def _takers(context: PlanContext, range_view: RangeView, source: StoreId, weight
     others = [store_id for store_id in voters_of(range_view.desc) if store_id != source and store_id in weights]
     if len(range_view.desc.replicas) == 1:
         others = _other_processes(context, range_view, view.stores[source])
+    others = [store_id for store_id in others if store_id in view.homes.get(range_view.desc.range_id, others)]
     return [store_id for store_id in others if not keeps_to or placement.prefers(view.stores[store_id].locality)]
 
 

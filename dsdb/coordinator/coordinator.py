@@ -204,7 +204,7 @@ class Coordinator:
             return BUSY_INTERVAL_S
         self._warn(view)
         self._health.note(view.stores.values(), collector.silence_s, self._clock.now())
-        if len(view.ranges) > 2 or view.groups:
+        if len(view.ranges) > 2 or view.groups or view.homes:
             await balancer.regroup()
         pause_s = await self._plan(view)
         assert self._nursery is not None, "rounds need a running coordinator"

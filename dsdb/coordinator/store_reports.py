@@ -61,6 +61,7 @@ class ReportRequest(msgspec.Struct, frozen=True, array_like=True):
     system_range: its descriptor, for a node that was down while all replicas that it knows moved.
     issued: the newest timestamp.  A store that shares no range with others hears of none otherwise, and could close none.
     samples_per_s: how many transactions the node should sample.  held: those of `ClusterView.held` that the store leads.
+    homes: likewise, if they have changed.  The node only keeps them for the next coordinator.
     """
 
     life: int
@@ -72,6 +73,7 @@ class ReportRequest(msgspec.Struct, frozen=True, array_like=True):
     issued: Timestamp = MIN_TIMESTAMP
     samples_per_s: float = 0.0
     held: tuple[RangeId, ...] = ()
+    homes: dict[RangeId, tuple[StoreId, ...]] | None = None
 
 
 class ReportReply(msgspec.Struct, frozen=True, array_like=True):
@@ -85,6 +87,8 @@ class ReportReply(msgspec.Struct, frozen=True, array_like=True):
     """None from earlier versions."""
     detours: tuple[NodeId, ...] = ()
     """The nodes that this one reaches only through a third."""
+    homes: dict[RangeId, tuple[StoreId, ...]] = {}
+    """For a new coordinator: those from the last one."""
 
 
 REPORT: Method[ReportRequest, ReportReply] = Method(44, "report", MethodKind.CALL, ReportRequest, ReportReply)
@@ -128,6 +132,8 @@ class _Tracker:
         """The store has reported all its replicas, or did not answer."""
         self.capacity_bytes = 0
         self.detours: tuple[NodeId, ...] = ()
+        self.homes: dict[RangeId, tuple[StoreId, ...]] = {}
+        """Those that its node keeps."""
         self.disk: DiskUse | None = None
         self.up_to_date: dict[StoreId, int] | None = None
         """`StoreReport.up_to_date` of the last report."""
@@ -259,11 +265,16 @@ class ReportCollector:
                 strays = tuple([self._newest_for(range_id) for range_id in sorted(tracker.strays)[:STRAYS_MAX]])
                 system = self.view.ranges.get(SYSTEM_RANGE)
                 system_range = None if system is None else system.desc
-                held = tuple(sorted(self.view.held & self.view.leases_on.get(member.store_id, set())))
+                led = self.view.leases_on.get(member.store_id, set())
+                homes = {range_id: self.view.homes[range_id] for range_id in sorted(self.view.homes.keys() & led)}
+                held, news = tuple(sorted(self.view.held & led)), None if homes == tracker.homes else homes
                 request = ReportRequest(
-                    tracker.life, tracker.up_to, PAGE_RANGES, node_state, strays, system_range, issued, self.samples_per_s, held
+                    tracker.life, tracker.up_to, PAGE_RANGES, node_state, strays, system_range, issued, self.samples_per_s, held, news
                 )
                 reply = await self._ask(member.node_id, request, ANSWER_S)
+                tracker.homes = homes if reply.report.life == tracker.life else reply.homes
+                self.view.homes |= reply.homes
+                self.view.held.update(reply.homes)
                 tracker.capacity_bytes = _rounded(reply.capacity_bytes)
                 tracker.disk, tracker.detours = reply.disk, reply.detours
                 self._note_usage(member.store_id, reply.usage)

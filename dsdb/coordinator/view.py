@@ -166,6 +166,8 @@ class ClusterView:
         """Head, or range without a group → the site to which its load should move, and why."""
         self.pinned: dict[RangeId, float] = {}
         """Ranges that were placed by processor time, and until when balancing by numbers ignores them."""
+        self.homes: dict[RangeId, tuple[StoreId, ...]] = {}
+        """Range → the stores near its clients.  Balancing by numbers moves its lease to no others."""
         self.held: set[RangeId] = set()
         """Ranges whose leaseholders leave their bounds to the coordinator."""
         self.is_being_cut = False

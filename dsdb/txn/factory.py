@@ -91,7 +91,7 @@ class TransactionFactory:
         sender = Sender(self._router, self._oracle, now, budget_s, budget_s, now())
         sampler = self.sampler
         sampler.countdown -= 1
-        sample = None if sampler.countdown else sampler.begin(is_retry=start_ts is not None)
+        sample = None if sampler.countdown else sampler.begin(is_retry=start_ts is not None, is_past=read_ts is not None)
         return KvTransaction(self._services, sender, next(self._attempts), read_ts, start_ts, sample)
 
     def optimistic(self, unused: object, record: GuessRecord, is_bound: bool) -> OptimisticTransaction | None:

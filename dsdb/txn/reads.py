@@ -640,6 +640,8 @@ class TxnReads(TxnWrites, eq=False):
         snapshot.ts, snapshot.taken_at_s = ts, self._sender.now()
         if self._weak is not None:
             self._weak.note_timestamp(ts, snapshot.taken_at_s)
+        if self._sample is not None and not self.fence_until and self._past is None:
+            self._sample.timestamps += 1
         if self.fenced is not None:
             self.fenced.note_timestamp()
 

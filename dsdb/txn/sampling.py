@@ -50,6 +50,10 @@ class TxnSample(msgspec.Struct, array_like=True):
     """How many further lookups may travel with the last read."""
     is_retry: bool = False
     """It repeats an attempt that failed."""
+    is_past: bool = False
+    """It reads the past, which any replica may serve."""
+    timestamps: int = 0
+    """How many it needs for reads, wherever the oracle is."""
 
     def note_read(self, keys: Collection[bytes], reads_ahead: bool = False, *, is_lookup: bool = False) -> None:
         """Add keys that are read together.  Lookups join a read that reads ahead, because one message to a node serves them all."""
@@ -80,6 +84,8 @@ class TxnSampler:
     def __init__(self) -> None:
         self.countdown = math.inf
         """Transactions until the next sample.  Each subtracts one, and calls `begin` at zero."""
+        self.leaseholder_lookups = 0
+        """How often clients have asked this node where leases are."""
         self._gap = 1
         """Mean number of transactions from one sample to the next."""
         self._chance = random.Random(0)
@@ -90,7 +96,7 @@ class TxnSampler:
         self._open: list[tuple[TxnSample, int, float]] = []
         """Samples that were not taken yet, each with its number of accesses and the time when `take` first saw that number."""
 
-    def begin(self, *, is_retry: bool = False) -> TxnSample:
+    def begin(self, *, is_retry: bool = False, is_past: bool = False) -> TxnSample:
         """Return the sample of a new transaction."""
         self._begun += self._gap
         if len(self._open) >= SAMPLES_MAX:
@@ -99,7 +105,7 @@ class TxnSampler:
             for kept, _, _ in self._open:
                 kept.weight *= 2
         self.countdown = 1 + int(self._chance.random() * (2 * self._gap - 1))
-        sample = TxnSample(self._gap, is_retry=is_retry)
+        sample = TxnSample(self._gap, is_retry=is_retry, is_past=is_past)
         self._open.append((sample, -1, 0.0))
         return sample
 

@@ -13,6 +13,7 @@ from dsdb.coordinator.groups.key_shapes import KeyShapes
 from dsdb.coordinator.load.cost_model import workload_of
 from dsdb.coordinator.load.families import cuts_by_size
 from dsdb.coordinator.load.layout import Layout, current_layout
+from dsdb.coordinator.load.routed import as_routed
 from dsdb.coordinator.load.spreading import Spread, SpreadInput, _is_worthwhile, plan_spread, present_sites
 from dsdb.coordinator.load.usage import NodeUsage, SampledTxn, UsageHistory
 from dsdb.coordinator.plan_context import PlanContext, Settings
@@ -75,13 +76,26 @@ class World:
         catalog = Catalog(1, [DatabaseDescriptor(database_id=1, name="d")], tables, [], schemas=schemas)
         self.layout: Layout = finished(current_layout(self.view, KeyShapes(catalog)))
 
+    def lead(self, *stores: int) -> None:
+        """Give the leases of the first ranges to some stores."""
+        for found, store_id in zip(list(self.view.ranges.values()), stores):
+            self.view.put_range(replace(found, leaseholder=StoreId(store_id)))
+        self.layout = finished(current_layout(self.view, self.layout.shapes))
+
     def plan(
-        self, draw: Callable[[random.Random], list[Access]], *, gateways: int = 0, error: float = 1.0, retries: float = 0.0
+        self,
+        draw: Callable[[random.Random], list[Access]],
+        *,
+        gateways: int = 0,
+        error: float = 1.0,
+        retries: float = 0.0,
+        is_routed: bool = False,
     ) -> Spread | None:
         """Plan with loads as the model has them.  error: a factor for that of store 1."""
         stores, count = list(self.view.stores), 150 * len(self.view.stores)
         txns = [SampledTxn(stores[at % (gateways or len(stores))], 1.0, 2 * at > count, draw(self.chance)) for at in range(count)]
-        txns = [replace(txn, is_retry=at < retries * count) for at, txn in enumerate(txns)]
+        txns = [replace(txn, is_retry=at < retries * count, timestamps=int(txn.accesses[-1].is_write)) for at, txn in enumerate(txns)]
+        txns = finished(as_routed(txns, self.layout, self.layout.group_at if is_routed else ()))
         workload = finished(workload_of(txns, self.layout))
         costs = workload.costs(present_sites(workload, self.layout), StoreId(1))
         costs[StoreId(1)] *= error
@@ -175,16 +189,33 @@ def test_a_plan_that_relieves_only_the_least_busy_node_is_not_made(after: tuple[
 
 def test_a_node_with_a_little_too_much_gives_slices_away_and_keeps_the_rest() -> None:
     world = World(bounds=[key(STOCK, 200), key(STOCK, 400)])
-    for found, store_id in zip(list(world.view.ranges.values()), world.view.stores):
-        world.view.put_range(replace(found, leaseholder=store_id))
-    world.layout = finished(current_layout(world.view, world.layout.shapes))
-    plan = world.plan(lambda chance: [Access((key(STOCK, chance.randrange(600), 1),), 2)], error=1.2)
+    world.lead(1, 2, 3)
+    numbers = itertools.count()
+    plan = world.plan(lambda _: [Access((key(STOCK, (number := next(numbers)) * 371 % 600, 1),), 20, is_write=number < 3)], error=1.2)
     assert plan is not None
     assert [site.leaseholder for start, site in sorted(plan.sites.items()) if start < key(STOCK, 200)] in ([1, 2, 3], [1, 3, 2])
 
 
 def test_a_range_stays_with_its_only_gateway() -> None:
     assert World().plan(order, gateways=1) is None
+
+
+def test_the_only_gateway_sheds_tenants_if_their_clients_are_routed() -> None:
+    plan = World(6).plan(order, gateways=1, is_routed=True)
+    assert plan is not None
+    assert max(plan.loads.values()) < 1.1 * sum(plan.loads.values()) / 6
+
+
+def test_rows_that_every_node_reads_at_its_own_replica_are_not_cut() -> None:
+    assert World().plan(lambda chance: [Access((key(ITEM, chance.randrange(600)),), 1)], error=1.2) is None
+
+
+def test_leases_are_gathered_if_divided_commits_cost_more_than_they_spread() -> None:
+    world = World(bounds=[key(ITEM, number) for number in range(1, 6)])
+    world.lead(1, 2, 3, 1, 2, 3)
+    plan = world.plan(lambda _: [Access(tuple(key(ITEM, number) for number in range(6)), 6, is_write=True)])
+    assert plan is not None
+    assert {site.leaseholder for site in plan.sites.values()} == {1}
 
 
 def test_a_limit_of_requests_alone_decides() -> None:

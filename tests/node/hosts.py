@@ -57,6 +57,7 @@ class Host:
     error: BaseException | None = None
     """The error that ended the node."""
     processor: Processor | None = None
+    locality: tuple[tuple[str, str], ...] = ()
 
     @property
     def parts(self) -> NodeParts:
@@ -91,7 +92,7 @@ class Hosts:
 
     async def _live(self, host: Host, join: tuple[Address, ...], *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         host.node = Node(
-            NodeConfig(store=None, listen=host.address, http=None, join=join, dead_after_s=DEAD_AFTER_S),
+            NodeConfig(store=None, listen=host.address, http=None, join=join, dead_after_s=DEAD_AFTER_S, locality=host.locality),
             clock=SimClock(),
             processor=host.processor,
             network=self.network.host(host.name),

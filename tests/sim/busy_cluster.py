@@ -52,15 +52,18 @@ class BusyCluster:
 
     def __init__(self, hosts: Hosts) -> None:
         self._hosts = hosts
+        self.chance = hosts.chance
         self.nodes: dict[int, Host] = {}
-        self._processors: dict[int, CountedProcessor] = {}
+        self.processors: dict[int, CountedProcessor] = {}
         self.outcomes = Counter[str]()
 
-    async def add_nodes(self, count: int) -> None:
+    async def add_nodes(self, count: int, regions: str = "") -> None:
+        """regions: a letter for each; the nodes go to them in turn."""
         for _ in range(count):
-            number = len(self._processors) + 1
+            number = len(self.processors) + 1
             host = Host(f"h{number}", Address(f"10.0.0.{number}", 7432))
-            host.processor = self._processors[number] = CountedProcessor(host)
+            host.locality = (("region", regions[(number - 1) % len(regions)]),) if regions else ()
+            host.processor = self.processors[number] = CountedProcessor(host)
             self.nodes[number] = await self._hosts.start(host, *list(self.nodes.values())[:1])
         await trio.sleep(3)
 
@@ -84,13 +87,13 @@ class BusyCluster:
 
     async def _run_client(self, load: Load, number: int, ended: trio.Event) -> None:
         session = Session(self.nodes[number].parts)
-        work = transactions(load, self._hosts.chance, self.outcomes, lambda: not ended.is_set())
+        work = transactions(load, self.chance, self.outcomes, lambda: not ended.is_set())
         await session.execute(POSTGRES_MODE)
         with suppress(StopIteration):
             statement = next(work)
             while True:
                 await trio.sleep(PAUSE_S)
-                self._processors[number].statements += 1
+                self.processors[number].statements += 1
                 try:
                     statement = work.send([[str(value) for value in row] for row in await session.execute(with_literals(statement))])
                 except SqlError as error:
@@ -121,9 +124,9 @@ class BusyCluster:
 
     async def shares(self, seconds: float) -> dict[int, float]:
         """Wait, and return each node's processor time in that while, as a part of the mean."""
-        before = {number: self._processors[number]().used_s for number in self.nodes}
+        before = {number: self.processors[number]().used_s for number in self.nodes}
         await trio.sleep(seconds)
-        used = {number: self._processors[number]().used_s - used_s for number, used_s in before.items()}
+        used = {number: self.processors[number]().used_s - used_s for number, used_s in before.items()}
         return {number: used_s * len(used) / sum(used.values()) for number, used_s in used.items()}
 
 

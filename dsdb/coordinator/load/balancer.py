@@ -1,12 +1,14 @@
-"""Keeps the view's groups up to date, and decides when to spread the load by processor time.
+"""Keeps the view's groups up to date, and decides when leases follow their clients, and when to spread the load by processor time.
 
-    a node is busy ─▶ measure ─▶ plan (`spreading`) ─▶ split ─▶ targets (`alignment` moves the groups) ─▶ measure again
-                                   └─ no plan gains enough ─▶ settled, until the shares of the nodes change
+    there are samples ─▶ review ─▶ plan (`following`) ─┐
+    a node is busy ──▶ measure ─▶ plan (`spreading`) ──┴▶ split ─▶ targets (`alignment` moves the groups) ─▶ measure again
+                                   └─ no plan gains enough ─┬▶ settled, until the shares of the nodes change
+                                                            └▶ the plans added hops and brought nothing ─▶ taken back
 
 Invariants:
 - One plan is carried out at a time, and the next one rests on measurements from after its last move.
 - Each plan in a row needs a longer measurement and a larger gain.  So a steady load soon causes no moves.
-- Balancing by numbers leaves the groups of a plan alone while they are in use, so the two never undo each other's moves.
+- Balancing by numbers leaves the heavy groups of a busy cluster alone, so the two never undo each other's moves.
 - Nothing is stored.  If the coordinator changes within a plan, the next one completes the cuts, and groups follow their heads.
 """
 
@@ -16,17 +18,23 @@ from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from typing import TypeVar
 
+import msgspec
+
 from dsdb.coordinator.events import EventSink
-from dsdb.coordinator.groups.grouping import Steps
+from dsdb.coordinator.groups.grouping import Steps, pause
 from dsdb.coordinator.groups.key_shapes import KeyShapes
-from dsdb.coordinator.load.cost_model import Workload, workload_of
+from dsdb.coordinator.load.cost_model import Workload, gateway_cost, workload_of
+from dsdb.coordinator.load.cuts import keys_of
 from dsdb.coordinator.load.families import UsedIndexes, bounds_of_groups, cuts_by_size, find_used_indexes
+from dsdb.coordinator.load.following import Patience, has_affinity, plan_following
+from dsdb.coordinator.load.homes import Homes, named_region
 from dsdb.coordinator.load.layout import Layout, current_layout
+from dsdb.coordinator.load.routed import as_routed, local_groups
 from dsdb.coordinator.load.spreading import SPLITS_MAX, Spread, SpreadInput, heavy_groups, plan_spread, present_sites
-from dsdb.coordinator.load.usage import KEYS_MAX, NodeLoad, SampledTxn, is_one_session
+from dsdb.coordinator.load.usage import NodeLoad, SampledTxn, is_one_session
 from dsdb.coordinator.plan_context import PlanContext, Settings
 from dsdb.coordinator.store_reports import ReportCollector
-from dsdb.coordinator.view import RangeView
+from dsdb.coordinator.view import RangeView, Site, site_of
 from dsdb.env import Clock
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId, StoreId
 from dsdb.scheduler import turn
@@ -64,21 +72,73 @@ SAMPLES_WANTED, SAMPLES_LEAST = 150, 20
 """Samples for each node that a plan needs after MEASURE_S, and after twice as long."""
 SAMPLES_PER_S, SETTLED_SAMPLES_PER_S = 50.0, 8.0
 """Transactions that each gateway samples."""
-REVIEW_S, REVIEW_KEYS = 15.0, 2000
-"""Time between two checks that the groups in use have all their bounds, and the sampled keys that one looks at: 20 ms of work."""
-SETTLED_REVIEW_S = 45.0
+REVIEW_S, REVIEW_KEYS = 14.0, 2000
+"""Time between two checks of the bounds and homes of the groups in use, and the sampled keys that one looks at: 40 ms of work."""
+REGION_REVIEW_KEYS, CLOSE_REVIEW_KEYS = 6000, 18_000
+"""The keys if there are several regions, and if leases seem to be away from their clients."""
+PLAN_KEYS = 3000
+"""Sampled keys for each node that a plan looks at."""
+FRESH_S = 25.0
+"""A review looks at the samples of this time."""
+SETTLED_REVIEW_S = 29.0
 """The same time while load, bounds and catalogue stay as they are."""
 PINNED_S = 600.0
 """A group stays where a plan put it for this long after its load has ended."""
+HOME_S = 3600.0
+"""A group keeps its home for this long after its load has ended."""
+LOOKUP_S, FOLLOW_S = 120.0, 30.0
+"""Clients may be routed if one has asked where leases are within the first time.  They have the second to follow a move."""
+ADDED_LEAST = 0.04
+"""A plan is on trial if its hops add this part to the cluster's work.  Smaller effects are lost in the noise of measurements."""
+BARRED_S = 600.0
+"""After plans were taken back, none of their kind is made for this long.  The time doubles with each failure."""
 STALLED_S = 15.0
 """Targets are given up if no range has moved towards them for this long."""
 REST_PER_ITEM_S = 0.0005
 """Least time between two groupings, for each range and table.  It keeps them below about 2 % of the time."""
-TURN_S = 0.001
-"""Computations let the event loop run after this long."""
+TURN_S = 0.003
+"""Computations let the event loop run after this long.  With shorter turns, an overloaded node would plan for half a minute."""
 
 HOT_PART = 0.7
 """A row or tenant with this part of a group's accesses is named as the reason."""
+
+
+class _Trial(msgspec.Struct, kw_only=True):
+    """The state before some plans that have yet to pay."""
+
+    layout: Layout
+    busiest: float
+    """Processor time of the busiest node in a second."""
+    used: float
+    """That of all nodes."""
+    done: float
+    """The sum of `gateway_cost`."""
+    moved: list[bytes] = []
+    """A key of each group whose lease the plans have moved."""
+
+    @property
+    def cost(self) -> float:
+        """The busiest node's time for a unit of work.  The highest rate of the cluster is inverse to it."""
+        return self.busiest / self.done
+
+
+class _Bar:
+    """Keeps a kind of plan that has failed from being made again soon."""
+
+    def __init__(self) -> None:
+        self.until = -math.inf
+        self._failures = 0
+        self._cost = math.inf
+        """`_Trial.cost` of the failed layout."""
+
+    def close(self, now: float, cost: float = math.inf) -> None:
+        """Note a failure."""
+        self.until, self._cost = now + BARRED_S * 2**self._failures, cost
+        self._failures += 1
+
+    def holds(self, now: float, cost: float) -> bool:
+        """Say whether plans are barred.  The first failure does not count if the old layout is now worse: load or machines had changed."""
+        return now < self.until and (self._failures > 1 or cost <= (1 + SHIFT) * self._cost)
 
 
 class LoadBalancer:
@@ -127,6 +187,18 @@ class LoadBalancer:
         """When the load settled, and the shares of the stores then."""
         self._stores: list[tuple[StoreId, bool, bool]] = []
         """The stores that take load, and how far each has proved itself."""
+        self._patience = Patience()
+        self._has_affinity = False
+        """The last review suggests that tenants have their own gateways, so the next looks at more samples."""
+        self._homes_until: dict[RangeId, float] = {}
+        """When each of the view's homes expires."""
+        self._spread_until = -math.inf
+        """Until then, groups lie where a plan has spread them."""
+        self._trial: _Trial | None = None
+        """Of the plans since the load last settled, if they added hops."""
+        self._shed: _Trial | None = None
+        """Of the last plan, until its routed clients have followed."""
+        self._hops_bar, self._shed_bar = _Bar(), _Bar()
 
     # ---- In each round of the coordinator ----
 
@@ -140,8 +212,10 @@ class LoadBalancer:
         if not is_current:
             self._reviews = 0
         if is_forced or not (is_current or self._clock.now() < self._grouped[1]):
-            version = view.bounds_version
+            version, before = view.bounds_version, layout
             layout = self._layout = await self.compute(current_layout(view, shapes))
+            if view.homes and before is not None and before.spans:
+                await self.compute(_inherit_homes(view.homes, before, layout))
             self._grouped = version, self._clock.now() + REST_PER_ITEM_S * (len(layout.spans) + len(shapes.tables))
             view.set_groups([tuple(_ranges_of(layout, group)) for group, members in enumerate(layout.groups) if len(members) > 1])
         return layout if layout is not None and layout.spans else None
@@ -155,9 +229,12 @@ class LoadBalancer:
         if stores != self._stores:
             if len(stores) > len(self._stores) and not self.is_busy:
                 view.set_pinned({})  # no plan would give the new store anything
+            if len(stores) != len(self._stores):
+                self._trial, self._hops_bar = None, _Bar()
             self._stores = stores
             self._unsettle()
-        self._collector.samples_per_s = 0.0 if len(stores) < 2 else SETTLED_SAMPLES_PER_S if self._settled else SAMPLES_PER_S
+        is_calm = self._settled is not None and not self._patience.is_waiting and not self._has_affinity
+        self._collector.samples_per_s = 0.0 if len(stores) < 2 else SETTLED_SAMPLES_PER_S if is_calm else SAMPLES_PER_S
         if self._is_working or len(view.stores) < 2:
             return None
         if not self._used.isdisjoint(moving):
@@ -165,14 +242,16 @@ class LoadBalancer:
         elif now - self._moved_at > STALLED_S:
             view.targets.clear()
         recent = self.loads(2.0).values()
-        if view.targets or (any(load.busy >= self._busy_least for load in recent) and not is_one_session(recent)):
+        if (view.targets and self.is_busy) or (any(load.busy >= self._busy_least for load in recent) and not is_one_session(recent)):
             self._busy_at = now
         was_busy, self.is_busy = self.is_busy, len(stores) > 1 and now - self._busy_at < PAUSE_S
+        if not self.is_busy:
+            self._trial = self._shed = None
         if view.targets or self._moved_at == now or (self.is_busy and not was_busy):
             self._restart_measurement()
         elif self.is_busy and now >= self._retry_at and self._is_plan_due():
             return self._begin(self._plan)
-        elif now - self._reviewed_at >= (SETTLED_REVIEW_S if self._settled and self._reviews > 1 else REVIEW_S):
+        elif now - self._reviewed_at >= (SETTLED_REVIEW_S if is_calm and self._reviews > 1 else REVIEW_S):
             return self._begin(self._review)
         return None
 
@@ -183,7 +262,7 @@ class LoadBalancer:
 
     @property
     def _busy_least(self) -> float:
-        return IN_USE if self._view.pinned else BUSY
+        return IN_USE if self._clock.now() < self._spread_until else BUSY
 
     def loads(self, seconds: float = SETTLE_S) -> dict[StoreId, NodeLoad]:
         """Return the loads of the stores that take load; none while a node of an earlier version reports no processor time."""
@@ -192,13 +271,16 @@ class LoadBalancer:
             return {}
         return {store_id: usage[store_id].load(seconds) for store_id, _, _ in self._stores}
 
-    def _transactions(self, seconds: float, keys_each: int) -> list[SampledTxn]:
+    def _transactions(self, seconds: float, keys_each: int, *, only_fresh: bool = False) -> list[SampledTxn]:
         """Return samples of all gateways that answer, at their rates in the last `seconds`."""
-        return [txn for _, history in sorted(self._collector.usage.items()) for txn in history.transactions(seconds, keys_each)]
+        histories = sorted(self._collector.usage.items())
+        return [txn for _, history in histories for txn in history.transactions(seconds, keys_each, only_fresh=only_fresh)]
 
     def _restart_measurement(self) -> None:
         for history in self._collector.usage.values():
             history.restart()
+            if self._shed is not None:
+                history.forget_samples()
 
     def _unsettle(self) -> None:
         self._settled, self._plans, self._measure_s = None, 0, MEASURE_S
@@ -239,8 +321,10 @@ class LoadBalancer:
                 (is_alone, "one session causes the load"),
                 (range_id not in self._used, "it has little of the load"),
                 (shares.get(holder, 0.0) < 1 + SHIFT, "its node is hardly busier than the others"),
+                (view.homes.get(range_id) == (holder,), "its clients use its node"),
+                (self._clock.now() < self._hops_bar.until, "spreading was tried, and brought nothing"),
                 (range_id in self._obstacles, self._obstacles.get(range_id, "")),
-                (len(found.desc.voters) == 1 and not view.pinned, "it has one replica, so its lease cannot move"),
+                (len(found.desc.voters) == 1 and self._busy_least == BUSY, "it has one replica, so its lease cannot move"),
             )
             return next((text for holds, text in reasons if holds), "no split would lower the load of its node enough")
 
@@ -266,11 +350,13 @@ class LoadBalancer:
         return run
 
     async def _review(self) -> None:
-        """Give the groups in use the bounds that they lack, cut large ones, and note which ranges must stay as they are."""
+        """Give the groups in use the bounds that they lack, cut large ones, note which must stay, and let leases follow clients."""
         view, now = self._view, self._clock.now()
         self._reviewed_at = now
         self._reviews += 1
-        txns = self._transactions(SETTLE_S, max(REVIEW_KEYS // len(view.stores), 300))
+        has_regions = len(set(map(named_region, view.stores.values()))) > 1
+        keys = CLOSE_REVIEW_KEYS if self._has_affinity or self._patience.is_waiting else REGION_REVIEW_KEYS if has_regions else REVIEW_KEYS
+        txns = self._transactions(FRESH_S, max(keys // len(view.stores), 300), only_fresh=True)
         if (layout := await self.regroup(is_forced=bool(txns) and now >= self._grouped[1])) is None:
             return
         workload, used = await self.compute(workload_of(txns, layout)), await self.compute(find_used_indexes(txns, layout))
@@ -280,23 +366,71 @@ class LoadBalancer:
         found = await self.compute(obstacles(heavy, txns, layout, used)) if self.is_busy else {}
         self._obstacles = {range_id: why for group, why in found.items() for range_id in _ranges_of(layout, group)}
         pinned = {range_id: until for range_id, until in view.pinned.items() if until > now}
-        is_spread = self.is_busy and not self._used.isdisjoint(pinned)
-        view.set_pinned(pinned | dict.fromkeys(self._used if is_spread else (), now + PINNED_S))
+        kept = self._used if self.is_busy else set()
+        if kept and now < self._spread_until:
+            self._spread_until = now + PINNED_S
+        view.set_pinned(pinned | dict.fromkeys(kept, now + PINNED_S))
+        self._expire_homes()
+        self._has_affinity = has_affinity(txns, layout, used)
         bounds = bounds_of_groups(used, layout)
-        view.held = {layout.ranges[layout.span_of(key)].desc.range_id for key in bounds} | (self._used if is_spread else set())
+        view.held = {layout.ranges[layout.span_of(key)].desc.range_id for key in bounds} | kept | (self._used & view.homes.keys())
         if missing := [key for key in bounds if not layout.is_bound(key) and self.limits.at(key).load_requests]:
             await self._cut(missing[:SPLITS_MAX], "where other indexes with the same tenants are split")
         elif large := [key for key in cuts_by_size(layout) if not layout.is_bound(key) and self.limits.at(key).max_bytes]:
             await self._cut(large[:SPLITS_MAX], "between tenants: their group had grown large")
+        elif txns and self._shed is None:
+            await self._follow(txns, layout, used)
+        else:
+            self._patience.due((), now)
+
+    def _expire_homes(self) -> None:
+        view, now = self._view, self._clock.now()
+        self._homes_until = {range_id: self._homes_until.get(range_id, now + HOME_S) for range_id in view.homes}
+        for range_id, until in self._homes_until.items():
+            if until <= now or range_id not in view.ranges:
+                del view.homes[range_id]
+                view.version += 1
+
+    async def _follow(self, txns: Sequence[SampledTxn], before: Layout, used: UsedIndexes) -> None:
+        """Note the homes of the groups in use, and begin the moves there that are due."""
+        view, now = self._view, self._clock.now()
+        plan = await self.compute(plan_following(PlanContext(view, (), Settings()), before, self.limits, txns, used))
+        moves = self._patience.due(plan.moves, now)
+        if moves and moves[0].range_id == SYSTEM_RANGE:
+            view.targets, self._moved_at = {SYSTEM_RANGE: (moves[0].site, moves[0].reason)}, now
+            view.version += 1
+            return
+        keys = keys_of([cut for move in moves for cut in move.cuts])
+        layout = await self._cut(keys, "between rows whose clients use different regions or nodes") if keys else before
+        if layout is None:
+            return
+        homes = plan.staying | {move.key: move.home.stores for move in moves}
+        for key, stores in sorted(homes.items(), key=lambda pair: bool(pair[1])):
+            for range_id in _ranges_of(layout, layout.group_of(key)):
+                if stores:
+                    view.homes[range_id], self._homes_until[range_id] = tuple(stores), now + HOME_S
+                elif view.homes.pop(range_id, None):
+                    view.version += 1
+        if moves:
+            for group in sorted({layout.group_of(move.key) for move in moves}):
+                self._patience.note_move(layout.head(group), now)
+            self._aim(layout, {move.key: (move.site, move.reason) for move in moves})
+            self._trial, self._reviewed_at = None, -math.inf  # the oracle may have to follow
+            self._unsettle()
 
     async def _plan(self) -> None:
         """Plan to spread the load, and begin to carry that out."""
         layout = await self.regroup(is_forced=True)
         loads, system = self.loads(self._measure_s), self._view.ranges.get(SYSTEM_RANGE)
         seconds = min([load.seconds for load in loads.values()], default=0.0)
-        txns = self._transactions(seconds, 2 * KEYS_MAX)
+        gateways = sum([history.sample_count >= SAMPLES_LEAST for history in self._collector.usage.values()])
+        txns = self._transactions(seconds, PLAN_KEYS * len(self._view.stores) // max(gateways, 1))
         if layout is None or system is None or system.leaseholder is None or not txns or not seconds:
             return
+        if not (txns := await self._with_routes(txns, layout)):
+            return
+        used = [load.used for load in loads.values()]
+        present = _Trial(layout=layout, busiest=max(used), used=sum(used), done=sum(map(gateway_cost, txns)))
         least_s = min(TXNS_LEAST * len(loads) / sum(txn.per_s for txn in txns), MEASURE_MAX_S)
         self._measure_s = max(SETTLE_S, least_s)
         situation = SpreadInput(
@@ -312,16 +446,70 @@ class LoadBalancer:
         # With even loads, a plan can only gain by bringing together what is used together.  The first plan does that.
         is_even = self._plans > 0 and all(-4 * situation.margin < share - 1 < 1.5 * situation.margin for share in situation.loads.values())
         spread = None if is_even else await self.compute(plan_spread(situation))
+        if spread is not None and _adds_hops(spread) and self._hops_bar.holds(self._clock.now(), present.cost):
+            spread = None
         outcome = "no change gains enough" if spread is None else f"a plan should make them {_listed(spread.loads)}"
         log.info("the stores' shares of processor time in %.0f s were %s: %s", seconds, _listed(situation.loads), outcome)
         if spread is not None:
             self._settled, self._plans = None, self._plans + 1
             self._measure_s = max(min(MEASURE_S * (1 + self._plans / 2), SETTLE_S), least_s)
+            self._begin_trial(spread, present, txns)
             await self._carry_out(spread, situation.loads)
         elif seconds < self._measure_s:
             self._retry_at = self._clock.now() + self._measure_s - seconds
         else:
             self._settled, self._plans = (self._clock.now(), _shares(loads)), 0
+            self._end_trial(present)
+
+    async def _with_routes(self, txns: list[SampledTxn], layout: Layout) -> list[SampledTxn]:
+        """Mark the samples of routed clients.  Return none while these have not followed the last plan, and take it back in the end."""
+        now, shed = self._clock.now(), self._shed
+        is_asked = any(now - history.looked_up_at < LOOKUP_S for history in self._collector.usage.values())
+        if shed is None and (not is_asked or now < self._shed_bar.until):
+            return txns
+        homes = await self.compute(Homes(PlanContext(self._view, (), Settings()), layout, self.limits).find(txns))
+        local = local_groups(homes, layout)
+        # A shared table may have moved too.  It has no node as its home.
+        strays = [group for group in map(layout.group_of, shed.moved if shed else ()) if group in homes.uses and group not in local]
+        if shed is not None and strays:
+            is_left = any(group in homes.of_group and homes.of_group[group].is_node for group in strays)
+            if now - self._moved_at < FOLLOW_S and (is_left or 2 * len(strays) > len(shed.moved)):
+                self._restart_measurement()
+                return []
+            if is_left:
+                self._shed_bar.close(now)
+                self._take_back(shed, layout, "its clients have not followed")
+                return []
+        self._shed = None
+        return await self.compute(as_routed(txns, layout, local))
+
+    def _begin_trial(self, spread: Spread, present: _Trial, txns: Sequence[SampledTxn]) -> None:
+        layout = present.layout
+        moved = [key for key, site in spread.sites.items() if site.leaseholder != layout.ranges[layout.span_of(key)].leaseholder]
+        routed = {layout.group_of(txn.routed_by) for txn in txns if txn.routed_by is not None}
+        if shed := [key for key in moved if layout.group_of(key) in routed]:
+            self._shed = msgspec.structs.replace(present, moved=shed)
+        if self._trial is None and _adds_hops(spread):
+            self._trial, self._hops_bar.until = present, -math.inf
+        if self._trial is not None:
+            self._trial.moved += moved
+
+    def _end_trial(self, present: _Trial) -> None:
+        """Take the plans back unless the busiest node needs less time for the same work.  A load that has dwindled proves nothing."""
+        trial, self._trial = self._trial, None
+        if trial is not None and 2 * present.used > trial.used and present.cost >= trial.cost > 0:
+            ratio = present.cost / trial.cost
+            self._hops_bar.close(self._clock.now(), present.cost)
+            self._take_back(trial, present.layout, f"the busiest node needs {ratio:.2f} times as long for a transaction as before")
+
+    def _take_back(self, trial: _Trial, layout: Layout, why: str) -> None:
+        """Return the groups to their earlier sites.  The cuts stay, since ranges on one node cost little, until they are idle."""
+        before = trial.layout
+        keys = trial.moved + [start for start in layout.starts if not before.is_bound(start)]
+        sites = {key: site_of(before.ranges[before.span_of(key)]) for key in keys}
+        self._aim(layout, {key: (site, f"balance: a plan is taken back, because {why}") for key, site in sites.items() if site is not None})
+        self._trial = self._shed = None
+        self._unsettle()
 
     async def _carry_out(self, spread: Spread, shares: Mapping[StoreId, float]) -> None:
         view, relieved = self._view, max(shares, key=lambda store_id: shares[store_id] - spread.loads[store_id])
@@ -329,26 +517,29 @@ class LoadBalancer:
         self._restart_measurement()
         if spread.keys:
             self._ways.add(spread.way)
-            await self._cut(spread.keys, f"{spread.way}: {reason}")
-        layout = await self.regroup(is_forced=True)
-        if layout is None or not all(map(layout.is_bound, spread.keys)):
-            return
-        sites = {layout.group_of(key): site for key, site in spread.sites.items()}
-        view.targets = {
-            layout.head(group).desc.range_id: (site, f"balance: part of a plan, because {reason}") for group, site in sites.items()
-        }
-        self._used = {range_id for group in sites for range_id in _ranges_of(layout, group)}
+        layout = await (self._cut(spread.keys, f"{spread.way}: {reason}") if spread.keys else self.regroup(is_forced=True))
+        if layout is not None:
+            self._aim(layout, {key: (site, f"balance: part of a plan, because {reason}") for key, site in spread.sites.items()})
+            self._spread_until = self._moved_at + PINNED_S
+            view.set_pinned(view.pinned | dict.fromkeys(self._used, self._spread_until))
+
+    def _aim(self, layout: Layout, targets: Mapping[bytes, tuple[Site, str]]) -> None:
+        """Begin to move groups.  targets: a key of each → its site, and the reason."""
+        view, groups = self._view, {layout.group_of(key): target for key, target in targets.items()}
+        view.targets = {layout.head(group).desc.range_id: target for group, target in groups.items()}
+        self._used = {range_id for group in groups for range_id in _ranges_of(layout, group)}
         self._moved_at = self._clock.now()
         view.held |= self._used
-        view.set_pinned(view.pinned | dict.fromkeys(self._used, self._moved_at + PINNED_S))
         view.version += 1
 
-    async def _cut(self, keys: Sequence[bytes], why: str) -> None:
+    async def _cut(self, keys: Sequence[bytes], why: str) -> Layout | None:
+        """Split ranges, and return the new layout; None if the reports do not show all splits."""
         self._view.is_being_cut = True
         count = sum(self._layout is None or not self._layout.is_bound(key) for key in keys)
         await self._split(keys)
         self._events.record("split", RangeId(0), f"ranges were split at {counted(count, 'key')} {why}")
-        await self.regroup(is_forced=True)
+        layout = await self.regroup(is_forced=True)
+        return layout if layout is not None and all(map(layout.is_bound, keys)) else None
 
     async def compute(self, steps: Steps[T]) -> T:
         """Run a computation, and let the event loop run in between."""
@@ -366,6 +557,18 @@ class LoadBalancer:
 
 def _ranges_of(layout: Layout, group: int) -> list[RangeId]:
     return [layout.ranges[at].desc.range_id for at in layout.groups[group]]
+
+
+def _inherit_homes(homes: dict[RangeId, tuple[StoreId, ...]], before: Layout, layout: Layout) -> Steps[None]:
+    """Give new ranges the homes of those from which they were split."""
+    for number, (start, found) in enumerate(zip(layout.starts, layout.ranges)):
+        if (home := homes.get(before.ranges[before.span_of(start)].desc.range_id)) is not None:
+            homes.setdefault(found.desc.range_id, home)
+        yield from pause(number)
+
+
+def _adds_hops(spread: Spread) -> bool:
+    return sum(spread.loads.values()) > (1 + ADDED_LEAST) * len(spread.loads)
 
 
 def _listed(shares: Mapping[StoreId, float]) -> str:

@@ -1,4 +1,4 @@
-"""The ways to cut a load into pieces.  Each puts the sampled keys of a group on a line, and cuts the line where the shares are reached.
+"""The ways to cut a load into pieces.  Each puts the sampled keys of a group on a line, and cuts the line.
 
     way       position of a key      a cut is
     schemas   its schema             a bound wherever adjacent tables lie on different sides
@@ -6,25 +6,31 @@
     tables    its table              one bound; a table keeps its indexes
     rows      the key                one bound
 
-A group with the load of several nodes is cut into that many pieces at once.  A node with a little too much gives up a slice.
+`LoadCutter` cuts where shares of the load are reached.  A group with the load of several nodes is cut into that many pieces at once, and a
+node with a little too much gives up a slice.  `ClientCutter` cuts where the region or the node of the clients changes.
 
 Invariants:
 - Both sides of a cut have older and newer samples.  So one hot row causes no cut, nor do appended rows, whose load would only move on.
 """
 
+import math
+from abc import ABC, abstractmethod
 from bisect import bisect_left
-from collections import defaultdict
-from collections.abc import Callable, Hashable, Mapping, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Callable, Collection, Hashable, Mapping, Sequence
 from itertools import accumulate, pairwise
 
 import msgspec
 
 from dsdb.coordinator.groups.grouping import Steps
 from dsdb.coordinator.groups.key_shapes import IndexShape
-from dsdb.coordinator.load.cost_model import MESSAGE, cost_in_range
+from dsdb.coordinator.load.cost_model import SERVING, SHARED_PART, cost_in_range, written_indexes
 from dsdb.coordinator.load.families import UsedIndexes
 from dsdb.coordinator.load.layout import Layout
 from dsdb.coordinator.load.usage import SampledTxn
+from dsdb.kv.ids import StoreId
+from dsdb.storage.keys import INDEX_PREFIX_BYTES
+from dsdb.store.load.range_settings import SplitLimits
 
 STEADY_PART = 0.2
 """The older and the newer samples each make up at least this part of the load on either side of a cut."""
@@ -38,6 +44,10 @@ SLICED_PART = 0.35
 """Only a line with this part of an average node's load gives up slices.  So one of many schemas stays whole."""
 ROWS_LEAST = 32
 """Least sampled rows for each piece of a cut between rows."""
+OWN_PART = 0.95
+"""The part of a piece's transactions that is expected from the place that it belongs to."""
+CUT_EVIDENCE = 2.0
+"""The log-likelihood that a cut between clients must gain, beyond the logarithm of the number of positions that it could have."""
 
 
 class Cut(msgspec.Struct, frozen=True):
@@ -45,6 +55,15 @@ class Cut(msgspec.Struct, frozen=True):
 
     keys: Sequence[bytes]
     borders: Sequence[bytes] = ()
+
+    def is_allowed(self, layout: Layout, limits: SplitLimits) -> bool:
+        """Say whether the cut is new, and its tables leave splits by load to the coordinator."""
+        return not all(map(layout.is_bound, self.keys)) and not any(limits.at(key).has_own_load_limits for key in self.keys)
+
+
+def keys_of(cuts: Sequence[Cut]) -> list[bytes]:
+    """Return the keys to split at, ascending."""
+    return sorted({key for cut in cuts for key in (*cut.keys, *cut.borders)})
 
 
 class Demand(msgspec.Struct, frozen=True, kw_only=True):
@@ -64,6 +83,8 @@ class _Line:
         self.loads: defaultdict[bytes, float] = defaultdict(float)
         self.recent: defaultdict[bytes, float] = defaultdict(float)
         """The part of `loads` from newer samples."""
+        self.samples: defaultdict[bytes, list[int]] = defaultdict(list)
+        """The numbers of the samples at each position."""
         self.groups: set[int] = set()
 
     def cut(self, shares: Sequence[float]) -> Steps[list[bytes]]:
@@ -90,13 +111,15 @@ def _is_steady(recent: float, whole: float) -> bool:
     return STEADY_PART * whole <= recent <= (1 - STEADY_PART) * whole
 
 
-class Cutter:
+class Cutter(ABC):
     """Proposes cuts of one layout."""
 
-    def __init__(self, layout: Layout, used: UsedIndexes, demand: Demand) -> None:
+    def __init__(self, layout: Layout, used: UsedIndexes) -> None:
         self._layout = layout
         self._used = used
-        self._demand = demand
+        self._txns: Sequence[SampledTxn] = ()
+        self._groups: Collection[int] | None = None
+        """The only groups that may be cut."""
         self._keys = _Line()
         """All sampled keys."""
         self._total = 0.0
@@ -111,20 +134,27 @@ class Cutter:
 
     def weigh(self, txns: Sequence[SampledTxn]) -> Steps[None]:
         """Take the samples."""
-        for txn in txns:
+        self._txns, written = txns, written_indexes(txns)
+        for number, txn in enumerate(txns):
             for access in txn.accesses:
-                load = txn.per_s * (cost_in_range(access.is_write, access.count) + MESSAGE) / len(access.keys)
+                whole = txn.per_s * (cost_in_range(access.is_write, access.count) + SERVING) / len(access.keys)
                 for key in access.keys:
+                    load = whole if key[:INDEX_PREFIX_BYTES] in written else whole * SHARED_PART
                     self._keys.loads[key] += load
                     self._keys.recent[key] += load * txn.is_recent
+                    self._keys.samples[key].append(number)
             yield
         self._total = sum(self._keys.loads.values())
+
+    @abstractmethod
+    def _divide(self, line: _Line, *, is_uneven: bool = False, positions_least: int = 0) -> Steps[list[bytes]]:
+        """Return the positions at which pieces begin.  is_uneven: positions differ much in load; positions_least: for each piece."""
 
     def _between_schemas(self) -> Steps[list[Cut]]:
         layout, starts = self._layout, self._layout.shapes.schema_starts
         found = []
         for line in (yield from self._lines(lambda key, index, _, group: (group, starts.get(index.schema_id)))).values():
-            for position in (yield from line.cut(self._shares(line))):
+            for position in (yield from self._divide(line)):
                 sides = [(prefix, starts[schema_id] < position) for prefix, schema_id in layout.shapes.tables]
                 keys = [prefix for (_, before), (prefix, side) in pairwise(sides) if side != before]
                 found.append(Cut([key for key in keys if layout.group_of(key) in line.groups]))
@@ -145,7 +175,7 @@ class Cutter:
             return name, tenant
 
         for name, line in (yield from self._lines(locate)).items():
-            if tenants := (yield from line.cut(self._shares(line))):
+            if tenants := (yield from self._divide(line)):
                 borders = self._used.borders(families[name], layout)
                 found += [Cut([index.prefix + tenant for index in families[name]], borders) for tenant in tenants]
             yield
@@ -155,9 +185,11 @@ class Cutter:
         lines = yield from self._lines(lambda key, index, _, group: ((group, index.schema_id), index.table_prefix))
         keys: list[bytes] = []
         for line in lines.values():
-            if (count := len(self._shares(line))) > 1:
-                keys += yield from line.cut([1.0] * count * TABLE_PIECES)
-        return [Cut([key]) for key in keys]
+            keys += yield from self._divide(line, is_uneven=True)
+        # Only a bound within a table divides a schema whose tables are not adjacent.
+        apart = {prefix for (_, before), (prefix, schema_id) in pairwise(self._layout.shapes.tables if keys else ()) if before != schema_id}
+        inner = {index.table_prefix: index.prefix for index in reversed(self._used.indexes)}
+        return [Cut([inner[key] if key in apart else key]) for key in keys]
 
     def _between_rows(self) -> Steps[list[Cut]]:
         families, found = self._layout.grouping.families, []
@@ -165,8 +197,7 @@ class Cutter:
             lambda key, index, _, group: ((group, index.schema_id), key if index not in families and index.is_row(key) else None)
         )
         for line in lines.values():
-            if len(line.loads) >= ROWS_LEAST * len(shares := self._shares(line)):
-                found += [Cut([key]) for key in (yield from line.cut(shares))]
+            found += [Cut([key]) for key in (yield from self._divide(line, positions_least=ROWS_LEAST))]
             yield
         return found
 
@@ -177,15 +208,30 @@ class Cutter:
         found: defaultdict[Hashable, _Line] = defaultdict(_Line)
         for number, (key, (index, tenant)) in enumerate(self._used.keys.items()):
             group = self._layout.group_of(key)
-            name, position = locate(key, index, tenant, group)
+            name, position = locate(key, index, tenant, group) if self._groups is None or group in self._groups else (None, None)
             if position is not None:
                 line = found[name]
                 line.loads[position] += self._keys.loads[key]
                 line.recent[position] += self._keys.recent[key]
+                line.samples[position] += self._keys.samples[key]
                 line.groups.add(group)
             if number % 256 == 0:
                 yield
         return found
+
+
+class LoadCutter(Cutter):
+    """Cuts groups into shares of the load."""
+
+    def __init__(self, layout: Layout, used: UsedIndexes, demand: Demand) -> None:
+        super().__init__(layout, used)
+        self._demand = demand
+
+    def _divide(self, line: _Line, *, is_uneven: bool = False, positions_least: int = 0) -> Steps[list[bytes]]:
+        shares = self._shares(line)
+        if len(shares) == 1 or len(line.loads) < positions_least * len(shares):
+            return []
+        return (yield from line.cut([1.0] * len(shares) * TABLE_PIECES if is_uneven else shares))
 
     def _shares(self, line: _Line) -> Sequence[float]:
         """Return the relative sizes of the pieces of a line."""
@@ -197,3 +243,52 @@ class Cutter:
             return [1.0] * count
         slices = next((demand.slices[group] for group in sorted(line.groups) if group in demand.slices), ())
         return [1.0 - sum(slices), *slices] if part * demand.nodes > SLICED_PART else [1.0]
+
+
+class ClientCutter(Cutter):
+    """Cuts groups between the keys of different regions, or else of different gateways."""
+
+    def __init__(self, layout: Layout, used: UsedIndexes, regions: Mapping[StoreId, str]) -> None:
+        super().__init__(layout, used)
+        self._regions = regions
+        # Partitions have the same tenants, but one bound between two of them is enough.
+        self.ways = {way: self.ways[way] for way in ("between schemas", "between tables", "between tenants", "between rows")}
+
+    def use(self, layout: Layout, groups: Collection[int]) -> None:
+        """Go on with some groups of a layout."""
+        self._layout, self._groups = layout, groups
+
+    def _divide(self, line: _Line, *, is_uneven: bool = False, positions_least: int = 0) -> Steps[list[bytes]]:
+        positions = sorted(line.samples)
+        if len(positions) < 2:
+            return []
+        # The keys of one transaction are not independent, so neighbours count it once.
+        numbers = [set(line.samples[position]) for position in positions]
+        txns = [[self._txns[number] for number in sorted(own - before)] for before, own in pairwise([set[int](), *numbers])]
+        yield
+        starts = yield from _changes([[self._regions.get(txn.gateway, "") for txn in some] for some in txns])
+        starts = starts or (yield from _changes([[txn.gateway for txn in some] for some in txns]))
+        ages = [{txn.is_recent for some in txns[start:end] for txn in some} for start, end in pairwise([0, *starts, len(txns)])]
+        return [positions[at] for at, (left, right) in zip(starts, pairwise(ages)) if len(left) == len(right) == 2]
+
+
+def _changes(places: Sequence[Sequence[Hashable]]) -> Steps[list[int]]:
+    """Return the positions at which the user of a line changes.  places: those of the samples at each position.
+
+    A piece belongs to one place, or all use it as they use the whole line.  Viterbi's algorithm finds the most likely pieces.
+    """
+    counts = Counter([place for some in places for place in some])
+    if len(counts) < 2:
+        return []
+    own, stray, price = math.log(OWN_PART), math.log((1 - OWN_PART) / (len(counts) - 1)), math.log(len(places)) + CUT_EVIDENCE
+    total = counts.total()
+    fits = {place: [math.log(count / total), *[own if one == place else stray for one in counts]] for place, count in counts.items()}
+    paths: list[tuple[float, tuple[int, ...]]] = [(0.0, ())] * (len(counts) + 1)
+    for at, some in enumerate(places):
+        if some:
+            best, starts = max(paths)
+            paths = [path if path[0] >= best - price else (best - price, (*starts, at)) for path in paths]
+            for place in some:
+                paths = [(score + fit, cuts) for (score, cuts), fit in zip(paths, fits[place])]
+            yield
+    return list(max(paths)[1])

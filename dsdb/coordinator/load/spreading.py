@@ -5,6 +5,7 @@
 Invariants:
 - A plan lowers the predicted load of a node by a margin, and raises that of no busier one.  The margin grows with the work that it adds.
 - Each split and each move has a price, so a plan has none that gains next to nothing.
+- No lease leaves its home (`homes`), and no plan takes nearly all load from the oracle to one other node.
 - Sites obey placements and `safety`, and bring no replicas closer together.
 """
 
@@ -16,8 +17,9 @@ import msgspec
 
 from dsdb.coordinator.groups.grouping import Steps
 from dsdb.coordinator.load.cost_model import TIMESTAMP, Costs, Workload, costs_of, workload_of
-from dsdb.coordinator.load.cuts import Cut, Cutter, Demand
+from dsdb.coordinator.load.cuts import Cut, Demand, LoadCutter, keys_of
 from dsdb.coordinator.load.families import find_used_indexes
+from dsdb.coordinator.load.homes import Home, Homes
 from dsdb.coordinator.load.layout import Layout, layout_after
 from dsdb.coordinator.load.usage import SampledTxn
 from dsdb.coordinator.plan_context import PlanContext, overlap_of
@@ -63,6 +65,8 @@ ERROR_MIN, ERROR_MAX = -0.5, 2.0
 """Bounds of the correction of a range's cost, as a part of it.  The rest of a store's error is work that no range causes."""
 LOPSIDED = 1.4
 """If a node has this part of the mean, the pieces are dealt out anew before their sites are improved."""
+PARTED_MAX = 0.7
+"""No plan gives another node than the oracle's a larger part of the leaseholders' work.  The oracle would only follow it."""
 EVEN = 1.06
 """Later ways to cut are not tried once a plan leaves the busiest node with at most this part of the mean."""
 
@@ -110,17 +114,20 @@ def plan_spread(situation: SpreadInput) -> Steps[Spread | None]:
     """Return the best plan; None if none gains enough."""
     layout = situation.layout
     workload = yield from workload_of(situation.txns, layout)
-    forecast = _Forecast(situation, workload)
+    homes = yield from Homes(situation.context, layout, situation.limits).find(situation.txns)
+    forecast = _Forecast(situation, workload, homes.of_group)
     search = _Search(situation, forecast, layout, workload)
     demand = _demand(search, forecast, workload)
     yield from search.run()
     best = _better(None, search.result("", []), situation)
-    cutter = Cutter(layout, (yield from find_used_indexes(situation.txns, layout)), demand)
+    search.gather()
+    best = _better(best, search.result("", []), situation)
+    cutter = LoadCutter(layout, (yield from find_used_indexes(situation.txns, layout)), demand)
     yield from cutter.weigh(situation.txns)
     for way, propose in cutter.ways.items():
         if situation.ways is not None and way not in situation.ways:
             continue
-        cuts = [cut for cut in (yield from propose()) if _is_allowed(situation, cut)]
+        cuts = [cut for cut in (yield from propose()) if cut.is_allowed(layout, situation.limits)]
         best = _better(best, (yield from _plan_with(situation, forecast, way, cuts)), situation)
         if best is not None and best.keys and max(best.loads.values()) <= EVEN * fmean(best.loads.values()):
             break
@@ -133,15 +140,10 @@ def _better(best: Spread | None, plan: Spread | None, situation: SpreadInput) ->
     return plan if best is None or plan.strain * LATER_WAY < best.strain else best
 
 
-def _is_allowed(situation: SpreadInput, cut: Cut) -> bool:
-    layout = situation.layout
-    return not all(map(layout.is_bound, cut.keys)) and not any(situation.limits.at(key).has_own_load_limits for key in cut.keys)
-
-
 def _plan_with(situation: SpreadInput, forecast: "_Forecast", way: str, cuts: list[Cut]) -> Steps[Spread | None]:
     """Find sites after some cuts.  Drop the cuts whose sides get the same leaseholder, and go on from there."""
     search: _Search | None = None
-    while cuts and len(keys := _keys_of(cuts)) <= SPLITS_MAX:
+    while cuts and len(keys := keys_of(cuts)) <= SPLITS_MAX:
         layout = yield from layout_after(situation.layout, keys, situation.context.view.placements)
         workload = forecast.correct((yield from workload_of(situation.txns, layout)), layout)
         finer, search = search, _Search(situation, forecast, layout, workload, search)
@@ -153,10 +155,6 @@ def _plan_with(situation: SpreadInput, forecast: "_Forecast", way: str, cuts: li
             return search.result(way, cuts)
         cuts = needed
     return None
-
-
-def _keys_of(cuts: Sequence[Cut]) -> list[bytes]:
-    return sorted({key for cut in cuts for key in (*cut.keys, *cut.borders)})
 
 
 def _is_worthwhile(before: Mapping[StoreId, float], after: Mapping[StoreId, float], margin: float) -> bool:
@@ -181,7 +179,7 @@ def _demand(search: "_Search", forecast: "_Forecast", workload: Workload) -> Dem
         group = next((group for group in search.heavy if search.sites[group].leaseholder == store_id), None)
         if group is None or len(search.heavy) >= GROUPS_MAX * nodes:
             continue
-        whole = workload.by_group[group] * forecast.scale
+        whole = search.relief(group) * forecast.scale
         excess = min(loads[store_id] - 1.0, 0.7 * whole)
         while excess >= SLICE_LEAST:
             taker = max(room, key=room.__getitem__)
@@ -190,7 +188,7 @@ def _demand(search: "_Search", forecast: "_Forecast", workload: Workload) -> Dem
             room[taker] -= size
             excess -= size
     # Timestamps cost the oracle's node this much more than any other.
-    oracle = workload.per_s * TIMESTAMP * (nodes - 1) * (nodes - 2) / nodes**2
+    oracle = sum([sum(flow.timestamps.values()) for flow in workload.flows]) * TIMESTAMP * (nodes - 1) * (nodes - 2) / nodes**2
     piece = (sum(workload.by_group.values()) + oracle) / nodes
     return Demand(nodes=nodes, first_piece=max(1.0 - oracle / piece, 0.0), slices=slices)
 
@@ -211,8 +209,10 @@ class _Forecast:
     than the model says would seem lighter on any other store, and would be passed around for ever.
     """
 
-    def __init__(self, situation: SpreadInput, workload: Workload) -> None:
+    def __init__(self, situation: SpreadInput, workload: Workload, homes: Mapping[int, Home]) -> None:
         self.measured = situation.loads
+        self.homes = homes
+        """Of the present groups.  Their pieces inherit them."""
         sites = present_sites(workload, situation.layout)
         is_hot = _contended_per_s(situation.txns) >= HOT_PART * workload.per_s
         self.crossing_max = max(workload.crossing(sites), HOT_CROSSING_MAX if is_hot else CROSSING_MAX)
@@ -223,7 +223,7 @@ class _Forecast:
         self.scale = min(median(ratios or [1 / mean_cost]), 1 / mean_cost) or 1 / mean_cost
         led: Costs = defaultdict(float)
         for at, cost in workload.by_span.items():
-            led[situation.layout.ranges[at].leaseholder or StoreId(0)] += cost
+            led[situation.layout.ranges[at].leaseholder or StoreId(0)] += cost - workload.at_replicas[at]
         self._errors: dict[StoreId | None, float] = {
             store_id: min(max((load / self.scale - costs[store_id]) / led[store_id], ERROR_MIN), ERROR_MAX)
             for store_id, load in self.measured.items()
@@ -238,7 +238,7 @@ class _Forecast:
         """Add the errors of the model to a workload, and return it."""
         errors: defaultdict[int, float] = defaultdict(float)
         for at, cost in workload.by_span.items():
-            errors[layout.group_at[at]] += cost * self._errors.get(layout.ranges[at].leaseholder, 0.0)
+            errors[layout.group_at[at]] += (cost - workload.at_replicas[at]) * self._errors.get(layout.ranges[at].leaseholder, 0.0)
         for group, cost in errors.items():
             workload.charge(group, cost)
         return workload
@@ -261,9 +261,11 @@ class _Search:
         self.heavy = [group for group in heavy if self.sites[group].leaseholder in situation.loads]
         self._keys = {layout.group_at[at]: layout.starts[at] for at in sorted(work.by_span, key=work.by_span.__getitem__)}
         """The start of each group's heaviest span."""
+        origins = {group: situation.layout.group_of(key) for group, key in self._keys.items()}
+        self._homes = {group: forecast.homes[origin] for group, origin in origins.items() if origin in forecast.homes}
         for group in self.heavy:
             site = None if finer is None else finer.site_at(self._keys[group])
-            if site is not None and _may_move(self._context, layout.head(group), site):
+            if site is not None and self._may_move(group, site):
                 self.sites[group] = site
         self._costs: Costs = defaultdict(float)
 
@@ -276,10 +278,40 @@ class _Search:
         left, right = self.site_at(self._layout.starts[self._layout.span_of(key) - 1]), self.site_at(key)
         return left is not None and right is not None and left.leaseholder != right.leaseholder
 
+    def relief(self, group: int) -> float:
+        """Return the cost that a group's leaseholder would lose with it.  Its own clients would then need hops."""
+        flows, own = self._workload.flows_of[group], self.sites[group]
+        before, after = (
+            costs_of(flows, self.sites | {group: site}, self._oracle, with_followers=False) for site in (own, Site(StoreId(0), own.voters))
+        )
+        return max(before[own.leaseholder] - after[own.leaseholder], self._workload.by_group[group] / 2)
+
     def deal(self) -> Steps[None]:
         """Spread leases as if followers cost nothing, then followers.  Otherwise the present followers of all pieces would get no lease."""
         yield from self.run(with_followers=False)
+        loads, sites = [self._load(store_id) for store_id in self._forecast.measured], dict(self.sites)
+        if max(loads) > LOPSIDED * fmean(loads):
+            # The first piece to leave may divide so many commits that only all moves together gain.
+            yield from self._deal_by_weight()
+            yield from self.run(with_followers=False)
+            if max(map(self._load, self._forecast.measured)) >= max(loads):
+                self.sites = sites
         yield from self.run(keeps_leases=True)
+
+    def _deal_by_weight(self) -> Steps[None]:
+        led = dict.fromkeys(self._forecast.measured, 0.0)
+        for group in self.heavy:
+            sites = (_led_by(self._present[group], store_id) for store_id in sorted(led, key=lambda one: (led[one], one == self._oracle)))
+            site = self.sites[group] = next((site for site in sites if self._may_move(group, site)), self._present[group])
+            led[site.leaseholder] += self._workload.by_group[group]
+            yield
+
+    def gather(self) -> None:
+        """Bring all leases to the oracle.  Single moves never get there, because commits stay divided until the last one."""
+        for group in self.heavy:
+            site = _led_by(self._present[group], self._oracle)
+            self.sites[group] = site if self._may_move(group, site) else self._present[group]
+        self._costs = self._workload.costs(self.sites, self._oracle)
 
     def run(self, *, with_followers: bool = True, keeps_leases: bool = False) -> Steps[None]:
         """Improve the sites."""
@@ -295,13 +327,27 @@ class _Search:
                 return
 
     def result(self, way: str, cuts: Sequence[Cut]) -> Spread | None:
-        """Return the plan; None if it divides too many commits."""
+        """Return the plan; None if it divides too many commits, or parts the tables from the oracle."""
         if self._workload.crossing(self.sites) > self._forecast.crossing_max:
+            return None
+        if self._parted(self.sites) > max(self._parted(self._present), PARTED_MAX):
             return None
         loads = {store_id: self._load(store_id) for store_id in self._forecast.measured}
         prices = CUT_PRICE * len(cuts) + sum([self._price(group, self.sites[group]) for group in self.heavy])
         sites = {self._keys[group]: self.sites[group] for group in self.heavy}
-        return Spread(way=way, keys=_keys_of(cuts), sites=sites, loads=loads, strain=sum([load**POWER for load in loads.values()]) + prices)
+        return Spread(way=way, keys=keys_of(cuts), sites=sites, loads=loads, strain=sum([load**POWER for load in loads.values()]) + prices)
+
+    def _parted(self, sites: Mapping[int, Site]) -> float:
+        led: Costs = defaultdict(float)
+        for group, cost in self._workload.by_group.items():
+            led[sites[group].leaseholder] += cost
+        return max([cost for store_id, cost in led.items() if store_id != self._oracle], default=0.0) / sum(led.values())
+
+    def _may_move(self, group: int, site: Site) -> bool:
+        home = self._homes.get(group)
+        if home is not None and site.leaseholder not in (*home.stores, self._present[group].leaseholder):
+            return False
+        return may_move(self._context, self._layout.head(group), site)
 
     def _load(self, store_id: StoreId, added: float = 0.0) -> float:
         return self._forecast.load(store_id, self._costs[store_id] + added)
@@ -323,7 +369,7 @@ class _Search:
             strain = sum(
                 [self._load(store_id, added) ** POWER - self._load(store_id) ** POWER for store_id, added in change.items() if added]
             )
-            if (score := strain + self._price(group, site)) < best[0] and _may_move(self._context, self._layout.head(group), site):
+            if (score := strain + self._price(group, site)) < best[0] and self._may_move(group, site):
                 best = score, site, change
             yield
         self.sites[group] = best[1]
@@ -338,6 +384,8 @@ class _Search:
         others = [store for store in self._context.takers if store.store_id not in voters and placement.allows(store.locality)]
         if len(voters) == 1:
             others = [store for store in others if store.host == self._context.view.stores[leaseholder].host]
+        if group in self._homes:
+            others = [store for store in others if store.store_id in self._homes[group].stores or self._homes[group].is_node]
         for target in heapq.nsmallest(TARGETS_MAX, [store.store_id for store in others if store.is_reliable], key=self._load):
             for source in voters:
                 changed = tuple(sorted({*voters, target} - {source}))
@@ -346,7 +394,12 @@ class _Search:
                     yield Site(leaseholder, changed)
 
 
-def _may_move(context: PlanContext, range_view: RangeView, site: Site) -> bool:
+def _led_by(site: Site, store_id: StoreId) -> Site:
+    """Return a site with another leaseholder, which replaces the present one unless it has a replica."""
+    return Site(store_id, site.voters if store_id in site.voters else tuple(sorted({*site.voters, store_id} - {site.leaseholder})))
+
+
+def may_move(context: PlanContext, range_view: RangeView, site: Site) -> bool:
     """Say whether a range may go to a site."""
     stores, present = context.view.stores, site_of(range_view)
     if present is None or not stores.keys() >= {*present.voters, *site.voters} or not context.may_lead(range_view, site.leaseholder):
@@ -356,7 +409,11 @@ def _may_move(context: PlanContext, range_view: RangeView, site: Site) -> bool:
     before, after = ([stores[store_id] for store_id in one.voters] for one in (present, site))
     if len(before) == 1 and sum(store.is_process and store.host == before[0].host for store in stores.values()) < PROCESSES_LEAST:
         return False
+    if len(before) == 1 and after[0].host != before[0].host:
+        return False
     if len({store.host for store in after}) < len(before) or overlap_of(after) > overlap_of(before):
         return False
     add = [store for store in after if store not in before]
+    if any(map(context.view.is_nearly_full, add)):
+        return False
     return context.is_safe(range_view, add=add, remove=[store.store_id for store in before if store not in after])

@@ -1,11 +1,13 @@
 """What the nodes report about their load: processor time, and samples of the transactions for which they are the gateway.
 
-Processor time depends on where ranges are, so its measurement restarts after moves.  Samples do not, so they stay.
+Processor time depends on where ranges are, so its measurement restarts after moves.  Samples stay, unless clients follow leases.
 
 Invariants:
 - The readings and samples of a node have a bounded age and number.
 """
 
+import math
+import random
 from collections import deque
 from collections.abc import Collection, Sequence
 
@@ -20,18 +22,23 @@ KEYS_MAX = 8000
 """Sampled keys that are kept of a node: some hundred transactions, which show the load of a node's ranges to about a twentieth."""
 ONE_SESSION_PART = 0.8
 """A session with this part of all statements counts as the only one.  The rest is monitoring and the like."""
+KEYS_EACH_MAX = 16
+"""A sample counts as so many keys at most against the limit of a plan, which would otherwise see too few long transactions."""
+FRESH_SAMPLES = 120
+"""So many samples of a node count as fresh whatever their age, because a light load gives few."""
 READING_S = 1.0
 """Least time between two readings that are kept."""
 
 
 class NodeUsage(msgspec.Struct, frozen=True, array_like=True):
-    """A node's `ProcessorTimes`, its samples since its last report, and its statements so far."""
+    """A node's `ProcessorTimes`, its samples since its last report, and its statements and lookups so far."""
 
     used_s: float
     busy_s: float
     samples: list[TxnSample]
     statements: int = 0
     of_busiest_session: int = 0
+    leaseholder_lookups: int = 0
 
 
 class NodeLoad(msgspec.Struct, frozen=True):
@@ -58,6 +65,11 @@ class SampledTxn(msgspec.Struct, frozen=True):
     is_recent: bool
     accesses: Sequence[Access]
     is_retry: bool = False
+    is_past: bool = False
+    timestamps: int = 1
+    age_s: float = 0.0
+    routed_by: bytes | None = None
+    """Its client goes to the leaseholder of this key."""
 
 
 class _Batch(msgspec.Struct, frozen=True):
@@ -80,6 +92,9 @@ class UsageHistory:
         self._keys = 0
         """Keys in all batches."""
         self._heard_at = now
+        self._lookups: int | None = None
+        self.looked_up_at = -math.inf
+        """When a client last asked the node where leases are."""
 
     def add(self, usage: NodeUsage, now: float) -> None:
         """Add a report."""
@@ -95,7 +110,14 @@ class UsageHistory:
             self._keys += batches[-1].keys
         while batches and (now - batches[0].since > AGE_MAX_S or self._keys - batches[0].keys >= KEYS_MAX):
             self._keys -= batches.popleft().keys
-        self._heard_at = now
+        if self._lookups is not None and usage.leaseholder_lookups > self._lookups:
+            self.looked_up_at = now
+        self._heard_at, self._lookups = now, usage.leaseholder_lookups
+
+    def forget_samples(self) -> None:
+        """Forget the samples so far."""
+        self._batches.clear()
+        self._keys = 0
 
     def restart(self) -> None:
         """Forget the processor time so far."""
@@ -115,19 +137,29 @@ class UsageHistory:
         """The number of samples."""
         return sum([len(batch.samples) for batch in self._batches])
 
-    def transactions(self, seconds: float, keys_max: int) -> list[SampledTxn]:
-        """Return samples with about `keys_max` keys at most, evenly over time.  Their rates add up to that of the last `seconds`."""
+    def transactions(self, seconds: float, keys_max: int, *, only_fresh: bool = False) -> list[SampledTxn]:
+        """Return samples with about `keys_max` keys at most, evenly over time.  Their rates add up to that of the last `seconds`.
+
+        only_fresh: leave out older samples than that.
+        """
         if not self._batches or self._heard_at - self._batches[-1].until >= seconds:
             return []
-        step = self._keys // keys_max + 1
-        samples = [sample for batch in self._batches for sample in batch.samples][::-step]
         recent = [batch for batch in self._batches if batch.since >= self._heard_at - seconds] or [self._batches[-1]]
+        samples = [(sample, self._heard_at - batch.until) for batch in self._batches for sample in batch.samples]
+        count = min(max(sum([len(batch.samples) for batch in recent]), FRESH_SAMPLES), len(samples)) if only_fresh else len(samples)
+        # A fixed step could match a period of the load.
+        wanted = min(max(math.ceil(keys_max * len(samples) / self._keys), keys_max // KEYS_EACH_MAX), count)
+        samples = [samples[-1 - at] for at in sorted(random.Random(0).sample(range(count), wanted))]
         per_s = sum([sample.weight for batch in recent for sample in batch.samples]) / max(self._heard_at - recent[0].since, READING_S)
-        scale = per_s / sum([sample.weight for sample in samples])
+        scale = per_s / sum([sample.weight for sample, _ in samples])
         return [
-            SampledTxn(self._store_id, one.weight * scale, 2 * at < len(samples), one.accesses, one.is_retry)
-            for at, one in enumerate(samples)
+            SampledTxn(self._store_id, one.weight * scale, 2 * at < wanted, one.accesses, one.is_retry, one.is_past, _timestamps(one), age)
+            for at, (one, age) in enumerate(samples)
         ]
+
+
+def _timestamps(sample: TxnSample) -> int:
+    return max(sample.timestamps, sample.accesses[-1].is_write)
 
 
 def _keys_of(sample: TxnSample) -> int:

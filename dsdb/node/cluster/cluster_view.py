@@ -194,6 +194,7 @@ class NodeClusterView:
 
     async def leaseholder(self, spans: Sequence[Span]) -> LeaseholderInfo:
         """Return the node with most leases of the ranges in some spans.  Raises PortError."""
+        self._transactions.sampler.leaseholder_lookups += 1
         try:
             store_id = await main_leaseholder(self._router, spans)
         except KvError as error:

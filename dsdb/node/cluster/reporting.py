@@ -8,7 +8,7 @@ from dsdb.coordinator.load.usage import NodeUsage
 from dsdb.coordinator.store_reports import REPORT, ReportReply, ReportRequest
 from dsdb.coordinator.view import DiskUse, NodeState
 from dsdb.env.processor import Processor
-from dsdb.kv.ids import NodeId
+from dsdb.kv.ids import NodeId, RangeId, StoreId
 from dsdb.oracle import OracleClient
 from dsdb.ranges import Router
 from dsdb.rpc import Peers
@@ -28,6 +28,8 @@ class Reporting(msgspec.Struct, frozen=True, kw_only=True):
     count_statements: Callable[[], tuple[int, int]]
     measure_disk: Callable[[int], tuple[int, DiskUse | None]]
     on_state: Callable[[NodeState], None]
+    homes: dict[RangeId, tuple[StoreId, ...]] = {}
+    """As in `ReportRequest`."""
 
     async def ask(self, node_id: NodeId, request: ReportRequest, timeout_s: float) -> ReportReply:
         """Ask a node for its report.  Raises RpcError."""
@@ -43,7 +45,14 @@ class Reporting(msgspec.Struct, frozen=True, kw_only=True):
             self.router.cache.update(request.system_range)
         for descriptor in request.strays:
             self.store.compare_descriptor(descriptor)
-        self.store.loads.defer(request.held, is_sampling=request.samples_per_s > 0)
         report = self.store.reports.report(request.life, request.since, request.count_max)
-        usage = NodeUsage(*self.processor(), self.sampler.take(self.router.clock.now(), request.samples_per_s), *self.count_statements())
-        return ReportReply(report, *self.measure_disk(self.store.reports.size_bytes), usage, tuple(sorted(self.peers.detours())))
+        is_first = request.life != report.life
+        if not is_first:  # a new coordinator knows nothing to hold yet
+            self.store.loads.defer(request.held, is_sampling=request.samples_per_s > 0)
+        samples = self.sampler.take(self.router.clock.now(), request.samples_per_s)
+        usage = NodeUsage(*self.processor(), samples, *self.count_statements(), self.sampler.leaseholder_lookups)
+        if request.homes is not None:
+            self.homes.clear()
+            self.homes.update(request.homes)
+        homes = dict(self.homes) if is_first else {}
+        return ReportReply(report, *self.measure_disk(self.store.reports.size_bytes), usage, tuple(sorted(self.peers.detours())), homes)
