@@ -47,6 +47,8 @@ class Traffic:
         self.is_steady = False
         """Some gateway has steady traffic.  Its writes queue behind large Raft commands, so these should be small."""
         self._is_idle = True
+        self.active_at = clock.now()
+        """When some gateway was last known to run statements."""
         self._limited_s = 0.0
         """Sum of the pauses of `limit`."""
         self._reports: dict[int, tuple[float, ForegroundReport]] = {}
@@ -73,6 +75,8 @@ class Traffic:
         self._reports = {node_id: heard for node_id, heard in self._reports.items() if heard[0] >= now}
         reports = [report for _, report in self._reports.values()]
         self._is_idle = not any(report.is_active for report in reports)
+        if not self._is_idle:
+            self.active_at = now
         self.is_steady = any(report.samples for report in reports)
         if self.scheduler is not None:
             # The only session of a cluster would wait for its own long work.

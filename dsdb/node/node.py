@@ -353,6 +353,7 @@ class Node:
                 )
                 parts.membership.meet(probe_id)
             else:
+                parts.peers.forget(probe_id)
                 parts.membership.merge(reply)
 
 

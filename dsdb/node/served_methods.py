@@ -6,6 +6,7 @@ from typing import Any
 from dsdb.coordinator.store_reports import REPORT
 from dsdb.flow import FRAGMENT, JOIN_PARTS, LEADERS, PART, SURVEY
 from dsdb.jobs.table_growth import TABLE_LOADED
+from dsdb.kv.ids import NodeId
 from dsdb.node.activity import ACTIVITY, CANCEL
 from dsdb.node.cluster.administration import NODES, SET_NODE_STATE
 from dsdb.node.cluster.founding import INIT, serve_init_as_member
@@ -24,7 +25,7 @@ from dsdb.oracle.server import serve_timestamps
 from dsdb.ranges import CHANGES_CALL, KV_CALL
 from dsdb.rpc import Declined
 from dsdb.store.requests.read_ahead import ReadAheadServer
-from dsdb.store.shared.messages import SnapshotHeader, TransportError
+from dsdb.store.shared.messages import SnapshotHeader, StoreFrame, TransportError
 from dsdb.store.store import Store
 from dsdb.txn.cleanup.after_commit import HURRY
 from dsdb.txn.locking.deadlocks import WAITS
@@ -72,8 +73,15 @@ def serve_methods(parts: NodeParts) -> None:
     registry.serve_calls(SET_NODE_STATE, parts.administration.serve_set_node_state)
     registry.serve_calls(RECOVERY_STATE, parts.recovery.serve_state)
     registry.serve_calls(RECOVER, parts.recovery.serve_recover)
-    registry.serve_oneway(FRAME, lambda _, frame: parts.store.receive(frame))
+    registry.serve_oneway(FRAME, partial(_receive_frame, parts))
     registry.serve_uploads(SNAPSHOT, partial(_receive_snapshot, parts.store))
+
+
+def _receive_frame(parts: NodeParts, sender: NodeId, frame: StoreFrame) -> None:
+    # Only at rest.  Beside statements, a connection that alone is broken must be found soon.
+    if frame.grant is not None and frame.grant.grace_s:
+        parts.peers.spare_ping(sender)
+    parts.store.receive(frame)
 
 
 async def _receive_snapshot(store: Store, header: SnapshotHeader, chunks: Any) -> SnapshotInstalled:

@@ -33,6 +33,8 @@ SWEEP_INTERVAL_S = 0.25
 """Interval at which overdue calls are ended, and so the precision of deadlines."""
 PING_SWEEPS, IDLE_PING_SWEEPS = 2, 3
 """Silent sweeps after which a peer is pinged if it owes answers, and if it owes none."""
+SPARED_MAX = 20
+"""Calls of `spare_ping` in a row that count.  They show that the link works, but not that answers pass on this very connection."""
 PONG_SWEEPS = 7
 """Further silent sweeps after which the connection is given up.  TCP would wait for minutes."""
 SEND_QUEUE_BYTES_MAX = 32 * 1024 * 1024
@@ -94,7 +96,7 @@ class Connection:
         self._scope = trio.CancelScope()
         self._is_closed = False
         self._frames = FrameReader()
-        self._silent_sweeps = 0
+        self._silent_sweeps = self._spared = 0
         self._pinged_at: int | None = None
         """The number of silent sweeps at the ping that is not answered yet."""
         self._idle_bulk: list[tuple[NodeStream, FrameReader]] = []
@@ -205,12 +207,17 @@ class Connection:
 
     # ---- Time ----
 
+    def spare_ping(self) -> None:
+        """Put off the ping of an idle connection, because the peer has answered a one-way message on its own connection."""
+        if self._pinged_at is None and not self._calls and self._spared < SPARED_MAX:
+            self._silent_sweeps, self._spared = 0, self._spared + 1
+
     def sweep(self, now: float, *, is_replaced: bool) -> None:
         """End overdue calls, and ping or close a silent connection.  is_replaced: new calls use another one, so close this when idle."""
         if self._calls:
             self._end_late_calls(now)
         if self._frames.was_heard:
-            self._frames.was_heard, self._silent_sweeps, self._pinged_at = False, 0, None
+            self._frames.was_heard, self._silent_sweeps, self._spared, self._pinged_at = False, 0, 0, None
             return
         self._silent_sweeps += 1
         is_used = self._calls or self._busy_bulk or self._opening_bulk

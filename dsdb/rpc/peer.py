@@ -162,6 +162,11 @@ class Peers:
         peer = self._peers.get(node_id)
         return peer is not None and peer.connection is not None
 
+    def spare_ping(self, node_id: NodeId) -> None:
+        """Note that a node has answered a one-way message, so that the link works in both directions."""
+        if (peer := self._peers.get(node_id)) is not None and peer.connection is not None:
+            peer.connection.spare_ping()
+
     def lost_nodes(self) -> dict[NodeId, float]:
         """Return the nodes to which this one has lost its connection or cannot get one, and for how many seconds."""
         now = self._clock.now()
@@ -180,6 +185,11 @@ class Peers:
     def reset_connection(self, node_id: NodeId) -> None:
         """Close the connections to a node whose address has changed, so that the next call uses the new address at once."""
         if peer := self._peers.get(node_id):
+            peer.reset_connection()
+
+    def forget(self, node_id: NodeId) -> None:
+        """Close the connections to a peer that will not be called again.  It does not count as lost."""
+        if peer := self._peers.pop(node_id, None):
             peer.reset_connection()
 
     async def download(self, node_id: NodeId, method: Method[RequestT, None], request: RequestT) -> AsyncGenerator[bytes, None]:

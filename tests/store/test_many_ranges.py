@@ -163,7 +163,13 @@ def test_very_many_idle_ranges_cost_what_one_costs() -> None:
     assert all(of_many <= of_one * 1.05 for of_one, of_many in zip(*costs)), costs
 
 
-def test_idle_stores_keep_their_support_with_few_frames() -> None:
+@pytest.fixture
+def beside_reads(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Stores do not rest, as when some node runs statements."""
+    monkeypatch.setattr("dsdb.store.leases.ticker.REST_AFTER_S", float("inf"))
+
+
+def test_idle_stores_keep_their_support_with_few_frames(beside_reads: None) -> None:
     async def body(cluster: Cluster) -> None:
         range_ids = await split(cluster, 3)
         for number in range(len(range_ids)):
@@ -185,7 +191,7 @@ def test_idle_stores_keep_their_support_with_few_frames() -> None:
     simulate(3, body)
 
 
-def test_a_store_asks_for_support_more_often_while_it_is_written_to() -> None:
+def test_a_store_asks_for_support_more_often_while_it_is_written_to(beside_reads: None) -> None:
     async def body(cluster: Cluster) -> None:
         await split(cluster, 1)
         asked, send = [], cluster.network.send

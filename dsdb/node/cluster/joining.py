@@ -271,6 +271,8 @@ class Membership:
             log.debug("node %d has not exchanged its directory yet: %s", node_id, error)
             return False
         self._unmet.discard(node_id)
+        if node_id < 0:
+            self._peers.forget(node_id)  # an address of --join, whose node is now known by its id
         self.merge(reply)
         return True
 

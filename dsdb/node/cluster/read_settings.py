@@ -17,6 +17,7 @@ import trio
 
 from dsdb.audit.log import AuditLog
 from dsdb.coordinator import Coordinator
+from dsdb.env.beats import sleep_to_beat
 from dsdb.jobs import Statistics, VersionHolds
 from dsdb.kv.errors import KvError, sentence
 from dsdb.kv.ids import SYSTEM_RANGE
@@ -83,7 +84,7 @@ class ClusterSettings:
                 await self.refresh()
             except RangeUnavailableError as error:
                 log.info("the cluster's settings were not read: %s", error)
-            await trio.sleep(READ_S)
+            await sleep_to_beat(READ_S)
 
     async def refresh(self) -> None:
         """Read the settings, and apply them.  Raises RangeUnavailableError."""

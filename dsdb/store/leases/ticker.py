@@ -5,6 +5,8 @@ Invariants:
 - A replica neither campaigns nor votes while this store supports its leader's store.  Its core is told every change of that support.
 - When we begin to support another run of a store, our replicas forget their leaders on it until they acknowledge them again.
 - Support is requested only from stores that hold replicas of groups led here.
+- While no node runs statements, a store *rests*: it leaves out every second round of requests, if its peers grant a grace period of that
+  length.  So its leases have no gaps, and it may be as late as before without an election.
 - When a store falls silent or returns, only the replicas concerned are visited (`ReplicasByLeader`).
 - When very many replicas must act at once, because their leader's store is lost or back, they are woken a few at a time and not ticked
   before.  Otherwise this store would be too busy to renew its own leases.  Replicas with waiting requests go first.  If ticks are late, the
@@ -53,6 +55,10 @@ PATIENT_PART = 0.5
 """A busy store's renewal may wait for another frame while more than this part of the promise remains, for one interval at most."""
 IDLE_REQUESTS = 3
 """Support requests of an idle store within the duration of a promise.  Waking for them is most of what it does."""
+REST_AFTER_S = 10.0
+"""An idle store rests after so long without a statement at any node."""
+RESTING_LEFT = 1.5
+"""It leaves out a round only if all support lasts for so many intervals more."""
 BUSY_LATE_S = 0.02
 """A tick that is this late shows that the store is not idle, even if its groups are quiet."""
 BUSY_S = 3.0
@@ -122,6 +128,8 @@ class Ticker:
         self._next_request = 0.0
         self._idle_interval_s = max(context.config.support_interval_s, context.config.support_duration_s / IDLE_REQUESTS)
         self._busy_until = 0.0
+        self._may_skip = False
+        """The next round of requests may be left out."""
         self._peers: list[StoreId] = []
         """Stores with replicas of groups led here, ascending.  May for a moment include stores that no longer have any."""
         self._are_peers_outdated = True
@@ -313,6 +321,8 @@ class Ticker:
                 self._replicas[range_id].raft.set_votes_barred(False)
         for store in context.liveness.lapsed(now):
             self._on_promise_ended(store, now)
+        if self._may_skip and now >= self._next_request:
+            self._skip_round(now)
         if now >= self._next_request:
             self._ask_support(now)
             self._wake_unsupported(now)
@@ -458,10 +468,26 @@ class Ticker:
         # An idle store asks at round times, at which the node's other timers end too (`env/beats`).
         self._next_request = now + config.support_interval_s if is_busy else (now // self._idle_interval_s + 1) * self._idle_interval_s
         enough_until = now + config.support_duration_s * PATIENT_PART
-        for store in self._needed_peers(now):
+        grace_s = self._idle_interval_s if self._rests(now) else 0.0
+        peers = self._needed_peers(now)
+        for store in peers:
             may_wait = is_busy and liveness.supported_until(store) > enough_until
-            self._loop.outbox.request(store, liveness.request(now, store, may_wait=may_wait))
+            self._loop.outbox.request(store, liveness.request(now, store, may_wait=may_wait, grace_s=grace_s))
         self._loop.outbox.send_owed()
+        # All stores of a machine leave out the same rounds, and so wake together.
+        is_even = now // self._idle_interval_s % 2 == 0
+        self._may_skip = bool(grace_s and peers) and is_even and liveness.round_trip_s(now) < grace_s / 2
+
+    def _rests(self, now: float) -> bool:
+        return now >= max(self._busy_until, self._context.traffic.active_at + REST_AFTER_S)
+
+    def _skip_round(self, now: float) -> None:
+        """Leave out the round that is due, if the store still rests, and all peers have answered the last one with a grace period."""
+        liveness, self._may_skip = self._context.liveness, False
+        needed_until = now + RESTING_LEFT * self._idle_interval_s
+        if self._rests(now) and all(liveness.grace_s(store) and liveness.supported_until(store) > needed_until for store in self._peers):
+            self._next_request += self._idle_interval_s
+            self._loop.outbox.send_owed()
 
     def _ask_support_for(self, replica: Replica, now: float) -> None:
         """Request the support that a new leader, or one with new members, lacks."""
@@ -473,7 +499,9 @@ class Ticker:
 
     def _wake_unsupported(self, now: float) -> None:
         """Wake the groups led here that have just lost a quorum's support.  They are ticked until they step down."""
-        over = {store for store in self._needed_peers(now) if self._context.liveness.supported_until(store) <= now}
+        liveness = self._context.liveness
+        ended = [store for store in self._needed_peers(now) if liveness.supported_until(store) <= now]
+        over = {store for store in ended if liveness.supported_until(store) + liveness.grace_s(store) <= now}
         lost, self._unsupporting = over - self._unsupporting, over
         if lost:
             concerned = [one for one in self._leaders() if any(member.store_id in lost for member in one.descriptor.replicas)]

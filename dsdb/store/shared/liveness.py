@@ -12,6 +12,7 @@ clocks show.
 Invariants:
 - A promise can only be extended.  Nothing but time ends it.
 - A store forgets its promises at a restart.  So it does not vote until the longest of them must have ended (`is_barred`).
+- A *grace period* after a promise only puts off elections.  No lease counts on it, so a restart may forget it.
 - A grant counts only for a request of the store's current run.
 - A period of support belongs to one run.  Runs have no order and frames may be late, so another run waits until the promise has ended.
 
@@ -40,6 +41,8 @@ class _Support(msgspec.Struct, gc=False):
     until: float
     """Time on our clock."""
     period: int
+    grace_s: float
+    """That of the last grant."""
 
 
 class Liveness:
@@ -66,13 +69,13 @@ class Liveness:
 
     # ---- Support that this store receives ----
 
-    def request(self, now: float, to: StoreId | None = None, *, may_wait: bool = False) -> SupportRequest:
+    def request(self, now: float, to: StoreId | None = None, *, may_wait: bool = False, grace_s: float = 0.0) -> SupportRequest:
         """Create a request whose support counts from now.
 
         may_wait: the grant may wait for another frame.
         """
         is_far = to is not None and min(self._round_trips.get(to, ()), default=0.0) >= FAR_S
-        return SupportRequest(self._incarnation, now, self._duration_s, may_wait, is_far=is_far)
+        return SupportRequest(self._incarnation, now, self._duration_s, may_wait, is_far=is_far, grace_s=grace_s)
 
     def take_grant(self, sender: StoreId, grant: SupportGrant) -> bool:
         """Count a promise.  Return whether it begins a new period, in which nothing is acknowledged yet."""
@@ -84,9 +87,9 @@ class Liveness:
             if support is not None and until <= support.until:
                 # A late grant from an earlier period: frames keep their order within a connection, but not across connections.
                 return False
-            self._supports[sender] = _Support(until, grant.period)
+            self._supports[sender] = _Support(until, grant.period, grant.grace_s)
             return True
-        support.until = max(support.until, until)
+        support.until, support.grace_s = max(support.until, until), grant.grace_s
         return False
 
     def time_grant(self, sender: StoreId, grant: SupportGrant, now: float) -> None:
@@ -103,6 +106,11 @@ class Liveness:
         support = self._supports.get(store)
         return 0.0 if support is None else support.until
 
+    def grace_s(self, store: StoreId) -> float:
+        """Return for how long after `supported_until` a store probably still votes for nobody else."""
+        support = self._supports.get(store)
+        return 0.0 if support is None else support.grace_s
+
     # ---- Support that this store gives ----
 
     def is_other_run(self, sender: StoreId, request: SupportRequest) -> bool:
@@ -116,10 +124,10 @@ class Liveness:
         if is_new:
             self._periods[sender] = new_period
             self._incarnations[sender] = request.incarnation
-        duration_s = min(request.duration_s, self._duration_s)
-        until = now + duration_s + (PAUSE_S if request.will_pause else 0.0)
+        duration_s, grace_s = min(request.duration_s, self._duration_s), min(request.grace_s, PAUSE_S)
+        until = now + duration_s + (PAUSE_S if request.will_pause else grace_s)
         self._promises[sender] = max(self._promises.get(sender, until), until)
-        return SupportGrant(request.incarnation, request.sent_at, duration_s, self._periods[sender], 0.0), is_new
+        return SupportGrant(request.incarnation, request.sent_at, duration_s, self._periods[sender], 0.0, grace_s), is_new
 
     def promises(self, store: StoreId) -> bool:
         """Return whether a promise to a store stands.  It does until `lapsed` has returned the store."""

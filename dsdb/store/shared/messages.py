@@ -44,6 +44,8 @@ class SupportRequest(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """Only released versions set it, before they are silent for a moment: the promise lasts longer by that pause."""
     is_far: bool = False
     """The sender has measured a long round trip to the receiver, which measures none unless it leads a range too."""
+    grace_s: float = 0.0
+    """The promise should last this much longer, but no lease counts on that.  Released versions ignore it."""
 
 
 class SupportGrant(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -57,6 +59,8 @@ class SupportGrant(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """Random number, drawn anew after the previous promise had ended.  Acknowledgements from earlier periods may have been voted away."""
     held_s: float | None = None
     """How long the grant has waited for a frame.  None from nodes of dsdb 0.1."""
+    grace_s: float = 0.0
+    """How much longer than `duration_s` the promise lasts, unless the store restarts."""
 
 
 class ReplicaNotice(msgspec.Struct, frozen=True, array_like=True, gc=False):
