@@ -236,7 +236,8 @@ class LinkSimulation(Simulation):
     async def a_query_of_fragments(self, here: Host, there: Host) -> None:
         session = await open_session(here.node)
         await session.run("SET executor = 'engine'")
-        assert await session.value("SELECT count(*) FROM counters WHERE id < 10") == COUNTERS
+        # Between the counters lie the lists, which are no rows.
+        assert await session.value(f"SELECT count(*) FROM counters WHERE id IN {tuple(range(COUNTERS))}") == COUNTERS
         await session.end()
 
     async def a_schema_change(self, here: Host, there: Host) -> None:
