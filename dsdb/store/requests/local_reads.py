@@ -166,9 +166,10 @@ class LocalReads:
                 replica.sample.note_scan(span, rows_max, reverse)
         return reply
 
-    def serves(self, key: bytes) -> bool:
-        """Tell whether a replica here may read a key."""
-        return self._serving(key, key + b"\x00") is not None
+    def serves(self, key: bytes, end: bytes = b"") -> bool:
+        """Tell whether one replica here may read a key, or the span from there to an end."""
+        replica = self._serving(key, end or key + b"\x00")
+        return replica is not None and end <= replica.machine.state.descriptor.end_key
 
     def lock(
         self, keys: Sequence[bytes], ts: Timestamp, attempt: AttemptId, start_ts: Timestamp, mode: LockMode, savepoint: int

@@ -2,7 +2,7 @@
 
 Invariants:
 - Each added row comes from an ordinary local read of the same attempt at the same timestamp, so rules 3 and 4 hold for it.  The rows
-  added to a fenced reply are fenced at the same moment (rule 62).
+  added to a fenced reply are fenced at the same moment (rule 62).  If a range here refuses that, the whole read takes a timestamp.
 - It never waits or fails for an added row.  It leaves the row out, and the gateway asks for it.
 """
 
@@ -56,9 +56,10 @@ class ReadAheadServer:
     async def serve(self, request: Request) -> Reply:
         """Do as `Store.serve`, and read ahead."""
         reply = await self._store.serve(request)
-        return self._extended(request, reply) if isinstance(reply, (ReadReply, ScanReply)) else reply
+        return self._extended(request, reply) or reply if isinstance(reply, (ReadReply, ScanReply)) else reply
 
-    def _extended(self, request: Request, reply: ReadReply | ScanReply) -> Reply:
+    def _extended(self, request: Request, reply: ReadReply | ScanReply) -> Reply | None:
+        """Add rows to a reply.  Return None if they need a timestamp, which `serve` takes.  That saves the gateway two requests."""
         if not isinstance(request, (ReadRequest, ScanRequest)) or request.lookups is None:
             return reply
         if isinstance(request, ReadRequest):
@@ -74,7 +75,7 @@ class ReadAheadServer:
             ahead = reader.follow(request.lookups, rows)
         except (CorruptionError, ValueRangeError):
             return reply  # the gateway meets the same error if it needs the row
-        return replace(reply, ahead=ahead, ts=reader.ts, fenced_to=reader.fenced_to)
+        return None if reader.needs_timestamp else replace(reply, ahead=ahead, ts=reader.ts, fenced_to=reader.fenced_to)
 
 
 class _Reader(msgspec.Struct):
@@ -85,6 +86,7 @@ class _Reader(msgspec.Struct):
     ts: Timestamp
     fenced_to: Timestamp
     """Both of that reply.  If it is fenced, newer rows raise them."""
+    needs_timestamp: bool = False
 
     def follow(self, lookups: Lookups, first_rows: Iterable[tuple[bytes, bytes | None]]) -> ReadAhead | None:
         """Return the rows that some lookups lead to."""
@@ -118,6 +120,8 @@ class _Reader(msgspec.Struct):
         elif (desc := next(self._local.descriptors_from(keys[0]), None)) and (count := bisect_left(keys, desc.end_key)) < len(keys):
             self._read(keys[:count], found)
             self._read(keys[count:], found)
+        else:
+            self.needs_timestamp |= self._local.serves(keys[0])
 
     def _scan(self, prefixes: list[bytes], found: ReadAhead) -> None:
         """Read the rows that begin with some prefixes.  Leave out the spans that have too many."""
@@ -127,6 +131,8 @@ class _Reader(msgspec.Struct):
                 reply = self._local.scan(span, self.ts, self._attempt, None, rows_max, False, False)
             elif (reply := self._local.scan_fenced(span, self.ts, rows_max, False, False)) is not None:
                 self.ts, self.fenced_to = reply.ts, max(self.fenced_to, reply.fenced_to)
+            else:
+                self.needs_timestamp |= self._local.serves(span.start, span.end)
             if reply is None or (size_bytes := size_bytes + sum(map(len, reply.values))) > BYTES_MAX:
                 return
             if reply.resume is None:
