@@ -161,7 +161,11 @@ class NodeCommit(msgspec.Struct, eq=False):
         for _ in range(1 if far is None else TRIES_MAX):
             # An old first_ts would lie below the floor of outcomes.  That of a record must also lie above the low water of its lease.
             first_ts = (sender.oracle.fresh_nowait() if len(self._groups) > 1 else None) or sender.oracle.recent()
-            if first_ts is None or (ts is None and replicas is None and (far is not None or home.leaseholder != sender.oracle.store_id)):
+            needs_ts = ts is None and replicas is None
+            if needs_ts and far is None:
+                # The leaseholder asks a distant oracle itself, under its latches, so that no read can bump the commit.
+                needs_ts = home.leaseholder != (store := sender.oracle.store_id) and not sender.oracle.is_far(store)
+            if first_ts is None or needs_ts:
                 first_ts = await sender.fresh()
                 ts = ts or first_ts
             if ts is not None and far is not None and await far.refresh(sender, attempt, ts):

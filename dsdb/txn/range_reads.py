@@ -211,6 +211,9 @@ class RangeReads(msgspec.Struct, eq=False):
         if fenced is not None and (fenced.low or len(groups) > 1 or groups[0][0].leaseholder != store):
             self._known_ts = fenced.high
             return groups
+        # A leaseholder in this region asks a distant oracle itself.  That round lifts its fences, which would bump a write of these keys.
+        if len(groups) == 1 and self._sender.oracle.is_far(store) and not self._sender.oracle.is_far(groups[0][0].leaseholder):
+            return groups
         for group in groups if store is not None else ():
             if group[0].leaseholder == store:
                 return [group]

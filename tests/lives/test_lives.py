@@ -25,6 +25,8 @@ a> CREATE TABLE "Order" (id serial PRIMARY KEY, m mood DEFAULT 'open', at timest
 b> INSERT INTO "Order" (id, at) SELECT i, '2020-03-01' FROM generate_series(1, 20) AS series (i)
 a> SELECT lo_from_bytea(1, 'large')
 \bounds SPLIT 2
+\place 0 three
+\place 1 anywhere
 \backup CLUSTER
 \feed 'public."Order"' 0
 \mark

@@ -1,7 +1,7 @@
 """Whole nodes in simulated time, with a fixed round-trip time between them.  Work and disks take no time."""
 
 import random
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 import trio
 
@@ -23,7 +23,9 @@ NODES = (1, 2, 3)
 class SlowCluster:
     """Node n has the locality zone=n.  The links take no time until `lengthen`."""
 
-    def __init__(self, nodes: int = len(NODES)) -> None:
+    def __init__(self, nodes: int = len(NODES), *, regions: Mapping[int, str] | None = None) -> None:
+        """regions: by node, as a wider tier.  Links within a region never take time."""
+        self._regions = regions or {}
         self._numbers = range(1, nodes + 1)
         self.network = SimNetwork(random.Random(1), delay_ms=(0, 0))
         self.parts: dict[int, NodeParts] = {}
@@ -32,8 +34,9 @@ class SlowCluster:
         for number in self._numbers:
             address = Address(f"10.0.0.{number}", 7432)
             join = (Address("10.0.0.1", 7432),) if number > 1 else ()
+            region = [("region", self._regions[number])] if self._regions else []
             node = Node(
-                NodeConfig(store=None, listen=address, http=None, join=join, locality=(("zone", str(number)),)),
+                NodeConfig(store=None, listen=address, http=None, join=join, locality=(*region, ("zone", str(number)))),
                 clock=SimClock(),
                 network=self.network.host(str(number)),
                 disk=InlineDisk(),
@@ -55,7 +58,8 @@ class SlowCluster:
     def lengthen(self, round_trip_ms: int) -> None:
         for source in self._numbers:
             for target in self._numbers:
-                self.network.slow(str(source), str(target), (round_trip_ms // 2, round_trip_ms // 2))
+                if not self._regions or self._regions[source] != self._regions[target]:
+                    self.network.slow(str(source), str(target), (round_trip_ms // 2, round_trip_ms // 2))
 
     def session(self, node: int) -> "Session":
         return Session(self.parts[node])

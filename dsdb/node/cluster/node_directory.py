@@ -97,6 +97,11 @@ class Directory:
         entry = self._nodes.get(node_of_attempt(attempt))
         return entry is not None and start_of_attempt(attempt) < entry.attempts_start_ms
 
+    def are_apart(self, node_id: NodeId, store_id: StoreId | None) -> bool:
+        """Say whether a node and a store are known to differ in the tier `region` of their localities."""
+        one, other = self._nodes.get(node_id), None if store_id is None else self._by_store.get(store_id)
+        return one is not None and other is not None and dict(one.locality).get("region") != dict(other.locality).get("region")
+
     def is_outdated(self, node_id: NodeId) -> bool:
         """Say whether a node runs an older version."""
         entry = self._nodes.get(node_id)

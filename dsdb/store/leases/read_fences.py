@@ -44,6 +44,8 @@ class ReadFences:
         """Unrecorded fences, each with `_rounds` at its last read."""
         self._contended: dict[tuple[RangeId, bytes], float] = {}
         """Range and prefix of an index → until when it gets no fences."""
+        self.is_oracle_far: Callable[[], bool] = bool
+        """Tells whether the oracle is in another region.  Then timestamps would cost the readers more than fences cost the writers."""
         self._wake: Pending[None] = Pending()
 
     def add(self, replica: Replica, keys: Sequence[bytes], spans: Sequence[Span]) -> bool:
@@ -101,7 +103,7 @@ class ReadFences:
 
     def _lift(self, replica: Replica, fence: Fence, ts: Timestamp) -> None:
         _note_read(replica, list(fence.keys), sorted(fence.spans), ts)
-        if fence.blocks:
+        if fence.blocks and not self.is_oracle_far():
             now = self._context.clock.now()
             indexes = {(replica.range_id, key[:INDEX_PREFIX_BYTES]) for latch in fence.blocks for key in latch.keys}
             self._contended = {index: until for index, until in self._contended.items() if until > now}
