@@ -62,8 +62,10 @@ log = logging.getLogger("dsdb.txn")
 
 WAIT_S = 2.0
 """Longest wait of one request, well within the time limit of a call.  A repeated request keeps its place in the queue."""
-HEARTBEAT_INTERVAL_S = 1.0
-"""Leaseholders take a gateway for dead after four missed heartbeats.  That outlasts the search for a detour around a broken link."""
+HEARTBEAT_INTERVAL_S = 0.5
+"""Leaseholders take a gateway for dead after seven missed heartbeats.  That outlasts the search for a detour around a broken link."""
+IDLE_INTERVAL_S, YOUNG_S = 1.0, 0.75
+"""The interval while no attempt holds anything, and the age up to which an attempt needs no heartbeat."""
 SEND_TIMEOUT_S = 2.0
 """Time limit for a heartbeat or unlock.  If it fails, the leaseholder lets the locks expire."""
 RANGES_AT_ONCE = 16
@@ -105,7 +107,7 @@ class LockHeartbeats:
             task_status.started()
             try:
                 while True:
-                    await sleep_to_beat(HEARTBEAT_INTERVAL_S)
+                    await sleep_to_beat(HEARTBEAT_INTERVAL_S if self._open or self._records else IDLE_INTERVAL_S)
                     await self._send_heartbeats()
             finally:
                 self._nursery = None
@@ -197,7 +199,7 @@ class LockHeartbeats:
         """Send a heartbeat to every range in which open attempts hold locks."""
         attempts: dict[bytes, list[AttemptId]] = {}
         # The requests of a young attempt are recent signs of life themselves.
-        young_from = self._router.clock.now() - HEARTBEAT_INTERVAL_S * 3 / 4
+        young_from = self._router.clock.now() - YOUNG_S
         for attempt, locks in self._open.items():
             for key in locks.noted_keys() if locks.began < young_from else ():
                 attempts.setdefault(key, []).append(attempt)
