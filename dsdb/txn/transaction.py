@@ -31,6 +31,7 @@ from dsdb.sql.ports.notifications import Notification
 from dsdb.sql.ports.transactions import (
     CommitDisturbedError,
     DeadlineExceededError,
+    KeyExistsError,
     LockStrength,
     PortError,
     RowWait,
@@ -442,7 +443,12 @@ class KvTransaction(TxnReads, eq=False):
             snapshot = self._snapshot if weak is None else await self._before_commit(self._settle(weak, lows))
             self._is_committing = True
             commit = BufferedCommit(self._sender, services.counters, services.cleaner)
-            ts = await commit.run(replace(self._plan(snapshot, deadline), lows=lows))
+            try:
+                ts = await commit.run(replace(self._plan(snapshot, deadline), lows=lows))
+            except KeyExistsError:
+                if weak is not None and lows:
+                    await self._settle(weak)  # a conflict goes first, because the next attempt may write another key
+                raise
         except WriteBlockedError:
             raise
         except BaseException:
@@ -459,8 +465,7 @@ class KvTransaction(TxnReads, eq=False):
         writes = self._buffer.by_key
         if len(writes) > FEW_ITEMS or self._services.cluster_format() < CLUSTER_WITH_CHECKED_INTENTS:
             return {}
-        # A duplicate key must not be reported before a conflict, after which the transaction might write another key.
-        if len(self._sender.router.cached_groups(sorted(writes)) or ()) < 2 or any(write.must_be_absent for write in writes.values()):
+        if len(self._sender.router.cached_groups(sorted(writes)) or ()) < 2:
             return {}
         checks = weak.complete_checks().keys
         return {key: checks[key].low for key in writes if key in checks}

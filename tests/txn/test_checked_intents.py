@@ -4,14 +4,15 @@ import pytest
 
 from bench.scale_out import by_hand
 from bench.scale_out.counts import REQUESTS, counting, kinds_of
-from dsdb.sql.ports.transactions import Isolation, TransactionRetryError
+from dsdb.sql.ports.transactions import Isolation, KeyExistsError, TransactionRetryError
 from dsdb.storage.formats import CLUSTER
 from dsdb.storage.keys import index_prefix
 from dsdb.txn import KvTransaction, transaction
 from tests.sim.slow_cluster import SlowCluster
 from tests.sim.test_slow_links import on_cluster
 
-KEYS = [index_prefix(100, 1000, 1) + name for name in (b"a", b"b", b"c", b"d")]
+PREFIX = index_prefix(100, 1000, 1)
+KEYS = [PREFIX + name for name in (b"a", b"b", b"c", b"d")]
 """Node 1 leads the first two, and node 2 the others."""
 
 
@@ -39,6 +40,12 @@ def test_each_key_is_checked_from_its_own_statement(is_upgraded: bool, monkeypat
             with pytest.raises(TransactionRetryError, match="changed a row"):
                 await (await write_all(key)).commit()
             assert await cluster.parts[1].transactions.begin().get(KEYS) == [b"other"] * len(KEYS)
+        for overwritten, error in ((KEYS[0], TransactionRetryError), (KEYS[2], TransactionRetryError), (None, KeyExistsError)):
+            for key in (PREFIX + b"0", PREFIX + b"e"):
+                await change(key)
+                (txn := await write_all(overwritten)).insert(key, b"mine")
+                with pytest.raises(error):
+                    await txn.commit()
         txn, before = await write_all(None), read()
         await txn.commit()
         requests = kinds_of(read() - before, REQUESTS)
