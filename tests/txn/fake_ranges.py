@@ -95,6 +95,9 @@ class Oracle:
         self.issued.add(self.latest)
         return self.latest
 
+    def is_far(self, _store: object) -> bool:
+        return False
+
     def observe(self, ts: int) -> None:
         assert ts <= self.latest, f"{ts} was never issued"
 
