@@ -125,7 +125,7 @@ class NodeLease:
         fresh_timestamp: Callable[[], Awaitable[Timestamp]],
         on_catalog: Callable[[Catalog], None],
         duration_ms: int,
-        trust: LeaseTrust | None,
+        trust: LeaseTrust | None = None,
     ) -> None:
         self._trust = trust
         self.trusted_until = 0.0

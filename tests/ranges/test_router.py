@@ -11,7 +11,7 @@ from dsdb.kv.errors import AmbiguousResult, Conflict, KeyExists, KvError, KvErro
 from dsdb.kv.ids import SYSTEM_RANGE, AttemptId, NodeId, RangeId, StoreId
 from dsdb.kv.requests import CommitReply, CommitRequest, ReadRequest, Reply, Request, Write
 from dsdb.raft.messages import ReplicaId
-from dsdb.ranges import Router
+from dsdb.ranges import RangeCache, Router
 from dsdb.ranges.router import CALL_TIMEOUT_S
 from dsdb.rpc import Peers, ReplyLost
 from dsdb.storage.keys import KEY_MAX, SYSTEM_END
@@ -196,7 +196,8 @@ def test_the_error_is_a_replicas_answer_unless_nodes_are_known_to_be_down(deadli
 
 @pytest.mark.parametrize("order", [1, -1])
 def test_both_sides_of_a_split_keep_the_leaseholder(order: int) -> None:
-    cache = router_to(ScriptedStore()).cache
+    cache = RangeCache()
+    cache.update(RangeDescriptor(RANGE, SYSTEM_END, KEY_MAX, 1, (HERE,), ReplicaId(2)), HERE.store_id)
     left = RangeDescriptor(RANGE, SYSTEM_END, KEY, 2, (HERE,), ReplicaId(2))
     right = RangeDescriptor(RangeId(3), KEY, KEY_MAX, 2, (HERE,), ReplicaId(2))
     assert [cache.update(desc).leaseholder for desc in (left, right)[::order]] == [HERE.store_id] * 2

@@ -177,11 +177,13 @@ def test_rows_match_the_columns_of_their_table() -> None:
         assert isinstance(steering, LocalSteering)
         steering.doing = [JobInfo(kind="drain", range_id=None, node_id=1, what="", started_us=None, left=3, unit="leases")]
         await database.run(SessionState(), "CREATE TABLE analyzed (id INT PRIMARY KEY); ANALYZE analyzed")
+        await database.run(SessionState(), "ALTER DATABASE defaultdb CONFIGURE PLACEMENT (replicas = 3)")
         database.services.publishers = PostgresPublishers()
         await database.run(SessionState(), "CREATE SUBSCRIPTION s CONNECTION '' PUBLICATION p WITH (connect = false)")
         for name, table in SYSTEM_TABLES.items():
             [(result, found)] = await database.run(SessionState(), f"SELECT * FROM system.{name}")
             assert [(column.name, column.type) for column in result.columns] == [(column.name, column.type) for column in table.columns]
-            assert found or name == "migrations"  # tests/migrate/test_switch.py reads its rows
+            # tests/migrate/test_switch.py and tests/sim/test_regions.py read the rows of these two.
+            assert found or name in ("migrations", "region_survival")
 
     run(scenario)

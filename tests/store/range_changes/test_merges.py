@@ -200,7 +200,7 @@ async def a_replica_beside_the_merged_range_is_removed(cluster: Cluster) -> None
 async def a_voter_without_the_freeze_says_so(cluster: Cluster) -> None:
     attempt = await split(cluster)
     holder = await cluster.wait_leaseholder(RIGHT)
-    cut = next(number for number in ALL if cluster.store(number) is not holder)
+    cut = next(number for number in ALL if cluster.store(number) is not holder and cluster.store(number).descriptor(RIGHT))
     cluster.network.isolate(StoreId(cut), cluster.ids)
     reply = await holder.serve(MergeStepRequest(RIGHT, MergeStep.FREEZE, attempt))
     assert isinstance(reply, MergeStepReply)
