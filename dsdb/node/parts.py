@@ -184,6 +184,7 @@ class NodeParts:
         self.oracle = OracleClient(node_id=node_id, issuer=self.issuer, cache=self.router.cache, peers=self.peers, clock=clock)
         self._timestamps.use(self.oracle)
         self.oracle.before_round = self.store.read_fences.before_round
+        self.store.read_leases.locate = self.router.cache.locate
         if "region" in dict(self._config.locality):
             self.oracle.is_far = partial(self.directory.are_apart, node_id)
             self.store.read_fences.is_oracle_far = lambda: self.oracle.is_far(self.oracle.store_id)

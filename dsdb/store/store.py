@@ -42,7 +42,6 @@ from dsdb.store.leases.closed_timestamp_exchange import ClosedTimestampExchange
 from dsdb.store.leases.intent_scanner import IntentScanner
 from dsdb.store.leases.lock_handover import LockHandover
 from dsdb.store.leases.low_water import LowWaterFetcher
-from dsdb.store.leases.read_fences import ReadFences
 from dsdb.store.leases.read_leases import ReadLeases
 from dsdb.store.leases.ticker import PERIOD_BITS, Ticker
 from dsdb.store.maintenance.consistency_check import ConsistencyChecker
@@ -56,6 +55,7 @@ from dsdb.store.range_changes.merge import RangeMerger
 from dsdb.store.range_changes.replica_changes import MembershipChanges
 from dsdb.store.range_changes.split import RangeSplitter
 from dsdb.store.replica.leaseholder import count_held, list_locks
+from dsdb.store.replica.read_fences import ReadFences
 from dsdb.store.replica.replica import Replica
 from dsdb.store.reports.old_versions import OldVersions
 from dsdb.store.reports.range_load import LoadMonitor

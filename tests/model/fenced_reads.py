@@ -29,8 +29,9 @@ RULES = {
     "drop_rounds": "a holder that releases a lease ignores the answers to its earlier requests",
     "restart": "a store that has restarted takes no writes until its promises must have expired",
     "new_replica": "read leases end before a replica is added",
+    "same_copy": "a store without a replica keeps its copy only while the leaseholder names the same log index",
 }
-STORES, STEPS = (0, 1, 2, 3), 1_500
+STORES, OUTSIDER, STEPS = (0, 1, 2, 3), 4, 1_500
 Steps = Iterator[None]
 
 
@@ -59,6 +60,11 @@ class Range:
     read_ts: int = 0
     fences: set[int] = field(default_factory=set)
     is_latched: bool = False
+    outsider: Replica = field(default_factory=Replica)
+    """A store that never has a replica.  `applied` is the log index of its copy."""
+
+    def holders(self) -> dict[int, Replica]:
+        return self.replicas | {OUTSIDER: self.outsider}
 
 
 class FencedReads:
@@ -89,10 +95,10 @@ class FencedReads:
         began, values, known = self.issued, [], []
         for one in self.ranges:
             yield from self.delay()
-            store, replica = self.chance.choice(sorted(one.replicas.items()))
+            store, replica = self.chance.choice(sorted(one.holders().items()))
             until, term, index = replica.lease
             is_current = (term == replica.term or "own_term" in self.off) and (replica.applied >= index or "applied" in self.off)
-            if self.now < until and is_current:
+            if self.now < until and (is_current or store == OUTSIDER):
                 values.append(one.log[replica.applied - 1])
             elif store == one.leader and (not one.is_latched or "unlatched" in self.off):
                 values.append(one.log[-1])
@@ -112,8 +118,10 @@ class FencedReads:
         one.fences -= set(one.fences) if "later_round" in self.off else fences
 
     def ask_for_lease(self, one: Range) -> Steps:
-        holder, replica = self.chance.choice(sorted(one.replicas.items()))
+        holder, replica = self.chance.choice(sorted(one.holders().items()))
         sent, term, releases, members, index = self.now, replica.term, replica.releases, one.replicas, None
+        if wants_copy := holder == OUTSIDER and self.chance.random() < 0.5:
+            term = one.term
         others = [store for store in members if store != holder and (store == one.leader or "all_promise" not in self.off)]
         for store in self.chance.sample(others, len(others)):
             yield from self.delay()
@@ -126,6 +134,10 @@ class FencedReads:
             members[store].promises[holder] = self.now + self.duration
         yield from self.delay()
         if index and (releases == replica.releases or "drop_rounds" in self.off):
+            if wants_copy:
+                replica.term, replica.applied = term, index
+            elif holder == OUTSIDER and index != replica.applied and "same_copy" not in self.off:
+                return
             replica.lease = (self.now if "from_sending" in self.off else sent) + self.duration, term, index
 
     # ---- Writes ----
@@ -137,9 +149,9 @@ class FencedReads:
             return False
         one.is_latched = True
         for holder, until in sorted(replica.promises.items()) if revokes else ():
-            if holder in one.replicas and self.chance.random() < 0.7:
-                one.replicas[holder].lease, until = (0, 0, 0), 0
-                one.replicas[holder].releases += 1
+            if holder in one.holders() and self.chance.random() < 0.7:
+                one.holders()[holder].lease, until = (0, 0, 0), 0
+                one.holders()[holder].releases += 1
             while self.now < until:
                 yield
         if one.term == term and revokes:

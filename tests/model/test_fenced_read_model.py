@@ -6,7 +6,7 @@ from tests.model.fenced_reads import RULES, FencedReads
 from tests.model.replicated_locks import first_broken
 from tests.seeds import counts
 
-FIRST_SEEDS = {"record_lease": 960, "same_term": 1_885, "new_replica": 4_959}
+FIRST_SEEDS = {"record_lease": 1_004, "same_term": 1_269}
 """Few histories need these rules."""
 
 

@@ -6,8 +6,9 @@ import pytest
 from msgspec.structs import replace
 
 from dsdb.store.concurrency.latches import Latches
-from dsdb.store.leases import read_fences, read_leases
+from dsdb.store.leases import read_leases
 from dsdb.store.leases.read_leases import ReadLeases
+from dsdb.store.replica import read_fences
 from dsdb.store.shared.messages import ReadLeaseStep
 from dsdb.txn.isolation.fenced_snapshot import FencedSnapshot
 from tests.sim import node_mutants, read_sim

@@ -20,8 +20,9 @@ import trio
 from dsdb.oracle.issuer import Issuer
 from dsdb.raft.messages import Append
 from dsdb.sql.errors import SqlError
-from dsdb.store.leases import read_fences, read_leases
+from dsdb.store.leases import read_leases
 from dsdb.store.peer_inbox import Inbox
+from dsdb.store.replica import read_fences
 from dsdb.txn import KvTransaction
 from dsdb.txn.reads import TxnReads
 from tests.checkers.history import Violation
@@ -64,6 +65,8 @@ class ReadSimulation(Simulation):
             for _ in range(node_sim.HOSTS):
                 await self.add_host()
             await self.set_up()
+            if self.seed % 3 == 0:
+                await self.add_host()  # so one host lacks the replicas of `rare`
             self.hooks.wrap(TxnReads, "get", self.with_pauses)
             if self.mix.faults == CALM:
                 self.hooks.wrap(Inbox, "_step", self.with_lag)

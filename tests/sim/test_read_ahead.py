@@ -8,7 +8,7 @@ import trio
 from bench.scale_out.counts import MESSAGES, counting, kinds_of
 from dsdb.oracle import OracleClient
 from dsdb.sql.errors import SerializationError
-from dsdb.store.leases.read_fences import ReadFences
+from dsdb.store.replica.read_fences import ReadFences
 from tests.sim.simulated_time import run_in_simulated_time
 from tests.sim.slow_cluster import Session, SlowCluster
 

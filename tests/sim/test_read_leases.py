@@ -9,6 +9,7 @@ import trio
 from dsdb.sql.errors import SqlError
 from dsdb.store.leases import read_leases
 from tests.sim import read_sim
+from tests.sim.simulated_time import run_in_simulated_time
 from tests.sim.slow_cluster import Session, SlowCluster
 from tests.sim.test_slow_links import ROUND_TRIP_MS, on_cluster, round_trips
 
@@ -84,6 +85,33 @@ def test_a_holder_sees_each_kind_of_change_at_once(change: str, rows: list) -> N
         assert await reader.execute(READ) == rows
 
     on_cluster(scenario)
+
+
+@pytest.mark.long
+def test_a_node_without_a_replica_reads_a_copy_of_a_small_table() -> None:
+    async def main() -> None:
+        async with trio.open_nursery() as nursery:
+            await (cluster := SlowCluster(4)).start(nursery)
+            await cluster.session(1).execute("ALTER CLUSTER CONFIGURE PLACEMENT (constraints = '-zone=4')")
+            await trio.sleep(15)
+            await make_tables(cluster)
+            assert not cluster.parts[4].store.descriptors()
+            reader, writer, more = cluster.session(4), cluster.session(1), "INSERT INTO rates SELECT i, i FROM generate_series({}, {}) i"
+            await writer.execute(more.format(3, 600))
+            await read_until_local(reader)
+            for rest in ("id IN (0, 2, 600, 601)", "id < 300 ORDER BY id DESC LIMIT 50", "id > 597 ORDER BY id LIMIT 5"):
+                query = f"SELECT * FROM rates WHERE {rest}"
+                assert await reader.execute(query) == await writer.execute(query)
+                assert await round_trips(reader, query) == 0
+            await writer.execute(WRITE)
+            assert await reader.execute(READ) == [(1,)]
+            await read_until_local(reader)
+            assert await reader.execute(READ) == [(1,)]
+            await writer.execute(more.format(601, read_leases.COPY_ROWS_MAX))
+            assert {await round_trips(reader, READ) for _ in range(40)} == {1}
+            nursery.cancel_scope.cancel()
+
+    run_in_simulated_time(main)
 
 
 @pytest.mark.long

@@ -17,7 +17,7 @@ from dsdb.storage.columnar.rows import cut_after
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import NONE_PASSABLE, IntentsFoundError, View
-from dsdb.store.leases.read_fences import ReadFences
+from dsdb.store.replica.read_fences import ReadFences
 from dsdb.store.replica.replica import Replica
 
 ROWS_MAX, BYTES_MAX = 256, 256 * 1024

@@ -1,4 +1,4 @@
-"""Read leases: a follower reads the present of a rarely written index without a message (rule 63).
+"""Read leases: a store reads the present of a rarely written index without a message (rule 63).
 
     holder                                  every other replica of the range
       ASK, four times a second ───────────▶ puts a fence on the index; the leaseholder only if nobody has written there lately
@@ -6,9 +6,11 @@
       stops reading ◀────────────────────── REVOKE: a writer has met the fence of the replica that leads now
       RELEASE ────────────────────────────▶ after all holders, or their expiration: the fence is recorded and lifted (`read_fences`)
 
+A follower reads its own replica.  A store without one gets a copy of a small index with the leaseholder's first promise.
+
 Invariants:
 - While a read lease lasts, nothing is written in its span, whichever replica leads.  All others have promised in the holder's term, and the
-  lease ends with that term at the holder.
+  lease ends with that term at a follower.  A copy counts only while the leaseholder names the same term and log index.
 - The holder counts a promise from its request, less the drift of clocks, and the other replica from its receipt.
 - After a RELEASE, the holder ignores the answers to its earlier requests.  After a REVOKE, the same fence backs no further promise.
 
@@ -16,6 +18,7 @@ Not here: a store that has restarted waits for its forgotten promises (`low_wate
 """
 
 import math
+from collections.abc import Callable
 from functools import partial
 from typing import NoReturn, TypeAlias
 
@@ -24,13 +27,16 @@ from msgspec.structs import replace
 
 from dsdb.env import beats
 from dsdb.env.pending import Pending
-from dsdb.kv.ids import SYSTEM_RANGE, RangeId, StoreId
-from dsdb.storage.keys import INDEX_PREFIX_BYTES, prefix_end, prefix_span
+from dsdb.kv.ids import RangeId, StoreId
+from dsdb.storage.errors import StorageError
+from dsdb.storage.keys import INDEX_PREFIX_BYTES, SYSTEM_END, Span, prefix_end, prefix_span
 from dsdb.store.concurrency.latches import Fence
-from dsdb.store.leases.read_fences import ReadFences
+from dsdb.store.evaluation import fenced_reads
 from dsdb.store.raft_loop.loop import RaftLoop
+from dsdb.store.replica.read_fences import ReadFences
 from dsdb.store.replica.replica import Replica
 from dsdb.store.shared.context import StoreContext
+from dsdb.store.shared.index_copy import IndexCopy
 from dsdb.store.shared.messages import ReadLeaseNote, ReadLeaseStep, StoreFrame
 from dsdb.store.state.commands import ChangeReplicasCommand
 
@@ -44,7 +50,11 @@ UNUSED_S = 10.0
 """A lease that no read has used for so long is not renewed, and a fence for which nobody has asked is removed."""
 LEASES_MAX, INDEXES_MAX = 128, 2_048
 """Leases for which a store asks at a time; and indexes whose reads it counts, or that it fences."""
+COPY_ROWS_MAX, COPY_BYTES_MAX = 1_024, 256 * 1024
+"""A copy has fewer rows and bytes of values, so that the leaseholder reads it in a few milliseconds."""
 TOKEN_BITS = 62
+_NO_REPLICA = RangeId(0)
+"""Stands for the range in the demand for a copy, because a read does not look its range up."""
 
 _Index: TypeAlias = tuple[RangeId, bytes]
 """A range, and the prefix of an index."""
@@ -59,10 +69,11 @@ class _Round(msgspec.Struct):
     until: float = math.inf
     index: int = 0
     """From the leaseholder's answer."""
+    copy: IndexCopy | None = None
 
 
 class _Demand(msgspec.Struct):
-    """The reads of one index at a follower."""
+    """The reads of one index at a store that does not lead it."""
 
     end: bytes
     """Of the index's keys."""
@@ -78,6 +89,8 @@ class _Demand(msgspec.Struct):
     rounds: dict[int, _Round] = {}
     """Incomplete ones, by token."""
     lease: _Round | None = None
+    copied: ReadLeaseNote | None = None
+    """The promise that brought the copy."""
 
 
 class _Promise(msgspec.Struct):
@@ -108,6 +121,8 @@ class ReadLeases:
         self._wake: Pending[None] = Pending()
         self.reads = self.revocations = 0
         """Reads that leases have served here, and promises of this store that writers have ended."""
+        self.locate: Callable[[bytes], tuple[RangeId, StoreId] | None] = lambda _: None
+        """Returns the range of a key and its leaseholder, as far as the node knows them; set by the node."""
 
     async def run(self) -> NoReturn:
         """Renew leases, and end promises."""
@@ -115,9 +130,9 @@ class ReadLeases:
             if not (self._asking or self._promises):
                 self._wake = Pending()
                 await self._wake.wait()
-            now, token = self._now(), self._context.chance.getrandbits(TOKEN_BITS)
+            now = self._now()
             for index, demand in sorted(self._asking.items()):
-                self._ask(index, demand, token, now)
+                self._ask(index, demand, now)
             pause_s = self._context.config.support_duration_s / 3
             for index, promise in sorted(self._promises.items()):
                 if promise.is_revoked or now > promise.asked_at + UNUSED_S:
@@ -132,10 +147,12 @@ class ReadLeases:
             match note.step:
                 case ReadLeaseStep.ASK:
                     self._send(frame.sender, self._promise(frame.sender, note) or replace(note, step=ReadLeaseStep.REFUSE))
-                case ReadLeaseStep.PROMISE | ReadLeaseStep.REFUSE if index in self._demands:
-                    self._take_answer(self._demands[index], frame.sender, note)
+                case ReadLeaseStep.PROMISE | ReadLeaseStep.REFUSE:
+                    for demand in filter(None, map(self._demands.get, (index, (_NO_REPLICA, note.prefix)))):
+                        self._take_answer(demand, frame.sender, note)
                 case ReadLeaseStep.REVOKE:
                     self._release(index)
+                    self._release((_NO_REPLICA, note.prefix))
                     self._send(frame.sender, replace(note, step=ReadLeaseStep.RELEASE))
                 case ReadLeaseStep.RELEASE if (promise := self._promises.get(index)) is not None and promise.token == note.token:
                     promise.holders[frame.sender] = 0.0
@@ -147,45 +164,64 @@ class ReadLeases:
 
     # ---- The holder ----
 
-    def covers(self, replica: Replica, start: bytes, end: bytes, now: float) -> bool:
-        """Count a read of a span in a follower's range, and tell whether the follower may serve it at this moment."""
-        index = replica.range_id, start[:INDEX_PREFIX_BYTES]
+    def reader(self, replica: Replica | None, start: bytes, end: bytes, now: float) -> Replica | IndexCopy | None:
+        """Count a read of a span, and return the follower or the copy that may serve it at this moment.  replica: of its range."""
+        index = _NO_REPLICA if replica is None else replica.range_id, start[:INDEX_PREFIX_BYTES]
         if (demand := self._demands.get(index)) is None:
             if len(self._demands) >= INDEXES_MAX:
                 self._demands = dict(self._asking)
             demand = self._demands[index] = _Demand(prefix_end(index[1]))
         demand.read_at, demand.reads = now, demand.reads + 1
-        if (lease := demand.lease) is not None and now < lease.until and end <= demand.end and _is_current(replica, lease):
+        lease = demand.lease
+        if lease is not None and now < lease.until and end <= demand.end and (replica is None or _is_current(replica, lease)):
             demand.served, self.reads = demand.served + 1, self.reads + 1
-            return True
-        is_due = demand.reads >= READS_MIN and now >= demand.ask_at and replica.range_id != SYSTEM_RANGE
+            return replica or lease.copy
+        is_due = demand.reads >= READS_MIN and now >= demand.ask_at and start >= SYSTEM_END
         if is_due and index not in self._asking and len(self._asking) < LEASES_MAX:
             self._asking[index] = demand
             self._wake.settle(None)
-        return False
+        return None
 
-    def _ask(self, index: _Index, demand: _Demand, token: int, now: float) -> None:
-        replica, own = self._replicas.get(index[0]), self._context.store_id
+    def _ask(self, index: _Index, demand: _Demand, now: float) -> None:
         if any(now > each.sent_at + self._context.config.support_duration_s for each in demand.rounds.values()):
             # A replica is silent.  The promises of the others would only delay writers.
-            demand.rounds, demand.is_quiet, demand.ask_at = {}, False, now + UNUSED_S / 2
-        leader = None if replica is None else replica.leader_store
-        if replica is None or leader is None or leader == own or now < demand.ask_at or now > demand.read_at + UNUSED_S:
+            demand.ask_at = now + UNUSED_S / 2
+        found = self._next_round(index, demand, now) if demand.ask_at <= now <= demand.read_at + UNUSED_S else None
+        if found is None:
             del self._asking[index]
-            demand.rounds, demand.is_quiet = {}, False
+            demand.rounds, demand.is_quiet, demand.lease, demand.copied = {}, False, None, None
+            demand.ask_at = max(demand.ask_at, now + ASK_AGAIN_S / 4)
             return
-        others = {member.store_id for member in replica.descriptor.replicas} - {own}
+        leader, one = found
+        demand.rounds[one.asked.token] = one
+        for store in sorted(one.missing) if demand.is_quiet else (leader,):
+            self._send(store, one.asked)
+
+    def _next_round(self, index: _Index, demand: _Demand, now: float) -> tuple[StoreId, _Round] | None:
+        """Return the leaseholder of an index and a new round; None unless another store is known to lead."""
+        own, token = self._context.store_id, self._context.chance.getrandbits(TOKEN_BITS)
+        if index[0] == _NO_REPLICA:
+            if (place := self.locate(index[1])) is None or place[0] in self._replicas or place[1] == own:
+                return None
+            if not demand.is_quiet or (copied := demand.copied) is None or copied.copy is None:
+                return place[1], _Round(ReadLeaseNote(ReadLeaseStep.ASK, place[0], index[1], token), now, {place[1]})
+            asked = replace(copied, step=ReadLeaseStep.ASK, token=token, duration_s=0.0, copy=None)
+            return place[1], _Round(asked, now, set(copied.copy.stores), copy=copied.copy)
+        replica = self._replicas.get(index[0])
+        if replica is None or (leader := replica.leader_store) is None or leader == own:
+            return None
         asked = ReadLeaseNote(ReadLeaseStep.ASK, *index, token, replica.raft.term, replica.descriptor.generation)
-        demand.rounds[token] = _Round(asked, now, others)
-        for store in sorted(others) if demand.is_quiet else (leader,):
-            self._send(store, asked)
+        return leader, _Round(asked, now, {member.store_id for member in replica.descriptor.replicas} - {own})
 
     def _take_answer(self, demand: _Demand, sender: StoreId, note: ReadLeaseNote) -> None:
         if (one := demand.rounds.get(note.token)) is None:
             return
-        if note.step is ReadLeaseStep.REFUSE:
-            demand.rounds, demand.is_quiet, demand.ask_at = {}, False, self._now() + ASK_AGAIN_S
+        if note.step is ReadLeaseStep.REFUSE or _outdates_copy(note, one):
+            demand.rounds, demand.is_quiet, demand.ask_at = {}, False, self._now() + max(ASK_AGAIN_S, note.duration_s)
             return
+        if note.copy is not None:
+            demand.copied, one.copy, one.missing = note, note.copy, set(note.copy.stores)
+            one.asked = replace(note, step=ReadLeaseStep.ASK, duration_s=0.0, copy=None)
         one.missing.discard(sender)
         one.until = min(one.until, one.sent_at + note.duration_s * (1 - self._context.config.clock_drift_max))
         one.index = max(one.index, note.index)
@@ -206,23 +242,27 @@ class ReadLeases:
     # ---- The other replicas ----
 
     def _promise(self, holder: StoreId, asked: ReadLeaseNote) -> ReadLeaseNote | None:
-        """Return the promise for a request, or None."""
-        replica, now = self._replicas.get(asked.range_id), self._now()
+        """Return the answer to a request; None for a plain refusal."""
+        replica, now, wants_copy, copy = self._replicas.get(asked.range_id), self._now(), asked.term == 0, None
+        if replica is not None and wants_copy and replica.is_leader:
+            asked = replace(asked, term=replica.raft.term, generation=replica.descriptor.generation)
         if replica is None or not _may_promise(replica, asked) or (promise := self._fenced(replica, asked.prefix)) is None:
             return None
         promise.asked_at = now
         if replica.is_leader:
-            member = replica.descriptor.replica_on(holder)
-            if member is None or now < promise.since + QUIET_S or not replica.holds_lease(now):
+            if now < promise.since + QUIET_S or not replica.holds_lease(now):
                 return None
+            member = replica.descriptor.replica_on(holder)
+            if wants_copy and (member is not None or (copy := _copy_of(replica, prefix_span(asked.prefix))) is None):
+                return replace(asked, step=ReadLeaseStep.REFUSE, duration_s=UNUSED_S)
             if promise.term != asked.term:
                 promise.term, promise.index = asked.term, replica.machine.applied.index
-            if holder not in promise.holders:
+            if member is not None and holder not in promise.holders:
                 replica.raft.announce_commit(member.replica_id)
                 replica.mark_dirty()
-        duration_s = self._context.config.support_duration_s
+        duration_s, index = self._context.config.support_duration_s, promise.index if replica.is_leader else 0
         promise.holders[holder] = now + duration_s
-        return replace(asked, step=ReadLeaseStep.PROMISE, index=promise.index if replica.is_leader else 0, duration_s=duration_s)
+        return replace(asked, step=ReadLeaseStep.PROMISE, index=index, duration_s=duration_s, copy=copy)
 
     def _fenced(self, replica: Replica, prefix: bytes) -> _Promise | None:
         """Put a fence on an index, unless it has one.  Return None if a writer is there."""
@@ -266,7 +306,31 @@ def _is_current(replica: Replica, lease: _Round) -> bool:
     return is_same and raft.log.applied == machine.applied.index >= lease.index and replica.is_readable
 
 
+def _outdates_copy(promise: ReadLeaseNote, one: _Round) -> bool:
+    """Tell whether the leaseholder's fence has not stood since the copy of a round was read."""
+    return one.copy is not None and promise.index not in (0, one.asked.index)
+
+
+def _copy_of(replica: Replica, span: Span) -> IndexCopy | None:
+    """Read all rows of a fenced index; None if it is too large, has an intent, or lies in several ranges."""
+    if not replica.descriptor.span.covers(span):
+        return None
+    copy = IndexCopy(replica.context.timestamps.latest, (), (), tuple([member.store_id for member in replica.descriptor.replicas]))
+    while len(copy.keys) < COPY_ROWS_MAX:
+        try:
+            reply = fenced_reads.scan(replica, span, copy.ts, fenced_reads.ROWS_MAX, False, False, None)
+        except StorageError:
+            return None  # the next request for these rows reports it
+        if reply is None or sum(map(len, values := copy.values + reply.values)) >= COPY_BYTES_MAX:
+            return None
+        copy = replace(copy, ts=reply.ts, keys=copy.keys + reply.keys, values=values)
+        if reply.resume is None:
+            return copy
+        span = reply.resume
+    return None
+
+
 def _may_promise(replica: Replica, asked: ReadLeaseNote) -> bool:
     """Tell whether a replica has the holder's term and members, and adds none that the holder would not ask."""
     is_changing = replica.is_changing or any(isinstance(each.command, ChangeReplicasCommand) for each in replica.pending.values())
-    return replica.raft.term == asked.term and replica.descriptor.generation == asked.generation and not is_changing
+    return replica.raft.term == asked.term != 0 and replica.descriptor.generation == asked.generation and not is_changing

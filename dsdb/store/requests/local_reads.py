@@ -3,7 +3,7 @@
     keys ─▶ the replica that has them ─▶ its lease ─▶ `evaluate`, `locked_reads` ─▶ values
                  └─ none here ───────────────┴─ not held ──┴─ a latch, an intent, a lock ─▶ None: the caller sends a request
 
-A follower with a read lease serves reads too (rule 63).  What it records in its own timestamp cache has no effect.
+A follower or a copy with a read lease serves reads too (rule 63).  What a follower records in its own timestamp cache has no effect.
 
 Invariants:
 - A call never waits and never fails.  A request meets the same obstacle, and waits for it or reports it.
@@ -28,10 +28,11 @@ from dsdb.store.concurrency.lock_table import Hold
 from dsdb.store.evaluation import fenced_reads
 from dsdb.store.evaluation.evaluate import EvaluationBlocked, read_keys, scan_span
 from dsdb.store.evaluation.locked_reads import read_newest
-from dsdb.store.leases.read_fences import ReadFences
 from dsdb.store.leases.read_leases import ReadLeases
+from dsdb.store.replica.read_fences import ReadFences
 from dsdb.store.replica.replica import Replica
 from dsdb.store.shared.context import StoreContext
+from dsdb.store.shared.index_copy import IndexCopy
 
 _OBSTACLES = (EvaluationBlocked, KvError, StorageError)
 _KEY_SHARE = LockMode.KEY_SHARE
@@ -83,16 +84,14 @@ class LocalReads:
         replica = self._ordered[place]
         return replica if replica is not None and key < replica.machine.state.descriptor.end_key else None
 
-    def _serving(self, key: bytes, end: bytes = b"") -> Replica | None:
-        """Return the replica that serves a key at this moment.  end: a follower will do if its read lease reaches so far."""
-        place = bisect_right(self._starts or self._index(), key)
-        if (replica := self._ordered[place]) is None:
-            return None
-        descriptor = replica.machine.state.descriptor
-        if not descriptor.start_key <= key < descriptor.end_key:
-            return None
-        if not replica.holds_lease(now := self._now()):
-            return replica if end and self._read_leases.covers(replica, key, end, now) else None
+    def _serving(self, key: bytes, end: bytes = b"") -> Replica | IndexCopy | None:
+        """Return the replica that serves a key at this moment.  end: a follower or a copy will do if its read lease reaches so far."""
+        place, now = bisect_right(self._starts or self._index(), key), self._now()
+        replica = self._ordered[place]
+        if replica is not None and not (descriptor := replica.machine.state.descriptor).start_key <= key < descriptor.end_key:
+            replica = None
+        if replica is None or not replica.holds_lease(now):
+            return self._read_leases.reader(replica, key, end, now) if end else None
         self._context.requests += 1
         if replica.load is None:
             self._context.to_measure.add(replica.range_id)
@@ -102,6 +101,8 @@ class LocalReads:
         """Read a few keys, in any order and in any ranges, as a ReadRequest does."""
         if (replica := self._serving(min(keys), max(keys) + b"\x00")) is None:
             return None
+        if isinstance(replica, IndexCopy):
+            return replica.get(keys) if ts >= replica.ts else None
         own, end, found = keys, replica.machine.state.descriptor.end_key, None
         if max(keys) >= end:
             # The later ranges come first, so that no key is read unless this store serves them all.
@@ -122,7 +123,8 @@ class LocalReads:
         self, span: Span, ts: Timestamp, attempt: AttemptId | None, sequence: int | None, rows_max: int, reverse: bool, only_keys: bool
     ) -> ScanReply | None:
         """Read the first rows of a span that lies in one range, as a ScanRequest does."""
-        replica = self._serving(*span)
+        if isinstance(replica := self._serving(*span), IndexCopy):
+            return replica.scan(span, rows_max, reverse, ts) if ts >= replica.ts else None
         if replica is None or replica.machine.state.descriptor.end_key < span.end:
             return None
         config, view = self._context.config, View(ts, attempt, replica.passable, replica.committed, sequence)
@@ -138,7 +140,9 @@ class LocalReads:
 
     def read_fenced(self, keys: Sequence[bytes], known_ts: Timestamp) -> ReadReply | None:
         """Read a few keys of one range without a timestamp."""
-        replica = self._serving(min(keys), end := max(keys) + b"\x00")
+        if isinstance(replica := self._serving(min(keys), end := max(keys) + b"\x00"), IndexCopy):
+            ts = max(known_ts, replica.ts)
+            return ReadReply(ts, tuple(replica.get(keys)), None, max(ts, self._context.timestamps.latest))
         if replica is None or replica.machine.state.descriptor.end_key < end:
             return None
         try:
@@ -153,7 +157,9 @@ class LocalReads:
 
     def scan_fenced(self, span: Span, known_ts: Timestamp, rows_max: int, reverse: bool, only_keys: bool) -> ScanReply | None:
         """Read the first rows of a span in one range without a timestamp."""
-        replica = self._serving(*span)
+        if isinstance(replica := self._serving(*span), IndexCopy):
+            ts = max(known_ts, replica.ts)
+            return replica.scan(span, rows_max, reverse, ts, max(ts, self._context.timestamps.latest))
         if replica is None or replica.machine.state.descriptor.end_key < span.end:
             return None
         try:
@@ -169,14 +175,15 @@ class LocalReads:
     def serves(self, key: bytes, end: bytes = b"") -> bool:
         """Tell whether one replica here may read a key, or the span from there to an end."""
         replica = self._serving(key, end or key + b"\x00")
-        return replica is not None and end <= replica.machine.state.descriptor.end_key
+        return replica is not None and (isinstance(replica, IndexCopy) or end <= replica.machine.state.descriptor.end_key)
 
     def lock(
         self, keys: Sequence[bytes], ts: Timestamp, attempt: AttemptId, start_ts: Timestamp, mode: LockMode, savepoint: int
     ) -> list[bytes | None] | None:
         """Lock and read free keys (ascending) of one range at `ts`, as a LockedReadRequest does."""
-        replica = self._serving(keys[0])
-        if replica is None or replica.machine.state.descriptor.end_key <= keys[-1] or not replica.locks.is_free_for(attempt, keys, mode):
+        if not isinstance(replica := self._serving(keys[0]), Replica):
+            return None
+        if replica.machine.state.descriptor.end_key <= keys[-1] or not replica.locks.is_free_for(attempt, keys, mode):
             return None
         try:
             _, values = read_newest(replica, keys, ts, attempt, mode is _KEY_SHARE)

@@ -55,7 +55,7 @@ from dsdb.store.concurrency.waiter import Waiter
 from dsdb.store.evaluation import evaluate, fenced_reads
 from dsdb.store.evaluation.changed_rows import RefreshedRows
 from dsdb.store.evaluation.evaluate import Blocked, IntentConflict, LockConflict, Started, Starter
-from dsdb.store.leases.read_fences import ReadFences
+from dsdb.store.replica.read_fences import ReadFences
 from dsdb.store.replica.replica import Replica
 from dsdb.store.replica.write_admission import why_no_transfer
 from dsdb.store.requests.change_reads import ChangeReads

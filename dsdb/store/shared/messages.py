@@ -18,6 +18,7 @@ from dsdb.kv.intent_requests import Pusher, TxnMeta, TxnStatus
 from dsdb.kv.lock_requests import PassedLock
 from dsdb.raft.messages import Message, ReplicaId, SnapshotMetadata
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
+from dsdb.store.shared.index_copy import IndexCopy
 from dsdb.store.state.open_intents import UNKNOWN
 from dsdb.store.state.stored_state import MergeState
 
@@ -132,11 +133,12 @@ class ReadLeaseNote(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """A random number, which the answer repeats."""
     term: int = 0
     generation: int = 0
-    """Both of the holder's replica."""
+    """Both of the holder's replica, or of its copy.  A request with the term 0 asks the leaseholder for a copy."""
     index: int = 0
     """In the promise of the leaseholder: its log has all writes of these keys up to this index."""
     duration_s: float = 0.0
-    """Of a promise."""
+    """Of a promise; in a refusal, the least time until the next request."""
+    copy: IndexCopy | None = None
 
 
 class StoreFrame(msgspec.Struct, frozen=True, array_like=True, kw_only=True, omit_defaults=True):
