@@ -24,6 +24,7 @@ from dsdb.store.leases import read_leases
 from dsdb.store.peer_inbox import Inbox
 from dsdb.store.replica import read_fences
 from dsdb.txn import KvTransaction
+from dsdb.txn.optimistic.attempt import OptimisticTransaction
 from dsdb.txn.reads import TxnReads
 from tests.checkers.history import Violation
 from tests.sim import feature_search, node_sim
@@ -60,7 +61,8 @@ class ReadSimulation(Simulation):
         """Id and count → timestamp, of the acknowledged writes."""
         self.queries: list[tuple[int, int, list[tuple[int, int]], str]] = []
         self.hooks.wrap(Issuer, "issue_nowait", self.noting_issued)
-        self.hooks.wrap(KvTransaction, "commit", self.noting_commits)
+        for kind in (KvTransaction, OptimisticTransaction):
+            self.hooks.wrap(kind, "commit", self.noting_commits)
         async with trio.open_nursery() as self.nursery:
             for _ in range(node_sim.HOSTS):
                 await self.add_host()
