@@ -211,7 +211,9 @@ class NodeLease:
 
     def is_trusted(self, catalog: Catalog) -> bool:
         """Tell without a timestamp that a catalogue's lease still holds (rule 64)."""
-        return self._trust is not None and self._trust.now() < self.trusted_until and self.is_current(catalog)
+        # A statement that a change has left behind holds a copy of the current edition, with a lease that ended before it was known.
+        has_ended = catalog.lease_expiration < catalog.known_from
+        return self._trust is not None and self._trust.now() < self.trusted_until and self.is_current(catalog) and not has_ended
 
     def _expired_below(self, now: Timestamp) -> Timestamp:
         """Return the expiration below which no node uses a lease any more.  now: a fresh timestamp."""

@@ -2,17 +2,20 @@
 
 import logging
 from collections import Counter
+from unittest import mock
 
 import pytest
 import trio
 
 from dsdb.sql.errors import SqlError
 from dsdb.store.leases import read_leases
+from dsdb.txn.range_reads import RangeReads
 from tests.sim import read_sim
 from tests.sim.simulated_time import run_in_simulated_time
 from tests.sim.slow_cluster import Session, SlowCluster
 from tests.sim.test_slow_links import ROUND_TRIP_MS, on_cluster, round_trips
 
+TABLES = "rates", "orders"
 READ, WRITE = "SELECT v FROM rates WHERE id = 1", "UPDATE rates SET v = v + 1 WHERE id = 1"
 JOIN = "SELECT b.v FROM rates a JOIN rates b ON b.id = a.id + 1 WHERE a.id BETWEEN 1 AND 5"
 
@@ -20,7 +23,7 @@ JOIN = "SELECT b.v FROM rates a JOIN rates b ON b.id = a.id + 1 WHERE a.id BETWE
 async def make_tables(cluster: SlowCluster) -> None:
     """Node 1 is the oracle, and leads the one range of both tables."""
     await cluster.wait_replicated()
-    for name in ("rates", "orders"):
+    for name in TABLES:
         await cluster.session(1).execute(f"CREATE TABLE {name} (id INT PRIMARY KEY, v INT)", f"INSERT INTO {name} VALUES (1, 0), (2, 0)")
     cluster.lengthen(ROUND_TRIP_MS)
 
@@ -136,3 +139,34 @@ def test_queries_fit_the_order_of_commits_under_faults(caplog: pytest.LogCapture
         read_sim.simulate(seed, events)
     kinds = ("reads under a read lease", "read leases revoked", "txn: fenced_queries", "txn: fenced_queries_failed")
     assert min(events[kind] for kind in kinds) > 10
+
+
+def test_a_fenced_query_that_a_schema_change_has_left_behind_runs_again() -> None:
+    query, rows, may_read = "SELECT (SELECT v FROM rates WHERE id = 1), (SELECT v FROM orders WHERE id = 1)", [], trio.Event()
+    get, late_tasks = RangeReads.get, []
+
+    async def late_get(self: RangeReads, keys: list[bytes]) -> dict:
+        if trio.lowlevel.current_task() in late_tasks:
+            await may_read.wait()
+        return await get(self, keys)
+
+    async def read(reader: Session) -> None:
+        late_tasks.append(trio.lowlevel.current_task())
+        rows.extend(await reader.execute(query))
+
+    async def scenario(cluster: SlowCluster) -> None:
+        await make_tables(cluster)
+        cluster.lengthen(2)
+        await cluster.session(1).execute(*[f"ALTER TABLE {name} CONFIGURE PLACEMENT (lease_preference = 'zone=2')" for name in TABLES])
+        await trio.sleep(15)
+        await (reader := cluster.session(3)).execute(query, query)
+        assert cluster.parts[3].txn_counters.fenced_queries
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(read, reader)
+            await trio.sleep(0.1)
+            await cluster.session(2).execute("TRUNCATE rates", "UPDATE orders SET v = 1")
+            may_read.set()
+
+    with mock.patch.object(RangeReads, "get", late_get):
+        on_cluster(scenario)
+    assert rows == [(None, 1)]
