@@ -31,6 +31,7 @@ from dsdb.sql.ports.transactions import DeadlineExceededError, TimestampNeededEr
 from dsdb.sql.resources.memory_budget import hold_items
 from dsdb.sql.resources.worker_thread import are_heavy, mark_statement, run_in_thread
 from dsdb.sql.session.commands.settings import MissingRoleError
+from dsdb.sql.session.context.counts import undo_tentative_counts
 from dsdb.sql.session.context.epochs import begin_epoch
 from dsdb.sql.session.context.execution import BlockNeededError, Execution
 from dsdb.sql.session.context.port_failures import CATALOG_ERROR_CLASSES, finish_error, translate_errors
@@ -272,7 +273,7 @@ _RUN: list[_Duty] = [
 if tries.unfenced_runs:
     tries.unfenced_runs -= 1
 elif execution.draft is None:
-    txn.fence_until = execution.services.catalogs.trusted_until
+    txn.fence_until, session.tentative_counts = execution.services.catalogs.trusted_until, []
 try:
     result = await plan.run_tree(execution)
 except {0}:
@@ -280,8 +281,9 @@ except {0}:
 finally:
     txn.fence_until, runs_again = 0.0, txn.fenced is not None and {1}(cached, execution)
 if runs_again:
+    {2}(session)
     result = await plan.run_tree(execution)""",
-        *(TimestampNeededError, end_fenced_run),
+        *(TimestampNeededError, end_fenced_run, undo_tentative_counts),
     ),
     (lambda case: case.is_only_tree and not case.may_read_fenced, "result = await plan.run_tree(execution)"),
     (lambda case: not (case.is_only_tree or case.may_run_together), "result = await plan.run(execution)"),

@@ -55,7 +55,7 @@ from dsdb.sql.ports.transactions import (
 )
 from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX
 from dsdb.sql.rows.result_columns import rows_of_batch
-from dsdb.sql.session.context.counts import count_error, count_transaction
+from dsdb.sql.session.context.counts import count_error, count_transaction, undo_tentative_counts
 from dsdb.sql.session.context.execution import BlockNeededError, Execution, StatementServices
 from dsdb.sql.session.context.port_failures import CATALOG_ERROR_CLASSES, FencedTableError, tables_in, to_sql_error
 from dsdb.sql.session.locks.tables import keep_writers_out
@@ -129,6 +129,7 @@ class _Retries(msgspec.Struct):
             await _renew_lease(services, failed.txn)
         elif isinstance(error, GuessFailedError):
             self.may_guess = False
+            undo_tentative_counts(session)
         else:
             self.spent_s += services.clock() - failed.attempt.began if isinstance(error, TransactionLateError) else 0.0
             self.has_conflicted, self.may_guess = True, False
@@ -212,7 +213,7 @@ class StatementExecutor:
             raise
         finally:
             slots.running -= is_counted
-            session.described = None
+            session.described = session.tentative_counts = None
             if slots.line:
                 slots.admit_next()
             locks = session.locks

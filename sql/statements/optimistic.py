@@ -25,6 +25,7 @@ def guess_in_statement(execution: Execution, record: GuessRecord) -> None:
     """Make the unused transaction of a write optimistic, if that may pay."""
     if execution.catalog.format >= CLUSTER_WITH_GUESSES and (txn := execution.services.optimistic(execution.txn, record, False)):
         execution.txn = execution.session.statement_txn = execution.attempt.optimistic = txn
+        execution.session.tentative_counts = []
 
 
 def guess_in_block(session: SessionState, transaction: OpenTransaction, services: StatementServices, record: GuessRecord) -> None:
@@ -37,5 +38,5 @@ def guess_in_block(session: SessionState, transaction: OpenTransaction, services
     if is_noticed or session.temporary.number or not services.catalogs.trusted_until:
         return
     if txn := services.optimistic(transaction.txn, record, True):
-        transaction.txn = txn
+        transaction.txn, session.tentative_counts = txn, []
         transaction.journal.close()

@@ -11,6 +11,7 @@ from dsdb.env.pending import Pending
 from dsdb.kv.errors import Refused
 from dsdb.kv.intent_requests import PrewriteReply, RecordReply, TxnMeta, TxnStatus
 from dsdb.kv.requests import CommitReply
+from dsdb.sql.catalog.node_lease import NodeLease
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.guessing import GuessRecord
 from dsdb.storage.timestamp import MAX_TIMESTAMP
@@ -123,6 +124,24 @@ def test_guesses_change_nothing_but_round_trips(mode: str) -> None:
             await meet_locks(cluster, session, mode)
         await save_round_trips(session)
         await contend(cluster, mode)
+
+    on_cluster(scenario)
+
+
+def test_failed_guesses_and_fenced_runs_do_not_count_in_pg_stat() -> None:
+    async def scenario(cluster: SlowCluster) -> None:
+        await cluster.wait_replicated()
+        await cluster.session(1).execute(*SCHEMA, "ALTER TABLE t CONFIGURE PLACEMENT (lease_preference = 'zone=2')")
+        await trio.sleep(15)
+        session, counters = cluster.session(FAR), cluster.parts[FAR].txn_counters
+        with lagging(cluster):
+            await session.execute("SELECT bump(1)", "SELECT pg_stat_reset()")
+            failed = counters.optimistic_attempts_failed
+            await session.execute("UPDATE t SET v = v + 1 WHERE id = 1", "SELECT bump(1)", "CALL p('', NULL)")
+        with mock.patch.object(NodeLease, "is_trusted", return_value=False) as is_trusted:
+            await session.execute("SELECT v FROM t WHERE id = 1")
+        assert (counters.optimistic_attempts_failed - failed, is_trusted.call_count) == (3, 1)
+        assert await session.execute("SELECT idx_scan, n_tup_upd FROM pg_stat_user_tables WHERE relname = 't'") == [(5, 3)]
 
     on_cluster(scenario)
 

@@ -17,6 +17,7 @@ from dsdb.sql.catalog.temporary import NO_OBJECTS
 from dsdb.sql.errors import InsufficientPrivilegeError, UnchangeableSettingError, UndefinedObjectError
 from dsdb.sql.functions.sessions.catalog_functions import Caller
 from dsdb.sql.locks.session_locks import SessionLocks
+from dsdb.sql.ports.counters import IndexCounts, TableCounts
 from dsdb.sql.ports.transaction_status import TransactionStatus
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.sql.resources.memory_budget import ACCOUNT, FREE_BYTES, Account, Holding, MemoryBudget
@@ -69,6 +70,8 @@ class SessionState:
     """Rows that the client takes first of the running query; 0 for all."""
     described: PreparedStatement | None = None
     """The description of the running statement, if the client relies on an earlier one."""
+    tentative_counts: list[tuple[IndexCounts | TableCounts, str, int]] | None = None
+    """The counters, fields and amounts that the running statement has added since its optimistic attempt or fenced run began."""
     ended_transactions = 0
     """Transactions that have ended, and statements outside one."""
     product = "dsdb"

@@ -22,6 +22,7 @@ from dsdb.sql.pg_catalog.functions.reader import StatementReader
 from dsdb.sql.ports.guessing import GuessFailedError, GuessRecord
 from dsdb.sql.ports.transactions import DeadlineExceededError, PortError
 from dsdb.sql.routines.catalog_release import leave_catalog
+from dsdb.sql.session.context.counts import undo_tentative_counts
 from dsdb.sql.session.context.execution import Execution, StatementServices
 from dsdb.sql.session.context.port_failures import FencedTableError
 from dsdb.sql.session.state.attempt import Nesting
@@ -65,6 +66,7 @@ class ProcedureRun:
             try:
                 return await self._attempt(statement, parameters, self._guess_record(statement) if may_guess else None)
             except GuessFailedError:
+                undo_tentative_counts(session)
                 session.return_to(before)
                 attempt -= 1
             except SerializationError:

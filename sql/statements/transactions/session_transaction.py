@@ -48,7 +48,7 @@ from dsdb.sql.ports.guessing import GuessFailedError, GuessRecord
 from dsdb.sql.ports.transaction_status import Begin, TransactionStatus
 from dsdb.sql.ports.transactions import AmbiguousCommitError, DeadlineExceededError, DeadlockError, PortError, WriteBlockedError
 from dsdb.sql.session.commands.exported_snapshots import import_snapshot
-from dsdb.sql.session.context.counts import report_committed
+from dsdb.sql.session.context.counts import report_committed, undo_tentative_counts
 from dsdb.sql.session.context.execution import StatementServices
 from dsdb.sql.session.context.port_failures import RETRY_HINT, DeadlockDetectedError, FencedTableError, fenced_table
 from dsdb.sql.session.locks.tables import take_implicit
@@ -153,6 +153,7 @@ class SessionTransactions:
                 result.notices += transaction.last_notices
                 return result
             except GuessFailedError:
+                undo_tentative_counts(session)
                 session.return_to(before)
             except SerializationError:
                 if attempt == ALONE_ATTEMPTS_MAX or session.inputs.is_spent:
