@@ -14,6 +14,8 @@ from dsdb.kv.requests import CommitReply
 from dsdb.sql.catalog.node_lease import NodeLease
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.guessing import GuessRecord
+from dsdb.sql.session.state.session_state import SessionState
+from dsdb.sql.statements.transactions.session_transaction import SessionTransactions
 from dsdb.storage.timestamp import MAX_TIMESTAMP
 from dsdb.storage.versions import View
 from dsdb.store.requests.local_guesses import LocalGuesses
@@ -124,6 +126,30 @@ def test_guesses_change_nothing_but_round_trips(mode: str) -> None:
             await meet_locks(cluster, session, mode)
         await save_round_trips(session)
         await contend(cluster, mode)
+
+    on_cluster(scenario)
+
+
+@pytest.mark.parametrize("mode", ["strict", "postgres"])
+def test_a_guess_is_not_checked_against_a_truncated_table(mode: str) -> None:
+    body = "SELECT v + (SELECT count(*) FROM child WHERE id = 1) INTO x FROM t WHERE id = 1; UPDATE t SET v = x WHERE id = 3;"
+    commit, changes = SessionTransactions.commit, [("TRUNCATE child", "UPDATE t SET v = 0 WHERE id = 1")]
+
+    async def scenario(cluster: SlowCluster) -> None:
+        async def commit_late(self: SessionTransactions, state: SessionState) -> None:
+            await cluster.session(1).execute(*(changes.pop() if changes else ()))
+            await commit(self, state)
+
+        await cluster.wait_replicated()
+        procedure, session = f"CREATE PROCEDURE q(INOUT x INT) LANGUAGE plpgsql AS $$ BEGIN {body} END $$", cluster.session(FAR)
+        await cluster.session(1).execute(*SCHEMA[:4], procedure, "INSERT INTO child VALUES (1, NULL)")
+        await trio.sleep(1)
+        await session.execute(f"SET isolation_mode = '{mode}'", "SELECT FROM t, child")
+        with lagging(cluster):
+            await cluster.session(1).execute("UPDATE t SET v = 5 WHERE id = 1")
+            with mock.patch.object(SessionTransactions, "commit", commit_late):
+                # The sum is 6, then 5, then 0.  The guess is 1.
+                assert await session.execute("CALL q(NULL)") == [(0,)]
 
     on_cluster(scenario)
 

@@ -93,7 +93,8 @@ def note_use(execution: Execution, transaction: OpenTransaction, plan: Plan, is_
     """
     attempt = execution.attempt
     nesting, has_newer_reads = attempt.nesting, execution.has_locked and not is_held
-    if transaction.txn.isolation is not _READ_COMMITTED:
+    # The commit of an optimistic attempt reads all its tables again, at every level.
+    if transaction.txn.isolation is not _READ_COMMITTED or transaction.txn.is_optimistic:
         if nesting is not None or not transaction.used.issuperset(execution.tables):
             transaction.used |= shared_tables(execution.used_tables, execution.catalog)
     elif plan.is_writing or execution.has_locked or execution.draft is not transaction.draft or nesting is not None:
