@@ -55,6 +55,8 @@ class Inbox:
         if not (loop.is_stalled and disk_health.refuses_writes):
             for envelope in frame.messages:
                 self._step(sender, envelope.range_id, envelope.message)
+        elif any(type(envelope.message) is Vote for envelope in frame.messages):
+            loop.outbox.tell_disk(sender)  # followers exchange no other frames, so the candidate's errors could not name the cause
         if not is_plain:
             self._take_notices(frame)
         loop.turn_now()

@@ -174,6 +174,10 @@ class Outbox:
         """Send a step of a read lease."""
         self._to(to).read_leases.append(note)
 
+    def tell_disk(self, to: StoreId) -> None:
+        """Send a frame even if it is empty, because each frame has the state of the disk."""
+        self._messages.setdefault(to, [])
+
     def flush(self) -> bool:
         """Send a frame to every store for which there is something to send.  Return whether there was any."""
         if not self._messages:
