@@ -86,6 +86,8 @@ class KvTransaction(TxnReads, eq=False):
     """A query has locked rows."""
     is_optimistic: bool = False
     """True only in an `OptimisticTransaction`."""
+    has_guesses: bool = False
+    """Whether it has guessed rows that no check has confirmed."""
 
     def stop_guessing(self) -> None:
         """Do nothing, because this attempt does not guess."""

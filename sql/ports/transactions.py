@@ -129,6 +129,10 @@ class Transaction(Protocol):
     def is_optimistic(self) -> bool:
         """Whether it may guess its reads (rule 65).  It has no timestamp then, and any method may raise GuessFailedError."""
 
+    @property
+    def has_guesses(self) -> bool:
+        """Whether it has guessed rows that no check has confirmed.  That may still hold after its commit has failed."""
+
     def stop_guessing(self) -> None:
         """Go on as an ordinary attempt, before something that a wrong guess must not cause.  Raises GuessFailedError."""
 

@@ -4,6 +4,7 @@ Such an attempt may see old rows, and rows that never existed together.  So noth
 
 Invariants:
 - An error, a call with an effect, a nested statement that is not about rows, a ROLLBACK and long work all call `stop_guessing` first.
+- So does `nextval`, once rows have been guessed.
 - The attempt after a failed one is ordinary, and has the same values of sequences.  The failure does not count as a conflict.
 """
 

@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from dsdb.env.pending import Pending
-from dsdb.kv.errors import Refused
+from dsdb.kv.errors import AmbiguousResult, KvError, Refused
 from dsdb.kv.intent_requests import PrewriteReply, RecordReply, TxnMeta, TxnStatus
 from dsdb.kv.requests import CommitReply
 from dsdb.sql.catalog.node_lease import NodeLease
@@ -21,6 +21,7 @@ from dsdb.storage.versions import View
 from dsdb.store.requests.local_guesses import LocalGuesses
 from dsdb.store.shared.commit_watches import CommitWatch, CommitWatches
 from dsdb.store.state.commands import PrewriteCommand, StageCommand
+from dsdb.txn.node_commit import NodeCommit
 from tests.sim.slow_cluster import NODES, Session, SlowCluster
 from tests.sim.test_slow_links import FAR, ROUND_TRIP_MS, on_cluster, round_trips
 
@@ -55,6 +56,7 @@ AFTER_WRONG_GUESS = {
     "INSERT INTO child VALUES (1, 4) RETURNING parent": [(4,)],
     "SELECT bump(4)": [(10,)],
     **{f"CALL p('{what}', NULL)": [(5,)] for what in ("read", "rollback", "commit", "spin", "poll", "catch", "effect", "prepare")},
+    "DELETE FROM t WHERE id = 2 RETURNING nextval('s')": [],
     "UPDATE t SET v = v WHERE id = 1 RETURNING nextval('s')": [(1,)],
 }
 """The follower still has row 1 with 0 in place of 5, has row 2, and lacks row 4."""
@@ -150,6 +152,24 @@ def test_a_guess_is_not_checked_against_a_truncated_table(mode: str) -> None:
             with mock.patch.object(SessionTransactions, "commit", commit_late):
                 # The sum is 6, then 5, then 0.  The guess is 1.
                 assert await session.execute("CALL q(NULL)") == [(0,)]
+
+    on_cluster(scenario)
+
+
+def test_a_serial_key_still_guesses_and_a_failed_commit_shows_no_guess() -> None:
+    body = "RAISE NOTICE '%', (SELECT v FROM t WHERE id = 1); UPDATE t SET v = 1 WHERE id = 3;"
+
+    async def scenario(cluster: SlowCluster) -> None:
+        await cluster.wait_replicated()
+        await cluster.session(1).execute(*SCHEMA[:4], "CREATE TABLE log (id SERIAL PRIMARY KEY, parent INT REFERENCES t)")
+        await trio.sleep(1)
+        session, counters = cluster.session(FAR), cluster.parts[FAR].txn_counters
+        await session.execute("SELECT FROM t", "INSERT INTO log (parent) VALUES (1), (2)")
+        assert (counters.optimistic_commits, counters.optimistic_attempts_failed) == (1, 0)
+        for end in ("", "COMMIT;"):
+            with mock.patch.object(NodeCommit, "run", side_effect=KvError(AmbiguousResult("lost"))), pytest.raises(SqlError) as raised:
+                await session.execute(f"DO $$ BEGIN {body} {end} END $$")
+            assert (raised.value.sqlstate, list(raised.value.notices)) == ("40003", [])
 
     on_cluster(scenario)
 

@@ -103,7 +103,7 @@ class LocalReads:
 class LocalTransaction:
     """Implements `ports.transactions.Transaction` over the store."""
 
-    is_optimistic = False
+    is_optimistic = has_guesses = False
 
     def __init__(self, store: LocalStore, read_ts: Timestamp | None = None, start_ts: Timestamp | None = None) -> None:
         self.store = store
@@ -562,6 +562,9 @@ class LocalCluster:
 
     async def leaseholder(self, spans: Sequence[Span]) -> LeaseholderInfo:
         return LeaseholderInfo(1, "localhost", 7432, "")
+
+    async def check_rules(self, placed: PlacedObject, changes: Rules) -> list[str]:
+        return []
 
     async def configure_ranges(self, placed: PlacedObject, changes: Rules) -> list[str]:
         defaults = {"max_bytes": 67108864, "load_requests": 1000, "load_bytes": 16777216, "replicas": 3}

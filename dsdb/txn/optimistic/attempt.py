@@ -77,7 +77,7 @@ class OptimisticTransaction(KvTransaction, eq=False, kw_only=True):
         if self._items_left < 0 or self._bytes_left < 0 or (keys and not self._reads and not self.replicas.follows(keys[0])):
             self.stop_guessing()
         elif keys:
-            self._reads, self.is_bound = self._reads + 1, True
+            self._reads, self.is_bound, self.has_guesses = self._reads + 1, True, True
         return self.is_optimistic
 
     # ---- Reading ----
@@ -221,6 +221,7 @@ class OptimisticTransaction(KvTransaction, eq=False, kw_only=True):
         # With a recent timestamp, the next commit needs no round to the oracle for its first_ts.
         (oracle.observe_fresh if is_prompt else oracle.observe)(ts)
         self._end_commit(True)
+        self.has_guesses = False
         services.counters.optimistic_commits += 1
         self.record.note(GuessOutcome.PAID)
         if self._buffer.size_bytes <= RECENT_BYTES_MAX:
@@ -242,6 +243,7 @@ class OptimisticTransaction(KvTransaction, eq=False, kw_only=True):
         if not is_right:
             await self.rollback()
             self._fail()
+        self.has_guesses = False
         self.record.note(GuessOutcome.PAID if self._reads > CONFIRMING_READS else GuessOutcome.RESTARTED)
 
     async def _are_right(self, guesses: Guesses) -> bool:

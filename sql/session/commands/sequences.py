@@ -54,6 +54,8 @@ async def _lock(sequence: SequenceDescriptor, execution: Execution) -> None:
 
 async def take_values(sequence: SequenceDescriptor, count: int, execution: Execution) -> list[int]:
     """Take the next values of a sequence for a statement, which currval and lastval know afterwards."""
+    if execution.txn.has_guesses:
+        execution.txn.stop_guessing()  # the true rows may need fewer values (rule 65)
     await _lock(sequence, execution)
     values = await draw_values(execution, sequence, count)
     execution.session.sequence_values[sequence.sequence_id] = values[-1]

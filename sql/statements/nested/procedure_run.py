@@ -97,7 +97,7 @@ class ProcedureRun:
             try:
                 result.notices += await self._end(commit=True)
             except SqlError as error:
-                error.notices = result.notices
+                error.notices = () if transaction.txn.has_guesses else result.notices
                 raise
         except (PortError, CorruptionError, FencedTableError) as error:
             transaction = session.transaction or transaction
@@ -113,7 +113,11 @@ class ProcedureRun:
         """Commit or roll back, and begin the next transaction.  chain: with the same level and access mode.  Raises SqlErrors."""
         session, ended, root = self._session, self._session.transaction, self._execution
         assert ended is not None, "each part of the procedure has one"
-        root.attempt.notices += await self._end(commit=commit)
+        try:
+            root.attempt.notices += await self._end(commit=commit)
+        finally:
+            if ended.txn.has_guesses:
+                root.attempt.notices.clear()  # they may show rows that never existed together
         session.locks.keep_first(0)
         await session.locks.settle()
         transaction = self._begin(ended if chain else None)
