@@ -51,6 +51,7 @@ _PLAIN = ("sequence", "position", "table")
 _FIRST = ("setting", "schema", "extension", "configuration", "type", "routine", "sequence")
 """Kinds of statements that can come before all tables."""
 _NEXTVAL = re.compile(r"nextval\('(.*)'\)")
+_PLACEMENT = re.compile(r'(?P<head>ALTER \w+ (?P<name>(?:"[^"]*"|[^" ])+) CONFIGURE PLACEMENT \()(?:(?P<replicas>replicas = \d+), )?')
 _HAS_OBJECTS = re.compile(r"CREATE (UNLOGGED TABLE|TABLE|TYPE|DOMAIN) .* reg(class|type|proc)", re.DOTALL)
 _AFTER_ROWS = re.compile("ALTER TABLE|CREATE (CONSTRAINT )?TRIGGER|CREATE POLICY")
 _SCHEMA = re.compile(r"CREATE SCHEMA (.*)", re.DOTALL)
@@ -300,10 +301,23 @@ def _place(connection: "Connection", manifest: Manifest, warn: Callable[[str], N
     dumped, own = (f"ALTER DATABASE {quoted_name(name)} " for name in (manifest.database, connection.database))
     for text in manifest.placements:
         statement = own + text.removeprefix(dumped) if text.startswith(dumped) else text
-        try:
-            connection.execute(statement)
-        except DatabaseError as error:
-            warn(f"a placement was left out, because {error}; to restore it: {statement}")
+        _place_object(connection, statement, warn)
+
+
+def _place_object(connection: "Connection", statement: str, warn: Callable[[str], None]) -> None:
+    """Run CONFIGURE PLACEMENT, and name its object in the warnings.  If it is refused, keep the number of replicas, as RESTORE does."""
+    parts, earlier = _PLACEMENT.match(statement), connection.notices[:]
+    connection.notices.clear()
+    try:
+        connection.execute(statement)
+    except DatabaseError as error:
+        if parts and parts["replicas"]:
+            _place_object(connection, f"{parts['head']}{parts['replicas']})", warn)
+            statement = parts["head"] + statement[parts.end() :]
+        warn(f"a placement was left out, because {error}; to restore it: {statement}")
+    for notice in connection.notices:
+        warn(f"the placement of {parts['name']}: {notice}" if parts else notice)
+    connection.notices[:] = earlier
 
 
 def _before_rows(manifest: Manifest) -> list[str]:

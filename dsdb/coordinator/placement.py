@@ -187,15 +187,30 @@ def refusal_of_placement(placement: Placement, places: Sequence[Place]) -> str |
             return f'no node has a locality with "{key}": did you mean "{close[0]}"?'
         there = f"there are {', '.join(known)}" if known else "nodes are given one with --locality when they are started"
         return f'no node has a locality with "{key}": {there}'
+    tiers = {tier for place in places for tier in place.locality}
+    for constraint in (*placement.constraints, *placement.lease_preference):
+        if constraint.lacks_braces and constraint.tier not in tiers:
+            text = "=".join(constraint.tier)
+            return f"no node has the locality \"{text}\": numbers of replicas need braces, as in constraints = '{{{text}}}'"
     return None
 
 
-def refusal_of_numbers(placement: Placement) -> str | None:
-    """Say why a placement contradicts itself: its constraints count more replicas than it has.  None if it is accepted."""
+def refusal_of_numbers(stored: Mapping[int, StoredSettings], ids: Sequence[int]) -> str | None:
+    """Say why a placement contradicts itself: its constraints count more replicas than it has.  None if it is accepted.
+
+    ids: the objects whose rules apply, the widest first.
+    """
+
+    def origin(rule: str) -> str:
+        number = next((each for each in reversed((CLUSTER_TABLE, *ids)) if each in stored and rule in stored[each].rules), ids[-1])
+        return "" if number == ids[-1] else f" (from the {PlacedKind.CLUSTER if number == CLUSTER_TABLE else stored[number].kind})"
+
+    placement = declared_placement(stored, ids)
     if (total := counted_replicas(placement.constraints)) <= placement.replicas:
         return None
-    asked = f"constraints {constraints_text(placement.constraints)} ask for {total} replicas"
-    return f"{asked}, but replicas is {placement.replicas}: set replicas = {total | 1}, or other constraints, in the same statement"
+    asked = f"constraints {constraints_text(placement.constraints)}{origin('constraints')} ask for {total} replicas"
+    advice = f"set replicas = {total | 1}, or other constraints, in the same statement"
+    return f"{asked}, but replicas is {placement.replicas}{origin('replicas')}: {advice}"
 
 
 def placement_warnings(placement: Placement, places: Sequence[Place]) -> list[str]:

@@ -44,6 +44,8 @@ def find_leaseholder(connection: Connection, tenant: Tenant) -> Leaseholder | No
     arguments = (tenant,) if isinstance(tenant, str) else tenant
     if not (isinstance(arguments, tuple) and arguments and isinstance(arguments[0], str)):
         raise InterfaceError(f"tenant is {tenant!r}, expected a table's name, or a tuple such as ('orders', 42)")
+    if len(arguments) == 2 and isinstance(arguments[1], tuple):
+        raise InterfaceError(f"tenant is {tenant!r}, expected the key's values after the table's name: {(arguments[0], *arguments[1])!r}")
     query = f"SELECT {_CLUSTER_ID}, node_id, host, port FROM dsdb_leaseholder({', '.join('?' * len(arguments))})"
     try:
         return Leaseholder(*_row(connection, query, arguments))

@@ -85,6 +85,7 @@ class QuorumCheck:
     """Decides whether a log-in may begin.
 
     lost_quorum: names the nodes that the system range lacks for a quorum; cut_off: names a leaseholder that only other nodes reach.
+    full_disks: returns the detail and the hint of an error, if some nodes take no writes.
 
         log-in ─▶ read the cluster settings from the system range ─▶ wait for the node's first catalogue ─▶ session
                     └─ no answer ─▶ 57P03
@@ -99,9 +100,15 @@ class QuorumCheck:
     """
 
     def __init__(
-        self, settings: ClusterSettings, leases: CatalogLeases, lost_quorum: Callable[[], str | None], cut_off: Callable[[], str | None]
+        self,
+        settings: ClusterSettings,
+        leases: CatalogLeases,
+        lost_quorum: Callable[[], str | None],
+        cut_off: Callable[[], str | None],
+        full_disks: Callable[[], tuple[str | None, str | None]],
     ) -> None:
         self._cut_off = cut_off
+        self._full_disks = full_disks
         self._settings = settings
         self._leases = leases
         self._lost_quorum = lost_quorum
@@ -127,7 +134,11 @@ class QuorumCheck:
                 break
         reason = self._cut_off() or self._lost_quorum() or f"the system range has not answered for {sum(TRIES_S):g} seconds"
         hint = f"Connect to another node of the cluster. {_OPERATOR_HINT}" if self._has_defaults else NODES_DOWN_HINT
-        raise CannotConnectNowError(f"the node cannot serve statements: {reason}", hint=hint)
+        detail, disk_hint = self._full_disks()
+        hint = hint if disk_hint is None else f"{disk_hint} {hint}"
+        error = CannotConnectNowError(f"the node cannot serve statements: {reason}", hint=hint)
+        error.detail = detail
+        raise error
 
     @property
     def _has_defaults(self) -> bool:

@@ -420,6 +420,7 @@ class NodeParts:
             wake_coordinator=self.coordinator.wake,
             directory=self.directory,
             is_live=self.is_live,
+            refuses_writes=lambda entry: entry.store_id in self.store.stores_refusing_writes(),
             administration=self.administration,
             activity=self.activity,
             range_checks=self.range_checks,
@@ -475,7 +476,9 @@ class NodeParts:
         )
         self.sessions.number_sessions_from(0 if self._former_address is None else self._own.started_ms)
         self.sessions.log_ins.owner_token = self._config.owner_token
-        self.sessions.check_quorum = QuorumCheck(self.cluster_settings, self.leases, self.router.lost_quorum, self.cut_off.reason).check
+        full_disks = partial(describe_full_disks, self.store, self.directory, self.peers)
+        quorum = QuorumCheck(self.cluster_settings, self.leases, self.router.lost_quorum, self.cut_off.reason, full_disks)
+        self.sessions.check_quorum = quorum.check
         self.sessions.counters = self.statistics.source.counters = self.activity.counters
         self.sessions.cancel_elsewhere = self.activity.cancel_by_key
         self.sessions.publisher = services

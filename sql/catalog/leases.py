@@ -257,8 +257,8 @@ class CatalogLeases(NodeLease):
                 hint="Upgrade these nodes, or decommission those that will not come back.",
             )
 
-    async def raise_format(self, what: str, format: int, *, committed: Callable[[], None] | None = None) -> None:
-        """Keep older nodes out of the cluster for good, unless that is done.  The caller holds no catalogue.
+    async def raise_format(self, what: str, format: int, *, committed: Callable[[], None] | None = None) -> bool:
+        """Keep older nodes out of the cluster for good.  Return False if that was done before.  The caller holds no catalogue.
 
         Raises as `check_versions` and `change` do.
         """
@@ -266,9 +266,11 @@ class CatalogLeases(NodeLease):
         async def edit(editor: CatalogEditor) -> None:
             editor.least_format = format
 
-        if self._stored is None or self._stored.format < format:
-            await self.check_versions(what, format, is_final=True)
-            await self.change(edit, committed=committed)
+        if self._stored is not None and self._stored.format >= format:
+            return False
+        await self.check_versions(what, format, is_final=True)
+        await self.change(edit, committed=committed)
+        return True
 
     # Ids.
 

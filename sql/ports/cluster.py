@@ -55,6 +55,9 @@ class ClusterView(Protocol):
     async def leaseholder(self, spans: Sequence[Span]) -> "LeaseholderInfo":
         """Return the node with most leases of the ranges in some spans.  Raises PortError."""
 
+    async def check_rules(self, placed: PlacedObject, changes: Rules) -> list[str]:
+        """Refuse and warn as `configure_ranges` does, but change nothing."""
+
     async def configure_ranges(self, placed: PlacedObject, changes: Rules) -> list[str]:
         """Change settings of an object's ranges, by field name of RangeSettingsInfo.
 
@@ -190,6 +193,8 @@ class NodeInfo(msgspec.Struct, frozen=True, kw_only=True):
     state: str | None = None
     behind: int | None = None
     version: int | None = None
+    refuses_writes: bool = False
+    """Its disk is full or slow, so its replicas do not count towards a quorum."""
 
 
 class EventInfo(msgspec.Struct, frozen=True, kw_only=True):

@@ -27,6 +27,7 @@ REPLICAS_MAX = 9
 _PUBLIC_SCHEMAS = 1 << 40
 """Above all ids of descriptors."""
 _COUNTED = re.compile(r'\s*("?)([^"{}]*?)\1\s*(?::\s*([^:"]*?)\s*)?')
+_NUMBER_AT_END = re.compile(r":(\s+\d+|\d)$")
 _COUNTED_HINT = "Write '{region=eu: 2, region=us: 1}' for: two replicas in region eu, and one in region us."
 _CONSTRAINT = re.compile(r"\s*([+-]?)\s*([^\s=,+-][^=,]*?)\s*=\s*([^=,]*?)\s*")
 _HINT = "Write 'region=eu,-machine=m3' for: in region eu, and not on machine m3."
@@ -38,6 +39,11 @@ class Constraint(msgspec.Struct, frozen=True, array_like=True):
     tier: tuple[str, str]
     is_wanted: bool = True
     replicas: int = 0
+
+    @property
+    def lacks_braces(self) -> bool:
+        """Whether its value seems to end in a number of replicas, as in `region=eu: 2`.  A port, as in `machine=m:7432`, is none."""
+        return not self.replicas and _NUMBER_AT_END.search(self.tier[1]) is not None
 
 
 Constraints = tuple[Constraint, ...]
@@ -180,6 +186,8 @@ def _check(name: str, constraints: Constraints) -> None:
     for constraint in constraints:
         key, value = constraint.tier
         if constraint.is_wanted and wanted.setdefault(key, value) != value:
+            if name == "constraints" and any(each.lacks_braces for each in constraints):
+                raise InvalidParameterError(f"{name} takes numbers of replicas only in braces", hint=_COUNTED_HINT)
             raise InvalidParameterError(f"{name} can never hold: a node has one {key}, not both {wanted[key]} and {value}")
     for constraint in constraints:
         key, value = constraint.tier

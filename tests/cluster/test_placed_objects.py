@@ -21,7 +21,7 @@ SHOP = (
     "ALTER SCHEMA public CONFIGURE PLACEMENT (lease_preference = 'region=us')",
     """ALTER SCHEMA "EU" CONFIGURE PLACEMENT (constraints = '{region=eu: 4}')""",
     'ALTER TABLE "EU".t CONFIGURE PLACEMENT (replicas = 7)',
-    "ALTER TABLE p CONFIGURE PLACEMENT (lease_preference = 'region=eu')",
+    "ALTER TABLE p CONFIGURE PLACEMENT (lease_preference = 'region=eu', replicas = 9)",
 )
 RULES = (
     "SELECT kind, nullif(name, database_name), replicas, constraints, lease_preference FROM system.placements WHERE database_name = '{}'"
@@ -71,7 +71,15 @@ def test_refusals(shop: Connection) -> None:
         return f"{caught.value.sqlstate} {caught.value}"
 
     before = run(shop, RULES.format("shop"))
-    assert "22023 constraints {region=eu: 4} ask for 4 replicas, but replicas is 3: set replicas = 5" in refusal("TABLE p")
+    assert refusal("TABLE p").startswith(
+        "22023 constraints {region=eu: 4} (from the schema) ask for 4 replicas, but replicas is 3: set replicas = 5"
+    )
+    for text in ("region=eu: 2", "region=us: 2, region=ap: 1"):
+        assert "braces" in refusal("TABLE p", f"PLACEMENT (constraints = '{text}')")
+    run(shop, "CREATE TEMP TABLE brief (id INT)")
+    assert '0A000 temporary table "brief"' in refusal("TABLE brief")
+    assert "It follows its table" in refusal("INDEX p_pkey")
+    assert "Use CONFIGURE PLACEMENT" in refusal("TABLE p", "ZONE USING num_replicas = 5")
     assert 'did you mean "region"' in refusal("DATABASE shop", "PLACEMENT (constraints = '{regoin=eu: 1}')")
     assert "takes no numbers" in refusal("DATABASE shop", "PLACEMENT (lease_preference = '{region=eu: 1}')")
     assert "0A000" in refusal("SCHEMA public", "RANGES DEFAULT")
@@ -101,4 +109,12 @@ def test_copies_backups_and_dumps_keep_placements(node: NodeProcess, shop: Conne
     warnings: list[str] = []
     with dsdb.connect(autocommit=True) as without_regions:
         list(load(without_regions, f"{tmp_path}/dump", warn=warnings.append))
+        kept = without_regions.execute("SELECT schema_name, table_name, replicas FROM system.range_settings WHERE replicas > 3").fetchall()
+    assert sorted(kept) == [("EU", "t", 7), ("public", "p", 9)]
+    assert any(text.startswith("the placement of p: 9 replicas are wanted") for text in warnings)
     assert sum("a placement was left out" in text for text in warnings) == 3
+
+
+def test_a_nested_key_of_a_tenant_is_refused_with_the_right_form(node: NodeProcess) -> None:
+    with pytest.raises(dsdb.InterfaceError, match=r"\('accounts', 'us', 1\)"):
+        dsdb.connect(f"dsdb://{node.address}", tenant=("accounts", ("us", 1)))

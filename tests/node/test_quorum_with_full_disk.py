@@ -9,10 +9,13 @@ from dsdb.sql.errors import CannotConnectNowError, UnknownOutcomeError
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.storage.engine.port import WriteBatch
 from dsdb.storage.errors import DiskFullError
+from dsdb.store.shared.context import StoreContext
 from tests.node.hosts import Host, Hosts, has_replicas, simulate, until
+from tests.sim.slow_cluster import SlowCluster
+from tests.sim.test_slow_links import on_cluster
 
 
-def _fill_disk(host: Host) -> None:
+def _fill_disk(host: Host | StoreContext) -> None:
     def refuse(batch: WriteBatch) -> None:
         raise DiskFullError("no space left on device")
 
@@ -103,3 +106,34 @@ def test_moves_that_failed_for_a_full_disk_are_repeated_once_it_has_room() -> No
         await until(is_split, timeout_s=5)
 
     simulate(body)
+
+
+def test_a_refused_log_in_names_the_full_disk_and_the_dead_node() -> None:
+    async def body(hosts: Hosts) -> None:
+        one, two, three = await _cluster(hosts)
+        _fill_disk(two)
+        await _run(one, "INSERT INTO t VALUES (1)")
+        await trio.sleep(2)
+        hosts.kill(one)
+        await trio.sleep(3)
+        assert three.parts.sessions.check_quorum is not None
+        with pytest.raises(CannotConnectNowError) as caught:
+            await three.parts.sessions.check_quorum(True)
+        assert str(caught.value.detail).startswith("The disk of node 2 is full.")
+        assert str(caught.value.detail).endswith("Node 1 does not answer.")
+
+    simulate(body)
+
+
+def test_a_replica_on_a_full_disk_does_not_help_to_survive_a_region() -> None:
+    async def scenario(cluster: SlowCluster) -> None:
+        session, risks = cluster.session(1), "SELECT region FROM system.region_survival WHERE NOT survives"
+        await cluster.wait_replicated()
+        await trio.sleep(2)
+        assert await session.execute(risks) == []
+        _fill_disk(cluster.parts[2].store._context)
+        await session.execute("CREATE TABLE t (n INT)")
+        await trio.sleep(3)
+        assert await session.execute(risks) == [("zone=1",), ("zone=3",)]
+
+    on_cluster(scenario)

@@ -68,6 +68,7 @@ class NodeClusterView:
         wake_coordinator: Callable[[], None],
         directory: Directory,
         is_live: Callable[[NodeEntry], bool],
+        refuses_writes: Callable[[NodeEntry], bool],
         administration: Administration,
         activity: Activity,
         range_checks: RangeChecks,
@@ -82,6 +83,7 @@ class NodeClusterView:
         self._transactions = transactions
         self._directory = directory
         self._is_live = is_live
+        self._refuses_writes = refuses_writes
         self._administration = administration
         self._hurry_splitter = bounds.splitter.reread_settings
         self._wake_coordinator = wake_coordinator
@@ -107,19 +109,24 @@ class NodeClusterView:
 
         Returns a warning for each wish that the current nodes cannot meet.  Raises PortError, RefusedError.
         """
+        warnings = await self.check_rules(placed, changes)
+        if not await change_range_settings(self._transactions, placed, changes):
+            raise RefusedError(f"the {placed.kind} was dropped meanwhile")
+        self._hurry_splitter()
+        self._wake_coordinator()
+        return warnings
+
+    async def check_rules(self, placed: PlacedObject, changes: Rules) -> list[str]:
+        """Refuse and warn as `configure_ranges` does, but change nothing."""
         places, stored = await self._places(), await self._range_settings()
         stored[placed.object_id] = msgspec.structs.replace(stored.get(placed.object_id, StoredSettings()), **changes)
         placement = declared_placement(stored, (*placed.parents, placed.object_id))
         given = msgspec.structs.replace(StoredSettings(), **changes)
         reason = refusal_of_placement(with_settings(Placement(), given), places)
         if reason is None and (given.replicas or given.constraints):
-            reason = refusal_of_numbers(placement)
+            reason = refusal_of_numbers(stored, (*placed.parents, placed.object_id))
         if reason is not None:
             raise RefusedError(reason)
-        if not await change_range_settings(self._transactions, placed, changes):
-            raise RefusedError(f"the {placed.kind} was dropped meanwhile")
-        self._hurry_splitter()
-        self._wake_coordinator()
         return placement_warnings(placement, places) if changes.keys() & PLACEMENT_RULES else []
 
     async def _range_settings(self) -> dict[int, StoredSettings]:
@@ -225,6 +232,7 @@ class NodeClusterView:
                 leases=None if ranges is None else sum(entry.node_id == info.leaseholder for info in ranges),
                 locality=_locality_text(entry.locality),
                 state=None,
+                refuses_writes=self._refuses_writes(entry),
                 version=entry.format,
             )
             for entry in self._directory.entries()
@@ -259,6 +267,7 @@ class NodeClusterView:
                     locality=_locality_text(status.locality),
                     state=status.state.value,
                     behind=status.behind,
+                    refuses_writes=status.refuses_writes,
                     version=None if entry is None else entry.format,
                 )
             )

@@ -145,6 +145,7 @@ _COLUMNS: dict[str, tuple[tuple[str, SqlType], ...]] = {
         ("replicas", BIGINT),
         ("constraints", TEXT),
         ("lease_preference", TEXT),
+        ("schema_name", TEXT),
     ),
     "region_survival": (("database_name", TEXT), ("region", TEXT), ("survives", BOOL), ("ranges_lost", BIGINT), ("why_not", TEXT)),
     "sessions": (

@@ -70,6 +70,8 @@ def take_range_action(parser: Parser, kind: str, name: TableName) -> RangeStatem
         return ScatterStatement(table=name)
     if kind == "TABLE" and parser.take("CONFIGURE"):
         return parse_configure(parser, kind, name)
+    if kind == "INDEX" and parser.take("CONFIGURE"):
+        raise FeatureNotSupportedError("an index cannot be configured", hint="It follows its table: use ALTER TABLE ... CONFIGURE.")
     if kind not in ("TABLE", "INDEX") or not (verb := parser.take_one("SPLIT", "UNSPLIT")):
         return None
     if verb == "UNSPLIT" and parser.take("ALL"):
@@ -81,6 +83,9 @@ def take_range_action(parser: Parser, kind: str, name: TableName) -> RangeStatem
 
 def parse_configure(parser: Parser, kind: str = "CLUSTER", name: TableName = ()) -> ConfigureStatement:
     """Parse the words after CONFIGURE.  Raises InvalidParameterError."""
+    if parser.take("ZONE"):
+        hint = "Use CONFIGURE PLACEMENT (replicas = 5, constraints = 'region=eu', lease_preference = 'zone=a'), or CONFIGURE RANGES."
+        raise FeatureNotSupportedError("CONFIGURE ZONE is not supported", hint=hint)
     subject = Subject(parser.expect_one(*Subject.__members__))
     if subject is Subject.RANGES and kind in ("DATABASE", "SCHEMA"):
         raise FeatureNotSupportedError(f"CONFIGURE RANGES takes a table or the cluster, not a {kind.lower()}")

@@ -1,18 +1,21 @@
 """Fills the tables of schema `system` about placement: the rules, their result for each table, and what the loss of a region would do."""
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Sequence
 
 import msgspec
 
 from dsdb.scheduler import turn
 from dsdb.sql.catalog.placed_objects import parents_of, placed_objects, placed_table
+from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.ports.cluster import NodeInfo, RangeInfo
 from dsdb.sql.ports.placement_constraints import CLUSTER, PLACEMENT_RULES, constraints_text, region_of, replicas_with
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.text.plurals import counted
 from dsdb.storage.keys import EVERYTHING, prefix_span, table_prefix
+
+_NO_REGIONS = "no node has a region: start nodes with --locality region=NAME"
 
 
 async def placement_rows(execution: Execution) -> list[Row]:
@@ -36,13 +39,14 @@ async def range_settings_rows(execution: Execution) -> list[Row]:
     found = []
     for table_id, database, table in sorted(tables):
         if rules := {name: value for each in (*parents_of(catalog, table), table_id) for name, value in own.get(each, {}).items()}:
-            found.append((database.name, table.name, msgspec.structs.replace(cluster, **rules)))
+            found.append((database.name, schema_name(catalog, table), table.name, msgspec.structs.replace(cluster, **rules)))
     return [
         (
             *(database_name, table_name, info.max_bytes, info.load_requests, info.load_bytes),
             *(replicas_with(info.constraints, info.replicas), constraints_text(info.constraints), constraints_text(info.lease_preference)),
+            schema,
         )
-        for database_name, table_name, info in [(None, None, cluster), *found]
+        for database_name, schema, table_name, info in [(None, None, None, cluster), *found]
     ]
 
 
@@ -55,8 +59,9 @@ async def survival_rows(execution: Execution) -> list[Row]:
     nodes = {node.node_id: node for node in await cluster.nodes() if node.state != "decommissioned"}
     regions = {node_id: _region(node) for node_id, node in nodes.items()}
     if not any(regions.values()):
-        return []
+        return [(database.name, None, False, None, _NO_REGIONS) for database in catalog.databases()]
     ranges = await cluster.ranges(EVERYTHING)
+    serving = {node_id for node_id, node in nodes.items() if node.is_live and not node.refuses_writes}
     starts = [info.start_key for info in ranges]
     rows: list[Row] = []
     for database in catalog.databases():
@@ -68,7 +73,7 @@ async def survival_rows(execution: Execution) -> list[Row]:
                     needed[at] = f"range {ranges[at].range_id} of table {placed_table(catalog, table).name}"
         for region in sorted(filter(None, set(regions.values()))):
             inside = [node_id for node_id in nodes if regions[node_id] == region]
-            reasons = [f"{name} {why}" for at, name in needed.items() if (why := _why_lost(ranges[at], inside, nodes))]
+            reasons = [f"{name} {why}" for at, name in needed.items() if (why := _why_lost(ranges[at], inside, serving))]
             rows.append((database.name, region, not reasons, len(reasons), reasons[0] if reasons else None))
             await turn()
     return rows
@@ -78,10 +83,10 @@ def _region(node: NodeInfo) -> str | None:
     return region_of([(key, value) for key, _, value in [tier.partition("=") for tier in node.locality.split(",") if tier]])
 
 
-def _why_lost(info: RangeInfo, inside: Sequence[int], nodes: Mapping[int, NodeInfo]) -> str | None:
+def _why_lost(info: RangeInfo, inside: Sequence[int], serving: Container[int]) -> str | None:
     """Say why a range would have no quorum without the nodes of a region; None if it would have one."""
     outside = [node_id for node_id in info.replicas if node_id not in inside]
-    down = [node_id for node_id in outside if node_id in info.quarantined or node_id not in nodes or not nodes[node_id].is_live]
+    down = [node_id for node_id in outside if node_id in info.quarantined or node_id not in serving]
     if 2 * (len(outside) - len(down)) > len(info.replicas):
         return None
     there = f"has {len(info.replicas) - len(outside)} of {counted(len(info.replicas), 'replica')} there"

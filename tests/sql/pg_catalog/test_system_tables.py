@@ -183,7 +183,7 @@ def test_rows_match_the_columns_of_their_table() -> None:
         for name, table in SYSTEM_TABLES.items():
             [(result, found)] = await database.run(SessionState(), f"SELECT * FROM system.{name}")
             assert [(column.name, column.type) for column in result.columns] == [(column.name, column.type) for column in table.columns]
-            # tests/migrate/test_switch.py and tests/sim/test_regions.py read the rows of these two.
-            assert found or name in ("migrations", "region_survival")
+            # tests/migrate/test_switch.py reads the rows of that one.
+            assert found or name == "migrations"
 
     run(scenario)

@@ -12,9 +12,9 @@ ALTER CLUSTER
 
 SELECT * FROM system.range_settings;
 ---
-database_name | table_name | max_bytes | load_requests | load_bytes | replicas | constraints | lease_preference
-NULL | NULL | 67108864 | 0 | 1000000000 | 3 |  | 
-defaultdb | t | 16777216 | 250 | 1000000000 | 3 |  | 
+database_name | table_name | max_bytes | load_requests | load_bytes | replicas | constraints | lease_preference | schema_name
+NULL | NULL | 67108864 | 0 | 1000000000 | 3 |  |  | NULL
+defaultdb | t | 16777216 | 250 | 1000000000 | 3 |  |  | public
 SELECT 2
 
 ALTER TABLE t CONFIGURE RANGES (max_bytes = 1000);

@@ -44,8 +44,8 @@ ALTER TABLE
 
 SELECT * FROM system.range_settings;
 ---
-database_name | table_name | max_bytes | load_requests | load_bytes | replicas | constraints | lease_preference
-NULL | NULL | 67108864 | 1000 | 16777216 | 3 |  | 
+database_name | table_name | max_bytes | load_requests | load_bytes | replicas | constraints | lease_preference | schema_name
+NULL | NULL | 67108864 | 1000 | 16777216 | 3 |  |  | NULL
 SELECT 1
 
 ALTER TABLE t CONFIGURE PLACEMENT (replicas = 4);

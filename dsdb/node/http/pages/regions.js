@@ -20,7 +20,7 @@ export function regionsPage(place) {
   const [survival, rules] = [h("div"), h("div")];
   place.append(h("h1", {}, "Regions"), card("Loss of a region", "with the replicas that serve now", survival), card("Placements", "– is inherited", rules));
   return () => Promise.all([
-    fill(survival, async () => survivalTable(await rows("SELECT * FROM system.region_survival ORDER BY database_name, region"))),
+    fill(survival, async () => survivalTable(await rows("SELECT * FROM system.region_survival WHERE region IS NOT NULL ORDER BY database_name, region"))),
     fill(rules, async () => table(await rows("SELECT * FROM system.placements"), [
       ["Object", (row) => [h("span", { class: "soft" }, row.kind), " ", h("b", {}, row.name ?? "")]],
       ["Database", (row) => row.database_name ?? "all"],
