@@ -32,11 +32,12 @@ from dsdb.kv.ids import SYSTEM_RANGE
 from dsdb.kv.requests import ChangeReplicasRequest, TransferLeaseRequest
 from dsdb.node.parts import NodeParts
 from dsdb.sql.errors import CannotConnectNowError
+from dsdb.storage.keys import INDEX_PREFIX_BYTES
 from tests.checkers.history import Violation
 from tests.sim import feature_search, node_sim
 from tests.sim.advisory_sessions import open_session
 from tests.sim.network import BREAKS
-from tests.sim.node_clients import COUNTERS, Clients, Model, execute
+from tests.sim.node_clients import COUNTERS, LISTS, Clients, Model, execute
 from tests.sim.node_sim import Host, Simulation
 
 SERVES_S = 5.0
@@ -108,6 +109,11 @@ class LinkSimulation(Simulation):
             await self.check_end(clients)
             self.nursery.cancel_scope.cancel()
         return self.model
+
+    async def list_keys(self) -> list[bytes]:
+        """Put the lists before and behind all counters.  They are no rows, so the scans of `a_query_of_fragments` must not meet them."""
+        prefix = self.descriptors()[-1].start_key[:INDEX_PREFIX_BYTES]
+        return [prefix + side + bytes([number]) for number in range(LISTS // 2) for side in (b"\x00", b"\xff")]
 
     async def break_links(self) -> None:
         for first, second, how in self.plan.links:
@@ -236,7 +242,6 @@ class LinkSimulation(Simulation):
     async def a_query_of_fragments(self, here: Host, there: Host) -> None:
         session = await open_session(here.node)
         await session.run("SET executor = 'engine'")
-        # Between the counters lie the lists, which are no rows.
         assert await session.value(f"SELECT count(*) FROM counters WHERE id IN {tuple(range(COUNTERS))}") == COUNTERS
         await session.end()
 
