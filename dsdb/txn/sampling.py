@@ -86,6 +86,8 @@ class TxnSampler:
         """Transactions until the next sample.  Each subtracts one, and calls `begin` at zero."""
         self.leaseholder_lookups = 0
         """How often clients have asked this node where leases are."""
+        self.transactions = 0
+        """About so many have begun while samples were wanted.  Unlike the samples, this count does not wait for their ends."""
         self._gap = 1
         """Mean number of transactions from one sample to the next."""
         self._chance = random.Random(0)
@@ -98,7 +100,7 @@ class TxnSampler:
 
     def begin(self, *, is_retry: bool = False, is_past: bool = False) -> TxnSample:
         """Return the sample of a new transaction."""
-        self._begun += self._gap
+        self._begun, self.transactions = self._begun + self._gap, self.transactions + self._gap
         if len(self._open) >= SAMPLES_MAX:
             self._gap *= 2
             self._open = self._chance.sample(self._open, SAMPLES_MAX // 2)

@@ -430,8 +430,11 @@ class LoadBalancer:
         if not (txns := await self._with_routes(txns, layout)):
             return
         used = [load.used for load in loads.values()]
-        present = _Trial(layout=layout, busiest=max(used), used=sum(used), done=sum(map(gateway_cost, txns)))
-        least_s = min(TXNS_LEAST * len(loads) / sum(txn.per_s for txn in txns), MEASURE_MAX_S)
+        # Samples arrive late and in bursts, so their rate can be far off in a short measurement.  Older nodes report no count.
+        sampled_per_s = sum(txn.per_s for txn in txns)
+        done = sum(map(gateway_cost, txns)) / sampled_per_s * (sum(load.transactions for load in loads.values()) or sampled_per_s)
+        present = _Trial(layout=layout, busiest=max(used), used=sum(used), done=done)
+        least_s = min(TXNS_LEAST * len(loads) / sampled_per_s, MEASURE_MAX_S)
         self._measure_s = max(SETTLE_S, least_s)
         situation = SpreadInput(
             context=PlanContext(self._view, (), Settings()),

@@ -31,7 +31,7 @@ READING_S = 1.0
 
 
 class NodeUsage(msgspec.Struct, frozen=True, array_like=True):
-    """A node's `ProcessorTimes`, its samples since its last report, and its statements and lookups so far."""
+    """A node's `ProcessorTimes`, its samples since its last report, and its statements, lookups and transactions so far."""
 
     used_s: float
     busy_s: float
@@ -39,6 +39,7 @@ class NodeUsage(msgspec.Struct, frozen=True, array_like=True):
     statements: int = 0
     of_busiest_session: int = 0
     leaseholder_lookups: int = 0
+    transactions: int = 0
 
 
 class NodeLoad(msgspec.Struct, frozen=True):
@@ -48,6 +49,7 @@ class NodeLoad(msgspec.Struct, frozen=True):
     busy: float = 0.0
     statements: float = 0.0
     of_busiest_session: float = 0.0
+    transactions: float = 0.0
     seconds: float = 0.0
 
 
@@ -102,7 +104,7 @@ class UsageHistory:
         if readings and usage.used_s < readings[-1][1]:
             self.restart()  # the node has restarted
         if not readings or now - readings[-1][0] >= READING_S:
-            readings.append((now, usage.used_s, usage.busy_s, usage.statements, usage.of_busiest_session))
+            readings.append((now, usage.used_s, usage.busy_s, usage.statements, usage.of_busiest_session, usage.transactions))
         while now - readings[0][0] > AGE_MAX_S:
             readings.popleft()
         if usage.samples:
@@ -129,8 +131,8 @@ class UsageHistory:
             return NodeLoad()
         last = self._readings[-1]
         first = next((reading for reading in reversed(self._readings) if last[0] - reading[0] >= seconds), self._readings[0])
-        length, used, busy, statements, of_busiest = (new - old for new, old in zip(last, first))
-        return NodeLoad(used / length, busy / length, statements / length, of_busiest / length, length)
+        length, *totals = (new - old for new, old in zip(last, first))
+        return NodeLoad(*[total / length for total in totals] + [length])
 
     @property
     def sample_count(self) -> int:

@@ -50,7 +50,7 @@ class Reporting(msgspec.Struct, frozen=True, kw_only=True):
         if not is_first:  # a new coordinator knows nothing to hold yet
             self.store.loads.defer(request.held, is_sampling=request.samples_per_s > 0)
         samples = self.sampler.take(self.router.clock.now(), request.samples_per_s)
-        usage = NodeUsage(*self.processor(), samples, *self.count_statements(), self.sampler.leaseholder_lookups)
+        usage = NodeUsage(*self.processor(), samples, *self.count_statements(), self.sampler.leaseholder_lookups, self.sampler.transactions)
         if request.homes is not None:
             self.homes.clear()
             self.homes.update(request.homes)
