@@ -173,7 +173,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     cluster: SavedCluster | None = None
     """Only in a backup of the cluster, which has no database and no tables itself."""
     rules: dict[int, StoredSettings] = {}
-    """As in `SavedDuties`, which has them instead in a backup of the cluster."""
+    """As in `SavedDuties`, for this database.  Backups of dsdb 0.4 and earlier have none here."""
 
     # Of an incremental backup:
     since: Timestamp = MIN_TIMESTAMP

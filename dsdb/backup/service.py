@@ -153,11 +153,13 @@ async def _restore(statement: RestoreStatement, chain: Chain, moment: Timestamp,
         if first.cluster is not None:
             links = await in_thread(read_named, links, moment, _source_of(statement, execution.session.database))
         duties = None if first.cluster is None else cluster_at(chain.links, moment).duties
-        restore = Restore(statement, execution, rules=None if duties is None else duties.rules)
+        # A backup of an earlier release restores as it did there: only RESTORE CLUSTER brings its rules back.
+        has_rules = any(link.saved.rules for link in links)
+        restore = Restore(statement, execution, rules=duties.rules if duties is not None and has_rules else None)
         await restore.run(links, moment)
         restores, notices = [restore], restore.notices
         if duties is not None:
-            notices += omitted_duties(duties, restore)
+            notices += omitted_duties(duties, restore, has_rules=has_rules)
     start = execution.services.runner.node_id, folder.name
     rows: list[Row] = [(*start, each.database, time_text(moment), each.tables, each.rows, each.bytes) for each in restores]
     return Result("RESTORE", columns=_DONE, rows=rows, row_count=sum(each.rows for each in restores), notices=tuple(notices))

@@ -195,7 +195,7 @@ class Backup:
         saved = [await self._plan_table(str(number), table, schema_name(catalog, table)) for number, table in enumerate(tables, start=1)]
         if self._folder.key is None:
             self._schema = await self._schema_text(catalog, database, txn, None if is_whole else [table.path for table in saved])
-        rules = await read_rules(txn, database.database_id) if self._whole is None else {}
+        rules = await read_rules(txn, database.database_id)
         return Manifest(
             database=name,
             timestamp=timestamp,

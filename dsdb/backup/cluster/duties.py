@@ -19,7 +19,7 @@ from dsdb.sql.admin.destinations import normal_directory
 from dsdb.sql.catalog.jobs.backup_schedules import BackupSchedule, backup_schedules
 from dsdb.sql.catalog.jobs.change_feeds import ChangeFeed, FeedState, change_feeds
 from dsdb.sql.passwords.hiding import without_passwords
-from dsdb.sql.ports.placement_constraints import CLUSTER
+from dsdb.sql.ports.placement_constraints import CLUSTER, rules_text
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.sql.session.context.services import Services, TransactionStart
 from dsdb.sql.session.state.result import Notice
@@ -154,10 +154,12 @@ class DutiesRestore:
         self.notices.append(warning(text))
 
 
-def omitted_duties(saved: SavedDuties, restore: Restore) -> list[Notice]:
-    """Return a warning if tables that were taken from a backup of the cluster had changefeeds."""
+def omitted_duties(saved: SavedDuties, restore: Restore, *, has_rules: bool) -> list[Notice]:
+    """Return a warning if tables that were taken from a backup of the cluster had changefeeds, or rules that were not restored."""
     tables = restore.restored_tables
     parts = [f'changefeed "{feed.name}"' for feed in saved.feeds if feed.table_id in tables]
+    ruled = {table.name: saved.rules[old_id].rules for old_id, table in tables.items() if old_id in saved.rules and not has_rules}
+    parts += [f"the rules of {name} ({rules_text(rules)})" for name, rules in ruled.items()]
     return [warning(f"only RESTORE CLUSTER brings back {', '.join(parts)}")] if parts else []
 
 
