@@ -36,7 +36,8 @@ from tests.sim.sql_clients import Session
 FAULTS = ("crash", "power", "partition", "one-way out", "one-way in", "link", "delays", "resets", "transfer", "storm", "slow disk", "join")
 CALM = ("transfer",)
 """The faults of every fourth seed.  Only beside these do followers lag, so that the others are still a quorum."""
-EXPECTED = ("40001", "40003", "55P03", "57P03")
+EXPECTED = ("40001", "40003", "40P01", "55P03", "57P03")
+"""A gateway that was cut off loses its first locks, and then takes them again out of order.  That can be a deadlock (seed 9118)."""
 ROWS = {"busy": (1, 2, 3), "rare": (4, 5, 6)}
 QUERIES = (
     "SELECT id, n FROM busy WHERE id = $1",

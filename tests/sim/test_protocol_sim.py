@@ -18,8 +18,14 @@ NEVER_SEEN_MAX = 0.2
 """Share of the rare events that may be missing, because every change of the code changes the runs.  `make sim-many` lists them."""
 
 SENT, DAMAGED = ("snapshots", SENDER_DEATH, "members"), ("damage", "members")
-ELASTIC_SEEDS = ((48, SENT), (8, DAMAGED), (101, ("damage",)), *((seed, faults) for seed in range(20, 30) for faults in (SENT, DAMAGED)))
-"""The first three aim at all rare events.  The others follow if a change of the code has moved these."""
+ELASTIC_SEEDS = (
+    (83, SENT),
+    (48, SENT),
+    (8, DAMAGED),
+    (101, ("damage",)),
+    *((seed, faults) for seed in range(20, 30) for faults in (SENT, DAMAGED)),
+)
+"""The first four aim at all rare events.  The others follow if a change of the code has moved these."""
 
 
 @pytest.fixture(autouse=True)
