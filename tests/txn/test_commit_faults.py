@@ -138,9 +138,11 @@ class Run:
 
 
 def run(seed: int) -> Counter[str]:
-    one = Run(seed)
-    run_in_simulated_time(one.run)
-    return one.seen
+    async def main() -> Counter[str]:
+        await (one := Run(seed)).run()
+        return one.seen
+
+    return run_in_simulated_time(main)
 
 
 @pytest.mark.long
