@@ -16,7 +16,7 @@ class StoreConfig(msgspec.Struct, frozen=True, kw_only=True):
     tick_interval_s: float = 0.05
     """Time between ticks of the groups that are awake, and between checks of deadlines."""
     raft: RaftConfig = RaftConfig(announces_commit=False)
-    """Settings of every Raft group.  Followers serve no current reads, so they may learn a new commit index with the next entry or
+    """Settings of every Raft group.  Few reads wait for followers, so they may learn a new commit index with the next entry or
     heartbeat: announcing it at once would cost two messages per follower for every lone write."""
     append_window_s: float = 0.1
     """How long commands may wait for a follower that the quorum does not need (`raft_loop/append_batching`); 0: not at all."""
