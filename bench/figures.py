@@ -58,6 +58,7 @@ STEPS = (
     Step("tpcc-3", "bench.scale_out --load d --nodes 3 --against=", 2, has_goals=True),
     Step("no-tenants-6", "bench.scale_out --load e --nodes 6 --against=", 1, has_goals=True),
     Step("gateway", "bench.scale_out --load f", 1, has_goals=True),
+    Step("regions", "bench.scale_out --regions", 1, has_goals=True),
 )
 
 
