@@ -62,7 +62,7 @@ from dsdb.node.python_workers import python_workers, trusted_code
 from dsdb.node.sequences import NodeSequences
 from dsdb.node.statistics_service import NodeStatistics
 from dsdb.node.store_directory import measure_disk
-from dsdb.node.store_ports import CatalogLayouts, DeferredTimestamps, RpcTransport, SystemRange
+from dsdb.node.store_ports import CatalogLayouts, DeferredTimestamps, RpcTransport, SystemRange, source_of_copy
 from dsdb.oracle import Issuer, OracleClient
 from dsdb.postgres_client.publishers import PostgresPublishers
 from dsdb.ranges import Router
@@ -184,7 +184,7 @@ class NodeParts:
         self.oracle = OracleClient(node_id=node_id, issuer=self.issuer, cache=self.router.cache, peers=self.peers, clock=clock)
         self._timestamps.use(self.oracle)
         self.oracle.before_round = self.store.read_fences.before_round
-        self.store.read_leases.locate = self.router.cache.locate
+        self.store.read_leases.locate = partial(source_of_copy, self.router.cache, self.oracle)
         if "region" in dict(self._config.locality):
             self.oracle.is_far = partial(self.directory.are_apart, node_id)
             self.store.read_fences.is_oracle_far = lambda: self.oracle.is_far(self.oracle.store_id)

@@ -10,9 +10,10 @@ from collections.abc import AsyncIterator, Callable, Mapping
 import msgspec
 
 from dsdb.env import Clock
-from dsdb.kv.ids import NodeId, StoreId
+from dsdb.kv.ids import NodeId, RangeId, StoreId
 from dsdb.kv.requests import RaiseMarkReply, RaiseMarkRequest
 from dsdb.oracle import OracleClient
+from dsdb.ranges import RangeCache
 from dsdb.rpc import Method, MethodKind, Peers, RpcError
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.leases import CatalogLeases
@@ -44,6 +45,17 @@ class DeferredTimestamps:
     def latest(self) -> Timestamp:
         """Return the highest timestamp that this node has seen."""
         return self._source.latest
+
+
+def source_of_copy(cache: RangeCache, oracle: OracleClient, key: bytes) -> tuple[RangeId, StoreId] | None:
+    """Return the range and the leaseholder to ask for a copy of a key's index (rule 63), if they are known.
+
+    A region takes no copy of its own rows if the oracle is far: reads would save a short trip, and writes pay long ones.
+    """
+    entry = cache.lookup(key)
+    if entry is None or entry.leaseholder is None or (oracle.is_far(oracle.store_id) and not oracle.is_far(entry.leaseholder)):
+        return None
+    return entry.desc.range_id, entry.leaseholder
 
 
 class SystemRange:

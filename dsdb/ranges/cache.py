@@ -53,11 +53,6 @@ class RangeCache:
         entry = self._by_start[self._starts[position]]
         return entry if key < entry.end_key else None
 
-    def locate(self, key: bytes) -> tuple[RangeId, StoreId] | None:
-        """Return the range of a key and its probable leaseholder, if both are known."""
-        entry = self.lookup(key)
-        return None if entry is None or entry.leaseholder is None else (entry.desc.range_id, entry.leaseholder)
-
     def by_id(self, range_id: RangeId) -> CachedRange | None:
         """Return the entry of a range, if there is one."""
         return self._by_id.get(range_id)

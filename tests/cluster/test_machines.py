@@ -113,7 +113,8 @@ def test_connections_are_shared_evenly_and_avoid_a_drained_process(machines: Mac
 
 def test_load_spreads_a_small_table_over_the_processes(machines: Machines) -> None:
     machine = machines("m", "--processes", "3", "--memory").start()
-    rows(machine, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t SELECT generate_series(0, 999)")
+    # Of a smaller table, the client's process would read a copy, and the leaseholder would have no load.
+    rows(machine, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t SELECT generate_series(0, 1999)")
     rows(machine, "ALTER CLUSTER CONFIGURE RANGES (load_requests = 50)")
     with psycopg.connect(f"postgresql://root@{machine.address}/defaultdb", autocommit=True) as connection:
 

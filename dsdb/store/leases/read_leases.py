@@ -122,7 +122,7 @@ class ReadLeases:
         self.reads = self.revocations = 0
         """Reads that leases have served here, and promises of this store that writers have ended."""
         self.locate: Callable[[bytes], tuple[RangeId, StoreId] | None] = lambda _: None
-        """Returns the range of a key and its leaseholder, as far as the node knows them; set by the node."""
+        """Returns the range of a key and its leaseholder, if the node knows them and a copy can pay; set by the node."""
 
     async def run(self) -> NoReturn:
         """Renew leases, and end promises."""
