@@ -158,6 +158,9 @@ isolation: $(STAMP) ## PostgreSQL's isolation specs
 applications: $(STAMP)-uv ## programs written for PostgreSQL
 	$(RUN) tests.applications.run $(ARGS)
 
+suites: $(STAMP)-uv ## the test suites of Django, SQLAlchemy, psycopg and asyncpg, on three nodes
+	$(RUN) tests.suites.run $(ARGS)
+
 ## Replication to and from PostgreSQL
 
 chain: $(STAMP) ## PostgreSQL to three nodes to PostgreSQL under pgbench, while each of the five is killed in turn

@@ -1,0 +1,81 @@
+"""What the runner knows of another project's test suite, and how it installs one.
+
+The tests come from the project's source distribution, into `build/suites`.  They are never changed, and never enter the repository.
+"""
+
+import abc
+import subprocess
+import sys
+import tarfile
+import tempfile
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+RESULTS = Path(__file__).resolve().parents[2] / "build" / "suites"
+
+
+class Server(NamedTuple):
+    """A server at 127.0.0.1, whose superuser needs no password.  pid: the process that serves sessions, itself or by its children."""
+
+    name: str
+    port: int
+    user: str
+    pid: int
+
+    def url(self, database: str = "postgres") -> str:
+        return f"postgresql://{self.user}@127.0.0.1:{self.port}/{database}"
+
+
+class Command(NamedTuple):
+    """How to run tests: the arguments of the suite's Python, its working directory, and further environment variables."""
+
+    arguments: Sequence[str]
+    folder: Path
+    variables: Mapping[str, str]
+
+
+class Suite(abc.ABC):
+    """The tests of one version of a project."""
+
+    name: str
+    """Of its distribution on PyPI, in lower case."""
+    version: str
+    packages: Sequence[str]
+    """What its tests need besides the project."""
+
+    @property
+    def folder(self) -> Path:
+        return RESULTS / f"{self.name}-{self.version}"
+
+    @property
+    def source(self) -> Path:
+        return self.folder / "source"
+
+    @property
+    def python(self) -> Path:
+        return self.folder / "environment" / "bin" / "python"
+
+    @abc.abstractmethod
+    def parts(self) -> Mapping[str, Sequence[str]]:
+        """Return the tests by the name of their part.  Each part runs in a process of its own, and takes a few minutes."""
+
+    @abc.abstractmethod
+    def prepare(self, server: Server, tests: Sequence[str], report: Path) -> Command:
+        """Create what the tests expect on a server.  Return the command that runs them, and writes `report` as JUnit XML."""
+
+    def install(self) -> None:
+        """Install the project and its tests.  Raises CalledProcessError."""
+        requirement, uv = f"{self.name}=={self.version}", [sys.executable, "-m", "uv", "--quiet"]
+        if not self.python.exists():
+            subprocess.run([*uv, "venv", "--python", sys.executable, self.python.parents[1]], check=True)
+        subprocess.run([*uv, "pip", "install", "--python", self.python, requirement, *self.packages], check=True)
+        if self.source.exists():
+            return
+        with tempfile.TemporaryDirectory(dir=self.folder) as folder:
+            options = ["--quiet", "--no-deps", "--no-binary", self.name, "--dest", folder]
+            subprocess.run([sys.executable, "-m", "pip", "download", *options, requirement], check=True)
+            with tarfile.open(next(Path(folder).glob("*.tar.gz"))) as archive:
+                archive.extraction_filter = getattr(tarfile, "data_filter", None)  # new in Python 3.11.4
+                archive.extractall(folder)
+            next(path for path in Path(folder).iterdir() if path.is_dir()).rename(self.source)
