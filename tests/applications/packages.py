@@ -5,7 +5,7 @@
     # conda: gitea                     conda-forge, by micromamba, into a temporary folder
     # apt: ruby ruby-pg                Debian, for the whole machine, which takes root
 
-Only the first line must be there.
+A script must have the first line, and a product any of them.
 """
 
 import json
@@ -38,10 +38,11 @@ def install(script: Path, environment: Path, conda: Path) -> None:
         _install_from_debian(missing)
     if names := packages.get("conda"):
         _run(["micromamba", "create", "--yes", "--quiet", "--prefix", conda, "--override-channels", "--channel", "conda-forge"], names)
-    uv = [sys.executable, "-m", "uv", "--quiet"]
-    if not (environment / "bin" / "python").exists():
-        subprocess.run([*uv, "venv", "--python", sys.executable, environment], check=True)
-    _run([*uv, "pip", "install", "--compile-bytecode", "--python", environment / "bin" / "python"], packages["needs"])
+    if names := packages.get("needs"):
+        uv = [sys.executable, "-m", "uv", "--quiet"]
+        if not (environment / "bin" / "python").exists():
+            subprocess.run([*uv, "venv", "--python", sys.executable, environment], check=True)
+        _run([*uv, "pip", "install", "--compile-bytecode", "--python", environment / "bin" / "python"], names)
     if names := packages.get("npm"):
         # The scripts of some packages report each installation.
         _run(["npm", "install", "--no-audit", "--no-fund", "--ignore-scripts", "--prefix", environment], names)

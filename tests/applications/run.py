@@ -5,7 +5,7 @@
 A script names its packages in its first lines (`packages`), takes a `postgresql://` URL, and exits with 0 if all is well.  OTHER_URLS in
 its environment has the URLs of the other nodes, and PORT a free port.  The exit code of this module is 1 if a script fails on dsdb and is
 not in LACKING, and else 2 if PostgreSQL, a script or a package is missing.  Each result also goes into the table of
-docs/guides/applications.md (`table`).
+docs/guides/applications.md (`table`).  Whole products run after the scripts, each on servers of its own (`products/trial`).
 """
 
 import argparse
@@ -26,6 +26,7 @@ from psycopg.conninfo import conninfo_to_dict
 from bench.table import current_commit
 from dsdb.cli.processes import NodeProcess
 from tests.applications.packages import NotInstalledError, install, installed_version, packages_of
+from tests.applications.products.trial import product_names, try_product
 from tests.applications.table import SCRIPTS, Result, keep
 from tests.differential.postgres import NoPostgresError, find_programs, run_postgres
 
@@ -160,18 +161,35 @@ def compare(names: Sequence[str], postgres: str, cluster: Sequence[str]) -> int:
     return 1 if set(names) - {*passed, *not_run, *LACKING} else 2 if not_run else 0
 
 
+def run_scripts(names: Sequence[str]) -> int:
+    """Run scripts on new servers, and return the exit code.  Raises NoPostgresError."""
+    with run_postgres(settings={"wal_level": "logical"}) as target, run_cluster() as cluster:
+        reference = conninfo_to_dict(target)
+        return compare(names, f"postgresql://{reference['user']}@{reference['host']}:{reference['port']}", cluster)
+
+
+def run_product(name: str) -> int:
+    """Try a product, and return the exit code.  Raises NoPostgresError."""
+    try:
+        return 0 if try_product(name) else 1
+    except NotInstalledError as error:
+        print(f"{name:24}NOT RUN: {error}", flush=True)
+        return 2
+
+
 def main(arguments: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("names", nargs="*", help="scripts to run; default: all")
-    present = sorted(path.stem for path in SCRIPTS.glob("*.py"))
+    parser.add_argument("names", nargs="*", help="scripts and products to run; default: all")
+    products = product_names()
+    present = sorted(path.stem for path in SCRIPTS.glob("*.py")) + products
     names = parser.parse_args(arguments).names or present
     if missing := [name for name in names if name not in present]:
         print(f"There is no script {', '.join(missing)}.  These exist: {', '.join(present)}.", file=sys.stderr)
         return 2
     try:
-        with run_postgres(settings={"wal_level": "logical"}) as target, run_cluster() as cluster:
-            reference = conninfo_to_dict(target)
-            return compare(names, f"postgresql://{reference['user']}@{reference['host']}:{reference['port']}", cluster)
+        scripts = [name for name in names if name not in products]
+        codes = [run_scripts(scripts) if scripts else 0, *(run_product(name) for name in names if name in products)]
+        return 1 if 1 in codes else max(codes)
     except NoPostgresError as error:
         print(f"The applications did not run: {error}.", file=sys.stderr)
         return 2

@@ -85,6 +85,7 @@ def test_a_script_installs_the_package_that_it_tries():
 def test_the_page_has_the_latest_results():
     text = table.PAGE.read_text()
     assert with_table(text, table.markdown(table.read_results())) == text, "run `make applications`"
+    assert with_table(text, table.products_markdown(), table.PRODUCT_MARKERS) == text, "run `make applications`"
 
 
 def test_a_new_result_replaces_only_the_row_of_its_script(tmp_path):
