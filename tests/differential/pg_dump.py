@@ -9,6 +9,7 @@ The second way is needed because PostgreSQL itself prints some expressions other
                         └─▶ dsdb ──────── pg_dump --schema-only ─▶ `entries`  ═╝
 
 Run more seeds than the tests do by `python -m tests.differential.pg_dump [--seed 1] [--seeds 20] [--minutes 0]`.
+With the paths of SQL files, it compares these instead (`compare_script`).
 """
 
 import argparse
@@ -33,6 +34,7 @@ from tests.differential.postgres import find_programs, run_postgres
 
 OLDEST_VERSION = 15
 _ENTRY = re.compile(r"^--\n-- ((?:Data for )?Name: .*)\n--\n", re.MULTILINE)
+_ERROR = re.compile(r"^psql:<stdin>:(\d+): (?:ERROR|FATAL):  (\w+): (.*)", re.MULTILINE)
 
 
 class ToolError(Exception):
@@ -110,6 +112,21 @@ def compare(statements: Iterable[str], tools: Tools, postgres: str, node: str) -
                 except psycopg.Error as error:
                     yield f"{statement}\n{error.sqlstate} {error}"
                     raise
+    yield from _compare_dumps(targets, tools, postgres, node)
+
+
+def compare_script(script: str, tools: Tools, postgres: str, node: str) -> Iterator[str]:
+    """Do the same for a script of psql.  Yield the errors of the lines at which only one server fails, or both with other codes."""
+    targets = [new_database(server, "defined") for server in (postgres, node)]
+    logs = [tools.attempt("psql", "-Xq", "-v", "VERBOSITY=verbose", "-d", target, "-f", "-", given=script).stderr for target in targets]
+    expected, found = [{(int(line), code): message for line, code, message in _ERROR.findall(log)} for log in logs]
+    print(f"{len(expected)} errors in PostgreSQL, {len(found)} in dsdb")
+    for key in sorted(expected.keys() ^ found.keys()):
+        yield f"{'+' if key in found else '-'} line {key[0]}: {key[1]} {(expected | found)[key]}"
+    yield from _compare_dumps(targets, tools, postgres, node)
+
+
+def _compare_dumps(targets: list[str], tools: Tools, postgres: str, node: str) -> Iterator[str]:
     dumps = [tools.dump(target, "--schema-only") for target in targets]
     yield from _differences(*map(entries, dumps))
     targets = [new_database(server, "restored") for server in (postgres, node)]
@@ -126,27 +143,35 @@ def _differences(expected: dict[str, str], found: dict[str, str]) -> Iterator[st
 
 
 def main() -> int:
-    """Compare the schemas of some seeds, and print the differences: `-` for PostgreSQL's lines, `+` for dsdb's."""
+    """Compare the schemas of some files or seeds, and print the differences: `-` for PostgreSQL's lines, `+` for dsdb's."""
     parser = argparse.ArgumentParser(description=main.__doc__)
+    parser.add_argument("files", type=Path, nargs="*", help="scripts of psql, each for a new database")
+    parser.add_argument("--programs", type=Path, help="the folder of another version of PostgreSQL")
     parser.add_argument("--seed", type=int, default=1, help="the first one")
     parser.add_argument("--seeds", type=int, default=20, help="their least number")
     parser.add_argument("--minutes", type=float, default=0.0, help="go on with more seeds for so long")
     options, count = parser.parse_args(), 0
     seed, until = options.seed, time.monotonic() + options.minutes * 60
     with contextlib.ExitStack() as exits:
-        postgres, tools = exits.enter_context(run_postgres()), installed_tools()[0]
+        postgres = exits.enter_context(run_postgres(options.programs))
+        tools = installed_tools()[0] if options.programs is None else Tools(0, options.programs)
         cluster = ProcessCluster(Path(exits.enter_context(tempfile.TemporaryDirectory())), nodes=1)
         exits.callback(cluster.kill)
         node = f"postgresql://root@{cluster.nodes[0].address}/defaultdb?sslmode=disable&gssencmode=disable"
         tools.load(postgres, "CREATE ROLE root SUPERUSER LOGIN")
+        tools.load(node, "CREATE ROLE postgres SUPERUSER")
         for server in (postgres, node):
             tools.load(server, "".join([f"CREATE ROLE {name};" for name in ROLES]))
-        while seed < options.seed + options.seeds or time.monotonic() < until:
+        for path in options.files:
+            for difference in compare_script(path.read_text(), tools, make_conninfo(postgres, user="root"), node):
+                print(f"{path.name}: {difference}\n", flush=True)
+                count += 1
+        while not options.files and (seed < options.seed + options.seeds or time.monotonic() < until):
             for difference in compare(Definitions(seed).make(), tools, make_conninfo(postgres, user="root"), node):
                 print(f"seed {seed}: {difference}\n", flush=True)
                 count += 1
             seed += 1
-    print(f"{count} differences in {seed - options.seed} schemas")
+    print(f"{count} differences in {len(options.files) or seed - options.seed} schemas")
     return int(count > 0)
 
 
