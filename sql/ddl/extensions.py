@@ -46,7 +46,7 @@ _OF_TYPE = {each.entry.name: each.extension for each in DEFINITIONS.values() if 
 
 
 def extensions_used_by(user: CatalogObject) -> set[str]:
-    """Return the names of the extensions whose types, functions, operator classes or language an object has."""
+    """Return the names of the extensions whose types, functions, access method, operator classes or language an object has."""
     if not isinstance(user, TablePart | MemberObject):
         return set()
     desc, found = user.desc, set[str | None]()
@@ -67,7 +67,7 @@ def extensions_used_by(user: CatalogObject) -> set[str]:
     if not isinstance(user, Default | ViewQuery):
         with_each_type(desc, note_type)
     if isinstance(desc, IndexDescriptor):
-        found.update(map(EXTENSION_OF_CLASS.get, desc.operator_classes))
+        found.update([desc.method], map(EXTENSION_OF_CLASS.get, desc.operator_classes))
     if isinstance(desc, IndexDescriptor) and isinstance(user, TablePart) and desc.method == "gin":
         found.update(["btree_gin" for name in class_names(user.table, desc) if name not in INVERTED_CLASSES])
     if isinstance(desc, IndexDescriptor) and isinstance(user, TablePart) and desc.method == "gist":

@@ -25,7 +25,7 @@ from dsdb.sql.catalog.descriptors import (
     SequenceDescriptor,
     TableDescriptor,
 )
-from dsdb.sql.catalog.options.vector_indexes import finds_nearest
+from dsdb.sql.catalog.options.access_methods import has_entries
 from dsdb.sql.catalog.policies import INSERT
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
@@ -173,7 +173,7 @@ def bind_writer(target: WriteTarget, binder: TableBinder) -> TableWriter:
     if (indexes := known.get(locale)) is None:
         count = len(binder.context.session_values)
         kept = [index for index in target.table.indexes if index.state is not IndexState.ABSENT]
-        indexes = tuple([bind_index(index, target, binder) for index in kept if index.expressions or not finds_nearest(index)])
+        indexes = tuple([bind_index(index, target, binder) for index in kept if index.expressions or has_entries(index)])
         # Released versions allowed current_user and the like in an index.
         if len(binder.context.session_values) == count:
             known[locale] = indexes
@@ -196,7 +196,7 @@ def bind_index(index: IndexDescriptor, target: WriteTarget, binder: TableBinder)
 
     predicate = None if index.predicate is None else compiled(index.predicate, Use.INDEX_PREDICATE)
     expressions = [compiled(found.text, Use.INDEX_KEY) for found in index.expressions]
-    if finds_nearest(index):
+    if not has_entries(index):
         predicate = partial(_without_entry, predicate, expressions)
     kind = ExclusionEntries if index.exclusion else InvertedEntries if is_inverted(index) else IndexEntries
     return kind(target.table, index, expressions, predicate, operands)

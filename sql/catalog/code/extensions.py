@@ -35,6 +35,8 @@ class Extension(NamedTuple):
     is_trusted: bool = True
     is_relocatable: bool = True
     """Whether it can be in another schema than pg_catalog."""
+    since: int = 1
+    """The first version of the cluster that has it."""
 
     @property
     def is_built_in(self) -> bool:
@@ -83,6 +85,7 @@ _ALL = (
             uuid_generate_v1 uuid_generate_v1mc uuid_generate_v3 uuid_generate_v4 uuid_generate_v5 uuid_nil uuid_ns_dns uuid_ns_oid
             uuid_ns_url uuid_ns_x500""",
     ),
+    Extension(_OPTIONAL_FROM + 16, "bloom", "1.0", "bloom access method - signature file based index", is_trusted=False, since=5),
     Extension(_OPTIONAL_FROM + 6, "btree_gin", "1.3", "support for indexing common datatypes in GIN"),
     Extension(
         _OPTIONAL_FROM + 7,

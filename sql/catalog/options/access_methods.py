@@ -2,6 +2,8 @@
 
 from typing import NamedTuple
 
+from dsdb.sql.catalog.descriptors import IndexDescriptor
+
 
 class AccessMethod(NamedTuple):
     """A row of pg_am."""
@@ -14,8 +16,10 @@ class AccessMethod(NamedTuple):
     can_include: bool = False
     has_one_column: bool = False
     finds_nearest: bool = False
-    """Whether it orders vectors by distance.  Such an index has no entries (`dsdb.storage.columnar.nearest`)."""
+    """Whether it orders vectors by distance (`dsdb.storage.columnar.nearest`)."""
     can_exclude: bool = False
+    since: int = 1
+    """The first version of the cluster that has it."""
 
 
 ACCESS_METHODS = {
@@ -27,5 +31,12 @@ ACCESS_METHODS = {
     "spgist": AccessMethod(4000, is_inverted=True, can_include=True, has_one_column=True, can_exclude=True),
     "hnsw": AccessMethod(13300, has_one_column=True, finds_nearest=True),
     "ivfflat": AccessMethod(13301, has_one_column=True, finds_nearest=True),
+    "bloom": AccessMethod(13302, since=5),
 }
 """By name."""
+
+
+def has_entries(index: IndexDescriptor) -> bool:
+    """Tell whether an index stores anything.  Scans of the table's blocks do the work of vector indexes and bloom indexes."""
+    method = ACCESS_METHODS[index.method or "btree"]
+    return method.is_ordered or method.is_inverted

@@ -176,6 +176,8 @@ _CLASSES = """
     13140 btree ltree_ops 13140 t
     13141 gist gist_ltree_ops 13140 t
     13142 gist gist__ltree_ops 13141 t
+    13330 bloom int4_ops 23 t
+    13331 bloom text_ops 25 t
     13310 hnsw vector_l2_ops 13100 f
     13311 hnsw vector_ip_ops 13100 f
     13312 hnsw vector_cosine_ops 13100 f

@@ -77,6 +77,7 @@ OF_INDEXES: Mapping[str, Known] = {
     "gin": {"fastupdate": _BOOLEAN, "gin_pending_list_limit": _Values("integer", 64, _INT_MAX)},
     "spgist": {"fillfactor": _FILL_FACTOR},
     "gist": {"fillfactor": _FILL_FACTOR, "buffering": _Values("enum")},
+    "bloom": {"length": _Values("integer", 1, 4_096), **{f"col{number}": _Values("integer", 1, 4_095) for number in range(1, 33)}},
     "hnsw": {"m": _Values("integer", 2, 100), "ef_construction": _Values("integer", 4, 1_000)},
     "ivfflat": {"lists": _Values("integer", 1, 32_768)},
 }

@@ -21,7 +21,9 @@ from typing import Any
 import msgspec
 
 from dsdb.large_imports import deferrable_imports
-from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.code.extensions import EXTENSIONS, ExtensionDescriptor
+from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
+from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage import formats
@@ -75,11 +77,23 @@ def _fits(value: object) -> bool:
         return all(map(_fits, value))
     if not isinstance(value, msgspec.Struct):
         return True
-    if isinstance(value, SqlType) and value.name.since > formats.CLUSTER_OF_LAST_RELEASE:
+    if _since(value) > formats.CLUSTER_OF_LAST_RELEASE:
         return False
     parts = msgspec.structs.astuple(value)
     known = RELEASED_FIELDS.get(type(value).__name__, len(parts))
     return parts[known:] == _defaults(type(value))[known:] and _fits(parts[:known])
+
+
+def _since(value: msgspec.Struct) -> int:
+    """Return the first version that knows the type, extension or access method that a struct names."""
+    match value:
+        case SqlType():
+            return value.name.since
+        case ExtensionDescriptor():
+            return EXTENSIONS[value.name].since
+        case IndexDescriptor() if value.method:
+            return ACCESS_METHODS[value.method].since
+    return 1
 
 
 @functools.cache

@@ -23,8 +23,8 @@ from dsdb.sql.bind.definitions.used_columns import check_uses_column, columns_in
 from dsdb.sql.bind.scalars.domains import bind_test
 from dsdb.sql.bind.writes.target_table import RowConstraints, WriteTarget, bind_index, compile_default
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
+from dsdb.sql.catalog.options.access_methods import has_entries
 from dsdb.sql.catalog.options.operator_classes import check_classes
-from dsdb.sql.catalog.options.vector_indexes import finds_nearest
 from dsdb.sql.catalog.row_layouts import layout_column, with_columns
 from dsdb.sql.catalog.stored.texts import Use, texts_of
 from dsdb.sql.ddl.core.partition_rules import refuse_key_column
@@ -188,7 +188,7 @@ def _check_expressions(alteration: Alteration, name: str) -> None:
         raise DatatypeMismatchError(f'default for column "{name}" cannot be cast automatically to type {column.type}') from None
     RowConstraints(target, binder)
     for index in alteration.table.indexes:
-        if uses_column(alteration.table, index, column.column_id) and (index.expressions or not finds_nearest(index)):
+        if uses_column(alteration.table, index, column.column_id) and (index.expressions or has_entries(index)):
             bind_index(index, target, binder)
     for stored in texts_of(alteration.table):
         if (stored.use is Use.GENERATED and stored.holder.name == name) or (stored.use in _OF_INDEXES and name in columns_in(stored.text)):

@@ -61,9 +61,9 @@ CREATE INDEX ON t (b) WITH (buckets = 70);
 22023 unrecognized parameter "buckets"
 hint: Hash indexes have the parameter buckets.
 
-CREATE INDEX ON t USING bloom (b);
+CREATE INDEX ON t USING rum (b);
 ---
-0A000 access method "bloom" is not supported
+0A000 access method "rum" is not supported
 
 CREATE INDEX ON t (nothing);
 ---

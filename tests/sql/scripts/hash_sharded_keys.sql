@@ -158,9 +158,9 @@ CREATE INDEX ON events USING HASH (at) WITH (fillfactor = 3);
 22023 value 3 out of bounds for option "fillfactor"
 detail: Valid values are between "10" and "100".
 
-CREATE INDEX ON events USING bloom (at);
+CREATE INDEX ON events USING rum (at);
 ---
-0A000 access method "bloom" is not supported
+0A000 access method "rum" is not supported
 
 CREATE TABLE short (id BIGSERIAL PRIMARY KEY USING HASH WITH (buckets = 2), a TEXT);
 ---

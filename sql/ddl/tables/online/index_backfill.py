@@ -19,7 +19,7 @@ import pyarrow as pa
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.writes.target_table import WriteTarget, bind_index
-from dsdb.sql.catalog.options.vector_indexes import finds_nearest
+from dsdb.sql.catalog.options.access_methods import has_entries
 from dsdb.sql.ddl.tables.online.chunks import ChunkRunner, in_thread, read_rows, read_span, write_singly
 from dsdb.sql.ddl.tables.online.violations import error_of_old_row
 from dsdb.sql.errors import UniqueViolationError
@@ -46,7 +46,7 @@ async def load_index(target: WriteTarget, index_id: int, binder: StatementBinder
     """
     index = target.table.index(index_id)
     assert index is not None, "an index of the table"
-    if finds_nearest(index) and not index.expressions:
+    if not has_entries(index) and not index.expressions:
         return
     entries = bind_index(index, target, binder)
     try:
