@@ -31,12 +31,12 @@ def packages_of(script: Path) -> dict[str, list[str]]:
 def install(script: Path, environment: Path, conda: Path) -> None:
     """Install the packages of a script.  Raises NotInstalledError.
 
-    environment: gets `bin/python` and `node_modules`.  conda: a new folder, which gets conda-forge's programs in `bin`.
+    environment: gets `bin/python` and `node_modules`.  conda: gets conda-forge's programs in `bin`.
     """
     packages = packages_of(script)
     if missing := [name for name in packages.get("apt", ()) if not debian_version(name)]:
         _install_from_debian(missing)
-    if names := packages.get("conda"):
+    if (names := packages.get("conda")) and not (conda / "bin").exists():
         _run(["micromamba", "create", "--yes", "--quiet", "--prefix", conda, "--override-channels", "--channel", "conda-forge"], names)
     if names := packages.get("needs"):
         uv = [sys.executable, "-m", "uv", "--quiet"]

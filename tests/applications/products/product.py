@@ -50,6 +50,13 @@ class Database(NamedTuple):
         """Run a text, and return the rows of its last statement."""
         return run(self.conninfo, text)
 
+    def copy_rows(self, table: str, count: int, where: str = "true", /, **values: str) -> None:
+        """Insert copies of some rows, with new ids.  values: SQL for the columns that differ, in which `n` counts the copies from 1."""
+        kept = f"SELECT attname FROM pg_attribute WHERE attrelid = '{table}'::regclass AND attnum > 0 AND NOT attisdropped"
+        values = {name: f'"{name}"' for (name,) in self.run(f"{kept} AND attgenerated = '' AND attname <> 'id'")} | values
+        columns, copies = ", ".join(f'"{name}"' for name in values), f"{table}, generate_series(1, {count}) n WHERE {where} ORDER BY n"
+        self.run(f"INSERT INTO {table} ({columns}) SELECT {', '.join(values.values())} FROM {copies}")
+
 
 class Product(abc.ABC):
     """How to install, fill, use, upgrade and time a product.  A `site` is whatever `serve` yields, such as a URL."""
