@@ -32,6 +32,9 @@ demo: $(STAMP) ## a cluster with real data: queries, a killed node, then a shell
 docs: $(STAMP)-docs ## build the manual into build/site; a broken link or anchor fails it
 	$(BIN)/mkdocs build --strict $(ARGS)
 
+reference: $(STAMP) ## rewrite the manual's lists of settings, functions, system tables, statements and commands from the code
+	$(RUN) tests.reference $(ARGS)
+
 clean: ## remove .venv and build
 	rm -rf $(VENV) build *.egg-info
 

@@ -49,7 +49,6 @@ nav:
       - Shell: operations/shell.md
       - Monitoring: operations/monitoring.md
       - Jobs, sessions and locks: operations/jobs.md
-      - Settings: operations/settings.md
       - Adding and removing nodes: operations/nodes.md
       - Ranges and placement: operations/ranges.md
       - Disk and memory: operations/resources.md
@@ -59,6 +58,8 @@ nav:
       - Failures: operations/failures.md
       - Damaged data: operations/damaged-data.md
   - Reference:
+      - The dsdb command: operations/commands.md
+      - Settings: operations/settings.md
       - Python API: guides/python.md
       - SQL: sql/README.md
       - Queries, writes and cursors: sql/queries.md
@@ -72,6 +73,7 @@ nav:
       - Query plans: sql/plans.md
       - Types: sql/types.md
       - dsdb's own statements: sql/statements.md
+      - dsdb's own functions: sql/own-functions.md
       - Functions and operators: sql/functions.md
       - Routines and triggers: sql/routines.md
       - Functions in Python: sql/python.md

@@ -50,7 +50,7 @@ debug_group.add_command(zip_command)
 
 @click.command("audit")
 @click.argument("files", nargs=-1, type=click.Path(exists=True, dir_okay=False))
-@click.option("--store", type=click.Path(exists=True, file_okay=False, path_type=Path), help="Instead: the logs of all its processes.")
+@click.option("--store", type=click.Path(exists=True, file_okay=False, path_type=Path), help="Check this store's logs, not FILES.")
 @key_options("", "File with the key of this store, if it is encrypted and its node does not run.")
 def audit_command(files: tuple[str, ...], store: Path | None, key_file: Path | None, key_command: str | None) -> None:
     """Check that no line of an audit log was changed, added or removed.

@@ -21,7 +21,7 @@ def key_options(prefix: str, file_help: str) -> Callable[[F], F]:
             f"--{prefix}key-file", f"{name}key_file", type=click.Path(path_type=Path, dir_okay=False), default=None, help=file_help
         )
         command_option = click.option(
-            f"--{prefix}key-command", f"{name}key_command", default=None, metavar="COMMAND", help="Instead: a shell command that prints it."
+            f"--{prefix}key-command", f"{name}key_command", default=None, metavar="COMMAND", help="Or a shell command that prints this key."
         )
         return file_option(command_option(command))
 
@@ -46,7 +46,7 @@ def named_key(file: Path | None, command: str | None) -> KeySource | None:
 @click.command("rotate-key")
 @click.option("--store", required=True, type=click.Path(path_type=Path, file_okay=False, exists=True), help="Data directory.")
 @key_options("", "The present key of the store.")
-@key_options("new-", "The next one.")
+@key_options("new-", "File with the new key.")
 def rotate_key(store: Path, key_file: Path | None, key_command: str | None, new_key_file: Path | None, new_key_command: str | None) -> None:
     """Give the encrypted store of this machine another key.  Its node may run, and needs the new key at its next start."""
     from dsdb.storage.encryption.store_key import change_key

@@ -35,7 +35,7 @@ _COLUMNS = {
 }
 """Column of system.nodes → title."""
 _node_argument = click.argument("node_id", type=click.IntRange(1), metavar="NODE")
-_no_wait_option = click.option("--no-wait", is_flag=True, help="Say what is wanted, and do not wait until it is done.")
+_no_wait_option = click.option("--no-wait", is_flag=True, help="Return at once; the cluster continues alone.")
 
 
 @click.group("node")
@@ -106,7 +106,7 @@ def store_notes(stores: Iterable[Mapping[str, object]]) -> Iterator[str]:
 @_no_wait_option
 @url_options
 def drain(node_id: int, no_wait: bool, url: str) -> None:
-    """Let others lead what a node leads, and let it take no new sessions, until `recommission`."""
+    """Move a node's leases away, and refuse new sessions there, until `recommission`."""
     with OperatorSession(url) as asking:
         asking.rows(f"ALTER NODE {node_id} SET STATE draining")
         asking.go_on = (
@@ -159,7 +159,7 @@ def decommission(node_id: int, no_wait: bool, url: str) -> None:
 @_node_argument
 @url_options
 def recommission(node_id: int, url: str) -> None:
-    """Let a drained or decommissioned node serve again; replicas and leases come to it by and by."""
+    """Let a drained or decommissioned node serve again; replicas and leases return gradually."""
     with OperatorSession(url) as asking:
         asking.rows(f"ALTER NODE {node_id} SET STATE active")
         asking.go_on = f"Node {node_id} is to be active: that is kept."

@@ -34,7 +34,7 @@ WHY_S = 4.0
 
 def url_options(command: CommandT) -> CommandT:
     """Add --url and --certs-dir."""
-    text = "dsdb://user@host:7432[,host:7432 …]: a node that stays."
+    text = "dsdb://user@host:7432[,host:7432 …] of nodes that stay in service."
     option = click.option("--url", default=DEFAULT_URL, show_default=True, callback=check_url, help=text)
     return option(certs_dir_option(command))
 

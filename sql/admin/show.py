@@ -12,7 +12,8 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.large_objects import users_own
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
-from dsdb.sql.catalog.virtual.system_tables import RANGE_NOTE_COLUMNS, STATISTICS_COLUMNS, SYSTEM_SCHEMA, SYSTEM_TABLES, system_table
+from dsdb.sql.catalog.virtual.system_definitions import RANGE_NOTE_COLUMNS, STATISTICS_COLUMNS
+from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA, SYSTEM_TABLES, system_table
 from dsdb.sql.ddl.core.objects import place_of
 from dsdb.sql.ddl.dump import STATEMENT_COLUMNS, statement_rows
 from dsdb.sql.ddl.graph import ObjectGraph

@@ -114,7 +114,7 @@ CLUSTER_SETTINGS = {
             default=8 << 20,
             least=64 << 10,
             most=4 << 30,
-            description="What a store reads at most, in a second, to compare its replicas with others.",
+            description="Most bytes a second that a store reads to compare its replicas with others.",
         ),
         ClusterSetting(
             name="check_interval",
@@ -122,7 +122,7 @@ CLUSTER_SETTINGS = {
             default=86_400.0,
             least=10.0,
             most=365 * 86_400.0,
-            description="In about this time the replicas of every range that has changed are compared.",
+            description="How often the replicas of each changed range are compared.",
         ),
         ClusterSetting(
             name="closed_lag",
@@ -190,7 +190,7 @@ CLUSTER_SETTINGS = {
             default=64,
             least=1,
             most=1000,
-            description="Ranges of the cluster whose replicas are being moved at a time.",
+            description="Most ranges whose replicas move at the same time.",
         ),
         ClusterSetting(
             name="snapshot_bytes_per_s",
@@ -198,7 +198,7 @@ CLUSTER_SETTINGS = {
             default=32 << 20,
             least=64 << 10,
             most=16 << 30,
-            description="What a store sends, and what it takes, at most, in a second, of whole replicas for other stores.",
+            description="Most bytes a second that a store sends, and that it receives, when replicas are copied.",
         ),
         ClusterSetting(
             name="statement_timeout",

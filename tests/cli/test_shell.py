@@ -227,6 +227,7 @@ def test_commands_use_the_statement_before_them(tmp_path: Path) -> None:
     assert "50 files include one another" in run(f"\\i {tmp_path}/a.sql")[2]
     assert run("\\tming")[2] == "ERROR: there is no command \\tming; did you mean \\timing?  \\? lists them\n"
     assert "UPDATE table SET" in run("\\h update\n")[1]
+    assert "INCREMENTAL" in run("\\h backup\n")[1]
     assert "lower(text) → text" in run("\\df low*\n")[1]
     assert run("CREATE TABLE t (a INT PRIMARY KEY); CREATE VIEW v AS SELECT a FROM t; CREATE SEQUENCE s; ANALYZE t")[0]
     listed = {name: run(f"\\{name}\n") for name in ("d", "dt", "dt+", "di", "dv", "ds", "dn", "du", "l", "d+ t", "conninfo")}

@@ -126,7 +126,7 @@ def image() -> tuple[list[str], dict[str, str]]:
 
 
 def test_the_pages_list_every_option_and_the_file_is_valid(tmp_path: Path) -> None:
-    page = "".join((PAGES / name).read_text() for name in ("deployment.md", "cores.md"))
+    page = (PAGES / "commands.md").read_text()
     assert [option.opts for option in start_command.params if f"`{option.opts[0]}" not in page] == []
     (tmp_path / "dsdb.toml").write_text(blocks("deployment.md", "Options", "toml")[0])
     assert start_command.make_context("start", ["--config", str(tmp_path / "dsdb.toml")]).params["locality"] == "region=eu,zone=a"

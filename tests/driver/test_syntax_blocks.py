@@ -1,4 +1,4 @@
-"""Every form that the syntax blocks of docs/sql/statements.md allow is a statement for the parser."""
+"""Every form that the syntax blocks of docs/sql/statements.md allow is a statement, and they cover dsdb's own statements."""
 
 import itertools
 import re
@@ -6,19 +6,24 @@ from collections.abc import Iterator
 
 import pytest
 
+from dsdb.cli.shell.own_sql import OWN_STATEMENTS
 from dsdb.driver.copying import read_copy
+from dsdb.sql.admin.show import _CLUSTER_SUBJECTS, _SUBJECTS
 from dsdb.sql.errors import SqlError
+from dsdb.sql.parse.commands import _PRODUCTIONS
 from dsdb.sql.parse.parser import parse_statements
 from tests.driver.test_examples import ROOT, blocks
 
 TOKEN = re.compile(r"'[^']*'|\w+|, …|\S")
 RULE = re.compile(r"(\w+): (.*)")
+READ_BY_CLIENT = re.compile(r"'file'|STDOUT|STDIN(?! \( IMPORT)")
 FILLED = {
     "SELECT … FROM": "SELECT * FROM",
     "time …": "time",
     "CREATE INDEX …": "CREATE INDEX ON table",
     "CREATE TABLE …": "CREATE TABLE table (a INT)",
     "a value of system_timestamp()": "471304160130105344",
+    "symbol (": "+ (",
     "(key, …)": "(1, …)",
     "(size = { value": "(size = { 100000",
     "(rule = { value": "(rule = { '3'",
@@ -26,6 +31,8 @@ FILLED = {
 }
 """Examples for the parts that the page leaves open."""
 EXAMPLES = {"table": "t", "column": "a", "database": "d", "number": "8", "pid": "7", "query": "SELECT 1", "value": "'1'", "time": "'-1s'"}
+OWN_WORDS = re.compile(r"BACKUP|RESTORE|SCHEDULE|CHANGEFEED|CANCEL|IMPORT INTO|CLUSTER (SETTING|CONFIGURE)|ALTER (NODE|RANGE)|SHOW ")
+"""Words that begin no statement of PostgreSQL."""
 
 
 def forms(tokens: list[str], rules: dict[str, str]) -> list[list[str]]:
@@ -63,7 +70,7 @@ def problems_of(block: str) -> list[str]:
     problems = []
     for statement in statements_of(block):
         try:
-            read_copy(statement) if statement.startswith(("COPY", "IMPORT")) else parse_statements(statement)
+            read_copy(statement) if READ_BY_CLIENT.search(statement) else parse_statements(statement)
         except SqlError as error:
             # The examples of values need not suit every option.
             if error.sqlstate != "22023":
@@ -76,6 +83,15 @@ def problems_of(block: str) -> list[str]:
 )
 def test_all_forms_are_parsed(block: str) -> None:
     assert problems_of(block) == []
+
+
+def test_all_own_statements_and_subjects_of_show_are_described() -> None:
+    described = [statement for entry in OWN_STATEMENTS.values() for statement in statements_of(entry.syntax)]
+    heads = [head for head in map(" ".join, _PRODUCTIONS) if OWN_WORDS.search(head)]
+    assert [head for head in heads if not any(statement.startswith(head) for statement in described)] == []
+    subjects = {*_SUBJECTS, *_CLUSTER_SUBJECTS} - {"all", "create object"}
+    shown = "\n".join(statement.lower() for statement in described if statement.startswith("SHOW"))
+    assert [subject for subject in sorted(subjects) if subject not in shown] == []
 
 
 def test_a_wrong_form_is_noticed() -> None:

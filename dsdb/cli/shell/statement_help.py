@@ -1,6 +1,8 @@
 """The outlines of statements that \\h prints."""
 
-OUTLINES = {
+from dsdb.cli.shell.own_sql import OWN_FUNCTIONS, OWN_STATEMENTS
+
+_OF_POSTGRES = {
     "ALTER TABLE": """ALTER TABLE name
     ADD [COLUMN] column type [DEFAULT value] [NOT NULL] | ADD [CONSTRAINT name] CHECK (…) | UNIQUE (…) | FOREIGN KEY (…) REFERENCES …
   | DROP [COLUMN] column | DROP CONSTRAINT name
@@ -9,8 +11,6 @@ OUTLINES = {
   | [UN]SPLIT AT VALUES (key), … | UNSPLIT ALL | SCATTER | CONFIGURE RANGES (…) | CONFIGURE PLACEMENT (…)""",
     "ANALYZE": "ANALYZE [table [(column, …)]]",
     "BEGIN": "BEGIN [READ ONLY] [AS OF SYSTEM TIME time]\nCOMMIT\nROLLBACK",
-    "CANCEL": "CANCEL STATEMENT pid | SESSION pid | JOB number",
-    "COPY": "COPY table [(column, …)] FROM 'file' | STDIN [(FORMAT csv, HEADER, …)]\nCOPY table | (query) TO 'file' | STDOUT [(…)]",
     "CREATE INDEX": """CREATE [UNIQUE] INDEX [IF NOT EXISTS] [name] ON table [USING HASH] (column | (expression) [DESC], …)
     [INCLUDE (column, …)] [WHERE condition]""",
     "CREATE SEQUENCE": "CREATE SEQUENCE [IF NOT EXISTS] name [START value] [INCREMENT value] [MINVALUE value] [MAXVALUE value] [CYCLE]",
@@ -30,13 +30,13 @@ CREATE TABLE name AS query""",
     "SELECT": """[WITH name AS (query), …]
 SELECT [DISTINCT] value [AS name], … FROM table [JOIN table ON condition] [WHERE condition] [GROUP BY value, …] [HAVING condition]
     [ORDER BY value [DESC], …] [LIMIT count] [OFFSET count] [FOR UPDATE [NOWAIT | SKIP LOCKED]]""",
-    "SET": "SET [LOCAL] name = value\nSET CLUSTER SETTING name = value\nRESET name\nSHOW name | ALL",
-    "SHOW": """SHOW TABLES | DATABASES | SCHEMAS | SEQUENCES | NODES | JOBS | COLUMNS FROM table | INDEXES [FROM table]
-    | CREATE TABLE table | RANGES [FROM TABLE table] | STATISTICS FOR TABLE table | CONSISTENCY""",
+    "SET": "SET [LOCAL] name = value\nRESET name\nSHOW name | ALL",
     "TRUNCATE": "TRUNCATE table, … [CASCADE]",
     "UPDATE": "UPDATE table SET column = value, … [FROM table, …] [WHERE condition] [RETURNING value, …]",
 }
-"""By the words that begin the statement."""
+_OWN = {name.upper(): f"{entry.syntax}\n-- {entry.description}" for name, entry in (OWN_STATEMENTS | OWN_FUNCTIONS).items()}
+OUTLINES = dict(sorted((_OF_POSTGRES | _OWN).items()))
+"""By the words that name the statement, clause or function."""
 
 
 def outline(words: str) -> str | None:

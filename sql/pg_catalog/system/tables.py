@@ -19,7 +19,8 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.jobs.migrations import migration_state_of, migration_statuses, unfollowed_tables
 from dsdb.sql.catalog.jobs.subscriptions import all_progress
 from dsdb.sql.catalog.search_path import schema_name
-from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA, TIME_COLUMNS, virtual_schema
+from dsdb.sql.catalog.virtual.system_definitions import TIME_COLUMNS
+from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA, virtual_schema
 from dsdb.sql.pg_catalog.postgres.subscription_rows import lsn_or_null
 from dsdb.sql.pg_catalog.redaction import HIDDEN, Viewer
 from dsdb.sql.pg_catalog.system.key_text import TableNames, bound_text

@@ -2,8 +2,8 @@ SHOW ALL CLUSTER SETTINGS;
 ---
 name | value | default_value | description
 audit_bytes | 0B | 0B | Size of the audit log that each node keeps, at most; 0: no audit.
-check_bytes_per_s | 8MiB | 8MiB | What a store reads at most, in a second, to compare its replicas with others.
-check_interval | 86400s | 86400s | In about this time the replicas of every range that has changed are compared.
+check_bytes_per_s | 8MiB | 8MiB | Most bytes a second that a store reads to compare its replicas with others.
+check_interval | 86400s | 86400s | How often the replicas of each changed range are compared.
 closed_lag | 3s | 3s | A timestamp is closed so long after it was issued; follower_read_timestamp() reads two seconds further back.
 dead_after | 300s | 300s | A store that does not answer for so long is dead: its replicas are replaced.
 fold_percent | 10 | 10 | Part of the time for which a busy store folds old rows into columnar blocks, at most; 0: never.
@@ -11,8 +11,8 @@ idle_in_transaction_session_timeout | 0s | 0s | Default of the session setting o
 isolation_mode | strict | strict | Default of the session setting of this name, for sessions that begin later: strict or postgres.
 merge_after | 0s | 0s | Small ranges that have been idle for so long are merged with their neighbours; 0: never.
 password_chars_min | 8 | 8 | Characters that a new password has at least.
-rebalance_moves_max | 64 | 64 | Ranges of the cluster whose replicas are being moved at a time.
-snapshot_bytes_per_s | 32MiB | 32MiB | What a store sends, and what it takes, at most, in a second, of whole replicas for other stores.
+rebalance_moves_max | 64 | 64 | Most ranges whose replicas move at the same time.
+snapshot_bytes_per_s | 32MiB | 32MiB | Most bytes a second that a store sends, and that it receives, when replicas are copied.
 statement_timeout | 0s | 0s | Default of the session setting of this name, for sessions that begin later; 0: no limit.
 statistics_percent | 20 | 20 | When about so many percent of a table's rows have changed, its statistics are made anew; 0: only by ANALYZE.
 version | 5 | 5 | The version that all nodes must know. It can only rise, as it does with the first schema change that needs it.
