@@ -92,6 +92,7 @@ nav:
       - Absent from dsdb: sql/absent.md
       - Benchmarks: benchmarks.md
       - Limits: limits.md
+  - Release notes: releases.md
   - Internals:
       - Architecture:
           - Overview: internals/README.md
