@@ -252,7 +252,9 @@ class _Printer(ExpressionPrinter):
     def _columns(self, insert: exp.Expr) -> str:
         listed = insert.this.expressions if isinstance(insert.this, exp.Schema | exp.Tuple) else []
         names = ", ".join([self.name(each) if isinstance(each, exp.Identifier) else self.text(each) for each in listed])
-        return (names and f" ({names})") + " OVERRIDING SYSTEM VALUE" * isinstance(insert, OverridingInsert)
+        return (names and f" ({names})") + (
+            f" OVERRIDING {insert.args['overridden']} VALUE" if isinstance(insert, OverridingInsert) else ""
+        )
 
     def _set(self, node: exp.Expr) -> str:
         return "SET " + ", ".join([f"{self.text(each.this)} = {self.operand(each.expression)}" for each in node.expressions])

@@ -21,7 +21,7 @@ from dsdb.sql.bind.scalars.routines.calls import may_return_set
 from dsdb.sql.bind.scalars.set_functions import is_set_returning
 from dsdb.sql.bind.writes.actions import WriteBinder
 from dsdb.sql.bind.writes.assignments import assign_part, assigned, generated_always, is_default, split_target
-from dsdb.sql.bind.writes.bound_write import Action
+from dsdb.sql.bind.writes.bound_write import Action, SequenceDefault
 from dsdb.sql.bind.writes.conflicts import bind_conflict
 from dsdb.sql.bind.writes.target_table import TableBinder
 from dsdb.sql.catalog.descriptors import ColumnDescriptor
@@ -51,7 +51,7 @@ class _InsertSource(NamedTuple):
 
 def bind_insert(state: QueryState, binder: TableBinder, node: exp.Expr, outer: Environment) -> BoundQuery:
     """Bind an INSERT.  Raises SqlErrors."""
-    allow_clauses(node, "this", "expression", "conflict", "returning", "default", "with_")
+    allow_clauses(node, "this", "expression", "conflict", "returning", "default", "with_", "overridden")
     table, names = (node.this.this, node.this.expressions) if isinstance(node.this, exp.Schema) else (node.this, [])
     write = WriteBinder(state, binder, node, table, "insert into")
     listed, values = ColumnList(write, node, names), node.expression
@@ -139,13 +139,19 @@ class ColumnList:
         """Bind a value other than DEFAULT."""
         return assigned(self.write.state.scalar(node, scope, Clause.VALUES), node, self.given(position))
 
+    def insertion(self, given: dict[int, Scalar], numbered: Sequence[SequenceDefault] = ()) -> Action:
+        """Do as `WriteBinder.insertion`.  OVERRIDING USER VALUE leaves out the values for identity columns."""
+        if self._node.args.get("overridden") == "USER":
+            ignored = {at for at, each in enumerate(self.write.table.columns) if each.identity and not each.identity.is_default}
+            given = {at: value for at, value in given.items() if at not in ignored}
+            numbered = [each for each in numbered if each.position not in ignored]
+        return self.write.insertion(given, numbered)
+
     def of_row(self, row: Sequence[exp.Expr], scope: QueryScope) -> tuple[list[int], Action]:
         """Bind a single row.  Return the positions of its columns, and the action that inserts it."""
         row = self.merged(row, scope)
         positions = self.positions(len(row), row)
-        return positions, self.write.insertion(
-            {at: self.value(node, at, scope) for at, node in zip(positions, row) if not is_default(node)}
-        )
+        return positions, self.insertion({at: self.value(node, at, scope) for at, node in zip(positions, row) if not is_default(node)})
 
 
 def _rows(write: WriteBinder, rows: Sequence[Sequence[Scalar]], positions: Sequence[int]) -> tuple[ValuesList, dict[int, Scalar]]:
@@ -178,7 +184,7 @@ def _of_values(listed: ColumnList, rows: Sequence[Sequence[exp.Expr]], outer: En
         if columns[at].identity is not None and (numbers := frozenset(number for number, row in enumerate(rows) if is_default(row[index])))
     ]
     tree, given = _rows(write, bound, positions)
-    return _InsertSource(tree, positions, write.insertion(given, numbered))
+    return _InsertSource(tree, positions, listed.insertion(given, numbered))
 
 
 def _of_cells(listed: ColumnList, cells: ValuesCells, outer: Environment) -> _InsertSource:
@@ -193,7 +199,7 @@ def _of_cells(listed: ColumnList, cells: ValuesCells, outer: Environment) -> _In
     tree = replace(tree, table=parameter_table(bound.values(), cells))
     defaults = {at: [row for node, rows in each.equal_cells if is_default(node) for row in rows] for at, each in bound.items()}
     numbered = [write.numbered(at, frozenset(rows)) for at, rows in defaults.items() if rows and columns[at].identity is not None]
-    return _InsertSource(tree, positions, write.insertion(given, numbered))
+    return _InsertSource(tree, positions, listed.insertion(given, numbered))
 
 
 def _of_query(listed: ColumnList, node: exp.Expr, outer: Environment) -> _InsertSource:
@@ -201,7 +207,7 @@ def _of_query(listed: ColumnList, node: exp.Expr, outer: Environment) -> _Insert
     bound = state.bind_query(_typed(node, listed), outer)
     positions = listed.positions(len(bound.columns))
     given = {at: assigned(value, None, listed.given(at)) for at, value in zip(positions, bound.values())}
-    return _InsertSource(bound.tree, positions, listed.write.insertion(given))
+    return _InsertSource(bound.tree, positions, listed.insertion(given))
 
 
 def _typed(query: exp.Expr, listed: ColumnList) -> exp.Expr:

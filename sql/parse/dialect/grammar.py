@@ -74,10 +74,11 @@ class Parser(QueryGrammar):
 
     def _insert_node(self) -> exp.Insert:
         """Take OVERRIDING, if it is there, and return an empty INSERT."""
-        if self.is_at("OVERRIDING", "USER", "VALUE"):
-            raise FeatureNotSupportedError("OVERRIDING USER VALUE is not supported", position=self.position())
         # The table comes first in a walk of the tree.
-        return (OverridingInsert if self.take("OVERRIDING", "SYSTEM", "VALUE") else exp.Insert)(this=None)
+        for word in ("SYSTEM", "USER"):
+            if self.take("OVERRIDING", word, "VALUE"):
+                return OverridingInsert(this=None, overridden=word)
+        return exp.Insert(this=None)
 
     def _inserted_column(self) -> exp.Expr:
         return self._assigned() if self.after(1) in (".", "[") else self._name_or_string()

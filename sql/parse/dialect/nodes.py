@@ -86,7 +86,9 @@ class CurrentOf(exp.Expression):
 
 
 class OverridingInsert(exp.Insert):
-    """An INSERT with OVERRIDING SYSTEM VALUE."""
+    """An INSERT with OVERRIDING … VALUE.  overridden: SYSTEM or USER."""
+
+    arg_types = exp.Insert.arg_types | {"overridden": True}
 
 
 class VersionedReturning(exp.Returning):

@@ -71,10 +71,6 @@ INSERT INTO app.orders (id, total) VALUES (2, 3.00);
 428C9 cannot insert a non-DEFAULT value into column "id"
 detail: Column "id" is an identity column defined as GENERATED ALWAYS.
 
-INSERT INTO app.orders (id, total) OVERRIDING USER VALUE VALUES (2, 3.00);
----
-0A000 OVERRIDING USER VALUE is not supported
-
 SELECT pg_catalog.setval('app.orders_id_seq', 2, true);
 ---
 setval
