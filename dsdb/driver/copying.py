@@ -112,6 +112,8 @@ def run_copy(connection: Connection, sql: str, pipe: IO[bytes] | IO[str] | None,
         raise NotSupportedError(f"COPY does not know PostgreSQL's format {named_format} here", sqlstate="0A000", hint="Use csv.")
     if is_resumable and (copy.file is None or not copy.is_from):
         raise ProgrammingError(f"COPY … {'FROM STDIN' if copy.is_from else 'TO'} is not resumable: only files can be read again")
+    if copy.where and (is_resumable or is_upsert):
+        raise NotSupportedError("COPY … WHERE cannot be resumable, or an upsert", sqlstate="0A000")
     if copy.file is None and pipe is None:
         raise ProgrammingError(f"COPY … {name} needs a file object", hint="cursor.copy(sql, file)")
     if copy.format is not None:
@@ -125,7 +127,8 @@ def run_copy(connection: Connection, sql: str, pipe: IO[bytes] | IO[str] | None,
         select = _selection(connection, copy)
         place = located(copy.file) if copy.file is not None else None
         return copy_out(connection, select, place, None if place is not None else sink_of(pipe, options.format), options, progress)
-    rejection, how = RejectOptions(file=reject_file, rows_max=int(rejects_max)), {"is_resumable": is_resumable, "is_upsert": is_upsert}
+    rejection = RejectOptions(file=reject_file, rows_max=int(rejects_max))
+    how: dict[str, Any] = {"is_resumable": is_resumable, "is_upsert": is_upsert, "where": copy.where}
     if copy.file is not None:
         files = files_in(copy.file)
         options = reading_options(files[0], plain)
@@ -185,7 +188,7 @@ def _copy_as_postgres(
             file, is_text = stack.enter_context(_spooled(pipe))
             files, form = [file], msgspec.structs.replace(form, encoding="utf-8") if is_text else form
         names = copy.columns or _without_generated(connection, copy.table) or [each.name for each in _columns_of(connection, copy.table)]
-        return _copied(connection, f"{copy_text(copy.table, names)}{form.values}", PostgresRows(files, form, names), progress)
+        return _copied(connection, f"{copy_text(copy.table, names)}{form.values}{copy.where}", PostgresRows(files, form, names), progress)
 
 
 def _detected_options(connection: Connection, sql: str, copy: "DriverCopy", file: Location) -> dict[str, str]:
@@ -245,11 +248,12 @@ def copy_in(
     *,
     is_resumable: bool = False,
     is_upsert: bool = False,
+    where: str = "",
 ) -> tuple[int, int]:
     """Insert the rows of files into a table, all or none.  Returns the number of inserted and of rejected rows.
 
     table: as written in SQL.  is_resumable: insert in parts, and continue after an interruption (`resumable_import`).
-    is_upsert: update the rows whose primary keys exist.
+    is_upsert: update the rows whose primary keys exist.  where: as in `DriverCopy`.
     """
     if is_resumable and is_upsert:
         raise NotSupportedError("an upsert is not resumable", sqlstate="0A000", hint="Repeat it instead: that leaves the same rows.")
@@ -273,7 +277,7 @@ def copy_in(
             source = _text_source(files, options, columns, known, table, rejects)
         else:
             source = TypedSource(files, options, columns, known, table, skipped=skipped)
-        text = copy_text(table, [name for name, _ in source.columns], is_upsert=is_upsert)
+        text = copy_text(table, [name for name, _ in source.columns], is_upsert=is_upsert) + where
         try:
             with explaining_old_nodes(is_upsert=is_upsert):
                 rows = _copied(connection, text, source, progress) if resumable is None else resumable.run(source, text, skipped, progress)

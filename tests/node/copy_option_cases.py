@@ -1,4 +1,4 @@
-"""Cases of COPY with ON_ERROR, REJECT_LIMIT, LOG_VERBOSITY and DEFAULT.  `tests.differential.newer_postgres` gives them to PostgreSQL."""
+"""Cases of COPY with ON_ERROR, REJECT_LIMIT, LOG_VERBOSITY, DEFAULT and WHERE.  `tests.differential.newer_postgres` checks them."""
 
 import io
 
@@ -32,6 +32,15 @@ CASES = (
     ("COPY loaded (s) FROM STDIN (DEFAULT '?')", "\x01\n?\n\x01\x01a\n", "3 rows, 0 notices: (f,7,\x01,) (f,7,d,) (f,7,\x01\x01a,)"),
     ("COPY loaded (s) FROM STDIN (FORMAT csv, FORCE_NOT_NULL *)", "\n", '1 rows, 0 notices: (f,7,"",)'),
     (f"{_INTO} (FORMAT csv, DEFAULT '?')", "1,a,?\n", "22P04"),
+    (f"{_INTO} CSV WHERE s <> 'no' AND n > 1", "1,a,\n2,no,\n3,,\n4,d,\n", "1 rows, 0 notices: (f,4,d,)"),
+    ("COPY loaded (s) FROM STDIN (FORMAT csv) WHERE loaded.id = n - 5", "a\nb\n" * 1_500, "1 rows, 0 notices: (f,7,b,)"),
+    (f"{_INTO} (FORMAT csv, ON_ERROR ignore) WHERE day IS NULL", _MIXED, "1 rows, 1 notices: (f,6,f,)"),
+    (f"{_INTO} CSV WHERE random() > 1", "1,a,\n", "0 rows, 0 notices: None"),
+    (f"{_INTO} CSV WHERE n > 1", "1,no,\n2,no,\n", "23514"),
+    (f"{_INTO} CSV WHERE n", "1,a,\n", "42804"),
+    (f"{_INTO} CSV WHERE n = max(n)", "1,a,\n", "42803"),
+    (f"{_INTO} CSV WHERE n IN (SELECT 1)", "1,a,\n", "0A000"),
+    (f"{_INTO} CSV WHERE", "1,a,\n", "42601"),
     (f"{_INTO} (ON_ERROR skip)", "", "22023"),
     (f"{_INTO} (LOG_VERBOSITY loud)", "", "22023"),
     (f"{_INTO} (REJECT_LIMIT 1)", "", "22023"),

@@ -37,6 +37,8 @@ from dsdb.sql.catalog.virtual.information_schema import INFORMATION_SCHEMA, INFO
 from dsdb.sql.errors import (
     CheckViolationError,
     DuplicateColumnError,
+    FeatureNotSupportedError,
+    InvalidColumnReferenceError,
     NotNullViolationError,
     ObjectNotInStateError,
     SqlError,
@@ -48,6 +50,7 @@ from dsdb.sql.ir.rewriting import column_names
 from dsdb.sql.ir.scalars import TESTED, Scalar
 from dsdb.sql.ir.scalars import column as column_node
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.trees import find
 from dsdb.sql.table.exclusion.entries import ExclusionEntries
 from dsdb.sql.table.index_table import is_inverted
 from dsdb.sql.table.inverted_entries import InvertedEntries
@@ -314,6 +317,16 @@ def _readable(table: TableDescriptor, binder: TableBinder) -> list[int]:
     return (
         visible if binder.access.may_read(table) else [at for at in visible if binder.access.may_read(table, [table.columns[at].column_id])]
     )
+
+
+def bind_copy_filter(node: exp.Expr, target: WriteTarget, binder: TableBinder) -> CompiledExpression:
+    """Bind the WHERE of COPY FROM, which sees the rows before triggers and generated columns.  Raises SqlErrors."""
+    if find(node, exp.Query) is not None:
+        raise FeatureNotSupportedError("cannot use subquery in COPY FROM WHERE condition")
+    bound = binder.bind_condition(node, target.scope, "WHERE")
+    if any(target.table.columns[target.columns[name]].generated for name in column_names([bound]) if name in target.columns):
+        raise InvalidColumnReferenceError("generated columns are not supported in COPY FROM WHERE conditions")
+    return CompiledExpression(bound, binder.compile(bound, target.columns))
 
 
 def bind_generated(column: ColumnDescriptor, target: WriteTarget, binder: TableBinder) -> RowFunction:

@@ -20,7 +20,7 @@ import pyarrow as pa
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.type_changes import column_value
 from dsdb.sql.bind.writes.implied_writes import upsert_statement
-from dsdb.sql.bind.writes.target_table import WriteTarget, check_default, check_write, find_written
+from dsdb.sql.bind.writes.target_table import WriteTarget, bind_copy_filter, check_default, check_write, find_written
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.row_layouts import layout_column
@@ -38,6 +38,7 @@ from dsdb.sql.execute.plans.import_parts import PartJob, begin_part, end_part, r
 from dsdb.sql.execute.plans.loads import Batches, Load, Loading
 from dsdb.sql.execute.plans.write_plan import WritePlan
 from dsdb.sql.execute.writes.column_casts import BatchConverter
+from dsdb.sql.execute.writes.column_values import ColumnValues
 from dsdb.sql.execute.writes.on_conflict import RepeatedKeyError
 from dsdb.sql.parse.transfer.loads import CopyStatement
 from dsdb.sql.ports.cluster import ImportJob
@@ -121,6 +122,10 @@ class CopyPlan(_CopyFrom):
             if position not in positions:
                 check_default(binder, with_domain_default(column, binder.catalog))
         self._load = Load(target, binder, positions)
+        if self._statement.where is not None:
+            condition = bind_copy_filter(self._statement.where, target, binder)
+            columns = [ResultColumn(each.engine_name, each.type) for each in target.relation.columns]
+            self._load.condition = ColumnValues([condition.bound], columns, [condition.compiled])
 
     async def _write(self, batches: Batches, execution: Execution) -> int:
         loading, job_id, after = Loading(self._load, execution), self._statement.part_of, self._statement.after
@@ -182,6 +187,8 @@ def _unread_stream(execution: Execution, table: TableDescriptor) -> InputStream:
 def copied_columns(statement: CopyStatement, binder: StatementBinder) -> tuple[ResultColumn, ...]:
     """Return the columns whose values a COPY reads, in order.  Raises SqlErrors about the statement."""
     target = WriteTarget(find_written(statement.table, binder, "copy to"), binder.database.name)
+    if statement.where is not None:
+        bind_copy_filter(statement.where, target, binder)
     columns = target.table.columns
     return tuple([ResultColumn(columns[at].name, columns[at].type.shown) for at in _named_positions(target, statement.columns)])
 

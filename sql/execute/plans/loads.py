@@ -11,6 +11,7 @@ from collections.abc import AsyncGenerator, Collection, Sequence
 from contextlib import aclosing, nullcontext
 from typing import TypeAlias
 
+import numpy as np
 import pyarrow as pa
 
 from dsdb.sql.bind.context.binder import StatementBinder
@@ -28,6 +29,7 @@ from dsdb.sql.execute.operators.run import begin_run
 from dsdb.sql.execute.plans.compiler import compile_operator
 from dsdb.sql.execute.writes.bulk_changes import batches_of, open_changes
 from dsdb.sql.execute.writes.column_casts import BatchConverter, of_row
+from dsdb.sql.execute.writes.column_values import ColumnValues
 from dsdb.sql.execute.writes.step_forms import Phase, WriteSteps
 from dsdb.sql.execute.writes.steps import CompiledWrite
 from dsdb.sql.ir.rewriting import with_queries
@@ -75,6 +77,8 @@ class Load:
         self._policy = _RowPolicy(target.table, binder) if changed is None and binder.access.is_filtered(target.table) else None
         self._bound = bind_load(target, binder, positions, changed=changed, policy_names=self._policy.columns if self._policy else ())
         self._compiled: tuple[CompiledWrite, WriteSteps] | None = None
+        self.condition: ColumnValues | None = None
+        """Tells which rows to write, once they have their defaults."""
 
     def compiled(self, execution: Execution) -> tuple[CompiledWrite, WriteSteps]:
         """Return the write and its steps.  The sub-queries of a policy are planned for each run."""
@@ -108,6 +112,9 @@ class Loading:
         self._columns, self._execution = compiled.columns, execution
         self._writing = compiled.beginning()(begin_run(execution))
         self._writing.is_counted = are_new
+        self._condition = load.condition
+        self._kept: pa.Array | None = None
+        """Whether each row of the latest batch has met that condition."""
         self._propose, self._rest = steps.cut(Phase.COMPLETE)
         self._check, self._store = self._rest.cut(Phase.STORE)
         self.can_check_early = self._check.has_columns and compiled.leaves is None
@@ -152,7 +159,12 @@ class Loading:
         async with aclosing(batches):
             async for batch in batches:
                 if batch.num_rows:
-                    yield await self._propose.columns(None, batch, self._writing)
+                    rows = await self._propose.columns(None, batch, self._writing)
+                    if self._condition is not None:
+                        self._kept = (await self._condition.of(rows, self._writing.run))[0].fill_null(False)
+                        rows = rows.filter(self._kept)
+                    if rows.num_rows:
+                        yield rows
                     self._writing.source_rows += batch.num_rows
 
     async def _checked(self, batch: pa.RecordBatch) -> pa.RecordBatch:
@@ -167,6 +179,7 @@ class Loading:
                     try:
                         await self._check.rows((), (row,), self._writing)
                     except SqlError as error:
-                        raise of_row(error, self._writing.source_rows + at + 1, error.column) from None
+                        place = at if self._kept is None else int(np.flatnonzero(np.asarray(self._kept))[at])
+                        raise of_row(error, self._writing.source_rows + place + 1, error.column) from None
                 await pause(part)
             raise

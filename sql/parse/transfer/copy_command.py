@@ -53,15 +53,16 @@ class CopyHead(msgspec.Struct, frozen=True):
 
 
 class CopyCommand(CopyHead, frozen=True):
-    """A COPY of one of PostgreSQL's clients."""
+    """A COPY of one of PostgreSQL's clients.  where: its clause WHERE, after a blank."""
 
     format: CopyFormat
+    where: str = ""
 
     @property
     def statement(self) -> str:
         """The text of the COPY … FROM STDIN that the executor runs."""
         columns = f" ({', '.join(map(quoted_name, self.columns))})" if self.columns else ""
-        return f"COPY {self.table}{columns} FROM STDIN{self.format.values}"
+        return f"COPY {self.table}{columns} FROM STDIN{self.format.values}{self.where}"
 
 
 class DriverCopy(CopyHead, frozen=True):
@@ -73,6 +74,8 @@ class DriverCopy(CopyHead, frozen=True):
     file: str | None
     options: dict[str, str]
     format: CopyFormat | None = None
+    where: str = ""
+    """As of `CopyCommand`."""
 
 
 def split_copies(text: str) -> list[CopyCommand | str] | None:
@@ -102,7 +105,9 @@ def parse_postgres_copy(sql: str) -> CopyCommand:
         raise FeatureNotSupportedError("a node neither reads nor writes files for COPY", hint=hint)
     cursor.expect("STDIN" if head.is_from else "STDOUT")
     cursor.take("WITH")
-    return CopyCommand(head.name, head.columns, head.query, head.is_from, _take_format(cursor, is_from=head.is_from))
+    return CopyCommand(
+        head.name, head.columns, head.query, head.is_from, _take_format(cursor, is_from=head.is_from), _take_where(cursor, head)
+    )
 
 
 def parse_driver_copy(sql: str) -> DriverCopy:
@@ -118,9 +123,9 @@ def parse_driver_copy(sql: str) -> DriverCopy:
     cursor.take("WITH")
     begin, fields = cursor.index, (head.name, head.columns, head.query, head.is_from)
     if (options := _take_driver_options(cursor, is_import=is_import)) is not None:
-        return DriverCopy(*fields, file, {"resumable": "true", **options} if is_import else options)
+        return DriverCopy(*fields, file, {"resumable": "true", **options} if is_import else options, where=_take_where(cursor, head))
     cursor.index = begin
-    return DriverCopy(*fields, file, {}, _take_format(cursor, is_from=head.is_from))
+    return DriverCopy(*fields, file, {}, _take_format(cursor, is_from=head.is_from), _take_where(cursor, head))
 
 
 def take_head(cursor: Cursor) -> CopyHead:
@@ -135,6 +140,18 @@ def take_head(cursor: Cursor) -> CopyHead:
     if not cursor.take("TO"):
         raise cursor.error("Rows are copied FROM a file into a table, not a query." if cursor.peek() == "FROM" else None)
     return CopyHead((), (), query, is_from=False)
+
+
+def _take_where(cursor: Cursor, head: CopyHead) -> str:
+    """Take the rest of a COPY after its options.  The node parses the condition."""
+    begin = cursor.index
+    if cursor.take("WHERE"):
+        if not head.is_from:
+            raise SqlSyntaxError("WHERE clause not allowed with COPY TO", hint="Write COPY (SELECT ... WHERE ...) TO.")
+        while cursor.peek() not in ("", ";"):
+            cursor.index += 1
+    cursor.end()
+    return f" {cursor.text_from(begin)}" if cursor.index > begin else ""
 
 
 # ---- PostgreSQL's options ----
@@ -154,11 +171,6 @@ def _take_format(cursor: Cursor, *, is_from: bool) -> CopyFormat:
     else:
         while cursor.peek() not in ("", "WHERE"):
             take_option(is_listed=False)
-    if cursor.peek() == "WHERE":
-        if not is_from:
-            raise SqlSyntaxError("WHERE clause not allowed with COPY TO", hint="Write COPY (SELECT ... WHERE ...) TO.")
-        raise FeatureNotSupportedError("COPY ... WHERE is not supported", hint="Copy into a temporary table, and insert from there.")
-    cursor.end()
     # Loaded rows need no later vacuum, so FREEZE has nothing to do.
     found.pop("FREEZE", None)
     return format_of(found, is_from=is_from)
@@ -207,7 +219,7 @@ def _take_driver_options(cursor: Cursor, *, is_import: bool) -> dict[str, str] |
     Return None at an option that only PostgreSQL has.
     """
     is_listed, found = cursor.take("("), dict[str, str]()
-    while cursor.peek() not in ("", ")"):
+    while cursor.peek() not in ("", ")", "WHERE"):
         if found and cursor.take(","):
             continue
         name = cursor.word().upper()
@@ -222,7 +234,6 @@ def _take_driver_options(cursor: Cursor, *, is_import: bool) -> dict[str, str] |
         found[name.lower()] = value.lower() if name == "FORMAT" else value
     if is_listed:
         cursor.expect(")")
-    cursor.end()
     return found
 
 

@@ -1,7 +1,7 @@
 """Parses COPY and IMPORT as a node runs them.  The client sends the rows, as Arrow: nodes read no files (`dsdb.driver.copying`).
 
-    COPY t [(columns)] FROM STDIN [(UPSERT)]
-    COPY t [(columns)] FROM STDIN VALUES [SKIP at most VERBOSITY] [DEFAULT]       PostgreSQL's ON_ERROR and DEFAULT, for texts
+    COPY t [(columns)] FROM STDIN [(UPSERT) | WHERE …]
+    COPY t [(columns)] FROM STDIN VALUES [SKIP at most VERBOSITY] [DEFAULT] [WHERE …]      PostgreSQL's ON_ERROR and DEFAULT, for texts
 
 An import is a load that a client can resume: it sends the rows in parts, and they become visible together at the end.
 
@@ -16,6 +16,7 @@ The client runs `IMPORT INTO t FROM 'files'` itself, with these statements (`dsd
 from enum import Enum
 
 import msgspec
+from sqlglot import exp
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.errors import FeatureNotSupportedError
@@ -43,6 +44,7 @@ class CopyStatement(msgspec.Struct, frozen=True, kw_only=True):
     after: int = 0
     is_upsert: bool = False
     values: ValueOptions | None = None
+    where: exp.Expr | None = None
 
 
 class ImportVerb(Enum):
@@ -74,7 +76,9 @@ def parse_copy(parser: Parser) -> CopyStatement:
         skips_rows = parser.take("SKIP")
         most, verbosity = (parser.integer(), parser.expect_one(*VERBOSITIES).lower()) if skips_rows else (0, "default")
         values = ValueOptions(skips_rows=skips_rows, rejects_max=most, verbosity=verbosity, has_defaults=parser.take("DEFAULT"))
-        return CopyStatement(table=table, columns=columns, values=values)
+        return CopyStatement(table=table, columns=columns, values=values, where=parser.scalar() if parser.take("WHERE") else None)
+    if parser.take("WHERE"):
+        return CopyStatement(table=table, columns=columns, where=parser.scalar())
     parser.take("WITH")
     if parser.take("(", "FORMAT") and (parser.word() != "arrow" or not parser.take(")")):
         raise FeatureNotSupportedError("a node accepts the rows of COPY ... FROM STDIN only as Arrow", hint=_CLIENT_HINT)
