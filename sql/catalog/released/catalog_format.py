@@ -22,9 +22,11 @@ import msgspec
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.code.extensions import EXTENSIONS, ExtensionDescriptor
+from dsdb.sql.catalog.code.range_types import RangeTypeDescriptor
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
 from dsdb.sql.errors import FeatureNotSupportedError
+from dsdb.sql.types.collation import order_of
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage import formats
 
@@ -78,6 +80,8 @@ def _fits(value: object) -> bool:
     if not isinstance(value, msgspec.Struct):
         return True
     if _since(value) > formats.CLUSTER_OF_LAST_RELEASE:
+        return False
+    if isinstance(value, RangeTypeDescriptor) and order_of(value.subtype.collation):
         return False
     parts = msgspec.structs.astuple(value)
     known = RELEASED_FIELDS.get(type(value).__name__, len(parts))

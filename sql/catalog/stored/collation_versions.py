@@ -60,9 +60,9 @@ def _needs_icu(table: TableDescriptor, index: IndexDescriptor, collated: list[Co
 
 
 def _has_icu(type_: SqlType) -> bool:
-    if type_.element is None and type_.fields is None:
+    if type_.element is None and type_.fields is None and type_.ranges is None:
         return bool(collation.order_of(type_.collation))
-    return any(collation.order_of(each.collation) for each in types_within(type_))
+    return any(collation.order_of((each.subtype or each).collation) for each in types_within(type_))
 
 
 def has_other_version(index: IndexDescriptor) -> bool:

@@ -10,7 +10,7 @@ from dsdb.sql.bind.definitions.domains import qualified_type
 from dsdb.sql.bind.definitions.stored_texts import without_path
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.named_types import id_of_type
-from dsdb.sql.catalog.code.range_types import RangeTypeDescriptor
+from dsdb.sql.catalog.code.range_types import RangeTypeDescriptor, declared_subtype
 from dsdb.sql.catalog.options.operator_classes import ordering_class
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.ddl.core.new_objects import names_for_new
@@ -29,7 +29,7 @@ from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.schema.user_types import CreateRangeType
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice
-from dsdb.sql.text.names import cut_name, generated_name
+from dsdb.sql.text.names import cut_name, generated_name, quoted_name
 from dsdb.sql.types.builtin.ranges import family_of
 from dsdb.sql.types.sql_type import RangeName, SqlType, plain_type
 
@@ -44,7 +44,10 @@ class RangeType(MemberType[RangeTypeDescriptor]):
         if self.desc.is_multirange:
             return None
         multirange = qualified_type(family_of(self.desc.defined_type).multiple, without_path(self.place.names))
-        return f"CREATE {self.sql_name()} AS RANGE (subtype = {self.desc.subtype}, multirange_type_name = {multirange})"
+        subtype = declared_subtype(self.desc.subtype, self.place.database.locale)
+        parts = () if subtype.named_collation is None else without_path(self.place.names).collation_parts(subtype.named_collation)
+        collation = f", collation = {'.'.join(map(quoted_name, parts))}" if parts else ""
+        return f"CREATE {self.sql_name()} AS RANGE (subtype = {subtype}, multirange_type_name = {multirange}{collation})"
 
     def needs(self) -> Iterator[Dependency]:
         """Yield its schema, and the range of a multirange.  A range creates its multirange, so it needs the schema of that too."""
@@ -126,7 +129,7 @@ def _subtype(statement: CreateRangeType, binder: StatementBinder) -> SqlType:
         raise FeatureNotSupportedError(f"a range of {written} only supports the operator class {ordering.name}")
     if statement.collation and not written.is_text:
         raise WrongObjectTypeError("range collation specified but subtype does not support collation")
-    has_order = statement.collation in ("", "default") and binder.database.keyed(written.plain).collation is not None
-    if has_order or statement.collation not in ("", "C", "POSIX", "default", "ucs_basic"):
-        raise FeatureNotSupportedError('a range only supports the collation "C"', hint='Add collation = "C".')
-    return written.plain
+    collation = binder.names.collation(statement.collation) if statement.collation else None
+    if collation is None and written.is_text and binder.database.locale is not None:
+        collation = binder.database.locale.of_values
+    return written.plain.with_collation(collation)

@@ -21,4 +21,4 @@ def family_of_call(codes: Iterable[str], types: Iterable[SqlType]) -> RangeFamil
 
 def type_in_family(code: str, family: RangeFamily) -> SqlType:
     """Return the type that one of RANGE_CODES stands for."""
-    return family.single if code == RANGE else family.multiple if code == MULTIRANGE else family.subtype
+    return family.single if code == RANGE else family.multiple if code == MULTIRANGE else family.subtype.with_collation(None)

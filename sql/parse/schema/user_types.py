@@ -82,7 +82,7 @@ class CreateRangeType(Definition, frozen=True, kw_only=True):
     subtype: exp.DataType
     multirange: TableName = ()
     operator_class: str = ""
-    collation: str = ""
+    collation: TableName = ()
 
     @property
     def tag(self) -> str:
@@ -129,7 +129,7 @@ def _range_type(parser: Parser, name: TableName) -> CreateRangeType:
     if subtype is None:
         raise SqlSyntaxError('type attribute "subtype" is required')
     # subtype_diff only tunes PostgreSQL's GiST indexes.
-    operator_class, collation = [names.get(option, ("",))[-1] for option in ("subtype_opclass", "collation")]
+    operator_class, collation = names.get("subtype_opclass", ("",))[-1], names.get("collation", ())
     multirange = names.get("multirange_type_name", ())
     return CreateRangeType(name=name, subtype=subtype, multirange=multirange, operator_class=operator_class, collation=collation)
 

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from dsdb.sql.bind.definitions.domains import check_text
 from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
 from dsdb.sql.catalog.code.domains import DomainCheck, DomainDescriptor
-from dsdb.sql.catalog.code.range_types import RangeTypeDescriptor
+from dsdb.sql.catalog.code.range_types import RangeTypeDescriptor, declared_subtype
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.object_ids import (
     ROOT_OID,
@@ -182,7 +182,7 @@ def range_rows(view: CatalogView) -> Rows:
             "rngtypid": type_oid(family.single),
             "rngsubtype": type_oid(family.subtype),
             "rngmultitypid": type_oid(family.multiple),
-            "rngcollation": entry_of(family.subtype).collation,
+            "rngcollation": collation_oid(declared_subtype(family.subtype, view.database.locale)),
             "rngsubopc": 0 if ordering is None else ordering.oid,
         }
 
