@@ -15,6 +15,7 @@ from dsdb.sql.routines.invoke import call_routine, language_named
 from dsdb.sql.routines.python.trust import check_author
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Result
+from dsdb.sql.text.backslash_strings import STANDARD_STRINGS, body_to_standard
 from dsdb.sql.types.sql_type import VOID
 
 BLOCK_NAME = "inline_code_block"
@@ -55,7 +56,7 @@ class DoPlan:
             arguments=(),
             result=VOID,
             language=statement.language,
-            body=statement.body,
+            body=body_to_standard(statement.body, statement.language, binder.session.settings[STANDARD_STRINGS]),
             is_procedure=True,
         )
 

@@ -53,7 +53,7 @@ from dsdb.sql.ports.transactions import (
     TransactionLateError,
     TransactionRetryError,
 )
-from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX
+from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX, run_in_thread
 from dsdb.sql.rows.result_columns import rows_of_batch
 from dsdb.sql.session.context.counts import count_error, count_transaction, undo_tentative_counts
 from dsdb.sql.session.context.execution import BlockNeededError, Execution, StatementServices
@@ -73,6 +73,7 @@ from dsdb.sql.statements.prepared import CALLS, check_columns, resolve_execute
 from dsdb.sql.statements.transactions.block_catalog import client_error, newest_catalog
 from dsdb.sql.statements.transactions.replay import RETRY_SECONDS_MAX
 from dsdb.sql.statements.transactions.session_transaction import SessionTransactions, fail_block
+from dsdb.sql.text.backslash_strings import STANDARD_STRINGS, to_standard
 from dsdb.sql.text.scanner import masked
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType
 from dsdb.storage.errors import CorruptionError
@@ -371,7 +372,7 @@ class StatementExecutor:
         The first error ends the text; earlier statements stay committed.
         """
         try:
-            statements = await self.prepare_in_thread(text)
+            statements = await self.prepare_in_thread(text if session.settings[STANDARD_STRINGS] == "on" else await standard_text(text))
         except SqlError:
             session.fail_transaction()
             raise
@@ -399,6 +400,11 @@ class StatementExecutor:
             return await past_timestamp(text, self._services)
         except PortError as error:
             raise await client_error(error, session, self._services.catalogs) from error
+
+
+async def standard_text(text: str) -> str:
+    """Convert the text of a session with standard_conforming_strings = off.  Raises FeatureNotSupportedError."""
+    return to_standard(text) if len(text) <= SYNCHRONOUS_CHARS_MAX else await run_in_thread(to_standard, text)
 
 
 async def _run_in_one_commit(

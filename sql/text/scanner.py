@@ -101,6 +101,11 @@ def part_at(text: str, start: int) -> Part | None:
     return part if part is not None and part.start == start else None
 
 
+def escape_string_at(text: str, quote: int) -> Part:
+    """Return the string whose first quote is at an offset, as if an E stood before it."""
+    return _quoted(text, quote, "E")
+
+
 def after_comments(text: str, at: int = 0) -> int:
     """Return the first offset from `at` on that is neither white space nor in a closed comment."""
     while True:

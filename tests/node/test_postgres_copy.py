@@ -76,3 +76,14 @@ def test_the_deferred_check_of_a_copy_outlives_a_new_version_of_the_catalogue() 
             assert await client.ask(query("COPY t FROM STDIN"), message(b"d", b"1\n"), COPY_DONE) == ["G", "C COPY 1", "Z I"]
 
     simulate(body)
+
+
+def test_a_text_is_split_by_the_sessions_kind_of_strings() -> None:
+    async def body(hosts: Hosts) -> None:
+        host = await hosts.start(Host("a", Address("10.0.0.1", 7432)))
+        client = Client(await hosts.network.host("client").connect(host.address))
+        await client.open()
+        await client.ask(query("SET standard_conforming_strings = off"))
+        assert await client.ask(query(r"COPY (SELECT '\';', 1) TO STDOUT DELIMITER '\174'")) == ["H", "d ';|1\n", "c", "C COPY 1", "Z I"]
+
+    simulate(body)

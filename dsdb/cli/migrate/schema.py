@@ -59,7 +59,7 @@ def dump_schema(server: Server) -> list[str]:
     # pg_dump turns off only the timeouts that it expects of the server's version.
     timeouts = server.column("SELECT name FROM pg_settings WHERE name IN ('idle_session_timeout', 'transaction_timeout')")
     # It prints times and bytes by the session's settings, which the servers may not have or follow alike.
-    settings = ["-c timezone=UTC -c bytea_output=hex", *[f"-c {name}=0" for name in timeouts]]
+    settings = ["-c timezone=UTC -c bytea_output=hex -c standard_conforming_strings=on", *[f"-c {name}=0" for name in timeouts]]
     options = " ".join([server.parameters.get("options", os.environ.get("PGOPTIONS", "")), *settings])
     conninfo = conninfo_of(server.conninfo(without=("password", "sslpassword", "target_session_attrs")), options=options.strip())
     done = subprocess.run([program, *_OPTIONS, "--dbname", conninfo], env=environment, capture_output=True, check=False)

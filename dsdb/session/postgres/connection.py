@@ -91,8 +91,10 @@ from dsdb.sql.resources.worker_thread import BYTES_MAX, SYNCHRONOUS_CHARS_MAX, V
 from dsdb.sql.session.settings.values import Settings
 from dsdb.sql.session.state.cursors import DuplicateCursorError, UndefinedCursorError
 from dsdb.sql.session.state.result import Parameter, Result
+from dsdb.sql.statements.executor import standard_text
 from dsdb.sql.statements.prepared import check_columns
 from dsdb.sql.statements.transactions.session_transaction import failed_transaction
+from dsdb.sql.text.backslash_strings import STANDARD_STRINGS
 from dsdb.sql.text.scanner import masked
 from dsdb.sql.types.sql_type import UNKNOWN
 from dsdb.sql.types.times.clock import ClockWordError
@@ -335,7 +337,8 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         if "" in self._portals:
             await self._close_portal("")
         self._unchecked = None
-        statements = await self._prepare(message.text)
+        text = message.text if self._state.settings[STANDARD_STRINGS] == "on" else await standard_text(message.text)
+        statements = await self._prepare(text)
         if not statements:
             await self.commit_implicit(QUERY)
             self._outbox.append(EMPTY_QUERY)
@@ -429,6 +432,8 @@ class PostgresConnection(ClientConnection[ClientMessage]):
             return None
         # The next Run of this form must mean the same statement, with the same types.
         is_same = form.parse is None if form.bind.statement else form.parse is not None and not form.parse.name and not prepared.described
+        # The meaning of a backslash depends on a setting.
+        is_same = is_same and (form.parse is None or "\\" not in prepared.text)
         if is_same and not prepared.needs_catalog and len(prepared.text) <= CACHED_BYTES_MAX and prepared.parameters <= VALUES_MAX:
             form.bound = prepared, decoder(form.bind.formats, prepared)
         return portal
@@ -436,7 +441,8 @@ class PostgresConnection(ClientConnection[ClientMessage]):
     async def _parse(self, message: Parse) -> None:
         name, self._unchecked = message.name, None
         self._statements.make_room(name)
-        found = await self._prepare(message.text)
+        text = message.text if self._state.settings[STANDARD_STRINGS] == "on" else await standard_text(message.text)
+        found = await self._prepare(text)
         if len(found) > 1:
             raise SqlSyntaxError("cannot insert multiple commands into a prepared statement")
         prepared = Prepared(message.text, found[0] if found else None, message.types)

@@ -15,6 +15,7 @@ from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions.sessions.object_functions import COUNTER_FUNCTIONS
 from dsdb.sql.session.context.execution import Execution
+from dsdb.sql.text.backslash_strings import STANDARD_STRINGS, from_standard
 from dsdb.storage.datum import Datum
 
 with deferrable_imports():
@@ -26,6 +27,10 @@ with deferrable_imports():
 
 RESULTS_MAX = 1_024
 """Results that a statement keeps.  Most calls repeat, such as 'pg_class'::regclass or format_type()."""
+_OF_SQL_TEXTS = frozenset(
+    [f"pg_get_{word}def" for word in ("constraint", "function", "index", "partition_constraint", "partkey", "rule", "trigger", "view")]
+) | {"pg_get_expr", "pg_get_function_arguments", "pg_get_function_sqlbody", "pg_get_statisticsobjdef"}
+"""Functions whose results a client may send back as SQL."""
 _PLAIN = frozenset({int, str, bool, type(None)})
 
 
@@ -66,6 +71,8 @@ class StatementReader(msgspec.Struct, eq=False, dict=True):
             return self._results[key]
         volatile_uses = view.volatile_uses
         result = READING_FUNCTIONS[name](view, *arguments)
+        if name in _OF_SQL_TEXTS and result and self._execution.session.settings[STANDARD_STRINGS] == "off":
+            result = from_standard(result)
         if key is not None and view.volatile_uses == volatile_uses and len(self._results) < RESULTS_MAX:
             self._results[key] = result
         return result

@@ -200,7 +200,7 @@ class _Conversation(_Exchanges):
                 sqlstate = sqlstate or ("01000" if severity == "WARNING" else "00000")
                 self._frame.notice(Notice(message.replace("\0", ""), sqlstate, severity, fields.get("detail"), fields.get("hint")))
             case Prepare():
-                await _statements(request.text, len(request.types))
+                await _statements(self._frame.execution, request.text, len(request.types))
                 return list(map(shape_of, self._types(request.types)))
             case Execute():
                 async with self._frame.subtransaction():
@@ -224,7 +224,7 @@ class _Conversation(_Exchanges):
 
     async def _execute(self, request: Execute) -> Table:
         given, result = await self._parameters(request), Result("")
-        for statement in await _statements(request.text, len(given)):
+        for statement in await _statements(self._frame.execution, request.text, len(given)):
             result = await self._frame.run(statement, _own(statement, given), request.limit or ALL, stops=bool(request.limit))
         if request.limit and result.rows is not None and len(result.rows) > request.limit:
             result.rows = HeldRows("the rows of a function's statement need", result.rows[: request.limit])
@@ -247,7 +247,7 @@ class _Conversation(_Exchanges):
         given, name = await self._parameters(request), f"<unnamed portal {next(_cursor_numbers)} of Python>"
         # As in PostgreSQL, it outlasts the commits of a procedure.
         hold = "WITH HOLD " if self._frame.nesting.control is not None and not self._frame.nesting.atomic else ""
-        statements = await _statements(f'DECLARE "{name}" CURSOR {hold}FOR {request.text}', len(given))
+        statements = await _statements(self._frame.execution, f'DECLARE "{name}" CURSOR {hold}FOR {request.text}', len(given))
         if len(statements) != 1:
             raise SqlSyntaxError("cannot open multi-query plan as cursor")
         await self._frame.run(statements[0], _own(statements[0], given))
@@ -259,8 +259,8 @@ def _failure(error: SqlError, query: str | None) -> Failure:
     return Failure(error.sqlstate, error.message, {field: value for field, value in fields.items() if value is not None})
 
 
-async def _statements(text: str, parameter_count: int) -> tuple[NestedStatement, ...]:
-    statements = await dynamic_statements(text, is_cursor=True)
+async def _statements(execution: Execution, text: str, parameter_count: int) -> tuple[NestedStatement, ...]:
+    statements = await dynamic_statements(text, execution.session.settings, is_cursor=True)
     for (name,) in [name for statement in statements for name in statement.variables]:
         if int(name[1:]) > parameter_count:
             raise UndefinedParameterError(f"there is no parameter {name}")

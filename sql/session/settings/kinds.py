@@ -227,7 +227,7 @@ SETTINGS: Mapping[str, Setting] = {
     ),
     "default_transaction_read_only": _bool("off", "Whether new transactions are READ ONLY."),
     "enable_indexscan": _bool("on", "off: vector indexes are not used, so searches are exact. Other indexes still are."),
-    "escape_string_warning": _bool("on", "Without effect: a backslash in '…' is a backslash."),
+    "escape_string_warning": _bool("on", "Without effect: dsdb does not warn of backslashes."),
     "executor": Setting("auto", "rows or engine: use this executor wherever possible.", "enum", words=("auto", "rows", "engine")),
     "extra_float_digits": Setting(
         "1", "Above 0 floats are written exactly, else with 15 or 6 digits plus this.", "integer", least=-15, most=3
@@ -287,7 +287,7 @@ SETTINGS: Mapping[str, Setting] = {
     "server_version_num": _fixed_number(150_000, "server_version as a number."),
     "session_authorization": Setting("root", "The session's user, by SET SESSION AUTHORIZATION; else who has logged in."),
     "session_memory": _memory("Memory that the session may take at its node, such as 64MB; 0: as much as is left for it."),
-    "standard_conforming_strings": _only("on", "A backslash in '…' is a backslash.", "bool"),
+    "standard_conforming_strings": _bool("on", "off: a backslash in '…' begins an escape, as in E'…'."),
     "statement_memory": _memory("Memory that a statement may take at its node, such as 64MB; 0: as much as is left for its session."),
     "statement_timeout": _timeout("Milliseconds that a statement may take; 0: no limit."),
     "synchronous_commit": Setting(

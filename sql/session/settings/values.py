@@ -15,6 +15,7 @@ from dsdb.sql.functions.formats import formats_of
 from dsdb.sql.ports.transactions import Isolation
 from dsdb.sql.resources.memory_budget import Holding
 from dsdb.sql.session.settings.kinds import SETTINGS
+from dsdb.sql.text.backslash_strings import STANDARD_STRINGS
 from dsdb.sql.types.encodings import ClientEncoding, converting_encoding
 from dsdb.sql.types.styles.formats import FORMAT_SETTINGS, Formats
 
@@ -73,7 +74,7 @@ class Settings(dict[str, str]):
     @cached_property
     def of_plans(self) -> tuple[str, ...]:
         """The settings on which the plan of a statement depends."""
-        return tuple([self[name] for name in ("search_path", *FORMAT_SETTINGS, "row_security", "role", REPLICATION_ROLE)])
+        return tuple([self[name] for name in ("search_path", *FORMAT_SETTINGS, "row_security", "role", REPLICATION_ROLE, STANDARD_STRINGS)])
 
     @cached_property
     def of_trees(self) -> tuple[str, bool]:

@@ -42,9 +42,9 @@ CREATE TEMPORARY TABLE w (id INT PRIMARY KEY);
 ---
 CREATE TABLE
 
-SET standard_conforming_strings = off;
+SET array_nulls = off;
 ---
-0A000 parameter "standard_conforming_strings" does not support the value "off"
+0A000 parameter "array_nulls" does not support the value "off"
 hint: Supported values: 'on'.
 
 SELECT count(*) FROM t;
