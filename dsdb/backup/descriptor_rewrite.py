@@ -318,7 +318,7 @@ class DescriptorRewrite:
             # Their functions use these tables as root, so no other role may decide what is in them.
             raise InsufficientPrivilegeError("must be superuser to restore a database that has had large objects")
         if isinstance(part, RoutineDescriptor):
-            self._access.check_language(part.language)
+            self._access.check_language(part.language, self._target)
             part = _replace(part, is_leakproof=False)
         return _replace(part, owner_id=role.role_id)
 

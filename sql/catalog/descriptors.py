@@ -500,6 +500,15 @@ class TypeGrants(msgspec.Struct, frozen=True, array_like=True):
     grants: tuple[Grant, ...]
 
 
+class LanguageEntry(msgspec.Struct, frozen=True):
+    """The owner, grants and comment of a built-in language in one database."""
+
+    name: str
+    owner_id: int = ROOT_ID
+    grants: tuple[Grant, ...] = (Grant(PUBLIC_ID, Right.USAGE),)
+    comment: str | None = None
+
+
 class DatabaseDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     """A database: a set of schemas."""
 
@@ -538,6 +547,8 @@ class DatabaseDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     """False after DROP SCHEMA public.  No object is in that schema then."""
     public_owner_id: int | None = None
     """The role that has created schema `public` again, or was given it; None while it belongs to whoever owns the database."""
+    languages: tuple[LanguageEntry, ...] = ()
+    """Those that differ from a new database's."""
 
     @property
     def owner_of_public(self) -> int:
@@ -550,6 +561,10 @@ class DatabaseDescriptor(msgspec.Struct, frozen=True, kw_only=True):
             return type_
         item = type_.element or type_
         return with_default_order(type_, self.locale.of_keys if item.is_text else None)
+
+    def language(self, name: str) -> LanguageEntry:
+        """Return the entry of a language."""
+        return next((each for each in self.languages if each.name == name), LanguageEntry(name))
 
     def grants_of_type(self, type_id: int) -> tuple[Grant, ...]:
         """Return the grants on an enum type."""

@@ -4,7 +4,7 @@
 
 Invariants:
 - While `root` is the only role, every user acts as `root`: in clusters without roles, all users may do everything, as in earlier versions.
-- A role has its own rights, those of its groups (unless it has NOINHERIT), and those of PUBLIC.  A superuser has all.
+- A role has its own rights, those of the groups that it inherits from, and those of PUBLIC.  A superuser has all.
 - The owner of an object has all rights on it.
 - Within a database, its owner also has the rights of pg_database_owner.
 """
@@ -51,18 +51,18 @@ def has_only_root(catalog: CatalogSnapshot) -> bool:
     return len(roles) == 1 and not roles[0].has_outlived_role
 
 
-def role_ids(catalog: CatalogSnapshot, role: RoleDescriptor, *, is_inherited: bool = True) -> frozenset[int]:
+def role_ids(catalog: CatalogSnapshot, role: RoleDescriptor, *, is_inherited: bool = True, can_set: bool = False) -> frozenset[int]:
     """Return the ids of a role and of the groups that it is in, directly or not.
 
-    is_inherited: only those whose rights it has without SET ROLE.
+    is_inherited: only those whose rights it has without SET ROLE.  can_set: only those that it may take by SET ROLE.
     """
     found = {role.role_id}
     following = [role]
     while following:
         member = following.pop()
-        if is_inherited and not member.inherits:
-            continue
         for membership in member.member_of:
+            if (is_inherited and not member.inherits_by(membership)) or (can_set and not membership.can_set):
+                continue
             group = catalog.role_by_id(membership.role_id)
             if group is not None and group.role_id not in found:
                 found.add(group.role_id)
@@ -101,6 +101,10 @@ class Access:
         """Return what another role may do; a role that was dropped may do nothing."""
         role = self._catalog.role_by_id(role_id)
         return Access(self._catalog, "", role or RoleDescriptor(role_id=role_id, name=f"role {role_id}"))
+
+    def may_act_for(self, ids: Iterable[int]) -> bool:
+        """Tell whether the user has the rights of some roles, or could get them by SET ROLE."""
+        return self.role.is_superuser or (self.ids | role_ids(self._catalog, self.role, is_inherited=False, can_set=True)).issuperset(ids)
 
     def owns(self, owner_id: int) -> bool:
         """Tell whether the user may do what only the owner of an object may."""
@@ -196,9 +200,12 @@ class Access:
         if not self.owns(held.owner_id):
             raise InsufficientPrivilegeError(f"must be owner of {kind_of_owned(held)} {held.name}")
 
-    def check_language(self, language: str) -> None:
-        """Check that the user may give the database code in a language.  Raises InsufficientPrivilegeError."""
-        if language in UNTRUSTED_LANGUAGES and not self.role.is_superuser:
+    def check_language(self, language: str, database: DatabaseDescriptor) -> None:
+        """Check that the user may give a database code in a language.  Raises InsufficientPrivilegeError."""
+        if self.role.is_superuser:
+            return
+        entry = database.language(language)
+        if language in UNTRUSTED_LANGUAGES or not self.granted(entry.owner_id, entry.grants, database_id=database.database_id):
             raise InsufficientPrivilegeError(f"permission denied for language {language}")
 
     def check_database(self, database: DatabaseDescriptor) -> None:

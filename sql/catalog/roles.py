@@ -74,6 +74,10 @@ class Membership(msgspec.Struct, frozen=True, array_like=True):
 
     role_id: int
     is_admin: bool = False
+    inherits: bool | None = None
+    """Whether the member has its rights without SET ROLE; None: as the member's attribute says."""
+    can_set: bool = True
+    """Whether the member may take it by SET ROLE, and give objects to it."""
 
 
 class RoleDescriptor(msgspec.Struct, frozen=True, kw_only=True):
@@ -104,6 +108,10 @@ class RoleDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     """Settings of its new sessions in one database, each with the database's id.  Those of a dropped database have no effect."""
     replicates: bool = False
     """Whether it may use replication slots, as superusers may."""
+
+    def inherits_by(self, membership: Membership) -> bool:
+        """Tell whether it has the rights of one of its groups without SET ROLE."""
+        return self.inherits if membership.inherits is None else membership.inherits
 
     def settings_in(self, database_id: int) -> tuple[tuple[str, str], ...]:
         """Return the settings of ALTER ROLE … IN DATABASE."""

@@ -179,7 +179,7 @@ class _DumpWriter:
     def creator(self, each: CatalogObject) -> CatalogObject:
         """Return the object whose statement creates one: for a part of a table, or a sequence that it declares, that table."""
         number = self._declared[each.object_id].table_id if each.object_id in self._declared else each.object_id or each.stored_in[1]
-        return self._order.graph.by_id[number]
+        return self._order.graph.by_id.get(number, each)  # nothing creates a language
 
     def before_tables(self) -> Iterator[CreateStatement]:
         """Yield the statements of all objects that need no table."""

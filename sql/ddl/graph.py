@@ -19,6 +19,7 @@ from dsdb.sql.ddl.databases import Database
 from dsdb.sql.ddl.extensions import InstalledExtension
 from dsdb.sql.ddl.publications import Publication, PublicationSchema, PublicationTable
 from dsdb.sql.ddl.routines.functions import Routine
+from dsdb.sql.ddl.routines.languages import RoutineLanguage
 from dsdb.sql.ddl.routines.operators import Operator
 from dsdb.sql.ddl.schemas import PublicSchema, Schema
 from dsdb.sql.ddl.sequences import SequenceObject
@@ -37,6 +38,7 @@ KINDS: tuple[type[CatalogObject], ...] = (
     PublicSchema,
     Schema,
     InstalledExtension,
+    RoutineLanguage,
     UserCollation,
     Configuration,
     Enum,

@@ -27,10 +27,11 @@ from dsdb.sql.parse.schema.databases import (
     ExtensionStatement,
 )
 from dsdb.sql.parse.schema.domains import DomainStatement
-from dsdb.sql.parse.schema.indexes import DropIndexStatement, ReindexStatement
+from dsdb.sql.parse.schema.indexes import ClusterTableStatement, DropIndexStatement, ReindexStatement
 from dsdb.sql.parse.schema.objects import AlterObject, CommentOnObject, CommentStatement, Definition, DropObjects
 from dsdb.sql.parse.schema.publications import PublicationStatement
 from dsdb.sql.parse.schema.routines import AlterRoutineStatement, CreateRoutineStatement
+from dsdb.sql.parse.schema.schema_elements import CreateSchemaWithElements
 from dsdb.sql.parse.schema.sequences import AlterSequenceStatement, CreateSequenceStatement
 from dsdb.sql.parse.schema.tables import TruncateStatement
 from dsdb.sql.parse.schema.text_rules import CollationStatement, CreateConfigurationStatement, MappingStatement
@@ -48,10 +49,11 @@ with deferrable_imports():
     from dsdb.sql.ddl.publications import plan_publication
     from dsdb.sql.ddl.routines.functions import CreateRoutinePlan, plan_alter_routine, plan_create_aggregate
     from dsdb.sql.ddl.routines.operators import plan_alter_operator, plan_create_operator
+    from dsdb.sql.ddl.schema_elements import SchemaElementsPlan
     from dsdb.sql.ddl.schemas import plan_create_schema
     from dsdb.sql.ddl.tables.alter import AlterTablePlan
     from dsdb.sql.ddl.tables.comments import plan_comment
-    from dsdb.sql.ddl.tables.indexes import DropIndexPlan, ReindexPlan, plan_alter_index, plan_create_index
+    from dsdb.sql.ddl.tables.indexes import DropIndexPlan, ReindexPlan, plan_alter_index, plan_cluster, plan_create_index
     from dsdb.sql.ddl.tables.partition_changes import PartitionedChangePlan
     from dsdb.sql.ddl.tables.partitions import AlterPartitionsPlan, CreatePartitionPlan
     from dsdb.sql.ddl.tables.policies import plan_policy
@@ -83,6 +85,8 @@ _PLANNERS: Mapping[type[Definition], Callable[[Any, StatementBinder], Plan]] = {
     DropObjects: plan_drop,
     AlterObject: plan_alter_object,
     CommentOnObject: plan_comment_on_object,
+    ClusterTableStatement: plan_cluster,
+    CreateSchemaWithElements: SchemaElementsPlan,
     CollationStatement: plan_collation,
     CompositeStatement: CompositePlan,
     CreateRangeType: plan_range_type,

@@ -161,7 +161,7 @@ def plan_create_schema(statement: CreateSchemaStatement) -> DdlPlan:
 
     async def edit(execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
         session = execution.session
-        name, names = statement.name or owner or session.current_user, names_of(editor.catalog, session)
+        name, names = new_schema_name(statement, session), names_of(editor.catalog, session)
         if is_schema(name, names):
             if statement.if_not_exists:
                 return (Notice(f'schema "{name}" already exists, skipping', DuplicateSchemaError.sqlstate),)
@@ -175,6 +175,11 @@ def plan_create_schema(statement: CreateSchemaStatement) -> DdlPlan:
         return ()
 
     return DdlPlan("CREATE SCHEMA", edit)
+
+
+def new_schema_name(statement: CreateSchemaStatement, session: SessionState) -> str:
+    """Return the name of a new schema, which is that of its owner by default."""
+    return statement.name or (session.current_user if statement.owner is None or statement.owner in PRESENT_USER else statement.owner)
 
 
 def _create_public(owner: str | None, editor: CatalogEditor, session: SessionState) -> None:

@@ -26,6 +26,7 @@ from dsdb.sql.parse.schema import (
     objects,
     publications,
     routines,
+    schema_elements,
     sequences,
     tables,
     text_rules,
@@ -136,6 +137,7 @@ _SINGLE_HEADS: dict[str, _Production] = {
     "CHECK BACKUP": partial(backups.parse_inspect_backup, verb="CHECK"),
     "CHECKPOINT": lambda _: cluster.CheckpointStatement(),
     "CLOSE": cursors.parse_close,
+    "CLUSTER": indexes.parse_cluster,
     "COMMENT ON CONSTRAINT": domains.parse_constraint_comment,
     "COMMENT ON LARGE OBJECT": large_objects.parse_comment,
     "COPY": loads.parse_copy,
@@ -149,7 +151,7 @@ _SINGLE_HEADS: dict[str, _Production] = {
     "CREATE POLICY": policies.parse_create_policy,
     "CREATE PUBLICATION": publications.parse_create_publication,
     "CREATE SCHEDULE": backups.parse_create_schedule,
-    "CREATE SCHEMA": databases.parse_create_schema,
+    "CREATE SCHEMA": lambda parser: schema_elements.parse_schema(parser, parse_command),
     "CREATE SUBSCRIPTION": subscriptions.parse_create,
     "CREATE TEXT SEARCH CONFIGURATION": text_rules.parse_create_configuration,
     "CREATE TYPE": user_types.parse_create_type,
@@ -192,12 +194,12 @@ _SINGLE_HEADS: dict[str, _Production] = {
 }
 
 _MISSING_STATEMENTS = (
-    "ALTER SYSTEM, ATTACH, CLUSTER, COMMENT ON SUBSCRIPTION, COMMIT PREPARED, CREATE DEFAULT CONVERSION, CREATE TRUSTED, DETACH, "
+    "ALTER SYSTEM, ATTACH, COMMENT ON SUBSCRIPTION, COMMIT PREPARED, CREATE DEFAULT CONVERSION, DETACH, "
     "IMPORT FOREIGN SCHEMA, LOAD, PRAGMA, ROLLBACK PREPARED, SECURITY LABEL, USE"
 )
 _MISSING_KINDS = (
-    "ACCESS METHOD, CAST, CONVERSION, EVENT TRIGGER, FOREIGN DATA WRAPPER, FOREIGN TABLE, LANGUAGE, "
-    "PROCEDURAL LANGUAGE, RULE, SERVER, STATISTICS, TABLESPACE, TEXT SEARCH DICTIONARY, TEXT SEARCH PARSER, "
+    "ACCESS METHOD, CAST, CONVERSION, EVENT TRIGGER, FOREIGN DATA WRAPPER, FOREIGN TABLE, "
+    "RULE, SERVER, STATISTICS, TABLESPACE, TEXT SEARCH DICTIONARY, TEXT SEARCH PARSER, "
     "TEXT SEARCH TEMPLATE, OPERATOR CLASS, OPERATOR FAMILY, TRANSFORM"
 )
 _HINTS = {
@@ -215,6 +217,9 @@ def _families() -> Iterator[tuple[str, _Production]]:
         yield f"COMMENT ON {kind}", partial(objects.parse_comment, kind=kind)
     for kind in ("TABLE", "INDEX", "VIEW", "MATERIALIZED VIEW", "SEQUENCE"):
         yield f"ALTER {kind}", partial(alter_table.parse_alter, kind=kind)
+    yield "ALTER PROCEDURAL LANGUAGE", partial(objects.parse_alter_object, kind="LANGUAGE")
+    yield "DROP PROCEDURAL LANGUAGE", partial(objects.parse_drop, kind="LANGUAGE")
+    yield "COMMENT ON PROCEDURAL LANGUAGE", partial(objects.parse_comment, kind="LANGUAGE")
     for kind in ("ROLE", "USER", "GROUP"):
         yield f"CREATE {kind}", partial(roles.parse_create_role, can_login=kind == "USER")
         yield f"DROP {kind}", roles.parse_drop_role
@@ -223,6 +228,8 @@ def _families() -> Iterator[tuple[str, _Production]]:
         yield f"CREATE {words} SEQUENCE", partial(sequences.parse_create_sequence, persistence=persistence)
     for verb, or_replace in (("CREATE", False), ("CREATE OR REPLACE", True)):
         yield f"{verb} AGGREGATE", partial(aggregates.parse_create_aggregate, or_replace=or_replace)
+        for words in ("", "TRUSTED", "PROCEDURAL", "TRUSTED PROCEDURAL"):
+            yield f"{verb} {words} LANGUAGE", partial(databases.parse_create_language, or_replace=or_replace)
         for kind in ("FUNCTION", "PROCEDURE"):
             yield f"{verb} {kind}", partial(routines.parse_create_routine, or_replace=or_replace, is_procedure=kind == "PROCEDURE")
         for kind in ("TRIGGER", "CONSTRAINT TRIGGER"):

@@ -4,6 +4,7 @@ Not here: the transactions of a procedure that commits (`procedure_run`).
 """
 
 from dsdb.sql.bind.context.binder import StatementBinder
+from dsdb.sql.bind.context.session import current_database
 from dsdb.sql.bind.statements.bound_statement import ProcedureCall
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.errors import FeatureNotSupportedError
@@ -62,7 +63,7 @@ class DoPlan:
 
     async def run(self, execution: Execution) -> Result:
         """Run the block."""
-        execution.access.check_language(self._routine.language)
+        execution.access.check_language(self._routine.language, current_database(execution.catalog, execution.session))
         check_author(self._routine.language, execution)
         if execution.outermost is None:
             execution.attempt.own_block = self._routine

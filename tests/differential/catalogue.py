@@ -21,7 +21,7 @@ from psycopg.conninfo import make_conninfo
 from dsdb.node.embedded import open_embedded
 from dsdb.sql.catalog.virtual.information_schema import INFORMATION_TABLES
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, FUNCTION_TABLES
-from tests.differential.catalogue_differences import COLUMNS, ROWS, TABLES
+from tests.differential.catalogue_differences import COLUMNS, NEWER_COLUMNS, ROWS, TABLES
 from tests.differential.postgres import run_postgres
 
 Row = dict[str, str | None]
@@ -114,7 +114,9 @@ class Side:
 
 def _query(table: str) -> str:
     columns = [column.name for column in (CATALOG_TABLES.get(table) or INFORMATION_TABLES[table]).columns if not column.hidden]
-    items = [f"pg_get_expr({name}, {TREES[name]}) AS {name}" if name in TREES else f'"{name}"' for name in columns]
+    items = [
+        f"pg_get_expr({name}, {TREES[name]}) AS {name}" if name in TREES else f'"{name}"' for name in columns if name not in NEWER_COLUMNS
+    ]
     return f"SELECT {', '.join(items)} FROM {SOURCES[table]}" + (_OF_USERS if table in ("columns", "tables", "views") else "")
 
 
@@ -133,7 +135,7 @@ def _keys(postgres: psycopg.Connection[Any]) -> dict[str, list[str]]:
         ).fetchall()
     )
     for name, table in (CATALOG_TABLES | INFORMATION_TABLES).items():
-        columns = [column.name for column in table.columns if not column.hidden]
+        columns = [column.name for column in table.columns if not column.hidden and column.name not in NEWER_COLUMNS]
         keys.setdefault(name, [column for column in columns if VIEW_KEY.match(column) and "udt" not in column] or columns)
     keys |= dict.fromkeys(("udt_privileges", "role_udt_grants"), ("udt_schema", "udt_name", "grantee"))
     return keys | {"data_type_privileges": ["object_schema", "object_name", "object_type", "dtd_identifier"]}
@@ -142,7 +144,7 @@ def _keys(postgres: psycopg.Connection[Any]) -> dict[str, list[str]]:
 def _column_differences(ours: psycopg.Connection[Any], postgres: psycopg.Connection[Any]) -> Iterator[Difference]:
     for table, source in SOURCES.items():
         names = [[column.name for column in side.execute(f"SELECT * FROM {source} LIMIT 0").description] for side in (ours, postgres)]
-        if names[0] != names[1]:
+        if [name for name in names[0] if name not in NEWER_COLUMNS] != names[1]:
             yield Difference(table, "*", "names of columns", *names)
 
 

@@ -25,6 +25,9 @@ TABLES = {
 }
 """Tables that are not compared."""
 
+NEWER_COLUMNS = ("inherit_option", "set_option")
+"""Of pg_auth_members in PostgreSQL 16, whose GRANT dsdb has."""
+
 COLUMNS = {
     r"pg_class\.(relfilenode|relpages|relallvisible|reltoastrelid|relfrozenxid|relminmxid)": _STORAGE,
     r"pg_database\.(datfrozenxid|datminmxid)": _STORAGE,

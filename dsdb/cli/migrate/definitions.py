@@ -74,7 +74,6 @@ def memberships(server: Server) -> dict[tuple[str, str], tuple[str, ...]]:
     for (group, member, inherits), granted in grants.items():
         is_admin, is_inherited, may_set = (any(grant[f"{name}_option"] for grant in granted) for name in ("admin", "inherit", "set"))
         if is_inherited or may_set:
-            # dsdb refuses the options of PostgreSQL 16.  Leaving them out would give the member more rights.
             options = {"ADMIN OPTION": is_admin, f"INHERIT {is_inherited}".upper(): is_inherited != inherits, "SET FALSE": not may_set}
             found[group, member] = tuple([option for option, is_given in options.items() if is_given])
     return found

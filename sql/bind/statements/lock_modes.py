@@ -29,7 +29,7 @@ from dsdb.sql.parse.schema.alter_actions import (
 )
 from dsdb.sql.parse.schema.alter_table import AlterPartitions, AlterStatement
 from dsdb.sql.parse.schema.constraints import ForeignKey
-from dsdb.sql.parse.schema.indexes import DropIndexStatement, ReindexStatement
+from dsdb.sql.parse.schema.indexes import ClusterTableStatement, DropIndexStatement, ReindexStatement
 from dsdb.sql.parse.schema.objects import AlterObject, CommentStatement, DropObjects
 from dsdb.sql.parse.schema.tables import CreateTableStatement, TruncateStatement
 from dsdb.sql.parse.schema.triggers import CreateTriggerStatement
@@ -120,6 +120,8 @@ def _of_command(bound: BoundStatement | None) -> tuple[LockMode, Iterable[TableN
             return LockMode.SHARE_UPDATE_EXCLUSIVE, [name for name, _ in bound.tables]
         case CommentStatement(kind="TABLE" | "COLUMN" | "VIEW"):
             return LockMode.SHARE_UPDATE_EXCLUSIVE, [bound.name]
+        case ClusterTableStatement():
+            return LockMode.SHARE_UPDATE_EXCLUSIVE, [bound.table]
         case CreateIndex():
             return LockMode.SHARE, [bound.table]
         case ReindexStatement():

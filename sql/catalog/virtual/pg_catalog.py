@@ -85,7 +85,7 @@ _COLUMNS = {
         atttypmod:int4 attbyval:bool attalign:char attstorage:char attcompression:char attnotnull:bool atthasdef:bool
         atthasmissing:bool attidentity:char attgenerated:char attisdropped:bool attislocal:bool attinhcount:int4 attcollation:oid
         attacl:text[] attoptions:text[] attfdwoptions:text[] attmissingval""",
-    "pg_auth_members 1261": "roleid:oid member:oid grantor:oid admin_option:bool",
+    "pg_auth_members 1261": "roleid:oid member:oid grantor:oid admin_option:bool inherit_option:bool set_option:bool",
     "pg_authid 1260": """
         oid:oid rolname:name rolsuper:bool rolinherit:bool rolcreaterole:bool rolcreatedb:bool rolcanlogin:bool
         rolreplication:bool rolbypassrls:bool rolconnlimit:int4 rolpassword rolvaliduntil:timestamptz""",

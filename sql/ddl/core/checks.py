@@ -253,6 +253,6 @@ def new_owner_id(name: str | None, editor: CatalogEditor, session: Session) -> i
     role_id = role_id_of(name, editor, session)
     if role_id == DATABASE_OWNER.role_id:
         raise FeatureNotSupportedError(f'role "{name}" can own only schema public', hint="Name the owner of the database.")
-    if not access.role.is_superuser and role_id not in role_ids(editor.catalog, access.role, is_inherited=False):
+    if not access.role.is_superuser and role_id not in role_ids(editor.catalog, access.role, is_inherited=False, can_set=True):
         raise InsufficientPrivilegeError(f'must be member of role "{name}"')
     return role_id

@@ -18,7 +18,7 @@ import msgspec
 from dsdb.sql.bind.context.session import names_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.grants.chains import grantable, supported
-from dsdb.sql.catalog.rights import Access, role_ids
+from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import OWNER_ID, PUBLIC_ID, DefaultGrant, Grant, Right
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.ddl.core.checks import role_id_of
@@ -245,7 +245,7 @@ def plan_default_privileges(statement: DefaultPrivilegesStatement) -> DdlPlan:
         session, catalog = execution.session, editor.catalog
         access = Access(catalog, session.current_user)
         creators = [role_id_of(name, editor, session) for name in statement.creators] or [access.role.role_id]
-        if not access.role.is_superuser and not role_ids(catalog, access.role, is_inherited=False).issuperset(creators):
+        if not access.may_act_for(creators):
             raise InsufficientPrivilegeError("permission denied to change default privileges of other roles")
         names = names_of(catalog, session)
         schemas = [names.schema(name) for name in statement.schemas]

@@ -13,7 +13,7 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.grants.chains import supported
 from dsdb.sql.catalog.jobs.subscriptions import Subscription, put_row, subscriptions
-from dsdb.sql.catalog.rights import Access, role_ids
+from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.ddl.core.checks import new_owner_id, role_id_of
 from dsdb.sql.ddl.core.objects import CatalogObject, Place, place_of
@@ -53,7 +53,7 @@ def plan_owned(statement: OwnedStatement) -> DdlPlan:
         session, catalog = execution.session, editor.catalog
         ids = {role_id_of(name, editor, session) for name in statement.roles}
         access = Access(catalog, session.current_user)
-        if not access.role.is_superuser and not ids <= role_ids(catalog, access.role, is_inherited=False):
+        if not access.may_act_for(ids):
             raise InsufficientPrivilegeError("permission denied to reassign or drop objects of other roles")
         place = place_of(catalog, session)
         graph = ObjectGraph(place)

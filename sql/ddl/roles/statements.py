@@ -8,7 +8,7 @@ Invariants:
 Not here: who may log in (`dsdb.session`), and rights on objects.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import assert_never
 
 import msgspec
@@ -104,6 +104,12 @@ def _check_not_reserved(name: str) -> None:
         raise ReservedNameError(f'role name "{name}" is reserved')
 
 
+def _membership(member: RoleDescriptor, group: RoleDescriptor, options: Mapping[str, bool]) -> Membership:
+    """Return a membership with some options.  An existing one keeps its others."""
+    old = next((each for each in member.member_of if each.role_id == group.role_id), Membership(group.role_id))
+    return msgspec.structs.replace(old, **options)
+
+
 class _RoleChange:
     """One change of roles.  new_id: id of a role that it creates."""
 
@@ -128,11 +134,11 @@ class _RoleChange:
             raise DuplicateObjectError(f'role "{name}" already exists')
         role = self._changed(RoleDescriptor(role_id=self._new_id, name=name), statement.options)
         for group in statement.options.groups:
-            role = self._joined(role, self._role(group), is_admin=False)
+            role = self._joined(role, self._role(group), {})
         self._editor.add_role(role)
         for names, is_admin in ((statement.options.members, False), (statement.options.admins, True)):
             for member in names:
-                self._join(self._role(member), role, is_admin=is_admin)
+                self._join(self._role(member), role, {"is_admin": is_admin})
         return (_FIRST_ROLE,) if has_only_root(catalog) else ()
 
     def alter(self, statement: AlterRoleStatement) -> Sequence[Notice]:
@@ -158,7 +164,7 @@ class _RoleChange:
             new = self._changed(role, options)
             self._editor.replace_role(role, new)
             for member in options.members:
-                self._join(self._role(member), new, is_admin=False)
+                self._join(self._role(member), new, {})
         elif setting is not None and statement.database is None:
             self._store_settings(role, msgspec.structs.replace(role, settings=self._with_setting(role.settings, setting)))
         elif setting is not None:
@@ -253,8 +259,8 @@ class _RoleChange:
                 raise InsufficientPrivilegeError(f'must have admin option on role "{group.name}"')
             for member in map(self._role, statement.members):
                 if not statement.is_revoked:
-                    self._join(member, group, is_admin=statement.is_admin)
-                elif not self._leave(member, group, only_admin=statement.is_admin):
+                    self._join(member, group, statement.options)
+                elif not self._leave(member, group, statement.options):
                     notices.append(Notice(f'role "{member.name}" is not a member of role "{group.name}"', severity="WARNING"))
         return notices
 
@@ -263,11 +269,11 @@ class _RoleChange:
             return True
         return any(each.is_admin and each.role_id == group.role_id for each in self._latest(self._present).member_of)
 
-    def _join(self, member: RoleDescriptor, group: RoleDescriptor, *, is_admin: bool) -> None:
+    def _join(self, member: RoleDescriptor, group: RoleDescriptor, options: Mapping[str, bool]) -> None:
         member = self._latest(member)
-        self._editor.replace_role(member, self._joined(member, group, is_admin=is_admin))
+        self._editor.replace_role(member, self._joined(member, group, options))
 
-    def _joined(self, member: RoleDescriptor, group: RoleDescriptor, *, is_admin: bool) -> RoleDescriptor:
+    def _joined(self, member: RoleDescriptor, group: RoleDescriptor, options: Mapping[str, bool]) -> RoleDescriptor:
         if not self._may_grant(group):
             raise InsufficientPrivilegeError(f'must have admin option on role "{group.name}"')
         if group is DATABASE_OWNER:
@@ -277,16 +283,15 @@ class _RoleChange:
         if member.role_id in role_ids(drafted, self._latest(group), is_inherited=False):
             raise InvalidGrantError(f'role "{group.name}" is a member of role "{member.name}"')
         others = tuple([each for each in member.member_of if each.role_id != group.role_id])
-        is_admin = is_admin or Membership(group.role_id, is_admin=True) in member.member_of
-        return msgspec.structs.replace(member, member_of=(*others, Membership(group.role_id, is_admin)))
+        return msgspec.structs.replace(member, member_of=(*others, _membership(member, group, options)))
 
-    def _leave(self, member: RoleDescriptor, group: RoleDescriptor, *, only_admin: bool) -> bool:
+    def _leave(self, member: RoleDescriptor, group: RoleDescriptor, options: Mapping[str, bool]) -> bool:
         check_not_predefined(member)
         member = self._latest(member)
         others = tuple([each for each in member.member_of if each.role_id != group.role_id])
         if others == member.member_of:
             return False
-        left = (*others, Membership(group.role_id)) if only_admin else others
+        left = (*others, _membership(member, group, options)) if options else others
         self._editor.replace_role(member, msgspec.structs.replace(member, member_of=left))
         return True
 

@@ -122,7 +122,7 @@ class CreateRoutinePlan(DdlPlan):
         names = await names_for_new(statement.name, editor, session)
         schema, binder = names.new_place(statement.name), self._binder.for_catalog(editor.catalog)
         language, body = _language_and_body(statement)
-        binder.access.check_language(language)
+        binder.access.check_language(language, binder.database)
         arguments, result = bind_signature(statement, binder)
         new = RoutineDescriptor(
             routine_id=0,

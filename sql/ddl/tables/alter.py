@@ -47,7 +47,14 @@ from dsdb.sql.ddl.tables.online.violations import error_of_old_row
 from dsdb.sql.ddl.tables.policies import set_row_security
 from dsdb.sql.ddl.tables.renames import rename, set_owner, set_schema
 from dsdb.sql.ddl.tables.rewrite import rewrite_table, with_new_indexes
-from dsdb.sql.ddl.tables.storage import cluster_on, set_column_storage, set_logged, set_parameters, set_replica_identity, set_statistics
+from dsdb.sql.ddl.tables.storage import (
+    clustered_on,
+    set_column_storage,
+    set_logged,
+    set_parameters,
+    set_replica_identity,
+    set_statistics,
+)
 from dsdb.sql.ddl.tables.table_change import TableChange, TableChangePlan, has_rows, needs_statement_job
 from dsdb.sql.ddl.tables.triggers import set_firing
 from dsdb.sql.errors import CheckViolationError, NotNullViolationError, UndefinedTableError
@@ -259,7 +266,7 @@ async def _apply(action: AlterAction, alteration: Alteration) -> None:
         case SetLogged():
             set_logged(action, alteration)
         case ClusterOn():
-            cluster_on(action, alteration)
+            alteration.table = clustered_on(action.index, alteration.table)
         case SetReplicaIdentity():
             set_replica_identity(action, alteration)
         case KeepAsItIs():

@@ -1,4 +1,4 @@
-"""CREATE INDEX, DROP INDEX, REINDEX, and ALTER INDEX."""
+"""CREATE INDEX, DROP INDEX, REINDEX, CLUSTER, and ALTER INDEX."""
 
 from collections.abc import Sequence
 from functools import partial
@@ -13,13 +13,14 @@ from dsdb.sql.catalog.catalog import Catalog, schema_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.released.corrected_functions import newly_filled
+from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.catalog.stored.collation_versions import has_other_version, other_version_error
 from dsdb.sql.ddl.core.objects import GraphOf
 from dsdb.sql.ddl.tables.alteration import Alteration
 from dsdb.sql.ddl.tables.dependents import drop_key_users
 from dsdb.sql.ddl.tables.renames import constraint_names, with_renamed_index
-from dsdb.sql.ddl.tables.storage import with_index_parameters, with_index_statistics
+from dsdb.sql.ddl.tables.storage import clustered_on, with_index_parameters, with_index_statistics
 from dsdb.sql.ddl.tables.table_change import TableChange, TableChangePlan
 from dsdb.sql.errors import (
     DependentObjectsError,
@@ -32,7 +33,7 @@ from dsdb.sql.errors import (
 from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.schema.alter_actions import KeepAsItIs, Rename, SetIndexStatistics, SetParameters
 from dsdb.sql.parse.schema.alter_table import AlterStatement
-from dsdb.sql.parse.schema.indexes import DropIndexStatement, ReindexStatement
+from dsdb.sql.parse.schema.indexes import ClusterTableStatement, DropIndexStatement, ReindexStatement
 from dsdb.sql.session.context.execution import BlockNeededError, Execution
 from dsdb.sql.session.state.result import Notice, Result
 
@@ -142,6 +143,25 @@ def plan_alter_index(statement: AlterStatement, binder: StatementBinder) -> Tabl
         return TableChange(table, new, tuple(notices))
 
     return TableChangePlan(f"ALTER {statement.kind}", edit, binder)
+
+
+def plan_cluster(statement: ClusterTableStatement, binder: StatementBinder) -> TableChangePlan:
+    """Plan CLUSTER.  It only marks the index, because rows are always in the order of their primary key."""
+
+    async def edit(editor: CatalogEditor) -> TableChange | tuple[Notice, ...]:
+        if not statement.table:
+            return ()
+        table = names_of(editor.catalog, binder.session).table(statement.table)
+        if table.is_view:
+            raise WrongObjectTypeError(f'"{table.name}" is not a table or materialized view')
+        Access(editor.catalog, binder.session.current_user).check_owner(table)
+        name = statement.index or next((index.name for index in (table.primary, *table.indexes) if index.is_clustered), None)
+        if name is None:
+            raise UndefinedObjectError(f'there is no previously clustered index for table "{table.name}"')
+        marked = clustered_on(name, table)
+        return () if marked == table or table.partition_key is not None else TableChange(table, marked)
+
+    return TableChangePlan(statement.tag, edit, binder)
 
 
 class ReindexPlan:

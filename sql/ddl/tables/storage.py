@@ -23,7 +23,6 @@ from dsdb.sql.errors import (
     WrongObjectTypeError,
 )
 from dsdb.sql.parse.schema.alter_actions import (
-    ClusterOn,
     SetColumnStorage,
     SetIndexStatistics,
     SetLogged,
@@ -142,27 +141,26 @@ def set_logged(action: SetLogged, alteration: Alteration) -> None:
     alteration.table = _replace(table, is_unlogged=not action.is_logged)
 
 
-def _named_index(name: str, alteration: Alteration) -> IndexDescriptor:
-    table = alteration.table
+def _named_index(name: str, table: TableDescriptor) -> IndexDescriptor:
     found = next((index for index in (table.primary, *table.indexes) if index.name == name and not table.has_hidden_key(index)), None)
     if found is None:
         raise UndefinedObjectError(f'index "{name}" for table "{table.name}" does not exist')
     return found
 
 
-def cluster_on(action: ClusterOn, alteration: Alteration) -> None:
-    """Mark the index that PostgreSQL's CLUSTER would use, or none."""
-    chosen = None if action.index is None else _named_index(action.index, alteration)
+def clustered_on(name: str | None, table: TableDescriptor) -> TableDescriptor:
+    """Return a table in which one index, or none, is marked as that of CLUSTER."""
+    chosen = None if name is None else _named_index(name, table)
     if chosen is not None and chosen.method not in ("", "btree", "gist"):
         raise FeatureNotSupportedError(f'cannot cluster on index "{chosen.name}" because access method does not support clustering')
     if chosen is not None and chosen.predicate is not None:
         raise FeatureNotSupportedError(f'cannot cluster on partial index "{chosen.name}"')
-    alteration.table = _with_indexes(alteration.table, lambda index: _replace(index, is_clustered=index is chosen))
+    return _with_indexes(table, lambda index: _replace(index, is_clustered=index is chosen))
 
 
 def set_replica_identity(action: SetReplicaIdentity, alteration: Alteration) -> None:
     """Note what PostgreSQL's logical replication would send of old rows."""
-    chosen = None if action.index is None else _named_index(action.index, alteration)
+    chosen = None if action.index is None else _named_index(action.index, alteration.table)
     if chosen is not None:
         if not chosen.unique:
             raise WrongObjectTypeError(f'cannot use non-unique index "{chosen.name}" as replica identity')

@@ -26,6 +26,7 @@ class GrantedKind(enum.Enum):
     ROUTINE = "ROUTINE"
     TYPE = "TYPE"
     DOMAIN = "DOMAIN"
+    LANGUAGE = "LANGUAGE"
     LARGE_OBJECT = "LARGE OBJECT"
 
 
@@ -37,11 +38,11 @@ RIGHTS_OF = {
     GrantedKind.SCHEMA: Right.USAGE | Right.CREATE,
     GrantedKind.DATABASE: Right.CONNECT | Right.TEMPORARY | Right.CREATE,
     **dict.fromkeys((GrantedKind.FUNCTION, GrantedKind.PROCEDURE, GrantedKind.ROUTINE), Right.EXECUTE),
-    **dict.fromkeys((GrantedKind.TYPE, GrantedKind.DOMAIN), Right.USAGE),
+    **dict.fromkeys((GrantedKind.TYPE, GrantedKind.DOMAIN, GrantedKind.LANGUAGE), Right.USAGE),
     GrantedKind.LARGE_OBJECT: Right.SELECT | Right.UPDATE,
 }
 """The rights that each kind of object has."""
-_MISSING_KINDS = ("LANGUAGE", "TABLESPACE", "FOREIGN", "PARAMETER")
+_MISSING_KINDS = ("TABLESPACE", "FOREIGN", "PARAMETER")
 
 
 class GrantStatement(msgspec.Struct, frozen=True, kw_only=True):

@@ -4,7 +4,7 @@ from typing import Any, TypeAlias
 
 import msgspec
 
-from dsdb.sql.errors import FeatureNotSupportedError
+from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
 from dsdb.sql.parse.cursor import NO_NAME, repeated_option
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.phrases import NO_ROLE, take_cascade, take_roles, take_signed
@@ -20,6 +20,7 @@ _FLAGS = {
     "REPLICATION": "replicates",
 }
 """Option ▸ field of `RoleDescriptor`.  With NO before it, an option turns the field off."""
+_MEMBERSHIP_OPTIONS = {"admin": "is_admin", "inherit": "inherits", "set": "can_set"}
 
 
 class RoleOptions(msgspec.Struct, frozen=True, kw_only=True):
@@ -71,12 +72,13 @@ class DropRoleStatement(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class GrantRoleStatement(msgspec.Struct, frozen=True, kw_only=True):
-    """GRANT role [, …] TO role [, …] [WITH ADMIN OPTION], or REVOKE [ADMIN OPTION FOR] role [, …] FROM role [, …]."""
+    """GRANT role [, …] TO role [, …] [WITH option value, …], or REVOKE [option OPTION FOR] role [, …] FROM role [, …]."""
 
     roles: tuple[str, ...]
     members: tuple[str, ...]
     is_revoked: bool = False
-    is_admin: bool = False
+    options: dict[str, bool] = {}
+    """New values by field of `Membership`.  REVOKE without any ends the membership."""
 
 
 RoleStatement: TypeAlias = CreateRoleStatement | AlterRoleStatement | DropRoleStatement | GrantRoleStatement
@@ -147,13 +149,23 @@ def _option(parser: Parser) -> tuple[str, object]:
 
 def parse_membership(parser: Parser, *, is_revoked: bool) -> GrantRoleStatement:
     """Parse GRANT or REVOKE of roles."""
-    is_admin, roles = is_revoked and parser.take("ADMIN", "OPTION", "FOR"), take_roles(parser)
+
+    def field() -> str:
+        if (name := parser.word()) not in _MEMBERSHIP_OPTIONS:
+            raise SqlSyntaxError(f'unrecognized role option "{name}"')
+        return _MEMBERSHIP_OPTIONS[name]
+
+    options: dict[str, bool] = {}
+    if is_revoked and parser.after(1) == "OPTION":
+        options[field()] = False
+        parser.expect("OPTION", "FOR")
+    roles = take_roles(parser)
     parser.expect("FROM" if is_revoked else "TO")
     members = take_roles(parser)
-    if not is_revoked and parser.take("WITH", "ADMIN"):
-        is_admin = parser.expect_one("OPTION", "TRUE", "FALSE") != "FALSE"
+    if not is_revoked and parser.take("WITH"):
+        options.update(parser.listed(lambda: (field(), parser.expect_one("OPTION", "TRUE", "FALSE") != "FALSE")))
     if parser.take("GRANTED", "BY"):
         parser.word(NO_ROLE)
     if is_revoked and take_cascade(parser):
         raise FeatureNotSupportedError("REVOKE ... CASCADE of roles is not supported", hint="Revoke each membership.")
-    return GrantRoleStatement(roles=roles, members=members, is_revoked=is_revoked, is_admin=is_admin)
+    return GrantRoleStatement(roles=roles, members=members, is_revoked=is_revoked, options=options)

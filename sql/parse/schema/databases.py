@@ -177,14 +177,10 @@ def parse_drop_database(parser: Parser) -> DropDatabaseStatement:
 
 
 def parse_create_schema(parser: Parser) -> CreateSchemaStatement:
-    """Parse CREATE SCHEMA."""
+    """Parse CREATE SCHEMA up to its elements."""
     if_not_exists = parser.take("IF", "NOT", "EXISTS")
     name = None if parser.peek() == "AUTHORIZATION" else parser.word(NO_NAME)
     owner = parser.word(NO_ROLE) if parser.take("AUTHORIZATION") else None
-    if parser.peek() in ("CREATE", "GRANT"):
-        raise FeatureNotSupportedError(
-            f"CREATE SCHEMA ... {parser.peek()} ... is not supported", hint="Create the schema first, then the objects in it."
-        )
     return CreateSchemaStatement(name=name, owner=owner, if_not_exists=if_not_exists)
 
 
@@ -206,3 +202,11 @@ def parse_alter_extension(parser: Parser, name: ObjectName) -> ExtensionStatemen
     if parser.take("TO"):
         take_text(parser)
     return ExtensionStatement(name=str(name), is_update=True)
+
+
+def parse_create_language(parser: Parser, *, or_replace: bool) -> ExtensionStatement:
+    """Parse CREATE LANGUAGE.  As in PostgreSQL, it creates the language's extension."""
+    name = parser.word(NO_NAME)
+    if parser.peek() == "HANDLER":
+        raise FeatureNotSupportedError("CREATE LANGUAGE ... HANDLER is not supported", hint="Only the built-in languages exist.")
+    return ExtensionStatement(name=name, if_not_exists=or_replace)

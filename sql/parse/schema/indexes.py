@@ -4,6 +4,7 @@ CREATE [UNIQUE] INDEX [CONCURRENTLY] [[IF NOT EXISTS] name] ON table [USING meth
     [INCLUDE (column, …)] [NULLS [NOT] DISTINCT] [WITH (…)] [TABLESPACE name] [WHERE predicate]
 DROP INDEX [CONCURRENTLY] [IF EXISTS] name [, …] [CASCADE]
 REINDEX [(options)] TABLE | INDEX [CONCURRENTLY] name
+CLUSTER [(options) | VERBOSE] [table [USING index] | index ON table]
 """
 
 from typing import NamedTuple
@@ -15,6 +16,7 @@ from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
 from dsdb.sql.parse.cursor import NO_NAME, TableName
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.phrases import switch_of, take_cascade, take_options, take_relation
+from dsdb.sql.parse.schema.objects import Definition
 from dsdb.sql.parse.schema.storage import StorageParameter, take_parameters, take_tablespace, take_with
 
 
@@ -68,6 +70,18 @@ class ReindexStatement(msgspec.Struct, frozen=True, kw_only=True):
 
     name: TableName
     is_index: bool
+
+
+class ClusterTableStatement(Definition, frozen=True, kw_only=True):
+    """CLUSTER.  table: empty for all tables; index: None for the one that is marked."""
+
+    table: TableName
+    index: str | None
+
+    @property
+    def tag(self) -> str:
+        """Its command tag."""
+        return "CLUSTER"
 
 
 def parse_create_index(parser: Parser, *, is_unique: bool = False) -> CreateIndexStatement:
@@ -157,3 +171,13 @@ def parse_reindex(parser: Parser) -> ReindexStatement:
     is_index = parser.expect_one("INDEX", "TABLE") == "INDEX"
     parser.take("CONCURRENTLY")
     return ReindexStatement(name=parser.name(), is_index=is_index)
+
+
+def parse_cluster(parser: Parser) -> ClusterTableStatement:
+    """Parse CLUSTER."""
+    if not parser.take("VERBOSE") and parser.peek() == "(":
+        switch_of("verbose", take_options(parser, "CLUSTER", ("verbose",))["verbose"])
+    name = parser.name() if parser.peek() else ()
+    if len(name) == 1 and parser.take("ON"):
+        return ClusterTableStatement(table=parser.name(), index=name[0])
+    return ClusterTableStatement(table=name, index=parser.word(NO_NAME) if parser.take("USING") else None)

@@ -10,7 +10,7 @@ Invariants:
 from collections.abc import Callable
 from typing import TypeAlias
 
-from dsdb.sql.catalog.code.routines import RoutineDescriptor
+from dsdb.sql.catalog.code.routines import LANGUAGE_OIDS, RoutineDescriptor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
 from dsdb.sql.catalog.object_ids import DATABASE_OWNER, FIRST_OID, PUBLIC_OID, descriptor_id, type_id_of
 from dsdb.sql.catalog.rights import EVERY_RIGHT, Access, Owned, role_ids
@@ -28,6 +28,7 @@ _KNOWN = {
     "column": "SELECT INSERT UPDATE REFERENCES",
     "database": "CREATE CONNECT TEMPORARY TEMP",
     "function": "EXECUTE",
+    "language": "USAGE",
     "parameter": "SET ALTER_SYSTEM",
     "schema": "CREATE USAGE",
     "type": "USAGE",
@@ -53,6 +54,8 @@ def has_privilege(kind: str) -> Callable[..., bool | None]:
         if kind in ("table", "any_column", "column", "sequence"):
             relation = view.relation(read_object(view, "regclass", found) if isinstance(found, str) else found)
             return None if relation is None else _may_use(relation, kind, column, wanted, access)
+        if kind == "language":
+            return _may_use_language(view, found, wanted, access)
         if kind == "database":
             database = _database(view, found)
             return None if database is None else _has(access, wanted, database)
@@ -86,13 +89,14 @@ def _database(view: CatalogView, found: int | str) -> DatabaseDescriptor | None:
 
 
 def has_role(view: CatalogView, *arguments: int | str) -> bool:
-    """Answer pg_has_role(): MEMBER also counts rights that need SET ROLE, USAGE only those that the user inherits."""
+    """Answer pg_has_role(): MEMBER counts every membership, USAGE those that are inherited, SET those that allow SET ROLE."""
     *users, found, wanted = arguments
     user = _role(view, users[0]) if users else view.access.role
     role = _role(view, found)
     role_id = view.database.owner_id if role is DATABASE_OWNER else role.role_id
-    is_inherited = str(wanted).upper().startswith("USAGE")
-    return user.is_superuser or role_id in role_ids(view.catalog, user, is_inherited=is_inherited)
+    words = [part.strip(BLANKS).partition(" ")[0] for part in ascii_upper(str(wanted)).split(",")]
+    reached = [role_ids(view.catalog, user, is_inherited=word == "USAGE", can_set=word == "SET") for word in words]
+    return user.is_superuser or any(role_id in ids for ids in reached)
 
 
 def _role(view: CatalogView, found: int | str) -> RoleDescriptor:
@@ -157,6 +161,11 @@ def _may_use_object(view: CatalogView, kind: str, oid: int, wanted: _Wanted, acc
     owner_id = table.owner_id if table is not None else view.database.owner_id if owner_id is None else owner_id
     grants, database_id = view.database.grants_of_type(number), view.database.database_id
     return any(access.granted(owner_id, grants, to_grant=to_grant, database_id=database_id) & right for right, to_grant in wanted)
+
+
+def _may_use_language(view: CatalogView, found: int | str, wanted: _Wanted, access: Access) -> bool:
+    entry = view.database.language(next((name for name, oid in LANGUAGE_OIDS.items() if oid == found), str(found)))
+    return any(access.granted(entry.owner_id, entry.grants, to_grant=to_grant, database_id=view.database_id) for _, to_grant in wanted)
 
 
 def _may_use_schema(view: CatalogView, oid: int, wanted: _Wanted, access: Access) -> bool | None:

@@ -82,6 +82,8 @@ def group_rows(view: CatalogView) -> Rows:
                 "member": role_oid(role.role_id),
                 "grantor": role_oid(ROOT.role_id),
                 "admin_option": membership.is_admin,
+                "inherit_option": role.inherits_by(membership),
+                "set_option": membership.can_set,
             }
 
 

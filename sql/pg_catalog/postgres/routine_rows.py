@@ -8,6 +8,7 @@ from functools import partial
 
 from dsdb.sql.bind.definitions.deparse.display import Display
 from dsdb.sql.catalog.code.routines import LANGUAGE_OIDS, ArgumentMode, RoutineDescriptor
+from dsdb.sql.catalog.descriptors import LanguageEntry
 from dsdb.sql.catalog.object_ids import ROOT_OID, object_oid, role_oid, schema_oid, type_oid
 from dsdb.sql.catalog.virtual.information_schema import INFORMATION_SCHEMA
 from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
@@ -17,7 +18,7 @@ from dsdb.sql.ddl.routines.text import arguments_text, create_routine_text, defa
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions import FunctionKind, Volatility
 from dsdb.sql.pg_catalog.catalog_view import SCHEMA_OIDS, CatalogView, Fields, Rows
-from dsdb.sql.pg_catalog.postgres.access_lists import object_list
+from dsdb.sql.pg_catalog.postgres.access_lists import access_list, object_list
 from dsdb.sql.pg_catalog.reg_types import BUILT_IN, built_in_arguments, routine_of
 from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.sql.types.type_ids import TYPE_ENTRIES, type_text
@@ -112,7 +113,11 @@ def language_rows(view: CatalogView) -> Rows:
     yield {"oid": _INTERNAL, "lanname": "internal", "lanowner": ROOT_OID}
     for name in ("sql", *[each.name for each in view.extensions if each.name in LANGUAGE_OIDS]):
         kind: Fields = {"lanispl": name != "sql", "lanpltrusted": name in ("sql", "plpgsql")}
-        yield kind | {"oid": LANGUAGE_OIDS[name], "lanname": name, "lanowner": ROOT_OID}
+        entry = view.database.language(name)
+        rights = (
+            None if entry.grants == LanguageEntry(name).grants else access_list(view, "l", entry.owner_id, entry.grants, is_always=True)
+        )
+        yield kind | {"oid": LANGUAGE_OIDS[name], "lanname": name, "lanowner": role_oid(entry.owner_id), "lanacl": rights}
 
 
 def _built_in_result(entry: FunctionEntry) -> str:

@@ -144,7 +144,7 @@ def _taken_role(catalog: CatalogSnapshot, user: str, name: str) -> RoleDescripto
     """Return the role that a user has after SET ROLE.  Raises InvalidParameterError, InsufficientPrivilegeError."""
     own = acting_role(catalog, user)
     role = own if name == "none" else _role_named(catalog, name)
-    if not own.is_superuser and role.role_id not in role_ids(catalog, own, is_inherited=False):
+    if not own.is_superuser and role.role_id not in role_ids(catalog, own, is_inherited=False, can_set=True):
         raise InsufficientPrivilegeError(f'permission denied to set role "{name}"')
     return role
 

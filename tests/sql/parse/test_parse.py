@@ -163,7 +163,7 @@ def test_explain_contains_its_statement() -> None:
         ("SELECT 1; SELECT (1", SqlSyntaxError, 20),
         ("SHOW COLUMNS t", SqlSyntaxError, 14),
         ("TRUNCATE", SqlSyntaxError, 9),
-        ("GRANT USAGE ON LANGUAGE f TO x", FeatureNotSupportedError, None),
+        ("GRANT USAGE ON FOREIGN SERVER f TO x", FeatureNotSupportedError, None),
     ],
 )
 def test_errors_have_positions(sql: str, error: type[SqlError], position: int) -> None:
