@@ -59,7 +59,7 @@ class ColumnDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     initial: bytes | None = None
     """Value in rows that were stored before the column was added, encoded by `row_codec.encode_datum`; None: NULL."""
     generated: str | None = None
-    """SQL text of GENERATED ALWAYS AS (…) STORED, over the table's column names."""
+    """SQL text of GENERATED ALWAYS AS (…), over the table's column names."""
     is_filling: bool = False
     """Whether a job computes its values for older rows, for instance those of a sequence."""
     comment: str | None = None
@@ -74,6 +74,13 @@ class ColumnDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     """As of `TableDescriptor`."""
     was_filled: bool = False
     """Whether a transaction has computed its values for older rows, so that no stored version has `is_filling`."""
+    is_virtual: bool = False
+    """Whether it is generated when it is read.  Stored rows have NULL in it."""
+
+    @property
+    def generation(self) -> str:
+        """The word after the expression of a generated column."""
+        return "VIRTUAL" if self.is_virtual else "STORED"
 
 
 class IndexColumn(msgspec.Struct, frozen=True, array_like=True):

@@ -76,18 +76,20 @@ class TableChanges:
     """Reads the changes of one version of a table.
 
     is_for_copy: for a receiver that knows rows by the text of their keys.  An update that spells a key otherwise, such as 1.0 as 1.00, is
-    then a delete and an insert.
+    then a delete and an insert.  with_virtual: virtual columns keep their places, with NULL, for a query that computes them.
     """
 
-    def __init__(self, table: TableDescriptor, *, is_for_copy: bool = False) -> None:
+    def __init__(self, table: TableDescriptor, *, is_for_copy: bool = False, with_virtual: bool = False) -> None:
         self.table = table
         self._rows = rows_of(table)
-        positions = [position for position, column in enumerate(table.columns) if not column.hidden]
+        positions = [at for at, column in enumerate(table.columns) if not column.hidden and (with_virtual or not column.is_virtual)]
         self._width = len(positions)
         positions += [position for position in self._rows.key_positions if position not in positions]
         self._key_places = [positions.index(position) for position in self._rows.key_positions]
         """Of the key's columns in the scan."""
-        self.columns = tuple(ResultColumn(column.name, column.type) for column in with_change(table).columns)
+        self.columns = tuple(
+            ResultColumn(column.name, column.type) for column in with_change(table).columns if with_virtual or not column.is_virtual
+        )
         self.schema = arrow_schema(self.columns)
         self._scan = self._rows.scan(positions, [f"c{position}" for position in positions])
         self._key_columns = [self._scan.columns[place] for place in self._key_places]

@@ -115,7 +115,7 @@ def _step_across(services: Services, old: TableDescriptor | None, new: TableDesc
 
 def _shape(table: TableDescriptor) -> tuple[object, ...]:
     """Return what decides how the rows of a table look to a receiver."""
-    return _key_shape(table), [_column_shape(column) for column in table.columns if not column.hidden]
+    return _key_shape(table), [_column_shape(column) for column in table.columns if not (column.hidden or column.is_virtual)]
 
 
 def _key_shape(table: TableDescriptor) -> tuple[object, ...]:

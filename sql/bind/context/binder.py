@@ -16,6 +16,7 @@ from dsdb.sql.bind.context.session import Session, current_database, names_of
 from dsdb.sql.bind.context.synchronous_calls import CallCompiler, with_computed_calls
 from dsdb.sql.bind.facts import KEEPS_OIDS
 from dsdb.sql.bind.queries.scope import QueryScope, Relation, RelationColumn
+from dsdb.sql.bind.queries.virtual_columns import with_virtual_values
 from dsdb.sql.bind.queries.whole_query import WholeQuery, bind_whole_query, query_state
 from dsdb.sql.bind.scalars.binder import BindContext, Scope
 from dsdb.sql.bind.scalars.coerce import coerce, coerce_condition
@@ -206,7 +207,8 @@ class StatementBinder:
         Indexes and generated columns are computed in UTC, so that all sessions compute the same values.  That matters for those of
         released versions, which allowed them to depend on the time zone.
         """
-        return (self.in_zone("UTC") if use in _FIXED else self).bind_for(stored_tree(text, use, table, self.names), use, scope, column)
+        bound = (self.in_zone("UTC") if use in _FIXED else self).bind_for(stored_tree(text, use, table, self.names), use, scope, column)
+        return with_virtual_values(bound, table, scope, self.context) if isinstance(scope, QueryScope) else bound
 
     def bind_for(self, node: exp.Expr, use: Use, scope: Scope, column: ColumnDescriptor | None = None) -> Scalar:
         """Bind an expression that is stored, or going to be."""

@@ -69,7 +69,9 @@ def _resolved(element: TableElement, names: Names) -> TableElement:
         return resolved
 
     if isinstance(element, ColumnDefinition):
-        clauses = [type(each)(tree(each.expression)) if isinstance(each, Default | Generated) else each for each in element.clauses]
+        clauses = [
+            _replace(each, expression=tree(each.expression)) if isinstance(each, Default | Generated) else each for each in element.clauses
+        ]
         return _replace(element, type=tree(element.type), clauses=tuple(clauses), position=None)
     return _replace(element, condition=tree(element.condition)) if isinstance(element, Check) else element
 
@@ -93,7 +95,8 @@ def _column_text(table: TableDescriptor, column: ColumnDescriptor, options: froz
     text = f"{quoted_name(column.name)} {type_name(column.type, binder.catalog)}{display.names.collate_clause(column.type)}"
     text += "" if column.nullable else " NOT NULL"
     if column.generated is not None:
-        return f"{text} GENERATED ALWAYS AS ({display.expression(column.generated, table)}) STORED" if "generated" in options else text
+        clause = f"GENERATED ALWAYS AS ({display.expression(column.generated, table)}) {column.generation}"
+        return f"{text} {clause}" if "generated" in options else text
     sequence = None if column.identity is None else binder.sequence(column.identity.sequence_id)
     # The sequence of a SERIAL column is shared, like any other in a default.
     if column.identity is not None and sequence is not None and not column.identity.is_default:

@@ -22,7 +22,7 @@ from dsdb.sql.bind.definitions.sequences import column_sequence, row_id_sequence
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IdentityKind, IndexColumn, IndexDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.search_path import TEMPORARY_SCHEMA
-from dsdb.sql.catalog.stored.texts import Use
+from dsdb.sql.catalog.stored.texts import Use, ids_in
 from dsdb.sql.errors import (
     DuplicateColumnError,
     FeatureNotSupportedError,
@@ -193,7 +193,8 @@ class _Reader:
                 case Default():
                     self._default(column, clause.expression)
                 case Generated():
-                    column.descriptor, column.expression = _replace(column.descriptor, generated=""), clause.expression
+                    column.change(generated="", is_virtual=clause.is_virtual)
+                    column.expression = clause.expression
                 case Identity():
                     self._identity(column, clause)
         return [clause for clause in new.clauses if isinstance(clause, Constraint)]
@@ -289,9 +290,7 @@ class _Reader:
                 default = stored_expression(column.expression, Use.DEFAULT, table, self._binder, described)
                 column.change(default=default)
             else:
-                _check_generated(column.expression, table)
-                generated = stored_expression(column.expression, Use.GENERATED, table, self._binder, described)
-                column.change(generated=generated)
+                column.change(generated=generation_text(column.expression, described, table, self._binder))
 
 
 def _is_no_default(node: exp.Expr, type_: SqlType) -> bool:
@@ -299,8 +298,8 @@ def _is_no_default(node: exp.Expr, type_: SqlType) -> bool:
     return isinstance(node, exp.Null) and type_.domain is None and (type_modifier(type_) < 0 or type_.kind is Kind.INTERVAL)
 
 
-def _check_generated(node: exp.Expr, table: TableDescriptor) -> None:
-    """Check that a generated column depends on ordinary columns only."""
+def generation_text(node: exp.Expr, column: ColumnDescriptor, table: TableDescriptor, binder: StatementBinder) -> str:
+    """Check the expression of a generated column, and return its stored text.  Raises SqlErrors."""
     for name in sorted({part.name for part in find_all(node, exp.Column)}):
         other = table.column(name)
         if other is not None and other.generated is not None:
@@ -308,6 +307,12 @@ def _check_generated(node: exp.Expr, table: TableDescriptor) -> None:
                 f'cannot use generated column "{name}" in column generation expression',
                 detail="A generated column cannot reference another generated column.",
             )
+    calls = len(binder.context.called)
+    text = stored_expression(node, Use.GENERATED, table, binder, column)
+    # The function would run with the rights of each reader.
+    if column.is_virtual and (binder.context.called[calls:] or any(map(binder.names.type_by_id, ids_in(text)))):
+        raise FeatureNotSupportedError("generation expression uses a user-defined function or type", hint="Make the column STORED.")
+    return text
 
 
 def checked_compression(name: str, type_: SqlType) -> str:

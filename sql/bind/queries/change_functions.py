@@ -91,12 +91,13 @@ def bind_changes(state: QueryState, node: exp.Expr) -> FromItem:
     moments = [_moment(state, argument) for argument in arguments[1:]]
     source = ChangesSource(state.input_name(), stored, positions, is_net=_FUNCTIONS[name], moments=moments)
     state.sources.append(source)
-    read = {engine_name: table.columns[position].column_id for engine_name, position in positions.items()}
-    state.reads.append(NamedTable(stored, read))
     alias = node.args.get("alias")
     columns = _columns(table, positions, [] if alias is None else [column.name for column in alias.columns], node)
+    columns, virtual = state.with_virtual(source, columns)
+    state.reads.append(NamedTable(stored, {found.engine_name: each.column_id for found, each in zip(columns, table.columns)}))
     relation = Relation(alias=name if alias is None else alias.name, columns=columns)
-    return FromItem(tree=source.item(), relations=(relation,), visible=columns, filterable=())
+    rows = state.extended(source.item(), virtual) if virtual else source.item()
+    return FromItem(tree=rows, relations=(relation,), visible=columns, filterable=())
 
 
 def _table(state: QueryState, name: exp.Column) -> TableDescriptor:

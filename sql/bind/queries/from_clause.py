@@ -224,14 +224,15 @@ def _bind_table(state: QueryState, node: exp.Table, environment: Environment) ->
     state.sources.append(source)
     if node.args.get("sample") is not None:
         source.add_filter(_in_sample(state, node.args["sample"], source))
-    columns = source.columns
+    columns, virtual = state.with_virtual(source, source.columns)
     if SHOWS_HIDDEN.is_on(node):
         columns = columns_of(table, with_hidden(columns, table))
     relation = _named_relation(state, node, table, columns, reference)
     relation = relation if source.tree is None else msgspec.structs.replace(relation, operands=source.operands)
     # The gateway has all rows of tables from the client, so there is no stage to push a condition down to.
     filterable = () if is_given(table) else (source,)
-    return FromItem(tree=source.item(), relations=(relation,), visible=relation.columns, filterable=filterable)
+    rows = state.extended(source.item(), virtual) if virtual else source.item()
+    return FromItem(tree=rows, relations=(relation,), visible=relation.columns, filterable=filterable)
 
 
 def show_hidden_columns(tree: object) -> None:

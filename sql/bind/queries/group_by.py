@@ -111,7 +111,7 @@ class Grouper:
             key = {source.table.column_by_id(part.column_id).name for part in index.columns}
             grouped = {source.table.columns[position].name for name, position in source.positions.items() if name in always}
             if key <= grouped:
-                dependent |= dict.fromkeys(source.positions, source.table.table_id)
+                dependent |= dict.fromkeys([*source.positions, *source.virtual], source.table.table_id)
         return dependent
 
     def rewrite(self, node: Scalar) -> Scalar:

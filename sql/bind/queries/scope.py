@@ -173,6 +173,9 @@ class BaseSource:
     were pushed down to it.  The query does not contain them.  columns: those of the table.  access: the rights that it is read with.
     """
 
+    virtual: Mapping[str, int] = {}
+    """The engine names that the statement has for the values of virtual columns, and the positions of these."""
+
     def __init__(self, input_name: str, table: TableDescriptor, positions: dict[str, int]) -> None:
         self.input_name = input_name
         self.table = table

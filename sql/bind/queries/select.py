@@ -111,7 +111,9 @@ def bind_select(state: QueryState, select: exp.Select, environment: Environment)
         grouping = _grouping(state, select, scope, items)
         if grouping.computed:
             body = Select(first=_with_keys(state, grouping, body))
-        grouper = Grouper(grouping, scope, [source for source in state.sources if source.positions.keys() <= scope.engine_names])
+        grouper = Grouper(
+            grouping, scope, [source for source in state.sources if (source.virtual or source.positions).keys() <= scope.engine_names]
+        )
         for found in items:
             found.bound = grouper.rewrite(found.bound)
         orders = [key if _is_output(key.value, items) else key.of(grouper.rewrite(key.value)) for key in orders]

@@ -18,6 +18,7 @@ from dsdb.sql.bind.queries.outer_aggregates import move_outer_aggregates
 from dsdb.sql.bind.queries.row_comparisons import expand_rows
 from dsdb.sql.bind.queries.row_security import policy_of
 from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery, QueryScope, Relation, RelationColumn, outputs_for, policy_scope
+from dsdb.sql.bind.queries.virtual_columns import virtual_values, with_virtual_values
 from dsdb.sql.bind.scalars.binder import BindContext, Scope
 from dsdb.sql.bind.scalars.coerce import coerce_condition, common_type, unify
 from dsdb.sql.bind.scalars.scalar import bind_scalar
@@ -33,7 +34,7 @@ from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS, virtual_tabl
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, InvalidObjectDefinitionError, SqlSyntaxError
 from dsdb.sql.functions.row_ids import ROW_ID
 from dsdb.sql.ir.properties import group_aggregates
-from dsdb.sql.ir.relational import Derived, Query, Select, SubQuery, SubQueryKind, filler, own_nodes, sub_query
+from dsdb.sql.ir.relational import Derived, Item, Output, Query, Select, SubQuery, SubQueryKind, filler, own_nodes, sub_query
 from dsdb.sql.ir.scalars import And, Call, Scalar, coalesce_of, conjunction, conjuncts_of, connected
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import find_all
@@ -217,6 +218,19 @@ class QueryState:
             return CATALOG_TABLES[node.name]
         return found or self.names.table(parts, position=position_of(node))
 
+    def with_virtual(self, source: BaseSource, columns: tuple[RelationColumn, ...]) -> tuple[tuple[RelationColumn, ...], dict[str, Scalar]]:
+        """Give the virtual ones among the columns of a table other engine names.  Also return the expression for each of these."""
+        if self.is_definition or not (values := virtual_values(source.table, columns, self.context)):
+            return columns, {}
+        names = {at: self.engine_name() for at in values}
+        source.virtual = {name: at for at, name in names.items()}
+        renamed = [msgspec.structs.replace(each, engine_name=names.get(at, each.engine_name)) for at, each in enumerate(columns)]
+        return tuple(renamed), {names[at]: value for at, value in values.items()}
+
+    def extended(self, item: Item, values: Mapping[str, Scalar]) -> Item:
+        """Return an item of FROM with further columns."""
+        return self.derived(Select(tuple(map(Output, values, values.values())), item, is_star=True))
+
     def row_policy(self, source: BaseSource, commands: Sequence[str], *, of_new_rows: bool = False) -> Scalar | None:
         """Bind the condition of a table's policies for some commands, if they apply to its reader.
 
@@ -239,7 +253,7 @@ class QueryState:
         scope = policy_scope(Relation(alias=table.name, columns=columns))
         outside, self.row_access = self.row_access, source.access
         self.policy_tables.append(table.table_id)
-        bound = conjunction([self.condition(tree, scope, Clause.POLICY) for tree in trees])
+        bound = conjunction([with_virtual_values(self.condition(tree, scope, Clause.POLICY), table, scope, self.context) for tree in trees])
         self.policy_tables.pop()
         self.row_access = outside
         return bound

@@ -18,6 +18,7 @@ from dsdb.sql.bind.queries.query import bind_query, cast_query
 from dsdb.sql.bind.queries.scope import BaseSource, BoundQuery, RelationColumn
 from dsdb.sql.bind.queries.security_barriers import lift_policy_queries
 from dsdb.sql.bind.queries.state import Environment, QueryState, UserName
+from dsdb.sql.bind.queries.virtual_columns import named_columns
 from dsdb.sql.bind.scalars.binder import BindContext
 from dsdb.sql.catalog import large_objects
 from dsdb.sql.catalog.code.routines import RoutineCall
@@ -131,7 +132,8 @@ def check_reads(state: QueryState, bound: BoundQuery) -> None:
         if access is None or access.may(named.table, Right.SELECT):
             continue
         if used is None:
-            used = used_columns(state, bound)
+            filters = [condition for source in state.sources for condition in source.filters]
+            used = named_columns([bound.tree, *filters], {name for source in state.sources for name in source.virtual})
         access.check_reached(named.table, Right.SELECT, [column_id for name, column_id in named.columns.items() if name in used])
 
 
@@ -140,7 +142,8 @@ def whole_query(state: QueryState, bound: BoundQuery) -> WholeQuery:
     bound = BoundQuery(tree=with_children(bound.tree, lift_policy_queries(state)), columns=bound.columns)
     used = used_columns(state, bound) | column_names([source.policy for source in state.sources if source.policy is not None])
     for source in state.sources:
-        record_columns(state.catalog, source.table, [position for name, position in source.positions.items() if name in used])
+        read = [position for name, position in source.positions.items() if name in used]
+        record_columns(state.catalog, source.table, [*read, *source.virtual.values()] if source.virtual else read)
     outputs = bound.tree.values if isinstance(bound.tree, Select) else []
     is_plain = len(outputs) == len(bound.columns)
     columns = tuple(map(_result_column, bound.columns, outputs if is_plain else itertools.repeat(None)))

@@ -14,6 +14,7 @@ from typing import NamedTuple, Protocol
 from sqlglot import exp
 
 from dsdb.sql.bind.queries.scope import QueryScope, Relation, RelationColumn
+from dsdb.sql.bind.queries.virtual_columns import virtual_values
 from dsdb.sql.bind.scalars.binder import BindContext, Scope
 from dsdb.sql.bind.scalars.domains import DomainBinder, bind_test, with_value
 from dsdb.sql.catalog.code.triggers import replaces_writes
@@ -47,7 +48,7 @@ from dsdb.sql.errors import (
     concerning,
 )
 from dsdb.sql.ir.rewriting import column_names
-from dsdb.sql.ir.scalars import TESTED, Scalar
+from dsdb.sql.ir.scalars import TESTED, Scalar, negated, null_test
 from dsdb.sql.ir.scalars import column as column_node
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import find
@@ -259,16 +260,24 @@ class RowConstraints:
         self._table = table
         self._shown = _readable(table, binder)
         becoming = {check.not_null for check in table.checks}
-        self.required = tuple(at for at, column in enumerate(table.columns) if not column.nullable or column.column_id in becoming)
-        """Positions of the columns that are NOT NULL."""
-        checks = [(check.name, stored(check.expression, Use.CHECK)) for check in table.checks if check.not_null is None]
+        required = [at for at, column in enumerate(table.columns) if not column.nullable or column.column_id in becoming]
+        self.required = tuple([at for at in required if not table.columns[at].is_virtual])
+        """Positions of the stored columns that are NOT NULL."""
+        checks: list[tuple[str | int, CompiledExpression]] = []
+        for at, value in virtual_values(table, target.relation.columns, binder.context).items():
+            if at in required:
+                has_value = negated(null_test(value))
+                checks.append((at, CompiledExpression(has_value, binder.compile(has_value, target.columns))))
+        checks += [(check.name, stored(check.expression, Use.CHECK)) for check in table.checks if check.not_null is None]
         self._checks = tuple([(name, rule.compiled) for name, rule in checks])
         self.conditions = (*domains, *[rule for _, rule in checks])
         """The tests of domains, which raise their errors, and the CHECK constraints."""
         self.generators = {
-            at: stored(each.generated, Use.GENERATED, each) for at, each in enumerate(table.columns) if each.generated is not None
+            at: stored(each.generated, Use.GENERATED, each)
+            for at, each in enumerate(table.columns)
+            if each.generated is not None and not each.is_virtual
         }
-        """The expressions of the generated columns, by position."""
+        """The expressions of the stored generated columns, by position."""
 
     def with_generated(self, positions: Iterable[int]) -> frozenset[int]:
         """Return the positions of columns that a statement sets, with those of the generated columns."""
@@ -290,12 +299,15 @@ class RowConstraints:
             with source.block(f"for name, holds in {source.bind(self._checks, 'checks')}"):
                 source.line(f"if holds(row, parameters) is False: raise {source.bind(self._check_error, 'check_error')}(name, row)")
 
-    def _null_error(self, row: Row) -> SqlError:
-        name = self._table.columns[next(at for at in self.required if row[at] is None)].name
+    def _null_error(self, row: Row, position: int | None = None) -> SqlError:
+        name = self._table.columns[next(at for at in self.required if row[at] is None) if position is None else position].name
         message = f'null value in column "{name}" of relation "{self._table.name}" violates not-null constraint'
         return concerning(NotNullViolationError(message, detail=self.spelled(row)), self._table, column=name)
 
-    def _check_error(self, name: str, row: Row) -> SqlError:
+    def _check_error(self, name: str | int, row: Row) -> SqlError:
+        """name: of a CHECK, or the position of a virtual column that is NOT NULL."""
+        if isinstance(name, int):
+            return self._null_error(row, name)
         message = f'new row for relation "{self._table.name}" violates check constraint "{name}"'
         return concerning(CheckViolationError(message, detail=self.spelled(row)), self._table, constraint=name)
 
@@ -304,7 +316,10 @@ class RowConstraints:
         if not self._shown:
             return None
         columns = self._table.columns
-        texts = ["null" if row[at] is None else format_text(row[at], columns[at].type) for at in self._shown]
+        texts = [
+            "virtual" if columns[at].is_virtual else "null" if row[at] is None else format_text(row[at], columns[at].type)
+            for at in self._shown
+        ]
         shown = ", ".join([text if len(text) <= SHOWN_CHARS_MAX else f"{text[:SHOWN_CHARS_MAX]}..." for text in texts])
         if len(self._shown) == sum(not column.hidden for column in columns):
             return f"Failing row contains ({shown})."

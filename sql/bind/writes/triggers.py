@@ -11,6 +11,7 @@ from typing import NamedTuple
 import msgspec
 
 from dsdb.sql.bind.queries.scope import QueryScope, Relation
+from dsdb.sql.bind.queries.virtual_columns import with_virtual_values
 from dsdb.sql.bind.stored.reading import own_columns, stored_tree, trigger_condition
 from dsdb.sql.bind.writes.target_table import TableBinder, WriteTarget
 from dsdb.sql.catalog.code.routines import RoutineCall
@@ -117,7 +118,8 @@ def call_of_trigger(trigger: TriggerDescriptor, catalog: CatalogSnapshot) -> Rou
 def _condition(table: TableDescriptor, trigger: TriggerDescriptor, scope: QueryScope, binder: TableBinder) -> Scalar | None:
     if trigger.condition is None:
         return None
-    return binder.bind_condition(trigger_condition(table, trigger, binder.names), scope, Use.TRIGGER.value)
+    bound = binder.bind_condition(trigger_condition(table, trigger, binder.names), scope, Use.TRIGGER.value)
+    return with_virtual_values(bound, table, scope, binder.context)
 
 
 def _updated_columns(table: TableDescriptor, assigned: Collection[int], binder: TableBinder) -> set[int]:

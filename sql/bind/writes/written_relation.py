@@ -70,7 +70,7 @@ class WrittenRelation:
         self._layers: list[_Layer] = []
         """From the table upwards."""
         self.computed: dict[str, Scalar] = {}
-        """The expressions of the views' other columns, by engine name."""
+        """The expressions of virtual columns and of the views' other columns, by engine name."""
         reference = reference_of(node)
         referenced = None if reference is None else state.catalog.table_by_id(reference.table_id)
         self.named = referenced or find_relation([part.name for part in node.parts], state.names, verb, position=self._position)
@@ -98,7 +98,7 @@ class WrittenRelation:
             columns = columns_of(table, columns)
         else:
             self.source = base_source(self._state, table, is_only=bool(node.args.get("only")))
-            columns = self.source.columns
+            columns, self.computed = self._state.with_virtual(self.source, self.source.columns)
         self._layers.append(_Layer(table, self._state.row_access, columns, condition))
         return columns
 
@@ -124,9 +124,10 @@ class WrittenRelation:
             outputs = bind_outputs(state, query.expressions, scope, Clause.SELECT)
         own = []
         for (found, value), declared in zip(outputs, view.columns, strict=True):
-            value = self.expanded(coerce(value, TEXT) if value.type == UNKNOWN else value)
+            is_virtual = isinstance(value, ColumnRef) and value.name in self.source.virtual
+            value = value if is_virtual else self.expanded(coerce(value, TEXT) if value.type == UNKNOWN else value)
             name = value.name if isinstance(value, ColumnRef) else found.engine_name
-            if name not in self.source.positions:
+            if name not in self.source.positions and not is_virtual:
                 self.computed[name] = value
             own.append(msgspec.structs.replace(found, name=declared.name, engine_name=name, type=value.type))
         return tuple(own), condition
@@ -180,7 +181,8 @@ class WrittenRelation:
         """Return the positions in the table of columns that get values.  Raises FeatureNotSupportedError, SqlSyntaxError."""
         found: dict[int, None] = {}
         for each in columns:
-            position = self.source.positions.get(each.engine_name)
+            name = each.engine_name
+            position = self.source.virtual[name] if name in self.source.virtual else self.source.positions.get(name)
             if position is None:
                 detail = "View columns that are not columns of their base relation are not updatable."
                 raise FeatureNotSupportedError(f'cannot {self._verb} column "{each.name}" of view "{self.named.name}"', detail=detail)
@@ -193,7 +195,7 @@ class WrittenRelation:
 
     def check(self, right: Right, positions: Collection[int] = ()) -> None:
         """Check a right on the relation, or on the columns at some positions of its table.  Raises InsufficientPrivilegeError."""
-        self._check(right, {self.source.columns[position].engine_name for position in positions})
+        self._check(right, {self._layers[0].columns[position].engine_name for position in positions})
 
     def check_reads(self, names: Collection[str]) -> bool:
         """Check the right to read the relation's columns among some engine names.  Return whether there are any."""
@@ -208,7 +210,11 @@ class WrittenRelation:
                 ids = [column.column_id for column, found in zip(table.columns, columns) if found.engine_name in names]
                 (access.check if table is self.named else access.check_reached)(table, right, ids)
             names = names | column_names(
-                [self.computed[each.engine_name] for each in columns if each.engine_name in names & {*self.computed}]
+                [
+                    self.computed[each.engine_name]
+                    for each in columns
+                    if each.engine_name in names & {*self.computed} - {*self.source.virtual}
+                ]
             )
 
     def restrict(self, commands: Sequence[str]) -> list[Scalar]:

@@ -36,6 +36,7 @@ from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.types.enum_labels import EnumLabels
 
 with deferrable_imports():
+    from dsdb.sql.bind.definitions.virtual_columns import check_virtual_columns
     from dsdb.sql.catalog.transition import decode_target
 
 T = TypeVar("T")
@@ -186,6 +187,8 @@ def check_dependencies(editor: CatalogEditor, access: Access) -> None:
         if not isinstance(new, TableDescriptor | Member):
             continue
         final = decode_target(new.pending[-1].target) if isinstance(new, TableDescriptor) and new.pending else new
+        if isinstance(final, TableDescriptor):
+            check_virtual_columns(final)
         if not access.role.is_superuser:
             _check_usage(old, final, editor.catalog, access)
         if (needed := _temporary_need(final, editor.catalog)) is not None:

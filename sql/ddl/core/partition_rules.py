@@ -74,7 +74,9 @@ def _check_columns(old: TableDescriptor, new: TableDescriptor, parent: TableDesc
             continue
         if column is None or column.name != was.name:
             raise InvalidTableDefinitionError(f'cannot {"drop" if column is None else "rename"} inherited column "{was.name}"')
-        if column.type not in (was.type, inherited.type) or (was.generated and inherited.generated and not column.generated):
+        if column.type not in (was.type, inherited.type) or (
+            was.generated and inherited.generated and column.generated not in (was.generated, inherited.generated)
+        ):
             raise InvalidTableDefinitionError(f'cannot alter inherited column "{was.name}"')
         if column.nullable and not was.nullable and not inherited.nullable:
             raise InvalidTableDefinitionError(f'column "{was.name}" is marked NOT NULL in parent table')

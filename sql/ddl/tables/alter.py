@@ -36,6 +36,7 @@ from dsdb.sql.ddl.tables.columns import (
     drop_column,
     drop_generated,
     set_default,
+    set_expression,
     set_identity,
     set_not_null,
 )
@@ -73,6 +74,7 @@ from dsdb.sql.parse.schema.alter_actions import (
     Rename,
     SetColumnStorage,
     SetDefault,
+    SetExpression,
     SetFiring,
     SetIdentity,
     SetIndexStatistics,
@@ -190,7 +192,7 @@ def _pass_of(action: AlterAction | Constraint) -> _Pass:
             return _Pass.TYPE
         case AddColumn():
             return _Pass.ADD_COLUMN
-        case SetNotNull():
+        case SetNotNull() | SetExpression():
             return _Pass.NOT_NULL
         case AddIndexConstraint():
             return _Pass.ADOPT_INDEX
@@ -247,6 +249,8 @@ async def _apply(action: AlterAction, alteration: Alteration) -> None:
             await add_identity(action, alteration)
         case SetIdentity():
             await set_identity(action, alteration)
+        case SetExpression():
+            set_expression(action, alteration)
         case DropGenerated():
             drop_generated(action, alteration)
         case SetSchema():

@@ -14,7 +14,8 @@ from dsdb.sql.bind.definitions.default_names import free_sequence_name
 from dsdb.sql.bind.definitions.expressions import is_volatile
 from dsdb.sql.bind.definitions.inherited_parts import inherited_column
 from dsdb.sql.bind.definitions.sequences import column_sequence, with_options
-from dsdb.sql.bind.definitions.tables import bind_default, read_addition
+from dsdb.sql.bind.definitions.tables import bind_default, generation_text, read_addition
+from dsdb.sql.bind.definitions.type_changes import column_value
 from dsdb.sql.bind.definitions.used_columns import check_uses_column, columns_in, ttl_uses_column, uses_column
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.scalars.domains import bind_test
@@ -35,6 +36,7 @@ from dsdb.sql.ddl.tables.renames import free_hidden_name
 from dsdb.sql.ddl.tables.triggers import drop_triggers
 from dsdb.sql.errors import (
     DuplicateColumnError,
+    FeatureNotSupportedError,
     InvalidParameterError,
     InvalidTableDefinitionError,
     ObjectNotInStateError,
@@ -42,7 +44,16 @@ from dsdb.sql.errors import (
     SqlSyntaxError,
 )
 from dsdb.sql.ir.scalars import TESTED
-from dsdb.sql.parse.schema.alter_actions import AddColumn, AddIdentity, DropColumn, DropGenerated, SetDefault, SetIdentity, SetNotNull
+from dsdb.sql.parse.schema.alter_actions import (
+    AddColumn,
+    AddIdentity,
+    DropColumn,
+    DropGenerated,
+    SetDefault,
+    SetExpression,
+    SetIdentity,
+    SetNotNull,
+)
 from dsdb.sql.parse.schema.constraints import Constraint
 from dsdb.sql.parse.schema.sequences import SequenceOptions
 from dsdb.sql.session.commands.sequences import settle_sequence
@@ -83,6 +94,8 @@ def add_inherited_column(column: ColumnDescriptor, alteration: Alteration) -> No
 
 def _with_initial(column: ColumnDescriptor, alteration: Alteration) -> ColumnDescriptor:
     """Return a new column with its value for older rows.  The table is rewritten if that may violate a domain, which checks each row."""
+    if column.is_virtual:
+        return column
     binder = alteration.binder
     filled, test = with_domain_default(column, binder.catalog), bind_test(column.type, binder)
     bound = (
@@ -242,6 +255,19 @@ async def set_identity(action: SetIdentity, alteration: Alteration) -> None:
         alter_sequence(sequence, with_options(sequence, action.options), action.options, position, alteration.editor)
 
 
+def set_expression(action: SetExpression, alteration: Alteration) -> None:
+    """Give a generated column another expression.  The table is rewritten if it stores or constrains the values."""
+    column, table = alteration.column(action.column), alteration.table
+    if column.generated is None:
+        raise ObjectNotInStateError(f'column "{column.name}" of relation "{table.name}" is not a generated column')
+    alteration.replace_column(column, generated=generation_text(action.expression, column, table, alteration.binder))
+    if not column.is_virtual or not column.nullable or any(check_uses_column(table, check, column.column_id) for check in table.checks):
+        alteration.is_rewritten = True
+        if column.column_id not in alteration.added:
+            # This marks its values as changed.  The write computes them.
+            alteration.values[column.column_id] = column_value(column.name)
+
+
 def drop_generated(action: DropGenerated, alteration: Alteration) -> None:
     """Make an identity column or a generated one an ordinary column.  Rows keep their values."""
     column = alteration.column(action.column)
@@ -252,6 +278,8 @@ def drop_generated(action: DropGenerated, alteration: Alteration) -> None:
         alteration.replace_column(column, identity=None)
         alteration.editor.remove_sequence(sequence)
         return
+    if not is_identity and column.is_virtual:
+        raise FeatureNotSupportedError("ALTER TABLE / DROP EXPRESSION is not supported for virtual generated columns")
     if not is_identity and column.generated is not None:
         alteration.replace_column(column, generated=None)
         return

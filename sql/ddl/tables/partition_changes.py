@@ -36,6 +36,7 @@ from dsdb.sql.parse.schema.alter_actions import (
     Rename,
     SetColumnStorage,
     SetDefault,
+    SetExpression,
     SetFiring,
     SetNotNull,
     SetStatistics,
@@ -88,7 +89,9 @@ async def _without_partitions(
         is_foreign_key = isinstance(action, AddConstraint) and isinstance(action.constraint, ForeignKey)
         if is_foreign_key:
             raise WrongObjectTypeError(f'cannot use ONLY for foreign key on partitioned table "{after.name}"')
-        is_inherited = isinstance(action, AddColumn | DropColumn | SetType | DropConstraint | ValidateConstraint | AlterConstraint)
+        is_inherited = isinstance(
+            action, AddColumn | DropColumn | SetType | SetExpression | DropConstraint | ValidateConstraint | AlterConstraint
+        )
         is_inherited |= isinstance(action, Rename) and action.kind != "relation"
         is_inherited |= isinstance(action, DropGenerated) and action.kind == "expression"
         if is_inherited or (isinstance(action, SetNotNull) and not action.is_required) or after.checks != before.checks:
@@ -151,7 +154,7 @@ def _for_partitions(actions: Sequence[AlterAction], parent: TableDescriptor) -> 
                 return action.kind in ("column", "expression")
             case SetFiring():
                 return action.name is None or action.name in row_triggers(parent)
-        return isinstance(action, DropColumn | SetType | SetDefault | SetNotNull | SetStatistics | SetColumnStorage)
+        return isinstance(action, DropColumn | SetType | SetExpression | SetDefault | SetNotNull | SetStatistics | SetColumnStorage)
 
     return list(filter(is_taken, actions))
 

@@ -266,7 +266,7 @@ def _check_attachable(parent: TableDescriptor, table: TableDescriptor, catalog: 
             raise CollationMismatchError(f'child table "{table.name}" has different collation for column "{name}"')
         if column.nullable and not inherited.nullable:
             raise DatatypeMismatchError(f'column "{name}" in child table must be marked NOT NULL')
-        if column.generated != inherited.generated:
+        if (column.generated, column.is_virtual) != (inherited.generated, inherited.is_virtual):
             raise DatatypeMismatchError(f'column "{name}" in child table must have the generation expression of its parent, or none')
 
 

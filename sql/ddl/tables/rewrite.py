@@ -65,7 +65,7 @@ async def rewrite_table(alteration: Alteration, binder: StatementBinder, executi
     """
     old, new, values, editor = alteration.first, with_new_indexes(alteration.table), alteration.values, alteration.editor
     known = {column.column_id for column in old.columns}
-    copied = [column for column in new.columns if column.column_id in known or column.column_id in values]
+    copied = [column for column in new.columns if (column.column_id in known or column.column_id in values) and not column.is_virtual]
     invoker = binder.for_catalog(execution.catalog)
     query = QueryPlan(bind_old_rows(old, schema_name(execution.catalog, old), copied, values, invoker.as_root()))
     invoker.check_calls()

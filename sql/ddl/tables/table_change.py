@@ -192,7 +192,7 @@ async def _check_new_columns(change: TableChange, services: Services) -> None:
     """Raise NotNullViolationError if rows would lack a value in a new column, before others have to give one."""
     known = {column.column_id for column in change.old.columns}
     for column in change.new.columns:
-        if column.column_id in known or column.nullable or column.initial is not None or column.is_filling:
+        if column.column_id in known or column.nullable or column.initial is not None or column.is_filling or column.is_virtual:
             continue
         if await services.begin().scan(rows_of(change.old).span, limit=1):
             error = NotNullViolationError(f'column "{column.name}" of relation "{change.old.name}" contains null values')

@@ -171,7 +171,7 @@ def _column_text(table: TableDescriptor, column: ColumnDescriptor, catalog: Cata
     elif default is not None and not is_serial:
         words.append(f"DEFAULT {default}")
     if column.generated is not None:
-        words.append(f"GENERATED ALWAYS AS ({display.expression(column.generated, table)}) STORED")
+        words.append(f"GENERATED ALWAYS AS ({display.expression(column.generated, table)}) {column.generation}")
     return " ".join(words)
 
 

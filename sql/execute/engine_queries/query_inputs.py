@@ -36,7 +36,7 @@ class ChangeInputs:
         if until is None or (after is not None and after > until):
             raise InvalidParameterError("the second moment must not come before the first")
         required = await self._check_readable(use, until if after is None else after, until)
-        changes = TableChanges(use.table)
+        changes = TableChanges(use.table, with_virtual=True)
         if after is None:
             found = changes.all_rows(services.begin, services.runner, until)
         else:
@@ -51,7 +51,7 @@ class ChangeInputs:
     async def table(self, use: ChangesInput) -> pa.Table:
         """Return the columns that a query uses, by engine name.  Rows beyond the memory limit are in a file."""
         names = [name for name, _ in use.columns]
-        schema = TableChanges(use.table).schema
+        schema = TableChanges(use.table, with_virtual=True).schema
         own = pa.schema([schema.field(position).with_name(name) for name, position in use.columns])
         with self._execution.services.engine.spool().part(own) as part:
             async with aclosing(self.batches(use)) as batches:  # type: ignore[type-var]

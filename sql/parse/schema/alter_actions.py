@@ -102,6 +102,13 @@ class SetIdentity(msgspec.Struct, frozen=True, kw_only=True):
     options: SequenceOptions
 
 
+class SetExpression(msgspec.Struct, frozen=True, kw_only=True):
+    """ALTER COLUMN column SET EXPRESSION AS (expression)."""
+
+    column: str
+    expression: exp.Expr
+
+
 class DropGenerated(msgspec.Struct, frozen=True, kw_only=True):
     """ALTER COLUMN column DROP IDENTITY | EXPRESSION [IF EXISTS].  kind: "identity" or "expression"."""
 
@@ -213,6 +220,7 @@ AlterAction: TypeAlias = (
     | SetType
     | AddIdentity
     | SetIdentity
+    | SetExpression
     | DropGenerated
     | SetSchema
     | SetOwner

@@ -27,6 +27,7 @@ from dsdb.sql.parse.schema.alter_actions import (
     Rename,
     SetColumnStorage,
     SetDefault,
+    SetExpression,
     SetFiring,
     SetIdentity,
     SetIndexStatistics,
@@ -231,6 +232,8 @@ def _alter_column(parser: Parser, column: str) -> AlterAction:
         return SetDefault(column=column, expression=None)
     if (is_required := parser.take("SET", "NOT", "NULL")) or parser.take("DROP", "NOT", "NULL"):
         return SetNotNull(column=column, is_required=is_required)
+    if parser.take("SET", "EXPRESSION", "AS"):
+        return SetExpression(column=column, expression=parser.wrapped(parser.scalar))
     if parser.take("DROP"):
         return DropGenerated(column=column, kind=parser.expect_one("IDENTITY", "EXPRESSION").lower(), if_exists=parser.take("IF", "EXISTS"))
     if parser.take("SET", "STATISTICS"):

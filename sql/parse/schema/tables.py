@@ -43,9 +43,10 @@ class Default(msgspec.Struct, frozen=True):
 
 
 class Generated(msgspec.Struct, frozen=True):
-    """GENERATED ALWAYS AS (expression) STORED."""
+    """GENERATED ALWAYS AS (expression) [STORED | VIRTUAL]."""
 
     expression: exp.Expr
+    is_virtual: bool = False
 
 
 class Identity(msgspec.Struct, frozen=True):
@@ -236,9 +237,7 @@ def _column_clause(parser: Parser, column: ColumnName) -> ColumnClause:
         raise SqlSyntaxError("for a generated column, GENERATED ALWAYS must be specified", position=parser.position())
     parser.expect("AS")
     expression = parser.wrapped(parser.scalar)
-    if not parser.take("STORED"):
-        raise SqlSyntaxError("a generated column must be STORED", position=parser.position())
-    return Generated(expression)
+    return Generated(expression, parser.take_one("STORED", "VIRTUAL") != "STORED")
 
 
 def select_into(tree: exp.Expr) -> CreateTableStatement | None:

@@ -144,6 +144,7 @@ def attribute_rows(view: CatalogView) -> Rows:
             own["attacl"] = access_list(view, "r", table.owner_id, table.grants, column.column_id)
             own["attnotnull"] = not column.nullable or table is not relation
             own |= {} if table.partition_of is None else {"attislocal": False, "attinhcount": 1}
+            own |= {"attgenerated": "v"} if column.is_virtual and not _is_older_dump(view) else {}
             yield _type_columns(column.type) | _attribute(column) | own
     for composite in composites(view):
         for number, (name, type_) in enumerate(zip(composite.names, composite.types), start=1):
@@ -156,6 +157,12 @@ def attribute_rows(view: CatalogView) -> Rows:
             name, type_ = types[column_id]
             own = {"attrelid": found.oid, "attname": name, "attnum": number, "attstattarget": targets.get(number, -1)}
             yield _type_columns(type_) | own
+
+
+def _is_older_dump(view: CatalogView) -> bool:
+    """Tell whether the query is that of pg_dump 17 or earlier, which would write a virtual column with a DEFAULT that cannot be loaded."""
+    text = view.execution.text
+    return all(word in text for word in ("AS attfdwoptions", "AS attmissingval")) and "AS notnull_name" not in text
 
 
 def _attribute(column: ColumnDescriptor) -> Fields:

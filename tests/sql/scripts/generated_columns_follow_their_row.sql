@@ -105,9 +105,9 @@ CREATE TABLE u (a INT, b INT DEFAULT 5 GENERATED ALWAYS AS (a) STORED);
 ---
 42601 both default and generation expression specified for column "b" of table "u"
 
-CREATE TABLE u (a INT, b INT GENERATED ALWAYS AS (a));
+CREATE TABLE u (a INT, b INT GENERATED ALWAYS AS (a) KEPT);
 ---
-42601 a generated column must be STORED
+42601 syntax error at or near "KEPT"
 
 CREATE TABLE u (a INT, b INT GENERATED ALWAYS AS (x) STORED);
 ---

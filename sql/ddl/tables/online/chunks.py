@@ -163,6 +163,7 @@ class OnlineChunks:
 def positions_in(table: TableDescriptor, expressions: Iterable[str]) -> list[int]:
     """Return the positions of the columns that stored expressions read; all if one reads the whole row."""
     names = {name for text in expressions for name in columns_in(text)}
+    names.update(*[columns_in(each.generated) for each in table.columns if each.generated and each.is_virtual and each.name in names])
     reads_row = not names <= {column.name for column in table.columns}
     return [at for at, column in enumerate(table.columns) if reads_row or column.name in names]
 

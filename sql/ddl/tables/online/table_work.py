@@ -17,7 +17,7 @@ from operator import itemgetter
 import pyarrow as pa
 
 from dsdb.sql.bind.context.binder import StatementBinder
-from dsdb.sql.bind.writes.target_table import WriteTarget, bind_index
+from dsdb.sql.bind.writes.target_table import WriteTarget, bind_generated, bind_index
 from dsdb.sql.catalog.descriptors import (
     CheckDescriptor,
     ColumnDescriptor,
@@ -164,10 +164,20 @@ class TableWork:
 
     async def _validate_not_null(self, column: ColumnDescriptor) -> None:
         position = self._table.columns.index(column)
+        error = error_of_old_row(concerning(NotNullViolationError("a row has NULL"), self._table, column=column.name))
+        if column.is_virtual and column.generated:
+            compute = bind_generated(column, self._target, self._binder)
+
+            def check_row(row: Row, values: Sequence[Datum]) -> None:
+                if compute(row, values) is None:
+                    raise error
+
+            await self.check_rows(check_row, positions_in(self._table, [column.generated]))
+            return
         async with aclosing(self._batches([position])) as batches:
             async for batch in batches:
                 if batch.column(position).null_count:
-                    raise error_of_old_row(concerning(NotNullViolationError("a row has NULL"), self._table, column=column.name))
+                    raise error
 
     async def _batches(self, positions: Sequence[int]) -> AsyncGenerator[pa.RecordBatch, None]:
         """Yield all rows, as `read_rows` does."""
