@@ -125,6 +125,18 @@ class ZeroLengthStringError(SqlError):
     sqlstate = "2200F"
 
 
+class InvalidXmlDocumentError(SqlError):
+    """A text is not a well-formed XML document."""
+
+    sqlstate = "2200M"
+
+
+class InvalidXmlContentError(SqlError):
+    """A text is not well-formed XML."""
+
+    sqlstate = "2200N"
+
+
 class NullNotAllowedError(SqlError):
     """A function does not take this NULL."""
 

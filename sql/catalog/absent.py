@@ -2,8 +2,8 @@
 
 `absent.txt` has a paragraph for each reason:
 
-    dsdb has no XML.
-    functions: xmlagg xmlcomment
+    dsdb does not map tables to XML.
+    functions: query_to_xml table_to_xml
         xpath
 
 Not here: the comparison with PostgreSQL, which keeps the list true (`tests/differential/completeness.py`).

@@ -39,7 +39,7 @@ from dsdb.sql.ir.rewriting import find_relations, nodes_in, rewritten, with_chil
 from dsdb.sql.ir.scalars import AggregateCall, ColumnRef, Scalar, SortKey, column_for, column_of, constant
 from dsdb.sql.types.sql_type import INT
 
-_COLLECTING = frozenset({"array_agg", "string_agg", *JSON_AGGREGATES})
+_COLLECTING = frozenset({"array_agg", "string_agg", "xmlagg", *JSON_AGGREGATES})
 _ARRAYS = (SubQueryKind.ARRAY, SubQueryKind.ARRAY_OF_ARRAYS)
 _COUNTING = frozenset({"row_number", "lag", "lead", "ntile"})
 """Window functions that ignore the frame, which an ORDER BY would change."""

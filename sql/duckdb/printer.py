@@ -550,7 +550,7 @@ nested checks would grow exponentially."""
 
 def _may_overflow(node: Scalar) -> bool:
     """Tell whether a node is float arithmetic that needs a check."""
-    return isinstance(node, Call) and node.name in _OVERFLOWING and node.type.is_float
+    return isinstance(node, Call) and node.name in _OVERFLOWING and node.type.is_float and node.operands[0].type.is_numeric
 
 
 def _render_checked(node: Scalar) -> str:

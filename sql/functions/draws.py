@@ -10,6 +10,7 @@ from random import Random
 
 from dsdb.sql.errors import InvalidParameterError
 from dsdb.sql.functions.arrays.building import of_parts, parts_of
+from dsdb.sql.functions.memory_limits import check_items
 from dsdb.sql.functions.registry import define
 from dsdb.sql.types.builtin.numeric import EXACT
 from dsdb.storage.arrays import Array, firsts_of
@@ -36,6 +37,14 @@ def _normal(seed: float, mean: float = 0.0, deviation: float = 1.0) -> float:
     return Random(seed).gauss(mean, deviation)
 
 
+def _normal_values(seed: float, count: int, mean: float, deviation: float) -> tuple[float, ...]:
+    if count < 0:
+        raise InvalidParameterError("number of rows cannot be negative")
+    check_items(count)
+    draw = Random(seed).gauss
+    return tuple([draw(mean, deviation) for _ in range(count)])
+
+
 def _sample(seed: float, array: Array, count: int | None = None) -> Array:
     parts = parts_of(array)
     if count is not None and not 0 <= count <= len(parts):
@@ -50,3 +59,4 @@ for _count in range(3):
     define(f"DRAWN_RANDOM_NORMAL(float8{', float8' * _count}) -> float8 since=4", engine="{udf}", evaluate=_normal)
 define("DRAWN_ARRAY_SAMPLE(float8, anyarray, int4) -> anyarray since=4", engine="{python}", evaluate=_sample)
 define("DRAWN_ARRAY_SHUFFLE(float8, anyarray) -> anyarray since=4", engine="{python}", evaluate=_sample)
+define("DRAWN_NORMAL_VALUES(float8, int4, float8, float8) -> float8[] since=5", engine="{udf}", evaluate=_normal_values)

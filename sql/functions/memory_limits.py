@@ -42,6 +42,7 @@ _TIMES = {
     for times, names in {
         4: "to_tsvector",
         13: "initcap split_part string_to_array regexp_split_to_array",
+        40: "xpath xpath_exists xmlexists XML_ROWS",
         27: "plainto_tsquery phraseto_tsquery websearch_to_tsquery to_tsquery like_escape",
         80: "ts_headline TS_DEBUG json_to_tsvector jsonb_to_tsvector to_char LOWER_IN show_trgm",
     }.items()

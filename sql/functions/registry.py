@@ -120,6 +120,8 @@ class Overload(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     """Whether its format string is only the call of a Python UDF."""
     calls_udf: bool = False
     """Whether its format string calls a Python UDF for some values, or for all."""
+    may_be_slow: bool = False
+    """Whether short arguments can take long, so that the row executor calls it in a thread."""
     short_rule: ShortRule | None = None
     """Prints the call for the short values among these, so that only the others reach `plain_function` (`short_decimals`)."""
     since: int = 1

@@ -34,7 +34,7 @@ _INTERNAL = frozenset(
     {"bool", "int2", "int4", "int8", "float4", "float8", "numeric", "text", "varchar", "bpchar", "bytea", "uuid", "jsonb", "json"}
 )
 _INTERNAL |= {"date", "time", "timetz", "timestamp", "timestamptz", "interval"}
-_KNOWN_ELSEWHERE = frozenset({"money", "xml", "point", "sparsevec", "geography", "geometry"})
+_KNOWN_ELSEWHERE = frozenset({"point", "sparsevec", "geography", "geometry"})
 
 
 def type_from(node: exp.Expr, find_type: Callable[[Sequence[str]], SqlType | None] = lambda parts: None) -> SqlType:

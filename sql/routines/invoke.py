@@ -10,13 +10,14 @@ from typing import Any, NamedTuple, Protocol
 
 import trio
 
-from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
+from dsdb.sql.catalog.code.routines import INTERNAL_LANGUAGE, RoutineCall, RoutineDescriptor
 from dsdb.sql.errors import StatementTooComplexError, UndefinedObjectError
 from dsdb.sql.routines.frame import Frame
 from dsdb.sql.routines.plpgsql import body as plpgsql
 from dsdb.sql.routines.python import language as python
 from dsdb.sql.routines.security import own_settings
 from dsdb.sql.routines.sql_bodies import SqlBody, check_sql
+from dsdb.sql.routines.tablefunc import TableFunctionBody
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.attempt import PAUSE_COST, Nesting
 from dsdb.sql.session.state.client_inputs import NO_INPUTS
@@ -109,7 +110,7 @@ def _compiled(execution: Execution, call: RoutineCall, trigger: TriggerEvent | N
     key = (routine.routine_id or routine.body, call.types, call.result, None if trigger is None else trigger.table.table_id)
     known: tuple[RoutineCall, Body] | None = bodies.get(key)
     if known is None or (known[0].routine is not routine and known[0].routine != routine):
-        known = (call, language_named(routine.language).compile(call))
+        known = (call, TableFunctionBody(call) if routine.language == INTERNAL_LANGUAGE else language_named(routine.language).compile(call))
         bodies.keep(key, known, BODY_BYTES_PER_CHAR * len(routine.body))
     return known[1]
 

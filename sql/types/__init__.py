@@ -13,6 +13,7 @@ from dsdb.sql.types.builtin import (  # noqa: F401
     integers,
     ltree,
     macaddr,
+    money,
     networks,
     numeric,
     pg_lsn,
@@ -26,5 +27,6 @@ from dsdb.sql.types.builtin import (  # noqa: F401
     transaction_ids,
     uuids,
     vectors,
+    xml,
 )
 from dsdb.sql.types.search import configurations, query_type  # noqa: F401

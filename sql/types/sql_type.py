@@ -378,7 +378,7 @@ class TypeDefinition:
     has_one_spelling = False
     """Whether equal values have equal datums, so that only their order needs `key_bytes`."""
     has_longer_cast = False
-    """Whether the datum is the text that clients get, and the cast to TEXT adds to it."""
+    """Whether the cast to TEXT adds to the text that clients get, which the function AS_SHOWN returns."""
     is_integer = is_float = is_numeric = is_text = is_multirange = False
 
     def __init__(self, name: TypeName, sql_name: str, entry: str) -> None:

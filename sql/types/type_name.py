@@ -106,6 +106,8 @@ class TypeName(enum.IntEnum):
     XID8 = 88
     PG_SNAPSHOT = 89
     TXID_SNAPSHOT = 90
+    XML = 91
+    MONEY = 92
 
     @property
     def since(self) -> int:

@@ -15,7 +15,7 @@ from tests.session.test_postgres_sessions import Gateway, run_session, run_with
 RUN = bind() + execute()
 ROWS = query("SELECT count(*) FROM t")
 DESCRIBED = parse("SELECT * FROM d") + describe("S") + SYNC
-INT4, INT4S, FLOAT4, TEXT, MONEY = 23, 1007, 700, 25, 790
+INT4, INT4S, FLOAT4, TEXT, ACLITEM = 23, 1007, 700, 25, 1033
 
 
 def raw(*values: bytes, is_binary: bool = True) -> bytes:
@@ -131,8 +131,8 @@ def test_postgres_gives_these_answers() -> None:
 def test_binary_parameters_of_types_that_dsdb_lacks_are_refused() -> None:
     async def test(client: Client) -> None:
         amount = b"\0\0\0\0\0\0\0\x7f"
-        assert await client.ask(parse("SELECT $1::bytea", types=(MONEY,)), raw(amount), SYNC) == ["1", "E 0A000", "Z I"]
-        assert await client.ask(parse("SELECT $1::text", types=(MONEY,)), bind("$1.27"), execute(), SYNC) == [
+        assert await client.ask(parse("SELECT $1::bytea", types=(ACLITEM,)), raw(amount), SYNC) == ["1", "E 0A000", "Z I"]
+        assert await client.ask(parse("SELECT $1::text", types=(ACLITEM,)), bind("$1.27"), execute(), SYNC) == [
             *("1", "2", "D $1.27", "C SELECT 1", "Z I")
         ]
 

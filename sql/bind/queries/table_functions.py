@@ -39,8 +39,10 @@ from dsdb.sql.bind.scalars.routines.bodies import result_form
 from dsdb.sql.bind.scalars.routines.calls import ResolvedCall, call_node, resolve_function
 from dsdb.sql.bind.scalars.routines.inlining import bind_routine_call, inlining, is_plain, of_type, simple_query, with_arguments
 from dsdb.sql.bind.scalars.routines.operators import bind_user_operator
+from dsdb.sql.bind.scalars.routines.tablefunc import TABLE_ROUTINES, resolve_table_routine
 from dsdb.sql.bind.scalars.row_values import field_of
 from dsdb.sql.bind.scalars.set_functions import SET_FUNCTIONS, UNNEST, Columns, ordinality, set_columns
+from dsdb.sql.bind.scalars.xml import xml_table_columns
 from dsdb.sql.catalog.virtual.pg_catalog import CALLABLE_TABLES, PG_CATALOG
 from dsdb.sql.errors import DuplicateColumnError, FeatureNotSupportedError, InvalidColumnReferenceError, SqlError, SqlSyntaxError
 from dsdb.sql.functions.casts import CastContext
@@ -153,9 +155,11 @@ def _function(node: exp.Expr, binder: _ArgumentBinder, *, is_alone: bool) -> _Fu
     name = function.name if isinstance(function, exp.Anonymous) else str(function.key)
     if function.args.get("columns"):
         if _definitions(node):
-            raise _needless_definitions(node, "JSON_TABLE")
-        return _Function(name, table_columns(function, binder), is_set=True, is_row=True)
+            raise _needless_definitions(node, name.upper())
+        return _Function(name, (xml_table_columns if name == "xmltable" else table_columns)(function, binder), is_set=True, is_row=True)
     arguments = resolve_function(function, binder, is_built_in) if isinstance(function, exp.Anonymous) else function.expressions
+    if name in TABLE_ROUTINES and not isinstance(arguments, ResolvedCall):
+        arguments = resolve_table_routine(name, list(map(binder.bind, arguments)), binder.context, position_of(function))
     if isinstance(arguments, ResolvedCall):
         return _user_function(arguments, node, binder, is_alone=is_alone)._replace(name=name)
     if name in _TO_RECORDS or (name in (*RECORD_FUNCTIONS, *RECORD_SET_FUNCTIONS) and _definitions(node)):

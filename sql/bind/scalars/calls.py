@@ -28,6 +28,7 @@ from dsdb.sql.bind.scalars.rewritten_calls import REWRITTEN_CALLS
 from dsdb.sql.bind.scalars.routines.calls import ResolvedCall, resolve_function
 from dsdb.sql.bind.scalars.routines.references import bind_operator_function
 from dsdb.sql.bind.scalars.routines.search_configurations import SEARCH_CALLS
+from dsdb.sql.bind.scalars.routines.tablefunc import TABLE_ROUTINES
 from dsdb.sql.bind.scalars.row_values import field_of
 from dsdb.sql.bind.scalars.session_formats import zone_field
 from dsdb.sql.bind.scalars.set_functions import SET_FUNCTIONS, bind_set_call, check_set_place
@@ -160,6 +161,10 @@ def _bind_rounded_now(node: exp.Expr, arguments: list[exp.Expr], binder: Binder)
     return now if int(digits) >= SECOND_DIGITS_MAX else cast(now, type_.definition.with_arguments([int(digits)]), explicit=True)
 
 
+def _refuse_outside_from(node: exp.Expr, _: list[exp.Expr], __: Binder) -> Scalar:
+    raise FeatureNotSupportedError(f"{node.name} is supported only in FROM", position=position_of(node))
+
+
 def _bind_setting(node: exp.Expr, _: list[exp.Expr], binder: Binder) -> Scalar:
     return setting(str(node.this), binder)
 
@@ -277,6 +282,7 @@ _SPECIAL: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], Scalar]] = {
         lambda node, arguments, binder: populated(node.name, list(map(binder.bind, arguments)), position_of(node)),
     ),
     **dict.fromkeys(SET_FUNCTIONS, bind_set_call),
+    **dict.fromkeys(TABLE_ROUTINES, _refuse_outside_from),
 }
 
 

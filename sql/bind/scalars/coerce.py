@@ -293,18 +293,23 @@ def require_order(node: Scalar) -> Scalar:
     Raises: UndefinedFunctionError for JSON, also in a row.
     """
     if has_json(type_ := node.type):
-        raise UndefinedFunctionError(f"could not identify an ordering operator for type {type_}", hint=_JSON_HINT, position=node.position)
+        raise UndefinedFunctionError(
+            f"could not identify an ordering operator for type {type_}", hint=_cast_hint(type_), position=node.position
+        )
     return node
 
 
 def require_equality(node: Scalar) -> Scalar:
     """Check that a node's type has an equality operator, and return the node.  Raises UndefinedFunctionError for JSON."""
     if has_json(type_ := node.type):
-        raise UndefinedFunctionError(f"could not identify an equality operator for type {type_}", hint=_JSON_HINT, position=node.position)
+        raise UndefinedFunctionError(
+            f"could not identify an equality operator for type {type_}", hint=_cast_hint(type_), position=node.position
+        )
     return node
 
 
-_JSON_HINT = "Cast it to jsonb."
+def _cast_hint(type_: SqlType) -> str:
+    return f"Cast it to {'jsonb' if type_.is_json or type_.is_row else 'text'}."
 
 
 def with_blanks(node: Scalar) -> Scalar:

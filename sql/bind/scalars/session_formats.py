@@ -64,7 +64,7 @@ def cast_in_formats(node: Scalar, target: SqlType, cast: Callable[[Scalar, SqlTy
 
 def formatted_call(name: str, node: Scalar, result: SqlType) -> Scalar:
     """Make a call of a function of `define_formatted`."""
-    arguments = [node, constant("|".join(current_formats()).removesuffix(f"|{DEFAULT_FORMATS.float_digits}"), TEXT)]
+    arguments = [node, constant("|".join(current_formats().shortened), TEXT)]
     return call_by_key(f"{name}(each,text)", arguments, result, nullable=node.is_nullable)
 
 
@@ -141,5 +141,5 @@ def clock_reading(text: Scalar, target: SqlType) -> Scalar:
     `dsdb.sql.statements.plan_cache` converts parameters without a declared type.
     """
     note_since(FORMAT_OF_CLOCK_WORDS)
-    arguments = [text, parameter(_NOW, TIMESTAMPTZ, nullable=False), constant("|".join(current_formats()), TEXT)]
+    arguments = [text, parameter(_NOW, TIMESTAMPTZ, nullable=False), constant("|".join(current_formats().shortened), TEXT)]
     return call_by_key("READ_BY_CLOCK(text,timestamptz,text)", arguments, target, nullable=text.is_nullable)

@@ -210,6 +210,13 @@ def _listening_channels(name: str, arguments: list[Scalar], position: int | None
     return [("", _items(make_call("LISTENING_CHANNELS", [], position)))]
 
 
+def _normal_values(name: str, arguments: list[Scalar], position: int | None) -> Columns:
+    try:
+        return [("", _items(make_call("DRAWN_NORMAL_VALUES", [make_call("random", [], position), *arguments], position)))]
+    except UndefinedFunctionError:
+        raise no_such_function(name, arguments, position) from None
+
+
 def _open_ids(name: str, arguments: list[Scalar], position: int | None) -> Columns:
     try:
         return [("", _items(make_call(name.upper().replace("_XIP", "_OPEN"), arguments, position)))]
@@ -365,6 +372,7 @@ def _of_search(name: str, arguments: list[Scalar], position: int | None) -> Colu
 
 SET_FUNCTIONS: dict[str, Callable[[str, list[Scalar], int | None], Columns]] = {
     "generate_series": _series,
+    "normal_rand": _normal_values,
     "pg_partition_ancestors": _partition_ancestors,
     "pg_partition_tree": _partition_tree,
     **dict.fromkeys(_WITHOUT_ROWS, _without_rows),

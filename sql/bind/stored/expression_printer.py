@@ -24,8 +24,10 @@ from dsdb.sql.parse.dialect.json_nodes import Formatted, IsJson, JsonCall, JsonC
 from dsdb.sql.parse.dialect.nodes import (
     COMPARISONS,
     PREFIX_NODES,
+    IsDocument,
     PrefixOperator,
     UserOperator,
+    XmlCall,
     collation_parts,
     name_parts_of,
     symbol_of,
@@ -244,6 +246,10 @@ class ExpressionPrinter:
             case IsJson() if not is_negated:
                 test = " ".join(filter(None, ["IS JSON", node.args.get("kind"), node.args.get("unique")]))
                 return Printed(f"{self.operand(node.this)} {test}", Level.OPERATOR)
+            case IsDocument() if not is_negated:
+                # PostgreSQL puts no parentheses around it.  They stay where the text would otherwise mean something else.
+                is_bare = self.style is Style.POSTGRES and isinstance(node.parent, exp.Alias | exp.Not | exp.Connector | exp.Where | None)
+                return Printed(f"{self.operand(node.this)} IS DOCUMENT", Level.CAST if is_bare else Level.OPERATOR)
             case exp.In():
                 return self._in(node, word)
             case exp.Between():
@@ -340,6 +346,8 @@ class ExpressionPrinter:
                 names = name_parts_of(node.this)
                 left = ".".join(map(self.name, names)) if is_name else f"({self.text(node.this)})"
                 return Printed(f"{left}.{(self.text if isinstance(node.expression, exp.Func) else self.name)(node.expression)}")
+            case XmlCall():
+                return Printed(f"{node.name.upper()}({_xml_arguments(node, self)})")
             case exp.Anonymous():
                 return Printed(self._call(node))
             case exp.Parameter():
@@ -531,3 +539,34 @@ def _json_clauses(node: exp.Expr, printer: ExpressionPrinter, left_out: str = ""
                 yield f"{value.name}{default} {name.replace('_', ' ').upper()}"
             case _:
                 yield value
+
+
+# ---- SQL/XML ----
+
+
+def _xml_arguments(node: XmlCall, printer: ExpressionPrinter) -> str:
+    args, values, named = node.args, list(map(printer.text, node.expressions)), printer.listed(node.args.get("named") or ())
+    match node.name:
+        case "xmlelement" | "xmlpi":
+            values = [f"NAME {printer.name(args['label'])}", named and f"XMLATTRIBUTES({named})", *values]
+        case "xmlforest":
+            return named
+        case "xmlroot":
+            values[1:] = [f"VERSION {values[1] if values[1:] else 'NO VALUE'}", node.text("option") and f"STANDALONE {args['option']}"]
+        case "xmlparse":
+            return f"{args['form']} {values[0]} {args['option']} WHITESPACE"
+        case "xmlserialize":
+            return f"{args['form']} {values[0]} AS {printer.type_name(args['returning'])}"
+        case "xmlexists":
+            return f"({values[0]}) PASSING ({values[1]})"
+        case "xmltable":
+            columns = ", ".join([_xml_column(each, printer) for each in args["columns"]])
+            values = [named and f"XMLNAMESPACES ({named})", f"({values[0]}) PASSING ({values[1]}) COLUMNS {columns}"]
+    return ", ".join(filter(None, values))
+
+
+def _xml_column(node: exp.Expr, printer: ExpressionPrinter) -> str:
+    args = node.args
+    parts = [printer.name(node.this), printer.type_name(args["returning"]) if args.get("returning") else "FOR ORDINALITY"]
+    parts += [f"{name.upper()} ({printer.text(args[name])})" for name in ("default", "path") if args.get(name)]
+    return " ".join(parts) + " NOT NULL" * bool(args.get("required"))

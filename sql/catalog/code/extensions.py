@@ -152,7 +152,7 @@ _ALL = (
             gist_bit_ops gist_bool_ops gist_bpchar_ops gist_bytea_ops gist_cidr_ops gist_date_ops gist_enum_ops gist_float4_ops
             gist_float8_ops gist_inet_ops gist_int2_ops gist_int4_ops gist_int8_ops gist_interval_ops gist_macaddr8_ops
             gist_macaddr_ops gist_numeric_ops gist_oid_ops gist_text_ops gist_time_ops gist_timestamp_ops gist_timestamptz_ops
-            gist_timetz_ops gist_uuid_ops gist_vbit_ops""",
+            gist_timetz_ops gist_uuid_ops gist_vbit_ops gist_cash_ops""",
     ),
     Extension(
         _OPTIONAL_FROM + 13,
@@ -160,6 +160,13 @@ _ALL = (
         "1.1",
         "determine similarities and distance between strings",
         functions="levenshtein levenshtein_less_equal soundex text_soundex difference metaphone dmetaphone dmetaphone_alt",
+    ),
+    Extension(
+        _OPTIONAL_FROM + 20,
+        "tablefunc",
+        "1.0",
+        "functions that manipulate whole tables, including crosstab",
+        functions="crosstab crosstab2 crosstab3 crosstab4 connectby normal_rand",
     ),
 )
 EXTENSIONS = {each.name: each for each in _ALL}

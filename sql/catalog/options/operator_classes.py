@@ -51,6 +51,9 @@ _CLASSES = """
     10022 btree interval_ops 1186 t
     10088 btree jsonb_ops 3802 t
     10024 btree macaddr_ops 829 t
+    10047 btree money_ops 790 t
+    13237 gin money_ops 790 t
+    13265 gist gist_cash_ops 790 t
     10028 btree name_ops 19 t
     3125 btree numeric_ops 1700 t
     1981 btree oid_ops 26 t

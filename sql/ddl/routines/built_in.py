@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 import msgspec
 
+from dsdb.sql.catalog.code.extensions import EXTENSIONS
 from dsdb.sql.catalog.code.operators import OperatorDescriptor
 from dsdb.sql.catalog.code.triggers import BUILT_IN_FUNCTIONS
 from dsdb.sql.catalog.object_ids import type_oid
@@ -68,25 +69,31 @@ _SIGNATURES = {
         row_to_json(record):json row_to_json(record,bool):json session_user():name show_limit():float4
         statement_timestamp():timestamptz timestamptz(date,time):timestamptz to_json(anyelement):json to_jsonb(anyelement):jsonb
         transaction_timestamp():timestamptz ts_debug(regconfig,text):*record ts_debug(text):*record ts_parse(text,text):*record
-        ts_token_type(text):*record version():text""",
+        ts_token_type(text):*record version():text crosstab(text):*record crosstab(text,int4):*record crosstab(text,text):*record
+        crosstab2(text):*record crosstab3(text):*record crosstab4(text):*record connectby(text,text,text,text,int4):*record
+        connectby(text,text,text,text,int4,text):*record connectby(text,text,text,text,text,int4):*record
+        connectby(text,text,text,text,text,int4,text):*record""",
     Volatility.VOLATILE: """
         pg_partition_ancestors(regclass):*regclass pg_partition_tree(regclass):*record pg_sleep_for(interval):void
         pg_create_logical_replication_slot(name,name,bool,bool):record pg_replication_slot_advance(name,pg_lsn):record
         pg_control_checkpoint():record pg_control_system():record
         dsdb_leaseholder(regclass):record dsdb_leaseholder(regclass,each...):record
-        pg_sleep_until(timestamptz):void set_limit(float4):float4 timeofday():text""",
+        pg_sleep_until(timestamptz):void set_limit(float4):float4 timeofday():text normal_rand(int4,float8,float8):*float8""",
 }
 """A star marks a function that returns a set, and three dots a variadic one."""
 _SINCE = dict.fromkeys(("dsdb_leaseholder", "pg_control_checkpoint", "pg_control_system", "pg_snapshot_xip", "txid_snapshot_xip"), 5)
 """Later functions get later oids, so that released ones keep theirs."""
+_SINCE |= dict.fromkeys(EXTENSIONS["tablefunc"].functions.split(), 5)
 _SIGNATURE = re.compile(r"(\w+)\((.*?)(\.\.\.)?\):(\*?)(.+)")
 _TAKES_NULL = re.compile(r".*(_build_|populate_|_to_record).*|\w+(?<!multi)range|string_to_table|pg_collation_for|dsdb_leaseholder")
 _FIRST_OID = 8_000
 _WITH_UNDERSCORE = (
     "date", "time", "timetz", "timestamp", "timestamptz", "interval", "bit", "varbit", "numeric", "uuid", "json", "jsonb", "macaddr",
-    "hstore", "ltree", "lquery", "txid_snapshot",
+    "hstore", "ltree", "lquery", "txid_snapshot", "xml", "money",
 )  # fmt: skip
 """Types whose functions are named like `date_in`, as are those of all pseudo-types and network addresses."""
+_SHORT_NAMES = {"money": "cash", "polygon": "poly"}
+"""Types whose functions are named after another word."""
 _WITH_MODIFIER = re.compile(r"any\w*range|array|bit|bpchar|domain|halfvec|interval|(multi)?range|numeric|record|time\w*|var\w+|vector")
 """The types whose values are read for the oid of a type and a modifier."""
 _TYPE_OIDS = {each.name: each.oid for each in TYPE_ENTRIES} | {f"{each.name}[]": each.array for each in TYPE_ENTRIES}
@@ -158,8 +165,8 @@ def _of_types() -> Iterator[FunctionEntry]:
     for each in [each for each in TYPE_ENTRIES if each.name != "refcursor"]:  # it has those of text
         name = each.name if each.category != "R" else "multirange" if "multirange" in each.name else "range"
         code = f"any{name}" if each.category == "R" else "each" if name == "any" else name
-        between = "_" if name.removesuffix("8") in _WITH_UNDERSCORE or each.category in "PIR" else ""
-        yield from _forms_of(name, code, (each.reader, each.writer, each.receiver, each.sender), between)
+        between = "_" if name.removesuffix("8") in _WITH_UNDERSCORE or each.category in "PIRG" else ""
+        yield from _forms_of(_SHORT_NAMES.get(name, name), code, (each.reader, each.writer, each.receiver, each.sender), between)
     yield from _forms_of("array", "anyarray", (ARRAY_READER, ARRAY_WRITER, ARRAY_RECEIVER, ARRAY_SENDER))
     yield from _forms_of("domain", "each", (2_597, 0, 2_598, 0))
     yield from _forms_of("enum", "anyenum", ENUM_FUNCTIONS)

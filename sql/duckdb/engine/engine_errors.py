@@ -68,7 +68,9 @@ def _of_own(found: re.Match[str]) -> errors.SqlError:
     # Looked up only now, because modules that define errors may be imported later than this one.
     by_sqlstate = {known.sqlstate: known for known in errors.SqlError.__subclasses__()}
     message, detail, hint = (found["message"], None, None) if found["fields"] is None else json.loads(found["fields"])
-    return by_sqlstate[found["sqlstate"]](message, detail=detail, hint=hint)
+    error = by_sqlstate.get(found["sqlstate"], errors.SqlError)(message, detail=detail, hint=hint)
+    error.sqlstate = found["sqlstate"]
+    return error
 
 
 _FROM_PYTHON = r"(?s)^(?:Python exception occurred while executing the UDF: \w+: )?"

@@ -83,7 +83,7 @@ class Plan(msgspec.Struct, frozen=True, array_like=True):
 
     def encoded(self) -> str:
         """Return the last argument of the call."""
-        return base64.b64encode(msgspec.msgpack.encode(self)).decode()
+        return base64.b64encode(msgspec.msgpack.encode(msgspec.structs.replace(self, formats=self.formats.shortened))).decode()
 
 
 _CONSTANTS: dict[str, Any] = {"EMPTY ARRAY": [], "EMPTY OBJECT": {}, "TRUE": True, "FALSE": False}

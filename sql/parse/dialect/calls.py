@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from sqlglot import exp
 
-from dsdb.sql.errors import FeatureNotSupportedError, WrongObjectTypeError
+from dsdb.sql.errors import WrongObjectTypeError
 from dsdb.sql.parse.cursor import NO_FUNCTION, NO_NAME
 from dsdb.sql.parse.dialect.nodes import CatalogCall
 from dsdb.sql.parse.dialect.types import TypeGrammar
@@ -20,7 +20,6 @@ _FRAME_SIDES = ("PRECEDING", "FOLLOWING")
 _EXCLUSIONS = {"CURRENT": ("ROW",), "GROUP": (), "TIES": (), "NO": ("OTHERS",)}
 _PLAIN_LISTS = ("COALESCE", "GREATEST", "LEAST", "NULLIF", "GROUPING", "ROW")
 """Keywords that look like functions, but take only a list of expressions."""
-_XML = ("XMLELEMENT", "XMLEXISTS", "XMLFOREST", "XMLPARSE", "XMLPI", "XMLROOT", "XMLSERIALIZE", "XMLTABLE")
 
 
 class CallGrammar(TypeGrammar):
@@ -55,8 +54,6 @@ class CallGrammar(TypeGrammar):
         word = self.words[at] if at == begin else ""
         is_in_catalog = len(parts) == 2 and parts[0].this == "pg_catalog"
         schema = [] if is_in_catalog else parts[:-1]
-        if word in _XML:
-            raise FeatureNotSupportedError(f"{word} is not supported", position=self.tokens[at].start + 1)
         self.expect("(")
         if word in _SPECIAL or (name in _SPECIAL_IN_QUOTES and not schema):
             node = _SPECIAL[name.upper()](self)

@@ -10,11 +10,21 @@ from functools import lru_cache
 from sqlglot import exp
 
 from dsdb.sql.catalog.stored.texts import OPERATOR_SCHEMA
-from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
+from dsdb.sql.errors import SqlSyntaxError
 from dsdb.sql.parse.cursor import NO_NAME, TableName
 from dsdb.sql.parse.dialect.calls import NORMAL_FORMS
-from dsdb.sql.parse.dialect.json_syntax import JsonGrammar
-from dsdb.sql.parse.dialect.nodes import INFIX_NODES, PREFIX_NODES, SPELLING, CatalogCall, PrefixOperator, Spelling, UserOperator, symbol_of
+from dsdb.sql.parse.dialect.nodes import (
+    INFIX_NODES,
+    PREFIX_NODES,
+    SPELLING,
+    CatalogCall,
+    IsDocument,
+    PrefixOperator,
+    Spelling,
+    UserOperator,
+    symbol_of,
+)
+from dsdb.sql.parse.dialect.xml_syntax import XmlGrammar
 from dsdb.sql.parse.tokenizer import TokenKind
 from dsdb.sql.text.keywords import COLUMN_NAMES, FUNCTION_NAMES, RESERVED, UNRESERVED, word_set
 
@@ -81,7 +91,7 @@ def level_of(node: exp.Expr, otherwise: int = _SIGN) -> int:
     return _SYMBOL_LEVELS.get(symbol, _OTHER) if symbol else otherwise
 
 
-class ExpressionGrammar(JsonGrammar):
+class ExpressionGrammar(XmlGrammar):
     """Adds operators to the parser."""
 
     def scalar(self, level_min: int = _OR, *, is_restricted: bool = False, is_output: bool = False) -> exp.Expr:
@@ -304,11 +314,11 @@ class ExpressionGrammar(JsonGrammar):
             self.expect("FROM")
             right = self.scalar(_IS + 1, is_restricted=is_restricted)
             return self.comparing((exp.NullSafeEQ if is_negated else exp.NullSafeNEQ)(this=left, expression=right))
-        if self.peek() == "DOCUMENT":
-            raise FeatureNotSupportedError("IS DOCUMENT is not supported", position=self.position())
         node: exp.Expr
         if self.take("JSON"):
             node = self._json_test(left)
+        elif self.take("DOCUMENT"):
+            node = IsDocument(this=left)
         elif truth := self.take_one("TRUE", "FALSE"):
             node = exp.Is(this=left, expression=exp.Boolean(this=truth == "TRUE"))
         else:

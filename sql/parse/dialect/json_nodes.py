@@ -34,7 +34,7 @@ class JsonMember(exp.Expression):
 
 
 class PassedValue(exp.Expression):
-    """An item of PASSING.  expression: the name of the path's variable."""
+    """`this AS expression`: an item of PASSING, XMLATTRIBUTES, XMLFOREST or XMLNAMESPACES."""
 
     arg_types: ClassVar = {"this": True, "expression": True}
 

@@ -81,6 +81,25 @@ class CatalogCall(exp.Anonymous):
     """A call of a function in pg_catalog, which no user's function may match."""
 
 
+class XmlCall(CatalogCall):
+    """A call such as XMLELEMENT(…).
+
+    label: follows NAME; named: the values with AS; form: DOCUMENT or CONTENT; option: follows STANDALONE, or precedes WHITESPACE.
+    """
+
+    arg_types: ClassVar = {**exp.Anonymous.arg_types, **dict.fromkeys(("label", "named", "form", "option", "returning", "columns"), False)}
+
+
+class XmlColumn(exp.Expression):
+    """A column of XMLTABLE.  returning: its type, unless it is FOR ORDINALITY; required: it is NOT NULL."""
+
+    arg_types: ClassVar = {"this": True, **dict.fromkeys(("returning", "default", "path", "required"), False)}
+
+
+class IsDocument(exp.Expression):
+    """IS DOCUMENT."""
+
+
 class CurrentOf(exp.Expression):
     """The condition CURRENT OF.  this: the cursor, as a column, because a variable may have its name."""
 

@@ -11,11 +11,13 @@ from dsdb.sql.parse.dialect.nodes import (
     AliasedJoin,
     CatalogCall,
     CurrentOf,
+    IsDocument,
     OverridingInsert,
     PrefixOperator,
     SearchedCTE,
     UserOperator,
     VersionedReturning,
+    XmlCall,
 )
 
 
@@ -28,6 +30,8 @@ class _Generator(PostgresGenerator):
         UserOperator: lambda self, node: f"{self.sql(node, 'this')} {node.written_symbol} {self.sql(node, 'expression')}".lstrip(),
         CatalogCall: PostgresGenerator.anonymous_sql,
         JsonCall: PostgresGenerator.anonymous_sql,
+        XmlCall: PostgresGenerator.anonymous_sql,
+        IsDocument: lambda self, node: f"{self.sql(node, 'this')} IS DOCUMENT",
         Formatted: lambda self, node: f"{self.sql(node, 'this')} FORMAT JSON",
         JsonMember: lambda self, node: f"{self.sql(node, 'this')} : {self.sql(node, 'expression')}",
         IsJson: lambda self, node: f"{self.sql(node, 'this')} IS JSON",

@@ -46,6 +46,7 @@ from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.functions import decimals
 from dsdb.sql.functions.aggregates.statistics import SPREADS, engine_exact_spread
+from dsdb.sql.functions.numbers.money import ENGINE_SUM
 from dsdb.sql.functions.sort_keys import engine_extreme
 from dsdb.sql.ir.properties import group_aggregates, has_volatile, is_window_call, window_calls
 from dsdb.sql.ir.relational import (
@@ -84,6 +85,7 @@ from dsdb.sql.ir.scalars import (
 )
 from dsdb.sql.plan.engine.join_keys import KeyEdge
 from dsdb.sql.ports.stages import PartitionOrder
+from dsdb.sql.types.builtin.money import MONEY
 from dsdb.sql.types.sql_type import BIGINT, DOUBLE, NUMERIC, SqlType, TypeName
 
 with deferrable_imports():
@@ -288,6 +290,8 @@ class _Splitter:
             return engine_text(f"CAST({_SELF_COMBINING[name]}({part}) AS {engine_type(result)})", result)
         if name == "count":
             return engine_text(f"CAST(coalesce(sum({self._part(called, condition)}), 0) AS BIGINT)", result)
+        if name == "sum" and result == MONEY:
+            return engine_text(ENGINE_SUM.format(self._part(called, condition), d="", c=""), result)
         if name in ("sum", "avg"):
             return self._of_sum(name, arguments[0], condition, result)
         if name.startswith("EXACT_"):

@@ -118,5 +118,5 @@ HINTS = """
     vacuum_freeze_min_age:integer=50000000/0,1000000000 vacuum_freeze_table_age:integer=150000000/0,2000000000
     vacuum_multixact_failsafe_age:integer=1600000000/0,2100000000 vacuum_multixact_freeze_min_age:integer=5000000/0,1000000000
     vacuum_multixact_freeze_table_age:integer=150000000/0,2000000000 wal_compression:enum=off/pglz,lz4,zstd,on,off
-    wal_skip_threshold:integer:kB=2048/0,2147483647 xmlbinary:enum=base64/base64,hex"""
+    wal_skip_threshold:integer:kB=2048/0,2147483647"""
 """Settings that take all of PostgreSQL's values, without an effect.  After the slash stand the bounds of a number, or an enum's words."""

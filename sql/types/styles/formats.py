@@ -12,7 +12,7 @@ from dsdb.sql.errors import InvalidParameterError
 from dsdb.sql.text.characters import BLANKS
 from dsdb.sql.types.times.time_zone import UTC, TimeZone, time_zone
 
-FORMAT_SETTINGS = ("timezone", "bytea_output", "datestyle", "intervalstyle", "extra_float_digits")
+FORMAT_SETTINGS = ("timezone", "bytea_output", "datestyle", "intervalstyle", "extra_float_digits", "xmloption", "xmlbinary")
 """In the order of the fields of `Formats`."""
 INTERVAL_STYLES = ("postgres", "postgres_verbose", "sql_standard", "iso_8601")
 
@@ -26,6 +26,13 @@ class Formats(NamedTuple):
     intervals: str = "postgres"
     float_digits: str = "1"
     """Also 1 for the higher values, which mean the same."""
+    xml_option: str = "content"
+    xml_binary: str = "base64"
+
+    @property
+    def shortened(self) -> tuple[str, ...]:
+        """The values without the last ones that have their defaults.  Released nodes know only the first four or five."""
+        return self[:4] if self[4:] == DEFAULT_FORMATS[4:] else self[:5] if self[5:] == DEFAULT_FORMATS[5:] else self
 
     @property
     def zone(self) -> TimeZone:

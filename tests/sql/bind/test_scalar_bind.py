@@ -115,7 +115,7 @@ def test_result_types(text: str, type_name: str) -> None:
     [
         ("nope", UndefinedColumnError, "nope"),
         ("lenght(t)", UndefinedFunctionError, "lenght"),
-        ("xmlagg(a)", FeatureNotSupportedError, "xmlagg"),
+        ("query_to_xml(a)", FeatureNotSupportedError, "query_to_xml"),
         ("t = 5", UndefinedFunctionError, "operator does not exist: text = integer"),
         ("p + 1", UndefinedFunctionError, "boolean + integer"),
         ("case when a then 1 end", DatatypeMismatchError, "CASE/WHEN"),

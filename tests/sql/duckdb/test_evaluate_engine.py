@@ -104,6 +104,8 @@ VALUES: dict[str, st.SearchStrategy[Any]] = {
     "tsquery": st.sampled_from(["", "'a'", "'a' <-> 'ab':*", "'b':C | 'abc'", "!'a'"]),
     "ltree": st.sampled_from(["", "a", "a.b", "a.bc", "a.b.é"]),
     "pg_lsn": st.sampled_from(["0/0", "0/FF", "16/B374D848", "FFFFFFFF/FFFFFFFF"]),
+    "money": st.sampled_from(["$0.00", "-$0.07", "$1,234.50", "$92,233,720,368,547,758.07"]),
+    "xml": st.sampled_from(["", "a", "<a>b</a>", '<?xml version="1.0"?><a/>']),
     "xid8": st.sampled_from(["0", "9", "12", "18446744073709551615"]),
     **dict.fromkeys(("pg_snapshot", "txid_snapshot"), st.sampled_from(["1:1:", "2:20:2,12"])),
     "regconfig": st.sampled_from(["simple", "english"]),
@@ -129,7 +131,7 @@ TYPES = {
         ("anyrange", "INT4RANGE"), ("anymultirange", "INT4MULTIRANGE"), ("subtype", "INT"),
         ("vector", "VECTOR"), ("halfvec", "HALFVEC"),
         ("timetz", "TIMETZ"), ("citext", "CITEXT"), ("ltree", "LTREE"), ("pg_lsn", "PG_LSN"),
-        ("xid8", "XID8"), ("pg_snapshot", "PG_SNAPSHOT"), ("txid_snapshot", "TXID_SNAPSHOT"),
+        ("xid8", "XID8"), ("pg_snapshot", "PG_SNAPSHOT"), ("txid_snapshot", "TXID_SNAPSHOT"), ("money", "MONEY"), ("xml", "XML"),
     )
 }  # fmt: skip
 """One column type for each type code."""

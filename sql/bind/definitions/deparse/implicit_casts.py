@@ -25,10 +25,12 @@ from dsdb.sql.catalog.code.operators import OperatorDescriptor
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions import BY_NAME, FunctionKind, choose
-from dsdb.sql.parse.dialect.nodes import COMPARISONS, UserOperator, without_parentheses
+from dsdb.sql.parse.dialect.nodes import COMPARISONS, UserOperator, XmlCall, without_parentheses
 from dsdb.sql.parse.trees import HAS_COMMAS, copy_of, walk
 from dsdb.sql.parse.type_names import KNOWN_TYPE, type_node
 from dsdb.sql.types.builtin.integers import NUMBERS
+from dsdb.sql.types.builtin.money import MONEY
+from dsdb.sql.types.builtin.xml import XML
 from dsdb.sql.types.sql_type import (
     BIT,
     BOOL,
@@ -52,6 +54,7 @@ _STRINGS = (TypeName.TEXT, TypeName.VARCHAR, TypeName.CHAR)
 _MOMENTS = (TypeName.DATE, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ)
 _CHAR = SqlType(TypeName.CHAR)
 _NAME_BYTES = 63
+_XML_ARGUMENTS = (("xmlroot", 0), ("xmlexists", 1), ("xmltable", 1))
 _OF_CODES = {"numeric": NUMERIC, "float8": DOUBLE, "text": TEXT, "timestamptz": TIMESTAMPTZ}
 """The types of built-in functions' arguments that are shown as casts.  In others, such as the widths of integers, PostgreSQL may differ."""
 _BARE_CONSTANTS = {INT: re.compile("[0-9]+"), NUMERIC: re.compile(r"[0-9]+\.[0-9]+")}
@@ -84,6 +87,8 @@ def put_implicit_casts(root: exp.Expr, names: Names, assigned: SqlType | None = 
                 _of_case(node)
             case exp.Array() if not any(map(is_query, node.expressions)):
                 _unify(node.expressions)
+            case XmlCall():
+                _of_xml_call(node)
             case exp.Anonymous():
                 _of_call(node, names)
             case exp.Select() | exp.SetOperation() | exp.Values() if shows_names(node) or (node.parent is root and assigned == TEXT):
@@ -215,6 +220,8 @@ def _operand_types(kind: type[exp.Expr], types: Sequence[SqlType]) -> list[SqlTy
         return [widest] * len(types) if widest == NUMERIC or kind is exp.Mod else list(types)
     if kind in (exp.Mul, exp.Div) and TypeName.INTERVAL in names:
         return [DOUBLE if each.is_numeric else each for each in types]
+    if MONEY in types:
+        return [DOUBLE if each == NUMERIC else each for each in types]
     if kind is exp.Sub and names <= set(_MOMENTS):
         return [SqlType(max(names, key=_MOMENTS.index))] * len(types)
     if kind in _PATTERNS:
@@ -291,6 +298,18 @@ def _put_array_of_texts(node: exp.In) -> None:
         node.parent.replace(exp.NEQ(this=left, expression=exp.All(this=array)))
     else:
         node.replace(exp.EQ(this=left, expression=exp.Any(this=array)))
+
+
+def _of_xml_call(call: XmlCall) -> None:
+    for argument in list(call.expressions) if call.name != "xmlelement" else ():
+        is_xml = call.name in ("xmlconcat", "xmlserialize") or (call.name, argument.index) in _XML_ARGUMENTS
+        _convert(argument, XML if is_xml else TEXT)
+    for column in [each for each in call.args.get("columns") or () if each.args.get("default")]:
+        _convert(column.args["default"], (type_of_name(column.args["returning"]) or UNKNOWN).base.plain)
+    type_ = call.args.get("returning")
+    if type_ is not None and type_of_name(type_) != TEXT and not isinstance(call.parent, exp.Cast):
+        call.replace(cast := exp.Cast(to=copy_of(type_)))
+        cast.set("this", call)
 
 
 def _of_call(call: exp.Anonymous, names: Names) -> None:

@@ -1,0 +1,1 @@
+"""The functions of XML: `constructors` make values, and `paths` search them."""
