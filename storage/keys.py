@@ -141,6 +141,12 @@ def index_prefix(database_id: int, table_id: int, index_id: int) -> bytes:
     return TABLE_PREFIX + encode_id(database_id) + encode_id(table_id) + encode_id(index_id)
 
 
+def token_key(key: bytes) -> bytes:
+    """Return the key of a row's version token (`dsdb.sql.session.commands.row_versions`).  Index 0 of the row's table has these."""
+    database_id, table_id, _, _ = decode_index_prefix(key)
+    return index_prefix(database_id, table_id, 0) + key.removeprefix(table_prefix(database_id, table_id))
+
+
 def decode_index_prefix(key: bytes) -> tuple[int, int, int, int]:
     """Return the database id, table id and index id of a table key, and the offset of its columns.  Raises KeyFormatError."""
     if not key.startswith(TABLE_PREFIX):

@@ -3,8 +3,8 @@
     DROP, TRUNCATE ─▶ garbage row in the catalogue ─ no reader left ─▶ every range: raise the threshold, clear ─▶ delete the row
 
 It also ends resumable imports whose client has not continued for IMPORT_AGE_S, and drops the temporary tables of sessions whose node was
-killed: those of this node after its start, and those of nodes that have been dead for `version_age`.  It runs `slot_watch` and
-`unused_layouts` too.  Every node removes the plans, codecs and rows of dropped tables from its caches.
+killed: those of this node after its start, and those of nodes that have been dead for `version_age`.  It runs `slot_watch`,
+`unused_layouts` and `version_tokens` too.  Every node removes the plans, codecs and rows of dropped tables from its caches.
 
 Invariants:
 - A range is cleared only after its garbage collection threshold has passed the drop.  A statement that still reads the table at an older
@@ -26,6 +26,7 @@ from dsdb.env.tasks import BackgroundTasks
 from dsdb.jobs.slot_watch import SlotWatch
 from dsdb.jobs.unused_layouts import UnusedLayouts
 from dsdb.jobs.version_holds import VersionHolds
+from dsdb.jobs.version_tokens import SWEEP_INTERVAL_S, sweep_tokens
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import RangeId
 from dsdb.kv.requests import ClearSpanReply, ClearSpanRequest, CollectGarbageReply, CollectGarbageRequest
@@ -93,6 +94,7 @@ class Cleanup:
         self._evicted_at: int | None = None
         """The version of the catalogue for which the caches were last searched."""
         self._interval_s = interval_s
+        self._sweep_at = clock.now() + SWEEP_INTERVAL_S
         self.slot_watch = SlotWatch(transactions.begin, holds, is_leader)
         self._layouts = UnusedLayouts(router, transactions, clock, holds)
         self.catalogs: CatalogLeases | None = None
@@ -112,6 +114,15 @@ class Cleanup:
             await self._tasks.attempt("dropped tables", "replication slots", self.slot_watch.step, expected=EXPECTED)
             await self._tasks.attempt("dropped tables", "list", self._step, expected=EXPECTED)
             await self._tasks.attempt("dropped tables", "layouts", self._remove_layouts, expected=EXPECTED)
+            if self._clock.now() >= self._sweep_at:
+                await self._sweep_tokens()
+
+    async def _sweep_tokens(self) -> None:
+        catalog = None if self.catalogs is None else self.catalogs.newest
+        for table in [] if catalog is None else [table for each in catalog.databases() for table in catalog.tables(each.database_id)]:
+            name, prefix = f"tokens of table {table.table_id}", index_prefix(table.database_id, table.table_id, table.rows_id)
+            await self._tasks.attempt("dropped tables", name, sweep_tokens, self._transactions.begin, prefix, expected=EXPECTED)
+        self._sweep_at = self._clock.now() + SWEEP_INTERVAL_S
 
     async def _evict(self) -> None:
         catalog = None if self.catalogs is None else self.catalogs.newest
@@ -185,3 +196,4 @@ class Cleanup:
                 raised.add(range_id)
             cleared = await self._router.send(piece.start, lambda _, r=range_id, p=piece: ClearSpanRequest(r, Span(*p)))  # type: ignore[misc]
             assert isinstance(cleared, ClearSpanReply)
+        await sweep_tokens(self._transactions.begin, span.start)

@@ -615,12 +615,12 @@ class TxnReads(TxnWrites, eq=False):
         """Read the versions of a span with after < ts ≤ until."""
         return self._versions(span, ChangesQuery(after, until, with_base, within=within))
 
-    async def version_of(self, key: bytes) -> Timestamp | None:
-        """Return the commit timestamp of a key's row."""
+    async def version_of(self, key: bytes) -> tuple[Timestamp, bytes] | None:
+        """Return the commit timestamp and value of a key's row."""
         asked = ChangesQuery(MIN_TIMESTAMP, await self.read_timestamp(), with_base=False, only_first=True)
         async with contextlib.aclosing(self._versions(point_span(key), asked)) as batches:
             batch = await anext(batches, None)
-        return None if batch is None or batch.values[0] is None else batch.timestamps[0]
+        return None if batch is None or (value := batch.values[0]) is None else (batch.timestamps[0], value)
 
     async def _versions(self, span: Span, asked: ChangesQuery) -> AsyncGenerator[VersionBatch]:
         try:

@@ -97,3 +97,6 @@ define(f"{BEYOND_BLOCK} -> bool", engine=f"CAST(error('[0A000] {_BEYOND_BLOCK}')
 define("SAMPLE_PERCENT(tid, float8) -> float8", engine="{udf}", evaluate=_sample_percent)
 # The xmin of a row, by the id of its table and the columns of its key.
 define("ROW_VERSION(int8, each...) -> int8 since=4", has_effect=True, volatility=Volatility.STABLE)
+for _row in ("NEW", "OLD"):
+    define(f"{_row}_ROW_VERSION(int8, each...) -> int8 since=5", has_effect=True, volatility=Volatility.STABLE)
+define("VERSION_AGE(int8) -> int4 since=5", has_effect=True, volatility=Volatility.STABLE)

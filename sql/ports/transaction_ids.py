@@ -31,6 +31,11 @@ def id_at(ts: int) -> int:
     return _FIRST + ts // SPACING
 
 
+def token_of(transaction_id: int) -> int:
+    """Return a number near the timestamps at which a transaction got its id.  No other transaction has it, and it is no timestamp."""
+    return (transaction_id - _FIRST) * SPACING + 1
+
+
 class IdHolder(Protocol):
     """A transaction block, or a session for its statement outside one."""
 

@@ -293,8 +293,8 @@ class Transaction(Protocol):
         `after` are no longer kept; RangeUnavailableError.
         """
 
-    async def version_of(self, key: bytes) -> Timestamp | None:
-        """Return the commit timestamp of a key's row at the read timestamp; None if there is none.  Not after a `flush`.
+    async def version_of(self, key: bytes) -> tuple[Timestamp, bytes] | None:
+        """Return the commit timestamp and value of a key's row at the read timestamp; None if there is none.  Not after a `flush`.
 
         It ignores the transaction's own writes, and records no read.
         """

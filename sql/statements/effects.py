@@ -16,9 +16,10 @@ from dsdb.sql.replication.slots import SLOT_FUNCTIONS
 from dsdb.sql.session.commands.administration import cancel_session, reset_counts, reset_statements
 from dsdb.sql.session.commands.exported_snapshots import export_snapshot
 from dsdb.sql.session.commands.notifications import notify
+from dsdb.sql.session.commands.row_versions import new_row_version, old_row_version, row_version, version_age
 from dsdb.sql.session.commands.sequences import next_value, set_value, stored_value
 from dsdb.sql.session.commands.settings import change_setting
-from dsdb.sql.session.commands.transaction_ids import current_snapshot, row_version
+from dsdb.sql.session.commands.transaction_ids import current_snapshot
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.locks.advisory import ADVISORY_FUNCTIONS
 from dsdb.storage.datum import Datum
@@ -76,6 +77,12 @@ async def _cursor_key(execution: Execution, name: str | None, table_id: int, tab
     return execution.session.cursors.find(name).current_key(name, table_id, table)[place]
 
 
+_OF_VERSIONS: dict[str, Callable[..., Awaitable[int]]] = {
+    "ROW_VERSION": row_version,
+    "NEW_ROW_VERSION": new_row_version,
+    "OLD_ROW_VERSION": old_row_version,
+    "VERSION_AGE": version_age,
+}
 _FUNCTIONS: dict[str, Callable[..., Awaitable[Any]]] = {
     "nextval": next_value,
     "setval": set_value,
@@ -84,7 +91,7 @@ _FUNCTIONS: dict[str, Callable[..., Awaitable[Any]]] = {
     "setseed": _set_seed,
     "SEEDED_RANDOM": _seeded_random,
     "CURSOR_KEY": _cursor_key,
-    "ROW_VERSION": row_version,
+    **_OF_VERSIONS,
     "LEASEHOLDER": find_leaseholder,
     "pg_sleep": _sleep,
     "pg_notify": notify,
@@ -102,7 +109,7 @@ _FUNCTIONS: dict[str, Callable[..., Awaitable[Any]]] = {
     **{name: partial(call_function, name) for name in LARGE_OBJECT_FUNCTIONS},
 }
 _REPEATED = frozenset(
-    {"nextval", "setval", "set_config", "pg_notify", "pg_sequence_last_value", "CURSOR_KEY", "ROW_VERSION"}
+    {"nextval", "setval", "set_config", "pg_notify", "pg_sequence_last_value", "CURSOR_KEY", *_OF_VERSIONS}
     | OF_SNAPSHOTS
     | LARGE_OBJECT_FUNCTIONS
 )

@@ -108,6 +108,7 @@ class TypeName(enum.IntEnum):
     TXID_SNAPSHOT = 90
     XML = 91
     MONEY = 92
+    XID = 100
 
     @property
     def since(self) -> int:

@@ -1,5 +1,6 @@
 """The features of PostgreSQL 16 to 18 with parameters, in COPY, and in dumps and backups."""
 
+from functools import partial
 from pathlib import Path
 
 import psycopg
@@ -49,3 +50,16 @@ def test_parameters_literals_and_copies(clients: tuple[Connection, psycopg.Conne
         assert copied.execute("SELECT o FROM v").fetchall() == [('{"2": [5, "calm"], "4": [5, "calm"]}',)]
         changed = copied.execute("UPDATE t SET s = ? RETURNING old.n, new.n, uuid_extract_version(id), author", ("{}",))
         assert changed.fetchall() == [(5, -1, 7, None)]
+
+
+def test_xmin_is_a_token_of_32_bits_in_binary(clients: tuple[Connection, psycopg.Connection]) -> None:
+    """These are the statements and types of Entity Framework."""
+    link = clients[1].pgconn
+    clients[1].execute("CREATE TABLE blogs (id int PRIMARY KEY); INSERT INTO blogs VALUES (1)")
+    read = partial(link.exec_params, b"SELECT xmin FROM blogs", [], result_format=1)
+    for _ in range(2):
+        token = read().get_value(0, 0)
+        update = b"UPDATE blogs SET id = 1 WHERE id = 1 AND xmin = $1 RETURNING xmin"
+        first, second = [link.exec_params(update, [token], [28], [1], 1) for _ in range(2)]
+        assert (len(token), first.ftype(0), first.ntuples, second.ntuples) == (4, 28, 1, 0)
+        assert token != first.get_value(0, 0) == read().get_value(0, 0)

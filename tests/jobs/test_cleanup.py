@@ -9,6 +9,7 @@ import trio
 import dsdb
 from dsdb.env import Address
 from dsdb.jobs import Cleanup, VersionHolds, cleanup
+from dsdb.jobs.version_tokens import sweep_tokens
 from dsdb.node import activity
 from dsdb.node.node import Node
 from dsdb.node.node_config import NodeConfig
@@ -17,7 +18,7 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.storage.engine import Family
 from dsdb.storage.engine.memory import MemoryEngine
-from dsdb.storage.keys import TABLE_PREFIX, index_prefix, prefix_end, prefix_span, system_key
+from dsdb.storage.keys import TABLE_PREFIX, index_prefix, index_span_of, prefix_end, prefix_span, system_key
 
 
 async def execute(node: Node, text: str) -> list[tuple[object, ...]]:
@@ -214,3 +215,23 @@ def test_a_drop_does_not_end_an_old_transaction_of_another_node(is_slow: bool, m
             nursery.cancel_scope.cancel()
 
     trio.run(main)
+
+
+def test_the_version_tokens_of_removed_rows_are_removed() -> None:
+    async def scenario(node: Node, parts: NodeParts, engine: MemoryEngine) -> None:
+        async def keys() -> list[bytes]:
+            return [key for key, _ in await parts.transactions.begin().scan(prefix_span(TABLE_PREFIX))]
+
+        await execute(node, "CREATE TABLE t (id INT PRIMARY KEY)")
+        [kept, _] = await execute(node, "INSERT INTO t VALUES (1), (2) RETURNING xmin")
+        await execute(node, "DELETE FROM t WHERE id = 2")
+        [token, _, row] = await keys()
+        await sweep_tokens(parts.transactions.begin, index_span_of(row).start)
+        assert (await keys(), await execute(node, "SELECT xmin FROM t")) == ([token, row], [kept])
+        await execute(node, "DROP TABLE t")
+        await trio.sleep(0.05)
+        holds = holds_of(parts, 0.02)
+        await Cleanup(router=parts.router, transactions=parts.transactions, clock=node._clock, is_leader=lambda: True, holds=holds)._step()
+        assert await keys() == []
+
+    with_node(scenario)

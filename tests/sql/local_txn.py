@@ -335,9 +335,9 @@ class LocalTransaction:
                 batch.append((key, after, base))
             yield VersionBatch(*zip(*batch))
 
-    async def version_of(self, key: bytes) -> Timestamp | None:
+    async def version_of(self, key: bytes) -> tuple[Timestamp, bytes] | None:
         version = mvcc.get(self.store.engine, key, View(await self.read_timestamp()))
-        return None if version is None or version.value is None else version.ts
+        return None if version is None or version.value is None else (version.ts, version.value)
 
     @property
     def buffered_writes(self) -> dict[bytes, bytes | None]:

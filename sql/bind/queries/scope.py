@@ -132,8 +132,8 @@ class Relation(msgspec.Struct, frozen=True, kw_only=True):
     """The table whose system columns it has.  Its columns are then those of that table, in their order."""
     operands: Sequence[Scalar] | None = None
     """Of a partitioned table: the scalars that decide the partition of a row."""
-    is_written: bool = False
-    """Whether the statement writes it."""
+    returned: str = ""
+    """If the statement writes it: NEW or OLD, the row that RETURNING sees."""
     is_version: bool = False
     """Whether it is the row `old` or `new` of RETURNING, whose system columns need its name."""
     action: RelationColumn | None = None
@@ -377,9 +377,9 @@ class QueryScope:
                 raise AmbiguousColumnError(f'column reference "{name}" is ambiguous', position=position)
             for relation, table in tables:
                 key = [relation.columns[at].scope_column() for at in rows_of(table).key_positions]
-                is_returned = relation.is_written and scope.clause_without_aggregates == "RETURNING"
+                returned = relation.returned if scope.clause_without_aggregates == "RETURNING" else ""
                 action = None if relation.action is None else relation.action.scope_column()
-                return TableRow(table_id=table.table_id, key=key, is_returned=is_returned, action=action, operands=relation.operands)
+                return TableRow(table_id=table.table_id, key=key, returned=returned, action=action, operands=relation.operands)
             if qualifiers and named:
                 break
         return None

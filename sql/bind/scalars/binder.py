@@ -59,12 +59,12 @@ class WholeRow(msgspec.Struct, frozen=True, kw_only=True):
 class TableRow(msgspec.Struct, frozen=True, kw_only=True):
     """The row of a user's table that a system column belongs to.
 
-    is_returned: the statement writes it, and this is its RETURNING.  action: in that of an INSERT, a column with INSERT or UPDATE.
+    returned: NEW or OLD in the RETURNING of a statement that writes it.  action: in that of an INSERT, a column with INSERT or UPDATE.
     """
 
     table_id: int
     key: Sequence[ScopeColumn]
-    is_returned: bool
+    returned: str
     action: ScopeColumn | None
     operands: Sequence[Scalar] | None = None
     """See `Relation.operands`."""

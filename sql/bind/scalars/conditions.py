@@ -30,7 +30,7 @@ from dsdb.sql.bind.scalars.meant_types import beside_meant
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.records import without_stars
 from dsdb.sql.bind.scalars.row_values import check_comparable, row_is_null
-from dsdb.sql.bind.scalars.system_columns import with_block_bounds
+from dsdb.sql.bind.scalars.system_columns import compared_version, with_block_bounds
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, SqlSyntaxError, UndefinedFunctionError
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.ir.relational import Derived, Output, Select, SubQuery, SubQueryKind, quantified, sub_query
@@ -258,6 +258,8 @@ def compare(operator: Comparator, left: Scalar, right: Scalar, position: int | N
         raise UndefinedFunctionError(f"operator does not exist: {type_} {operator} {type_}", hint=hint, position=position)
     if is_order:
         require_order(left)
+    elif TypeName.XID in (type_.name, right.type.name) and type_.is_integer and right.type.is_integer and not is_bare:
+        left, right = compared_version(left), compared_version(right)
     bound = comparison(operator, left, right)
     return with_block_bounds(bound) if is_order and type_.name is TypeName.TID and not is_bare else bound
 

@@ -10,7 +10,7 @@ from sqlglot import exp
 from dsdb.sql.bind.facts import TAKES_ZONE, VARIABLE
 from dsdb.sql.bind.literal_parameters import SLOT
 from dsdb.sql.bind.scalars.binder import Binder, parameter_node, rule
-from dsdb.sql.bind.scalars.coerce import cast
+from dsdb.sql.bind.scalars.coerce import cast, coerce
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.records import call_on_row, whole_row
 from dsdb.sql.bind.scalars.system_columns import SYSTEM_COLUMNS, bind_system_column
@@ -23,8 +23,9 @@ from dsdb.sql.ir.scalars import Constant, Scalar, column, constant, decimal_type
 from dsdb.sql.parse.dialect.nodes import IS_NATIONAL
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.types.builtin.integers import XID
 from dsdb.sql.types.builtin.numeric import EXACT
-from dsdb.sql.types.sql_type import BOOL, DATE, INT, TEXT, UNKNOWN, SqlType
+from dsdb.sql.types.sql_type import BOOL, DATE, INT, TEXT, UNKNOWN, CastContext, SqlType
 from dsdb.sql.types.times.clock import read_by_clock
 from dsdb.sql.types.times.time_fields import CLOCK_WORDS, clock_word
 from dsdb.sql.types.times.time_zone import UTC
@@ -42,7 +43,9 @@ def _bind_column(node: exp.Expr, binder: Binder) -> Scalar:
             raise UndefinedTableError(f'missing FROM-clause entry for table "{parts[-2]}"', position=position)
         return row
     if parts[-1] in SYSTEM_COLUMNS and (table_row := binder.scope.table_row(parts, position)) is not None:
-        return bind_system_column(parts[-1], table_row, position)
+        bound, names = bind_system_column(parts[-1], table_row, position), binder.context.names
+        is_xid = parts[-1] == "xmin" and names is not None and names.catalog.format >= XID.name.since
+        return coerce(bound, XID, CastContext.ASSIGNMENT) if is_xid else bound
     try:
         found = binder.scope.resolve(parts, position)
     except UndefinedColumnError:

@@ -24,6 +24,7 @@ from dsdb.sql.ir.scalars import ColumnRef, Comparator, Scalar, case_of, column, 
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import find_all
 from dsdb.sql.text.names import quoted_name
+from dsdb.sql.types.builtin.integers import XID
 from dsdb.sql.types.collation import DEFAULT_NAME, INDETERMINATE, named
 from dsdb.sql.types.sql_type import BIGINT, BOOL, BYTEA, DATE, INT, INTERVAL, REAL, TEXT, TIMESTAMP, TIMESTAMPTZ
 from dsdb.sql.types.type_ids import entry_of
@@ -37,6 +38,8 @@ _SHORT_BYTES_MAX = 126
 
 def _bind_age(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     bound = [binder.bind(argument) for argument in arguments]
+    if len(bound) == 1 and bound[0].type == XID:
+        return make_call("VERSION_AGE", bound, position_of(node))
     if len(bound) == 1 and bound[0].type.plain != BIGINT:  # A bigint is the id of a transaction.
         today = cast(binder.statement_value("now"), DATE, explicit=True)
         bound.insert(0, cast(today, TIMESTAMP if bound[0].type.plain == TIMESTAMP else TIMESTAMPTZ, explicit=True))

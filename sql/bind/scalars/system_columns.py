@@ -1,7 +1,7 @@
 """Binds the system columns of users' tables, as expressions over other columns.
 
     ctid        ROW_ID(key)                  equal for all versions of a row, and different for all rows
-    xmin        ROW_VERSION(table, key)      the timestamp at which the row's version was committed
+    xmin        ROW_VERSION(table, key)      see `dsdb.sql.session.commands.row_versions`
     xmax        CASE of the action           in RETURNING of an INSERT: 0 for a new row, 1 for one that ON CONFLICT has updated
     tableoid    a constant                   for a partitioned table, the partition that the row's values lead to
 
@@ -11,6 +11,7 @@ Invariants:
 """
 
 from dsdb.sql.bind.scalars.binder import TableRow
+from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.catalog.object_ids import object_oid
@@ -40,11 +41,11 @@ from dsdb.sql.ir.scalars import (
     session_number,
     type_of,
 )
+from dsdb.sql.types.builtin.integers import XID_MODULUS
 from dsdb.sql.types.builtin.tid import TID
 from dsdb.sql.types.sql_type import BIGINT, BOOL, INT, OID, TEXT, array_of
 
 SYSTEM_COLUMNS = frozenset({"ctid", "xmin", "xmax", "cmin", "cmax", "tableoid"})
-VERSION_HINT = "A row gets its xmin at the commit. Read it afterwards, or count versions in a column of your own."
 
 
 def bind_system_column(name: str, row: TableRow, position: int | None) -> Scalar:
@@ -64,14 +65,17 @@ def bind_system_column(name: str, row: TableRow, position: int | None) -> Scalar
             oid = call_by_key(PARTITION_OID, arguments, OID, nullable=False)
         return case_of([(null_test(key[0]), constant(None, OID))], oid, OID) if key[0].is_nullable else oid
     if name == "xmin":
-        if row.is_returned:
-            raise FeatureNotSupportedError('system column "xmin" is not supported in RETURNING', hint=VERSION_HINT, position=position)
-        return make_call("ROW_VERSION", [constant(row.table_id, BIGINT), *key], position)
+        return make_call(f"{row.returned}_ROW_VERSION" if row.returned else "ROW_VERSION", [constant(row.table_id, BIGINT), *key], position)
     if name == "xmax" and row.action is not None:
         is_new = comparison(Comparator.EQ, column(row.action.engine_name, TEXT, nullable=False), constant("INSERT", TEXT))
         return case_of([(is_new, constant(0, BIGINT))], constant(1, BIGINT), BIGINT, nullable=False)
     where = " outside the RETURNING of an INSERT" if name == "xmax" else ""
     raise FeatureNotSupportedError(f'system column "{name}" is not supported{where}', position=position)
+
+
+def compared_version(value: Scalar) -> Scalar:
+    """Return the part of an xid that decides its equality."""
+    return make_call("%", [coerce(value, BIGINT), constant(XID_MODULUS, BIGINT)], None)
 
 
 def with_key_conditions(condition: Scalar) -> list[Scalar]:

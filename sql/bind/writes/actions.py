@@ -233,7 +233,13 @@ class RowVersions:
                 own = [each for each in written.columns if each.engine_name in names]
                 columns = tuple([msgspec.structs.replace(each, engine_name=names[each.engine_name], nullable=True) for each in own])
                 yield msgspec.structs.replace(
-                    written, alias=given.get(word, word), qualifier=(), columns=columns, is_extended=True, is_version=True
+                    written,
+                    alias=given.get(word, word),
+                    qualifier=(),
+                    columns=columns,
+                    is_extended=True,
+                    is_version=True,
+                    returned=word.upper(),
                 )
 
     def columns(self, outputs: Sequence[Scalar]) -> tuple[str, ...]:

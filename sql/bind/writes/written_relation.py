@@ -31,7 +31,7 @@ from dsdb.sql.bind.writes.updatable_views import why_read_only
 from dsdb.sql.catalog.code.triggers import replaces_writes
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.options.storage_parameters import SECURITY_BARRIER, check_option_of, is_on
-from dsdb.sql.catalog.policies import SELECT
+from dsdb.sql.catalog.policies import DELETE, SELECT
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import schema_name
@@ -84,7 +84,8 @@ class WrittenRelation:
             columns, alias = as_referenced(columns, self.named, reference), alias or reference.name
         qualifier = () if alias else (state.database, schema_name(state.catalog, self.named))
         stored, alias = None if self.named.is_view or reference is not None else self.named, alias or self.named.name
-        self.relation = Relation(alias=alias, columns=columns, qualifier=qualifier, row_type=self.named, table=stored, is_written=True)
+        returned = "OLD" if command == DELETE else "NEW"
+        self.relation = Relation(alias=alias, columns=columns, qualifier=qualifier, row_type=self.named, table=stored, returned=returned)
         if self.source.tree is not None:
             self.relation = msgspec.structs.replace(self.relation, operands=self.source.operands)
         self.table = self.source.table

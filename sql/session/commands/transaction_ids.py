@@ -1,17 +1,14 @@
-"""txid_current(), pg_current_snapshot() and the system column xmin.
+"""txid_current() and pg_current_snapshot().
 
-A snapshot lists the ids that were open on any node at the read timestamp.  xmin is the commit timestamp of the row's version.
+A snapshot lists the ids that were open on any node at the read timestamp.
 
 Not here: how a node gives out ids (`dsdb.sql.ports.transaction_ids`).
 """
 
-from dsdb.sql.bind.scalars.system_columns import VERSION_HINT
-from dsdb.sql.errors import CannotConnectNowError, FeatureNotSupportedError
+from dsdb.sql.errors import CannotConnectNowError
 from dsdb.sql.ports.transaction_ids import id_at
 from dsdb.sql.session.context.execution import Execution
-from dsdb.sql.table.table_rows import primary_key
 from dsdb.sql.types.builtin.transaction_ids import Snapshot
-from dsdb.storage.datum import Datum
 
 
 def current_id(execution: Execution) -> int:
@@ -40,15 +37,3 @@ async def current_snapshot(execution: Execution) -> str:
         xmax, others = id_at(ts) + 1, tuple(sorted({*ids} - {*session.open_ids}))
         session.id_snapshot = ts, str(Snapshot(min(ids, default=xmax), xmax, others))
     return session.id_snapshot[1]
-
-
-async def row_version(execution: Execution, table_id: int, *values: Datum) -> int:
-    """Return the version of the row with a primary key.  Raises FeatureNotSupportedError if the transaction may have written it."""
-    table, txn = execution.catalog.table_by_id(table_id), execution.txn
-    assert table is not None, "the statement reads it"
-    key = primary_key(table, values)
-    version = None if txn.has_flushed or key in txn.buffered_writes else await txn.version_of(key)
-    if version is None:
-        what = "in a transaction that has written many rows" if txn.has_flushed else "for a row that the transaction has written"
-        raise FeatureNotSupportedError(f'system column "xmin" is not supported {what}', hint=VERSION_HINT)
-    return version

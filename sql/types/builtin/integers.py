@@ -27,7 +27,7 @@ from dsdb.sql.types.sql_type import (
 from dsdb.sql.types.type_entry import TypeSizes
 from dsdb.storage.datum import Datum, Kind
 
-INTEGER_BOUNDS = {TypeName.SMALLINT: 2**15, TypeName.INT: 2**31, TypeName.BIGINT: 2**63}
+INTEGER_BOUNDS = {TypeName.SMALLINT: 2**15, TypeName.INT: 2**31, TypeName.BIGINT: 2**63, TypeName.XID: 2**63}
 INTEGER_BOUNDS |= dict.fromkeys((TypeName.OID, *OBJECT_NAMES), 2**32)
 """The least value beyond each type."""
 DIGITS = "[0-9]+(?:_[0-9]+)*"
@@ -35,6 +35,9 @@ PREFIXED_INTEGER = re.compile(r"[+-]?0(?:x_?[0-9a-f]+(?:_[0-9a-f]+)*|o_?[0-7]+(?
 """An integer in base 16, 8 or 2."""
 _INTEGER = re.compile(f"[+-]?{DIGITS}")
 
+XID = SqlType(TypeName.XID)
+XID_MODULUS = 2**32 - 5
+"""A prime, so that the remainders of timestamps, whose low bits are zero, take all values."""
 SAFE_DIGITS = {SMALLINT: 4, INT: 9, BIGINT: 18}
 """Any number of so many digits fits the type."""
 
@@ -93,6 +96,17 @@ class _Oid(_Integer):
         return super().parse(text, type_)
 
 
+class _Xid(_Oid):
+    """The version of a row.  It has 64 bits, but its binary form has 32.  That is its remainder by XID_MODULUS, which `=` compares too."""
+
+    def __init__(self, name: TypeName, entry: str) -> None:
+        super().__init__(name, entry)
+        self.bulk_form = None
+
+    def sender(self, type_: SqlType) -> Callable[[Any], bytes]:
+        return lambda value: self._packed.pack(value % XID_MODULUS)
+
+
 def to_integer(source: SqlType, target: SqlType) -> Conversion | None:
     """Return the cast of a number to an integer type; None if all values fit."""
     bound = INTEGER_BOUNDS[target.name]
@@ -136,6 +150,7 @@ define_types(
     _Integer(TypeName.INT, "integer", "int4 23 1007 4 N f i p 0 42 43 2406 2407", "INTEGER", ">i", 9),
     _Integer(TypeName.BIGINT, "bigint", "int8 20 1016 8 N f d p 0 460 461 2408 2409", "BIGINT", ">q", 18),
     _Oid(TypeName.OID, "oid 26 1028 4 N t i p 0 1798 1799 2418 2419"),
+    _Xid(TypeName.XID, "xid 28 1011 4 U f i p 0 50 51 2440 2441"),
     _Oid(TypeName.REGCLASS, "regclass 2205 2210 4 N f i p 0 2218 2219 2452 2453"),
     _Oid(TypeName.REGTYPE, "regtype 2206 2211 4 N f i p 0 2220 2221 2454 2455"),
     _Oid(TypeName.REGPROC, "regproc 24 1008 4 N f i p 0 44 45 2444 2445"),
@@ -153,3 +168,6 @@ for _name in INTEGERS:
     define_casts(*[Cast(oid, _name, _context, to_integer) for oid in _OIDS])
 # Clients pass oids as integers of any size.
 define_casts(*[Cast(name, oid, CastContext.IMPLICIT, to_integer) for name in (*INTEGERS, *_OIDS) for oid in _OIDS if name is not oid])
+# In version 0.4, xmin was a bigint.
+define_casts(*[Cast(name, TypeName.XID, CastContext.ASSIGNMENT) for name in INTEGERS])
+define_casts(Cast(TypeName.XID, TypeName.BIGINT, CastContext.IMPLICIT))

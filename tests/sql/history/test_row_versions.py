@@ -60,3 +60,22 @@ def test_a_waiting_writer_sees_a_new_version_with_the_same_values(database: Conn
         waiter.join()
         second.execute("COMMIT")
     assert counts == [0]
+
+
+@pytest.mark.parametrize("begin", ["", "BEGIN ISOLATION LEVEL SERIALIZABLE", "BEGIN ISOLATION LEVEL READ COMMITTED"])
+def test_a_returned_version_is_the_one_that_others_read(database: Connection, begin: str) -> None:
+    read, versions = "SELECT xmin FROM counters WHERE id = 3", list[object]()
+    for write in (
+        "INSERT INTO counters VALUES (3, 0) RETURNING xmin",
+        "UPDATE counters SET n = n WHERE id = 3 RETURNING xmin",
+        "UPDATE counters SET n = n WHERE id = 3",
+        "INSERT INTO counters VALUES (3, 0) ON CONFLICT (id) DO UPDATE SET n = 1 RETURNING xmin",
+    ):
+        database.execute(begin)
+        written = database.execute(write)
+        versions += (written if written.description else database.execute(read)).fetchall()
+        database.execute("COMMIT" if begin else "")
+        assert database.execute(read).fetchall() == versions[-1:]
+    assert len(set(versions)) == len(versions)
+    assert database.execute("SELECT id FROM counters WHERE age(xmin) > 0 ORDER BY age(xmin) LIMIT 1").fetchall() == [(3,)]
+    assert database.execute("DELETE FROM counters WHERE id = 3 RETURNING xmin").fetchall() == versions[-1:]

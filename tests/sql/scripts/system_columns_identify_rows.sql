@@ -118,10 +118,11 @@ UPDATE h SET b = 'y' FROM seen WHERE seen.a = h.a AND h.xmin = version;
 ---
 UPDATE 2
 
-UPDATE h SET b = 'z' RETURNING xmin;
+UPDATE h SET b = b WHERE a = 1 RETURNING age(xmin), xmin = old.xmin, pg_typeof(xmin);
 ---
-0A000 system column "xmin" is not supported in RETURNING
-hint: A row gets its xmin at the commit. Read it afterwards, or count versions in a column of your own.
+age | ?column? | pg_typeof
+0 | f | xid
+UPDATE 1
 
 BEGIN; UPDATE h SET b = 'z' WHERE a = 1; SELECT xmin > 0 FROM h WHERE a = 2;
 ---
@@ -131,10 +132,11 @@ UPDATE 1
 t
 SELECT 1
 
-SELECT xmin FROM h WHERE a = 1;
+SELECT age(xmin) FROM h WHERE a = 1;
 ---
-0A000 system column "xmin" is not supported for a row that the transaction has written
-hint: A row gets its xmin at the commit. Read it afterwards, or count versions in a column of your own.
+age
+0
+SELECT 1
 
 ROLLBACK;
 ---
