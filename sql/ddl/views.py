@@ -28,7 +28,7 @@ from dsdb.sql.ddl.core.new_objects import names_for_new, new_place
 from dsdb.sql.ddl.core.plan import DdlPlan, draft_editor
 from dsdb.sql.ddl.sequences import add_own_sequences
 from dsdb.sql.ddl.tables.create import fill_table
-from dsdb.sql.ddl.tables.rewrite import with_new_indexes
+from dsdb.sql.ddl.tables.row_copies import with_new_indexes
 from dsdb.sql.errors import (
     FeatureNotSupportedError,
     InvalidObjectDefinitionError,

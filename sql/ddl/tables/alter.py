@@ -47,7 +47,8 @@ from dsdb.sql.ddl.tables.online.table_work import TableWork
 from dsdb.sql.ddl.tables.online.violations import error_of_old_row
 from dsdb.sql.ddl.tables.policies import set_row_security
 from dsdb.sql.ddl.tables.renames import rename, set_owner, set_schema
-from dsdb.sql.ddl.tables.rewrite import rewrite_table, with_new_indexes
+from dsdb.sql.ddl.tables.rewrite import rewrite_table
+from dsdb.sql.ddl.tables.row_copies import with_new_indexes
 from dsdb.sql.ddl.tables.storage import (
     clustered_on,
     set_column_storage,

@@ -10,7 +10,6 @@ Invariants:
 """
 
 from collections.abc import Set
-from functools import partial
 
 import msgspec
 
@@ -23,39 +22,21 @@ from dsdb.sql.catalog.code.triggers import Firing
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.published_cuts import last_cut
 from dsdb.sql.catalog.published_tables import sent_as
-from dsdb.sql.catalog.row_layouts import known_layouts
 from dsdb.sql.catalog.search_path import schema_name
-from dsdb.sql.catalog.stored.collation_versions import without_versions
 from dsdb.sql.ddl.core.checks import check_changes
 from dsdb.sql.ddl.core.locks import add_to_draft
 from dsdb.sql.ddl.tables.alteration import Alteration
 from dsdb.sql.ddl.tables.online.violations import error_of_old_row
+from dsdb.sql.ddl.tables.row_copies import copy_for_streams, with_new_indexes
 from dsdb.sql.ddl.tables.row_types import follow_table_change
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.plans.loads import Load
 from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.execute.writes.exclusions import check_exclusions
-from dsdb.sql.history.table_changes import stored_pages
 from dsdb.sql.session.context.counts import note_job_rows
 from dsdb.sql.session.context.execution import Execution
-from dsdb.storage.keys import index_prefix
 
 _replace = msgspec.structs.replace
-
-
-def with_new_indexes(table: TableDescriptor) -> TableDescriptor:
-    """Return a table with new, empty indexes for its rows and entries."""
-    table, first = without_versions(table), table.next_index_id
-    indexes = [_replace(index, index_id=first + 1 + at) for at, index in enumerate(table.indexes)]
-    return _replace(
-        table,
-        columns=tuple([_replace(column, initial=None, is_filling=False) for column in table.columns]),
-        primary=_replace(table.primary, index_id=first),
-        indexes=tuple(indexes),
-        next_index_id=first + 1 + len(indexes),
-        layout_id=max(layout.layout_id for layout in known_layouts(table)) + 1,
-        layouts=(),
-    )
 
 
 async def rewrite_table(alteration: Alteration, binder: StatementBinder, execution: Execution, *, has_rows: bool) -> None:
@@ -70,7 +51,6 @@ async def rewrite_table(alteration: Alteration, binder: StatementBinder, executi
     query = QueryPlan(bind_old_rows(old, schema_name(execution.catalog, old), copied, values, invoker.as_root()))
     invoker.check_calls()
     found = await query.table(execution) if has_rows else None
-    # A stream finds the transaction's later writes by comparing the table with a copy.
     needs_copy = not (execution.is_alone and execution.caller is None) and bool(
         sent_as(old, editor.catalog) or sent_as(new, editor.catalog)
     )
@@ -99,16 +79,7 @@ async def rewrite_table(alteration: Alteration, binder: StatementBinder, executi
     except SqlError as error:
         raise error_of_old_row(error) from error
     if cut is not None and needs_copy:
-        await _copy_rows(table, cut.copy_id, execution)
-
-
-async def _copy_rows(table: TableDescriptor, index_id: int, execution: Execution) -> None:
-    txn, prefix = execution.txn, partial(index_prefix, table.database_id, table.table_id)
-    async for page in stored_pages(prefix(table.rows_id), lambda: txn):
-        for key, value in page:
-            txn.put(prefix(index_id) + key, value)
-        if txn.is_full:
-            await execution.flush()
+        await copy_for_streams(table, cut.copy_id, execution)
 
 
 def _for_old_rows(table: TableDescriptor, alteration: Alteration, assigned: Set[str]) -> TableDescriptor:

@@ -2,7 +2,8 @@
 
     change                       if a table stores values of the type
     a field is added, renamed    the table's copy of the type is renewed; its rows stay, and have NULL in a new field
-    any other                    refused, because a stored value has its fields by their places
+    a field is dropped           the table is rewritten (`row_copies`)
+    any other                    refused, as in PostgreSQL
 
 Invariants:
 - No type contains itself.
@@ -26,6 +27,7 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.stored.row_types import row_type_of
 from dsdb.sql.catalog.stored.texts import ids_in, texts_of
 from dsdb.sql.ddl.core.relation_index import RelationDescriptor, RelationIndex
+from dsdb.sql.ddl.tables.row_copies import without_fields
 from dsdb.sql.errors import (
     DependentObjectsError,
     FeatureNotSupportedError,
@@ -89,12 +91,15 @@ def follow_table_change(old: TableDescriptor, new: TableDescriptor, editor: Cata
     if not is_row_type_used(old, new, editor.catalog):
         return
     before, after = ([column for column in table.columns if not column.hidden] for table in (old, new))
+    names = {column.column_id: column.name for column in after}
+    dropped, before = [each.name for each in before if each.column_id not in names], [each for each in before if each.column_id in names]
     is_extended = [(each.column_id, each.type) for each in after[: len(before)]] == [(each.column_id, each.type) for each in before]
     has_default = any(each.default or each.identity or each.generated for each in after[len(before) :])
-    names = {column.column_id: column.name for column in after}
     renames = {each.name: names[each.column_id] for each in before if names.get(each.column_id, each.name) != each.name}
     keeps_values = is_extended and not has_default
-    follow_row_change(row_type_of(old), row_type_of(new), "table", editor, session, keeps_values=keeps_values, renames=renames)
+    follow_row_change(
+        row_type_of(old), row_type_of(new), "table", editor, session, keeps_values=keeps_values, renames=renames, dropped=dropped
+    )
 
 
 def follow_row_change(
@@ -106,8 +111,9 @@ def follow_row_change(
     *,
     keeps_values: bool,
     renames: Mapping[str, str] | None = None,
+    dropped: Sequence[str] = (),
 ) -> None:
-    """Renew and check all that uses a row type, which the editor has changed.  keeps_values: stored values stay valid.
+    """Renew and check all that uses a row type, which the editor has changed.  keeps_values: those of the fields that stay are valid.
 
     renames: new names of fields.  Raises InvalidTableDefinitionError, FeatureNotSupportedError, DependentObjectsError, ObjectInUseError.
     """
@@ -122,11 +128,15 @@ def follow_row_change(
     tables = _tables(binder.database.database_id, binder.catalog)
     for table in tables:
         users = [column for column in table.columns if contains_type(column.type, type_id)]
-        if users and not keeps_values and not table.is_view:
+        is_bound = any(contains_type(each, type_id) for each in table.partition_types())
+        if users and (not keeps_values or (dropped and is_bound)) and not table.is_view:
             place = f'because column "{table.name}.{users[0].name}" uses {"it" if noun == "type" else "its row type"}'
             raise FeatureNotSupportedError(f"{what} {place}", hint="Create a new type, and convert the column with ALTER COLUMN ... USING.")
         if users:
-            replace_dependent(editor, table, with_each_type(table, binder.catalog.present_type))
+            renewed = with_each_type(table, binder.catalog.present_type)
+            replace_dependent(
+                editor, table, without_fields(renewed, type_id, dropped, editor) if dropped and not table.is_view else renewed
+            )
             editor.excused.add(("table", table.table_id))
     _check_users(type_id, _lost_fields(old, new), what, binder.for_catalog(editor.catalog.changed(editor.changes)).as_root())
 

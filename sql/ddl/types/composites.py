@@ -107,14 +107,16 @@ class Attribute(CatalogObject):
         yield from map(Dependency, collation_ids_of(own.item_collation))
 
     def remove(self, editor: CatalogEditor) -> None:
-        """Remove it.  Raises FeatureNotSupportedError if a table stores values of the composite type."""
+        """Remove it, also from the stored values."""
         old = editor.current(self.composite.desc)
         if old is not None:
             types = {name: type_ for name, type_ in zip(old.names, old.types) if name != self.name}
             comments = tuple([each for each in old.comments if each[0] != self.name])
             new = msgspec.structs.replace(old, names=tuple(types), types=tuple(types.values()), comments=comments)
             editor.put(new)
-            follow_row_change(old.defined_type, new.defined_type, "type", editor, self.place.session, keeps_values=False)
+            follow_row_change(
+                old.defined_type, new.defined_type, "type", editor, self.place.session, keeps_values=True, dropped=[self.name]
+            )
 
 
 def create_composite_text(composite: CompositeDescriptor, catalog: Catalog) -> str:
@@ -164,9 +166,19 @@ class CompositePlan(DdlPlan):
         new = _changed(old, changes, names, notices)
         if new != old or len(notices) < len(changes):
             editor.put(new)
-            keeps_values = all(change.verb in ("ADD", "RENAME") for change in changes)
+            keeps_values = all(change.verb != "ALTER" for change in changes)
+            dropped = [change.name for change in changes if change.verb == "DROP" and change.name in old.names]
             renames = {change.name: change.new_name for change in changes if change.verb == "RENAME"}
-            follow_row_change(old.defined_type, new.defined_type, "type", editor, self._session, keeps_values=keeps_values, renames=renames)
+            follow_row_change(
+                old.defined_type,
+                new.defined_type,
+                "type",
+                editor,
+                self._session,
+                keeps_values=keeps_values,
+                renames=renames,
+                dropped=dropped,
+            )
         return tuple(notices)
 
 

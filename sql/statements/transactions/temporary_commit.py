@@ -13,7 +13,7 @@ from dsdb.sql.session.state.open_transaction import OpenTransaction
 from dsdb.sql.session.state.session_state import SessionState
 
 with deferrable_imports():
-    from dsdb.sql.ddl.tables.rewrite import with_new_indexes
+    from dsdb.sql.ddl.tables.row_copies import with_new_indexes
 
 DELETE_ROWS = "delete rows"
 DROP = "drop"

@@ -272,8 +272,7 @@ hint: Create a new type, and convert the column with ALTER COLUMN ... USING.
 
 ALTER TYPE item DROP ATTRIBUTE size;
 ---
-0A000 cannot alter type "item" because column "orders.item" uses it
-hint: Create a new type, and convert the column with ALTER COLUMN ... USING.
+ALTER TYPE
 
 ALTER TYPE item RENAME ATTRIBUTE name TO title;
 ---
@@ -401,8 +400,9 @@ SELECT 1
 
 DROP TYPE cash CASCADE;
 ---
-0A000 cannot alter type "item" because column "orders.item" uses it
-hint: Create a new type, and convert the column with ALTER COLUMN ... USING.
+2BP01 cannot alter type "item" because "names" depends on it
+detail: column "price" not found in data type item
+hint: Drop the view, default, constraint or index first, and create it again afterwards.
 
 DROP TYPE item CASCADE;
 ---
