@@ -18,6 +18,7 @@ Invariants:
 - After SKIP LOCKED, a serializable transaction too waits for a referring row before it reports it.
 """
 
+import itertools
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import compress
@@ -29,8 +30,9 @@ from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.writes.implied_writes import bind_key_action
 from dsdb.sql.bind.writes.target_table import WriteTarget
+from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_rows import read_version
-from dsdb.sql.catalog.descriptors import ForeignKeyAction, TableDescriptor
+from dsdb.sql.catalog.descriptors import ForeignKeyAction, ForeignKeyDescriptor, TableDescriptor
 from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.catalog.policies import DELETE
 from dsdb.sql.execute.operators.run import begin_run
@@ -47,6 +49,7 @@ from dsdb.sql.resources.slices import slices
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.trigger_queue import Constraint
 from dsdb.sql.table.column_changes import table_batch
+from dsdb.sql.table.partitions.tree import operands_of
 from dsdb.sql.table.references import ChangedKeys, Reference, RemovedKey, RemovedRows, TableLookup, note_added, reference_of_key
 from dsdb.sql.table.skipped_rows import check_not_missed
 from dsdb.sql.table.table_rows import Row, rows_of
@@ -72,6 +75,8 @@ async def enforce_foreign_keys(changed: ChangedKeys, deferred: ChangedKeys, exec
         lost, lost_rows, changed.removed, changed.removed_rows = changed.removed, changed.removed_rows, {}, {}
         for reference, removed in lost.items():
             first = first or reference
+            if reference.foreign_key.parent_key and (removed or reference in lost_rows):
+                await _act_through_root(reference, lost, lost_rows, first, execution)
             await _enforce_removed(reference, removed, lost_rows.get(reference), deferred, first, execution)
     defers = execution.session.defers
     for reference, rows in changed.added_rows:
@@ -108,6 +113,55 @@ async def _enforce_removed(
                 deferred.removed.setdefault(reference, {}).update(keys)
             else:
                 await _check_unreferenced(reference, await _absent(reference, keys, execution), execution)
+
+
+async def _act_through_root(
+    reference: Reference,
+    lost: Mapping[Reference, dict[bytes, RemovedKey]],
+    lost_rows: dict[Reference, list[RemovedRows]],
+    first: Reference,
+    execution: Execution,
+) -> None:
+    """Run the actions that may move rows to other partitions, and take their keys out of `lost`.
+
+    They write through the partitioned table, after reading all its leaves, so that no row is found again in its new leaf.
+    """
+    key, catalog = reference.foreign_key, execution.catalog
+    updating = [
+        (False, ForeignKeyAction.CASCADE),
+        *itertools.product((True, False), (ForeignKeyAction.SET_NULL, ForeignKeyAction.SET_DEFAULT)),
+    ]
+    if ((True, key.on_delete) not in updating and (False, key.on_update) not in updating) or not _has_partition_key(reference, catalog):
+        return
+    root, found = _declared(reference, catalog), dict[bool, dict[Reference, dict[bytes, RemovedKey]]]()
+    for each in [each for each in lost if _declared(each, catalog) == root]:
+        if (True, key.on_delete) in updating or any(rows.news is not None for rows in lost_rows.get(each, ())):
+            lost[each].update(await single_keys(each, lost_rows.pop(each, ())))
+        for is_deleted, action, keys in list(_by_action(each, lost[each])):
+            if (is_deleted, action) in updating:
+                found.setdefault(is_deleted, {})[each] = keys
+                # The caller checks that no default is a removed key.
+                for done in () if action is ForeignKeyAction.SET_DEFAULT else keys:
+                    del lost[each][done]
+    for is_deleted, by_leaf in found.items():
+        whole = Reference(*root, reference.parent, reference.tree)
+        await _action(whole, first, execution, is_deleted=is_deleted).run_in_leaves(by_leaf, execution)
+
+
+def _has_partition_key(reference: Reference, catalog: Catalog) -> bool:
+    """Tell whether the columns of a partition's foreign key may decide on the partition of a row."""
+    names = {reference.child.columns[at].name for at in reference.child_positions}
+    return any(
+        not each.is_column or each.text in names for table in catalog.ancestors(reference.child.table_id) for each in operands_of(table)
+    )
+
+
+def _declared(reference: Reference, catalog: Catalog) -> tuple[TableDescriptor, ForeignKeyDescriptor]:
+    """Return the table and the foreign key that a partition's is a copy of."""
+    table, key = reference.child, reference.foreign_key
+    for parent in catalog.ancestors(table.table_id):
+        table, key = next(((parent, each) for each in parent.foreign_keys if each.name == key.parent_key), (table, key))
+    return table, key
 
 
 async def _after_join(
@@ -303,6 +357,16 @@ class _Action:
             await self._steps.all_rows(olds, olds, writing)
         for part in () if self._deletes else slices(olds, len(reference.child.columns)):
             await self._steps.all_rows(part, [_with_new_key(reference, old, keys) for old in part], writing)
+        await writing.finish()
+
+    async def run_in_leaves(self, lost: Mapping[Reference, Mapping[bytes, RemovedKey]], execution: Execution) -> None:
+        """Update the rows of a partitioned table, given the removed keys for the foreign key of each leaf."""
+        leaves, writing, rows = self._compiled.leaves, await self._begin(execution), list[Row]()
+        assert leaves is not None, "the child is partitioned"
+        for reference, keys in lost.items():
+            for old in await referring_rows(reference).of_removed(keys, execution, strength=execution.write_strength(deletes=True)):
+                rows.append(leaves.of(reference.child, execution).whole_row(old) + _with_new_key(reference, old, keys)[len(old) :])
+        await self._steps.all_rows([row[: len(self._compiled.columns)] for row in rows], rows, writing)
         await writing.finish()
 
     async def run_joined(self, join: RemovedJoin, execution: Execution) -> bool:
