@@ -533,6 +533,12 @@ class InvalidColumnReferenceError(SqlError):
     sqlstate = "42P10"
 
 
+class InvalidColumnDefinitionError(SqlError):
+    """The parts of a column's definition conflict."""
+
+    sqlstate = "42611"
+
+
 class InvalidTableDefinitionError(SqlError):
     """The definition of a table is invalid."""
 
@@ -787,9 +793,6 @@ class DuplicateFunctionError(SqlError):
     """The schema has a routine of this name and these argument types."""
 
     sqlstate = "42723"
-
-
-INHERITANCE_HINT = "Create a table of its own, perhaps with LIKE, and a view with UNION ALL that reads them together."
 
 
 class InvalidTransactionTerminationError(SqlError):

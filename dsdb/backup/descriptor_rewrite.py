@@ -35,6 +35,7 @@ from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.draft import is_in_public
+from dsdb.sql.catalog.inheritance import parents_of, with_parents
 from dsdb.sql.catalog.locales import locale_clause
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.rights import Access
@@ -195,6 +196,9 @@ class DescriptorRewrite:
                 if part.partition_of is not None and part.partition_of.parent_id not in only:
                     self.notices.append(warning(f"{self._path(part)} is restored as a table of its own, without its parent"))
                     part = detached(part, self._old.ancestors(part.table_id)[0])
+                if any(each not in only for each in part.inherits_from):
+                    self.notices.append(warning(f"{self._path(part)} no longer inherits from the tables that are not restored"))
+                    part = with_parents(part, [each for each in parents_of(part, self._old) if each.table_id in only])
                 left += [f"{key.name} of {self._path(part)}" for key in part.foreign_keys if key.parent_id not in only]
                 parts.append(_replace(part, foreign_keys=tuple([key for key in part.foreign_keys if key.parent_id in only])))
             elif isinstance(part, SequenceDescriptor) and part.owner_table_id not in only:

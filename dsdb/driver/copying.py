@@ -152,7 +152,16 @@ def _selection(connection: Connection, copy: "DriverCopy") -> str:
     """Return the query of a COPY … TO."""
     if copy.query:
         return copy.query
-    return f"SELECT {', '.join(map(quoted, copy.columns or _without_generated(connection, copy.table))) or '*'} FROM {copy.table}"
+    only = "ONLY " if _has_children(connection, copy.table) else ""
+    return f"SELECT {', '.join(map(quoted, copy.columns or _without_generated(connection, copy.table))) or '*'} FROM {only}{copy.table}"
+
+
+def _has_children(connection: Connection, table: str) -> bool:
+    """Tell whether tables inherit from a table.  COPY leaves out their rows, but not those of partitions."""
+    query = "SELECT 1 FROM pg_catalog.pg_class WHERE oid = pg_catalog.to_regclass($1) AND relkind = 'r' AND relhassubclass"
+    found = connection.run_statement(query, (table,)).next_result()
+    assert isinstance(found, Inline | Streamed), "a query has a result"
+    return sum(map(len, _batches(found))) > 0
 
 
 def _without_generated(connection: Connection, table: str) -> tuple[str, ...]:

@@ -252,15 +252,27 @@ class Catalog:
         """Return the direct partitions of a table, oldest first."""
         return tuple(map(self._by_id["table"].__getitem__, self._mentioned.get(("partition", table_id, ""), ())))
 
+    def inheritors(self, table_id: int) -> Sequence[TableDescriptor]:
+        """Return the tables that inherit directly from a table, oldest first."""
+        return tuple(map(self._by_id["table"].__getitem__, self._mentioned.get(("inheritor", table_id, ""), ())))
+
+    def with_partitions(self, table_id: int) -> Sequence[TableDescriptor]:
+        """Return the `family` of a table without the tables that inherit from it, which its keys do not cover."""
+        members = self.family(table_id)
+        return members[:1] if members and members[0].partition_key is None else members
+
     def family(self, table_id: int) -> Sequence[TableDescriptor]:
-        """Return a table and then its partitions, level by level; none if it does not exist."""
+        """Return a table and then its partitions, or the tables that inherit from it, level by level; none if it does not exist."""
         table = self._by_id["table"].get(table_id)
-        if table is None or table.partition_key is None:
+        if table is None or (table.partition_key is None and not table.child_generation):
             return () if table is None else (table,)
         if table_id not in self._families:
-            members = [table]
+            members, seen = [table], set[int]()
             for member in members:
                 members += () if member.partition_key is None else Catalog.partitions(self, member.table_id)
+                for child in Catalog.inheritors(self, member.table_id) if member.child_generation else ():
+                    members += () if child.table_id in seen else (child,)
+                    seen.add(child.table_id)
             self._families[table_id] = tuple(members)
         return self._families[table_id]
 
@@ -270,6 +282,13 @@ class Catalog:
         table = tables.get(table_id)
         parent = None if table is None or table.partition_of is None else tables.get(table.partition_of.parent_id)
         return () if parent is None else (parent, *Catalog.ancestors(self, parent.table_id))
+
+    def ids_above(self, table_id: int) -> list[int]:
+        """Return the ids of the other tables in whose `family` a table is, the nearest first."""
+        found = [table_id]
+        for table in filter(None, map(self._by_id["table"].get, found)):
+            found += [each for each in table.parent_ids if each not in found]
+        return found[1:]
 
     def fences_of(self, table_ids: Collection[int]) -> list[Fence]:
         """Return the fences of some tables and their partitions."""
@@ -454,7 +473,7 @@ class Catalog:
             _add_mentions(self._mentioned, after - before, number)
             yield
         changed = [number for kind, number in news if kind == "table"] if base._families else []
-        stale = {each.table_id for number in changed for version in (base, self) for each in Catalog.ancestors(version, number)}
+        stale = {each for number in changed for version in (base, self) for each in version.ids_above(number)}
         stale.update(changed)
         # A copy, because a plan may look a family up in its thread.
         self._families = {number: found for number, found in base._families.copy().items() if number not in stale}
@@ -536,6 +555,8 @@ def _mentions(descriptor: AnyDescriptor | None) -> set[_Mention]:
     row_type_ids = {each.row_type_id for type_ in nested for each in types_within(type_)}
     children = {("child", number, "") for number in descriptor.referenced_by}
     parents = set() if descriptor.partition_of is None else {("partition", descriptor.partition_of.parent_id, "")}
+    if descriptor.inherits_from:
+        parents = {("inheritor", number, "") for number in descriptor.inherits_from}
     references = [*descriptor.references, *[each for policy in descriptor.policies for each in policy.references]]
     used = {
         ("used", number, "") for number in (*[key.parent_id for key in descriptor.foreign_keys], *[each.table_id for each in references])

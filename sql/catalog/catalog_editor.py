@@ -69,7 +69,7 @@ class CatalogEditor:
             if isinstance(new, TableDescriptor):
                 known = old.foreign_keys if isinstance(old, TableDescriptor) else ()
                 for parent_id in sorted({key.parent_id for key in new.foreign_keys if key not in known} - {new.table_id}):
-                    for member in self.catalog.family(parent_id):
+                    for member in self.catalog.with_partitions(parent_id):
                         children.setdefault(member.table_id, []).append(new.table_id)
         found: dict[tuple[str, int], tuple[TableDescriptor, TableDescriptor]] = {}
         for parent_id, table_ids in children.items():

@@ -40,7 +40,8 @@ def can_coexist(old: TableDescriptor, new: TableDescriptor) -> bool:
     """Tell whether statements may use both versions of a table at the same time."""
     return (
         old.primary.index_id == new.primary.index_id
-        and _partitions_of(old) == _partitions_of(new)
+        and old.generation == new.generation
+        and _keeps_exclusions(old, new)
         and old.partition_of == new.partition_of
         and _knows_layout(old, new)
         and _knows_layout(new, old)
@@ -51,9 +52,12 @@ def can_coexist(old: TableDescriptor, new: TableDescriptor) -> bool:
     )
 
 
-def _partitions_of(table: TableDescriptor) -> int | None:
-    """Return the number that tells the sets of a table's partitions apart."""
-    return None if table.partition_key is None else table.partition_key.generation
+def _keeps_exclusions(old: TableDescriptor, new: TableDescriptor) -> bool:
+    """Tell whether a parent or child still has the CHECK constraints by which a query of a parent may have left it out."""
+    if not (old.inherits_from or old.child_generation):
+        return True
+    relied_on = [check for check in old.checks if check.is_valid and check.not_null is None]
+    return all(any(each.is_valid and is_same_check(check, each, old, new) for each in new.checks) for check in relied_on)
 
 
 def enforces(table: TableDescriptor | None, keys: Iterable[ForeignKeyDescriptor]) -> bool:
@@ -138,8 +142,10 @@ def can_outlive(used: TableDescriptor, present: TableDescriptor, *, has_written:
         return True
     if used.primary.index_id != present.primary.index_id or not _knows_layout(present, used):
         return False
-    if _partitions_of(used) != _partitions_of(present):
-        return False  # it has not read a new partition, and may have put a row of that into the default one
+    if used.generation != present.generation:
+        return False  # it has not read a new child or partition, and may have put a row of that into the default one
+    if not _keeps_exclusions(used, present):
+        return False
     # What it read of an index is only checked for changes while statements maintain the index.
     if any(index.state is IndexState.PUBLIC and _state_of(present.index(index.index_id)) < IndexState.WRITE_ONLY for index in used.indexes):
         return False

@@ -9,6 +9,7 @@ Not here: which changes may happen while statements use the table (`compatibilit
 """
 
 import enum
+import itertools
 import re
 from collections.abc import Sequence
 
@@ -76,6 +77,8 @@ class ColumnDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     """Whether a transaction has computed its values for older rows, so that no stored version has `is_filling`."""
     is_virtual: bool = False
     """Whether it is generated when it is read.  Stored rows have NULL in it."""
+    is_local: bool = True
+    """False if its table has it only by inheritance, and so loses it with its parents."""
 
     @property
     def generation(self) -> str:
@@ -220,7 +223,9 @@ class CheckDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     """Id of the column that is becoming NOT NULL by this constraint, which is removed in the end."""
     comment: str | None = None
     is_no_inherit: bool = False
-    """Whether it was declared NO INHERIT, which has no effect."""
+    """Whether the children of its table do not get it."""
+    is_local: bool = True
+    """As of `ColumnDescriptor`."""
 
 
 class ForeignKeyAction(enum.StrEnum):
@@ -352,11 +357,26 @@ class TableDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     ttl: RowTtl | None = None
     partition_key: PartitionKey | None = None
     partition_of: PartitionOf | None = None
+    inherits_from: tuple[int, ...] = ()
+    """Ids of the tables after INHERITS.  It has their visible columns, by name and type, and their CHECK constraints, by name."""
+    child_generation: int = 0
+    child_moves: int = 0
+    """As `generation` and `moves` of `PartitionKey`, for the tables that inherit from it.  0 if none ever has."""
 
     @property
     def is_view(self) -> bool:
         """Whether it has no rows of its own."""
         return self.query is not None and not self.is_materialized
+
+    @property
+    def parent_ids(self) -> tuple[int, ...]:
+        """The ids of the tables that it inherits from, or is a partition of."""
+        return self.inherits_from if self.partition_of is None else (self.partition_of.parent_id,)
+
+    @property
+    def generation(self) -> int:
+        """The number that tells the sets of its partitions or children apart."""
+        return self.child_generation if self.partition_key is None else self.partition_key.generation
 
     @property
     def has_triggers(self) -> bool:
@@ -408,9 +428,10 @@ class TableDescriptor(msgspec.Struct, frozen=True, kw_only=True):
         key = self.partition_key
         computed = {each.column_id: each.type for each in key.expressions} if key else {}
         types = [computed.get(number) or self.column_by_id(number).type for number in key.columns] if key else []
-        if key is None or not key.collations:
+        if key is None or not (key.collations or key.operator_classes):
             return types
-        return [type_.with_collation(built_in_collation(name)) if name else type_ for type_, name in zip(types, key.collations)]
+        names = ["C" if by_pattern else name for name, by_pattern in itertools.zip_longest(key.collations, key.operator_classes)]
+        return [type_.with_collation(built_in_collation(name)) if name else type_ for type_, name in zip(types, names)]
 
     def column(self, name: str) -> ColumnDescriptor | None:
         """Find a column by its exact name."""

@@ -52,6 +52,8 @@ class PartitionKey(msgspec.Struct, frozen=True, kw_only=True):
     """Counts TRUNCATE of the whole table.  A publication through the root sends that, and not TRUNCATE of partitions."""
     collations: tuple[str, ...] = ()
     """As of `IndexDescriptor`.  Released versions left them out, so their tables keep the order in which they have placed their rows."""
+    operator_classes: tuple[str, ...] = ()
+    """As of `IndexDescriptor`.  Only those for patterns are possible, which order texts by their code points."""
 
 
 class PartitionBound(msgspec.Struct, frozen=True, kw_only=True):

@@ -54,6 +54,8 @@ with deferrable_imports():
     from dsdb.sql.ddl.tables.alter import AlterTablePlan
     from dsdb.sql.ddl.tables.comments import plan_comment
     from dsdb.sql.ddl.tables.indexes import DropIndexPlan, ReindexPlan, plan_alter_index, plan_cluster, plan_create_index
+    from dsdb.sql.ddl.tables.inheritance import ParentChangePlan
+    from dsdb.sql.ddl.tables.parents import CreateChildPlan, reaches_children
     from dsdb.sql.ddl.tables.partition_changes import PartitionedChangePlan
     from dsdb.sql.ddl.tables.partitions import AlterPartitionsPlan, CreatePartitionPlan
     from dsdb.sql.ddl.tables.policies import plan_policy
@@ -113,6 +115,8 @@ def plan_ddl(statement: DdlCommand | CreateTable | CreateInvalidTable | CreateIn
             return _PLANNERS[type(statement)](statement, binder)
         case CreateTable() if statement.partition is not None:
             return CreatePartitionPlan(statement, binder)
+        case CreateTable() if statement.definition.inherits_from:
+            return CreateChildPlan(statement, binder)
         case CreateTable() | CreateInvalidTable():
             return plan_create_table(statement, binder)
         case AlterStatement():
@@ -165,12 +169,16 @@ def _plan_alter(statement: AlterStatement, binder: StatementBinder) -> Plan:
     """Plan ALTER TABLE, ALTER INDEX or ALTER VIEW.  As in PostgreSQL, each can rename what the others are for."""
     if is_for_relations(statement, binder) or all(isinstance(action, SetOwner) for action in statement.actions):
         return plan_alter_relation(statement, binder)
-    action, is_table = statement.actions[0], binder.names.find_table(statement.name) is not None
-    if not is_table and (statement.kind == "INDEX" or binder.names.index(statement.name) is not None):
+    action, table = statement.actions[0], binder.names.find_table(statement.name)
+    if table is None and (statement.kind == "INDEX" or binder.names.index(statement.name) is not None):
         return plan_alter_index(statement, binder)
     if statement.kind == "INDEX" and not (isinstance(action, Rename) and action.kind == "relation"):
         raise WrongObjectTypeError(f'"{statement.name[-1]}" is not an index')
-    return AlterTablePlan(statement, binder, ObjectGraph)
+    plan = AlterTablePlan(statement, binder, ObjectGraph)
+    if table is None or not table.child_generation or len(binder.catalog.family(table.table_id)) == 1:
+        return plan
+    actions, is_only = [each for each in statement.actions if reaches_children(each, table)], isinstance(statement.name, OnlyName)
+    return ParentChangePlan(plan, table.table_id, actions, binder, ObjectGraph, is_only=is_only) if actions else plan
 
 
 def with_partition_changes(plan: Plan, bound: BoundStatement, tables: Iterable[TableDescriptor], binder: StatementBinder) -> Plan:

@@ -37,6 +37,7 @@ from dsdb.sql.errors import (
     UndefinedObjectError,
 )
 from dsdb.sql.parse.object_names import ObjectName
+from dsdb.sql.parse.phrases import OnlyName
 from dsdb.sql.parse.schema.publications import PublicationStatement, TableItem
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice
@@ -156,7 +157,8 @@ class PublicationTable(_Listed):
         table, text = self.table, row_filter(self.desc, self.table)
         columns = ", ".join([quoted_name(each.name) for each in table.columns if each.column_id in self.desc.columns])
         condition = "" if text is None else f" WHERE ({display_for_dumps(self.place.catalog, table).expression(text, table)})"
-        return f"TABLE {Table(self.place, table).named(is_qualified=True)}{columns and f' ({columns})'}{condition}"
+        only = "ONLY " if self.place.catalog.inheritors(table.table_id) else ""
+        return f"TABLE {only}{Table(self.place, table).named(is_qualified=True)}{columns and f' ({columns})'}{condition}"
 
     def needed_columns(self) -> Iterator[Dependency]:
         """Yield the columns in its list and its filter."""
@@ -274,7 +276,7 @@ def _without(
 ) -> PublicationDescriptor:
     if any(item.columns or item.condition is not None for item in statement.tables):
         raise SqlSyntaxError("ALTER PUBLICATION ... DROP takes neither a column list nor WHERE")
-    tables = {table.table_id: table for table in [_table(item, binder) for item in statement.tables]}
+    tables = {table.table_id: table for _, table in _with_children(statement.tables, binder)}
     absent = [f'relation "{table.name}" is' for number, table in tables.items() if number not in old.listed]
     if absent := absent + [f'tables from schema "{name}" are' for each, name in schemas.items() if each not in old.schemas]:
         raise UndefinedObjectError(f"{absent[0]} not part of the publication")
@@ -284,8 +286,7 @@ def _without(
 
 def _listed_tables(statement: PublicationStatement, binder: StatementBinder) -> list[ListedTable]:
     found: dict[int, ListedTable] = {}
-    for item in statement.tables:
-        table = _table(item, binder)
+    for item, table in _with_children(statement.tables, binder):
         binder.access.check_owner(table)
         if (kind := why_unpublishable(table, binder.catalog)) is not None:
             raise InvalidParameterError(f'cannot add relation "{table.name}" to publication', detail=f"It is not possible for {kind}.")
@@ -294,6 +295,14 @@ def _listed_tables(statement: PublicationStatement, binder: StatementBinder) -> 
             raise DuplicateObjectError(f'conflicting or redundant WHERE clauses or column lists for table "{table.name}"')
         found[table.table_id] = listed
     return list(found.values())
+
+
+def _with_children(items: Iterable[TableItem], binder: StatementBinder) -> Iterator[tuple[TableItem, TableDescriptor]]:
+    """Yield the named tables, and without ONLY those that inherit from them now."""
+    for item in items:
+        table = _table(item, binder)
+        has_children = table.child_generation and not isinstance(item.name, OnlyName)
+        yield from [(item, each) for each in (binder.catalog.family(table.table_id) if has_children else (table,))]
 
 
 def _table(item: TableItem, binder: StatementBinder) -> TableDescriptor:

@@ -77,6 +77,11 @@ async def check_rows_stayed(table_ids: Iterable[int], execution: Execution, read
                 f'the rows that table "{present.name}" had then cannot be queried: a partition was attached, detached or dropped since',
                 hint="Query the partitions by their names.  BACKUP ... AS OF SYSTEM TIME reads the table as it was.",
             )
+        if before.child_moves != present.child_moves:
+            raise ObjectNotInStateError(
+                f'the rows that table "{present.name}" had then cannot be queried: a table has begun or ceased to inherit from it since',
+                hint="BACKUP ... AS OF SYSTEM TIME reads the table as it was.",
+            )
         if present.partition_key is not None:
             continue
         if before.primary.index_id != present.primary.index_id:

@@ -30,6 +30,8 @@ from dsdb.sql.bind.context.effects import ROW_STATEMENTS, check_read_only, may_r
 from dsdb.sql.bind.context.session import names_of
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement
 from dsdb.sql.catalog.draft import Exclusion
+from dsdb.sql.catalog.search_path import Names
+from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.cursors.lazy_rows import FetchedRows
 from dsdb.sql.errors import (
     CannotConnectNowError,
@@ -344,6 +346,15 @@ class StatementExecutor:
 
     async def find_types(self, session: SessionState, oids: Sequence[int]) -> list[SqlType]:
         """Return the user's type that each oid stands for; UNKNOWN if the session's database has none.  Raises SqlErrors."""
+        names = await self._names(session)
+        return [names.type_by_oid(oid) or UNKNOWN for oid in oids]
+
+    async def may_have_children(self, session: SessionState, name: Sequence[str]) -> bool:
+        """Tell whether a name is that of a user's table without partitions.  Raises SqlErrors."""
+        table = (await self._names(session)).find_table(name)
+        return table is not None and table.partition_key is None and not is_virtual(table)
+
+    async def _names(self, session: SessionState) -> Names:
         if session.finish_log_in is not None:
             await session.finish_log_in()
         transaction, catalogs = session.transaction, self._services.catalogs
@@ -352,8 +363,7 @@ class StatementExecutor:
         else:
             await catalogs.renew_if_old()
             catalog = session.temporary.shown_in(await newest_catalog(catalogs))
-        names = names_of(catalog, session)
-        return [names.type_by_oid(oid) or UNKNOWN for oid in oids]
+        return names_of(catalog, session)
 
     def now(self, session: SessionState) -> int:
         """Return the value that now() would have in a statement of a session."""

@@ -123,3 +123,26 @@ def test_an_open_write_does_not_commit_outside_new_bounds_or_into_a_detached_tab
         with contextlib.suppress(SerializationFailure):
             writer.execute("COMMIT")
         assert changer.execute("SELECT * FROM one").fetchall() == []
+
+
+@pytest.mark.parametrize(
+    ("before", "change"),
+    [
+        ("", "CREATE TABLE child () INHERITS (parent)"),
+        ("CREATE TABLE middle () INHERITS (parent); CREATE TABLE child (k int)", "ALTER TABLE child INHERIT middle"),
+        ("CREATE TABLE child (CONSTRAINT large CHECK (k > 5)) INHERITS (parent)", "ALTER TABLE child DROP CONSTRAINT large"),
+    ],
+)
+def test_a_reader_of_a_parent_does_not_miss_the_rows_that_a_change_lets_in(cluster: ProcessCluster, before: str, change: str) -> None:
+    query = "SELECT count(*) FROM parent WHERE k = 1"
+    with sessions(cluster, "strict") as (changer, writer, reader):
+        changer.execute(f"CREATE TABLE parent (k int); {before}")
+        assert reader.execute(query, prepare=True).fetchall() == [(0,)]
+        writer.execute("BEGIN")
+        assert writer.execute(query).fetchall() == [(0,)]
+        writer.execute("INSERT INTO t VALUES (1, 1)")
+        changer.execute(change)
+        changer.execute("INSERT INTO child SELECT 1 WHERE NOT EXISTS (SELECT FROM t)")
+        assert reader.execute(query, prepare=True).fetchall() == [(1,)]
+        with pytest.raises(SerializationFailure):
+            writer.execute("COMMIT")

@@ -324,3 +324,32 @@ CREATE FUNCTION passing() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW;
 CREATE OR REPLACE TRIGGER g AFTER UPDATE ON again_1 FOR EACH ROW EXECUTE FUNCTION passing()
 CREATE OR REPLACE TRIGGER g AFTER UPDATE ON again FOR EACH ROW EXECUTE FUNCTION passing(); SELECT pg_get_triggerdef(oid) FROM pg_trigger WHERE tgrelid = 'again_1'::regclass
 SELECT * FROM again_1
+-- Actions of foreign keys move rows.
+CREATE TABLE shops (id int PRIMARY KEY); INSERT INTO shops VALUES (3), (2), (1), (0)
+CREATE TABLE stock (shop int DEFAULT 0 REFERENCES shops ON UPDATE CASCADE ON DELETE SET DEFAULT, item int, UNIQUE (shop, item)) PARTITION BY LIST (shop)
+CREATE TABLE stock_1 PARTITION OF stock FOR VALUES IN (1); CREATE TABLE stock_2 (item int PRIMARY KEY, shop int); ALTER TABLE stock ATTACH PARTITION stock_2 FOR VALUES IN (2)
+CREATE TABLE stock_3 PARTITION OF stock FOR VALUES IN (0, 3, 4) PARTITION BY LIST (item); CREATE TABLE stock_3a PARTITION OF stock_3 DEFAULT
+INSERT INTO stock VALUES (1, 1), (1, 2), (2, 1), (3, 1)
+UPDATE shops SET id = id + 1 WHERE id + 0 > 0
+SELECT tableoid::regclass, * FROM stock ORDER BY 2, 3
+UPDATE shops SET id = 9 WHERE id = 2
+DELETE FROM shops WHERE id = 2
+DELETE FROM shops WHERE id = 0
+INSERT INTO shops SELECT generate_series(100, 5000); UPDATE shops SET id = CASE id WHEN 3 THEN 2 ELSE -id END WHERE id >= 100 OR id = 3
+SELECT tableoid::regclass, * FROM stock ORDER BY 2, 3
+-- A ctid identifies a row together with tableoid.
+DELETE FROM stock WHERE (tableoid, ctid) IN (SELECT tableoid, ctid FROM stock ORDER BY shop DESC LIMIT 2)
+SELECT count(*) FROM stock a JOIN stock_3a b ON a.ctid = b.ctid
+DROP TABLE stock, shops
+-- Operator classes for patterns, and citext.
+CREATE TABLE words (w text COLLATE "en-x-icu") PARTITION BY RANGE (w text_pattern_ops)
+CREATE TABLE words_1 PARTITION OF words FOR VALUES FROM (MINVALUE) TO ('a'); CREATE TABLE words_2 PARTITION OF words DEFAULT
+INSERT INTO words VALUES ('Zoe'), ('abe') RETURNING tableoid::regclass
+SELECT w FROM words WHERE w > 'b' OR w = 'abe' ORDER BY w
+SELECT w FROM words WHERE w > 'b'
+CREATE EXTENSION citext; CREATE TABLE mails (m citext PRIMARY KEY) PARTITION BY HASH (m)
+CREATE TABLE mails_0 PARTITION OF mails FOR VALUES WITH (MODULUS 2, REMAINDER 0); CREATE TABLE mails_1 PARTITION OF mails FOR VALUES WITH (MODULUS 2, REMAINDER 1) PARTITION BY RANGE (m)
+CREATE TABLE mails_1a PARTITION OF mails_1 FOR VALUES FROM ('a') TO ('E'); CREATE TABLE mails_1b PARTITION OF mails_1 DEFAULT
+INSERT INTO mails SELECT unnest('{Ann,bob,CY,Di,ed,Flo,GUS,hal,Al,Bea,Cal,Dan}'::text[]) RETURNING tableoid::regclass
+INSERT INTO mails VALUES ('aNN')
+SELECT m FROM mails WHERE m IN ('cy', 'BOB', 'gus') ORDER BY 1

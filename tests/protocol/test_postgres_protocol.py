@@ -306,7 +306,7 @@ def test_copy_is_parsed_among_other_statements() -> None:
     assert copy.format == CopyFormat(is_csv=True, delimiter=",", null="-", has_header=True)
     (copy,) = split_copies("copy (select ')', (1)) to stdout delimiter as E'\\t' csv header") or ()
     assert isinstance(copy, CopyCommand)
-    assert copy.selection == "select ')', (1)"
+    assert copy.query == "select ')', (1)"
     assert copy.format == CopyFormat(is_csv=True, delimiter="\t", null="", has_header=True)
     assert split_copies("SELECT 'copy'") is None
 

@@ -62,7 +62,8 @@ _AFTER_DDL = f"""
         END LOOP;
         widened := {_REMEMBERED % "widened"};
         FOR one IN
-            WITH RECURSIVE published (oid) AS ({_LISTED} UNION SELECT inhrelid FROM pg_inherits JOIN published p ON p.oid = inhparent)
+            WITH RECURSIVE published (oid) AS ({_LISTED} UNION SELECT inhrelid FROM pg_inherits JOIN published p ON p.oid = inhparent
+                JOIN pg_class c ON c.oid = inhrelid WHERE relispartition)
             SELECT c.oid::regclass, relreplident, indrelid IS NOT NULL AS has_key,
                 EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND attgenerated = 'v' AND NOT attisdropped) AS has_virtual
             FROM (TABLE published UNION SELECT unnest(widened)) AS tables JOIN pg_class c USING (oid)
@@ -111,7 +112,7 @@ class Publication:
         self._watch_ddl()
         listed = self._listed()
         if (names := self._to_list(wanted, roots, listed)) != listed:
-            change = f"SET TABLE {', '.join(sorted(names))}" if names else f"DROP TABLE {', '.join(sorted(listed))}"
+            change = f"{'SET' if names else 'DROP'} TABLE {', '.join([f'ONLY {name}' for name in sorted(names or listed)])}"
             publisher.rows(f"ALTER PUBLICATION {self._name} {change}")
 
     def drop(self) -> None:

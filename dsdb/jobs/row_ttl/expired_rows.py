@@ -169,7 +169,9 @@ class _DeletePass:
 
     async def _value(self, column: str, bounds: Sequence[_Bound], rest: str) -> str | None:
         """Return a column of the first row of a query, as text.  rest: its last condition, and its order."""
-        result = await self._execute(f"SELECT {column}::text FROM {self._target.name} WHERE {_conditions(bounds)}{rest} LIMIT 1", bounds)
+        result = await self._execute(
+            f"SELECT {column}::text FROM ONLY {self._target.name} WHERE {_conditions(bounds)}{rest} LIMIT 1", bounds
+        )
         values = [value async for batch in as_batches(result) for value in batch.column(0).to_pylist()]
         return str(values[0]) if values else None
 
@@ -177,7 +179,7 @@ class _DeletePass:
         """Delete the expired rows of a span.  Return False if a smaller one is to be tried."""
         try:
             await self._execute("BEGIN ISOLATION LEVEL SERIALIZABLE")
-            result = await self._execute(f"DELETE FROM {self._target.name} WHERE {_conditions(bounds)}{self._target.expired}", bounds)
+            result = await self._execute(f"DELETE FROM ONLY {self._target.name} WHERE {_conditions(bounds)}{self._target.expired}", bounds)
             transaction = self._session.transaction
             if transaction is None or _target_of(transaction.catalog, self._table_id) != self._target:
                 raise _TableChangedError

@@ -113,15 +113,17 @@ class SubscriberSession:
     async def truncate(self, table_ids: Sequence[int], *, restarts_identity: bool) -> None:
         """Empty some tables.  If others refer to them, delete their rows instead: foreign keys are off, but TRUNCATE would refuse."""
         catalog = await self.catalog(table_ids)
-        tables = {each.table_id: each for table_id in table_ids for each in catalog.family(table_id)}
+        tables = {each.table_id: each for table_id in table_ids for each in catalog.with_partitions(table_id)}
         # The source names only the partitions of a partitioned table.
-        referring = [each for table in tables.values() for child in catalog.children(table) for each in catalog.family(child.table_id)]
+        referring = [
+            each for table in tables.values() for child in catalog.children(table) for each in catalog.with_partitions(child.table_id)
+        ]
         if all(each.table_id in tables or each.partition_key is not None for each in referring):
-            names = {each.table_id: table_sql_name(catalog, each) for each in (*tables.values(), *referring)}
+            names = {each.table_id: _without_children(catalog, each) for each in (*tables.values(), *referring)}
             await self.run(f"TRUNCATE {', '.join(names.values())}{' RESTART IDENTITY' if restarts_identity else ''}")
             return
         for table_id in table_ids:
-            await self.run(f"DELETE FROM {table_sql_name(catalog, tables[table_id])}")
+            await self.run(f"DELETE FROM {_without_children(catalog, tables[table_id])}")
 
     async def write(self, changes: Sequence[RowChange]) -> None:
         """Write changes in the open transaction."""
@@ -152,3 +154,7 @@ class SubscriberSession:
     async def _step(self, table_ids: Iterable[int], work: Callable[[Execution], Awaitable[None]]) -> None:
         step = ReplicationStep(table_ids=tuple(sorted(table_ids)), work=work)
         await self._executor.run(self._session, ParsedStatement(text=f"changes of subscription {self.subscription.name}", tree=step), ())
+
+
+def _without_children(catalog: Catalog, table: TableDescriptor) -> str:
+    return "ONLY " * (table.partition_key is None) + table_sql_name(catalog, table)

@@ -94,14 +94,16 @@ async def _copy_from(connection: Connection, command: CopyCommand, is_last: bool
 
 async def _copy_to(connection: Connection, command: CopyCommand, is_last: bool, progress: Progress) -> str:
     session = connection.session
-    found = await session.executor.prepare_in_thread(command.selection)
+    is_only = not command.query and await session.executor.may_have_children(session.state, command.name)
+    table, names = "ONLY " * is_only + command.table, ", ".join(map(quoted_name, command.columns))
+    found = await session.executor.prepare_in_thread(command.query or f"SELECT {names or '*'} FROM {table}")
     if len(found) != 1:
         raise SqlSyntaxError("COPY ... TO takes one query")
     if not command.query and not command.columns:
         columns = (await session.executor.describe(session.state, found[0], ())).columns or ()
         if any(column.is_generated for column in columns):
             names = ", ".join([quoted_name(column.name) for column in columns if not column.is_generated])
-            found = await session.executor.prepare_in_thread(f"SELECT {names} FROM {command.table}")
+            found = await session.executor.prepare_in_thread(f"SELECT {names} FROM {table}")
     is_binary = command.format.is_binary
     result = await connection.run_statement(found[0], (), is_last=is_last)
     async with aclosing(OpenRows(result, session.state.settings, (is_binary,), is_utf8=not is_binary)) as rows:

@@ -48,6 +48,7 @@ from dsdb.sql.errors import (
     FeatureNotSupportedError,
     InvalidColumnReferenceError,
     InvalidForeignKeyError,
+    InvalidObjectDefinitionError,
     InvalidTableDefinitionError,
     ObjectNotInStateError,
     SqlSyntaxError,
@@ -65,6 +66,8 @@ from dsdb.sql.types.sql_type import SqlType, TypeName
 def add_constraint(table: TableDescriptor, new: Constraint, catalog: Catalog, binder: StatementBinder) -> TableDescriptor:
     """Return a table with one more constraint.  Raises SqlErrors."""
     name = new.name
+    if isinstance(new, Check) and table.inherits_from and (merged := _with_merged_check(table, new, binder)) is not None:
+        return merged
     if (
         name is not None
         and name in constraint_names(table)
@@ -181,6 +184,18 @@ def ready_for_key(table: TableDescriptor, name: str, columns: Sequence[int]) -> 
     required = [msgspec.structs.replace(each, nullable=each.nullable and each.column_id not in columns) for each in table.columns]
     primary = msgspec.structs.replace(table.primary, name=f"{name}_rows") if table.primary.name == name else table.primary
     return with_columns(msgspec.structs.replace(table, primary=primary), required)
+
+
+def _with_merged_check(table: TableDescriptor, new: Check, binder: StatementBinder) -> TableDescriptor | None:
+    """Make an inherited CHECK the table's own too; None unless the new one repeats it."""
+    known = next((each for each in table.checks if each.name == new.name and not each.is_local), None)
+    if known is None or known.expression != stored_expression(new.condition, Use.CHECK, table, binder):
+        return None
+    if new.is_no_inherit or (new.is_valid and not known.is_valid):
+        kind = "inherited" if new.is_no_inherit else "NOT VALID"
+        raise InvalidObjectDefinitionError(f'constraint "{new.name}" conflicts with {kind} constraint on relation "{table.name}"')
+    checks = [msgspec.structs.replace(each, is_local=True) if each is known else each for each in table.checks]
+    return msgspec.structs.replace(table, checks=tuple(checks))
 
 
 def _with_check(table: TableDescriptor, new: Check, catalog: Catalog, binder: StatementBinder) -> TableDescriptor:

@@ -11,7 +11,15 @@ from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import find_table
 from dsdb.sql.bind.definitions.like_clause import LikeSource, expand_like
 from dsdb.sql.bind.definitions.row_ttl import divide_options
-from dsdb.sql.bind.definitions.tables import TableDefinition, check_storable, checked_parts, read_partition, read_table, table_for_rows
+from dsdb.sql.bind.definitions.tables import (
+    TableDefinition,
+    check_storable,
+    checked_parts,
+    read_child,
+    read_partition,
+    read_table,
+    table_for_rows,
+)
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.catalog.options.storage_parameters import OF_TABLES, with_parameters
 from dsdb.sql.errors import InvalidObjectDefinitionError, SqlError, SqlSyntaxError, WrongObjectTypeError
@@ -78,6 +86,10 @@ def definition_of(statement: CreateTableStatement, elements: Sequence[TableEleme
     """Read the columns and constraints of a table without a query.  Raises SqlErrors."""
     name, is_partitioned = statement.name[-1], statement.partition_by is not None
     own = [each for each in elements if not isinstance(each, Like)]
+    if statement.inherits:
+        if is_partitioned:
+            raise InvalidObjectDefinitionError("cannot create partitioned table as inheritance child")
+        return read_child(name, own, [find_table(each, binder.catalog, binder.session) for each in statement.inherits], binder)
     if not statement.parent:
         return read_table(name, own, binder, is_partitioned=is_partitioned)
     parent = find_table(statement.parent, binder.catalog, binder.session)

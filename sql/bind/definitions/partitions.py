@@ -74,9 +74,11 @@ def with_partition_key(table: TableDescriptor, clause: PartitionBy, binder: Stat
     if any(collations) and (changes_order or binder.catalog.format >= FORMAT_OF_KEY_COLLATIONS):
         new = _replace(new, collations=collations)
     table = _replace(table, partition_key=new, next_column_id=table.next_column_id + len(expressions))
-    for key, type_ in zip(clause.keys, table.partition_types()):
-        _check_type(type_, key.operator_class, strategy)
-    return table
+    types = table.partition_types()
+    classes = tuple([_checked_class(type_, key.operator_class, strategy) for key, type_ in zip(clause.keys, types)])
+    # Nodes that lack this field also lack the hashes for the types of extensions, so it keeps them from such a table.
+    is_newer = any(classes) or (strategy is PartitionStrategy.HASH and any(each.definition.extension for each in types))
+    return _replace(table, partition_key=_replace(new, operator_classes=classes)) if is_newer else table
 
 
 def _check_columns(key: exp.Expr, table: TableDescriptor) -> None:
@@ -94,11 +96,17 @@ def _check_columns(key: exp.Expr, table: TableDescriptor) -> None:
             raise InvalidObjectDefinitionError("cannot use generated column in partition key", detail=detail, position=position_of(node))
 
 
-def _check_type(type_: SqlType, operator_class: str, strategy: PartitionStrategy) -> None:
+def _checked_class(type_: SqlType, operator_class: str, strategy: PartitionStrategy) -> str:
+    """Check a part of a key, and return its operator class as it is stored."""
     method = "hash" if strategy is PartitionStrategy.HASH else "btree"
     if not all(each.definition.has_equality for each in types_within(type_)):
         raise UndefinedObjectError(f'data type {type_} has no default operator class for access method "{method}"')
-    if checked_class(operator_class, method, type_):
+    name, collation = checked_class(operator_class, method, type_), type_.item_collation
+    if name and (
+        not name.endswith("_pattern_ops")
+        or (collation is not None and not collation.is_deterministic)
+        or name.startswith("citext") != (type_.definition.extension == "citext")
+    ):
         raise FeatureNotSupportedError(f'operator class "{operator_class}" is not supported in a partition key')
     if any(each.is_row or each.definition.key_hint is not None for each in types_within(type_)):
         raise FeatureNotSupportedError(f"type {type_} is not supported in a partition key")
@@ -107,6 +115,7 @@ def _check_type(type_: SqlType, operator_class: str, strategy: PartitionStrategy
             f"type {type_} is not supported in the key of hash partitions",
             detail="dsdb would put a row into another partition than PostgreSQL does.",
         )
+    return name
 
 
 def key_column_names(table: TableDescriptor) -> set[str]:

@@ -17,10 +17,19 @@ from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.constraints import add_constraint, primary_key_name, repeats_key
 from dsdb.sql.bind.definitions.expressions import stored_expression
 from dsdb.sql.bind.definitions.indexes import read_storage
+from dsdb.sql.bind.definitions.inheritance import Heritage, check_may_inherit
 from dsdb.sql.bind.definitions.inherited_parts import inherited_column
 from dsdb.sql.bind.definitions.sequences import column_sequence, row_id_sequence
 from dsdb.sql.catalog.catalog import Catalog
-from dsdb.sql.catalog.descriptors import ColumnDescriptor, IdentityKind, IndexColumn, IndexDescriptor, SequenceDescriptor, TableDescriptor
+from dsdb.sql.catalog.descriptors import (
+    CheckDescriptor,
+    ColumnDescriptor,
+    IdentityKind,
+    IndexColumn,
+    IndexDescriptor,
+    SequenceDescriptor,
+    TableDescriptor,
+)
 from dsdb.sql.catalog.search_path import TEMPORARY_SCHEMA
 from dsdb.sql.catalog.stored.texts import Use, ids_in
 from dsdb.sql.errors import (
@@ -33,6 +42,7 @@ from dsdb.sql.errors import (
     SqlSyntaxError,
     UndefinedColumnError,
 )
+from dsdb.sql.notice import Notice
 from dsdb.sql.parse.schema.constraints import Constraint, ForeignKey, Timing, Unique
 from dsdb.sql.parse.schema.indexes import ColumnName
 from dsdb.sql.parse.schema.sequences import SequenceOptions
@@ -70,6 +80,10 @@ class TableDefinition(msgspec.Struct, frozen=True, kw_only=True):
     """The columns of INCLUDE.  The primary index has all columns anyway."""
     constraints: tuple[Constraint, ...] = ()
     """Besides PRIMARY KEY and NOT NULL."""
+    inherits_from: tuple[int, ...] = ()
+    inherited_checks: tuple[CheckDescriptor, ...] = ()
+    notices: tuple[Notice, ...] = ()
+    """About merged columns."""
 
     def constrained(self, table: TableDescriptor, catalog: Catalog, binder: StatementBinder) -> TableDescriptor:
         """Return the table, from `descriptor`, with its constraints.  Raises SqlErrors."""
@@ -100,6 +114,8 @@ class TableDefinition(msgspec.Struct, frozen=True, kw_only=True):
             ),
             next_column_id=len(columns) + 1,
             next_index_id=2,
+            inherits_from=self.inherits_from,
+            checks=self.inherited_checks,
         )
 
     def extended(self, base: TableDescriptor, sequence_ids: Sequence[int]) -> TableDescriptor:
@@ -142,11 +158,13 @@ class _Reader:
         self._table = TableDefinition(name=name)
         self._has_key = base is not None and base.declared_key is not None
 
-    def read(self, elements: Sequence[TableElement]) -> TableDefinition:
+    def read(self, elements: Sequence[TableElement], heritage: Heritage | None = None) -> TableDefinition:
         """Return the definition."""
         constraints, others = list[Constraint](), list[Constraint]()
         for element in elements:
             constraints += self._column(element) if isinstance(element, ColumnDefinition) else [element]
+        if heritage is not None:
+            self._merge(heritage, [each for each in elements if isinstance(each, ColumnDefinition)])
         for constraint in constraints:
             match constraint:
                 # A DEFERRABLE key is a secondary index, and so is that of a partitioned table.
@@ -160,6 +178,16 @@ class _Reader:
             raise ProgramLimitError(f"tables can have at most {COLUMNS_MAX} columns")
         self._store_expressions()
         return _replace(self._with_columns(), constraints=tuple(others))
+
+    def _merge(self, heritage: Heritage, definitions: Sequence[ColumnDefinition]) -> None:
+        """Put the inherited columns before the table's own."""
+        own, merged = {each.descriptor.name: each for each in self._columns}, list[_Column]()
+        with_defaults = {each.name for each in definitions if Default in map(type, each.clauses)}
+        for name in heritage.columns:
+            known = own.pop(name, None)
+            descriptor = heritage.merged(name, None if known is None else known.descriptor, has_default=name in with_defaults)
+            merged.append(_Column(descriptor=descriptor) if known is None else _replace(known, descriptor=descriptor))
+        self._columns = [*merged, *own.values()]
 
     def _with_columns(self) -> TableDefinition:
         sequences = [column.sequence for column in self._columns if column.sequence is not None]
@@ -352,6 +380,15 @@ def checked_parts(parts: Sequence[str], binder: StatementBinder, *, is_temporary
 def read_table(name: str, elements: Sequence[TableElement], binder: StatementBinder, *, is_partitioned: bool = False) -> TableDefinition:
     """Read the elements of a CREATE TABLE.  Raises SqlErrors."""
     return _Reader(name, binder, is_partitioned=is_partitioned).read(elements)
+
+
+def read_child(name: str, elements: Sequence[TableElement], parents: Sequence[TableDescriptor], binder: StatementBinder) -> TableDefinition:
+    """Read the elements of CREATE TABLE … INHERITS.  Raises SqlErrors."""
+    for parent in parents:
+        check_may_inherit(parent, binder)
+    heritage, ids = Heritage(parents), tuple([each.table_id for each in parents])
+    table = _Reader(name, binder).read(elements, heritage)
+    return _replace(table, inherits_from=ids, inherited_checks=tuple(heritage.checks.values()), notices=tuple(heritage.notices))
 
 
 def read_partition(

@@ -77,6 +77,7 @@ def bind_old_rows(
         for each in [column.column_id for column in columns]
     ]
     table = exp.table_(exp.to_identifier(old.name, quoted=True), db=exp.to_identifier(schema, quoted=True))
+    table.set("only", old.partition_key is None)
     SHOWS_HIDDEN.put(table)
     return binder.bind_stored_rows(exp.Select(expressions=outputs, from_=exp.From(this=table)))
 

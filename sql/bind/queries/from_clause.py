@@ -14,6 +14,7 @@ Not here: WHERE (`select`), how the filters of a table are run (`dsdb.sql.plan`)
 
 import itertools
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 
 import msgspec
@@ -42,7 +43,7 @@ from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.search_path import Names, schema_name
 from dsdb.sql.catalog.stored.indexed_routines import has_indexed_ids
-from dsdb.sql.catalog.stored.texts import Use
+from dsdb.sql.catalog.stored.texts import Use, ids_in
 from dsdb.sql.catalog.virtual.system_tables import is_virtual, virtual_schema
 from dsdb.sql.errors import (
     AmbiguousColumnError,
@@ -52,6 +53,7 @@ from dsdb.sql.errors import (
     InvalidColumnReferenceError,
     InvalidSampleError,
     ObjectNotInStateError,
+    SqlError,
     SqlSyntaxError,
     UndefinedColumnError,
     UndefinedObjectError,
@@ -67,6 +69,7 @@ from dsdb.sql.ir.scalars import column as column_node
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.rows.client_tables import is_given
+from dsdb.sql.table.partitions.inheritance import inheritance_tree
 from dsdb.sql.table.partitions.tree import PartitionTree, partition_tree
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.text.names import quoted_name
@@ -228,7 +231,7 @@ def _bind_table(state: QueryState, node: exp.Table, environment: Environment) ->
     if SHOWS_HIDDEN.is_on(node):
         columns = columns_of(table, with_hidden(columns, table))
     relation = _named_relation(state, node, table, columns, reference)
-    relation = relation if source.tree is None else msgspec.structs.replace(relation, operands=source.operands)
+    relation = relation if source.tree is None else source.with_tree(relation)
     # The gateway has all rows of tables from the client, so there is no stage to push a condition down to.
     filterable = () if is_given(table) else (source,)
     rows = state.extended(source.item(), virtual) if virtual else source.item()
@@ -252,7 +255,9 @@ def with_hidden(columns: Sequence[RelationColumn], table: TableDescriptor) -> tu
 
 
 def base_source(state: QueryState, table: TableDescriptor, *, is_only: bool = False) -> BaseSource:
-    """Make a new use of a table, with engine names for all its columns.  is_only: without its partitions."""
+    """Make a new use of a table, with engine names for all its columns.  is_only: without its partitions or children."""
+    inherited = inheritance_tree(table, state.catalog) if table.child_generation and not is_only else None
+    table = table if inherited is None else inherited.table
     if table.is_view or table.partition_key is not None or is_given(table) or is_virtual(table):
         # The texts of the catalogue keep their order in all databases.
         unnamed, has_ids = table_columns(table, is_in_c=current_locale() is not None and is_virtual(table)), has_indexed_ids(table)
@@ -263,7 +268,11 @@ def base_source(state: QueryState, table: TableDescriptor, *, is_only: bool = Fa
     columns = tuple([msgspec.structs.replace(each, engine_name=name) for each, name in zip(unnamed, positions)])
     source = BaseSource(state.input_name(), table, positions)
     source.columns, source.access, source.is_in_policy = columns, state.row_access, bool(state.policy_tables)
-    if not is_only and (tree := partition_tree(table, state.catalog)) is not None:
+    if inherited is not None:
+        oid = columns[len(inherited.members[0].columns)]
+        source.tree, source.operands = inherited, [column_node(oid.engine_name, oid.type, nullable=False)]
+        source.checks = None if state.is_definition else _bound_checks(state, inherited)
+    elif not is_only and (tree := partition_tree(table, state.catalog)) is not None:
         source.tree, source.operands = tree, _bound_operands(state, tree, columns)
     if has_ids or (source.tree is not None and source.tree.memo(_has_indexed_ids)):
         source.names = Names(whole_database(state.catalog, table.database_id), state.database_id, state.database, ())
@@ -283,6 +292,25 @@ def _bound_operands(state: QueryState, tree: PartitionTree, columns: tuple[Relat
         return [bind_scalar(stored_tree(text, Use.INDEX_KEY, tree.table, state.names), scope, context) for text in texts]
 
 
+def _bound_checks(state: QueryState, tree: PartitionTree) -> dict[int, list[Scalar]]:
+    """Return `BaseSource.checks`.  All sessions share them, so they leave out the constraints that name objects of users."""
+    known = tree.memo(_check_cache)
+    for leaf in tree.leaves if len(known) < len(tree.leaves) else ():
+        columns = tuple([msgspec.structs.replace(each, engine_name=str(at)) for each, at in zip(table_columns(leaf), tree.places(leaf))])
+        scope, context = QueryScope((Relation(alias=leaf.name, columns=columns),), columns), state.context.within(Use.CHECK.value)
+        bound: list[Scalar] = []
+        for text in [each.expression for each in leaf.checks if each.is_valid and not ids_in(each.expression)]:
+            # It may name a column that is still being added.
+            with suppress(SqlError):
+                bound += conjuncts_of(bind_scalar(stored_tree(text, Use.CHECK, leaf, state.names), scope, context))
+        known[leaf.table_id] = bound
+    return known
+
+
+def _check_cache(_: PartitionTree) -> dict[int, list[Scalar]]:
+    return {}
+
+
 def _in_sample(state: QueryState, sample: exp.Expr, source: BaseSource) -> Scalar:
     """Return the condition that chooses the rows of TABLESAMPLE: at random, or with REPEATABLE by a hash of its key."""
     allow_clauses(sample, "method", "percent", "seed")
@@ -296,7 +324,13 @@ def _in_sample(state: QueryState, sample: exp.Expr, source: BaseSource) -> Scala
         return compare(Comparator.LT, make_call("*", [make_call("random", [], None), constant(100.0, DOUBLE)], None), percent)
     seed = coerce(state.scalar(sample.args["seed"], QueryScope((), ()), Clause.FUNCTION), DOUBLE)
     key = [source.columns[at] for at in (source.tree or rows_of(source.table)).key_positions]
-    row_id = call_by_key(ROW_ID, [column_node(each.engine_name, each.type, nullable=False) for each in key], TID, nullable=False)
+    row_id: Scalar = call_by_key(ROW_ID, [column_node(each.engine_name, each.type, nullable=False) for each in key], TID, nullable=False)
+    if any(each.nullable for each in key):
+        # The leaves have different keys.
+        relation = source.with_tree(
+            Relation(alias="", columns=tuple([msgspec.structs.replace(each, hidden=True) for each in source.columns]), table=source.table)
+        )
+        row_id = state.scalar(exp.column("ctid"), QueryScope((relation,), ()), Clause.WHERE)
     return compare(Comparator.LT, make_call("SAMPLE_PERCENT", [row_id, seed], None), percent)
 
 

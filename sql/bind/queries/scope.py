@@ -134,6 +134,8 @@ class Relation(msgspec.Struct, frozen=True, kw_only=True):
     """Of a partitioned table: the scalars that decide the partition of a row."""
     returned: str = ""
     """If the statement writes it: NEW or OLD, the row that RETURNING sees."""
+    tree: PartitionTree | None = None
+    """Its partitions or children."""
     is_version: bool = False
     """Whether it is the row `old` or `new` of RETURNING, whose system columns need its name."""
     action: RelationColumn | None = None
@@ -159,6 +161,18 @@ class Relation(msgspec.Struct, frozen=True, kw_only=True):
             return False
         prefix = tuple(qualifiers[:-1])
         return not prefix or (bool(self.qualifier) and prefix == self.qualifier[len(self.qualifier) - len(prefix) :])
+
+
+def _with_leaves(row: TableRow, relation: Relation, tree: PartitionTree) -> TableRow:
+    keys = [([relation.columns[at].scope_column() for at in places], ids) for places, ids in tree.memo(_leaves_by_key).items()]
+    return msgspec.structs.replace(row, leaf_keys=keys, is_parent=tree.oid_position is not None)
+
+
+def _leaves_by_key(tree: PartitionTree) -> dict[tuple[int, ...], list[int]]:
+    found: dict[tuple[int, ...], list[int]] = {}
+    for leaf in tree.leaves:
+        found.setdefault(tree.key_places(leaf), []).append(leaf.table_id)
+    return found
 
 
 def function_relation(alias: str, columns: Sequence[RelationColumn]) -> Relation:
@@ -195,6 +209,8 @@ class BaseSource:
         """The partitions whose rows it has."""
         self.operands: Sequence[Scalar] = ()
         """The bound partition keys of that tree."""
+        self.checks: Mapping[int, Sequence[Scalar]] | None = None
+        """Of a parent: CHECK constraints that the rows of each leaf satisfy, by its id.  Their columns are named by their positions."""
 
     @property
     def is_stored(self) -> bool:
@@ -204,6 +220,10 @@ class BaseSource:
     def item(self) -> TableInput:
         """Return the item of FROM that reads it."""
         return TableInput(self.input_name, tuple(self.positions))
+
+    def with_tree(self, relation: Relation) -> Relation:
+        """Give the relation that names it what the system columns of its partitions or children need."""
+        return msgspec.structs.replace(relation, operands=self.operands, tree=self.tree, table=relation.table and self.table)
 
     def conditions(self, more: Sequence[Scalar] = ()) -> list[Scalar]:
         """Return the policy, followed by the filters and some more conditions, which it guards."""
@@ -379,7 +399,8 @@ class QueryScope:
                 key = [relation.columns[at].scope_column() for at in rows_of(table).key_positions]
                 returned = relation.returned if scope.clause_without_aggregates == "RETURNING" else ""
                 action = None if relation.action is None else relation.action.scope_column()
-                return TableRow(table_id=table.table_id, key=key, returned=returned, action=action, operands=relation.operands)
+                row = TableRow(table_id=table.table_id, key=key, returned=returned, action=action, operands=relation.operands)
+                return row if relation.tree is None else _with_leaves(row, relation, relation.tree)
             if qualifiers and named:
                 break
         return None

@@ -103,9 +103,14 @@ def _behind_barrier(state: QueryState, bound: BoundQuery) -> BoundQuery:
 def as_referenced(columns: tuple[RelationColumn, ...], table: TableDescriptor, reference: ViewReference) -> tuple[RelationColumn, ...]:
     """Return a table's columns under their names in the view's query; those that it does not use are hidden."""
     names = dict(reference.columns)
-    return tuple(
-        [
-            msgspec.structs.replace(found, name=names.get(each.column_id, found.name), hidden=found.hidden or each.column_id not in names)
-            for found, each in zip(columns, table.columns, strict=True)
-        ]
-    )
+    return (
+        tuple(
+            [
+                msgspec.structs.replace(
+                    found, name=names.get(each.column_id, found.name), hidden=found.hidden or each.column_id not in names
+                )
+                for found, each in zip(columns, table.columns)
+            ]
+        )
+        + columns[len(table.columns) :]
+    )  # those of its children

@@ -68,6 +68,10 @@ class TableRow(msgspec.Struct, frozen=True, kw_only=True):
     action: ScopeColumn | None
     operands: Sequence[Scalar] | None = None
     """See `Relation.operands`."""
+    leaf_keys: Sequence[tuple[Sequence[ScopeColumn], Sequence[int]]] = ()
+    """The different keys of its partitions or children, each with the ids of those that have it."""
+    is_parent: bool = False
+    """Whether tables inherit from it.  `key` then has the oid of the row's table."""
 
 
 class Scope(Protocol):

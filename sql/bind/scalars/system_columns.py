@@ -53,9 +53,14 @@ def bind_system_column(name: str, row: TableRow, position: int | None) -> Scalar
     if current_notes() is not None:
         raise FeatureNotSupportedError(f'system column "{name}" is not supported in a stored definition', position=position)
     key = [column(each.engine_name, each.type, nullable=each.nullable, position=position) for each in row.key]
-    if row.operands is not None and name != "tableoid":
-        hint = "Name the partition, or use the primary key."
-        raise FeatureNotSupportedError(f'system column "{name}" is not supported for a partitioned table', hint=hint, position=position)
+    if name == "ctid" and row.leaf_keys:
+        return _row_id_in_leaf(row, position)
+    if name == "tableoid" and row.is_parent:
+        return key[0]
+    if row.operands is not None and name not in ("ctid", "tableoid"):
+        kind, hint = ("table with children", "Say ONLY") if row.is_parent else ("partitioned table", "Name the partition")
+        message = f'system column "{name}" is not supported for a {kind}'
+        raise FeatureNotSupportedError(message, hint=f"{hint}, or use the primary key.", position=position)
     if name == "ctid":
         return call_by_key(ROW_ID, key, TID, nullable=key[0].is_nullable)
     if name == "tableoid":
@@ -76,6 +81,15 @@ def bind_system_column(name: str, row: TableRow, position: int | None) -> Scalar
 def compared_version(value: Scalar) -> Scalar:
     """Return the part of an xid that decides its equality."""
     return make_call("%", [coerce(value, BIGINT), constant(XID_MODULUS, BIGINT)], None)
+
+
+def _row_id_in_leaf(row: TableRow, position: int | None) -> Scalar:
+    """Bind the ctid that a row has in its partition or child table.  As in PostgreSQL, those of different tables may be equal."""
+    oid, branches = bind_system_column("tableoid", row, position), list[tuple[Scalar, Scalar]]()
+    for parts, ids in row.leaf_keys:
+        key = [column(each.engine_name, each.type, nullable=True, position=position) for each in parts]
+        branches.append((in_list(oid, [constant(object_oid(each), OID) for each in ids]), call_by_key(ROW_ID, key, TID, nullable=True)))
+    return case_of(branches[1:], branches[0][1], TID) if branches[1:] else branches[0][1]
 
 
 def with_key_conditions(condition: Scalar) -> list[Scalar]:

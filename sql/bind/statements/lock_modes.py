@@ -24,6 +24,7 @@ from dsdb.sql.parse.schema.alter_actions import (
     ClusterOn,
     SetFiring,
     SetParameters,
+    SetParent,
     SetStatistics,
     ValidateConstraint,
 )
@@ -59,6 +60,10 @@ def _stronger(bound: BoundStatement | None, names: Names) -> Iterator[TableMode]
             yield from _stronger(bound.statement, names)
         case CreateTable(partition=CreateTableStatement(parent=parent)):
             yield from [(each, LockMode.ACCESS_EXCLUSIVE) for each in [_table_of(parent, names)] if each is not None]
+        case CreateTable() if bound.definition.inherits_from:
+            yield from [
+                (each, LockMode.ACCESS_EXCLUSIVE) for each in filter(None, map(names.catalog.table_by_id, bound.definition.inherits_from))
+            ]
         case Declare() | CreateTable():
             yield from _stronger(bound.query, names)
         case DropObjects(cascade=True, tag="DROP SCHEMA"):
@@ -68,7 +73,9 @@ def _stronger(bound: BoundStatement | None, names: Names) -> Iterator[TableMode]
                     yield table, LockMode.ACCESS_EXCLUSIVE
         case DropObjects(tag="DROP TABLE"):
             for table in filter(None, [_table_of(name.parts, names) for name in bound.names]):
-                yield from [(each, LockMode.ACCESS_EXCLUSIVE) for each in (*names.catalog.ancestors(table.table_id)[:1], table)]
+                yield from [
+                    (each, LockMode.ACCESS_EXCLUSIVE) for each in (*filter(None, map(names.catalog.table_by_id, table.parent_ids)), table)
+                ]
         case TruncateStatement(cascade=True):
             rest, seen = [each for name in bound.tables if (each := _table_of(name, names)) is not None], set[int]()
             while rest:
@@ -113,7 +120,8 @@ def _of_command(bound: BoundStatement | None) -> tuple[LockMode, Iterable[TableN
         case AlterStatement(kind="INDEX"):
             return LockMode.SHARE_UPDATE_EXCLUSIVE, [bound.name]
         case AlterStatement():
-            return max(map(_of_action, bound.actions), default=LockMode.ACCESS_EXCLUSIVE), [bound.name]
+            parents = [each.parent for each in bound.actions if isinstance(each, SetParent)]
+            return max(map(_of_action, bound.actions), default=LockMode.ACCESS_EXCLUSIVE), [*parents, bound.name]
         case AlterPartitions():
             return LockMode.SHARE_UPDATE_EXCLUSIVE if bound.is_index else LockMode.ACCESS_EXCLUSIVE, [bound.name, bound.partition]
         case AnalyzeStatement():

@@ -177,7 +177,7 @@ class WriteBinder:
             returns_versions=bool(self._versions),
             is_statement=not isinstance(self._node.parent, exp.CTE),
             triggers=bind_triggers(self.table, self.binder, {action.command for action in performed}, positions),
-            partitions=bind_partitions(self.target, self.binder),
+            partitions=bind_partitions(self.target, self.binder, self.relation.source.tree),
             bounds=None if command == DELETE else bind_bounds(self.target, self.binder),
             **more,
         )

@@ -250,7 +250,8 @@ def current_row_conditions(write: WriteBinder, cursor: exp.Column) -> list[Scala
     if table.is_view or state.is_definition or state.computed is None:
         raise FeatureNotSupportedError(f"WHERE CURRENT OF is not supported {'on a view' if table.is_view else 'in a stored body'}")
     if table.partition_key is not None:
-        raise FeatureNotSupportedError("WHERE CURRENT OF is not supported on a partitioned table", hint="Use the primary key.")
+        kind = "table with children" if table.child_generation else "partitioned table"
+        raise FeatureNotSupportedError(f"WHERE CURRENT OF is not supported on a {kind}", hint="Use the primary key.")
     name = state.scalar(cursor, QueryScope((), ()), Clause.WHERE) if VARIABLE.is_on(cursor) else constant(cursor.name, TEXT)
     arguments = [coerce(name, TEXT, CastContext.ASSIGNMENT), constant(table.table_id, BIGINT), constant(table.name, TEXT)]
     conditions: list[Scalar] = []

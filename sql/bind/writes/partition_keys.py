@@ -47,9 +47,9 @@ class PartitionKeys:
         return self.tree.descend(self.values(row, ()), self._table.table_id).table_id == self._table.table_id
 
 
-def bind_partitions(target: WriteTarget, binder: TableBinder) -> PartitionKeys | None:
-    """Bind the keys that route a row of a partitioned table to its leaf; None for another table."""
-    tree = partition_tree(target.table, binder.catalog)
+def bind_partitions(target: WriteTarget, binder: TableBinder, tree: PartitionTree | None = None) -> PartitionKeys | None:
+    """Bind the keys that route a row of a partitioned table to its leaf; None for another table.  tree: its own, if known."""
+    tree = tree or partition_tree(target.table, binder.catalog)
     if tree is None:
         return None
     # The plan must depend on all tables that the foreign keys of any leaf reach.

@@ -31,7 +31,7 @@ from dsdb.sql.bind.writes.updatable_views import why_read_only
 from dsdb.sql.catalog.code.triggers import replaces_writes
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.options.storage_parameters import SECURITY_BARRIER, check_option_of, is_on
-from dsdb.sql.catalog.policies import DELETE, SELECT
+from dsdb.sql.catalog.policies import DELETE, INSERT, SELECT
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import schema_name
@@ -87,7 +87,7 @@ class WrittenRelation:
         returned = "OLD" if command == DELETE else "NEW"
         self.relation = Relation(alias=alias, columns=columns, qualifier=qualifier, row_type=self.named, table=stored, returned=returned)
         if self.source.tree is not None:
-            self.relation = msgspec.structs.replace(self.relation, operands=self.source.operands)
+            self.relation = self.source.with_tree(self.relation)
         self.table = self.source.table
         state.note_names(self.relation)
 
@@ -98,7 +98,8 @@ class WrittenRelation:
             columns, condition = self._open_view(table)
             columns = columns_of(table, columns)
         else:
-            self.source = base_source(self._state, table, is_only=bool(node.args.get("only")))
+            is_only = bool(node.args.get("only")) or (self._command == INSERT and table.partition_key is None)
+            self.source = base_source(self._state, table, is_only=is_only)
             columns, self.computed = self._state.with_virtual(self.source, self.source.columns)
         self._layers.append(_Layer(table, self._state.row_access, columns, condition))
         return columns

@@ -171,7 +171,7 @@ async def take(locks: Sequence[Lock], execution: Execution) -> None:
     """Take the locks of a schema change, which must not hold the catalogue.  Raises the errors of a wait for a lock."""
     # A writer locks a table before the partition that its row goes to, so the other order would deadlock with it.
     tables = dict.fromkeys([lock.target.number for lock in locks if lock.target.kind is TargetKind.TABLE])
-    levels = {number: sum(each.table_id in tables for each in execution.catalog.ancestors(number)) for number in tables}
+    levels = {number: sum(each in tables for each in execution.catalog.ids_above(number)) for number in tables}
     for level in sorted({0, *levels.values()}):
         await _take_together([lock for lock in locks if levels.get(lock.target.number, 0) == level], execution)
 

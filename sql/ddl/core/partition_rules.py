@@ -1,4 +1,4 @@
-"""The rules between a partition and its parent that any change of the catalogue must keep.
+"""The rules between a partition or child table and its parents that any change of the catalogue must keep.
 
 Not here: the statements that create, attach and detach partitions (`dsdb.sql.ddl.tables.partitions`).
 """
@@ -10,24 +10,25 @@ from dsdb.sql.bind.definitions.partitions import key_column_names
 from dsdb.sql.catalog.catalog import Catalog, Changes
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.errors import DependentObjectsError, InvalidTableDefinitionError, WrongObjectTypeError
+from dsdb.sql.catalog.inheritance import inheritable_checks, inheritable_columns, parents_of
+from dsdb.sql.errors import DependentObjectsError, FeatureNotSupportedError, InvalidTableDefinitionError, WrongObjectTypeError
 
 _replace = msgspec.structs.replace
 
 
 def note_partitions(parent: TableDescriptor, editor: CatalogEditor, *, may_have_rows: bool) -> None:
-    """Note that a table gets or loses a partition, unless it is being dropped."""
+    """Note that a table gets or loses a partition or child, unless it is being dropped."""
     table = editor.current(parent)
     if table is not None and (key := table.partition_key) is not None:
         editor.put(_replace(table, partition_key=_replace(key, generation=key.generation + 1, moves=key.moves + may_have_rows)))
+    elif table is not None:
+        editor.put(_replace(table, child_generation=table.child_generation + 1, child_moves=table.child_moves + may_have_rows))
 
 
 def changes_partitions(changes: Changes) -> bool:
-    """Tell whether a table gets or loses a partition, which needs the commit of a transaction with its fences."""
+    """Tell whether a table gets or loses a partition or child, which needs the commit of a transaction with its fences."""
     pairs = [(old, new) for old, new in changes.values() if isinstance(old, TableDescriptor) and isinstance(new, TableDescriptor)]
-    return any(
-        old.partition_key and new.partition_key and old.partition_key.generation != new.partition_key.generation for old, new in pairs
-    )
+    return any(old.generation != new.generation for old, new in pairs)
 
 
 def refuse_key_column(table: TableDescriptor, name: str, catalog: Catalog, verb: str) -> None:
@@ -41,7 +42,9 @@ def refuse_key_column(table: TableDescriptor, name: str, catalog: Catalog, verb:
 
 
 def check_partition_change(old: TableDescriptor, new: TableDescriptor, editor: CatalogEditor) -> None:
-    """Check that a partition changes nothing that it has from its parent.  Raises SqlErrors."""
+    """Check that a partition or child changes nothing that it has from its parents.  Raises SqlErrors."""
+    if new.inherits_from or new.child_generation:
+        _check_child(old, new, editor)
     known = None if old.partition_of is None or new.partition_of is None else editor.catalog.table_by_id(new.partition_of.parent_id)
     parent = known and editor.current(known)
     if parent is None:
@@ -61,6 +64,30 @@ def check_partition_change(old: TableDescriptor, new: TableDescriptor, editor: C
     for name in sorted((row_triggers(old).keys() & row_triggers(parent).keys()) - row_triggers(new).keys()):
         own, above = [f"trigger {name} on table {each.name}" for each in (old, parent)]
         raise DependentObjectsError(f"cannot drop or rename {own} because {above} requires it", hint=f"You can change {above} instead.")
+
+
+def _check_child(old: TableDescriptor, new: TableDescriptor, editor: CatalogEditor) -> None:
+    is_related = new.inherits_from or editor.catalog.inheritors(new.table_id) or old.child_generation != new.child_generation
+    if is_related and any(each.old_table or each.new_table for each in row_triggers(new).values()):
+        raise FeatureNotSupportedError("ROW triggers with transition tables are not supported on inheritance parents and children")
+    before, after, ids = inheritable_columns(old), inheritable_columns(new), {each.column_id for each in new.columns}
+    had, has = inheritable_checks(old), inheritable_checks(new)
+    for parent in filter(None, map(editor.current, parents_of(new, editor.catalog))):
+        for name, inherited in inheritable_columns(parent).items():
+            was, column = before.get(name), after.get(name)
+            if was is not None and column is None:
+                raise InvalidTableDefinitionError(f'cannot {"rename" if was.column_id in ids else "drop"} inherited column "{name}"')
+            if (
+                was
+                and column
+                and (column.type not in (was.type, inherited.type) or (was.generated and inherited.generated and not column.generated))
+            ):
+                raise InvalidTableDefinitionError(f'cannot alter inherited column "{name}"')
+            if was and column and column.is_virtual and column.generated not in (was.generated, inherited.generated):
+                raise FeatureNotSupportedError(f'virtual column "{name}" cannot have another expression than in the parent')
+        for name, check in inheritable_checks(parent).items():
+            if name in had and (name not in has or has[name].expression not in (had[name].expression, check.expression)):
+                raise InvalidTableDefinitionError(f'cannot drop or rename inherited constraint "{name}" of relation "{old.name}"')
 
 
 def _check_columns(old: TableDescriptor, new: TableDescriptor, parent: TableDescriptor) -> None:

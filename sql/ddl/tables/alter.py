@@ -26,7 +26,7 @@ from dsdb.sql.catalog.compatibility import can_coexist
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.transition import Step, Work, WorkKind, has_work, next_step
 from dsdb.sql.ddl.core.objects import GraphOf
-from dsdb.sql.ddl.core.plan import wait_idle
+from dsdb.sql.ddl.core.plan import need_block, wait_idle
 from dsdb.sql.ddl.tables.alteration import Alteration
 from dsdb.sql.ddl.tables.column_types import check_foreign_keys, set_type, with_new_columns
 from dsdb.sql.ddl.tables.columns import (
@@ -45,6 +45,7 @@ from dsdb.sql.ddl.tables.dependents import keep_listed
 from dsdb.sql.ddl.tables.online.chunks import BlockChunks
 from dsdb.sql.ddl.tables.online.table_work import TableWork
 from dsdb.sql.ddl.tables.online.violations import error_of_old_row
+from dsdb.sql.ddl.tables.parents import reaches_children, set_parent
 from dsdb.sql.ddl.tables.policies import set_row_security
 from dsdb.sql.ddl.tables.renames import rename, set_owner, set_schema
 from dsdb.sql.ddl.tables.rewrite import rewrite_table
@@ -83,6 +84,7 @@ from dsdb.sql.parse.schema.alter_actions import (
     SetNotNull,
     SetOwner,
     SetParameters,
+    SetParent,
     SetReplicaIdentity,
     SetRowSecurity,
     SetSchema,
@@ -163,6 +165,12 @@ class AlterTablePlan:
             if not statement.if_exists:
                 raise
             return (Notice(f'relation "{statement.name[-1]}" does not exist, skipping'),)
+        if (
+            table.child_generation
+            and editor.catalog.inheritors(table.table_id)
+            and any(reaches_children(each, table) for each in statement.actions)
+        ):
+            need_block(execution)  # its first child may be younger than this plan
         alteration = Alteration(table, editor, execution, self._binder.for_catalog(editor.catalog), self._graph_of)
         await self._apply(alteration)
         keep_listed(alteration)
@@ -258,6 +266,8 @@ async def _apply(action: AlterAction, alteration: Alteration) -> None:
             set_schema(action, alteration)
         case AlterConstraint():
             alter_constraint(action, alteration)
+        case SetParent():
+            set_parent(action, alteration)
         case SetRowSecurity():
             set_row_security(action, alteration)
         case SetFiring():

@@ -32,7 +32,7 @@ from dsdb.sql.ddl.tables.alteration import Alteration
 from dsdb.sql.ddl.tables.dependents import check_no_view_uses
 from dsdb.sql.ddl.tables.policies import check_policies_fit
 from dsdb.sql.ddl.tables.triggers import check_no_trigger_uses
-from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, InvalidParameterError, SqlError
+from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, InvalidColumnDefinitionError, InvalidParameterError
 from dsdb.sql.parse.schema.alter_actions import SetType
 from dsdb.sql.table.index_table import index_table, is_inverted
 from dsdb.sql.types.key_forms import compare_alike
@@ -41,12 +41,6 @@ from dsdb.storage.encoding.row_codec import decode_datum, encode_datum
 
 _OF_INDEXES = (Use.INDEX_KEY, Use.INDEX_PREDICATE)
 _replace = msgspec.structs.replace
-
-
-class InvalidColumnDefinitionError(SqlError):
-    """The parts of a column's definition do not fit together."""
-
-    sqlstate = "42611"
 
 
 def set_type(action: SetType, alteration: Alteration) -> None:

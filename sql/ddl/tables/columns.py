@@ -12,6 +12,7 @@ import msgspec
 from dsdb.sql.bind.definitions.constraints import repeats_key
 from dsdb.sql.bind.definitions.default_names import free_sequence_name
 from dsdb.sql.bind.definitions.expressions import is_volatile
+from dsdb.sql.bind.definitions.inheritance import check_same_type
 from dsdb.sql.bind.definitions.inherited_parts import inherited_column
 from dsdb.sql.bind.definitions.sequences import column_sequence, with_options
 from dsdb.sql.bind.definitions.tables import bind_default, generation_text, read_addition
@@ -83,10 +84,16 @@ async def add_column(action: AddColumn, alteration: Alteration) -> list[Constrai
 
 
 def add_inherited_column(column: ColumnDescriptor, alteration: Alteration) -> None:
-    """Give a partition a column that its parent has just added."""
+    """Give a partition or child a column that its parent has just added.  Raises SqlErrors."""
+    if column.identity is not None and not column.identity.is_default:
+        raise InvalidTableDefinitionError("cannot recursively add identity column to table that has child tables")
     free_hidden_name(alteration, column.name)
     table = alteration.table
-    new = _replace(inherited_column(column), column_id=table.next_column_id)
+    if (own := table.column(column.name)) is not None:
+        check_same_type(column, own, f'child table "{table.name}" has different {{}} for column "{own.name}"')
+        alteration.notices.append(Notice(f'merging definition of column "{own.name}" for child "{table.name}"'))
+        return
+    new = _replace(inherited_column(column), column_id=table.next_column_id, is_local=not table.inherits_from)
     alteration.table = _replace(table, columns=(*table.columns, new))
     new = alteration.added[new.column_id] = _with_initial(new, alteration)
     alteration.table = with_columns(_replace(table, next_column_id=table.next_column_id + 1), [*table.columns, new])

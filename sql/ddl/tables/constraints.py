@@ -59,7 +59,7 @@ def _not_validated(new: TableDescriptor, old: TableDescriptor) -> TableDescripto
     """Return a table with new constraints as NOT VALID leaves them."""
     return _replace(
         new,
-        checks=tuple([check if check in old.checks else _replace(check, is_valid=False) for check in new.checks]),
+        checks=tuple([check if check.name in constraint_names(old) else _replace(check, is_valid=False) for check in new.checks]),
         foreign_keys=tuple([key if key in old.foreign_keys else _replace(key, is_valid=False) for key in new.foreign_keys]),
     )
 

@@ -97,9 +97,10 @@ def drop_sequence_users(alteration: Alteration, column: ColumnDescriptor, *, cas
             if user.identity is None or user.identity.sequence_id not in own or (known.table_id, user) == (table.table_id, column):
                 continue
             what = f"default value for column {user.name} of table {known.name}"
-            if not cascade:
+            is_inherited = not user.is_local and user.name == column.name and table.table_id in catalog.ids_above(known.table_id)
+            if not cascade and not is_inherited:
                 raise dependents_error(alteration.describe(column), f"{what} depends on sequence {own[user.identity.sequence_id]}")
-            alteration.notices.append(Notice(f"drop cascades to {what}"))
+            alteration.notices += [] if is_inherited else [Notice(f"drop cascades to {what}")]
             holder = alteration.other(known.table_id)
             columns = [_replace(each, identity=None) if each == user else each for each in holder.columns]
             alteration.replace_other(_replace(holder, columns=tuple(columns)))

@@ -85,6 +85,7 @@ class Table(RelationObject[TableDescriptor]):
         yield from super().needs()
         if self.desc.partition_of is not None:
             yield Dependency(self.desc.partition_of.parent_id, AUTOMATIC)
+        yield from map(Dependency, self.desc.inherits_from)
         for each in () if self.desc.partition_key is None else self.desc.partition_key.expressions:
             yield from map(Dependency, sorted(ids_in(each.text)))
         if self.desc.query is not None:
@@ -112,7 +113,7 @@ class Table(RelationObject[TableDescriptor]):
     def remove(self, editor: CatalogEditor) -> None:
         """Remove it, also from the lists of its parents.  These also list a table whose ADD FOREIGN KEY has failed."""
         super().remove(editor)
-        for above in self.place.catalog.ancestors(self.object_id)[:1]:
+        for above in filter(None, map(self.place.catalog.table_by_id, self.desc.parent_ids)):
             if editor.current(above) is not None:
                 note_partitions(above, editor, may_have_rows=True)
                 editor.excused.add(key_of(above))

@@ -163,8 +163,6 @@ async def _follow(parent: TableDescriptor, before: TableDescriptor | None, actio
     alteration.editor.following.add(alteration.table.table_id)
     known = {column.column_id for column in (before or parent).columns}
     added = [column for column in parent.columns if column.column_id not in known]
-    if any(column.identity is not None and not column.identity.is_default for column in added):
-        raise InvalidTableDefinitionError("cannot recursively add identity column to table that has child tables")
     # Before the actions, for which these may be in the way.
     dropped = {check.name for check in (before or parent).checks} - {check.name for check in parent.checks}
     alteration.table = _replace(alteration.table, checks=tuple([each for each in alteration.table.checks if each.name not in dropped]))

@@ -27,7 +27,8 @@ def partition_key_text(table: TableDescriptor, display: Display) -> str:
     """Return what follows PARTITION BY."""
     assert table.partition_key is not None, table.name
     parts = [quoted_name(each.text) if each.is_column else display.key(each.text, table) for each in operands_of(table)]
-    return f"{table.partition_key.strategy.name} ({', '.join(map(str.__add__, parts, _collate_clauses(table)))})"
+    classes = [name and f" {display.operator_class(name)}" for name in table.partition_key.operator_classes or [""] * len(parts)]
+    return f"{table.partition_key.strategy.name} ({', '.join(map(''.join, zip(parts, _collate_clauses(table), classes)))})"
 
 
 def _collate_clauses(table: TableDescriptor) -> list[str]:

@@ -251,6 +251,8 @@ def _check_attachable(parent: TableDescriptor, table: TableDescriptor, catalog: 
         raise WrongObjectTypeError(f'ALTER action ATTACH PARTITION cannot be performed on relation "{table.name}"')
     if table.partition_of is not None:
         raise WrongObjectTypeError(f'"{table.name}" is already a partition')
+    if table.inherits_from or catalog.inheritors(table.table_id):
+        raise WrongObjectTypeError(f"cannot attach inheritance {'child' if table.inherits_from else 'parent'} as partition")
     if table.table_id in [each.table_id for each in (parent, *catalog.ancestors(parent.table_id))]:
         raise DuplicateTableError("circular inheritance not allowed", detail=f'"{parent.name}" is already a child of "{table.name}".')
     check_parent(parent, table, catalog, "attach")

@@ -175,7 +175,7 @@ def compile_condition(tree: ParseTree, table: TableDescriptor, binder: Statement
     # Whether somebody may run the sub-queries shows when they do.
     state = query_state(binder.catalog, binder.database.database_id, binder.as_root().context)
     state.is_definition = True
-    columns = base_source(state, table).columns
+    columns = base_source(state, table, is_only=True).columns
     with binder.formats():
         state.condition(tree, policy_scope(Relation(alias=table.name, columns=columns)), Clause.POLICY)
 

@@ -28,6 +28,7 @@ from dsdb.sql.bind.definitions.row_ttl import ttl_parameters
 from dsdb.sql.bind.definitions.sequences import options_text
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, SequenceDescriptor, TableDescriptor
+from dsdb.sql.catalog.inheritance import inheritable_checks, inheritable_columns, parents_of
 from dsdb.sql.catalog.options.operator_classes import method_of
 from dsdb.sql.catalog.options.storage_parameters import parameter_texts, with_clause
 from dsdb.sql.catalog.sequence_owners import has_default_name, owning_column
@@ -65,7 +66,8 @@ def create_table_text(table: TableDescriptor, catalog: Catalog, *, is_first: boo
     if not is_first:
         separate = separate_sequences(table, catalog)
         texts = [*[create_sequence_text(each, catalog) for each, _ in separate], *texts, *[owned_by for _, owned_by in separate]]
-        texts += [*attach_texts(table, catalog), *comment_texts(table, catalog), *trigger_texts(table, catalog)]
+        texts += [*attach_texts(table, catalog), *inherit_texts(table, catalog)]
+        texts += [*comment_texts(table, catalog), *trigger_texts(table, catalog)]
     return ";\n".join(texts)
 
 
@@ -76,6 +78,15 @@ def attach_texts(table: TableDescriptor, catalog: Catalog) -> list[str]:
             f"ALTER TABLE {relation_name(parent, catalog)} ATTACH PARTITION {relation_name(table, catalog)} {bound_text(table, parent)}"
             for parent in catalog.ancestors(table.table_id)[:1]
         ]
+
+
+def inherit_texts(table: TableDescriptor, catalog: Catalog) -> Iterator[str]:
+    """Yield the statements that give a table its parents.  Unlike INHERITS, they keep the order of its columns."""
+    for parent in parents_of(table, catalog):
+        columns, checks = inheritable_columns(parent), inheritable_checks(parent)
+        parts = [quoted_name(each.name) for each in table.columns if not each.is_local and each.name in columns]
+        parts += [f"CONSTRAINT {quoted_name(each.name)}" for each in table.checks if not each.is_local and each.name in checks]
+        yield f"ALTER TABLE {relation_name(table, catalog)} INHERIT {relation_name(parent, catalog)} ({', '.join(parts)})"
 
 
 def partial_index_texts(table: TableDescriptor, catalog: Catalog) -> Iterator[str]:

@@ -67,7 +67,7 @@ async def _edit(statement: TruncateStatement, execution: Execution, editor: Cata
         editor.replace_table(table, _emptied(table))
         for column in table.columns if statement.restart_identity else ():
             sequence = editor.catalog.sequence_by_id(column.identity.sequence_id) if column.identity is not None else None
-            is_parents = sequence is not None and table.partition_of is not None and sequence.owner_table_id != table.table_id
+            is_parents = sequence is not None and table.parent_ids and sequence.owner_table_id != table.table_id
             if sequence is not None and not column.hidden and not is_parents:
                 again = msgspec.structs.replace(sequence, generation=sequence.generation + 1)
                 editor.replace_sequence(sequence, again)
@@ -85,7 +85,8 @@ def _tables(statement: TruncateStatement, catalog: Catalog, execution: Execution
     access, notices = Access(catalog, execution.session.current_user), list[Notice]()
     for table in tables:
         access.check(table, Right.TRUNCATE)
-    known = {each.table_id: each for table in tables for each in catalog.family(table.table_id)}
+    whole = {find_table(parts, catalog, execution.session) for parts in statement.tables if not isinstance(parts, OnlyName)}
+    known = {each.table_id: each for table in tables for each in (catalog.family(table.table_id) if table in whole else (table,))}
     tables = list(known.values())
     for table in tables:
         for child in catalog.children(table):
@@ -98,7 +99,7 @@ def _tables(statement: TruncateStatement, catalog: Catalog, execution: Execution
                     hint=f'Truncate table "{child.name}" at the same time, or use TRUNCATE ... CASCADE.',
                 )
             access.check_reached(child, Right.TRUNCATE)
-            for each in [each for each in catalog.family(child.table_id) if each.table_id not in known]:
+            for each in [each for each in catalog.with_partitions(child.table_id) if each.table_id not in known]:
                 notices.append(Notice(f'truncate cascades to table "{each.name}"'))
                 tables.append(known.setdefault(each.table_id, each))
     return tables, tuple(notices)

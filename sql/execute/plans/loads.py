@@ -53,7 +53,7 @@ class _RowPolicy:
 
     def __init__(self, table: TableDescriptor, binder: StatementBinder) -> None:
         self._state = query_state(binder.catalog, binder.database.database_id, binder.context)
-        source = base_source(self._state, table)
+        source = base_source(self._state, table, is_only=True)
         with binder.formats():
             condition = self._state.row_policy(source, (INSERT,), of_new_rows=True)
         assert condition is not None, "the caller has checked that the policies concern the user"

@@ -79,13 +79,14 @@ class Leaf(Generic[_CompiledT]):
         self.places = tree.places(self.table)
         self.row_of = picker(self.places)
         """Returns the leaf's row for one of the partitioned table."""
-        own = {place: at for at, place in enumerate(self.places)}
-        self._back = picker([own.get(place, len(own)) for place in range(len(tree.table.columns))])
+        absent = tree.absent(self.table)
+        own, self._absent = {place: at for at, place in enumerate([*self.places, *absent])}, tuple(absent.values())
+        self._back = picker([own[place] for place in range(len(tree.table.columns))])
         self._steps: dict[tuple[int, str], tuple[WriteSteps, WriteSteps]] = {}
 
     def whole_row(self, row: Row) -> Row:
         """Return the partitioned table's row for one of the leaf."""
-        return self._back((*row, 0))
+        return self._back((*row, *self._absent))
 
     def action(self, number: int, command: str) -> Action:
         """Return an action of the write for rows that have their values, with a command."""

@@ -88,7 +88,7 @@ def _row(source: BaseSource, table: TableDescriptor, value: bytes) -> Row:
     row = rows_of(table).decode(value)
     if source.tree is None:
         return row
-    values = dict(zip(source.tree.places(table), row))
+    values = dict(zip(source.tree.places(table), row)) | source.tree.absent(table)
     return tuple([values.get(at) for at in range(len(source.table.columns))])
 
 

@@ -142,7 +142,7 @@ class SourceRows:
         read_ts = None if execution.txn.is_optimistic else await execution.txn.read_timestamp()
         strength = execution.write_strength(deletes=write.deletes)
         if len(found) > bulk_limits.ROWS_ONE_BY_ONE_MAX:
-            if isinstance(found, pa.Table) and isinstance(locked, pa.Table) and self._changing is None:
+            if isinstance(found, pa.Table) and isinstance(locked, pa.Table) and self._changing is None and write.partitions is None:
                 found = await _rows_besides(found, locked, write.target.rows.key_positions, execution)
             await lock_in_order(self._keys(found, run), strength, execution)
         else:

@@ -6,6 +6,7 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.catalog.code.triggers import Firing
+from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.schema.constraints import Constraint
 from dsdb.sql.parse.schema.sequences import SequenceOptions
 from dsdb.sql.parse.schema.storage import StorageParameter
@@ -137,6 +138,17 @@ class AlterConstraint(msgspec.Struct, frozen=True, kw_only=True):
     is_deferred: bool
 
 
+class SetParent(msgspec.Struct, frozen=True, kw_only=True):
+    """[NO] INHERIT parent [([COLUMN | CONSTRAINT] name, …)].
+
+    parts: the list, which is dsdb's own.  A dump names in it what the table has only by inheritance.
+    """
+
+    parent: TableName
+    is_added: bool
+    parts: tuple[tuple[str, str], ...] | None = None
+
+
 class SetRowSecurity(msgspec.Struct, frozen=True, kw_only=True):
     """ENABLE | DISABLE ROW LEVEL SECURITY, or [NO] FORCE ROW LEVEL SECURITY if is_forcing."""
 
@@ -224,6 +236,7 @@ AlterAction: TypeAlias = (
     | DropGenerated
     | SetSchema
     | SetOwner
+    | SetParent
     | AlterConstraint
     | SetRowSecurity
     | SetFiring

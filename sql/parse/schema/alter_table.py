@@ -7,7 +7,7 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.catalog.code.triggers import FIRING_WORDS, Firing
-from dsdb.sql.errors import INHERITANCE_HINT, FeatureNotSupportedError, SqlError
+from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.parse.admin.ranges import RangeStatement, take_range_action
 from dsdb.sql.parse.cursor import NO_NAME, TableName
 from dsdb.sql.parse.dialect.grammar import Parser
@@ -35,6 +35,7 @@ from dsdb.sql.parse.schema.alter_actions import (
     SetNotNull,
     SetOwner,
     SetParameters,
+    SetParent,
     SetReplicaIdentity,
     SetRowSecurity,
     SetSchema,
@@ -50,8 +51,6 @@ from dsdb.sql.parse.schema.storage import take_access_method, take_parameters, t
 from dsdb.sql.parse.schema.tables import take_column_definition
 
 _MISSING_ACTIONS = (
-    "INHERIT",
-    "NO INHERIT",
     "OF",
     "NOT OF",
     "ENABLE RULE",
@@ -143,6 +142,10 @@ def _action(parser: Parser, kind: str) -> AlterAction:
         if parser.take("ALTER", "CONSTRAINT"):
             name, timing = parser.word(), timing_of(take_marks(parser, "FOREIGN KEY", DEFERRABLE))
             return AlterConstraint(name=name, is_deferrable=timing.is_deferrable, is_deferred=timing.is_deferred)
+        if parser.take("NO", "INHERIT"):
+            return SetParent(parent=parser.name(), is_added=False)
+        if parser.take("INHERIT"):
+            return SetParent(parent=parser.name(), is_added=True, parts=_inherited_parts(parser) if parser.peek() == "(" else None)
         if (switch := _switch(parser)) is not None:
             return switch
     if kind in ("TABLE", "MATERIALIZED VIEW") and parser.take("ALTER"):
@@ -158,13 +161,18 @@ def _action(parser: Parser, kind: str) -> AlterAction:
     raise _unknown_action(parser, kind)
 
 
+def _inherited_parts(parser: Parser) -> tuple[tuple[str, str], ...]:
+    if parser.take("(", ")"):
+        return ()
+    return tuple(parser.wrapped_list(lambda: (parser.take_one("COLUMN", "CONSTRAINT") or "COLUMN", parser.word())))
+
+
 def _unknown_action(parser: Parser, kind: str) -> SqlError:
     """Return the error for an unsupported or unknown action."""
     action = "ALTER COLUMN" if parser.is_at("ALTER") else next((each for each in _MISSING_ACTIONS if parser.is_at(*each.split())), None)
     if action is None:
         return parser.error()
-    hint = INHERITANCE_HINT if "INHERIT" in action else None
-    return FeatureNotSupportedError(f"ALTER {kind} ... {action} is not supported", hint=hint, position=parser.position())
+    return FeatureNotSupportedError(f"ALTER {kind} ... {action} is not supported", position=parser.position())
 
 
 def _add(parser: Parser) -> AddColumn | AddConstraint | AddIndexConstraint:

@@ -1,6 +1,6 @@
 """Parses CREATE TABLE with the definitions of its columns, and TRUNCATE.
 
-    CREATE [TEMPORARY | UNLOGGED] TABLE [IF NOT EXISTS] name (column | constraint | LIKE other, …) storage
+    CREATE [TEMPORARY | UNLOGGED] TABLE [IF NOT EXISTS] name (column | constraint | LIKE other, …) [INHERITS (parent, …)] storage
     CREATE [TEMPORARY | UNLOGGED] TABLE [IF NOT EXISTS] name [(column, …)] storage AS query [WITH [NO] DATA]
     CREATE [TEMPORARY | UNLOGGED] TABLE [IF NOT EXISTS] name PARTITION OF parent [(column clauses | constraint, …)] bound storage
 
@@ -12,7 +12,7 @@ from typing import TypeAlias
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.errors import INHERITANCE_HINT, FeatureNotSupportedError, InvalidTableDefinitionError, SqlSyntaxError
+from dsdb.sql.errors import FeatureNotSupportedError, InvalidTableDefinitionError, SqlSyntaxError
 from dsdb.sql.parse.cursor import NO_NAME, TableName
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.phrases import is_string, take_cascade, take_collation, take_relation, take_text
@@ -27,7 +27,6 @@ _LIKE_OPTIONS = ("COMMENTS", "COMPRESSION", "CONSTRAINTS", "DEFAULTS", "GENERATE
 _NO_COLUMN = word_set("ANY CASE CONSTRAINT FROM LIKE NOT SELECT UNIQUE VARIADIC")
 """Lenient: all other reserved words may name a new column."""
 _ON_COMMIT = {"PRESERVE": "", "DELETE": "delete rows", "DROP": "drop"}
-_MISSING_HINTS = {"INHERITS": INHERITANCE_HINT, "OF": None}
 
 
 class Nullable(msgspec.Struct, frozen=True):
@@ -98,6 +97,7 @@ class CreateTableStatement(msgspec.Struct, frozen=True, kw_only=True):
     parent: TableName = ()
     bound: BoundClause | None = None
     """With `parent`, after PARTITION OF.  The types in `elements` mean nothing then."""
+    inherits: tuple[TableName, ...] = ()
 
 
 class TruncateStatement(msgspec.Struct, frozen=True, kw_only=True):
@@ -119,9 +119,9 @@ def parse_create_table(parser: Parser, persistence: Persistence) -> CreateTableS
     if parent:
         elements = tuple(parser.wrapped_list(lambda: _partition_element(parser))) if parser.peek() == "(" else ()
     bound = take_bound(parser) if parent else None
-    if parser.peek() in _MISSING_HINTS:
-        message = f"CREATE TABLE ... {parser.peek()} is not supported"
-        raise FeatureNotSupportedError(message, hint=_MISSING_HINTS[parser.peek()], position=parser.position())
+    if parser.peek() == "OF":
+        raise FeatureNotSupportedError("CREATE TABLE ... OF is not supported", position=parser.position())
+    inherits = parser.wrapped_list(parser.name) if elements is not None and not parent and parser.take("INHERITS") else ()
     partition_by = None if elements is None else take_partition_by(parser)
     take_access_method(parser, "USING")
     parameters = () if parser.take("WITHOUT", "OIDS") else take_with(parser)
@@ -142,6 +142,7 @@ def parse_create_table(parser: Parser, persistence: Persistence) -> CreateTableS
         partition_by=partition_by,
         parent=parent,
         bound=bound,
+        inherits=tuple(inherits),
     )
 
 

@@ -46,11 +46,6 @@ class CopyHead(msgspec.Struct, frozen=True):
         """The table as SQL text."""
         return ".".join(map(quoted_name, self.name))
 
-    @property
-    def selection(self) -> str:
-        """The query whose rows have the columns to copy."""
-        return self.query or f"SELECT {', '.join(map(quoted_name, self.columns)) or '*'} FROM {self.table}"
-
 
 class CopyCommand(CopyHead, frozen=True):
     """A COPY of one of PostgreSQL's clients.  where: its clause WHERE, after a blank."""

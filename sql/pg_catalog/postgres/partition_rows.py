@@ -1,10 +1,12 @@
 """Rows of pg_partitioned_table and pg_inherits, and the functions about partitions."""
 
+import itertools
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.object_ids import collation_oid, type_oid
+from dsdb.sql.catalog.descriptors import CheckDescriptor, ColumnDescriptor, TableDescriptor
+from dsdb.sql.catalog.inheritance import inheritable_checks, inheritable_columns, parents_of
+from dsdb.sql.catalog.object_ids import collation_oid, object_oid, type_oid
 from dsdb.sql.catalog.options.operator_classes import OPERATOR_CLASSES, default_class
 from dsdb.sql.catalog.partitioning import PartitionStrategy
 from dsdb.sql.ddl.tables.partition_text import bound_text, bounds_condition, partition_key_text
@@ -23,7 +25,8 @@ def partitioned_table_rows(view: CatalogView) -> Iterator[dict[str, Datum]]:
         numbers, display = attribute_numbers(table), view.display()
         defaults = [relation_oid(each) for each in view.catalog.partitions(table.table_id) if bound_of(each).is_default]
         method = "hash" if key.strategy is PartitionStrategy.HASH else "btree"
-        classes = [OPERATOR_CLASSES.get((method, default_class(type_, method))) for type_ in table.partition_types()]
+        parts = itertools.zip_longest(table.partition_types(), key.operator_classes)
+        classes = [OPERATOR_CLASSES.get((method, name or default_class(type_, method))) for type_, name in parts]
         yield {
             "partrelid": relation_oid(table),
             "partstrat": key.strategy.value,
@@ -37,7 +40,10 @@ def partitioned_table_rows(view: CatalogView) -> Iterator[dict[str, Datum]]:
 
 
 def inheritance_rows(view: CatalogView) -> Iterator[dict[str, Datum]]:
-    """Yield pg_inherits: partitions, and their indexes that belong to one of the parent."""
+    """Yield pg_inherits: child tables, partitions, and their indexes that belong to one of the parent."""
+    for table in [each for each in view.tables() if each.inherits_from]:
+        for number, parent_id in enumerate(table.inherits_from, start=1):
+            yield {"inhrelid": relation_oid(table), "inhparent": object_oid(parent_id), "inhseqno": number, "inhdetachpending": False}
     for table in [each for each in view.tables() if each.partition_of is not None]:
         for oid in (relation_oid(table), *[each.oid for each in view.indexes_of(table)]):
             if parent := parent_oid(view, oid):
@@ -47,6 +53,14 @@ def inheritance_rows(view: CatalogView) -> Iterator[dict[str, Datum]]:
 def parent_of(view: CatalogView, table: TableDescriptor) -> TableDescriptor | None:
     """Return the table that a table is a partition of."""
     return None if table.partition_of is None else view.catalog.table_by_id(table.partition_of.parent_id)
+
+
+def inheritance_of(view: CatalogView, table: TableDescriptor, part: ColumnDescriptor | CheckDescriptor) -> dict[str, Datum]:
+    """Return the columns of pg_attribute or pg_constraint that say where a part of a child table comes from."""
+    parents = parents_of(table, view.catalog)
+    if isinstance(part, ColumnDescriptor):
+        return {"attislocal": part.is_local, "attinhcount": sum(part.name in inheritable_columns(each) for each in parents)}
+    return {"conislocal": part.is_local, "coninhcount": sum(part.name in inheritable_checks(each) for each in parents)}
 
 
 def parent_oid(view: CatalogView, oid: int) -> int:
@@ -76,6 +90,8 @@ def partition_class(view: CatalogView, table: TableDescriptor) -> dict[str, Datu
     found: dict[str, Datum] = {}
     if table.partition_key is not None:
         found |= {"relkind": "p", "relam": 0, "relfilenode": 0, "relhassubclass": bool(view.catalog.partitions(table.table_id))}
+    if table.child_generation:
+        found["relhassubclass"] = len(view.catalog.family(table.table_id)) > 1
     if (parent := parent_of(view, table)) is not None:
         view.display()  # the text depends on the session's formats
         found |= {"relispartition": True, "relpartbound": bound_text(table, parent)}

@@ -37,7 +37,7 @@ from dsdb.sql.ddl.sequences import type_of_sequence
 from dsdb.sql.pg_catalog.catalog_view import CatalogView, Fields, Index, Rows, attribute_numbers, composites, relation_oid
 from dsdb.sql.pg_catalog.postgres.access_lists import access_list
 from dsdb.sql.pg_catalog.postgres.operator_rows import exclusion_oids
-from dsdb.sql.pg_catalog.postgres.partition_rows import parent_of, parent_oid, partition_class, partition_oids
+from dsdb.sql.pg_catalog.postgres.partition_rows import inheritance_of, parent_of, parent_oid, partition_class, partition_oids
 from dsdb.sql.pg_catalog.postgres.type_rows import domain_constraint_rows
 from dsdb.sql.types.collation import built_in_collation
 from dsdb.sql.types.sql_type import SqlType
@@ -145,6 +145,7 @@ def attribute_rows(view: CatalogView) -> Rows:
             own["attnotnull"] = not column.nullable or table is not relation
             own |= {} if table.partition_of is None else {"attislocal": False, "attinhcount": 1}
             own |= {"attgenerated": "v"} if column.is_virtual and not _is_older_dump(view) else {}
+            own |= inheritance_of(view, table, column) if table.inherits_from else {}
             yield _type_columns(column.type) | _attribute(column) | own
     for composite in composites(view):
         for number, (name, type_) in enumerate(zip(composite.names, composite.types), start=1):
@@ -287,7 +288,10 @@ def constraint_rows(view: CatalogView) -> Rows:
             if isinstance(constraint, ForeignKeyDescriptor):
                 yield common | {"oid": oid} | _foreign_key(view, table, constraint) | _inherited(above.get(constraint.parent_key))
             elif constraint.not_null is None:
-                yield common | {"oid": oid} | _check(table, constraint) | _inherited(0 if constraint.name in above else None)
+                own = (
+                    inheritance_of(view, table, constraint) if table.inherits_from else _inherited(0 if constraint.name in above else None)
+                )
+                yield common | {"oid": oid} | _check(table, constraint) | own
 
 
 def _inherited(parent: int | None) -> Fields:

@@ -73,7 +73,7 @@ def estimated_rows(view: CatalogView, oid: int) -> float | None:
     table = view.relation(oid) if (index := view.index(oid)) is None else index.table
     if not isinstance(table, TableDescriptor) or table.is_view or is_virtual(table):
         return None
-    leaves = [each for each in view.catalog.family(table.table_id) if each.partition_key is None]
+    leaves = [each for each in view.catalog.with_partitions(table.table_id) if each.partition_key is None]
     known = [found.rows for found in map(view.execution.services.statistics.of, leaves) if found is not None]
     return float(sum(known)) if known else None
 

@@ -7,7 +7,7 @@ Invariants:
 - The conditions are still tested on the rows.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 import msgspec
 
@@ -30,6 +30,7 @@ from dsdb.sql.ir.scalars import (
     disjuncts_of,
     null_test,
 )
+from dsdb.sql.plan.access.constraint_exclusion import exclusion_of
 from dsdb.sql.plan.access.constraints import NULL_VALUE, Constraint, ConstraintReader, values_for
 from dsdb.sql.plan.access.spans import is_one_value
 from dsdb.sql.table.partitions.levels import Limits
@@ -45,12 +46,18 @@ class Pruning:
     def __init__(self, source: BaseSource, conditions: Sequence[Scalar]) -> None:
         assert source.tree is not None, source.table.name
         self.tree = tree = source.tree
+        operands, types = source.operands, [each.type for each in tree.operands]
+        self._matching: Callable[[Mapping[int, Limits]], list[TableDescriptor]] = tree.matching
+        if tree.oid_position is not None:
+            exclusion, names = exclusion_of(tree, source.checks), {at: name for name, at in source.positions.items()}
+            self._matching, types = exclusion.matching, [tree.table.columns[at].type for at in exclusion.positions]
+            operands = [column(names[at], type_.evaluated, nullable=True) for at, type_ in zip(exclusion.positions, types)]
         # Constraints are on columns, so each operand becomes one.
-        columns = [ColumnDescriptor(column_id=at, name=str(at), type=each.type) for at, each in enumerate(tree.operands)]
+        columns = [ColumnDescriptor(column_id=at, name=str(at), type=each) for at, each in enumerate(types)]
         table, places = msgspec.structs.replace(tree.table, columns=tuple(columns)), {f"operand {at}": at for at in range(len(columns))}
 
         def as_operand(node: Scalar) -> Scalar | None:
-            for name, operand in zip(places, source.operands):
+            for name, operand in zip(places, operands):
                 if type(node) is type(operand) and (
                     node.name == column_of(operand) if isinstance(node, ColumnRef) else is_same(node, operand, may_miss=True)
                 ):
@@ -78,7 +85,7 @@ class Pruning:
             self.conditions.append(condition)
         pinning = [self._constraints.get(at) for at in range(len(columns))]
         self._values = [each.values[0] for each in pinning if each is not None and is_one_value(each.values)]
-        self.is_single = len(self._values) == len(columns)
+        self.is_single = len(self._values) == len(columns) and tree.oid_position is None
         """Whether it leaves one leaf at most."""
 
     def leaves(self, parameters: Sequence[Datum]) -> Sequence[TableDescriptor]:
@@ -90,7 +97,7 @@ class Pruning:
             limits = self._limits(parameters)
         except SqlError:
             return self.tree.leaves  # a scan raises the error if it needs the value
-        found = self.tree.matching(limits) if limits else self.tree.leaves
+        found = self._matching(limits) if limits else self.tree.leaves
         for branches in self._alternatives:
             ids = {leaf.table_id for branch in branches for leaf in branch.leaves(parameters)}
             found = [leaf for leaf in found if leaf.table_id in ids]

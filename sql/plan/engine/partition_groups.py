@@ -6,7 +6,7 @@
 So aggregates, joins and limits go to the nodes as for any table, and the text of a query does not grow with the partitions.
 """
 
-from collections.abc import Sequence
+from collections.abc import Sequence, Set
 from functools import reduce
 from typing import NamedTuple
 
@@ -18,7 +18,6 @@ from dsdb.sql.ir.scalars import Scalar, column, constant
 from dsdb.sql.plan.access.pruning import Pruning
 from dsdb.sql.table.partitions.tree import PartitionTree
 from dsdb.sql.table.table_rows import rows_of
-from dsdb.sql.types.sql_type import BIGINT
 from dsdb.storage.datum import Datum
 from dsdb.storage.keys import Span, index_prefix, prefix_end
 
@@ -53,12 +52,20 @@ class GroupSource(BaseSource):
 
 def storage_of(leaf: TableDescriptor) -> object:
     """Return what is equal for the leaves of a group."""
-    columns = tuple([(each.column_id, each.name, each.hidden, each.nullable, each.initial) for each in leaf.columns])
+    columns = tuple([(each.column_id, each.name, each.type, each.hidden, each.nullable, each.initial) for each in leaf.columns])
     return columns, leaf.layout_id, leaf.layouts, leaf.primary.columns, leaf.primary.buckets, leaf.primary.collation_version
 
 
-def groups_of(tree: PartitionTree) -> list[list[TableDescriptor]]:
-    """Divide the leaves of a tree into groups."""
+def groups_of(source: BaseSource, used: Set[str]) -> list[list[TableDescriptor]]:
+    """Divide the leaves of a table into groups.  used: the query's columns; if these tell a row's leaf, each is a group of its own."""
+    if (tree := source.tree) is None:
+        return []
+    if tree.oid_position is not None and tree.oid_position in map(source.positions.get, used | column_names(source.conditions())):
+        return [[leaf] for leaf in tree.leaves]
+    return tree.memo(_by_storage)
+
+
+def _by_storage(tree: PartitionTree) -> list[list[TableDescriptor]]:
     groups: dict[object, list[TableDescriptor]] = {}
     for leaf in tree.leaves:
         groups.setdefault(storage_of(leaf), []).append(leaf)
@@ -66,12 +73,12 @@ def groups_of(tree: PartitionTree) -> list[list[TableDescriptor]]:
 
 
 def leaf_source(source: BaseSource, leaf: TableDescriptor) -> tuple[BaseSource, dict[str, Scalar]]:
-    """Return a leaf under the engine names of its partitioned table, without filters; and the value of the row id if the leaf lacks it."""
+    """Return a leaf under the engine names of its partitioned table, without filters; and the values of the columns that it lacks."""
     assert source.tree is not None, source.table.name
     names, places = {position: name for name, position in source.positions.items()}, source.tree.places(leaf)
     own = BaseSource(source.input_name, leaf, {names[place]: at for at, place in enumerate(places)})
     own.names, own.is_in_policy = source.names, source.is_in_policy
-    return own, {} if source.tree.row_id in places else {names[source.tree.row_id]: constant(0, BIGINT)}
+    return own, {names[at]: constant(value, source.table.columns[at].type.evaluated) for at, value in source.tree.absent(leaf).items()}
 
 
 def with_groups(tree: Query, sources: Sequence[BaseSource]) -> tuple[Query, list[BaseSource]]:
@@ -79,7 +86,7 @@ def with_groups(tree: Query, sources: Sequence[BaseSource]) -> tuple[Query, list
     used, replaced, found = column_names([tree]), dict[str, Item](), list[BaseSource]()
     for source in sources:
         # A table without leaves is read itself, and has no rows.
-        groups = [] if source.tree is None else source.tree.memo(groups_of)
+        groups = [] if source.tree is None else groups_of(source, used)
         if not groups:
             found.append(source)
             continue

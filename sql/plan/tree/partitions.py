@@ -90,7 +90,7 @@ def _expected(pruning: Pruning, scope: Scope) -> tuple[Sequence[TableDescriptor]
 def _direction(source: BaseSource, order: Sequence[SortKey]) -> bool | None:
     """Return whether an order begins with the descending or the ascending key of all levels; None if it does neither."""
     tree = source.tree
-    if not order or tree is None or len(source.operands) > 1 or not tree.memo(_has_only_ranges):
+    if not order or tree is None or not tree.levels or len(source.operands) > 1 or not tree.memo(_has_only_ranges):
         return None
     value, is_descending = order[0].value, order[0].is_descending
     is_key = column_of(value) is not None and column_of(value) == column_of(source.operands[0])
@@ -139,7 +139,8 @@ class _LeafPlans:
         plan = self._planned(leaf, inner, self._request)
         planning.statistics.update(inner.statistics)
         if isinstance(scan := plan.source if isinstance(plan, Project) else plan, Scan) and scan.access.is_point and scan.index is None:
-            self._by_key = None if scan.access.branches else (plan, scan)
+            # The plan of a child may have its oid as a constant.
+            self._by_key = None if scan.access.branches or leaf.partition_of is None else (plan, scan)
         return plan
 
     def plan(self, leaf: TableDescriptor, parameters: Sequence[Datum] | None, statistics_of: StatisticsOf) -> Operator:

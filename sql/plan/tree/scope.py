@@ -127,6 +127,10 @@ class Planning:
         self.sources = {source.input_name: source for source in sources}
         self.has_trees = any(source.tree is not None for source in sources)
         """Whether the statement reads a partitioned table."""
+        for source in sources if self.has_trees and not options.uses_indexes else ():
+            # Like an index, a CHECK constraint may be younger than the rows that the statement reads.
+            self.sources[source.input_name] = unchecked = source.copy()
+            unchecked.checks = None
         self.used: set[str] = set()
         """The columns that are named outside the filters of tables."""
         self.types: dict[str, SqlType] = {}
@@ -276,8 +280,8 @@ class Planning:
 
 
 def rows_id_of(table: TableDescriptor) -> int:
-    """Return a number that is equal for tables which may share rows.  All partitioned tables and partitions have the same."""
-    return table.table_id if table.partition_key is None and table.partition_of is None else -1
+    """Return a number that is equal for tables which may share rows.  All parents, partitions and children have the same."""
+    return -1 if table.partition_key or table.partition_of or table.inherits_from or table.child_generation else table.table_id
 
 
 class WithQuery(NamedTuple):
@@ -337,8 +341,8 @@ class Scope(msgspec.Struct, frozen=True, kw_only=True):
 
     def suits_engine(self, node: Tree) -> bool:
         """Tell whether the engine supports a tree, and one run of stages can give it all its inputs."""
-        trees = [self.planning.sources[table.name].tree for table in find_relations(node, TableInput)] if self.planning.has_trees else []
-        if trees and any(tree is not None and len(tree.memo(groups_of)) > GROUPS_MAX for tree in trees):
+        sources = [self.planning.sources[table.name] for table in find_relations(node, TableInput)] if self.planning.has_trees else []
+        if sources and any(len(groups_of(source, self.planning.used)) > GROUPS_MAX for source in sources):
             return False
         return (
             supports(node, self.outer.keys(), self.planning.lazy_recursions) and not self.ctes_in(node) and not any(self.read_present(node))

@@ -156,7 +156,7 @@ async def keep_writers_out(key: bytes, failed: Execution) -> None:
     locks, catalog = failed.session.locks, failed.catalog
     with suppress(KeyFormatError, PortError):
         table = catalog.table_by_id(decode_index_prefix(key)[1])
-        lineage = [] if table is None else [table, *catalog.ancestors(table.table_id)]
+        lineage = [] if table is None else [table, *filter(None, map(catalog.table_by_id, catalog.ids_above(table.table_id)))]
         if any(table_lock(each, LockMode.ROW_EXCLUSIVE, is_implicit=True) in locks.of_transaction for each in lineage):
             # Two such statements would wait for each other's implicit locks.  The next attempt takes them again.
             locks.give_back([lock for lock in locks.of_transaction if lock.is_implicit])

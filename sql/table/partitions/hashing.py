@@ -13,6 +13,7 @@ from typing import Any, TypeAlias
 
 import numpy as np
 
+from dsdb.sql.types.builtin.strings import lower
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.sql.types.times.calendar import DATE_INFINITY, TIMESTAMP_INFINITY
 
@@ -103,6 +104,7 @@ _BY_TYPE: dict[str, Hash] = {
     **dict.fromkeys(("timestamp", "timestamptz"), _OF_TIMESTAMPS),
     "date": _since_2000(_DAYS_TO_2000, DATE_INFINITY),
     "bpchar": lambda value: _of_text(value.rstrip(" ")),
+    "citext": lambda value: _of_text(lower(value)),
     "numeric": _of_decimal,
 }
 """By the name of a type in pg_type."""

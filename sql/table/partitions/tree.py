@@ -64,6 +64,9 @@ def operands_of(table: TableDescriptor) -> list[Operand]:
 class PartitionTree:
     """A partitioned table and its partitions.  members: as `Catalog.family` gives them."""
 
+    oid_position: int | None = None
+    """Of the column with the oid of a row's leaf, if the rows need one (`inheritance`)."""
+
     def __init__(self, members: Sequence[TableDescriptor]) -> None:
         self.members, self.table = members, members[0]
         below: dict[int, list[TableDescriptor]] = {each.table_id: [] for each in members if each.partition_key is not None}
@@ -141,11 +144,19 @@ class PartitionTree:
             self._places[leaf.table_id] = [self._positions[None if column.hidden else column.name] for column in leaf.columns]
         return self._places[leaf.table_id]
 
+    def absent(self, leaf: TableDescriptor) -> dict[int, Datum]:
+        """Return the values that a leaf's rows get in the columns of the table that it lacks, by position."""
+        return {} if self.row_id in self.places(leaf) else {self.row_id: 0}
+
+    def key_places(self, leaf: TableDescriptor) -> tuple[int, ...]:
+        """Return the positions in the table's rows of the columns in a leaf's primary index."""
+        places = dict(zip([column.column_id for column in leaf.columns], self.places(leaf)))
+        return tuple([places[part.column_id] for part in leaf.primary.columns])
+
     @cached_property
     def key_positions(self) -> list[int]:
         """The positions in the table's rows of the columns in the primary index of any leaf."""
-        columns = [leaf.column_by_id(part.column_id) for leaf in self.leaves for part in leaf.primary.columns]
-        return sorted({self._positions[None if column.hidden else column.name] for column in columns}) or [self.row_id]
+        return sorted({place for leaf in self.leaves for place in self.key_places(leaf)}) or [self.row_id]
 
     def key_of(self, identity: Sequence[Datum]) -> bytes:
         """Return the key of a stored row, given its operands and then its columns at `key_positions`."""
@@ -159,14 +170,17 @@ _trees: dict[int, PartitionTree] = table_cache(lambda tree: tree.members[0])
 
 def partition_tree(table: TableDescriptor, catalog: Families) -> PartitionTree | None:
     """Return the tree of a table; None unless it is partitioned."""
-    if table.partition_key is None:
-        return None
+    return None if table.partition_key is None else cached_tree(table, catalog, PartitionTree)
+
+
+def cached_tree(table: TableDescriptor, catalog: Families, kind: type[PartitionTree]) -> PartitionTree:
+    """Return the tree of a table's family."""
     # CREATE TABLE binds parts of a table that the catalogue does not have yet.
     members, tree = catalog.family(table.table_id) or (table,), _trees.get(table.table_id)
     if tree is None or (tree.members is not members and tree.members != members):
         if len(_trees) >= TREES_MAX:
             _trees.clear()
-        tree = _trees[table.table_id] = PartitionTree(members)
+        tree = _trees[table.table_id] = kind(members)
     return tree
 
 

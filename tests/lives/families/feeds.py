@@ -167,4 +167,4 @@ def _compare(life: Life, receiver: Receiver, table: Relation, columns: list[Colu
     found = postgres.run(f"SELECT {items} FROM json_populate_recordset(NULL::{table}, $1)", (json.dumps(list(copy.values())),))
     if found.sqlstate:
         raise DifferenceError("the copy has values of other types", str(found))
-    expect_rows("the copy has other rows", f"{table} ({items})", found.rows, postgres.run(f"SELECT {items} FROM {table}").rows)
+    expect_rows("the copy has other rows", f"{table} ({items})", found.rows, postgres.run(f"SELECT {items} FROM ONLY {table}").rows)

@@ -196,10 +196,9 @@ a | rowid
 1 | 2
 SELECT 1
 
-ALTER TABLE "T 2" INHERIT t;
+ALTER TABLE "T 2" OF t;
 ---
-0A000 ALTER TABLE ... INHERIT is not supported
-hint: Create a table of its own, perhaps with LIKE, and a view with UNION ALL that reads them together.
+0A000 ALTER TABLE ... OF is not supported
 
 ALTER TABLE "T 2" ADD;
 ---

@@ -129,10 +129,9 @@ CREATE TEMP TABLE u (a INT);
 ---
 CREATE TABLE
 
-CREATE TABLE u (a INT) INHERITS (t);
+CREATE TABLE u OF t;
 ---
-0A000 CREATE TABLE ... INHERITS is not supported
-hint: Create a table of its own, perhaps with LIKE, and a view with UNION ALL that reads them together.
+0A000 CREATE TABLE ... OF is not supported
 
 CREATE INDEX i ON t (name);
 ---

@@ -96,7 +96,7 @@ class TableRenamer:
             self._put_name(node, table, alias=node.alias_or_name)
             return
         alias, joins = node.args.get("alias") or exp.TableAlias(this=copy_of(node.this)), node.args.get("joins")
-        inner = exp.Table(this=copy_of(node.this), sample=node.args.get("sample"))
+        inner = exp.Table(this=copy_of(node.this), sample=node.args.get("sample"), only=node.args.get("only"))
         self._put_name(inner, table, alias=None)
         outputs = [aliased(qualified_column(table.name, table.column_by_id(number).name), old) for number, old in reference.columns]
         select = exp.Select(expressions=outputs or [exp.Literal.number(1)], from_=exp.From(this=inner))
