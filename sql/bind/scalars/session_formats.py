@@ -15,33 +15,43 @@ Invariants:
 """
 
 from collections.abc import Callable, Sequence
+from typing import Any
 
+from dsdb.sql.bind.literal_parameters import converted
 from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.functions.formats import FORMAT_OF_CLOCK_WORDS, current_formats, formatted_cast, zone_cast, zone_step, zone_step_codes
 from dsdb.sql.functions.times.to_char import shows_zone
-from dsdb.sql.ir.scalars import Scalar, call_by_key, constant, constant_of, is_constant, parameter
+from dsdb.sql.ir.scalars import Scalar, call_by_key, constant, constant_of, is_constant, is_literal, parameter
 from dsdb.sql.types.sql_type import TEXT, TIMESTAMP, TIMESTAMPTZ, SqlType, array_of
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS
 from dsdb.sql.types.times.time_zone import TimeZone
+from dsdb.storage.datum import Datum
 
 
 def _name(zone: TimeZone) -> Scalar:
     return constant(f":{zone.name}", TEXT)
 
 
+def _folded(node: Scalar, function: Callable[[Any], Datum], type_: SqlType) -> Scalar | None:
+    """Convert a constant, or a literal without making the plan depend on its value.  Return None for other nodes."""
+    if is_literal(node):
+        return converted(node, function, type_)
+    if is_constant(node):
+        return constant(None if constant_of(node) is None else function(constant_of(node)), type_)
+    return None
+
+
 def to_local(node: Scalar, zone: TimeZone) -> Scalar:
     """Convert a TIMESTAMPTZ node to a TIMESTAMP in the zone."""
-    if is_constant(node):
-        value = constant_of(node)
-        return constant(zone.to_local(value) if isinstance(value, int) else None, TIMESTAMP)
+    if (folded := _folded(node, zone.to_local, TIMESTAMP)) is not None:
+        return folded
     return call_by_key("timezone(text,timestamptz)", [_name(zone), node], TIMESTAMP, nullable=node.is_nullable)
 
 
 def to_moment(node: Scalar, zone: TimeZone) -> Scalar:
     """Convert a TIMESTAMP node in the zone to a TIMESTAMPTZ."""
-    if is_constant(node):
-        value = constant_of(node)
-        return constant(zone.to_utc(value) if isinstance(value, int) else None, TIMESTAMPTZ)
+    if (folded := _folded(node, zone.to_utc, TIMESTAMPTZ)) is not None:
+        return folded
     return call_by_key("timezone(text,timestamp)", [_name(zone), node], TIMESTAMPTZ, nullable=node.is_nullable)
 
 
@@ -56,8 +66,8 @@ def cast_in_formats(node: Scalar, target: SqlType, cast: Callable[[Scalar, SqlTy
     has_own_call = formats.dates == DEFAULT_FORMATS.dates and any(item.is_text for item in items) and zone_step(source, target)
     if function is None or has_own_call:
         return None if formats.zone.is_utc else _cast_in_zone(node, target, formats.zone, cast)
-    if is_constant(node):
-        return cast(constant(None if constant_of(node) is None else function(constant_of(node)), wide), target)
+    if (folded := _folded(node, function, wide)) is not None:
+        return cast(folded, target)
     made = formatted_call("IN_FORMATS", node, wide)
     return made if wide == target else cast(made, target)
 
@@ -78,9 +88,8 @@ def _cast_in_zone(node: Scalar, target: SqlType, zone: TimeZone, cast: Callable[
         return None
     before, after = way
     node = node if node.type.plain == before else cast(node, before)
-    if is_constant(node):
-        value = constant_of(node)
-        return cast(constant(None if value is None else zone_cast(before, after, zone)(value), after), target)
+    if (folded := _folded(node, zone_cast(before, after, zone), after)) is not None:
+        return cast(folded, target)
     codes = zone_step_codes(before, after)
     name = f"ITEMS_IN_ZONE_AS_{codes[1].upper()}" if before.is_array else _SCALAR_CASTS.get(codes, "timezone")
     key = f"{name}(text,{codes[0]}{'[]' if before.is_array else ''})"

@@ -122,12 +122,16 @@ def test_a_shared_plan_has_the_outcome_of_the_exact_text(seed: int, monkeypatch:
         "INSERT INTO t (id, data) VALUES ({0}, '\"" + "x" * 2_000 + "{0}\"') RETURNING id + $1",
         "SELECT " + ", ".join(f"name AS name_{at}" for at in range(80)) + " FROM t WHERE id = {0} AND n = $1",
         "INSERT INTO t (id, n) SELECT * FROM unnest(('{{{0}}}'::int2[])::bigint[], ('{{{0}}}'::int2[])::bigint[]) RETURNING $1",
+        "UPDATE t SET at = '2024-05-{0}'::timestamp, day = '2024-05-{0} 01:00Z'::timestamptz WHERE at > '2024-05-{0}'::date AND n = $1",
     ],
-    ids=range(9),
+    ids=range(10),
 )
-def test_new_literals_need_no_parser_no_binder_and_no_thread(shape: str, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("zone", ["UTC", "America/Chicago"])
+def test_new_literals_need_no_parser_no_binder_and_no_thread(shape: str, zone: str, monkeypatch: pytest.MonkeyPatch) -> None:
     async def main() -> None:
         database, session = await with_table()
+        async for _ in database.executor.execute(session, f"SET TIME ZONE '{zone}'", []):
+            pass
         for number in range(20, 25):
             if number == 22:
                 for name in ("parse_text", "_keyed_plan", "describe_statement"):
