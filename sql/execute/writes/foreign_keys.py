@@ -23,6 +23,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import compress
 from operator import itemgetter, not_
+from typing import Any
 
 import pyarrow as pa
 
@@ -83,10 +84,19 @@ async def enforce_foreign_keys(changed: ChangedKeys, deferred: ChangedKeys, exec
         rows = rows if defers(reference.foreign_key) else await _without_parents(reference, rows, execution)
         await note_added(reference, rows, changed.added)
     added: dict[tuple[Reference, bytes], Row] = {}
+    count = len(deferred.added)
     for referred, row in changed.added.items():
         (deferred.added if defers(referred[0].foreign_key) else added)[referred] = row
+    if len(deferred.added) > count:
+        execution.txn.on_rollback(partial(_keep_first, deferred.added, count))
     if added:
         await _check_present(added, execution)
+
+
+def _keep_first(keys: dict[Any, Any], count: int) -> None:
+    """Forget the deferred keys of rolled-back writes.  Each later check would else search for the rows that had them."""
+    while len(keys) > count:
+        keys.popitem()
 
 
 async def _enforce_removed(
@@ -110,7 +120,9 @@ async def _enforce_removed(
         elif action in (ForeignKeyAction.NO_ACTION, ForeignKeyAction.SET_DEFAULT):
             # The default may be the removed key itself.
             if execution.session.defers(reference.foreign_key):
-                deferred.removed.setdefault(reference, {}).update(keys)
+                waiting = deferred.removed.setdefault(reference, {})
+                execution.txn.on_rollback(partial(_keep_first, waiting, len(waiting)))
+                waiting.update(keys)
             else:
                 await _check_unreferenced(reference, await _absent(reference, keys, execution), execution)
 
@@ -195,7 +207,7 @@ async def check_deferred_keys(changed: ChangedKeys, execution: Execution, waits:
 
     They stay noted for COMMIT, because a rollback to a savepoint may remove what satisfies them now.
     """
-    references = dict.fromkeys([*map(itemgetter(0), changed.added), *changed.removed])
+    references = dict.fromkeys([*map(itemgetter(0), changed.added), *filter(changed.removed.get, changed.removed)])
     due = {each: _is_present(each, execution) for each in references if not waits(each.foreign_key)}
     for reference, removed in changed.removed.items():
         if due.get(reference):

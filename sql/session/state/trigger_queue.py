@@ -137,7 +137,7 @@ class DeferredQueue:
 
     def __init__(self) -> None:
         self.keys = ChangedKeys()
-        """Of foreign keys and EXCLUDE.  A rollback to a savepoint leaves them, because their checks look at the rows."""
+        """Of foreign keys and EXCLUDE.  Their checks look at the rows, so an entry whose write was undone only costs time."""
         self.events: HeldRows[Event] = HeldRows(_WHAT)
 
     def __bool__(self) -> bool:

@@ -5,6 +5,7 @@ from contextlib import nullcontext
 import pytest
 import trio
 
+import dsdb
 from dsdb.sql.errors import SerializationError
 from dsdb.sql.session.state.session_state import SessionState
 from tests.sql.conformance import LocalDatabase
@@ -64,3 +65,19 @@ def test_rows_that_refer_to_the_same_parent_do_not_conflict() -> None:
         database.close()
 
     trio.run(scenario)
+
+
+@pytest.mark.parametrize("violation", ["INSERT INTO child VALUES (99)", "DELETE FROM parent WHERE id = 0"])
+def test_a_rollback_to_a_savepoint_forgets_only_the_deferred_keys_after_it(violation: str) -> None:
+    scans = "SELECT idx_scan FROM pg_stat_user_tables WHERE relname = 'child'"
+    with dsdb.connect(autocommit=True) as connection:
+        connection.execute("CREATE TABLE parent (id INT PRIMARY KEY); INSERT INTO parent VALUES (0)")
+        connection.execute("CREATE TABLE child (id INT PRIMARY KEY REFERENCES parent INITIALLY DEFERRED); INSERT INTO child VALUES (0)")
+        connection.execute("BEGIN; SAVEPOINT s")
+        for number in range(1, 21):
+            connection.execute(f"INSERT INTO child VALUES ({number}); INSERT INTO parent VALUES ({number})")
+            connection.execute("SET CONSTRAINTS ALL IMMEDIATE; ROLLBACK TO s")
+        connection.execute(f"{violation}; SAVEPOINT later; INSERT INTO child VALUES (98); DELETE FROM parent; ROLLBACK TO later")
+        with pytest.raises(dsdb.IntegrityError):
+            connection.execute("COMMIT")
+        assert connection.execute(scans).fetchall()[0][0] < 5
