@@ -190,12 +190,16 @@ def adaptive(by_rows: Operator, in_engine: Callable[[], EngineQuery], scope: Sco
         return by_rows
     budget = int(round(_engine_cost(by_rows, scope), -2))
     excess = by_rows.estimate.cost / budget / (JOIN_ERROR if any(scan.in_engine.pairs for scan in scans) else 1)
-    # The sizes of virtual tables are only assumed.
-    is_assumed = not scans and any(isinstance(each, VirtualScan) for each in operators)
-    engine_runs = 0 if excess <= 1 or is_assumed else min(math.ceil(excess), FIRST_RUNS_MAX)
+    engine_runs = 0 if excess <= 1 or _has_assumed_sizes(by_rows, scope) else min(math.ceil(excess), FIRST_RUNS_MAX)
     return Adaptive(
         columns=by_rows.columns, estimate=by_rows.estimate, by_rows=by_rows, in_engine=in_engine(), budget=budget, engine_runs=engine_runs
     )
+
+
+def _has_assumed_sizes(plan: Operator, scope: Scope) -> bool:
+    """Tell whether a plan reads only tables whose rows nobody has counted.  Most of those are small, so a trial by rows is worth it."""
+    scans = [each for each in walk_plan(plan) if isinstance(each, Scan | VirtualScan)]
+    return bool(scans) and all(scope.planning.statistics_of(each.table) is None for each in scans if isinstance(each, Scan))
 
 
 def cheaper_executor(item: Item, plan: Operator, scope: Scope, request: Request) -> Operator:
@@ -205,7 +209,7 @@ def cheaper_executor(item: Item, plan: Operator, scope: Scope, request: Request)
         return plan
     own, query = _engine_cost(plan, scope), as_query(item, scope, request)
     cost = own + plan.estimate.rows * ENGINE_ROW_COST
-    if 2 * cost > plan.estimate.cost or has_guarded_query(query):
+    if 2 * cost > plan.estimate.cost or has_guarded_query(query) or _has_assumed_sizes(plan, scope):
         return plan
     made = engine_query(query, scope, Estimate(plan.estimate.rows, cost, own))
     return msgspec.structs.replace(made, own_cost=own - ENGINE_COST, by_rows=partial(as_in_engine, plan, item, query, scope))
