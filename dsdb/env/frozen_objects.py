@@ -24,11 +24,17 @@ from types import FunctionType, ModuleType
 _HEADER_BYTES = 2 * ctypes.sizeof(ctypes.c_void_p)
 """The collector's header lies before an object.  Its first word links to the next header."""
 _LINK_FLAGS = 0b11
-_SHARED = (type, ModuleType, Enum)
 
 # A call of this type keeps the GIL.
 _untrack = ctypes.PYFUNCTYPE(None, ctypes.c_void_p)(("PyObject_GC_UnTrack", ctypes.pythonapi))
 _track = ctypes.PYFUNCTYPE(None, ctypes.c_void_p)(("PyObject_GC_Track", ctypes.pythonapi))
+
+
+class LongLived:
+    """A base for the parts of a node that cached values refer to.  Through one of them, `thaw_parts` would reach the whole node."""
+
+
+_SHARED = (type, ModuleType, Enum, LongLived)
 
 
 class _Marker:

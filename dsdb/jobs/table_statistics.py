@@ -31,6 +31,7 @@ import trio
 
 from dsdb.env import Clock, Offload
 from dsdb.env.beats import sleep_to_beat
+from dsdb.env.frozen_objects import LongLived
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId
@@ -86,7 +87,7 @@ class Survey(Protocol):
         """Survey a table.  Raises PortError."""
 
 
-class Statistics:
+class Statistics(LongLived):
     """One for each node.  Implements `dsdb.sql.statistics.source.StatisticsSource`."""
 
     def __init__(
