@@ -44,6 +44,7 @@ from dsdb.sql.errors import (
     WrongObjectTypeError,
 )
 from dsdb.sql.text.names import NAME_BYTES_MAX, hint_of_like, name_parts, quoted_name
+from dsdb.sql.types.builtin.geometry import GEOMETRIC_TYPES
 from dsdb.sql.types.collation import DEFAULT_NAME, Collation, built_in_collation
 from dsdb.sql.types.search.configurations import built_in_configuration
 from dsdb.sql.types.sql_type import DEFINITIONS, SqlType, TypeName, array_of
@@ -177,7 +178,8 @@ class Names:
                 if member.defined_type is not None:
                     return member.defined_type
             if (table := self.catalog.table(schema_id, parts[-1])) is not None:
-                return row_type_of(table)
+                # As in PostgreSQL, a table that is called `path` does not hide that type.
+                return None if len(parts) == 1 and parts[0] in GEOMETRIC_TYPES else row_type_of(table)
         return None
 
     def type_by_id(self, number: int) -> SqlType | None:

@@ -1,4 +1,4 @@
-"""Names of the functions that PostgreSQL has only since version 16.  A user's function of such a name wins over the built-in one."""
+"""Names of the functions that released versions lacked.  A user's function of such a name wins over the built-in one."""
 
 _SYNTAX = "json_scalar json_serialize json_array json_arrayagg json_exists json_value json_query json_table json_objectagg merge_action"
 _NAMES = """
@@ -9,5 +9,12 @@ _NAMES = """
     erf erfc gamma lgamma system_user jsonb_populate_record_valid xmltext
 """
 NEWER_FUNCTIONS = frozenset(f"{_SYNTAX} {_NAMES}".split())
+"""PostgreSQL has these only since version 16."""
+_GEOMETRIC = """
+    area bound_box box center circle diagonal diameter height isclosed ishorizontal isopen isparallel isperp isvertical line lseg npoints
+    path pclose point polygon popen radius slope width
+"""
+GEOMETRIC_FUNCTIONS = frozenset(_GEOMETRIC.split())
+YIELDING_FUNCTIONS = NEWER_FUNCTIONS | GEOMETRIC_FUNCTIONS
 SYNTAX_CALLS = frozenset({"json", *_SYNTAX.split()})
 """These are syntax in PostgreSQL, so that `t.json` is no call there."""

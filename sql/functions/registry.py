@@ -95,6 +95,8 @@ class Overload(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     typed: bool = False
     strict: bool = True
     never_null: bool = False
+    can_be_null: bool = False
+    """Whether a strict overload has no result for some arguments."""
     volatility: Volatility = Volatility.IMMUTABLE
     kind: FunctionKind = FunctionKind.SCALAR
     result_rule: ResultRule | None = None
@@ -140,7 +142,7 @@ class Overload(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     @property
     def may_add_null(self) -> bool:
         """Return whether the result can be NULL though no argument is: for an infinite time or bound, or if the overload is not strict."""
-        if self.result == SUBTYPE:
+        if self.result == SUBTYPE or self.can_be_null:
             return True
         return not self.strict or (self.result not in INFINITIES and not INFINITIES.keys().isdisjoint(self.arguments))
 

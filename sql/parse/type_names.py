@@ -11,6 +11,7 @@ from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, Sql
 from dsdb.sql.parse.dialect.nodes import name_parts_of
 from dsdb.sql.parse.parser import parse_type, position_of
 from dsdb.sql.parse.trees import Fact, copy_of
+from dsdb.sql.types.builtin.geometry import GEOMETRIC_TYPES
 from dsdb.sql.types.sql_type import BIT, DEFINITIONS, DOUBLE, REAL, TEXT, SqlType, TypeDefinition, TypeName, array_of
 
 KNOWN_TYPE = Fact[SqlType]("known type")
@@ -34,7 +35,7 @@ _INTERNAL = frozenset(
     {"bool", "int2", "int4", "int8", "float4", "float8", "numeric", "text", "varchar", "bpchar", "bytea", "uuid", "jsonb", "json"}
 )
 _INTERNAL |= {"date", "time", "timetz", "timestamp", "timestamptz", "interval"}
-_KNOWN_ELSEWHERE = frozenset({"point", "sparsevec", "geography", "geometry"})
+_KNOWN_ELSEWHERE = frozenset({"sparsevec", "geography", "geometry"})
 
 
 def type_from(node: exp.Expr, find_type: Callable[[Sequence[str]], SqlType | None] = lambda parts: None) -> SqlType:
@@ -81,7 +82,13 @@ def type_from(node: exp.Expr, find_type: Callable[[Sequence[str]], SqlType | Non
         if arguments and (found.row_type_id or found.domain is not None):
             raise SqlSyntaxError(f'type modifier is not allowed for type "{found}"', position=position)
         # A table that is called `trigger` or `oid` does not hide the built-in type, but one called `vector` hides that of an extension.
-        if not found.row_type_id or (hidden := _BY_WORD.get(name.strip('"'))) is None or hidden.extension:
+        # Released versions lacked the geometric types, so a composite type hides these too.
+        if (
+            not found.row_type_id
+            or (hidden := _BY_WORD.get(name.strip('"'))) is None
+            or hidden.extension
+            or hidden.sql_name in GEOMETRIC_TYPES
+        ):
             return found
     if (definition := _BY_WORD.get(word := name.split("(")[0]) or _BY_WORD.get(word.strip('"'))) is not None:
         return _with_arguments(definition, arguments, position)

@@ -9,6 +9,7 @@ from dsdb.sql.types.builtin import (  # noqa: F401
     documents,
     enums,
     floats,
+    geometry,
     hstore,
     integers,
     ltree,

@@ -4,7 +4,8 @@ Not here: the text form of the items (`text_format`).
 """
 
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from operator import methodcaller
 from typing import Any
 
 import msgspec
@@ -12,7 +13,18 @@ import msgspec
 from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.errors import ArraySubscriptError, InvalidTextError, ProgramLimitError
 from dsdb.sql.text.characters import BLANKS
-from dsdb.storage.arrays import DIMENSIONS_MAX, Array, ShapedArray, firsts_of, from_nested, lengths_of, make_array, nested, shaped_like
+from dsdb.storage.arrays import (
+    DIMENSIONS_MAX,
+    Array,
+    ShapedArray,
+    firsts_of,
+    from_nested,
+    lengths_of,
+    make_array,
+    map_items,
+    nested,
+    shaped_like,
+)
 from dsdb.storage.datum import INT32_MAX
 
 
@@ -65,8 +77,15 @@ def _json_words(data: bytes, levels_left: int) -> list[Any]:
     return [word(bytes(item)) for item in _decode_items(data)]
 
 
-def items_of_text(text: str) -> Array:
+def items_of_text(text: str, delimiter: str = ",") -> Array:
     """Return the array of the texts of an array's items.  Raises InvalidTextError, ArraySubscriptError, ProgramLimitError."""
+    # Lists of Arrow become texts before their type is known.  So commas count too, if all items are in quotes.
+    if delimiter != "," and re.sub(r'"[^"]*"|NULL|[{},]', "", text.rpartition("=")[2]):
+        swap = _comma_swap(delimiter)
+        try:
+            return map_items(swap, items_of_text(swap(text)))
+        except InvalidTextError:
+            raise _malformed(text, f'Its items must be separated by "{delimiter}".') from None
     if _USUAL.fullmatch(text):
         if '"' not in text:
             return tuple([None if item == "NULL" else item for item in text[1:-1].split(",")])
@@ -84,6 +103,11 @@ def items_of_text(text: str) -> Array:
     except ValueError:
         raise _malformed(text, "Multidimensional arrays must have sub-arrays with matching dimensions.") from None
     return _with_bounds(text, bounds[1], array) if bounds else array
+
+
+def _comma_swap(delimiter: str) -> Callable[[str], str]:
+    """Return the function that exchanges commas and another delimiter."""
+    return methodcaller("translate", {ord(","): delimiter, ord(delimiter): ","})
 
 
 def _read_list(text: str, at: int, depth: int) -> tuple[list[Any], int]:
@@ -162,8 +186,11 @@ def _malformed(text: str, detail: str) -> InvalidTextError:
     return InvalidTextError(f'malformed array literal: "{text}"', detail=detail)
 
 
-def text_of_items(items: Array | list[Any]) -> str:
+def text_of_items(items: Array | list[Any], delimiter: str = ",") -> str:
     """Return the text of an array from those of its items."""
+    if delimiter != ",":
+        swap = _comma_swap(delimiter)
+        return swap(text_of_items(map_items(swap, tuple(items) if isinstance(items, list) else items)))
     words = ["NULL" if item is None else _quoted(item) if _QUOTED.search(item) else item for item in items]
     if not isinstance(items, ShapedArray):
         return _braced(words)

@@ -23,6 +23,7 @@
     VECTOR(n) HALFVEC(n)     BYTES            binary                     BLOB, see `builtin.vectors`
     TSVECTOR TSQUERY         TEXT             string                     VARCHAR, see `search`
     HSTORE LTREE LQUERY …    TEXT             string                     VARCHAR
+    XML MONEY POINT BOX …    TEXT             string                     VARCHAR
     an enum                  INT              dictionary                 BIGINT, see `enum_labels`
 
 Invariants:
@@ -357,6 +358,10 @@ class TypeDefinition:
     """If a binary value is one number: its format for `struct`, and what to add to it for the datum."""
     column_type: SqlType | None = None
     """The type that stands for it in dsdb's own protocol and in released tables, if that is another.  Both have the same datums."""
+    part_type: SqlType | None = None
+    """The type of the parts that subscripts from 0 on give, if its values have a fixed number of them."""
+    delimiter = ","
+    """Stands between its values in the text of an array."""
     is_padded = False
     """Whether trailing blanks mean nothing, so that keys lack them."""
     is_key_order = True

@@ -108,6 +108,13 @@ class TypeName(enum.IntEnum):
     TXID_SNAPSHOT = 90
     XML = 91
     MONEY = 92
+    POINT = 93
+    LSEG = 94
+    BOX = 95
+    LINE = 96
+    PATH = 97
+    POLYGON = 98
+    CIRCLE = 99
     XID = 100
 
     @property

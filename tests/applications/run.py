@@ -58,6 +58,7 @@ TRIED_PACKAGES = {
     "gitea_issues": "gitea",
     "pgboss_queue": "pg-boss@10",
     "pgloader_sqlite": "pgloader",
+    "parse_objects": "parse-server@8",
     "unleash_flags": "unleash-server@6",
 }
 """The package that a script tries, unless it is the first one from PyPI."""

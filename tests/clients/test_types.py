@@ -1,5 +1,6 @@
 """A type works on every way in and out: both protocols, bulk paths, Arrow, files, backups and dumps."""
 
+import asyncio
 import datetime
 import ipaddress
 import re
@@ -7,6 +8,7 @@ from collections.abc import Iterator
 from decimal import Decimal
 from pathlib import Path
 
+import asyncpg
 import psycopg
 import pyarrow as pa
 import pytest
@@ -271,3 +273,42 @@ def test_objects_travel_as_their_names(clients: tuple[Connection, psycopg.Connec
             assert connection.execute("SELECT rel, types FROM t ORDER BY id").fetchall() == expected
     assert other.execute("SELECT rel FROM t WHERE rel = %s GROUP BY rel", ["t"], binary=True).fetchall() == [("t",)]
     assert own.execute("UPDATE t SET rel = ? WHERE rel = ? RETURNING rel", ["t_pkey", "t"]).fetchall() == [("t_pkey",)] * MANY
+
+
+@pytest.mark.long
+def test_money_xml_and_shapes(clients: tuple[Connection, psycopg.Connection], port: int, tmp_path: Path) -> None:
+    own, other = clients
+    values = {
+        "money": "-$1,234.50", "xml": "<a>é</a>", "point": "(0.1,2)", "lseg": "[(0,0),(1,1)]", "line": "{1,2,3}", "path": "[(0,0),(1,1)]",
+        "polygon": "((0,0),(1,1),(2,0))", "circle": "<(1,2),3>", "box[]": ["(1,1),(0,0)", "(3,3),(2,2)"],
+    }  # fmt: skip
+    row, names = tuple(values.values()), [f"c{at}" for at in range(len(values))]
+    own.execute(f"CREATE TABLE plots ({', '.join(map('{} {}'.format, names, values))}); CREATE INDEX ON plots USING gist (c2, c6)")
+    own.execute(f"INSERT INTO plots VALUES ({', '.join('?' * len(row))})", row)
+    own.cursor().adbc_ingest("plots", pa.table({name: [value] for name, value in zip(names, row)}), "append")
+    for form in ("text", "csv", "binary"):
+        with other.cursor().copy(f"COPY (TABLE plots LIMIT 1) TO STDOUT (FORMAT {form})") as copy:
+            data = b"".join(copy)
+        with other.cursor().copy(f"COPY plots FROM STDIN (FORMAT {form})") as copy:
+            copy.write(data)
+    for form in ("csv", "json", "parquet"):
+        own.execute(f"COPY (TABLE plots LIMIT 1) TO '{tmp_path}/plots.{form}'")
+        own.execute(f"COPY plots FROM '{tmp_path}/plots.{form}'")
+
+    async def copy_row() -> None:
+        connection = await asyncpg.connect(host="127.0.0.1", port=port, user="root", database=other.info.dbname)
+        found = await connection.fetchrow("TABLE plots")
+        await connection.execute(f"INSERT INTO plots VALUES ({', '.join(f'${at + 1}' for at in range(len(row)))})", *found)
+        await connection.close()
+        assert found["c2"] == asyncpg.Point(0.1, 2)
+
+    asyncio.run(copy_row())
+    query = "SELECT * FROM plots WHERE c2 <@ box '0,0,1,3'"
+    assert own.execute(query).fetchall() == other.execute(query).fetchall() == [row] * 9
+    for copied in copies(own, tmp_path):
+        assert copied.execute(query).fetchall() == [row] * 9
+    own.execute(
+        "CREATE TABLE prices (amount money PRIMARY KEY); INSERT INTO prices SELECT generate_series(-3000, 3001); SET executor = engine"
+    )
+    assert own.execute("SELECT sum(amount), min(amount), max(amount) FROM prices").fetchall() == [("$3,001.00", "-$3,000.00", "$3,001.00")]
+    assert own.execute("SELECT count(*) FROM prices WHERE amount > '999'").fetchall() == [(2002,)]

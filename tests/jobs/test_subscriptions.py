@@ -141,7 +141,7 @@ _VALUES = {
     "interval": "-1 month 2 days -3 s", "uuid": "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11", "json": '{"b": 1,  "a": 2}',
     "inet": "10.0.0.1/8", "macaddr": "08:00:2b:01:02:03", "bit(3)": "101", "int[]": "{{1,2},{3,NULL}}", "text[]": '{"a b","\\\\"}',
     "int4range": "[1,5)", "tstzmultirange": "{[2024-01-01,)}", "tsvector": "a:1 b:2", "mood": "ok", "two": '(1,"x y")', "positive": "4",
-    "regclass": "keyed", "jsonb": '{"a": [1.0]}',
+    "money": "-1234.5", "xml": "<a>ü</a>", "point": "0.1,2", "box[]": "{0,0,1,1;2,2,3,3}", "regclass": "keyed", "jsonb": '{"a": [1.0]}',
 }  # fmt: skip
 
 

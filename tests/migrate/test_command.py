@@ -50,6 +50,8 @@ SHOP = """
     CREATE UNLOGGED TABLE cache (k text PRIMARY KEY); INSERT INTO cache VALUES ('warm');
     CREATE MATERIALIZED VIEW pages AS SELECT page, count(*) FROM visits GROUP BY page;
     CREATE MATERIALIZED VIEW busy AS SELECT count(*) FROM pages;
+    CREATE TABLE plots (price money PRIMARY KEY, deed xml, at point, parts box[]); CREATE INDEX ON plots USING gist (at);
+    INSERT INTO plots VALUES (-1234.5, E'<?xml version="1.0" encoding="UTF-8"?>\\n<a>ä</a>', '0.1,2', '{0,0,1,1;2,2,3,3}');
     CREATE SEQUENCE tickets; SELECT setval('tickets', 50, false);
     SELECT lo_from_bytea(7001, 'kept'), lo_from_bytea(7002, 'removed'); GRANT SELECT ON LARGE OBJECT 7001 TO staff;
 """
@@ -111,7 +113,7 @@ def test_the_check_lists_every_problem_and_leaves_nothing(move: Move) -> None:
     run(
         move.source,
         """SET password_encryption = md5; CREATE ROLE old_timer PASSWORD 'correct horse';
-        CREATE TABLE shapes (id int PRIMARY KEY, at point); CREATE INDEX ON shapes (id); CREATE EXTENSION earthdistance CASCADE;
+        CREATE TABLE shapes (id int PRIMARY KEY, at pg_node_tree); CREATE INDEX ON shapes (id); CREATE EXTENSION earthdistance CASCADE;
         CREATE TABLE keyless (n int); CREATE TABLE deferred (id int PRIMARY KEY DEFERRABLE); CREATE UNLOGGED TABLE cache (n serial);
         CREATE DOMAIN price AS numeric(5, 2); CREATE TABLE odd (id int PRIMARY KEY, price price, span interval, body text, fine numeric);
         INSERT INTO odd VALUES (1, 'NaN', '9999999:00:00', repeat('x', 9000000), 'NaN'), (2, 1, '1 day', '', 0.001)""",
@@ -173,7 +175,7 @@ def test_a_trigger_that_would_fire_on_both_servers_is_refused(move: Move) -> Non
 def test_a_database_moves_in_back_and_in_again(move: Move) -> None:
     source, target = move.source, move.target
     run(source, f"{SHOP}; {NOTES}; ALTER DATABASE {move.name} SET app.colour = 'red'")
-    assert "Checksums are equal: 8 rows in 5 tables." in move.migrate()
+    assert "Checksums are equal: 9 rows in 6 tables." in move.migrate()
     role = "SELECT rolpassword, rolconnlimit, pg_has_role(oid, 'staff', 'MEMBER') FROM pg_authid WHERE rolname = 'Ann'"
     settings = "SELECT current_setting('app.colour'), current_setting('TimeZone'), current_setting('search_path')"
     assert run(target, role) == run(source, role)

@@ -62,6 +62,7 @@ def check(migration: Migration, schema: Sequence[str]) -> list[Finding]:
     findings = [
         *_of_server(source, migration.state.name),
         *_of_rights(source, relations),
+        *_of_money(source),
         *of_tables(source, relations),
         *_of_uncarried(source, relations),
         *_of_roles(migration),
@@ -110,6 +111,15 @@ def foreign_subscriptions(server: Server) -> list[str]:
     return server.column(f"""
         SELECT subname FROM pg_subscription s JOIN pg_database d ON d.oid = subdbid
         WHERE datname = current_database() AND subenabled AND subname !~ '^{OWN_NAME}' ORDER BY 1""")
+
+
+def _of_money(source: Server) -> Iterator[Finding]:
+    """Values move as text, and that of money follows the server's locale."""
+    types = "SELECT unnest(ARRAY[oid, typarray]) FROM pg_type WHERE typoutput = 'cash_out'::regproc"
+    shown = source.value("SELECT (-1234.5)::money::text")
+    if shown != "-$1,234.50" and source.value(f"SELECT EXISTS (SELECT FROM pg_attribute WHERE atttypid IN ({types}))"):
+        remedy = "Change these columns to numeric. If the currency has two decimals, you may instead set lc_monetary to C for the database."
+        yield Finding(f"the source has columns of money, and writes it as {shown}, but dsdb only as -$1,234.50", remedy)
 
 
 def _of_rights(source: Server, relations: Sequence[Relation]) -> Iterator[Finding]:

@@ -63,7 +63,9 @@ class TableComparison:
     def __init__(self, table: str, columns: Columns, *, leader: Server, follower: Server, catch_up: Callable[[], object]) -> None:
         """catch_up: waits until the follower has all that the leader has committed."""
         self._table, self._leader, self._follower, self._catch_up = table, leader, follower, catch_up
-        self._key, self._every = columns.key or columns.every, columns.every
+        # A server sends XML without a needless declaration and its line break, but its cast to text has them.
+        self._every = [f"ltrim(xmlconcat({name})::text, chr(10))" if name in columns.xml else name for name in columns.every]
+        self._key = columns.key or self._every
         self._result = Comparison()
 
     def run(self) -> Comparison:

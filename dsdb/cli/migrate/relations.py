@@ -4,6 +4,7 @@ import msgspec
 
 from dsdb.cli.migrate.servers import OWN_SCHEMAS, Server
 from dsdb.sql.text.names import quoted_name
+from dsdb.sql.types.builtin.xml import XML
 
 TABLE, PARTITIONED_TABLE, SEQUENCE, MATERIALIZED_VIEW = "r", "p", "S", "m"
 """Values of `pg_class.relkind`."""
@@ -28,11 +29,15 @@ class Relation(msgspec.Struct, frozen=True):
 
 
 class Columns(msgspec.Struct):
-    """Quoted names of a table's columns.  key: those that identify a row, if any.  stored: all but the generated ones."""
+    """Quoted names of a table's columns.  key: those that identify a row, if any.  stored: all but the generated ones.
+
+    xml: those of that type, or of a domain over it.
+    """
 
     every: list[str] = []
     key: list[str] = []
     stored: list[str] = []
+    xml: list[str] = []
 
 
 def is_users_schema(server: Server) -> str:
@@ -65,14 +70,17 @@ def columns_of(server: Server) -> dict[int, Columns]:
     """Return the columns of all tables, by the table's oid."""
     keys = dict(server.rows("SELECT indrelid, indkey::text FROM pg_index WHERE indisprimary OR indisreplident ORDER BY indisprimary"))
     found: dict[int, Columns] = {}
-    for table, number, name, is_stored in server.rows(f"""
-        SELECT a.attrelid, a.attnum, a.attname, a.attgenerated::text = ''
+    for table, number, name, is_stored, is_xml in server.rows(f"""
+        SELECT a.attrelid, a.attnum, a.attname, a.attgenerated::text = '',
+            a.atttypid IN (SELECT oid FROM pg_type WHERE typoutput::oid = {XML.definition.entry.writer})
         FROM pg_attribute a JOIN pg_class c ON c.oid = a.attrelid JOIN pg_namespace n ON n.oid = c.relnamespace
         WHERE c.relkind = 'r' AND a.attnum > 0 AND NOT a.attisdropped AND {is_users_schema(server)} ORDER BY 1, 2"""):
         columns = found.setdefault(table, Columns())
         columns.every.append(quoted_name(name))
         if str(number) in keys.get(table, "").split():
             columns.key.append(quoted_name(name))
+        if is_xml:
+            columns.xml.append(quoted_name(name))
         if is_stored:
             columns.stored.append(quoted_name(name))
     return found

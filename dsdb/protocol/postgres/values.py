@@ -99,7 +99,8 @@ def _row_encoder(type_: SqlType, formats: Formats, *, is_binary: bool) -> Callab
 def _array_encoder(element: SqlType, formats: Formats, *, is_binary: bool) -> Callable[[Any], bytes]:
     encode = encoder(element, formats, is_binary=is_binary)
     if not is_binary:
-        return lambda items: text_of_items(map_items(lambda item: encode(item).decode(), items)).encode()
+        delimiter = element.definition.delimiter
+        return lambda items: text_of_items(map_items(lambda item: encode(item).decode(), items), delimiter).encode()
 
     def encode_items(items: Any) -> bytes:
         lengths = lengths_of(items)

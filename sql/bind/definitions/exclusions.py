@@ -28,7 +28,7 @@ from dsdb.sql.errors import (
     WrongObjectTypeError,
 )
 from dsdb.sql.parse.schema.constraints import Exclusion
-from dsdb.sql.table.exclusion.operators import DIFFERS, EQUALS, OVERLAPS, TOUCHES
+from dsdb.sql.table.exclusion.operators import DIFFERS, EQUALS, OVERLAPS, SAME, TOUCHES
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.sql_type import SqlType
 
@@ -38,6 +38,8 @@ _OF_RANGES = (EQUALS, OVERLAPS, TOUCHES)
 _OF_CLASSES = {
     "range_ops": _OF_RANGES,
     "multirange_ops": _OF_RANGES,
+    **dict.fromkeys(("box_ops", "poly_ops", "circle_ops"), (OVERLAPS, SAME)),
+    **dict.fromkeys(("point_ops", "quad_point_ops", "kd_point_ops"), (SAME,)),
     "inet_ops": (EQUALS, DIFFERS, OVERLAPS),
     **dict.fromkeys(("text_ops", "gist_ltree_ops", "gist_trgm_ops"), (EQUALS,)),
     **dict.fromkeys(("tsvector_ops", "tsquery_ops", "gist_hstore_ops", "gist__ltree_ops"), ()),

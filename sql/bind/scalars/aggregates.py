@@ -24,6 +24,7 @@ from dsdb.sql.bind.scalars.pattern_order import in_using_order
 from dsdb.sql.bind.scalars.routines.aggregates import aggregate_call, as_array_reduction
 from dsdb.sql.bind.scalars.routines.arguments import aggregate_parts
 from dsdb.sql.bind.scalars.routines.calls import ResolvedCall
+from dsdb.sql.bind.scalars.row_values import is_never_compared
 from dsdb.sql.errors import (
     FeatureNotSupportedError,
     FrameOffsetError,
@@ -248,6 +249,9 @@ def _bind_window(node: exp.Expr, binder: Binder) -> Scalar:
     if call.order:
         raise FeatureNotSupportedError("aggregate ORDER BY is not implemented for window functions", position=position)
     partition = tuple([inner.bind(item) for item in node.args.get("partition_by") or ()])
+    for key in partition:
+        if is_never_compared(key.type):
+            require_equality(key)
     order, spec = node.args.get("order"), node.args.get("spec")
     keys = () if order is None else tuple([_bind_ordered(item, inner) for item in order.expressions])
     return finish_aggregate(node, call.with_over(Over(partition, keys, None if spec is None else _bind_frame(spec, keys, inner))), binder)

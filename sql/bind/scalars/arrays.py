@@ -21,7 +21,7 @@ from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.array_format import check_dimensions
 from dsdb.sql.types.builtin.hstore import HSTORE
-from dsdb.sql.types.sql_type import INT, INTERNAL_CHAR, NAME, TEXT, VECTORS, array_of
+from dsdb.sql.types.sql_type import INT, INTERNAL_CHAR, NAME, TEXT, VECTORS, SqlType, array_of
 from dsdb.storage.datum import INT32_MAX
 
 
@@ -74,7 +74,7 @@ def _bind_bracket(node: exp.Expr, binder: Binder) -> Scalar:
         # An array takes all subscripts, except for the keys into an item of JSON.
         element = operand.type.element
         keys = (at for at, each in enumerate(subscripts) if at and (element is None or (element.is_json and each.is_string)))
-        count = len(subscripts) if operand.type == HSTORE else next(keys, len(subscripts))
+        count = len(subscripts) if operand.type == HSTORE or operand.type.definition.part_type else next(keys, len(subscripts))
         operand, subscripts = _subscripted(operand, subscripts[:count], binder, position), subscripts[count:]
     return operand
 
@@ -84,7 +84,9 @@ def _subscripted(operand: Scalar, subscripts: Sequence[exp.Expr], binder: Binder
     if type_.is_json:
         return make_call("JSON_SUBSCRIPT", [operand, binder.bind(subscripts[0])], position)
     if type_ == HSTORE:
-        return make_call("->", [operand, coerce(binder.bind(hstore_key(subscripts)), TEXT, CastContext.ASSIGNMENT)], position)
+        return make_call("->", [operand, coerce(binder.bind(only_subscript(subscripts, type_)), TEXT, CastContext.ASSIGNMENT)], position)
+    if type_.definition.part_type is not None:
+        return make_call("PART", [operand, _subscript(only_subscript(subscripts, type_), binder)], position)
     if type_ == NAME and not is_slice:
         # A name is an array of "char" whose first subscript is 0.
         at = make_call("+", [_subscript(subscripts[0], binder), constant(1, INT)], position)
@@ -104,10 +106,10 @@ def _subscripted(operand: Scalar, subscripts: Sequence[exp.Expr], binder: Binder
     return make_call(f"SUBSCRIPT{plural}", [operand, *places], position)
 
 
-def hstore_key(subscripts: Sequence[exp.Expr]) -> exp.Expr:
-    """Return the parsed subscript of an HSTORE.  Raises FeatureNotSupportedError."""
+def only_subscript(subscripts: Sequence[exp.Expr], type_: SqlType) -> exp.Expr:
+    """Return the parsed subscript of a type that takes only one.  Raises FeatureNotSupportedError."""
     if len(subscripts) > 1 or isinstance(subscripts[0], exp.Slice):
-        raise FeatureNotSupportedError("hstore allows only one subscript", position=position_of(subscripts[0]))
+        raise FeatureNotSupportedError(f"{type_} allows only one subscript", position=position_of(subscripts[0]))
     return subscripts[0]
 
 

@@ -39,6 +39,7 @@ from dsdb.sql.catalog.object_ids import type_oid
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, InvalidParameterError, SqlSyntaxError, UndefinedFunctionError
 from dsdb.sql.functions import BY_NAME, is_aggregate_name, is_window_name
 from dsdb.sql.functions.casts import CastContext, cast_context
+from dsdb.sql.functions.newer_names import GEOMETRIC_FUNCTIONS
 from dsdb.sql.functions.operator_functions import OPERATOR_FUNCTIONS
 from dsdb.sql.functions.rows.documents import RECORD_TEST
 from dsdb.sql.functions.times.general import FIELD_NAMES
@@ -53,6 +54,7 @@ from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of, find
 from dsdb.sql.parse.type_names import type_of_function
 from dsdb.sql.text.characters import ascii_lower, is_digits
+from dsdb.sql.types.builtin.geometry import GEOMETRIC_TYPES
 from dsdb.sql.types.builtin.times import SECOND_DIGITS_MAX
 from dsdb.sql.types.builtin.timetz import TIMETZ
 from dsdb.sql.types.sql_type import (
@@ -114,13 +116,18 @@ def _bind_call(node: exp.Expr, binder: Binder) -> Scalar:
         if isinstance(argument, exp.Star):
             raise SqlSyntaxError(f"{name}(*) is not a call", position=position)
     bound = [binder.bind(argument) for argument in arguments]
-    if len(bound) == 1 and name not in BY_NAME and (place := place_of_field(bound[0].type, name, position)) is not None:
+    if (
+        len(bound) == 1
+        and (name not in BY_NAME or name in GEOMETRIC_FUNCTIONS)
+        and (place := place_of_field(bound[0].type, name, position)) is not None
+    ):
         return field_of(bound[0], place)
     if name in ("round", "trunc") and len(bound) == 2 and bound[0].type == DOUBLE:
         # The variance of exact numbers is a DECIMAL in PostgreSQL, and programs round it.
         note_since(4)
         bound[0] = coerce(bound[0], NUMERIC, CastContext.ASSIGNMENT)
-    target = None if name in BY_NAME else type_of_function(name, binder.context.find_type)
+    is_cast = name in GEOMETRIC_TYPES and len(bound) == 1 and (is_unknown(bound[0]) or bound[0].type.is_text or str(bound[0].type) == name)
+    target = None if name in BY_NAME and not is_cast else type_of_function(name, binder.context.find_type)
     return make_call(name, bound, position) if target is None else _bind_as_cast(node, bound, target, binder)
 
 

@@ -29,12 +29,14 @@ from dsdb.sql.bind.scalars.database_order import database_order, in_database_ord
 from dsdb.sql.bind.scalars.meant_types import beside_meant
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.records import without_stars
-from dsdb.sql.bind.scalars.row_values import check_comparable, row_is_null
+from dsdb.sql.bind.scalars.row_values import check_comparable, is_never_compared, row_is_null
 from dsdb.sql.bind.scalars.system_columns import compared_version, with_block_bounds
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, SqlSyntaxError, UndefinedFunctionError
+from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.ir.relational import Derived, Output, Select, SubQuery, SubQueryKind, quantified, sub_query
 from dsdb.sql.ir.scalars import (
+    NULL_SAFE_COMPARATORS,
     ORDER_COMPARATORS,
     And,
     Comparator,
@@ -42,6 +44,8 @@ from dsdb.sql.ir.scalars import (
     Parameter,
     Scalar,
     call_by_key,
+    call_of,
+    coalesce_of,
     column,
     comparison,
     conjunction,
@@ -254,14 +258,33 @@ def compare(operator: Comparator, left: Scalar, right: Scalar, position: int | N
     left, right = comparable(left, right, position, operator)
     type_, is_order = left.type, operator in ORDER_COMPARATORS
     if not type_.definition.has_equality or (is_order and not type_.definition.has_order_operators):
+        if (own := _by_own_operator(operator, left, right)) is not None:
+            if is_bare:
+                raise FeatureNotSupportedError(
+                    f"{type_} cannot be compared with the rows of a sub-query", hint="Use EXISTS.", position=position
+                )
+            return own
         hint = "cast the operands to jsonb" if type_.is_json else None
         raise UndefinedFunctionError(f"operator does not exist: {type_} {operator} {type_}", hint=hint, position=position)
     if is_order:
         require_order(left)
     elif TypeName.XID in (type_.name, right.type.name) and type_.is_integer and right.type.is_integer and not is_bare:
         left, right = compared_version(left), compared_version(right)
+    elif type_.element is not None and is_never_compared(type_):
+        require_equality(left)
     bound = comparison(operator, left, right)
     return with_block_bounds(bound) if is_order and type_.name is TypeName.TID and not is_bare else bound
+
+
+def _by_own_operator(operator: Comparator, left: Scalar, right: Scalar) -> Scalar | None:
+    """Compare by an ordinary operator, as boxes have one for their areas; None if their type has none."""
+    code, symbol = left.type.definition.entry.name, "=" if operator in NULL_SAFE_COMPARATORS else operator.value
+    if f"{symbol}({code},{code})" not in OVERLOADS:
+        return None
+    found = make_call(symbol, [left, right], None)
+    if operator in NULL_SAFE_COMPARATORS:
+        found = coalesce_of([found, connected(And, [null_test(left), null_test(right)])], BOOL)
+    return negated(found) if operator is Comparator.DISTINCT else found
 
 
 def row_of(node: exp.Expr) -> list[exp.Expr] | None:
@@ -332,6 +355,9 @@ def _compare_with_items(operator: Comparator, left: Scalar, array: Scalar, posit
         assert element is not None, array
         if is_text_list(array) and not is_unknown(left):
             array, element = coerce(array, array_of(_plain(left.type))), left.type
+        if is_never_compared(element):
+            own = compare(operator, left, column("item", element, nullable=True), position)
+            return make_call("QUANTIFIED", [own.operands[0], array, constant(call_of(own), TEXT), constant(every, BOOL)], position)
         return make_call(f"{operator}{'ALL' if every else 'ANY'}", [left, array], position)
     if not items:
         return constant(every, BOOL)
@@ -402,6 +428,8 @@ def make_in(operand: Scalar, items: list[Scalar], position: int | None) -> Scala
         operand, items = nodes[0], nodes[1:]
     else:
         items = [item for _, item in pairs]
+    if not operand.type.definition.has_equality and items:
+        return connected(Or, [compare(Comparator.EQ, operand, item, position) for item in items])
     require_equality(operand)
     return in_list(operand, items)
 

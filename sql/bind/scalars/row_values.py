@@ -132,4 +132,12 @@ def _check_fields(ours: RowFields | None, theirs: RowFields | None, position: in
 def has_json(type_: SqlType) -> bool:
     """Tell whether a type is JSON, whose values cannot be compared, or rows with a field of it."""
     fields = (type_.element or type_).fields
+    if fields is None and type_.element is not None:
+        return is_never_compared(type_)
     return not type_.definition.has_equality if fields is None else any(map(has_json, fields.types))
+
+
+def is_never_compared(type_: SqlType) -> bool:
+    """Tell whether a type, or that of its items, lacks an equality even in arrays and windows, where released versions compare JSON."""
+    item = type_.element or type_
+    return not item.definition.has_equality and item.name.since > 4

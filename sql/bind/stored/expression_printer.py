@@ -224,7 +224,10 @@ class ExpressionPrinter:
             if self.style is Style.PLAIN:
                 return Printed(f"-{digits}", Level.CAST)
             return _number(f"-{digits}")
-        return Printed(f"{_with_schema(symbol_of(node), node)} {self.operand(node.this, Level.ATOM)}", Level.OPERATOR)
+        symbol = symbol_of(node)
+        # A bare `?` would be read as a parameter.
+        symbol = f"OPERATOR(pg_catalog.{symbol})" if symbol.startswith("?") else _with_schema(symbol, node)
+        return Printed(f"{symbol} {self.operand(node.this, Level.ATOM)}", Level.OPERATOR)
 
     # ---- Conditions ----
 

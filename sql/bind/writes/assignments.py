@@ -12,7 +12,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.literal_parameters import slot_of
 from dsdb.sql.bind.queries.scope import RelationColumn
-from dsdb.sql.bind.scalars.arrays import hstore_key, slice_ends
+from dsdb.sql.bind.scalars.arrays import only_subscript, slice_ends
 from dsdb.sql.bind.scalars.coerce import coerce_unchecked
 from dsdb.sql.bind.scalars.records import without_stars
 from dsdb.sql.bind.writes.written_relation import WrittenRelation
@@ -168,8 +168,10 @@ def with_part(old: exp.Expr, name: str, type_: SqlType, steps: Sequence[PathStep
     if type_.name is TypeName.JSONB and len(subscripts) == len(steps):
         return _with_member(old, subscripts, value)
     if type_.name is TypeName.HSTORE and len(subscripts) == len(steps):
-        texts = [exp.Cast(this=each, to=parse_type("text")) for each in (hstore_key(subscripts), value)]
+        texts = [exp.Cast(this=each, to=parse_type("text")) for each in (only_subscript(subscripts, type_), value)]
         return exp.Anonymous(this="WITH_KEY", expressions=[old, *texts])
+    if type_.definition.part_type is not None and len(subscripts) == len(steps):
+        return exp.Anonymous(this="WITH_PART", expressions=[old, _as_int(only_subscript(subscripts, type_)), value])
     if type_.element is None:
         message = f"cannot subscript type {type_.general_name} because it does not support subscripting"
         raise DatatypeMismatchError(message, position=position_of(first))

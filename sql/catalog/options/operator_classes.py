@@ -117,6 +117,14 @@ _CLASSES = """
     10018 spgist inet_ops 869 t
     10079 spgist range_ops 3831 t
     10086 spgist text_ops 25 t
+    10060 gist box_ops 603 t
+    10061 gist point_ops 600 t
+    10062 gist poly_ops 604 t
+    10063 gist circle_ops 718 t
+    10083 spgist box_ops 603 t
+    10084 spgist quad_point_ops 600 t
+    10085 spgist kd_point_ops 600 f
+    10087 spgist poly_ops 604 t
     10075 gist tsquery_ops 3615 t
     13200 gin gin_trgm_ops 25 f
     13201 gist gist_trgm_ops 25 f
@@ -222,7 +230,9 @@ for _oid, (_kind, _word) in enumerate([(kind, word) for kind, words in _BRIN_KIN
     OPERATOR_CLASSES["brin", _name] = OperatorClass(_oid, "brin", _name, _type_oid, _name == _brin_default(_word))
 _TEXTS = frozenset({"text", "varchar"})
 _NAMED_AFTER_METHOD = {
-    (method, each.type_oid): name for (method, name), each in OPERATOR_CLASSES.items() if each.is_default and name.startswith(f"{method}_")
+    (method, each.type_oid): name
+    for (method, name), each in OPERATOR_CLASSES.items()
+    if each.is_default and name.startswith((f"{method}_", "poly_", "quad_"))
 }
 """The default classes that are not just named after their types."""
 

@@ -100,6 +100,9 @@ class ExpressionGrammar(XmlGrammar):
         word = words[self.index]
         if word == "NOT" or (word[:1] in _SIGNS and word != "?") or (word == "OPERATOR" and self._is_qualified_operator()):
             left = self._prefixed(is_restricted=is_restricted)
+        elif word == "?" and self.after(2) in ("LINE", "LSEG") and self.after(3)[:1] in ("'", "(") and self.after(1) in ("-", "|"):
+            # Before other operands, `?` is a parameter.
+            left = self._prefix(self.operator_symbol(), self.scalar(_SUM, is_restricted=is_restricted))
         else:
             left = self.primary()
         while True:
@@ -177,7 +180,7 @@ class ExpressionGrammar(XmlGrammar):
             following = self.after(len(signs))
             is_operand = following in _OPERAND_WORDS or self.kind(len(signs)) in _OPERAND_KINDS or self.is_name(_KEYWORDS, len(signs))
             is_whole = is_operand if signs[-1] == "?" else self._has_blank_before(end)
-            if is_whole and (word == "?" or self._has_blank_before(self.index)) and not self.is_stored:
+            if is_whole and (word == "?" or self._has_blank_before(self.index)) and (not self.is_stored or whole in ("?-", "?-|", "?||")):
                 return whole, len(signs), Spelling(whole)
             count = 2 if word + signs[1] in _WITH_MARK else 1
             return "".join(signs[:count]), count, _spelling("".join(signs[:count]))

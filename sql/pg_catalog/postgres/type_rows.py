@@ -56,6 +56,8 @@ from dsdb.storage.datum import Datum
 _CASTS_FROM = 13_100
 _ELEMENTS = {"int2vector": TypeName.SMALLINT, "oidvector": TypeName.OID, "name": TypeName.INTERNAL_CHAR}
 """Types that take subscripts although they are no array types, with the types of their items."""
+_ELEMENTS |= {each.entry.name: each.part_type.name for each in DEFINITIONS.values() if each.part_type is not None}
+_DELIMITERS = {oid: each.delimiter for each in DEFINITIONS.values() for oid in (each.entry.oid, each.entry.array)}
 _ENUM: Fields = {"typtype": "e", "typcategory": "E", **dict(zip(("typinput", "typoutput", "typreceive", "typsend"), ENUM_FUNCTIONS))}
 """What pg_type says of each enum type, where it differs from anyenum."""
 _CONTEXTS = {CastContext.IMPLICIT: "i", CastContext.ASSIGNMENT: "a", CastContext.EXPLICIT: "e"}
@@ -150,7 +152,7 @@ def _type(entry: TypeEntry) -> Fields:
         "typcategory": entry.category,
         "typispreferred": entry.is_preferred,
         "typisdefined": True,
-        "typdelim": ",",
+        "typdelim": _DELIMITERS.get(entry.oid, ","),
         "typarray": entry.array,
         "typinput": entry.reader,
         "typoutput": entry.writer,

@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, UndefinedColumnError
 from dsdb.sql.functions.arrays.subscripts import OMITTED, item_at, with_item, with_slice
 from dsdb.sql.functions.extensions.hstore import with_key
+from dsdb.sql.functions.geometry import with_part
 from dsdb.sql.functions.json.editing import with_member
 from dsdb.sql.parse.plpgsql import syntax
 from dsdb.sql.routines.plpgsql.activation import Activation, Typed
@@ -73,6 +74,8 @@ async def _with_part(run: Activation, type_: SqlType, old: Any, path: Sequence[s
         if rest or step.is_slice or step.lower is None:
             raise FeatureNotSupportedError("hstore allows only one subscript")
         changed = with_key(old, await step.lower.value_as(run, TEXT), await converted(run, new[1], new[0], TEXT))
+    elif (part := type_.definition.part_type) is not None and not (rest or step.is_slice or step.lower is None):
+        changed = with_part(type_, old, await step.lower.value_as(run, INT), await converted(run, new[1], new[0], part))
     elif type_.element is not None:
         changed = await _with_items(run, type_.element, old or (), path, new)
     else:

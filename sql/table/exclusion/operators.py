@@ -4,9 +4,10 @@
     a range WITH &&                the numbers of its values; an open bound leaves out an even number
     a range WITH -|-               the number of each bound
     a network WITH &&              its addresses
+    a shape WITH && or ~=          its positions along the x axis
 
 Invariants:
-- If `&&` or `-|-` is true for two values, some of their intervals overlap.
+- If `&&`, `~=` or `-|-` is true for two values, some of their intervals overlap.
 - For `&&` the reverse holds too, with networks, and with ranges of integers, floats, dates, times and decimals of up to 15 digits.
 - Intervals are stored, so those of a value never change.
 """
@@ -18,16 +19,19 @@ from decimal import Decimal
 from typing import Any, NamedTuple
 
 from dsdb.sql.table.exclusion.intervals import Interval
+from dsdb.sql.table.inverted.shapes import POSITION_BITS, extents
 from dsdb.sql.table.table_rows import value_encoder
+from dsdb.sql.types.builtin.geometry import GeometricType
 from dsdb.sql.types.builtin.networks import address_of
 from dsdb.sql.types.builtin.ranges import forms_of
+from dsdb.sql.types.geometry.relations import OVERLAP_TESTS, SAMENESS_TESTS
 from dsdb.sql.types.ranges.spans import Span, hull, is_adjacent, overlaps
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.sql.types.times.calendar import SECOND_MICROSECONDS
 from dsdb.sql.types.type_ids import entry_of
 from dsdb.storage.datum import Kind
 
-EQUALS, DIFFERS, OVERLAPS, TOUCHES = "=", "<>", "&&", "-|-"
+EQUALS, DIFFERS, OVERLAPS, TOUCHES, SAME = "=", "<>", "&&", "-|-", "~="
 INTERVALS_MAX = 16
 """A multirange of more parts has one interval, which also covers its gaps."""
 _NARROW_BITS, _WIDE_BITS = 36, 68
@@ -51,6 +55,11 @@ def operator_for(symbol: str, type_: SqlType) -> Operator:
     if symbol in (EQUALS, DIFFERS):
         key = value_encoder(type_)
         return Operator(lambda one, other: (key(one) == key(other)) == (symbol == EQUALS), key=key)
+    if isinstance(definition := type_.definition, GeometricType):
+        holds, shape = (OVERLAP_TESTS if symbol == OVERLAPS else SAMENESS_TESTS)[definition.sql_name], definition.shape
+        return Operator(
+            lambda one, other: holds(shape(one), shape(other)), intervals=lambda value: [Interval(POSITION_BITS, *extents(value)[0])]
+        )
     if type_.subtype is None:
         return Operator(_networks_overlap, intervals=lambda value: [_addresses(value)])
     spans, line, test = forms_of(type_).spans, _Line(forms_of(type_).subtype), overlaps if symbol == OVERLAPS else is_adjacent

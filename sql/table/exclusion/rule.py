@@ -3,7 +3,7 @@
     EXCLUDE (room WITH =, during WITH &&, guest WITH <>)
              the *group*  the *leader*    only tested
 
-The group is a hash of all values WITH =.  The leader is the first element WITH &&, else WITH -|-, else WITH <>; there may be none.
+The group is a hash of all values WITH =.  The leader is the first element WITH &&, else WITH ~= or -|-, else WITH <>; there may be none.
 Beside the entries that queries use (`inverted_entries`), the index has two kinds:
 
     LIST,  group | the bounds of an interval of the leader, or a hash of its value WITH <>, or nothing | primary key
@@ -26,7 +26,7 @@ from dsdb.sql.catalog.options.operator_classes import key_types
 from dsdb.sql.errors import ExclusionViolationError, concerning
 from dsdb.sql.ports.transactions import LockStrength
 from dsdb.sql.table.exclusion.intervals import Interval
-from dsdb.sql.table.exclusion.operators import DIFFERS, EQUALS, OVERLAPS, TOUCHES, operator_for
+from dsdb.sql.table.exclusion.operators import DIFFERS, EQUALS, OVERLAPS, SAME, TOUCHES, operator_for
 from dsdb.sql.table.index_table import expression_columns, index_table
 from dsdb.sql.table.inverted.stored_entries import ENTRY_BYTES
 from dsdb.sql.table.table_rows import Row, out_of_range, rows_of
@@ -61,7 +61,7 @@ class ExclusionRule:
         symbols = index.exclusion
         self._operators = [operator_for(symbol, type_.unkeyed) for symbol, type_ in zip(symbols, key_types(table, index))]
         self._equal = [(at, each.key) for at, each in enumerate(self._operators) if symbols[at] == EQUALS and each.key is not None]
-        self._leader = next((symbols.index(symbol) for symbol in (OVERLAPS, TOUCHES, DIFFERS) if symbol in symbols), None)
+        self._leader = next((symbols.index(symbol) for symbol in (OVERLAPS, SAME, TOUCHES, DIFFERS) if symbol in symbols), None)
         self.has_intervals = self._leader is not None and symbols[self._leader] != DIFFERS
 
     # ---- Rows ----

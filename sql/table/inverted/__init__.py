@@ -1,7 +1,7 @@
 """Inverted indexes (USING gin): a row has an entry for each part of a value, such as a key of a document or a word of a text.
 
     operator_class     the interface; start here
-    jsonb, hstore, ltree, ranges, scalars, trigrams, tsvector     the classes
+    jsonb, hstore, ltree, ranges, scalars, shapes, trigrams, tsvector     the classes
     stored_entries     their entries as keys
 
 Importing this package registers all classes.
@@ -9,6 +9,6 @@ Importing this package registers all classes.
 Not here: choosing an index (`dsdb.sql.plan.access.inverted_paths`), and reading it (`dsdb.sql.execute.operators.inverted_search`).
 """
 
-from dsdb.sql.table.inverted import hstore, jsonb, ltree, ranges, scalars, trigrams, tsvector
+from dsdb.sql.table.inverted import hstore, jsonb, ltree, ranges, scalars, shapes, trigrams, tsvector
 
-CLASS_MODULES = (jsonb, hstore, ltree, ranges, scalars, trigrams, tsvector)
+CLASS_MODULES = (jsonb, hstore, ltree, ranges, scalars, shapes, trigrams, tsvector)

@@ -40,20 +40,20 @@ class _Array(TypeDefinition):
 
     def parse(self, text: str, type_: SqlType) -> Datum:
         item = _item(type_)
-        parse = item.definition.parse
-        return map_items(lambda word: parse(word, item), items_of_text(text))
+        definition = item.definition
+        return map_items(lambda word: definition.parse(word, item), items_of_text(text, definition.delimiter))
 
     def writer(self, type_: SqlType) -> Callable[[Any], str]:
-        write = _item(type_).definition.writer(_item(type_))
-        return lambda items: text_of_items(map_items(write, items))
+        write = (definition := _item(type_).definition).writer(_item(type_))
+        return lambda items: text_of_items(map_items(write, items), definition.delimiter)
 
     def reader_in(self, type_: SqlType, formats: Formats) -> Callable[[str], Datum] | None:
         read = _item(type_).definition.reader_in(_item(type_), formats)
         return None if read is None else lambda text: map_items(read, items_of_text(text))
 
     def writer_in(self, type_: SqlType, formats: Formats) -> Callable[[Any], str] | None:
-        write = _item(type_).definition.writer_in(_item(type_), formats)
-        return None if write is None else lambda items: text_of_items(map_items(write, items))
+        write = (definition := _item(type_).definition).writer_in(_item(type_), formats)
+        return None if write is None else lambda items: text_of_items(map_items(write, items), definition.delimiter)
 
     def sort_key(self, type_: SqlType) -> Conversion | None:
         key = _item(type_).definition.sort_key(_item(type_)) or (lambda item: item)

@@ -51,13 +51,13 @@ class _Float(TypeDefinition):
         return fit_real(value) if type_.name is TypeName.REAL else value
 
     def writer(self, type_: SqlType) -> Callable[[Any], str]:
-        return format_real if self.name is TypeName.REAL else _format_double
+        return format_real if self.name is TypeName.REAL else format_double
 
     def writer_in(self, type_: SqlType, formats: Formats) -> Callable[[Any], str] | None:
         if (extra := int(formats.float_digits)) > 0:
             return None
         digits = max(extra + (6 if self.name is TypeName.REAL else 15), 1)
-        return lambda value: f"{value:.{digits}g}" if math.isfinite(value) else _format_double(value)
+        return lambda value: f"{value:.{digits}g}" if math.isfinite(value) else format_double(value)
 
     def sender(self, type_: SqlType) -> Callable[[Any], bytes]:
         return self._packed.pack
@@ -120,8 +120,11 @@ def _format_float(value: float, digits: str, exponent_max: int) -> str:
     return lead + text[: exponent + 1] + "." + text[exponent + 1 :]
 
 
-def _format_double(value: Datum) -> str:
+def format_double(value: Datum) -> str:
+    """Print a DOUBLE PRECISION with the fewest digits that identify it."""
     assert isinstance(value, float | int)
+    if 1e-4 <= abs(value) < 1e15:
+        return repr(float(value)).removesuffix(".0")
     if not math.isfinite(value):
         return _format_float(value, "", 15)
     text = repr(float(value))

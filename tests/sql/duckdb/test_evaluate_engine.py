@@ -21,6 +21,7 @@ from dsdb.sql.functions import OVERLOADS, FunctionKind, Overload, Volatility
 from dsdb.sql.functions.python_udfs import PYTHON_UDFS
 from dsdb.sql.ir.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.ir.scalars import column, constant
+from dsdb.sql.types.builtin.geometry import GEOMETRIC_TYPES
 from dsdb.sql.types.builtin.timetz import zoned_time
 from dsdb.sql.types.builtin.vectors import VECTOR_TYPES
 from dsdb.sql.types.engine_operands import render_constant
@@ -224,7 +225,8 @@ EVALUABLE = sorted(
     and not overload.name.isupper()  # internal functions have upper-case names
     and not overload.name.startswith("enum_")  # they need a type of the user
     and not overload.name.startswith(("range_", "multirange_", "elem_", "network_"))  # other names of operators
-    # The engine calls the same Python function for most functions of JSON, hstore and ltree.
+    # The engine calls the same Python function for most functions of JSON, hstore and ltree, and for all of shapes.
+    and GEOMETRIC_TYPES.keys().isdisjoint(overload.arguments)
     and (key == "->>(jsonb,text)" or not {"json", "jsonb"} & set(overload.arguments))
     and (overload.extension not in ("hstore", "ltree") or overload.key in _OF_PATHS)
 )

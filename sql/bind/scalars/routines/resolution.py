@@ -21,7 +21,7 @@ from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
 from dsdb.sql.errors import AmbiguousFunctionError, UndefinedFunctionError
 from dsdb.sql.functions import BY_NAME, TYPE_CODES
 from dsdb.sql.functions.casts import CastContext, cast_context
-from dsdb.sql.functions.newer_names import NEWER_FUNCTIONS
+from dsdb.sql.functions.newer_names import YIELDING_FUNCTIONS
 from dsdb.sql.functions.ranges.signatures import MULTIRANGE, RANGE, SUBTYPE
 from dsdb.sql.functions.registry import type_of_code
 from dsdb.sql.types.sql_type import (
@@ -92,7 +92,7 @@ def choose_candidate(
     """Choose the routine for some types.  kind: its word in messages.  Raises UndefinedFunctionError, AmbiguousFunctionError."""
     found = [each._replace(rank=_rank(routine, names)) for routine in routines if (each := _candidate(routine, call)) is not None]
     # Released versions lacked these built-in functions, so a user's function of the name wins.
-    if has_built_in and not (call.parts[-1] in NEWER_FUNCTIONS and any(accepts(each.types, given) for each in found)):
+    if has_built_in and not (call.parts[-1] in YIELDING_FUNCTIONS and any(accepts(each.types, given) for each in found)):
         rank = names.path.index(PG_CATALOG) if PG_CATALOG in names.path else -1
         rank = len(names.path) if call.parts[-1] in EXTENSION_OF_FUNCTION or call.parts[-2:-1] not in ((), (PG_CATALOG,)) else rank
         found += [Candidate(None, types, rank=rank) for types in _built_in_signatures(call)]
