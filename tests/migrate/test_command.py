@@ -206,7 +206,7 @@ def test_a_database_moves_in_back_and_in_again(move: Move) -> None:
     assert refuses_writes(target)
     assert run(source, uncarried) == [(51, 3, "hot", b"Kept", 1)]
     assert run(source, "INSERT INTO notes (body) VALUES ('fourth') RETURNING id") == [(5,)]
-    assert "Checksums are equal: 12 rows" in move.migrate()
+    assert "Checksums are equal: 13 rows" in move.migrate()
 
     assert "does not follow" in move.migrate("--switch", "--no-way-back", PATIENT)
     assert "has not followed" in move.migrate("--switch-back", code=1)
