@@ -14,6 +14,7 @@ import re
 import shutil
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 
 _NEEDS = re.compile(r"^# (needs|npm|conda|apt): *(.*)$", re.MULTILINE)
@@ -70,11 +71,51 @@ def debian_version(name: str) -> str | None:
     return version.partition("+")[0] if status == "installed" else None
 
 
+def unpack_from_debian(names: list[str], folder: Path, *, is_backport: bool = False) -> str:
+    """Unpack packages into a folder, install what they depend on, and return the first one's version.  Raises NotInstalledError.
+
+    Their own scripts do not run, so they start no service and create no database, and two versions can stand side by side.
+    """
+    if not (folder / "version").exists():
+        with tempfile.TemporaryDirectory(prefix="dsdb-debian-") as temporary:
+            _update_from_debian(names)
+            options = _backports_options(Path(temporary)) if is_backport else []
+            _run(["env", "--chdir", temporary, "apt-get", *options, "download"], names)
+            folder.mkdir(parents=True, exist_ok=True)
+            archives = [next(Path(temporary).glob(f"{name}_*.deb")) for name in names]
+            for archive in archives:
+                _run(["apt-get", "satisfy", "-y", "-qq", "--no-install-recommends"], [_field_of(archive, "Depends")])
+                subprocess.run(["dpkg-deb", "--extract", archive, folder], check=True)
+            (folder / "version").write_text(re.split("[-+]", _field_of(archives[0], "Version").split(":")[-1])[0])
+    return (folder / "version").read_text()
+
+
+def _field_of(archive: Path, name: str) -> str:
+    return subprocess.check_output(["dpkg-deb", "--field", archive, name], text=True).strip()
+
+
+def _backports_options(folder: Path) -> list[str]:
+    """Return options that make apt-get use the backports at this machine's mirror.  The machine's own sources stay as they are."""
+    targets = subprocess.check_output(["apt-get", "indextargets", "--format", "$(REPO_URI) $(CODENAME)", "Label: Debian"], text=True)
+    if not targets:
+        raise NotInstalledError("this machine has no mirror of Debian, whose backports are needed")
+    (folder / "sources.list").write_text(f"deb {min(targets.splitlines())}-backports main\n")
+    (folder / "lists/partial").mkdir(parents=True)
+    places = {"Etc::SourceList": folder / "sources.list", "Etc::SourceParts": "-", "State::Lists": folder / "lists", "Cache": folder}
+    options = [f"--option=Dir::{name}={place}" for name, place in places.items()]
+    _run(["apt-get", *options, "update"], [])
+    return options
+
+
 def _install_from_debian(names: list[str]) -> None:
+    _update_from_debian(names)
+    _run(["apt-get", "install", "-y", "-qq", "--no-install-recommends"], names)
+
+
+def _update_from_debian(names: list[str]) -> None:
     if os.geteuid() != 0 or not shutil.which("apt-get"):
         raise NotInstalledError(f"Debian's {' '.join(names)} is missing, and installing it takes root and apt-get")
     subprocess.run(["apt-get", "update", "-qq"], capture_output=True, check=False)
-    _run(["apt-get", "install", "-y", "-qq", "--no-install-recommends"], names)
 
 
 def _run(installer: list[str | Path], names: list[str]) -> None:
