@@ -41,9 +41,9 @@ def run(conninfo: str, text: str) -> list[tuple[Any, ...]]:
         return cursor.fetchall() if cursor.description is not None else []
 
 
-def wait_until(condition: Callable[[], T], what: str, *, pause_s: float = 0.1) -> T:
+def wait_until(condition: Callable[[], T], what: str, *, pause_s: float = 0.1, patience_s: float = PATIENCE_S) -> T:
     """Wait for a true result, also while a server does not answer.  Raises TimeoutError."""
-    deadline, error = time.monotonic() + PATIENCE_S, None
+    deadline, error = time.monotonic() + patience_s, None
     while time.monotonic() < deadline:
         try:
             if found := condition():
@@ -51,7 +51,7 @@ def wait_until(condition: Callable[[], T], what: str, *, pause_s: float = 0.1) -
         except psycopg.OperationalError as raised:
             error = raised
         time.sleep(pause_s)
-    raise TimeoutError(f"waited {PATIENCE_S:.0f} s for {what}") from error
+    raise TimeoutError(f"waited {patience_s:.0f} s for {what}") from error
 
 
 def is_copied(subscriber: str) -> bool:

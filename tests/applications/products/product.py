@@ -46,6 +46,11 @@ class Database(NamedTuple):
     def conninfo(self) -> str:
         return " ".join(f"{name}={value}" for name, value in self.options.items())
 
+    @property
+    def environment(self) -> dict[str, str]:
+        """Its variables for libpq, which also serve a product whose settings take only one port."""
+        return {f"PG{name.replace('_', '').replace('dbname', 'database').upper()}": value for name, value in self.options.items()}
+
     def run(self, text: str) -> list[tuple[Any, ...]]:
         """Run a text, and return the rows of its last statement."""
         return run(self.conninfo, text)
@@ -118,7 +123,7 @@ class Product(abc.ABC):
             process = subprocess.Popen(command, env=variables, stdout=log, stderr=log, process_group=0, **{"cwd": self.folder, **options})
         try:
             if port is not None:
-                wait_until(lambda: process.poll() is not None or _is_listening(port), f"port {port}")
+                wait_until(lambda: process.poll() is not None or _is_listening(port), f"port {port}", patience_s=PROGRAM_S)
                 if process.returncode is not None:
                     raise self._ended(process)
             yield process
