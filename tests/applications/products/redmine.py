@@ -11,7 +11,7 @@ from pathlib import Path
 from tests.applications.packages import unpack_from_debian
 from tests.applications.products.product import OBJECTS, Browser, Database, Product, free_port
 
-PROJECTS, PEOPLE = 20, 100
+PROJECTS, VERSIONS, PEOPLE = 20, 50, 100
 PASSWORD, API_KEY = "only-for-tests", "a" * 40
 OLD_SCHEMA = "20151031095005"
 SETUP = f"""
@@ -23,7 +23,7 @@ end
 Token.create!(user: people[0], action: 'api').update_column(:value, '{API_KEY}')
 (1..{PROJECTS}).each do |n|
   project = Project.create!(name: "Project #{{n}}", identifier: "project#{{n}}", is_public: n.even?)
-  (1..10).each {{ |number| project.versions.create!(name: "1.#{{number}}", status: number > 7 ? 'open' : 'closed') }}
+  (1..{VERSIONS}).each {{ |number| project.versions.create!(name: "1.#{{number}}", status: number > {VERSIONS - 2} ? 'open' : 'closed') }}
   people[n % 4 == 1 ? 0 : 4 * n, 8].each {{ |user| Member.create!(project: project, user: user, roles: [Role.givable.first]) }}
 end
 IssueCustomField.create!(name: 'Customer', field_format: 'string', is_for_all: true, searchable: true, trackers: Tracker.all)
@@ -69,10 +69,11 @@ class Redmine(Product):
             "issues", OBJECTS - 1, root_id="n + 1", project_id=f"1 + n % {PROJECTS}", tracker_id="1 + n % 3", priority_id="1 + n / 7 % 5",
             status_id="CASE WHEN n % 7 = 0 THEN 1 + n % 3 ELSE 5 END", author_id=person, assigned_to_id=f"101 + n / 11 % {PEOPLE}",
             subject="'Fault ' || n || ' in part' || n % 997", description="repeat('Open ' || md5(n::text) || ' and save it. ', 1 + n % 6)",
-            fixed_version_id=f"1 + n % {PROJECTS} * 10 + n * 10 / {OBJECTS}", created_on=moment(10), updated_on=moment(10),
+            fixed_version_id=f"1 + n % {PROJECTS} * {VERSIONS} + n * {VERSIONS} / {OBJECTS}", created_on=moment(10), updated_on=moment(10),
         )  # fmt: skip
         database.copy_rows("custom_values", OBJECTS // 4, customized_id="4 * n", value="'Customer ' || n % 300")
-        database.copy_rows("journals", OBJECTS // 2, journalized_id="1 + n / 5 * 10 % 99999", user_id=person, created_on=moment(20.001))
+        discussed = f"1 + (n / 5 * 10 + n / 10 % 10) % {OBJECTS}"
+        database.copy_rows("journals", OBJECTS // 2, journalized_id=discussed, user_id=person, created_on=moment(20.001))
         database.copy_rows("journal_details", OBJECTS // 4, journal_id="2 * n")
         database.copy_rows("watchers", OBJECTS // 10, watchable_id="10 * n", user_id=person)
         database.copy_rows("time_entries", OBJECTS // 10, issue_id="9 * n + 1", project_id=f"1 + 9 * n % {PROJECTS}", user_id=person)

@@ -42,6 +42,8 @@ USES_MIN = 6
 PAUSE_LIMIT_S = 30
 """For the switch.  It is generous, because the product and four servers share one machine."""
 WARM_ROUNDS, ROUNDS = 2, 7
+WITHOUT_KEY = """SELECT oid::regclass::text FROM pg_class WHERE relkind = 'r' AND relowner = current_user::regrole
+    AND oid NOT IN (SELECT indrelid FROM pg_index WHERE indisprimary)"""
 
 
 def product_names() -> list[str]:
@@ -133,6 +135,9 @@ class Trial:
         self._finish()
 
     def _switch(self) -> None:
+        # The command refuses tables without a key, such as Rails' join tables, and advises this.
+        for (table,) in self.postgres.run(WITHOUT_KEY):
+            self.postgres.run(f"ALTER TABLE {table} REPLICA IDENTITY FULL")
         self._migrate()
         self._migrate("--switch", f"--pause-limit={PAUSE_LIMIT_S}")
 

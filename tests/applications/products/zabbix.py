@@ -7,6 +7,7 @@ It polls nothing.  Its own host is deleted before the server first starts, and a
 import contextlib
 import gzip
 import json
+import random
 import re
 import socket
 import struct
@@ -49,6 +50,7 @@ INSERT INTO problem (eventid, objectid, clock, name, severity) SELECT eventid, o
 UPDATE triggers SET value = 1, lastchange = clock FROM problem WHERE objectid = triggerid;
 DELETE FROM ids
 """
+GRAPH = "from=2023-11-14&to=2023-11-15&width=900&height=200&profileIdx=web.item.graph.filter&profileIdx2=0"
 SHOWN = re.compile(r"(?:host-|Metric |Displaying \d+ of )\d+")
 """The hosts, items and counts on a page."""
 
@@ -58,7 +60,7 @@ class Site(Browser):
 
     def __init__(self, port: int, server_port: int) -> None:
         super().__init__(port)
-        self._server_port, self._session = server_port, {}
+        self.server_port, self._session = server_port, {}
         self._session = {"auth": self.call("user.login", username="Admin", password="zabbix")}
 
     def call(self, method: str, *listed: object, **named: object) -> Any:
@@ -75,17 +77,6 @@ class Site(Browser):
         if "Error in query" in page or not (shown := SHOWN.findall(page)):
             raise ProductError(f"{action}: {page[max(page.find('Error in query'), 0) :]:.1000}")
         return sorted(shown)
-
-    def send(self, values: Mapping[str, object]) -> None:
-        """Give the server values of the first host, by the keys of their items.  Raises ProductError."""
-        data = [{"host": "host-0", "key": key, "value": str(value)} for key, value in values.items()]
-        body = json.dumps({"request": "sender data", "data": data}).encode()
-        try:
-            with socket.create_connection(("127.0.0.1", self._server_port), REQUEST_S) as server:
-                server.sendall(struct.pack("<5sQ", b"ZBXD\1", len(body)) + body)
-                server.recv(1000)
-        except OSError as error:
-            raise ProductError(f"the server takes no values: {error}") from None
 
 
 class Zabbix(Product):
@@ -136,7 +127,7 @@ class Zabbix(Product):
     def use(self, site: Site, name: str) -> None:
         (group,) = site.call("hostgroup.get", output=["groupid"], filter={"name": "Rack 0"})
         site.call("host.create", host=name, groups=[group], tags=[{"tag": name}])
-        site.send({"m0": name, **{f"m{n}": hash((name, n)) % 100 for n in range(1, 2 * TRIGGERS)}})
+        _send(site.server_port, {"m0": name, **{f"m{n}": hash((name, n)) % 100 for n in range(1, 2 * TRIGGERS)}})
         # The server answers before it writes, so a value counts as acknowledged once the API shows it.
         for _ in range(VALUE_S // 2):
             time.sleep(2)
@@ -157,6 +148,8 @@ class Zabbix(Product):
         (found,) = site.call("item.get", output=["itemid", "hostid"], host="host-1", filter={"key_": "m1"})
         group = site.call("hostgroup.get", output=["groupid"], filter={"name": "Rack 1"})[0]["groupid"]
         host, item = found["hostid"], found["itemid"]
+        # Otherwise the graph of an old day would read hourly trends, not the history.
+        site.call("item.update", itemid=item, trends="0")
         active = {"monitored": True, "skipDependent": True, "filter": {"value": 1}, "sortfield": ["lastchange", "triggerid"], "limit": 100}
         return {
             "problems": lambda: site.show("problem.view.refresh&show=3"),
@@ -164,7 +157,7 @@ class Zabbix(Product):
             "hosts": lambda: site.show("host.view.refresh"),
             "latest data": lambda: site.show(f"latest.view.refresh&hostids[]={host}"),
             "items of a host": lambda: site.show(f"item.list&context=host&filter_set=1&filter_hostids[]={host}"),
-            "graph": lambda: site.fetch(f"/chart.php?itemids[]={item}&from=2023-11-14&to=2023-11-15&profileIdx=web.item.graph.filter")[:24],
+            "graph": lambda: site.fetch(f"/chart.php?itemids[]={item}&{GRAPH}")[:24],
             "history.get": lambda: site.call("history.get", history=0, itemids=[item], time_from=CLOCK, sortfield="clock"),
             "item.get": lambda: site.call("item.get", groupids=[group], search={"name": "Metric 42"}, sortfield="itemid"),
             "trigger.get": lambda: site.call("trigger.get", output=["description"], selectHosts=["host"], **active),
@@ -178,13 +171,18 @@ class Zabbix(Product):
     def _server(self, database: Database, is_upgraded: bool) -> Iterator[int]:
         """Run the server, and yield its port."""
         with tempfile.TemporaryDirectory(prefix="dsdb-zabbix-") as folder:
-            port, file = free_port(), Path(folder, "settings")
+            port, file = _low_port(), Path(folder, "settings")
             settings = {**SERVER, **(NEW_SERVER if is_upgraded else {}), "ListenPort": port, "SocketDir": folder, "TmpDir": folder}
             settings |= {"PidFile": f"{folder}/pid", "DBHost": database.options["host"], "DBName": database.name, "DBUser": database.user}
             file.write_text("".join(f"{name}={value}\n" for name, value in settings.items()))
             command = [self._root(is_upgraded) / "usr/sbin/zabbix_server", "--foreground", "--config", file]
-            with self.start_program(command, database.environment, port=port):
+            with self.start_program(command, database.environment, port=port) as process:
+                # It answers once it has read its configuration from the database.
+                _send(port, {})
                 yield port
+                # After a crash it would refuse to upgrade for a minute.
+                process.terminate()
+                process.wait(REQUEST_S)
 
     @contextlib.contextmanager
     def _frontend(self, database: Database, is_upgraded: bool, server_port: int) -> Iterator[Site]:
@@ -192,3 +190,23 @@ class Zabbix(Product):
         command = ["php", "-q", "-d", "opcache.enable_cli=1", "-d", "max_execution_time=300", "-S", f"127.0.0.1:{port}", "-t", pages]
         with self.start_program(command, {**database.environment, "SERVER_PORT": str(server_port)}, port=port):
             yield Site(port, server_port)
+
+
+def _send(port: int, values: Mapping[str, object]) -> None:
+    """Give the server values of the first host, by the keys of their items.  Raises ProductError."""
+    data = [{"host": "host-0", "key": key, "value": str(value)} for key, value in values.items()]
+    body = json.dumps({"request": "sender data", "data": data}).encode()
+    try:
+        with socket.create_connection(("127.0.0.1", port), REQUEST_S) as server:
+            server.sendall(struct.pack("<5sQ", b"ZBXD\1", len(body)) + body)
+            server.recv(1000)
+    except OSError as error:
+        raise ProductError(f"the server takes no values: {error}") from None
+
+
+def _low_port() -> int:
+    """Return a free port that the server accepts.  Those that Linux chooses are too high."""
+    for port in random.sample(range(20_000, 32_768), 100):
+        with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)):
+            return port
+    raise ProductError("there is no free port below 32768")
