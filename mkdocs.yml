@@ -86,6 +86,7 @@ nav:
       - Range types: sql/ranges.md
       - Exclusion constraints: sql/exclusion.md
       - Partitions: sql/partitions.md
+      - Inheritance and rules: sql/inheritance.md
       - Extensions: sql/extensions.md
       - System tables: sql/system-tables.md
       - Smaller differences: sql/differences.md

@@ -199,6 +199,9 @@ class DescriptorRewrite:
                 if any(each not in only for each in part.inherits_from):
                     self.notices.append(warning(f"{self._path(part)} no longer inherits from the tables that are not restored"))
                     part = with_parents(part, [each for each in parents_of(part, self._old) if each.table_id in only])
+                for rule in [each for each in part.rules if each.target is not None and each.target.table_id not in only]:
+                    self.notices.append(warning(f"rule {rule.name} of {self._path(part)} was left out, because its target is not restored"))
+                    part = _replace(part, rules=tuple([each for each in part.rules if each is not rule]))
                 left += [f"{key.name} of {self._path(part)}" for key in part.foreign_keys if key.parent_id not in only]
                 parts.append(_replace(part, foreign_keys=tuple([key for key in part.foreign_keys if key.parent_id in only])))
             elif isinstance(part, SequenceDescriptor) and part.owner_table_id not in only:

@@ -235,7 +235,7 @@ class Catalog:
         return [self._by_id["table"][number] for number in self._mentioned.get(("child", table_id, ""), ())]
 
     def tables_using(self, table_id: int) -> Sequence[TableDescriptor]:
-        """Return the tables and views whose foreign keys, queries or policies name a table, oldest first."""
+        """Return the tables and views whose foreign keys, queries, policies or rules name a table, oldest first."""
         return [self._by_id["table"][number] for number in self._mentioned.get(("used", table_id, ""), ())]
 
     def table_by_id(self, table_id: int) -> TableDescriptor | None:
@@ -558,6 +558,8 @@ def _mentions(descriptor: AnyDescriptor | None) -> set[_Mention]:
     if descriptor.inherits_from:
         parents = {("inheritor", number, "") for number in descriptor.inherits_from}
     references = [*descriptor.references, *[each for policy in descriptor.policies for each in policy.references]]
+    if descriptor.rules:
+        references += [rule.target for rule in descriptor.rules if rule.target is not None]
     used = {
         ("used", number, "") for number in (*[key.parent_id for key in descriptor.foreign_keys], *[each.table_id for each in references])
     }

@@ -175,7 +175,7 @@ def _writes_outlive(used: TableDescriptor, present: TableDescriptor) -> bool:
     """Tell whether rows that were written for one version satisfy a later one."""
     if not fire_alike(used.triggers, present.triggers) or used.key_firing is not present.key_firing or not _keeps_names(used, present):
         return False
-    if used.partition_of != present.partition_of:
+    if used.partition_of != present.partition_of or used.rules != present.rules:
         return False
     for index in present.indexes:
         needed = min(index.state, IndexState.ENFORCED if index.refuses_rows else IndexState.WRITE_ONLY)

@@ -15,6 +15,7 @@ from collections.abc import Sequence
 
 import msgspec
 
+from dsdb.sql.catalog.code.rules import RuleDescriptor
 from dsdb.sql.catalog.code.triggers import Firing, TriggerDescriptor
 from dsdb.sql.catalog.partitioning import PartitionKey, PartitionOf
 from dsdb.sql.catalog.policies import PolicyDescriptor
@@ -362,6 +363,7 @@ class TableDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     child_generation: int = 0
     child_moves: int = 0
     """As `generation` and `moves` of `PartitionKey`, for the tables that inherit from it.  0 if none ever has."""
+    rules: tuple[RuleDescriptor, ...] = ()
 
     @property
     def is_view(self) -> bool:

@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterable, Sequence
 from zlib import crc32
 
 from dsdb.sql.catalog.code.domains import DomainCheck, DomainDescriptor
+from dsdb.sql.catalog.code.rules import RULES_MAX, RuleDescriptor
 from dsdb.sql.catalog.code.triggers import TRIGGERS_MAX, TriggerDescriptor
 from dsdb.sql.catalog.descriptors import CheckDescriptor, ForeignKeyDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import PolicyDescriptor
@@ -100,6 +101,11 @@ def schema_oid(schema_id: int) -> int:
 def rule_oid(view: TableDescriptor) -> int:
     """Return the oid of the rule that stands for a view's query."""
     return _RULES_FROM + view.table_id % _KIND_OIDS
+
+
+def table_rule_oid(table: TableDescriptor, rule: RuleDescriptor) -> int:
+    """Return the oid of a table's rule.  It shares the range of triggers, and changes as theirs do."""
+    return _TRIGGERS_FROM + (table.table_id * RULES_MAX + table.rules.index(rule)) % _KIND_OIDS
 
 
 def toast_oid(table: TableDescriptor) -> int:

@@ -153,6 +153,7 @@ def _last(current: TableDescriptor, target: TableDescriptor) -> TableDescriptor:
         grants=current.grants,
         policies=current.policies,
         triggers=current.triggers,
+        rules=current.rules,
         key_firing=current.key_firing,
         has_row_security=current.has_row_security,
         forces_row_security=current.forces_row_security,

@@ -44,6 +44,7 @@ from dsdb.sql.ddl.schemas import PublicSchema
 from dsdb.sql.ddl.sequences import SequenceObject
 from dsdb.sql.ddl.tables.objects import Table
 from dsdb.sql.ddl.tables.policies import policy_texts
+from dsdb.sql.ddl.tables.rules import rule_texts
 from dsdb.sql.ddl.tables.text import (
     attach_texts,
     comment_texts,
@@ -98,7 +99,7 @@ def of_tables(statements: Sequence[CreateStatement], tables: Collection[str]) ->
     while count < len(made):
         count = len(made)
         made.update([name for statement in statements if statement.object in made for name in statement.needs])
-    parts = ("position", "default", "constraint", "trigger", "comment", "policy", "rights", "validation", "ttl")
+    parts = ("position", "default", "constraint", "trigger", "rule", "comment", "policy", "rights", "validation", "ttl")
     return [each for each in statements if each.object in made or each.kind == "setting" or (each.kind in parts and _is_of(each, made))]
 
 
@@ -262,6 +263,9 @@ class _DumpWriter:
         holders = [each for each in self._objects if isinstance(each, Table)]
         for each in sorted(holders, key=lambda each: len(catalog.ancestors(each.object_id))):
             yield from (_statement("trigger", each, text, [each]) for text in trigger_texts(each.desc, catalog))
+            for rule in each.desc.rules:
+                needs = [each] if rule.target is None else [each, self._order.graph.by_id[rule.target.table_id]]
+                yield from (_statement("rule", each, text, needs) for text in rule_texts(each.desc, rule, catalog))
         yield from self._comments()
         for each, table, _ in forms:
             yield from (_statement("policy", each, text, [each], roles) for text, roles in policy_texts(table, catalog))
@@ -289,7 +293,7 @@ class _DumpWriter:
             desc = self._tables.get(table.object_id, table.desc)
             yield from (_statement("comment", table, text, [table]) for text in comment_texts(desc, self._catalog))
         for each in self._objects:
-            for text in each.comment_statements() if each.DUMPED_AS not in ("", "policy", "trigger") else ():
+            for text in each.comment_statements() if each.DUMPED_AS not in ("", "policy", "trigger", "rule") else ():
                 yield _statement("comment", each if each.object_id else self.creator(each), text, [self.creator(each)])
 
     def _rights(self) -> Iterator[CreateStatement]:
@@ -363,7 +367,7 @@ class CreationOrder:
         """Return the ids of what each object needs, with its parts.  A sequence that a table declares stands for that table."""
         found: dict[int, list[int]] = {}
         for each in graph.objects:
-            if each.DUMPED_AS not in ("sequence", "policy", "trigger", "ttl"):
+            if each.DUMPED_AS not in ("sequence", "policy", "trigger", "rule", "ttl"):
                 ids = [need.object_id for need in each.needs() if need.object_id in graph.by_id]
                 found.setdefault(each.object_id or each.stored_in[1], []).extend(
                     self._declared[number].table_id if number in self._declared else number for number in ids

@@ -25,6 +25,7 @@ from dsdb.sql.ddl.schemas import PublicSchema, Schema
 from dsdb.sql.ddl.sequences import SequenceObject
 from dsdb.sql.ddl.tables.objects import Check, Column, Default, ForeignKey, Index, Table, TablePart, Ttl, ViewQuery, relation_object
 from dsdb.sql.ddl.tables.policies import Policy
+from dsdb.sql.ddl.tables.rules import TableRule
 from dsdb.sql.ddl.tables.triggers import Trigger
 from dsdb.sql.ddl.text_search import Configuration
 from dsdb.sql.ddl.types.composites import Attribute, Composite
@@ -59,6 +60,7 @@ KINDS: tuple[type[CatalogObject], ...] = (
     Attribute,
     Policy,
     Trigger,
+    TableRule,
     Ttl,
     Publication,
     PublicationSchema,

@@ -31,6 +31,7 @@ from dsdb.sql.parse.schema.indexes import ClusterTableStatement, DropIndexStatem
 from dsdb.sql.parse.schema.objects import AlterObject, CommentOnObject, CommentStatement, Definition, DropObjects
 from dsdb.sql.parse.schema.publications import PublicationStatement
 from dsdb.sql.parse.schema.routines import AlterRoutineStatement, CreateRoutineStatement
+from dsdb.sql.parse.schema.rules import CreateRuleStatement
 from dsdb.sql.parse.schema.schema_elements import CreateSchemaWithElements
 from dsdb.sql.parse.schema.sequences import AlterSequenceStatement, CreateSequenceStatement
 from dsdb.sql.parse.schema.tables import TruncateStatement
@@ -59,6 +60,7 @@ with deferrable_imports():
     from dsdb.sql.ddl.tables.partition_changes import PartitionedChangePlan
     from dsdb.sql.ddl.tables.partitions import AlterPartitionsPlan, CreatePartitionPlan
     from dsdb.sql.ddl.tables.policies import plan_policy
+    from dsdb.sql.ddl.tables.rules import plan_create_rule
     from dsdb.sql.ddl.tables.triggers import plan_create_trigger
     from dsdb.sql.ddl.tables.truncate import plan_truncate
     from dsdb.sql.ddl.text_search import plan_create_configuration, plan_mapping
@@ -99,6 +101,7 @@ _PLANNERS: Mapping[type[Definition], Callable[[Any, StatementBinder], Plan]] = {
     ExtensionStatement: partial(plan_extension, graph_of=ObjectGraph),
     PublicationStatement: plan_publication,
     CreateTriggerStatement: plan_create_trigger,
+    CreateRuleStatement: plan_create_rule,
     AlterRoutineStatement: plan_alter_routine,
     CreateAggregateStatement: plan_create_aggregate,
     CreateOperatorStatement: plan_create_operator,

@@ -26,6 +26,7 @@ from dsdb.sql.parse.schema import (
     objects,
     publications,
     routines,
+    rules,
     schema_elements,
     sequences,
     tables,
@@ -199,12 +200,11 @@ _MISSING_STATEMENTS = (
 )
 _MISSING_KINDS = (
     "ACCESS METHOD, CAST, CONVERSION, EVENT TRIGGER, FOREIGN DATA WRAPPER, FOREIGN TABLE, "
-    "RULE, SERVER, STATISTICS, TABLESPACE, TEXT SEARCH DICTIONARY, TEXT SEARCH PARSER, "
+    "SERVER, STATISTICS, TABLESPACE, TEXT SEARCH DICTIONARY, TEXT SEARCH PARSER, "
     "TEXT SEARCH TEMPLATE, OPERATOR CLASS, OPERATOR FAMILY, TRANSFORM"
 )
 _HINTS = {
     "CAST": "Write a function that converts the value, and call it.",
-    "RULE": "Use a trigger; on a view, an INSTEAD OF trigger.",
 }
 
 
@@ -230,6 +230,7 @@ def _families() -> Iterator[tuple[str, _Production]]:
         yield f"{verb} AGGREGATE", partial(aggregates.parse_create_aggregate, or_replace=or_replace)
         for words in ("", "TRUSTED", "PROCEDURAL", "TRUSTED PROCEDURAL"):
             yield f"{verb} {words} LANGUAGE", partial(databases.parse_create_language, or_replace=or_replace)
+        yield f"{verb} RULE", partial(rules.parse_create_rule, or_replace=or_replace)
         for kind in ("FUNCTION", "PROCEDURE"):
             yield f"{verb} {kind}", partial(routines.parse_create_routine, or_replace=or_replace, is_procedure=kind == "PROCEDURE")
         for kind in ("TRIGGER", "CONSTRAINT TRIGGER"):

@@ -35,7 +35,7 @@ NAMINGS = {
     **dict.fromkeys(("TABLE", "VIEW", "MATERIALIZED VIEW", "SEQUENCE", "TYPE", "DOMAIN", "EXTENSION", "COLLATION"), Naming.DOTTED),
     **dict.fromkeys(("FUNCTION", "PROCEDURE", "ROUTINE", "AGGREGATE"), Naming.SIGNATURE),
     "OPERATOR": Naming.OPERATOR,
-    **dict.fromkeys(("POLICY", "TRIGGER"), Naming.ON_TABLE),
+    **dict.fromkeys(("POLICY", "RULE", "TRIGGER"), Naming.ON_TABLE),
 }
 """By the words that name a kind in statements."""
 _MODES = {"IN": ArgumentMode.IN, "OUT": ArgumentMode.OUT, "INOUT": ArgumentMode.INOUT, "VARIADIC": ArgumentMode.VARIADIC}

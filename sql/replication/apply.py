@@ -21,7 +21,8 @@ import msgspec
 
 from dsdb.scheduler import turn
 from dsdb.sql.bind.context.binder import StatementBinder
-from dsdb.sql.bind.writes.implied_writes import ImpliedWrite, bind_load, bind_row_change
+from dsdb.sql.bind.writes.bound_write import ImpliedWrite
+from dsdb.sql.bind.writes.implied_writes import bind_load, bind_row_change
 from dsdb.sql.bind.writes.target_table import WriteTarget
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.object_ids import FIRST_OID, type_oid

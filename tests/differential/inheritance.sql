@@ -39,6 +39,10 @@ SELECT g, a, a.tableoid::regclass FROM generate_series(4, 5) g LEFT JOIN a ON id
 SELECT id, v FROM a WHERE id = 2 GROUP BY id
 SELECT count(*) FROM a TABLESAMPLE BERNOULLI (100) REPEATABLE (1)
 SELECT x FROM a
+CREATE FUNCTION z_of(c) RETURNS text LANGUAGE sql AS 'SELECT $1.z'
+SELECT d::c, z_of(d), NULL::d::a, (SELECT d)::b::a FROM d ORDER BY n
+SELECT b::c FROM b
+DROP FUNCTION z_of
 SELECT * FROM a t (p, q) WHERE p = 1 ORDER BY n FOR UPDATE
 SELECT * FROM a ORDER BY n LIMIT 8 FOR UPDATE SKIP LOCKED
 -- Writes through parents obey the children's rules.
@@ -150,6 +154,8 @@ ALTER TABLE t1 ADD l int DEFAULT 2
 UPDATE t1 SET k = 3 RETURNING *
 CREATE TABLE bad () INHERITS (t1)
 DROP TABLE t1, t2, parted
+CREATE TEMP TABLE t1 (k int) ON COMMIT DROP; CREATE TEMP TABLE t2 () INHERITS (t1)
+TABLE t2
 CREATE TABLE empty (); CREATE TABLE full_one (k int) INHERITS (empty); INSERT INTO full_one VALUES (1); SELECT count(*) FROM empty
 DELETE FROM empty
 TABLE columns

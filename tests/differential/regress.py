@@ -29,9 +29,9 @@ from tests.differential.postgres import NoPostgresError, run_postgres
 REPOSITORY = Path(__file__).resolve().parents[2]
 SUITE = REPOSITORY.parent / "shared" / "conformance"
 RESULTS = REPOSITORY / "build" / "regress"
-LACKING = re.compile(r"\binherits?\b|^create (or replace )?rule\b")
-"""Words of inheritance and rules, which dsdb refuses."""
-_DEFINED = re.compile(r"\b(?:table|inherits?|on \w+ to)[\s(]+(?:only )?(\w+)")
+LACKING = re.compile(r"^create (or replace )?rule\b")
+"""Words of rules, most of which dsdb refuses."""
+_DEFINED = re.compile(r"\bon \w+ to[\s(]+(?:only )?(\w+)")
 
 
 class NoScriptsError(Exception):
@@ -117,7 +117,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     names = [name for name in names if (given.results / f"{name}.jsonl").exists()]
     for name in names:
         same, total = agreement(given.results, name)
-        print(f"{name}: {same}/{total} ({same / max(total, 1):.0%}) the same, of those that need no inheritance or rules")
+        print(f"{name}: {same}/{total} ({same / max(total, 1):.0%}) the same, of those that need no rules")
     errors = internal_errors(given.results, names)
     print(*errors, f"Internal errors: {len(errors)}.  Each statement's outcome is in {given.results}.", sep="\n")
     return 1 if errors else 0

@@ -27,9 +27,9 @@ def test_internal_errors_are_listed(tmp_path: Path) -> None:
     assert regress.internal_errors(tmp_path, ["with"]) == ["with.sql:7: HANG no answer in 30 s"]
 
 
-def test_statements_on_heirs_are_not_counted_until_these_are_dropped(tmp_path: Path) -> None:
+def test_statements_on_tables_with_rules_are_not_counted_until_these_are_dropped(tmp_path: Path) -> None:
     script = [
-        ("create table t (a int) inherits (u)", "refused", True),
+        ("create rule r as on insert to t do notify u", "refused", True),
         ("insert into t values (1)", "follow", True),
         ("select 1", "same", True),
         ("drop table t", "follow", True),

@@ -22,10 +22,11 @@ from dsdb.sql.bind.definitions.stored_texts import resolved, stored_text
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.stored.object_names import used_types
 from dsdb.sql.bind.stored.printer import parse_query
-from dsdb.sql.bind.stored.reading import named_tables, stored_tree, trigger_condition
+from dsdb.sql.bind.stored.reading import named_tables, rule_tree, stored_tree, trigger_condition
 from dsdb.sql.bind.writes.target_table import WriteTarget
 from dsdb.sql.bind.writes.triggers import condition_scope
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.code.rules import RuleDescriptor
 from dsdb.sql.catalog.code.triggers import TriggerDescriptor
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import PolicyDescriptor
@@ -47,7 +48,8 @@ def _may_name(stored: StoredText, words: Sequence[str]) -> bool:
     """Tell whether a text has a type of one of some names, or one of these words in a literal that may be of an enum type."""
     # A quote or a backslash has several spellings.
     parts = [max(re.split(r"""['"\\]""", word), key=len).lower() for word in words]
-    if not any(part in stored.text.lower() for part in parts):
+    # Rules have always been stored with ids.
+    if stored.use is Use.RULE or not any(part in stored.text.lower() for part in parts):
         return False
     tree = _parsed(stored.text, stored.use)
     kinds = [kind for node in find_all(tree, exp.DataType) if isinstance(kind := node.args.get("kind"), exp.Expr)]
@@ -108,6 +110,9 @@ def bind_stored(stored: StoredText, table: TableDescriptor, binder: StatementBin
     """Check that a stored text binds.  Raises SqlErrors."""
     if isinstance(stored.holder, TriggerDescriptor):
         binder.bind_condition(trigger_condition(table, stored.holder, binder.names), condition_scope(table), stored.use.value)
+        return
+    if isinstance(stored.holder, RuleDescriptor):
+        binder.bind_scalar(rule_tree(stored.text, table, stored.holder, binder.names), condition_scope(table), stored.use.value)
         return
     tree, bind = _tree_and_binding(stored, table, binder)
     bind(tree)

@@ -18,10 +18,11 @@ from dsdb.sql.bind.definitions.queries import bind_definition, row_scope
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.stored.notes import noting
 from dsdb.sql.bind.stored.object_names import type_of_name
-from dsdb.sql.bind.stored.reading import policy_condition, stored_tree, trigger_condition, view_query
+from dsdb.sql.bind.stored.reading import policy_condition, rule_tree, stored_tree, trigger_condition, view_query
 from dsdb.sql.bind.writes.triggers import condition_scope
 from dsdb.sql.catalog.catalog import Catalog, Changes
 from dsdb.sql.catalog.code.domains import DomainDescriptor
+from dsdb.sql.catalog.code.rules import RuleDescriptor
 from dsdb.sql.catalog.code.triggers import TriggerDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import PolicyDescriptor
@@ -59,6 +60,8 @@ def _of_table(table: TableDescriptor, known: set[str], binder: StatementBinder) 
             yield view_query(table, binder.names), None
         elif isinstance(holder, TriggerDescriptor):
             yield trigger_condition(table, holder, binder.names), condition_scope(table)
+        elif isinstance(holder, RuleDescriptor):
+            yield rule_tree(text, table, holder, binder.names), condition_scope(table)
         elif isinstance(holder, PolicyDescriptor):
             yield policy_condition(table, holder, binder.names, of_new_rows=text == holder.check), row_scope(table, binder)
         else:

@@ -56,7 +56,7 @@ def with_renamed_table(table: TableDescriptor, new: str) -> TableDescriptor:
 
 
 def _rewritten(renamed: Mapping[str, str], stored: StoredText) -> str:
-    if stored.use in (Use.POLICY, Use.TRIGGER, Use.QUERY):
+    if stored.use in (Use.POLICY, Use.TRIGGER, Use.RULE, Use.QUERY):
         return stored.text  # they have their columns by id
     return with_renamed_columns(stored.text, renamed)
 

@@ -11,6 +11,7 @@ from dsdb.sql.bind.scalars.collations import collation_of_type
 from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.database_order import database_order
 from dsdb.sql.bind.scalars.overloads import make_call
+from dsdb.sql.bind.scalars.parent_rows import as_parent_row
 from dsdb.sql.bind.scalars.routines.search_configurations import refuse_own_configuration
 from dsdb.sql.bind.scalars.session_formats import clock_reading, zone_field
 from dsdb.sql.catalog.code.named_types import types_within, without_domains
@@ -70,6 +71,8 @@ def _bind_cast(node: exp.Expr, binder: Binder) -> Scalar:
     if target.element is not None and _is_array_constructor(node.this):
         return cast_to(_array_as(node.this, target.element.base, binder), target)
     operand = binder.bind(node.this)
+    if target.fields is not None:
+        operand = as_parent_row(operand, target, binder.context.names)
     if target == REGCONFIG:
         refuse_own_configuration(operand, binder)
     return cast_to(with_clock(operand, target, binder), target)

@@ -32,6 +32,7 @@ from dsdb.sql.parse.schema.alter_table import AlterPartitions, AlterStatement
 from dsdb.sql.parse.schema.constraints import ForeignKey
 from dsdb.sql.parse.schema.indexes import ClusterTableStatement, DropIndexStatement, ReindexStatement
 from dsdb.sql.parse.schema.objects import AlterObject, CommentStatement, DropObjects
+from dsdb.sql.parse.schema.rules import CreateRuleStatement
 from dsdb.sql.parse.schema.tables import CreateTableStatement, TruncateStatement
 from dsdb.sql.parse.schema.triggers import CreateTriggerStatement
 from dsdb.sql.parse.schema.views import CreateViewStatement, RefreshStatement
@@ -146,7 +147,7 @@ def _of_command(bound: BoundStatement | None) -> tuple[LockMode, Iterable[TableN
             return LockMode.ACCESS_EXCLUSIVE, bound.names
         case TruncateStatement():
             return LockMode.ACCESS_EXCLUSIVE, bound.tables
-        case _ if isinstance(bound, PolicyStatement):
+        case _ if isinstance(bound, PolicyStatement | CreateRuleStatement):
             return LockMode.ACCESS_EXCLUSIVE, [bound.table]
     return LockMode.ACCESS_SHARE, ()
 

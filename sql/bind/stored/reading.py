@@ -15,6 +15,7 @@ from dsdb.sql.bind.stored.expression_printer import is_keyword_value
 from dsdb.sql.bind.stored.object_names import resolve_types, stored_types, used_types
 from dsdb.sql.bind.stored.printer import parse_query
 from dsdb.sql.bind.stored.routine_names import mark_stored_calls
+from dsdb.sql.catalog.code.rules import RuleDescriptor
 from dsdb.sql.catalog.code.triggers import TriggerDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import POLICY_ROW, PolicyDescriptor
@@ -96,8 +97,16 @@ def policy_condition(table: TableDescriptor, policy: PolicyDescriptor, names: Na
 def trigger_condition(table: TableDescriptor, trigger: TriggerDescriptor, names: Names) -> exp.Expr:
     """Return WHEN of a trigger, with the current names of the table's columns."""
     assert trigger.condition is not None, trigger.name
-    tree = stored_tree(trigger.condition, Use.TRIGGER, table, names)
-    present = {name: table.column_by_id(column_id).name for column_id, name in trigger.condition_columns}
+    return _with_current_columns(stored_tree(trigger.condition, Use.TRIGGER, table, names), table, trigger.condition_columns)
+
+
+def rule_tree(text: str, table: TableDescriptor, rule: RuleDescriptor, names: Names) -> exp.Expr:
+    """Do the same for the condition or a value of a rule."""
+    return _with_current_columns(stored_tree(text, Use.RULE, table, names), table, rule.columns)
+
+
+def _with_current_columns(tree: exp.Expr, table: TableDescriptor, columns: Sequence[tuple[int, str]]) -> exp.Expr:
+    present = {name: table.column_by_id(column_id).name for column_id, name in columns}
     for column in own_columns(tree):
         if column.table and present.get(column.name, column.name) != column.name:
             column.set("this", exp.Identifier(this=present[column.name], quoted=False))

@@ -4,13 +4,14 @@ Invariants:
 - Stored expressions are bound with the statement, so an invalid one fails before any row is written.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Any
 
 import msgspec
 from sqlglot import exp
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.facts import VARIABLE
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope, Relation, RelationColumn, check_aliases
 from dsdb.sql.bind.queries.select import bind_outputs
@@ -22,10 +23,10 @@ from dsdb.sql.bind.writes.assignments import assigned, assignments, generated_al
 from dsdb.sql.bind.writes.bound_write import Action, Check, SequenceDefault, Write
 from dsdb.sql.bind.writes.partition_keys import bind_bounds, bind_partitions
 from dsdb.sql.bind.writes.replica_identity import check_replica_identity
-from dsdb.sql.bind.writes.target_table import RowConstraints, TableBinder, WriteTarget, bind_writer, check_default
+from dsdb.sql.bind.writes.target_table import RowConstraints, TableBinder, WriteTarget, bind_writer, check_default, policy_violation
 from dsdb.sql.bind.writes.triggers import bind_triggers
 from dsdb.sql.bind.writes.written_relation import WrittenRelation
-from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
+from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.catalog.policies import DELETE, INSERT, SELECT, UPDATE
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import schema_name
@@ -39,6 +40,9 @@ from dsdb.sql.parse.dialect.nodes import ROW_VERSIONS
 from dsdb.sql.parse.trees import find_all
 from dsdb.sql.types.sql_type import TEXT
 
+with deferrable_imports():
+    from dsdb.sql.bind.writes.rules import with_rules
+
 _NO_COLUMNS = QueryScope((), ())
 
 
@@ -46,11 +50,6 @@ class ViewCheckError(SqlError):
     """A new row does not satisfy the condition of a view WITH CHECK OPTION."""
 
     sqlstate = "44000"
-
-
-def policy_violation(table: TableDescriptor) -> Callable[[], SqlError]:
-    """Return the function that makes the error for a new row which the policies refuse."""
-    return partial(InsufficientPrivilegeError, f'new row violates row-level security policy for table "{table.name}"')
 
 
 class WriteBinder:
@@ -181,6 +180,8 @@ class WriteBinder:
             bounds=None if command == DELETE else bind_bounds(self.target, self.binder),
             **more,
         )
+        if self.table.rules and not self.state.is_definition:
+            write = with_rules(write, self.binder)
         outputs = tuple([Output(column.engine_name, value) for column, value in self.outputs])
         tree = Select(outputs, Modify(write, source, tuple(self.scalars), (*names, *others, *self._versions)), is_star=not outputs)
         if self.relation.computed:

@@ -25,11 +25,13 @@ import msgspec
 from dsdb.sql.bind.writes.partition_keys import PartitionKeys
 from dsdb.sql.bind.writes.target_table import RowConstraints, WriteTarget
 from dsdb.sql.bind.writes.triggers import BoundTriggers
+from dsdb.sql.catalog.code.rules import RuleDescriptor
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import DELETE, INSERT
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ir.relational import Modify
 from dsdb.sql.ir.scalars import Scalar
+from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.table.writer import IndexEntries, TableWriter
 
@@ -91,6 +93,16 @@ class Conflict(NamedTuple):
     the indexes to the arbiters whose predicates follow from the values of a run."""
 
 
+class BoundRule(NamedTuple):
+    """A rule.  condition, values: over `columns`, the old row followed by the new one.  insertion: takes the values; None for NOTHING."""
+
+    descriptor: RuleDescriptor
+    columns: Sequence[ResultColumn]
+    condition: Scalar | None
+    values: Sequence[Scalar] = ()
+    insertion: "ImpliedWrite | None" = None
+
+
 class Write(msgspec.Struct, frozen=True, kw_only=True):
     """The changes of one statement to one table."""
 
@@ -114,6 +126,8 @@ class Write(msgspec.Struct, frozen=True, kw_only=True):
     """Of a partitioned table: they route each row to its leaf."""
     bounds: PartitionKeys | None = None
     """Of a partition: they check its partition constraint."""
+    table_rules: tuple[BoundRule, ...] = ()
+    """Those of CREATE RULE."""
 
     @property
     def table(self) -> TableDescriptor:
@@ -137,6 +151,14 @@ class Write(msgspec.Struct, frozen=True, kw_only=True):
         width = len(self.names)
         absent = (None,) * width
         return (*(absent if command == INSERT else old[:width]), *(absent if command == DELETE else written[:width]), command.upper())
+
+
+class ImpliedWrite(NamedTuple):
+    """A write with one action.  scalars: those that it refers to by number; given: the columns of its source."""
+
+    write: Write
+    scalars: list[Scalar]
+    given: list[ResultColumn]
 
 
 def write_of(node: Modify) -> Write:

@@ -1,16 +1,14 @@
 """Binds implicit writes: the INSERTs of COPY, the action of a foreign key, and a replicated change."""
 
 from collections.abc import Collection, Sequence
-from typing import NamedTuple
 
 from sqlglot import exp
 
 from dsdb.sql.bind.facts import CHECKS_INSERTED_ONLY
-from dsdb.sql.bind.writes.actions import policy_violation
 from dsdb.sql.bind.writes.assignments import assigned
-from dsdb.sql.bind.writes.bound_write import Action, Check, SequenceDefault, Write
+from dsdb.sql.bind.writes.bound_write import Action, Check, ImpliedWrite, SequenceDefault, Write
 from dsdb.sql.bind.writes.partition_keys import bind_bounds, bind_partitions
-from dsdb.sql.bind.writes.target_table import RowConstraints, TableBinder, WriteTarget, bind_default, bind_writer
+from dsdb.sql.bind.writes.target_table import RowConstraints, TableBinder, WriteTarget, bind_default, bind_writer, policy_violation
 from dsdb.sql.bind.writes.triggers import BoundTriggers, as_owner, bind_triggers
 from dsdb.sql.catalog.descriptors import ForeignKeyAction
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
@@ -22,14 +20,6 @@ from dsdb.sql.parse.parser import ParsedStatement, parse_general
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.table.references import Reference
 from dsdb.sql.text.names import quoted_name
-
-
-class ImpliedWrite(NamedTuple):
-    """A write with one action.  scalars: those that it refers to by number; given: the columns of its source."""
-
-    write: Write
-    scalars: list[Scalar]
-    given: list[ResultColumn]
 
 
 def bind_load(

@@ -7,7 +7,7 @@ Invariants:
 - Stored expressions are bound when the statement is planned, so an invalid one fails before any row is written.
 """
 
-from collections.abc import Collection, Container, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Container, Iterable, Mapping, Sequence
 from functools import cached_property, partial
 from typing import NamedTuple, Protocol
 
@@ -39,6 +39,7 @@ from dsdb.sql.errors import (
     CheckViolationError,
     DuplicateColumnError,
     FeatureNotSupportedError,
+    InsufficientPrivilegeError,
     InvalidColumnReferenceError,
     NotNullViolationError,
     ObjectNotInStateError,
@@ -83,6 +84,9 @@ class TableBinder(DomainBinder, Protocol):
 
     def bind_condition(self, node: exp.Expr, scope: Scope, clause: str) -> Scalar:
         """Bind an expression of type boolean."""
+
+    def bind_assignment(self, node: exp.Expr, scope: Scope, column: ColumnDescriptor, clause: str) -> Scalar:
+        """Bind the value of a column."""
 
     def bind_stored(self, text: str, use: Use, table: TableDescriptor, scope: Scope, column: ColumnDescriptor | None = None) -> Scalar:
         """Bind a stored expression of a table.  column: the one that gets its value."""
@@ -154,6 +158,11 @@ def find_written(parts: Sequence[str], binder: TableBinder, verb: str) -> TableD
     if table.is_view and not replaces_writes(table.triggers, INSERT):
         raise ObjectNotInStateError(f'cannot {verb} view "{table.name}"', hint="Name its table, or use INSERT.")
     return table
+
+
+def policy_violation(table: TableDescriptor) -> Callable[[], SqlError]:
+    """Return the function that makes the error for a new row which the policies refuse."""
+    return partial(InsufficientPrivilegeError, f'new row violates row-level security policy for table "{table.name}"')
 
 
 def check_write(binder: TableBinder, target: WriteTarget, right: Right, positions: Collection[int] = ()) -> None:

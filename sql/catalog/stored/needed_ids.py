@@ -13,6 +13,8 @@ def needed_ids(held: TableDescriptor | Member) -> list[int]:
     if isinstance(held, TableDescriptor):
         types = [column.type for column in held.columns]
         found = {*map(id_of_type, types), *[trigger.routine_id for trigger in held.triggers]}
+        if held.rules:
+            found.update([rule.target.table_id for rule in held.rules if rule.target is not None])
         found.update(collation_ids_of(tuple(filter(None, [type_.item_collation for type_ in types]))))
         return sorted(found.union(*[ids_in(stored.text) for stored in texts_of(held)]) - {0, held.table_id})
     found = {*type_ids_of(held), *collation_ids_of(held), *held.code_ids, *[reference.table_id for reference in held.table_references]}

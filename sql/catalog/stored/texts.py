@@ -24,6 +24,7 @@ import msgspec
 from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.catalog.code.collations import COLLATION_SCHEMA
 from dsdb.sql.catalog.code.member import Member
+from dsdb.sql.catalog.code.rules import RuleDescriptor
 from dsdb.sql.catalog.code.triggers import TriggerDescriptor
 from dsdb.sql.catalog.descriptors import CheckDescriptor, ColumnDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.object_ids import FIRST_OID, descriptor_id, object_oid
@@ -46,7 +47,9 @@ _LABELS = deferrable_pattern(rf"""'(?P<numbers>[^']*)'(?P<cast>::{LABEL_SCHEMA}\
 _replace = msgspec.structs.replace
 _HolderT = TypeVar("_HolderT", bound=TableDescriptor | Member)
 
-Holder: TypeAlias = ColumnDescriptor | CheckDescriptor | IndexDescriptor | PolicyDescriptor | TriggerDescriptor | TableDescriptor
+Holder: TypeAlias = (
+    ColumnDescriptor | CheckDescriptor | IndexDescriptor | PolicyDescriptor | TriggerDescriptor | RuleDescriptor | TableDescriptor
+)
 
 
 class Use(enum.Enum):
@@ -60,6 +63,7 @@ class Use(enum.Enum):
     INDEX_PREDICATE = "WHERE"
     POLICY = "POLICY"
     TRIGGER = "WHEN"
+    RULE = "rules"
     TTL = "ttl_expiration_expression"
     QUERY = "view"
 
@@ -93,6 +97,10 @@ def with_texts(table: TableDescriptor, changed: Callable[[StoredText], str]) -> 
     def policy(each: PolicyDescriptor) -> PolicyDescriptor:
         return _replace(each, using=optional(Use.POLICY, each.using, each), check=optional(Use.POLICY, each.check, each))
 
+    def rule(each: RuleDescriptor) -> RuleDescriptor:
+        condition, *values = [optional(Use.RULE, text, each) for text in (each.condition, *each.values)]
+        return _replace(each, condition=condition, values=tuple(values))
+
     def computed(each: KeyExpression) -> KeyExpression:
         return _replace(each, text=changed(StoredText(Use.INDEX_KEY, each.text, table)))
 
@@ -105,6 +113,7 @@ def with_texts(table: TableDescriptor, changed: Callable[[StoredText], str]) -> 
         indexes=tuple(map(index, table.indexes)),
         policies=tuple(map(policy, table.policies)),
         triggers=tuple([_replace(each, condition=optional(Use.TRIGGER, each.condition, each)) for each in table.triggers]),
+        rules=tuple(map(rule, table.rules)),
         query=optional(Use.QUERY, table.query, table),
         ttl=table.ttl and _replace(table.ttl, expression=changed(StoredText(Use.TTL, table.ttl.expression, table))),
     )
@@ -122,6 +131,8 @@ def texts_of(table: TableDescriptor) -> list[StoredText]:
     found += [(Use.POLICY, text, policy) for policy in table.policies for text in (policy.using, policy.check)]
     found += [(Use.TRIGGER, trigger.condition, trigger) for trigger in table.triggers]
     found += [] if table.partition_key is None else [(Use.INDEX_KEY, key.text, table) for key in table.partition_key.expressions]
+    for rule in table.rules:
+        found += [(Use.RULE, text, rule) for text in (rule.condition, *rule.values)]
     found += [] if table.ttl is None else [(Use.TTL, table.ttl.expression, table)]
     return [StoredText(use, text, holder) for use, text, holder in found if text is not None]
 

@@ -50,6 +50,7 @@ from dsdb.sql.ddl.tables.policies import set_row_security
 from dsdb.sql.ddl.tables.renames import rename, set_owner, set_schema
 from dsdb.sql.ddl.tables.rewrite import rewrite_table
 from dsdb.sql.ddl.tables.row_copies import with_new_indexes
+from dsdb.sql.ddl.tables.rules import set_rule_firing
 from dsdb.sql.ddl.tables.storage import (
     clustered_on,
     set_column_storage,
@@ -87,6 +88,7 @@ from dsdb.sql.parse.schema.alter_actions import (
     SetParent,
     SetReplicaIdentity,
     SetRowSecurity,
+    SetRuleFiring,
     SetSchema,
     SetStatistics,
     SetType,
@@ -266,6 +268,8 @@ async def _apply(action: AlterAction, alteration: Alteration) -> None:
             set_schema(action, alteration)
         case AlterConstraint():
             alter_constraint(action, alteration)
+        case SetRuleFiring():
+            set_rule_firing(action, alteration)
         case SetParent():
             set_parent(action, alteration)
         case SetRowSecurity():

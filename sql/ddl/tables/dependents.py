@@ -14,6 +14,7 @@ from dsdb.sql.ddl.routines.functions import Routine
 from dsdb.sql.ddl.tables.alteration import Alteration
 from dsdb.sql.ddl.tables.objects import Column, Table, ViewQuery
 from dsdb.sql.ddl.tables.policies import Policy
+from dsdb.sql.ddl.tables.rules import TableRule
 from dsdb.sql.errors import FeatureNotSupportedError, GroupingError, SqlError
 from dsdb.sql.session.state.result import Notice
 
@@ -69,16 +70,19 @@ def _key_of(index: IndexDescriptor) -> frozenset[int]:
 
 
 async def drop_views(alteration: Alteration, column: ColumnDescriptor, *, cascade: bool) -> None:
-    """Drop the views, routines and other tables' policies that use a column.  Raises DependentObjectsError without `cascade`."""
-    table = alteration.table
-    found = [each for each in _readers(alteration, column) if each.stored_in != ("table", table.table_id)]
+    """Drop the views, routines, rules and other tables' policies that use a column.  Raises DependentObjectsError without `cascade`."""
+    table, readers = alteration.table, _readers(alteration, column)
+    found = [each for each in readers if each.stored_in != ("table", table.table_id)]
+    if rules := {each.name: each.description for each in readers if isinstance(each, TableRule) and each not in found}:
+        alteration.cascade_to(list(rules.values()), alteration.describe(column), cascade=cascade)
+        alteration.set_access(rules=tuple([each for each in table.rules if each.name not in rules]))
     await _drop_dependents(alteration, found, alteration.describe(column), cascade=cascade)
 
 
 def _readers(alteration: Alteration, column: ColumnDescriptor) -> list[CatalogObject]:
     """Return the objects whose stored queries read a column of the table."""
     graph = alteration.graph()
-    users = {each.key: each for each, _ in graph.dependents(Column(graph.place, alteration.table, column), (ViewQuery, Policy))}
+    users = {each.key: each for each, _ in graph.dependents(Column(graph.place, alteration.table, column), (ViewQuery, Policy, TableRule))}
     readers = [each for each in users.values() if each.COLUMN_USE]
     # A policy's own columns are not in a query.
     return [each for each in readers if not isinstance(each, Policy) or _reads(each, alteration.table, column)]

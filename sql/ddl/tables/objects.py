@@ -17,6 +17,7 @@ from dsdb.sql.catalog.catalog import key_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.collations import collation_ids_of
 from dsdb.sql.catalog.code.named_types import id_of_type, named_types_of
+from dsdb.sql.catalog.code.rules import RuleDescriptor
 from dsdb.sql.catalog.code.triggers import TriggerDescriptor
 from dsdb.sql.catalog.descriptors import (
     CheckDescriptor,
@@ -54,7 +55,7 @@ from dsdb.sql.parse.object_names import ObjectName
 from dsdb.sql.text.names import quoted_name
 
 _PartT = TypeVar("_PartT")
-_NamedT = TypeVar("_NamedT", bound=PolicyDescriptor | TriggerDescriptor)
+_NamedT = TypeVar("_NamedT", bound=PolicyDescriptor | RuleDescriptor | TriggerDescriptor)
 _replace = msgspec.structs.replace
 
 

@@ -34,6 +34,7 @@ from dsdb.sql.catalog.options.storage_parameters import parameter_texts, with_cl
 from dsdb.sql.catalog.sequence_owners import has_default_name, owning_column
 from dsdb.sql.ddl.sequences import create_sequence_text
 from dsdb.sql.ddl.tables.partition_text import bound_text, partition_key_text
+from dsdb.sql.ddl.tables.rules import rule_texts
 from dsdb.sql.ddl.tables.triggers import trigger_texts
 from dsdb.sql.functions.formats import in_formats
 from dsdb.sql.text.names import quoted_name, quoted_text
@@ -68,6 +69,7 @@ def create_table_text(table: TableDescriptor, catalog: Catalog, *, is_first: boo
         texts = [*[create_sequence_text(each, catalog) for each, _ in separate], *texts, *[owned_by for _, owned_by in separate]]
         texts += [*attach_texts(table, catalog), *inherit_texts(table, catalog)]
         texts += [*comment_texts(table, catalog), *trigger_texts(table, catalog)]
+        texts += [text for rule in table.rules for text in rule_texts(table, rule, catalog)]
     return ";\n".join(texts)
 
 

@@ -146,7 +146,7 @@ def trigger_text(table: TableDescriptor, trigger: TriggerDescriptor, display: Di
     columns = ", ".join([quoted_name(table.column_by_id(column_id).name) for column_id in trigger.update_columns])
     events = " OR ".join([f"UPDATE OF {columns}" if command == UPDATE and columns else command.upper() for command in trigger.commands])
     words = ["CREATE CONSTRAINT TRIGGER" if trigger.is_constraint else "CREATE TRIGGER", quoted_name(trigger.name), trigger.timing, events]
-    words += ["ON", _table_name(table, display)]
+    words += ["ON", shown_table_name(table, display)]
     if trigger.is_constraint:
         words += [
             "DEFERRABLE" if trigger.is_deferrable else "NOT DEFERRABLE",
@@ -170,7 +170,8 @@ def action_text(trigger: TriggerDescriptor, display: Display) -> str:
     return f"EXECUTE FUNCTION {name}({', '.join(map(quoted_text, trigger.arguments))})"
 
 
-def _table_name(table: TableDescriptor, display: Display) -> str:
+def shown_table_name(table: TableDescriptor, display: Display) -> str:
+    """Return the name of the table that has a trigger or rule."""
     is_bare = display.style is Style.PRETTY and display.names.relation((table.name,)) == table
     return ".".join(map(quoted_name, [table.name] if is_bare else [display.names.schema_of(table), table.name]))
 
@@ -178,7 +179,7 @@ def _table_name(table: TableDescriptor, display: Display) -> str:
 def trigger_texts(table: TableDescriptor, catalog: Catalog) -> list[str]:
     """Return the statements that give a table its triggers, as they fire and with their comments."""
     display = display_for_dumps(catalog, table)
-    name, texts = _table_name(table, display), list[str]()
+    name, texts = shown_table_name(table, display), list[str]()
     if table.key_firing is Firing.DISABLED:
         texts.append(f"ALTER TABLE {name} DISABLE TRIGGER ALL")
     inherited = {each.name: each for parent in catalog.ancestors(table.table_id)[:1] for each in parent.triggers if each.is_row}

@@ -30,12 +30,14 @@ import pyarrow as pa
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.writes.implied_writes import bind_key_action
+from dsdb.sql.bind.writes.rules import with_rules
 from dsdb.sql.bind.writes.target_table import WriteTarget
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_rows import read_version
 from dsdb.sql.catalog.descriptors import ForeignKeyAction, ForeignKeyDescriptor, TableDescriptor
 from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.catalog.policies import DELETE
+from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.execute.operators.run import begin_run
 from dsdb.sql.execute.writes.bulk_changes import batches_of
 from dsdb.sql.execute.writes.late_writes import LateWrites
@@ -356,6 +358,10 @@ class _Action:
             binder.catalog.table_by_id(table.table_id)  # the action depends on both
         target = WriteTarget(reference.child, binder.database.name)
         write, scalars, given = bind_key_action(target, binder, reference, is_deleted=is_deleted)
+        write = with_rules(write, binder) if target.table.rules else write
+        for rule in [each.descriptor for each in write.table_rules if each.descriptor.is_instead]:
+            message = f'rule "{rule.name}" cannot replace the action of foreign key "{reference.foreign_key.name}"'
+            raise FeatureNotSupportedError(message, hint="Rows could be left without the rows that they refer to.")
         self._compiled, self._deletes = CompiledWrite(write, scalars, no_query), write.command == DELETE
         self._steps = self._compiled.steps(write.actions[0], given)
         self._beginning = self._compiled.beginning(reads_first=True)

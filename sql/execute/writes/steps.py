@@ -20,7 +20,7 @@ import numpy as np
 import pyarrow as pa
 
 from dsdb.large_imports import deferrable_imports
-from dsdb.sql.bind.writes.bound_write import MERGE, NOTHING, Action, SequenceDefault, Write
+from dsdb.sql.bind.writes.bound_write import MERGE, NOTHING, Action, ImpliedWrite, SequenceDefault, Write
 from dsdb.sql.bind.writes.partition_keys import PartitionKeys
 from dsdb.sql.bind.writes.target_table import CompiledExpression, RowConstraints, WriteTarget
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -51,6 +51,7 @@ with deferrable_imports():
     from dsdb.sql.execute.writes.column_casts import ColumnConverter, assignment
     from dsdb.sql.execute.writes.column_values import ColumnValues
     from dsdb.sql.execute.writes.referring_rows import checking_lock
+    from dsdb.sql.execute.writes.rules import ApplyRules
 
 PENDING_BYTES_MAX = 2 << 20
 """Encoded rows that a write gathers, unless their unique keys must be checked together."""
@@ -93,6 +94,10 @@ class CompiledWrite:
     def _of_leaf(self, write: Write) -> "CompiledWrite":
         return CompiledWrite(write, self._scalars, self._compile, shares_table=self._shares_table, calls_volatile=self._calls_volatile)
 
+    def _of_rule(self, insertion: ImpliedWrite) -> tuple[WriteSteps, Callable[[Run], Writing]]:
+        compiled = CompiledWrite(insertion.write, insertion.scalars, self._compile)
+        return compiled.steps(insertion.write.actions[0], insertion.given), compiled.beginning(reads_first=True)
+
     def _listed(self, action: Action, given: Sequence[ResultColumn]) -> Iterator[tuple[Phase, WriteStep]]:
         write, triggers, command = self.write, self.triggers, action.command
         # No expression of the user may see a row that the policies hide.
@@ -100,9 +105,14 @@ class CompiledWrite:
             yield Phase.PROPOSE, _Require(self.scalars([check.scalar], given), check.error)
         if command != DELETE:
             yield Phase.PROPOSE, _Assign(self.scalars(action.values, given), action, write.target.rows)
+        rules = ApplyRules(write, action, self._of_rule) if write.table_rules else None
+        if rules is not None and not rules.needs_numbers:
+            yield Phase.PROPOSE, rules
         # A row whose values fail uses up no number.
         for numbered in action.numbered:
             yield Phase.PROPOSE, _Number(numbered, write.table)
+        if rules is not None and rules.needs_numbers:
+            yield Phase.PROPOSE, rules
         if self.leaves is None:
             yield from self._later(action)
             return

@@ -141,6 +141,10 @@ class Writing(msgspec.Struct, eq=False):
     """The parts that have rows to store."""
     spooled: Spooled | None = None
     """Takes the batches of a partitioned table within `by_columns`."""
+    of_rules: "dict[str, Writing]" = {}
+    """The INSERTs of the table's rules, by the names of these."""
+    counts_for_statement: bool = False
+    """Whether it is such an INSERT, and takes the place of the statement."""
     _is_watched: bool = False
     """Whether a trigger has run statements.  Then each row is stored immediately, so that its error comes before the next trigger."""
 
@@ -267,6 +271,9 @@ class Writing(msgspec.Struct, eq=False):
             execution.attempt.written.add(table.table_id)
         if self.triggers is not None and self.triggers.has_after:
             await self.triggers.end(execution)
+        for name in self.of_rules:
+            await (own := self.of_rules[name]).finish()
+            self.count += own.count if own.counts_for_statement else 0
 
     @property
     def changed_keys(self) -> ChangedKeys:

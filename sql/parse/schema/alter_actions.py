@@ -164,6 +164,13 @@ class SetFiring(msgspec.Struct, frozen=True, kw_only=True):
     includes_keys: bool
 
 
+class SetRuleFiring(msgspec.Struct, frozen=True, kw_only=True):
+    """ENABLE [REPLICA | ALWAYS] or DISABLE RULE name."""
+
+    firing: Firing
+    name: str
+
+
 class SetParameters(msgspec.Struct, frozen=True, kw_only=True):
     """[ALTER COLUMN column] SET | RESET (parameter, …)."""
 
@@ -240,6 +247,7 @@ AlterAction: TypeAlias = (
     | AlterConstraint
     | SetRowSecurity
     | SetFiring
+    | SetRuleFiring
     | SetIndexStatistics
     | SetLogged
     | SetReplicaIdentity

@@ -38,6 +38,7 @@ from dsdb.sql.parse.schema.alter_actions import (
     SetParent,
     SetReplicaIdentity,
     SetRowSecurity,
+    SetRuleFiring,
     SetSchema,
     SetStatistics,
     SetType,
@@ -53,10 +54,6 @@ from dsdb.sql.parse.schema.tables import take_column_definition
 _MISSING_ACTIONS = (
     "OF",
     "NOT OF",
-    "ENABLE RULE",
-    "ENABLE ALWAYS RULE",
-    "ENABLE REPLICA RULE",
-    "DISABLE RULE",
     "DEPENDS ON EXTENSION",
     "NO DEPENDS ON EXTENSION",
 )
@@ -189,12 +186,14 @@ def _add(parser: Parser) -> AddColumn | AddConstraint | AddIndexConstraint:
 
 
 def _switch(parser: Parser) -> AlterAction | None:
-    """Parse an action on row security or triggers; None if it is another one."""
+    """Parse an action on row security, rules or triggers; None if it is another one."""
     for switch in (("ENABLE",), ("DISABLE",), ("FORCE",), ("NO", "FORCE")):
         if parser.take(*switch, "ROW"):
             parser.expect("LEVEL", "SECURITY")
             return SetRowSecurity(is_on=switch[0] in ("ENABLE", "FORCE"), is_forcing="FORCE" in switch)
     for firing, said in FIRING_WORDS.items():
+        if parser.take(*said.split(), "RULE"):
+            return SetRuleFiring(firing=firing, name=parser.word(NO_NAME))
         if parser.take(*said.split(), "TRIGGER"):
             group = parser.peek() if firing in (Firing.ORIGIN, Firing.DISABLED) and parser.peek() in ("ALL", "USER") else None
             name = parser.word()

@@ -15,7 +15,8 @@ from dsdb.sql.bind.definitions.deparse.constraint_text import check_text, exclus
 from dsdb.sql.bind.stored.expression_printer import Style
 from dsdb.sql.bind.stored.printer import expression_text, parse_query
 from dsdb.sql.catalog.descriptors import CheckDescriptor, ForeignKeyDescriptor, TableDescriptor
-from dsdb.sql.catalog.object_ids import rule_oid
+from dsdb.sql.catalog.object_ids import rule_oid, table_rule_oid
+from dsdb.sql.ddl.tables.rules import rule_text
 from dsdb.sql.pg_catalog.catalog_view import CatalogView, Index, full_name, relation_oid, short_name
 from dsdb.sql.pg_catalog.postgres.relation_view_rows import index_definition
 from dsdb.sql.pg_catalog.postgres.trigger_rows import constraint_definition
@@ -53,7 +54,8 @@ def get_ruledef(view: CatalogView, oid: int, is_pretty: bool = False) -> str | N
     """Answer pg_get_ruledef()."""
     relation = next((table for table in view.tables() if table.query is not None and rule_oid(table) == oid), None)
     if relation is None:
-        return None
+        found = [(table, rule) for table in view.tables() for rule in table.rules if table_rule_oid(table, rule) == oid]
+        return f"{rule_text(*found[0], view.display(is_pretty=is_pretty))};" if found else None
     name = write_object(view, "regclass", relation_oid(relation))
     if not is_pretty:
         name = f"{quoted_name(view.schema_name(relation))}.{quoted_name(relation.name)}"

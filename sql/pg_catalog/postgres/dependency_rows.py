@@ -1,4 +1,4 @@
-"""Rows of the tables that say which objects need which others: pg_depend, pg_shdepend, and the rules of views in pg_rewrite.
+"""Rows of the tables that say which objects need which others: pg_depend, pg_shdepend, and the rules in pg_rewrite.
 
     view ◀─ i ── its rule ── n ─▶ each column that the view reads        index ── a ─▶ its columns, or ── i ─▶ its constraint
 
@@ -15,7 +15,8 @@ from collections.abc import Iterator
 from dsdb.sql.bind.definitions.standard_bodies import conflict_targets
 from dsdb.sql.bind.definitions.views import tables_grouped_by_key
 from dsdb.sql.catalog.code.routines import LANGUAGE_OIDS
-from dsdb.sql.catalog.object_ids import index_oid, object_oid, role_oid, rule_oid, type_oid
+from dsdb.sql.catalog.object_ids import index_oid, object_oid, role_oid, rule_oid, table_rule_oid, type_oid
+from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.catalog.roles import ROOT_ID
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
 from dsdb.sql.ddl.core.objects import AUTOMATIC, INTERNAL, NORMAL, Address, CatalogObject
@@ -23,11 +24,13 @@ from dsdb.sql.ddl.databases import Database
 from dsdb.sql.ddl.routines.functions import Routine
 from dsdb.sql.ddl.schemas import PublicSchema
 from dsdb.sql.ddl.tables.objects import ForeignKey, Index, Table, ViewQuery, column_address
+from dsdb.sql.ddl.tables.rules import rule_text
 from dsdb.sql.pg_catalog.catalog_view import CatalogView, Fields, Rows, relation_oid
 from dsdb.sql.pg_catalog.postgres.relation_rows import parent_index
 from dsdb.sql.pg_catalog.postgres.server_rows import members_of
 from dsdb.sql.types.sql_type import array_of
 
+_EVENTS = {UPDATE: "2", INSERT: "3", DELETE: "4"}
 _Edge = tuple[Address, Address, str]
 """The dependent object, the one that it needs, and the letter of their relationship."""
 
@@ -100,11 +103,22 @@ def _of_postgres(view: CatalogView, each: CatalogObject, own: Address) -> Iterat
 
 
 def rule_rows(view: CatalogView) -> Rows:
-    """Yield pg_rewrite: each view has the one rule that PostgreSQL would run for it."""
+    """Yield pg_rewrite.  Besides the rules of tables, each view has the one rule that PostgreSQL would run for it."""
     for relation in view.tables():
         if relation.query is not None:
             names: Fields = {"oid": rule_oid(relation), "rulename": "_RETURN", "ev_class": relation_oid(relation)}
             yield {**names, "ev_type": "1", "ev_enabled": "O", "is_instead": True}
+        for rule in relation.rules:
+            names = {"oid": table_rule_oid(relation, rule), "rulename": rule.name, "ev_class": relation_oid(relation)}
+            yield {**names, "ev_type": _EVENTS[rule.command], "ev_enabled": rule.firing.value, "is_instead": rule.is_instead}
+
+
+def rule_view_rows(view: CatalogView) -> Rows:
+    """Yield pg_rules."""
+    for table in view.tables():
+        for rule in table.rules:
+            names: Fields = {"schemaname": view.schema_name(table), "tablename": table.name, "rulename": rule.name}
+            yield names | {"definition": f"{rule_text(table, rule, view.display())};"}
 
 
 def role_dependency_rows(view: CatalogView) -> Rows:

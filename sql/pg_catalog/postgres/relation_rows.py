@@ -114,7 +114,7 @@ def _table_class(view: CatalogView, table: TableDescriptor) -> Fields:
         "relnatts": sum(not column.hidden for column in table.columns),
         "relhasindex": bool(view.indexes_of(table)),
         "relchecks": sum(check.not_null is None for check in table.checks),
-        "relhasrules": is_view or table.is_materialized,
+        "relhasrules": is_view or table.is_materialized or bool(table.rules),
         "relreplident": "n" if is_view else table.replica_identity,
         "relhastriggers": table.has_triggers,
         "reltuples": -1.0,

@@ -29,7 +29,7 @@ def table_rows(view: CatalogView) -> Rows:
                 "tablename": table.name,
                 "tableowner": view.owner(table),
                 "hasindexes": bool(view.indexes_of(table)),
-                "hasrules": False,
+                "hasrules": bool(table.rules),
                 "hastriggers": table.has_triggers,
                 "rowsecurity": table.has_row_security,
             }

@@ -84,6 +84,7 @@ _TABLES: Mapping[str, Callable[[CatalogView], Rows]] = {
     "pg_publication_tables": publication_rows.published_table_rows,
     "pg_rewrite": dependency_rows.rule_rows,
     "pg_roles": role_rows.role_rows,
+    "pg_rules": dependency_rows.rule_view_rows,
     "pg_sequence": relation_rows.sequence_rows,
     "pg_db_role_setting": session_rows.stored_setting_rows,
     "pg_settings": session_rows.setting_rows,

@@ -109,7 +109,7 @@ def with_snapshot(root: Operator, query: WholeQuery) -> Operator:
     def is_safe(node: Modify) -> bool:
         write = write_of(node)
         early = [each.descriptor for each in write.triggers.triggers if each.descriptor.timing != AFTER] if write.triggers else []
-        if early:
+        if early or write.table_rules:
             # They may write to any table: those for the statement before the source is read, the others after it.
             return all_reads(query.tree) == (all_reads(node.source) if all(each.is_row for each in early) else 0)
         # The source is read before the first row is written.  So is all that the steps of a single row read.

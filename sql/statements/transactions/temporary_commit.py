@@ -3,6 +3,7 @@
 import msgspec
 
 from dsdb.large_imports import deferrable_imports
+from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.draft import CatalogDraft, empty_draft
@@ -78,11 +79,19 @@ def _with_commit_actions(transaction: OpenTransaction) -> CatalogDraft | None:
     for relation in catalog.relations(schema.database_id):
         if not isinstance(relation, TableDescriptor) or relation.schema_id != schema.schema_id:
             continue
-        if relation.on_commit == DROP:
+        if _is_dropped(relation.table_id, catalog):
             editor.remove_table(relation)
         elif relation.on_commit == DELETE_ROWS and relation.table_id in transaction.written:
             editor.replace_table(relation, msgspec.structs.replace(with_new_indexes(relation), version=relation.version + 1))
+        rules = tuple([each for each in relation.rules if each.target is None or not _is_dropped(each.target.table_id, catalog)])
+        if rules != relation.rules and (kept := editor.current(relation)) is not None:
+            editor.put(msgspec.structs.replace(kept, rules=rules))
     return (draft or empty_draft(catalog)).edited(editor) if editor.is_changed else draft
+
+
+def _is_dropped(table_id: int, catalog: Catalog) -> bool:
+    """Tell whether a table, or one above it, was created with ON COMMIT DROP."""
+    return any(each is not None and each.on_commit == DROP for each in map(catalog.table_by_id, (table_id, *catalog.ids_above(table_id))))
 
 
 async def _no_id() -> int:

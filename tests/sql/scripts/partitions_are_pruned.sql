@@ -86,9 +86,9 @@ CREATE TABLE overlaps_low PARTITION OF t FOR VALUES FROM (5) TO (6);
 ---
 42P17 partition "overlaps_low" would overlap partition "low"
 
-SELECT ctid FROM t;
+SELECT xmin FROM t;
 ---
-0A000 system column "ctid" is not supported for a partitioned table
+0A000 system column "xmin" is not supported for a partitioned table
 hint: Name the partition, or use the primary key.
 
 CREATE TABLE by_json (j jsonb) PARTITION BY HASH (j);

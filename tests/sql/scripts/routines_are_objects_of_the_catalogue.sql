@@ -608,9 +608,9 @@ add_item
 SELECT 1
 
 # What stays refused has a hint.
-CREATE RULE r AS ON INSERT TO items DO NOTHING;
+CREATE RULE r AS ON INSERT TO items DO DELETE FROM items;
 ---
-0A000 CREATE RULE is not supported
+0A000 a rule with another action than a plain INSERT of one row of VALUES is not supported
 hint: Use a trigger; on a view, an INSTEAD OF trigger.
 
 CREATE TABLE typed OF some_type;

@@ -37,6 +37,7 @@ from dsdb.sql.bind.stored.reading import (
     default_tree,
     policy_condition,
     row_columns,
+    rule_tree,
     stored_tree,
     trigger_condition,
     view_query,
@@ -50,6 +51,7 @@ from dsdb.sql.catalog.code.domains import VALUE
 from dsdb.sql.catalog.code.extensions import EXTENSION_OF_CLASS, EXTENSION_OF_FUNCTION, EXTENSION_OF_OPERATOR
 from dsdb.sql.catalog.code.operators import OperatorDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
+from dsdb.sql.catalog.code.rules import RuleDescriptor
 from dsdb.sql.catalog.code.triggers import TriggerDescriptor
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import PolicyDescriptor
@@ -167,6 +169,12 @@ class Display(NamedTuple):
     def trigger_condition(self, table: TableDescriptor, trigger: TriggerDescriptor) -> str:
         """Show WHEN of a trigger."""
         return expression_text(self._named(trigger_condition(table, trigger, self.names), _in_scope(condition_scope(table))), self.style)
+
+    def of_rule(self, text: str, table: TableDescriptor, rule: RuleDescriptor, assigned: SqlType | None = None) -> str:
+        """Show the condition of a rule, or its value for a column of a type."""
+        return expression_text(
+            self._named(rule_tree(text, table, rule, self.names), _in_scope(condition_scope(table)), assigned), self.style
+        )
 
     def query(self, view: TableDescriptor) -> str:
         """Show the query of a view."""

@@ -18,6 +18,7 @@ from dsdb.sql.bind.scalars.arrays import array_of_items
 from dsdb.sql.bind.scalars.binder import BindContext, Binder
 from dsdb.sql.bind.scalars.coerce import coerce, in_collation, is_text_list
 from dsdb.sql.bind.scalars.collations import common_collation, has_collation
+from dsdb.sql.bind.scalars.parent_rows import as_parent_row
 from dsdb.sql.bind.scalars.routines.arguments import ARGUMENT_NAMES, ParsedCall, as_parsed, by_position, call_in, parsed_call
 from dsdb.sql.bind.scalars.routines.polymorphism import actual_types, is_polymorphic, item_type
 from dsdb.sql.bind.scalars.routines.resolution import Candidate, call_text, choose_candidate, no_such_routine, parameters
@@ -147,6 +148,9 @@ def _resolve(
         message = f"{call_text(written, given)} is {'not ' if is_procedure else ''}a procedure"
         raise WrongObjectTypeError(message, hint=hint, position=written.position)
     _note_call(written, chosen.routine, binder.context)
+    for at, wanted in enumerate(chosen.types):
+        if wanted.fields is not None:
+            bound[at] = as_parent_row(bound[at], wanted, names)
     return _fitted(chosen.routine, chosen, bound, binder)
 
 

@@ -11,6 +11,7 @@ from functools import lru_cache
 from itertools import product
 from typing import NamedTuple
 
+from dsdb.sql.bind.scalars.parent_rows import is_child_row
 from dsdb.sql.bind.scalars.routines.arguments import ParsedCall, by_position
 from dsdb.sql.bind.scalars.routines.polymorphism import actual_types, identity, is_polymorphic, item_type
 from dsdb.sql.catalog.code.extensions import EXTENSION_OF_FUNCTION, EXTENSION_OF_OPERATOR
@@ -97,6 +98,9 @@ def choose_candidate(
         rank = len(names.path) if call.parts[-1] in EXTENSION_OF_FUNCTION or call.parts[-2:-1] not in ((), (PG_CATALOG,)) else rank
         found += [Candidate(None, types, rank=rank) for types in _built_in_signatures(call)]
     fitting = [each for each in _visible(found) if accepts(each.types, given)]
+    for each in () if fitting else _visible(found):
+        as_parents = [wanted if is_child_row(own, wanted, names) else own for own, wanted in zip(given, each.types)]
+        fitting += [each] if accepts(each.types, as_parents) else []
     best = _best(fitting, given) if len(fitting) > 1 else fitting
     if len(best) == 1 or (has_built_in and all(each.routine is None for each in best or fitting)):
         # The binder of built-in functions makes its own choice, and has its own errors.
