@@ -194,6 +194,7 @@ class _CloneRewrite(DescriptorRewrite):
     def _database(self, database: DatabaseDescriptor) -> DatabaseDescriptor:
         """Return the new database with the template's fields about its contents."""
         own = ("name", "owner_id", "grants", "settings", "comment", "is_template", "allows_connections", "connections_max")
+        database = _replace(database, tablespace_id=self._target.tablespace_id or database.tablespace_id)
         return _replace(database, **{field: getattr(self._target, field) for field in own})
 
 

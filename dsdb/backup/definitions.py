@@ -16,7 +16,9 @@ from dsdb.backup.new_ids import OBJECT_FIELDS, ROLE_FIELDS, ids_in
 from dsdb.sql.catalog.catalog import Catalog, key_of
 from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.code.named_types import types_within
+from dsdb.sql.catalog.code.tablespaces import TablespaceDescriptor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
+from dsdb.sql.catalog.options.tablespaces import users_tablespaces
 from dsdb.sql.catalog.rights import Access, Owned
 from dsdb.sql.catalog.stored.indexed_routines import routines_of_indexes
 from dsdb.sql.catalog.stored_kinds import AnyMember
@@ -44,6 +46,8 @@ class Definitions(msgspec.Struct, frozen=True, kw_only=True):
     stored: tuple[int, ...]
     """Ids of the tables and materialized views whose rows the backup has."""
     members: tuple[AnyMember, ...] = ()
+    tablespaces: tuple[TablespaceDescriptor, ...] = ()
+    """All of the cluster.  A restore finds them by name, and only that of the cluster creates them."""
 
     @property
     def parts(self) -> dict[int, Part]:
@@ -118,7 +122,9 @@ def definitions_of(catalog: Catalog, database: DatabaseDescriptor, only: Collect
     roles = [catalog.role_by_id(number) for number in sorted(set(ids_in(made, ROLE_FIELDS)))]
     if any(each.name is TypeName.REGROLE for table in made.tables for column in table.columns for each in types_within(column.type)):
         roles += catalog.roles()
-    return _replace(made, roles={role.role_id: role.name for role in roles if role is not None})
+    return _replace(
+        made, roles={role.role_id: role.name for role in roles if role is not None}, tablespaces=tuple(users_tablespaces(catalog))
+    )
 
 
 def check_owned(objects: Iterable[Owned], past: Catalog, present: Catalog, user: str) -> None:
@@ -140,6 +146,7 @@ def needed_by(definitions: Definitions, table_ids: Collection[int]) -> set[int]:
     catalog = definitions.catalog()
     needed.update(number for table in tables for number in routines_of_indexes(table, catalog))
     members = {each.object_id: each for each in definitions.members}
+    needed.update(each.object_id for table in tables for each in catalog.statistics_objects(table.table_id))
     while following := [members.pop(number) for number in sorted(needed & members.keys())]:
         needed.update(ids_in(tuple(following), OBJECT_FIELDS))
     needed.update(each.sequence_id for each in definitions.sequences if each.owner_table_id in table_ids)

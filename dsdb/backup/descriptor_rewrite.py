@@ -37,6 +37,7 @@ from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, S
 from dsdb.sql.catalog.draft import is_in_public
 from dsdb.sql.catalog.inheritance import parents_of, with_parents
 from dsdb.sql.catalog.locales import locale_clause
+from dsdb.sql.catalog.options.tablespaces import users_tablespaces
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right, RoleDescriptor
@@ -115,6 +116,7 @@ class DescriptorRewrite:
         parts += await self._numbered([part for part in wanted if isinstance(part, _OVERLOADED)], editor)
         self._check_public(parts, types)
         database = definitions.database if self._only is None else None
+        self._find_tablespaces((*parts, database))
         new_ids = NewIds(self.ids, self._roles(parts, database), self._access.role.role_id, self._replaced)
         made: list[Part] = []
         for part in parts:
@@ -143,6 +145,15 @@ class DescriptorRewrite:
                 f'the tables of the backup need another locale than database "{self._target.name}" has',
                 hint=f"Restore them into a database with {locale_clause(saved)}, or restore the whole database.",
             )
+
+    def _find_tablespaces(self, restored: tuple[object, ...]) -> None:
+        """Find the tablespaces of some descriptors by name, unless they have their ids already."""
+        there = {each.name: each.tablespace_id for each in users_tablespaces(self._catalog)}
+        used = set(ids_in(restored, frozenset({"tablespace_id"}))) - self.ids.keys() if self._definitions.tablespaces else ()
+        for saved in [each for each in self._definitions.tablespaces if each.tablespace_id in used]:
+            self.ids[saved.tablespace_id] = there.get(saved.name, 0)
+            if saved.name not in there:
+                self.notices.append(warning(f'tablespace "{saved.name}" does not exist here, so the default one is used'))
 
     def _check_public(self, parts: Sequence[Part], types: Sequence[EnumLabels]) -> None:
         """Check that the target has schema `public` if single tables need it.  Raises InvalidSchemaNameError."""

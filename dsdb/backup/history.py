@@ -17,6 +17,7 @@ import msgspec
 from dsdb.backup.definitions import Definitions, Undo, definitions_of, undo_of
 from dsdb.scheduler import turn
 from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, key_of
+from dsdb.sql.catalog.code.tablespaces import NO_DATABASE
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.row_layouts import known_layouts
@@ -104,9 +105,9 @@ class History:
             await turn()
 
     def _is_concerned(self, descriptors: Iterable[Any]) -> bool:
-        """Tell whether a change of some descriptors may change the definitions.  Those of roles have no database."""
+        """Tell whether a change of some descriptors may change the definitions.  Roles and tablespaces have no database."""
         own = None if self._definitions is None else self._definitions.database.database_id
-        return any(isinstance(each, DatabaseDescriptor) or getattr(each, "database_id", own) == own for each in descriptors)
+        return any(isinstance(each, DatabaseDescriptor) or getattr(each, "database_id", own) in (own, NO_DATABASE) for each in descriptors)
 
     def _note(self, catalog: Catalog, ts: Timestamp) -> None:
         """Take the definitions from a version of the catalogue, and end and begin periods."""

@@ -27,6 +27,7 @@ from dsdb.sql.bind.context.synchronous_calls import never_run
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
+from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.descriptors import DEFAULT_DATABASE, FIRST_DATABASE_ID, DatabaseDescriptor
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import ROOT, RoleDescriptor
@@ -180,7 +181,9 @@ def _without_other_tables(definitions: Definitions) -> Definitions:
     replace = msgspec.structs.replace
     known = {*definitions.parts, *[labels.type_id for labels in definitions.database.types]}
     parts: list[Part] = [*definitions.schemas, *definitions.sequences]
-    parts += [replace(each, references=()) if each.table_references else each for each in definitions.members]
+    parts += [
+        replace(each, references=()) if isinstance(each, RoutineDescriptor) and each.references else each for each in definitions.members
+    ]
     for table in definitions.tables:
         row = row_type_of(table).fields
         if table.table_id in definitions.stored:

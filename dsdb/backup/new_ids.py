@@ -103,6 +103,8 @@ class NewIds:
             return tuple([self._field(name, number) for number in held])
         if held is None or held <= 0:
             return held
+        if name == "tablespace_id":
+            return self._objects.get(held, 0)
         if name in OBJECT_FIELDS:
             if held not in self._objects:
                 raise DataCorruptedError(f"the definitions in the backup name an object that they lack: {name} {held}")

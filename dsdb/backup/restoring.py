@@ -126,6 +126,8 @@ class Restore:
         self._execution = execution
         self._services = execution.services
         self._roles = roles
+        self.tablespace_ids: Mapping[int, int] = {}
+        """New ids, by old ones, of the tablespaces that a restore of the cluster will publish."""
         self._new_ids: dict[int, int] = {}
         self._oids = NewOids({})
         self.notices: list[Notice] = []
@@ -280,6 +282,7 @@ class Restore:
         target = current_database(catalog, execution.session)
         definitions = _replace(definitions, tables=tuple(map(without_versions, tables)))
         rewrite = DescriptorRewrite(definitions, only, catalog, target, execution.access, self._roles)
+        rewrite.ids |= self.tablespace_ids
         editor = CatalogEditor(catalog, execution.services.catalogs.take_id)
         await rewrite.edit(editor)
         rewrite.notices += check_restored(rewrite.routines, self._execution)

@@ -21,6 +21,7 @@ from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.code.named_types import types_within, with_each_type
 from dsdb.sql.catalog.code.publications import PublicationDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
+from dsdb.sql.catalog.code.statistics_objects import StatisticsDescriptor
 from dsdb.sql.catalog.descriptors import (
     IMPLICIT_DATABASE,
     DatabaseDescriptor,
@@ -328,6 +329,10 @@ class Catalog:
         """List the publications of a database, oldest first."""
         return tuple([self._by_id[_MEMBER][number] for number in self._mentioned.get(("publication", database_id, ""), ())])
 
+    def statistics_objects(self, table_id: int) -> Sequence[StatisticsDescriptor]:
+        """List the statistics objects of a table, oldest first."""
+        return tuple([self._by_id[_MEMBER][number] for number in self._mentioned.get(("statistics", table_id, ""), ())])
+
     def has_publications(self) -> bool:
         """Tell whether any database has a publication."""
         return any(self.publications(each.database_id) for each in (IMPLICIT_DATABASE, *self.databases()))
@@ -542,6 +547,8 @@ def _remove_name(named: dict[str, Any], old: AnyDescriptor) -> None:
 
 def _mentions(descriptor: AnyDescriptor | None) -> set[_Mention]:
     """Return the names of a table's indexes and constraints, the ids of its row types and related tables, or what others belong to."""
+    if isinstance(descriptor, StatisticsDescriptor):
+        return {("statistics", descriptor.reference.table_id, "")}
     if isinstance(descriptor, PublicationDescriptor):
         return {("publication", descriptor.database_id, "")}
     if isinstance(descriptor, SequenceDescriptor) and descriptor.owner_table_id is not None:

@@ -201,6 +201,8 @@ class IndexDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     """Of SET STATISTICS for each column of the key, -1 for the default; none if all have the default.  They have no effect."""
     filled_in_format: int = 0
     """The format of the version that filled it, if results that it needs were corrected in that (`released.corrected_functions`)."""
+    tablespace_id: int = 0
+    """See `options.tablespaces`."""
 
     @property
     def refuses_duplicates(self) -> bool:
@@ -364,6 +366,8 @@ class TableDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     child_moves: int = 0
     """As `generation` and `moves` of `PartitionKey`, for the tables that inherit from it.  0 if none ever has."""
     rules: tuple[RuleDescriptor, ...] = ()
+    tablespace_id: int = 0
+    """See `options.tablespaces`."""
 
     @property
     def is_view(self) -> bool:
@@ -579,6 +583,8 @@ class DatabaseDescriptor(msgspec.Struct, frozen=True, kw_only=True):
     """The role that has created schema `public` again, or was given it; None while it belongs to whoever owns the database."""
     languages: tuple[LanguageEntry, ...] = ()
     """Those that differ from a new database's."""
+    tablespace_id: int = 0
+    """See `options.tablespaces`."""
 
     @property
     def owner_of_public(self) -> int:

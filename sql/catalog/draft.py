@@ -23,6 +23,7 @@ from dsdb.sql.catalog.code.extensions import ExtensionDescriptor
 from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.code.named_types import types_within
 from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor
+from dsdb.sql.catalog.code.tablespaces import TablespaceDescriptor
 from dsdb.sql.catalog.compatibility import can_coexist, can_outlive, enforces
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.published_tables import sent_as
@@ -367,6 +368,8 @@ def _check_free(new: AnyDescriptor, catalog: Catalog, draft: CatalogDraft) -> No
         taken: AnyDescriptor | None = catalog.role(new.name)
     elif isinstance(new, DatabaseDescriptor):
         taken = next((found for found in catalog.databases() if found.name == new.name), None)
+    elif isinstance(new, TablespaceDescriptor):
+        taken = next(iter(catalog.members_named(new.database_id, new.name)), None)
     elif catalog.descriptor("database", new.database_id) is None and ("database", new.database_id) not in draft.changes:
         raise SerializationError("could not serialize access: the database was dropped by another transaction", hint=_AGAIN)
     elif isinstance(new, SchemaDescriptor):

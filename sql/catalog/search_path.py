@@ -210,10 +210,14 @@ class Names:
         """Find a collation, None for the default.  Raises UndefinedObjectError."""
         return find_collation(parts, self)
 
+    def member(self, parts: Sequence[str], kind: builtins.type[_MemberT]) -> _MemberT | None:
+        """Find a member of a kind whose names are unique in a schema; None if there is none."""
+        named = (each for schema_id in self._schema_ids(parts) for each in self.catalog.members_named(schema_id, parts[-1]))
+        return next((each for each in named if isinstance(each, kind)), None)
+
     def user_collation(self, parts: Sequence[str]) -> CollationDescriptor | None:
         """Find a collation that a user has created; None if there is none."""
-        named = (each for schema_id in self._schema_ids(parts) for each in self.catalog.members_named(schema_id, parts[-1]))
-        return next((each for each in named if isinstance(each, CollationDescriptor)), None)
+        return self.member(parts, CollationDescriptor)
 
     def collation_parts(self, collation: Collation) -> tuple[str, ...]:
         """Return the present name of a collation, with its schema unless the path finds it."""
@@ -244,10 +248,7 @@ class Names:
 
     def configuration(self, parts: Sequence[str]) -> ConfigurationDescriptor | None:
         """Find one of them; None if there is none, or a built-in one hides it."""
-        members = (each for schema_id in self._schema_ids(parts) for each in self.catalog.members_named(schema_id, parts[-1]))
-        return (
-            None if built_in_configuration(parts) else next((each for each in members if isinstance(each, ConfigurationDescriptor)), None)
-        )
+        return None if built_in_configuration(parts) else self.member(parts, ConfigurationDescriptor)
 
     def configuration_in_text(self, text: str) -> ConfigurationDescriptor | None:
         """Do the same for the text of a dotted name or an oid.  An oid may be of another database, whose rows a restore computes."""

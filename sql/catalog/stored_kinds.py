@@ -15,6 +15,8 @@ from dsdb.sql.catalog.code.publications import PublicationDescriptor
 from dsdb.sql.catalog.code.range_types import RangeTypeDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor
+from dsdb.sql.catalog.code.statistics_objects import StatisticsDescriptor
+from dsdb.sql.catalog.code.tablespaces import TablespaceDescriptor
 
 _DESCRIPTORS: tuple[type[Member], ...] = (
     CollationDescriptor,
@@ -26,6 +28,8 @@ _DESCRIPTORS: tuple[type[Member], ...] = (
     OperatorDescriptor,
     RangeTypeDescriptor,
     RoutineDescriptor,
+    StatisticsDescriptor,
+    TablespaceDescriptor,
 )  # fmt: skip
 MEMBER_KINDS: Mapping[str, type[Member]] = {descriptor.KIND: descriptor for descriptor in _DESCRIPTORS}
 if TYPE_CHECKING:

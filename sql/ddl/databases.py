@@ -17,6 +17,7 @@ from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DEFAULT_DATABASE, DatabaseDescriptor
 from dsdb.sql.catalog.jobs.subscriptions import subscriptions
 from dsdb.sql.catalog.locales import locale_notices, with_locale
+from dsdb.sql.catalog.options.tablespaces import tablespace_id_for
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.ddl.core.checks import checked, new_owner_id
 from dsdb.sql.ddl.core.objects import DescribedObject, Place
@@ -30,7 +31,7 @@ from dsdb.sql.errors import (
     WrongObjectTypeError,
 )
 from dsdb.sql.parse.object_names import ObjectName
-from dsdb.sql.parse.schema.databases import AlterDatabaseStatement, CreateDatabaseStatement, DatabaseFlags, DropDatabaseStatement
+from dsdb.sql.parse.schema.databases import AlterDatabaseStatement, CreateDatabaseStatement, DropDatabaseStatement
 from dsdb.sql.replication.slots import existing_slots
 from dsdb.sql.session.commands.administration import end_sessions_of
 from dsdb.sql.session.context.execution import Execution, Plan
@@ -115,7 +116,9 @@ async def add_database(statement: CreateDatabaseStatement, session: SessionState
             return (Notice(f'database "{name}" already exists, skipping', DuplicateDatabaseError.sqlstate),)
         raise DuplicateDatabaseError(f'database "{name}" already exists')
     owner_id = new_owner_id(statement.owner, editor, session)
-    database = _with_flags(DatabaseDescriptor(database_id=await editor.new_id(), name=name, owner_id=owner_id), statement.flags)
+    database = _with_options(
+        DatabaseDescriptor(database_id=await editor.new_id(), name=name, owner_id=owner_id), statement, editor, session
+    )
     # A copy gets the locale of its template.
     wanted = database if statement.template is not None else with_locale(database, dict(statement.locales))
     editor.add_database(wanted)
@@ -141,15 +144,20 @@ def plan_alter_database(statement: AlterDatabaseStatement) -> DdlPlan:
         Access(editor.catalog, execution.session.current_user).check_owner(database)
         if statement.flags.allows_connections is False:
             check_unused(database.name, execution.session.database, "disallow connections for")
-        if (changed := _with_flags(database, statement.flags)) != database:
+        if (changed := _with_options(database, statement, editor, execution.session)) != database:
             editor.replace_database(database, changed)
         return ()
 
     return DdlPlan("ALTER DATABASE", edit)
 
 
-def _with_flags(database: DatabaseDescriptor, flags: DatabaseFlags) -> DatabaseDescriptor:
-    return msgspec.structs.replace(database, **{name: value for name, value in flags._asdict().items() if value is not None})
+def _with_options(
+    database: DatabaseDescriptor, statement: CreateDatabaseStatement | AlterDatabaseStatement, editor: CatalogEditor, session: SessionState
+) -> DatabaseDescriptor:
+    fields, catalog = {name: value for name, value in statement.flags._asdict().items() if value is not None}, editor.catalog
+    if statement.tablespace:
+        fields["tablespace_id"] = tablespace_id_for(statement.tablespace, None, catalog, Access(catalog, session.current_user))
+    return msgspec.structs.replace(database, **fields)
 
 
 def _is_stored(name: str, editor: CatalogEditor) -> bool:

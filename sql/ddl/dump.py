@@ -30,6 +30,7 @@ from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, DatabaseDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.large_objects import users_own
 from dsdb.sql.catalog.options.storage_parameters import parameter_texts
+from dsdb.sql.catalog.options.tablespaces import used_within
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.catalog.stored.needed_ids import needed_ids
@@ -59,6 +60,7 @@ from dsdb.sql.ddl.tables.text import (
     target_texts,
 )
 from dsdb.sql.ddl.tables.triggers import trigger_texts
+from dsdb.sql.ddl.tablespaces import Tablespace
 from dsdb.sql.ddl.types.domains import Domain
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.sql.session.commands.sequences import sequence_position
@@ -68,6 +70,7 @@ from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.types.sql_type import TEXT
 
 STATEMENT_COLUMNS = [("object_type", TEXT), ("schema_name", TEXT), ("object_name", TEXT), ("create_statement", TEXT)]
+_FOR_ALL = ("setting", "tablespace")
 _replace = msgspec.structs.replace
 
 
@@ -95,12 +98,13 @@ def of_tables(statements: Sequence[CreateStatement], tables: Collection[str]) ->
     A foreign key to a table that is not among them is left out, and so are views.
     """
     made = {f"table {name}" for name in tables}
+    made |= {each.object for each in statements if each.kind == "statistics" and not made.isdisjoint(each.needs)}
     count = 0
     while count < len(made):
         count = len(made)
         made.update([name for statement in statements if statement.object in made for name in statement.needs])
     parts = ("position", "default", "constraint", "trigger", "rule", "comment", "policy", "rights", "validation", "ttl")
-    return [each for each in statements if each.object in made or each.kind == "setting" or (each.kind in parts and _is_of(each, made))]
+    return [each for each in statements if each.object in made or each.kind in _FOR_ALL or (each.kind in parts and _is_of(each, made))]
 
 
 def _is_of(part: CreateStatement, made: Collection[str]) -> bool:
@@ -187,6 +191,9 @@ class _DumpWriter:
         """Yield the statements of all objects that need no table."""
         if any(isinstance(each, Routine) for each in self._objects):
             yield CreateStatement(kind="setting", schema=PUBLIC_SCHEMA, name="", text="SET check_function_bodies = off")
+        used = used_within(self._place.database.database_id, self._catalog)
+        for space in [each for each in Tablespace.every(self._place) if each.object_id in used]:
+            yield CreateStatement(kind="tablespace", schema=PUBLIC_SCHEMA, name=space.name, text=space.definition())
         early = [each for each in self._objects if each.object_id and each.object_id not in self._declared]
         yield from self.created([each for each in early if not self._order.needs_table(each.object_id)])
 

@@ -23,10 +23,12 @@ from dsdb.sql.ddl.routines.languages import RoutineLanguage
 from dsdb.sql.ddl.routines.operators import Operator
 from dsdb.sql.ddl.schemas import PublicSchema, Schema
 from dsdb.sql.ddl.sequences import SequenceObject
+from dsdb.sql.ddl.statistics_objects import StatisticsObject
 from dsdb.sql.ddl.tables.objects import Check, Column, Default, ForeignKey, Index, Table, TablePart, Ttl, ViewQuery, relation_object
 from dsdb.sql.ddl.tables.policies import Policy
 from dsdb.sql.ddl.tables.rules import TableRule
 from dsdb.sql.ddl.tables.triggers import Trigger
+from dsdb.sql.ddl.tablespaces import Tablespace
 from dsdb.sql.ddl.text_search import Configuration
 from dsdb.sql.ddl.types.composites import Attribute, Composite
 from dsdb.sql.ddl.types.domains import Domain, DomainConstraint
@@ -62,12 +64,13 @@ KINDS: tuple[type[CatalogObject], ...] = (
     Trigger,
     TableRule,
     Ttl,
+    StatisticsObject,
     Publication,
     PublicationSchema,
     PublicationTable,
 )
 """The kinds of objects in a database.  Dumps have them in this order, as far as dependencies allow."""
-_NAMED_KINDS: tuple[type[CatalogObject], ...] = (Database, *KINDS)
+_NAMED_KINDS: tuple[type[CatalogObject], ...] = (Database, Tablespace, *KINDS)
 _PART_KINDS = tuple([kind for kind in KINDS if issubclass(kind, TablePart)])
 NON_RELATION_KINDS = tuple([kind for kind in KINDS if kind not in (Table, SequenceObject, *_PART_KINDS)])
 _Kinds: TypeAlias = Collection[type[CatalogObject]]

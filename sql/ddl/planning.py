@@ -34,7 +34,9 @@ from dsdb.sql.parse.schema.routines import AlterRoutineStatement, CreateRoutineS
 from dsdb.sql.parse.schema.rules import CreateRuleStatement
 from dsdb.sql.parse.schema.schema_elements import CreateSchemaWithElements
 from dsdb.sql.parse.schema.sequences import AlterSequenceStatement, CreateSequenceStatement
+from dsdb.sql.parse.schema.statistics_objects import AlterStatisticsStatement, CreateStatisticsStatement
 from dsdb.sql.parse.schema.tables import TruncateStatement
+from dsdb.sql.parse.schema.tablespaces import AlterTablespaceStatement, CreateTablespaceStatement, MoveAllStatement
 from dsdb.sql.parse.schema.text_rules import CollationStatement, CreateConfigurationStatement, MappingStatement
 from dsdb.sql.parse.schema.triggers import CreateTriggerStatement
 from dsdb.sql.parse.schema.user_types import AlterTypeStatement, CompositeStatement, CreateRangeType, CreateTypeStatement
@@ -52,6 +54,7 @@ with deferrable_imports():
     from dsdb.sql.ddl.routines.operators import plan_alter_operator, plan_create_operator
     from dsdb.sql.ddl.schema_elements import SchemaElementsPlan
     from dsdb.sql.ddl.schemas import plan_create_schema
+    from dsdb.sql.ddl.statistics_objects import plan_alter_statistics, plan_create_statistics
     from dsdb.sql.ddl.tables.alter import AlterTablePlan
     from dsdb.sql.ddl.tables.comments import plan_comment
     from dsdb.sql.ddl.tables.indexes import DropIndexPlan, ReindexPlan, plan_alter_index, plan_cluster, plan_create_index
@@ -63,6 +66,7 @@ with deferrable_imports():
     from dsdb.sql.ddl.tables.rules import plan_create_rule
     from dsdb.sql.ddl.tables.triggers import plan_create_trigger
     from dsdb.sql.ddl.tables.truncate import plan_truncate
+    from dsdb.sql.ddl.tablespaces import plan_alter_tablespace, plan_create_tablespace, plan_move_all
     from dsdb.sql.ddl.text_search import plan_create_configuration, plan_mapping
     from dsdb.sql.ddl.types.composites import CompositePlan, plan_attribute_comment
     from dsdb.sql.ddl.types.domains import DomainPlan
@@ -91,6 +95,11 @@ _PLANNERS: Mapping[type[Definition], Callable[[Any, StatementBinder], Plan]] = {
     CommentOnObject: plan_comment_on_object,
     ClusterTableStatement: plan_cluster,
     CreateSchemaWithElements: SchemaElementsPlan,
+    CreateStatisticsStatement: plan_create_statistics,
+    AlterStatisticsStatement: plan_alter_statistics,
+    CreateTablespaceStatement: plan_create_tablespace,
+    AlterTablespaceStatement: plan_alter_tablespace,
+    MoveAllStatement: plan_move_all,
     CollationStatement: plan_collation,
     CompositeStatement: CompositePlan,
     CreateRangeType: plan_range_type,

@@ -162,6 +162,7 @@ class CreateMaterializedPlan:
             references=definition.references,
             is_materialized=True,
             is_populated=statement.has_data,
+            tablespace_id=binder.tablespace_id(statement.tablespace),
             parameters=with_parameters((), statement.parameters, OF_TABLES),
         )
         editor.add_table(table)

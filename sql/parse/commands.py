@@ -29,7 +29,9 @@ from dsdb.sql.parse.schema import (
     rules,
     schema_elements,
     sequences,
+    statistics_objects,
     tables,
+    tablespaces,
     text_rules,
     triggers,
     user_types,
@@ -114,6 +116,8 @@ _OWN_ACTIONS: dict[str, Callable[[Parser, ObjectName], Command]] = {
     "OPERATOR": aggregates.parse_alter_operator,
     "POLICY": policies.parse_alter_policy,
     "PUBLICATION": publications.parse_alter_publication,
+    "STATISTICS": statistics_objects.parse_alter_statistics,
+    "TABLESPACE": tablespaces.parse_alter_tablespace,
     "TYPE": user_types.parse_alter_type,
     **dict.fromkeys(("FUNCTION", "PROCEDURE", "ROUTINE"), routines.parse_alter_routine),
 }
@@ -127,6 +131,7 @@ _SINGLE_HEADS: dict[str, _Production] = {
     "ALTER NODE": cluster.parse_alter_node,
     "ALTER RANGE": cluster.parse_alter_range,
     "ALTER ROLE": roles.parse_alter_role,
+    "ALTER STATISTICS IF EXISTS": statistics_objects.parse_alter_statistics,
     "ALTER SUBSCRIPTION": subscriptions.parse_alter,
     "ALTER USER": roles.parse_alter_role,
     "ANALYSE": analyze.parse_analyze,
@@ -153,7 +158,9 @@ _SINGLE_HEADS: dict[str, _Production] = {
     "CREATE PUBLICATION": publications.parse_create_publication,
     "CREATE SCHEDULE": backups.parse_create_schedule,
     "CREATE SCHEMA": lambda parser: schema_elements.parse_schema(parser, parse_command),
+    "CREATE STATISTICS": statistics_objects.parse_create_statistics,
     "CREATE SUBSCRIPTION": subscriptions.parse_create,
+    "CREATE TABLESPACE": tablespaces.parse_create_tablespace,
     "CREATE TEXT SEARCH CONFIGURATION": text_rules.parse_create_configuration,
     "CREATE TYPE": user_types.parse_create_type,
     "CREATE UNIQUE INDEX": partial(indexes.parse_create_index, is_unique=True),
@@ -200,7 +207,7 @@ _MISSING_STATEMENTS = (
 )
 _MISSING_KINDS = (
     "ACCESS METHOD, CAST, CONVERSION, EVENT TRIGGER, FOREIGN DATA WRAPPER, FOREIGN TABLE, "
-    "SERVER, STATISTICS, TABLESPACE, TEXT SEARCH DICTIONARY, TEXT SEARCH PARSER, "
+    "SERVER, TEXT SEARCH DICTIONARY, TEXT SEARCH PARSER, "
     "TEXT SEARCH TEMPLATE, OPERATOR CLASS, OPERATOR FAMILY, TRANSFORM"
 )
 _HINTS = {
@@ -220,6 +227,8 @@ def _families() -> Iterator[tuple[str, _Production]]:
     yield "ALTER PROCEDURAL LANGUAGE", partial(objects.parse_alter_object, kind="LANGUAGE")
     yield "DROP PROCEDURAL LANGUAGE", partial(objects.parse_drop, kind="LANGUAGE")
     yield "COMMENT ON PROCEDURAL LANGUAGE", partial(objects.parse_comment, kind="LANGUAGE")
+    for kind in ("TABLE", "INDEX", "MATERIALIZED VIEW"):
+        yield f"ALTER {kind} ALL IN TABLESPACE", partial(tablespaces.parse_move_all, kind=kind)
     for kind in ("ROLE", "USER", "GROUP"):
         yield f"CREATE {kind}", partial(roles.parse_create_role, can_login=kind == "USER")
         yield f"DROP {kind}", roles.parse_drop_role

@@ -30,8 +30,8 @@ class Naming(enum.Enum):
 
 CONFIGURATION = "TEXT SEARCH CONFIGURATION"
 NAMINGS = {
-    CONFIGURATION: Naming.DOTTED,
-    **dict.fromkeys(("DATABASE", "SCHEMA", "ROLE", "PUBLICATION", "LANGUAGE"), Naming.PLAIN),
+    **dict.fromkeys((CONFIGURATION, "STATISTICS"), Naming.DOTTED),
+    **dict.fromkeys(("DATABASE", "SCHEMA", "ROLE", "PUBLICATION", "LANGUAGE", "TABLESPACE"), Naming.PLAIN),
     **dict.fromkeys(("TABLE", "VIEW", "MATERIALIZED VIEW", "SEQUENCE", "TYPE", "DOMAIN", "EXTENSION", "COLLATION"), Naming.DOTTED),
     **dict.fromkeys(("FUNCTION", "PROCEDURE", "ROUTINE", "AGGREGATE"), Naming.SIGNATURE),
     "OPERATOR": Naming.OPERATOR,

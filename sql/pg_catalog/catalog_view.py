@@ -40,6 +40,7 @@ from dsdb.sql.catalog.object_ids import (
     schema_oid,
     table_ids_of_part,
 )
+from dsdb.sql.catalog.options.tablespaces import tablespace_of
 from dsdb.sql.catalog.rights import Access, Owned
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT, ROOT_ID, RoleDescriptor
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names, schema_name
@@ -69,7 +70,6 @@ SCHEMA_OIDS = {PG_CATALOG: 11, SYSTEM_SCHEMA: 12, INFORMATION_SCHEMA: 13_000}
 PG_CATALOG_OID = SCHEMA_OIDS[PG_CATALOG]
 UTF8 = 6
 """PostgreSQL's number of the encoding."""
-DEFAULT_TABLESPACE_OID = 1_663
 USER_OID = 9
 """Oid of the session's user, if it has no role."""
 _SCHEMAS = (SYSTEM_TABLES, INFORMATION_TABLES, CATALOG_TABLES)
@@ -169,6 +169,14 @@ class CatalogView:
             if isinstance(relation, SequenceDescriptor) or not is_virtual(relation):
                 yield from [each for each in with_parts(self.place, relation, kinds) if type(each) in kinds]
 
+    def tablespace_oid(self, held: DatabaseDescriptor | TableDescriptor | IndexDescriptor) -> int:
+        """Return the oid of an object's tablespace; 0 for the default."""
+        return 0 if tablespace_of(held, self.catalog) is None else object_oid(held.tablespace_id)
+
+    def tablespace_name(self, held: TableDescriptor | IndexDescriptor) -> str | None:
+        """Return the name of an object's tablespace; None for the default."""
+        return None if (found := tablespace_of(held, self.catalog)) is None else found.name
+
     def members(self, kind: type[_MemberT]) -> list[_MemberT]:
         """Return the database's descriptors of one kind, such as its domains."""
         return [each for each in self.catalog.members(self.database_id) if isinstance(each, kind)]
@@ -183,7 +191,7 @@ class CatalogView:
         if (schema := catalog.schema_by_id(object_id)) is not None:
             return Schema(place, schema)
         if (member := catalog.member(object_id)) is not None:
-            return _MEMBER_KINDS[type(member)](place, member)
+            return _MEMBER_KINDS[type(member)](place, member) if type(member) in _MEMBER_KINDS else None
         return next((each for each in Enum.every(place) if each.object_id == object_id), None)
 
     @cached_property

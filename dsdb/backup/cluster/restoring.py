@@ -20,11 +20,14 @@ from dsdb.backup.cluster.duties import DutiesRestore
 from dsdb.backup.descriptor_rewrite import warning
 from dsdb.backup.internal_session import InternalSession
 from dsdb.backup.jobs import running
+from dsdb.backup.new_ids import NewIds
 from dsdb.backup.restoring import MARK, Contents, Restore, is_empty
 from dsdb.backup.threads import in_thread
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.cluster_settings import SETTINGS_KEY
+from dsdb.sql.catalog.code.tablespaces import TablespaceDescriptor
+from dsdb.sql.catalog.options.tablespaces import users_tablespaces
 from dsdb.sql.catalog.predefined_roles import PREDEFINED_BY_ID
 from dsdb.sql.catalog.rights import Access, has_only_root
 from dsdb.sql.catalog.roles import ROOT_ID, RoleDescriptor
@@ -49,6 +52,8 @@ class ClusterRestore:
         self._roles: dict[int, RoleDescriptor] = {}
         """The backup's roles with their ids in this cluster, by their old ids.  The ids within them are still the old ones."""
         self._new_role_ids: set[int] = set()
+        self._tablespaces: list[TablespaceDescriptor] = []
+        """The backup's tablespaces, with all ids of this cluster."""
         self._databases: list[tuple[Restore, Contents]] = []
         self.notices: list[Notice] = []
 
@@ -64,6 +69,7 @@ class ClusterRestore:
         for database in cluster.databases:
             restore = Restore(self._statement, self._execution, self._roles, cluster.duties.rules)
             self._databases.append((restore, await restore.plan(await in_thread(read_database, chain, database), moment)))
+        await self._number_tablespaces()
         job = self._services.steering.begin_import(f"RESTORE of the cluster from {chain[0].folder.name}", "restore")
         job.total = sum(contents.row_count for _, contents in self._databases)
         async with running(job), AsyncExitStack() as unpublished:
@@ -102,6 +108,16 @@ class ClusterRestore:
         ids, self._new_role_ids = existing | new, set(new.values())
         self._roles = {role.role_id: _replace(role, role_id=ids[role.name]) for role in roles}
 
+    async def _number_tablespaces(self) -> None:
+        """Do the same for the tablespaces, which the backup of each database has."""
+        saved = {each.name: each for _, contents in self._databases for each in contents.definitions.tablespaces}
+        existing = {each.name: each.tablespace_id for each in users_tablespaces(self._execution.catalog)}
+        ids = {each.tablespace_id: existing.get(name) or await self._services.catalogs.take_id() for name, each in saved.items()}
+        new_ids = NewIds(ids, {old_id: role.role_id for old_id, role in self._roles.items()}, ROOT_ID, lambda _: None)
+        self._tablespaces = list(map(new_ids.renumbered, saved.values()))
+        for restore, _ in self._databases:
+            restore.tablespace_ids = ids
+
     async def _publish(self, settings: dict[str, float], jobs: Mapping[bytes, bytes | None], editor: CatalogEditor) -> list[Notice]:
         """Name the databases, and write roles, settings and the rows of jobs.  Return warnings.  Raises SqlErrors."""
         self._check_target(editor.catalog)
@@ -113,6 +129,10 @@ class ClusterRestore:
         replaced = [role.name for role in self._roles.values() if role.role_id != ROOT_ID and role.role_id not in self._new_role_ids]
         for role in self._roles.values():
             self._put_role(role, database_ids, editor)
+        for space in self._tablespaces:
+            if any(each.name == space.name and each.object_id != space.object_id for each in users_tablespaces(editor.catalog)):
+                raise SerializationError(f'could not serialize access: tablespace "{space.name}" was created during the restore')
+            editor.put(space)
         editor.rows[SETTINGS_KEY] = msgspec.msgpack.encode(settings)
         editor.rows.update(jobs)
         notices = [warning(f"these roles existed, and are now as in the backup: {', '.join(sorted(replaced))}")] if replaced else []

@@ -330,11 +330,12 @@ def _of_target(migration: Migration, schema: Sequence[str], relations: Sequence[
             problem = f"{found.table} has a row of {found.row_bytes:,} bytes, and dsdb holds {ROW_BYTES_MAX:,} at most"
             yield Finding(problem, "Split such values, or make them large objects.")
     roles = definitions.role_statements(source, definitions.role_names(migration.cluster))
+    tablespaces = list(definitions.tablespace_statements(source, migration.cluster))
     with _empty_database(migration) as trial, trial.transaction(is_trial=True):
         if not migration.has_target_database():
             yield from _of_locale(trial, definitions.locale_options(database))
         yield from _of_values(trial, samples)
-        statements = [*roles, *definitions.database_statements(source, trial.parameters["dbname"]), *schema]
+        statements = [*roles, *tablespaces, *definitions.database_statements(source, trial.parameters["dbname"]), *schema]
         yield from _of_statements(trial, [one for one in statements if not migration.is_skipped(one)])
 
 

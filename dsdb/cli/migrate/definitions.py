@@ -1,4 +1,4 @@
-"""Writes the statements for what pg_dump's schema lacks: roles, and the database with its locale, rights and settings."""
+"""Writes the statements for what pg_dump's schema lacks: roles, tablespaces, and the database with its locale, rights and settings."""
 
 from collections.abc import Collection, Iterator
 from typing import Any
@@ -88,6 +88,24 @@ def _role_options(role: dict[str, Any], password_hash: str) -> Iterator[str]:
         yield f"VALID UNTIL {quoted_text(role['rolvaliduntil'])}"
     if is_scram(password_hash):
         yield f"PASSWORD {quoted_text(password_hash)}"
+
+
+def tablespace_statements(source: Server, cluster: Server) -> Iterator[str]:
+    """Yield the statements that create the source's tablespaces, except for those that the cluster has."""
+    existing = cluster.column("SELECT spcname FROM pg_tablespace")
+    for oid, name, owner, location, options, comment in source.rows("""
+        SELECT oid, spcname, pg_get_userbyid(spcowner), pg_tablespace_location(oid), spcoptions, shobj_description(oid, 'pg_tablespace')
+        FROM pg_tablespace WHERE spcname !~ '^pg_' ORDER BY spcname"""):
+        if name in existing:
+            continue
+        named, folder = f"TABLESPACE {quoted_name(name)}", quoted_text("" if location.startswith("pg_tblspc") else location)
+        yield f"CREATE {named} OWNER {quoted_name(owner)} LOCATION {folder}" + (f" WITH ({', '.join(options)})" if options else "")
+        if comment is not None:
+            yield f"COMMENT ON {named} IS {quoted_text(comment)}"
+        for role, is_grantable in source.rows(f"""
+            SELECT r.rolname, is_grantable FROM pg_tablespace t, aclexplode(spcacl) LEFT JOIN pg_roles r ON r.oid = grantee
+            WHERE t.oid = {oid} AND grantee <> spcowner"""):
+            yield grant_statement("CREATE", named, role, is_grantable=is_grantable)
 
 
 def set_clause(setting: str) -> str:

@@ -1,6 +1,6 @@
 """Creates the roles, the database and its schema in dsdb.
 
-There are three steps, and each is atomic: the roles; the empty database; its settings and schema, together with the state.
+There are three steps, and each is atomic: roles and tablespaces; the empty database; its settings and schema, together with the state.
 A command that is resumed finds the results of the first two, and keeps them.
 """
 
@@ -23,6 +23,7 @@ def load(migration: Migration, schema: Sequence[str]) -> None:
     before = definitions.role_names(cluster)
     with cluster.transaction():
         _run(migration, cluster, "Creating roles", list(definitions.role_statements(source, before)))
+        _run(migration, cluster, "Creating tablespaces", list(definitions.tablespace_statements(source, cluster)))
     _create_database(migration)
     is_read_only = database_settings(source, source.parameters["dbname"]).get(definitions.READ_ONLY, "off").lower() in ("on", "true")
     statements = [
@@ -46,6 +47,8 @@ def _create_database(migration: Migration) -> None:
         locale = " ".join(f"{option} {quoted_text(value)}" for option, value in definitions.locale_options(database).items())
         cluster.rows(f"CREATE DATABASE {name} TEMPLATE template0 {locale}")
     changes = [f"OWNER TO {quoted_name(database['owner'])}", f"CONNECTION LIMIT {database['datconnlimit']}"]
+    spaces = migration.source.column(f"SELECT spcname FROM pg_tablespace WHERE oid = {database['dattablespace']} AND spcname !~ '^pg_'")
+    changes += [f"SET TABLESPACE {quoted_name(space)}" for space in spaces]
     _run(migration, cluster, "Creating the database", [f"ALTER DATABASE {name} {change}" for change in changes])
 
 

@@ -22,7 +22,6 @@ _OPTIONS = (
     "--no-blobs",
     "--no-publications",
     "--no-subscriptions",
-    "--no-tablespaces",
     "--encoding=UTF8",
     "--no-password",
 )

@@ -28,7 +28,9 @@ from dsdb.sql.bind.writes.assignments import assigned
 from dsdb.sql.bind.writes.statement import bind_writing
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.domains import VALUE
+from dsdb.sql.catalog.code.tablespaces import NO_DATABASE
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, DatabaseDescriptor, SequenceDescriptor, TableDescriptor
+from dsdb.sql.catalog.options.tablespaces import PG_DEFAULT, tablespace_id_for
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import ROOT, Right
 from dsdb.sql.catalog.search_path import Names
@@ -178,6 +180,16 @@ class StatementBinder:
             raise FeatureNotSupportedError(f"{SERIAL_SEQUENCE} takes a table and a column in quotes", position=position_of(call))
         table = self.names.table(checked_name_parts(arguments[0].this), position=position_of(call))
         return self.names.serial_sequence(table, arguments[1].this)
+
+    def tablespace_id(self, name: str, parent: TableDescriptor | None = None) -> int:
+        """Return that of a table or index.  name: after TABLESPACE, or ""; parent: of a partition.  Raises SqlErrors."""
+        if not name and parent is not None and parent.tablespace_id:
+            return parent.tablespace_id
+        # As in PostgreSQL, the setting has no effect once its tablespace is dropped.
+        default = self.session.settings["default_tablespace"]
+        if not name and default and (default == PG_DEFAULT.name or self.catalog.members_named(NO_DATABASE, default)):
+            name = default
+        return tablespace_id_for(name, self.database, self.catalog, self.access) if name else 0
 
     def type_named(self, node: exp.DataType) -> SqlType:
         """Return the type of a column's declaration.  Raises UndefinedObjectError, FeatureNotSupportedError."""

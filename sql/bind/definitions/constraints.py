@@ -76,7 +76,7 @@ def add_constraint(table: TableDescriptor, new: Constraint, catalog: Catalog, bi
         raise DuplicateObjectError(f'constraint "{name}" for relation "{table.name}" already exists')
     match new:
         case Unique():
-            return _with_unique(table, new, catalog)
+            return _with_unique(table, new, catalog, binder)
         case Check():
             return _with_check(table, new, catalog, binder)
         case ForeignKey():
@@ -147,7 +147,7 @@ def _key_columns(table: TableDescriptor, nodes: Sequence[ColumnName], what: str)
     return found
 
 
-def _with_unique(table: TableDescriptor, new: Unique, catalog: Catalog) -> TableDescriptor:
+def _with_unique(table: TableDescriptor, new: Unique, catalog: Catalog, binder: StatementBinder) -> TableDescriptor:
     name, stored = new.name, _key_columns(table, new.included, "unique")
     columns = _key_columns(table, new.columns, "primary key" if new.is_key else "unique")
     if new.is_key:
@@ -171,6 +171,7 @@ def _with_unique(table: TableDescriptor, new: Unique, catalog: Catalog) -> Table
         is_deferrable=new.timing.is_deferrable,
         is_deferred=new.timing.is_deferred,
         is_key=new.is_key,
+        tablespace_id=binder.tablespace_id(new.tablespace),
         is_constraint=True,
         parameters=with_parameters((), new.parameters, OF_INDEXES["btree"]),
     )

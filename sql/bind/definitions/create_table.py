@@ -40,6 +40,7 @@ class CreateTable(msgspec.Struct, frozen=True, kw_only=True):
     has_data: bool
     if_not_exists: bool
     on_commit: str
+    tablespace_id: int
     parameters: tuple[str, ...]
     is_unlogged: bool
     ttl_options: tuple[StorageParameter, ...]
@@ -70,6 +71,7 @@ def bind_create_table(statement: CreateTableStatement, binder: StatementBinder) 
             has_data=statement.has_data,
             if_not_exists=statement.if_not_exists,
             on_commit=statement.on_commit,
+            tablespace_id=_tablespace_id(statement, binder),
             parameters=with_parameters((), parameters, OF_TABLES),
             is_unlogged=statement.is_unlogged,
             ttl_options=ttl_options,
@@ -80,6 +82,12 @@ def bind_create_table(statement: CreateTableStatement, binder: StatementBinder) 
         if query is not None or not statement.if_not_exists:
             raise
         return CreateInvalidTable(name=name, error=error)
+
+
+def _tablespace_id(statement: CreateTableStatement, binder: StatementBinder) -> int:
+    if statement.is_temporary and not statement.tablespace:
+        return 0
+    return binder.tablespace_id(statement.tablespace, binder.names.find_table(statement.parent) if statement.parent else None)
 
 
 def definition_of(statement: CreateTableStatement, elements: Sequence[TableElement | Like], binder: StatementBinder) -> TableDefinition:

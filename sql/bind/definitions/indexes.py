@@ -58,6 +58,7 @@ class CreateIndex(msgspec.Struct, frozen=True, kw_only=True):
     is_unique: bool
     nulls_distinct: bool
     if_not_exists: bool
+    tablespace: str
 
     @property
     def notices(self) -> list[str]:
@@ -92,6 +93,7 @@ class CreateIndex(msgspec.Struct, frozen=True, kw_only=True):
             predicate=None if self.predicate is None else stored_expression(self.predicate, Use.INDEX_PREDICATE, table, binder),
             state=IndexState.PUBLIC,
             buckets=self.buckets,
+            tablespace_id=binder.tablespace_id(self.tablespace),
             nulls_distinct=self.nulls_distinct,
             parameters=self.parameters,
             other_nulls=tuple([at for at, key in enumerate(self.keys) if key.has_other_nulls]),
@@ -157,6 +159,7 @@ def checked_index(statement: CreateIndexStatement) -> CreateIndex:
         is_unique=statement.is_unique,
         nulls_distinct=statement.nulls_distinct,
         if_not_exists=statement.if_not_exists,
+        tablespace=statement.tablespace,
     )
     _check_features(bound)
     return bound

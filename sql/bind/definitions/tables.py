@@ -76,6 +76,7 @@ class TableDefinition(msgspec.Struct, frozen=True, kw_only=True):
     buckets: int = 0
     """Of a hash-sharded primary key."""
     key_parameters: tuple[str, ...] = ()
+    key_tablespace_id: int = 0
     key_included: tuple[str, ...] = ()
     """The columns of INCLUDE.  The primary index has all columns anyway."""
     constraints: tuple[Constraint, ...] = ()
@@ -109,6 +110,7 @@ class TableDefinition(msgspec.Struct, frozen=True, kw_only=True):
                 name=self.key_name or f"{self.name}_pkey",
                 columns=tuple(IndexColumn(by_name[name], descending) for name, descending in self.key),
                 buckets=self.buckets,
+                tablespace_id=self.key_tablespace_id,
                 parameters=self.key_parameters,
                 stored=tuple([by_name[name] for name in self.key_included]),
             ),
@@ -284,7 +286,13 @@ class _Reader:
             self._key_column(each.name, each.position)
         included = tuple([each.name for each in new.included])
         self._table = _replace(
-            self._table, key=tuple(key), key_name=new.name, buckets=buckets, key_parameters=parameters, key_included=included
+            self._table,
+            key=tuple(key),
+            key_name=new.name,
+            buckets=buckets,
+            key_parameters=parameters,
+            key_included=included,
+            key_tablespace_id=self._binder.tablespace_id(new.tablespace),
         )
 
     def _key_column(self, name: str, position: int | None) -> _Column | None:

@@ -33,6 +33,7 @@ from dsdb.sql.parse.schema.constraints import ForeignKey
 from dsdb.sql.parse.schema.indexes import ClusterTableStatement, DropIndexStatement, ReindexStatement
 from dsdb.sql.parse.schema.objects import AlterObject, CommentStatement, DropObjects
 from dsdb.sql.parse.schema.rules import CreateRuleStatement
+from dsdb.sql.parse.schema.statistics_objects import CreateStatisticsStatement
 from dsdb.sql.parse.schema.tables import CreateTableStatement, TruncateStatement
 from dsdb.sql.parse.schema.triggers import CreateTriggerStatement
 from dsdb.sql.parse.schema.views import CreateViewStatement, RefreshStatement
@@ -129,7 +130,7 @@ def _of_command(bound: BoundStatement | None) -> tuple[LockMode, Iterable[TableN
             return LockMode.SHARE_UPDATE_EXCLUSIVE, [name for name, _ in bound.tables]
         case CommentStatement(kind="TABLE" | "COLUMN" | "VIEW"):
             return LockMode.SHARE_UPDATE_EXCLUSIVE, [bound.name]
-        case ClusterTableStatement():
+        case ClusterTableStatement() | CreateStatisticsStatement():
             return LockMode.SHARE_UPDATE_EXCLUSIVE, [bound.table]
         case CreateIndex():
             return LockMode.SHARE, [bound.table]

@@ -66,6 +66,10 @@ SECURITY_BARRIER, SECURITY_INVOKER = "security_barrier", "security_invoker"
 CHECK_OPTION = "check_option"
 OF_VIEWS: Known = {SECURITY_BARRIER: _BOOLEAN, SECURITY_INVOKER: _BOOLEAN, CHECK_OPTION: _Values("enum")}
 OF_COLUMNS: Known = dict.fromkeys(("n_distinct", "n_distinct_inherited"), _Values("floating point", -1, _FLOAT_MAX))
+OF_TABLESPACES: Known = {
+    **dict.fromkeys(("seq_page_cost", "random_page_cost"), _Values("floating point", 0, _FLOAT_MAX)),
+    **dict.fromkeys(("effective_io_concurrency", "maintenance_io_concurrency"), _Values("integer", 0, 1_000)),
+}
 OF_INDEXES: Mapping[str, Known] = {
     "btree": {
         "fillfactor": _FILL_FACTOR,

@@ -21,6 +21,7 @@ from dsdb.sql.ddl.core.plan import DdlPlan, check_is_online
 from dsdb.sql.ddl.core.removal import remove_objects
 from dsdb.sql.ddl.databases import Database
 from dsdb.sql.ddl.graph import ObjectGraph
+from dsdb.sql.ddl.tablespaces import Tablespace
 from dsdb.sql.errors import InsufficientPrivilegeError, ObjectInUseError
 from dsdb.sql.parse.rights.grants import OwnedStatement
 from dsdb.sql.session.context.execution import BlockNeededError, Execution
@@ -29,7 +30,8 @@ from dsdb.sql.session.state.result import Notice
 
 def named_by(catalog: Catalog, role_id: int, session: Session) -> list[str]:
     """Describe the objects that keep a role from being dropped, because it owns them, has rights on them or is named in them."""
-    found: list[str] = []
+    spaces = Tablespace.every(place_of(catalog, session))
+    found = [f"{relationship} {each.description}" for each in spaces if (relationship := _relationship(each, role_id))]
     for database in catalog.databases():
         place = Place(catalog, database, Names(catalog, database.database_id, database.name, (PUBLIC_SCHEMA,)), session)
         for each in (Database(place, database), *ObjectGraph(place).objects):
@@ -61,12 +63,12 @@ def plan_owned(statement: OwnedStatement) -> DdlPlan:
         if statement.new_owner is not None:
             owner_id = new_owner_id(statement.new_owner, editor, session)
             await reassign_subscriptions(ids, owner_id, execution)
-            for each in owned:
+            for each in (*owned, *[each for each in Tablespace.every(place) if each.owner_id in ids]):
                 each.set_owner(editor, owner_id)
             return ()
         if any(isinstance(each, Database) for each in owned):
             raise ObjectInUseError("a role that owns databases cannot drop all that it owns", hint="REASSIGN OWNED gives them away.")
-        for each in (Database(place, place.database), *graph.objects):
+        for each in (Database(place, place.database), *Tablespace.every(place), *graph.objects):
             _revoke_all(each, ids, editor)
         notices = await remove_objects(owned, graph, editor, cascade=statement.cascade)
         check_is_online(editor, execution)

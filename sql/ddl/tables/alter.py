@@ -91,6 +91,7 @@ from dsdb.sql.parse.schema.alter_actions import (
     SetRuleFiring,
     SetSchema,
     SetStatistics,
+    SetTablespace,
     SetType,
     ValidateConstraint,
 )
@@ -288,6 +289,8 @@ async def _apply(action: AlterAction, alteration: Alteration) -> None:
             alteration.table = clustered_on(action.index, alteration.table)
         case SetReplicaIdentity():
             set_replica_identity(action, alteration)
+        case SetTablespace():
+            alteration.table = msgspec.structs.replace(alteration.table, tablespace_id=alteration.binder.tablespace_id(action.name))
         case KeepAsItIs():
             pass
         case SetIndexStatistics():

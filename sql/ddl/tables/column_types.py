@@ -17,6 +17,7 @@ from dsdb.sql.bind.definitions.constraints import check_key_types
 from dsdb.sql.bind.definitions.exclusions import check_operators
 from dsdb.sql.bind.definitions.expressions import check_immutable, is_volatile, key_type, stored_expression
 from dsdb.sql.bind.definitions.sequences import column_sequence, retyped
+from dsdb.sql.bind.definitions.statistics_objects import present_keys, statistics_on
 from dsdb.sql.bind.definitions.tables import check_storable
 from dsdb.sql.bind.definitions.type_changes import WIDER, bind_conversion, column_value, is_assignable, is_cast_of_column, is_readable_as
 from dsdb.sql.bind.definitions.used_columns import check_uses_column, columns_in, ttl_uses_column, uses_column
@@ -181,6 +182,9 @@ def _check_expressions(alteration: Alteration, name: str) -> None:
     except DatatypeMismatchError:
         raise DatatypeMismatchError(f'default for column "{name}" cannot be cast automatically to type {column.type}') from None
     RowConstraints(target, binder)
+    for statistics in filter(alteration.editor.current, statistics_on(alteration.table, binder.catalog, column.column_id)):
+        for text in present_keys(statistics, alteration.table)[1]:
+            key_type(text, alteration.table, binder)
     for index in alteration.table.indexes:
         if uses_column(alteration.table, index, column.column_id) and (index.expressions or has_entries(index)):
             bind_index(index, target, binder)
@@ -217,6 +221,7 @@ def _is_needed(column: ColumnDescriptor, alteration: Alteration) -> bool:
         or column.generated is not None
         or any(uses_column(table, index, column_id) for index in (table.primary, *table.indexes))
         or any(check_uses_column(table, check, column_id) for check in table.checks)
+        or bool(statistics_on(table, alteration.editor.catalog, column_id))
         or ttl_uses_column(table, column_id)
         or any(column_id in key.columns for key in table.foreign_keys)
         or any(policy.uses(table.table_id, column_id) for policy in table.policies)

@@ -15,12 +15,13 @@ from dsdb.sql.bind.definitions.expressions import is_volatile
 from dsdb.sql.bind.definitions.inheritance import check_same_type
 from dsdb.sql.bind.definitions.inherited_parts import inherited_column
 from dsdb.sql.bind.definitions.sequences import column_sequence, with_options
+from dsdb.sql.bind.definitions.statistics_objects import statistics_on
 from dsdb.sql.bind.definitions.tables import bind_default, generation_text, read_addition
 from dsdb.sql.bind.definitions.type_changes import column_value
 from dsdb.sql.bind.definitions.used_columns import check_uses_column, columns_in, ttl_uses_column, uses_column
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.scalars.domains import bind_test
-from dsdb.sql.catalog.catalog import schema_of
+from dsdb.sql.catalog.catalog import key_of, schema_of
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IdentityKind, SequenceDescriptor
 from dsdb.sql.catalog.row_layouts import layout_column, with_columns
 from dsdb.sql.catalog.sequence_owners import owning_column
@@ -139,6 +140,9 @@ async def drop_column(action: DropColumn, alteration: Alteration) -> None:
         drop_triggers(alteration, each, cascade=action.cascade)
         await drop_views(alteration, each, cascade=action.cascade)
         drop_sequence_users(alteration, each, cascade=action.cascade)
+        for statistics in statistics_on(table, alteration.editor.catalog, each.column_id):
+            alteration.editor.remove(statistics)
+            alteration.editor.excused.add(key_of(statistics))
         await _remove_column(each, alteration, cascade=action.cascade)
 
 

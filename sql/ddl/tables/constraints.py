@@ -12,6 +12,7 @@ from collections.abc import Sequence, Set
 import msgspec
 
 from dsdb.sql.bind.definitions.constraints import add_constraint, is_relation, primary_key_name
+from dsdb.sql.bind.definitions.inherited_parts import with_index
 from dsdb.sql.bind.definitions.sequences import row_id_sequence
 from dsdb.sql.bind.definitions.tables import ROW_ID, TableDefinition, read_addition
 from dsdb.sql.catalog.catalog import schema_of
@@ -53,6 +54,7 @@ def add_defined_key(added: TableDefinition, alteration: Alteration) -> None:
     if added.key:
         name = added.key_name or primary_key_name(alteration.table, alteration.editor.catalog)
         add_primary_key(alteration, name, added.key, added.buckets, added.key_parameters, added.key_included)
+        alteration.table = with_index(alteration.table, alteration.table.primary, tablespace_id=added.key_tablespace_id)
 
 
 def _not_validated(new: TableDescriptor, old: TableDescriptor) -> TableDescriptor:
@@ -153,7 +155,9 @@ def add_index_constraint(action: AddIndexConstraint, alteration: Alteration) -> 
     alteration.table = _replace(table, indexes=tuple([other for other in table.indexes if other is not index]))
     key = [(table.column_by_id(part.column_id).name, part.descending) for part in index.columns]
     # The index leaves its name and its comment to the key.
-    alteration.table = _replace(alteration.table, primary=_replace(table.primary, name=name, index_comment=index.comment))
+    alteration.table = with_index(
+        alteration.table, table.primary, name=name, index_comment=index.comment, tablespace_id=index.tablespace_id
+    )
     included = [table.column_by_id(each).name for each in index.stored]
     add_primary_key(alteration, name, key, index.buckets, index.parameters, included)
 

@@ -17,6 +17,7 @@ from dsdb.sql.bind.definitions.create_table import CreateInvalidTable, CreateTab
 from dsdb.sql.bind.definitions.like_clause import with_copies
 from dsdb.sql.bind.definitions.partitions import check_partitioned, with_partition_key
 from dsdb.sql.bind.definitions.row_ttl import with_ttl
+from dsdb.sql.bind.definitions.statistics_objects import copy_statistics
 from dsdb.sql.bind.writes.target_table import WriteTarget
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -67,11 +68,15 @@ async def new_table(create: CreateTable, schema_id: int, editor: CatalogEditor, 
         create.definition.descriptor(table_id, database_id, ids),
         schema_id=schema_id,
         on_commit=create.on_commit,
+        tablespace_id=create.tablespace_id,
         parameters=create.parameters,
         is_unlogged=create.is_unlogged,
     )
     table = table if create.partition_by is None else with_partition_key(table, create.partition_by, binder.for_catalog(editor.catalog))
     table = with_copies(create.definition.constrained(table, editor.catalog, binder), create.like, editor.catalog)
+    for source in create.like:
+        if "statistics" in source.options:
+            await copy_statistics(source, table, editor)
     table = with_ttl(table, create.ttl_options, editor.catalog, binder)
     if table.partition_key is not None:
         check_partitioned(table)

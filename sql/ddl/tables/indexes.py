@@ -8,6 +8,7 @@ import msgspec
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import find_table, names_of
 from dsdb.sql.bind.definitions.indexes import CreateIndex
+from dsdb.sql.bind.definitions.inherited_parts import with_index
 from dsdb.sql.bind.definitions.standard_bodies import follow_constraint
 from dsdb.sql.catalog.catalog import Catalog, schema_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
@@ -31,7 +32,7 @@ from dsdb.sql.errors import (
     WrongObjectTypeError,
 )
 from dsdb.sql.parse.cursor import TableName
-from dsdb.sql.parse.schema.alter_actions import KeepAsItIs, Rename, SetIndexStatistics, SetParameters
+from dsdb.sql.parse.schema.alter_actions import KeepAsItIs, Rename, SetIndexStatistics, SetParameters, SetTablespace
 from dsdb.sql.parse.schema.alter_table import AlterStatement
 from dsdb.sql.parse.schema.indexes import ClusterTableStatement, DropIndexStatement, ReindexStatement
 from dsdb.sql.session.context.execution import BlockNeededError, Execution
@@ -136,6 +137,8 @@ def plan_alter_index(statement: AlterStatement, binder: StatementBinder) -> Tabl
                     new = with_index_parameters(new, index.index_id, action)
                 case SetIndexStatistics():
                     new = with_index_statistics(new, index.index_id, action, notices)
+                case SetTablespace():
+                    new = with_index(new, index, tablespace_id=binder.tablespace_id(action.name))
                 case KeepAsItIs():
                     pass
                 case _:

@@ -37,7 +37,8 @@ STATISTICS_TARGET_MAX = 10_000
 _replace = msgspec.structs.replace
 
 
-def _changed(old: Sequence[str], action: SetParameters, known: Known) -> tuple[str, ...]:
+def changed_parameters(old: Sequence[str], action: SetParameters, known: Known) -> tuple[str, ...]:
+    """Return parameters after SET (…) or RESET (…)."""
     return without_parameters(old, action.parameters) if action.is_reset else with_parameters(old, action.parameters, known)
 
 
@@ -45,13 +46,15 @@ def set_parameters(action: SetParameters, alteration: Alteration) -> None:
     """Set or reset parameters of the table, or of a column."""
     if action.column is not None:
         column = alteration.column(action.column)
-        alteration.replace_column(column, parameters=_changed(column.parameters, action, OF_COLUMNS))
+        alteration.replace_column(column, parameters=changed_parameters(column.parameters, action, OF_COLUMNS))
         return
     for name, value in action.parameters:
         if name == "audit":
             alteration.set_access(audited=() if action.is_reset else _audited(value or ""))
     of_ttl, others = divide_options([each for each in action.parameters if each.name != "audit"])
-    table = _replace(alteration.table, parameters=_changed(alteration.table.parameters, _replace(action, parameters=others), OF_TABLES))
+    table = _replace(
+        alteration.table, parameters=changed_parameters(alteration.table.parameters, _replace(action, parameters=others), OF_TABLES)
+    )
     alteration.table = (
         without_ttl(table, of_ttl) if action.is_reset else with_ttl(table, of_ttl, alteration.editor.catalog, alteration.binder)
     )
@@ -71,7 +74,7 @@ def with_index_parameters(table: TableDescriptor, index_id: int, action: SetPara
 
     def changed(index: IndexDescriptor) -> IndexDescriptor:
         known = OF_INDEXES[method_of(index)]
-        return _replace(index, parameters=_changed(index.parameters, action, known)) if index.index_id == index_id else index
+        return _replace(index, parameters=changed_parameters(index.parameters, action, known)) if index.index_id == index_id else index
 
     return _with_indexes(table, changed)
 
@@ -80,7 +83,8 @@ def _with_indexes(table: TableDescriptor, changed: Callable[[IndexDescriptor], I
     return _replace(table, primary=changed(table.primary), indexes=tuple(map(changed, table.indexes)))
 
 
-def _checked_target(target: int, notices: list[Notice]) -> int:
+def checked_target(target: int, notices: list[Notice]) -> int:
+    """Return a statistics target within its bounds.  Raises InvalidParameterError."""
     if target < -1:
         raise InvalidParameterError(f"statistics target {target} is too low")
     if target > STATISTICS_TARGET_MAX:
@@ -90,7 +94,7 @@ def _checked_target(target: int, notices: list[Notice]) -> int:
 
 def set_statistics(action: SetStatistics, alteration: Alteration) -> None:
     """Set the statistics target of a column."""
-    target = _checked_target(action.target, alteration.notices)
+    target = checked_target(action.target, alteration.notices)
     alteration.replace_column(alteration.column(action.column), statistics_target=target)
 
 
@@ -108,7 +112,7 @@ def with_index_statistics(table: TableDescriptor, index_id: int, action: SetInde
     if table.partition_key is not None:
         raise FeatureNotSupportedError("cannot alter statistics on a partitioned index", hint="Alter the indexes of the partitions.")
     targets = list(index.statistics_targets or [-1] * len(index.columns))
-    targets[at] = _checked_target(action.target, notices)
+    targets[at] = checked_target(action.target, notices)
     return with_index(table, index, statistics_targets=tuple(targets) if max(targets) >= 0 else ())
 
 

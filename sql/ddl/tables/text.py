@@ -31,6 +31,7 @@ from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, Sequ
 from dsdb.sql.catalog.inheritance import inheritable_checks, inheritable_columns, parents_of
 from dsdb.sql.catalog.options.operator_classes import method_of
 from dsdb.sql.catalog.options.storage_parameters import parameter_texts, with_clause
+from dsdb.sql.catalog.options.tablespaces import tablespace_of
 from dsdb.sql.catalog.sequence_owners import has_default_name, owning_column
 from dsdb.sql.ddl.sequences import create_sequence_text
 from dsdb.sql.ddl.tables.partition_text import bound_text, partition_key_text
@@ -62,7 +63,9 @@ def create_table_text(table: TableDescriptor, catalog: Catalog, *, is_first: boo
         kind = "UNLOGGED TABLE" if table.is_unlogged else "TABLE"
         parameters = [*table.parameters, *([] if is_first else ttl_parameters(table, catalog))]
         key = "" if table.partition_key is None else f" PARTITION BY {partition_key_text(table, display_for_dumps(catalog, table))}"
-        first = f"CREATE {kind} {relation_name(table, catalog)} (\n{body}\n){key}{with_clause(parameters)}"
+        first = (
+            f"CREATE {kind} {relation_name(table, catalog)} (\n{body}\n){key}{with_clause(parameters)}{_tablespace_clause(table, catalog)}"
+        )
     texts = [first, *index_texts(table, catalog), *target_texts(table, catalog), *storage_texts(table, catalog)]
     if not is_first:
         separate = separate_sequences(table, catalog)
@@ -125,10 +128,11 @@ def index_texts(table: TableDescriptor, catalog: Catalog) -> list[str]:
 
 
 def target_texts(table: TableDescriptor, catalog: Catalog) -> list[str]:
-    """Return the ALTER statements for the statistics targets of a table's indexes, also of those that constraints make."""
+    """Return the ALTER statements for the statistics targets and tablespaces of a table's indexes, also of those that constraints make."""
     texts: list[str] = []
     for index in shown_indexes(table):
         actions = [f"ALTER {at} SET STATISTICS {target}" for at, target in enumerate(index.statistics_targets, start=1) if target >= 0]
+        actions += [f"SET{clause}"] if (clause := _tablespace_clause(index, catalog)) else []
         if actions:
             texts.append(f"ALTER INDEX {_index_name(table, index.name, catalog)} {', '.join(actions)}")
     return texts
@@ -147,7 +151,15 @@ def storage_texts(table: TableDescriptor, catalog: Catalog) -> list[str]:
         actions += [f"REPLICA IDENTITY USING INDEX {quoted_name(index.name)}"] if index.is_replica_identity else []
     if table.replica_identity in ("f", "n"):
         actions.append(f"REPLICA IDENTITY {'FULL' if table.replica_identity == 'f' else 'NOTHING'}")
-    return [f"ALTER TABLE {relation_name(table, catalog)} {', '.join(actions)}"] if actions else []
+    texts = [f"ALTER TABLE {relation_name(table, catalog)} {', '.join(actions)}"] if actions else []
+    if clause := _tablespace_clause(table.primary, catalog):
+        texts.append(f"ALTER INDEX {_index_name(table, table.primary.name, catalog)} SET{clause}")
+    return texts
+
+
+def _tablespace_clause(held: TableDescriptor | IndexDescriptor, catalog: Catalog) -> str:
+    found = tablespace_of(held, catalog)
+    return "" if found is None else f" TABLESPACE {quoted_name(found.name)}"
 
 
 def comment_texts(table: TableDescriptor, catalog: Catalog) -> Iterator[str]:
@@ -205,7 +217,8 @@ def create_view_text(view: TableDescriptor, catalog: Catalog) -> str:
     columns = ", ".join([quoted_name(column.name) for column in view.columns if not column.hidden])
     ending = "" if view.is_populated else " WITH NO DATA"
     query = display_for_dumps(catalog, view).query(view)
-    return f"CREATE {kind} {relation_name(view, catalog)} ({columns}){with_clause(view.parameters)} AS {query}{ending}"
+    storage = with_clause(view.parameters) + _tablespace_clause(view, catalog)
+    return f"CREATE {kind} {relation_name(view, catalog)} ({columns}){storage} AS {query}{ending}"
 
 
 def declared_sequence(table: TableDescriptor, column: ColumnDescriptor, catalog: Catalog) -> SequenceDescriptor | None:

@@ -27,6 +27,7 @@ class GrantedKind(enum.Enum):
     TYPE = "TYPE"
     DOMAIN = "DOMAIN"
     LANGUAGE = "LANGUAGE"
+    TABLESPACE = "TABLESPACE"
     LARGE_OBJECT = "LARGE OBJECT"
 
 
@@ -39,10 +40,11 @@ RIGHTS_OF = {
     GrantedKind.DATABASE: Right.CONNECT | Right.TEMPORARY | Right.CREATE,
     **dict.fromkeys((GrantedKind.FUNCTION, GrantedKind.PROCEDURE, GrantedKind.ROUTINE), Right.EXECUTE),
     **dict.fromkeys((GrantedKind.TYPE, GrantedKind.DOMAIN, GrantedKind.LANGUAGE), Right.USAGE),
+    GrantedKind.TABLESPACE: Right.CREATE,
     GrantedKind.LARGE_OBJECT: Right.SELECT | Right.UPDATE,
 }
 """The rights that each kind of object has."""
-_MISSING_KINDS = ("TABLESPACE", "FOREIGN", "PARAMETER")
+_MISSING_KINDS = ("FOREIGN", "PARAMETER")
 
 
 class GrantStatement(msgspec.Struct, frozen=True, kw_only=True):

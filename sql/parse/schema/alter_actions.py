@@ -220,11 +220,17 @@ class SetReplicaIdentity(msgspec.Struct, frozen=True, kw_only=True):
     index: str | None = None
 
 
+class SetTablespace(msgspec.Struct, frozen=True, kw_only=True):
+    """SET TABLESPACE name."""
+
+    name: str
+
+
 class KeepAsItIs(msgspec.Struct, frozen=True, kw_only=True):
-    """An action without an effect, such as SET TABLESPACE pg_default."""
+    """An action without an effect, such as SET WITHOUT OIDS."""
 
 
-StorageAction: TypeAlias = SetParameters | SetStatistics | SetColumnStorage | ClusterOn | KeepAsItIs
+StorageAction: TypeAlias = SetParameters | SetStatistics | SetColumnStorage | ClusterOn | SetTablespace | KeepAsItIs
 """Actions that materialised views have, too."""
 AlterAction: TypeAlias = (
     AddColumn

@@ -41,6 +41,7 @@ from dsdb.sql.parse.schema.alter_actions import (
     SetRuleFiring,
     SetSchema,
     SetStatistics,
+    SetTablespace,
     SetType,
     ValidateConstraint,
 )
@@ -87,8 +88,6 @@ class AlterPartitions(Definition, frozen=True, kw_only=True):
 
 def parse_alter(parser: Parser, kind: str) -> AlterStatement | AlterSequenceStatement | AlterPartitions | RangeStatement:
     """Parse ALTER of a kind of relation."""
-    if parser.is_at("ALL", "IN"):
-        raise FeatureNotSupportedError(f"ALTER {kind} ALL IN TABLESPACE is not supported")
     if_exists = parser.take("IF", "EXISTS")
     name = take_relation(parser) if kind == "TABLE" else parser.name()
     if not if_exists and (of_ranges := take_range_action(parser, kind, name)) is not None:
@@ -219,7 +218,9 @@ def _storage(parser: Parser) -> AlterAction | None:
                 return SetReplicaIdentity(kind=kind[0].lower())
         parser.expect("USING", "INDEX")
         return SetReplicaIdentity(kind="i", index=parser.word())
-    if take_tablespace(parser, "SET") or take_access_method(parser, "SET", "ACCESS", "METHOD") or parser.take("SET", "WITHOUT", "OIDS"):
+    if tablespace := take_tablespace(parser, "SET"):
+        return SetTablespace(name=tablespace)
+    if take_access_method(parser, "SET", "ACCESS", "METHOD") or parser.take("SET", "WITHOUT", "OIDS"):
         return KeepAsItIs()
     return None
 

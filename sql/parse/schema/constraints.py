@@ -50,6 +50,7 @@ class Unique(msgspec.Struct, frozen=True, kw_only=True):
     method: str
     parameters: tuple[StorageParameter, ...]
     timing: Timing
+    tablespace: str = ""
 
 
 class Check(msgspec.Struct, frozen=True, kw_only=True):
@@ -131,7 +132,7 @@ def _unique(parser: Parser, name: str | None, column: ColumnName | None) -> Uniq
     included = take_included(parser)
     method = take_hash(parser) if is_key and not parser.take("USING", "BTREE") else ""
     parameters = take_with(parser)
-    take_tablespace(parser, "USING", "INDEX")
+    tablespace = take_tablespace(parser, "USING", "INDEX")
     marks = take_marks(parser, "PRIMARY KEY" if is_key else "UNIQUE", DEFERRABLE) if column is None else _take_column_marks(parser)
     return Unique(
         name=name,
@@ -140,6 +141,7 @@ def _unique(parser: Parser, name: str | None, column: ColumnName | None) -> Uniq
         included=included,
         nulls_distinct=nulls_distinct,
         method=method or "btree",
+        tablespace=tablespace,
         parameters=parameters,
         timing=timing_of(marks),
     )
@@ -200,7 +202,6 @@ def _exclusion(parser: Parser, name: str | None) -> Exclusion:
     method = parser.word(NO_NAME) if parser.take("USING") else "btree"
     keys, operators = zip(*parser.wrapped_list(element))
     included, parameters = take_included(parser), take_with(parser)
-    take_tablespace(parser, "USING", "INDEX")
     index = CreateIndexStatement(
         name="",
         table=(),
@@ -210,6 +211,7 @@ def _exclusion(parser: Parser, name: str | None) -> Exclusion:
         included=included,
         nulls_distinct=True,
         parameters=parameters,
+        tablespace=take_tablespace(parser, "USING", "INDEX"),
         predicate=parser.wrapped(parser.scalar) if parser.take("WHERE") else None,
         is_unique=False,
         if_not_exists=False,

@@ -14,6 +14,7 @@ from dsdb.sql.parse.object_names import ObjectName
 from dsdb.sql.parse.phrases import NO_ROLE, switch_of, take_as_of, take_text, take_value
 from dsdb.sql.parse.rights.roles import AlterRoleStatement
 from dsdb.sql.parse.schema.objects import Definition
+from dsdb.sql.parse.schema.storage import take_tablespace
 from dsdb.sql.parse.session.settings import take_setting_clause
 
 _LOCALE_OPTIONS = ("builtin_locale", "icu_locale", "lc_collate", "lc_ctype", "locale", "locale_provider")
@@ -24,13 +25,13 @@ _SUPPORTED = {
     "is_template": ".*",
     "owner": ".*",
     "strategy": "wal_log|file_copy",
-    "tablespace": "pg_default",
+    "tablespace": ".*",
     "template": ".*",
     **dict.fromkeys(_LOCALE_OPTIONS, ".*"),
     **dict.fromkeys(("collation_version", "icu_rules", "oid"), "(?!)"),
 }
 """A pattern of the values that dsdb takes, by option."""
-_ALTERABLE = ("allow_connections", "connection limit", "is_template")
+_ALTERABLE = ("allow_connections", "connection limit", "is_template", "tablespace")
 _EMPTY_TEMPLATES = ("template0", "template1")
 _AS_OF = "as of"
 _HINT = "Leave out this option. Every database has the encoding UTF8."
@@ -54,6 +55,7 @@ class CreateDatabaseStatement(msgspec.Struct, frozen=True, kw_only=True):
     as_of: str | None = None
     """The time of the template's state; None for now."""
     flags: DatabaseFlags = DatabaseFlags()
+    tablespace: str = ""
     locales: tuple[tuple[str, str], ...] = ()
     """The options about its locale, by their names in lower case."""
 
@@ -63,6 +65,7 @@ class AlterDatabaseStatement(msgspec.Struct, frozen=True, kw_only=True):
 
     name: str
     flags: DatabaseFlags
+    tablespace: str = ""
 
 
 class DropDatabaseStatement(msgspec.Struct, frozen=True, kw_only=True):
@@ -109,6 +112,7 @@ def parse_create_database(parser: Parser) -> CreateDatabaseStatement:
         template=template,
         as_of=given.get(_AS_OF),
         flags=_flags(given),
+        tablespace=given.get("tablespace") or "",
         locales=tuple([(each, value) for each in _LOCALE_OPTIONS if (value := given.get(each)) is not None]),
     )
 
@@ -117,11 +121,14 @@ def parse_alter_database(parser: Parser, name: ObjectName) -> AlterDatabaseState
     """Parse the action of ALTER DATABASE.  Its settings are stored as those of all roles in it."""
     if parser.take("CONFIGURE"):
         return parse_configure(parser, "DATABASE", name.parts)
-    if parser.is_at("SET", "TABLESPACE") or parser.peek() == "REFRESH":
-        raise FeatureNotSupportedError("ALTER DATABASE only supports RENAME TO, OWNER TO, SET, RESET, IS_TEMPLATE and ALLOW_CONNECTIONS")
+    if tablespace := take_tablespace(parser, "SET"):
+        return AlterDatabaseStatement(name=str(name), flags=DatabaseFlags(), tablespace=tablespace)
+    if parser.peek() == "REFRESH":
+        raise FeatureNotSupportedError("ALTER DATABASE ... REFRESH COLLATION VERSION is not supported")
     if parser.peek() in ("SET", "RESET"):
         return AlterRoleStatement(name=None, database=str(name), setting=take_setting_clause(parser))
-    return AlterDatabaseStatement(name=str(name), flags=_flags(_take_options(parser, "ALTER", _ALTERABLE)))
+    given = _take_options(parser, "ALTER", _ALTERABLE)
+    return AlterDatabaseStatement(name=str(name), flags=_flags(given), tablespace=given.get("tablespace") or "")
 
 
 def parse_alter_schema(parser: Parser, name: ObjectName) -> ConfigureStatement:

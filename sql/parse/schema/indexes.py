@@ -53,6 +53,7 @@ class CreateIndexStatement(msgspec.Struct, frozen=True, kw_only=True):
     predicate: exp.Expr | None
     is_unique: bool
     if_not_exists: bool
+    tablespace: str = ""
     is_concurrent: bool = False
     """Whether it is built online even on a small table, so that no writer waits."""
 
@@ -98,7 +99,6 @@ def parse_create_index(parser: Parser, *, is_unique: bool = False) -> CreateInde
     included, nulls_distinct = take_included(parser), take_nulls_distinct(parser)
     method = method or take_hash(parser)
     parameters = take_with(parser)
-    take_tablespace(parser)
     return CreateIndexStatement(
         name=name,
         table=table,
@@ -108,6 +108,7 @@ def parse_create_index(parser: Parser, *, is_unique: bool = False) -> CreateInde
         included=included,
         nulls_distinct=nulls_distinct,
         parameters=parameters,
+        tablespace=take_tablespace(parser),
         predicate=parser.scalar() if parser.take("WHERE") else None,
         is_unique=is_unique,
         if_not_exists=if_not_exists,

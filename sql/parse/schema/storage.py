@@ -6,7 +6,7 @@ Not here: which parameters exist (`catalog.options.storage_parameters`).
 import enum
 from typing import NamedTuple
 
-from dsdb.sql.errors import InvalidParameterError, UndefinedObjectError
+from dsdb.sql.errors import UndefinedObjectError
 from dsdb.sql.parse.cursor import NO_OPTIONAL_NAME, TableName
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.phrases import take_value
@@ -48,16 +48,9 @@ def take_with(parser: Parser) -> tuple[StorageParameter, ...]:
     return take_parameters(parser) if parser.take("WITH") else ()
 
 
-def take_tablespace(parser: Parser, *words: str) -> bool:
-    """Take `[words TABLESPACE name]`.  Only the default one exists.  Raises UndefinedObjectError, InvalidParameterError."""
-    if not parser.take(*words, "TABLESPACE"):
-        return False
-    name = parser.word(NO_OPTIONAL_NAME)
-    if name == "pg_global":
-        raise InvalidParameterError("only shared relations can be placed in pg_global tablespace")
-    if name != "pg_default":
-        raise UndefinedObjectError(f'tablespace "{name}" does not exist')
-    return True
+def take_tablespace(parser: Parser, *words: str) -> str:
+    """Take `[words TABLESPACE name]`.  Return the name, or ""."""
+    return parser.word(NO_OPTIONAL_NAME) if parser.take(*words, "TABLESPACE") else ""
 
 
 def take_access_method(parser: Parser, *words: str) -> bool:

@@ -91,6 +91,7 @@ class CreateTableStatement(msgspec.Struct, frozen=True, kw_only=True):
     columns: tuple[str, ...] = ()
     parameters: tuple[StorageParameter, ...] = ()
     on_commit: str = ""
+    tablespace: str = ""
     query: exp.Expr | None = None
     has_data: bool = True
     partition_by: PartitionBy | None = None
@@ -126,7 +127,7 @@ def parse_create_table(parser: Parser, persistence: Persistence) -> CreateTableS
     take_access_method(parser, "USING")
     parameters = () if parser.take("WITHOUT", "OIDS") else take_with(parser)
     on_commit = _on_commit(parser, is_temporary=persistence.is_temporary(name))
-    take_tablespace(parser)
+    tablespace = take_tablespace(parser)
     query = _query(parser) if elements is None else None
     return CreateTableStatement(
         name=name,
@@ -137,6 +138,7 @@ def parse_create_table(parser: Parser, persistence: Persistence) -> CreateTableS
         columns=columns,
         parameters=parameters,
         on_commit=on_commit,
+        tablespace=tablespace,
         query=query,
         has_data=query is None or take_with_data(parser),
         partition_by=partition_by,

@@ -19,6 +19,7 @@ class CreateViewStatement(msgspec.Struct, frozen=True, kw_only=True):
     columns: tuple[str, ...]
     query: exp.Expr
     is_materialized: bool = False
+    tablespace: str = ""
     is_temporary: bool = False
     or_replace: bool = False
     if_not_exists: bool = False
@@ -70,7 +71,7 @@ def parse_create_materialized(parser: Parser) -> CreateViewStatement:
     if_not_exists, name, columns = parser.take("IF", "NOT", "EXISTS"), parser.name(), parser.columns()
     take_access_method(parser, "USING")
     parameters = take_with(parser)
-    take_tablespace(parser)
+    tablespace = take_tablespace(parser)
     parser.expect("AS")
     return CreateViewStatement(
         name=name,
@@ -78,6 +79,7 @@ def parse_create_materialized(parser: Parser) -> CreateViewStatement:
         query=parser.query(),
         has_data=take_with_data(parser),
         is_materialized=True,
+        tablespace=tablespace,
         is_temporary=Persistence.PERMANENT.is_temporary(name),
         if_not_exists=if_not_exists,
         parameters=parameters,

@@ -5,6 +5,7 @@ from typing import Any
 
 from dsdb.sql.bind.scalars.routines.search_configurations import configuration_in
 from dsdb.sql.catalog.object_ids import descriptor_id, object_oid
+from dsdb.sql.catalog.options.tablespaces import tablespace_named
 from dsdb.sql.catalog.virtual.own_types import OWN_TYPE_NAMES
 from dsdb.sql.errors import FeatureNotSupportedError, InsufficientPrivilegeError, SqlError, UndefinedObjectError
 from dsdb.sql.functions.sessions.catalog_functions import PRIVILEGES, VISIBLE
@@ -26,6 +27,7 @@ from dsdb.sql.pg_catalog.postgres.partition_rows import PARTITION_FUNCTIONS
 from dsdb.sql.pg_catalog.postgres.publication_rows import publication_tables
 from dsdb.sql.pg_catalog.postgres.routine_rows import ROUTINE_FUNCTIONS
 from dsdb.sql.pg_catalog.postgres.search_rows import configuration_is_visible
+from dsdb.sql.pg_catalog.postgres.statistics_object_rows import STATISTICS_FUNCTIONS
 from dsdb.sql.pg_catalog.postgres.trigger_rows import trigger_definition
 from dsdb.sql.pg_catalog.reg_types import OBJECT_KINDS, operator_is_visible, read_object, write_object
 from dsdb.sql.session.commands.notifications import queue_usage
@@ -140,7 +142,7 @@ READING_FUNCTIONS: dict[str, Callable[..., Any]] = {
     "pg_is_wal_replay_paused": lambda _: False,
     "pg_my_temp_schema": _temporary_schema,
     "pg_relation_is_publishable": lambda *_: False,
-    "pg_tablespace_location": lambda *_: "",
+    "pg_tablespace_location": lambda view, oid: tablespace_named(oid, view.catalog).location if oid else "",
     "pg_get_triggerdef": trigger_definition,
     "pg_trigger_depth": lambda view: 0 if (nesting := view.execution.attempt.nesting) is None else nesting.trigger_depth,
     "system_timestamp": _timestamp,
@@ -152,8 +154,6 @@ READING_FUNCTIONS: dict[str, Callable[..., Any]] = {
     **dict.fromkeys(("txid_current_if_assigned", "pg_current_xact_id_if_assigned"), lambda view: id_if_assigned(view.execution)),
     "pg_has_role": has_role,
     **{f"has_{kind}_privilege": has_privilege(kind) for kind in PRIVILEGES},
-    # dsdb has no objects of these kinds.
-    "pg_get_statisticsobjdef_columns": lambda *_: None,
     "shobj_description": shared_comment,
     # Users create relations, types and routines.  All other objects are in schema pg_catalog.
     **{f"pg_{kind}_is_visible": lambda *_: True for kind in VISIBLE},
@@ -166,5 +166,6 @@ READING_FUNCTIONS: dict[str, Callable[..., Any]] = {
     **PARTITION_FUNCTIONS,
     **ROUTINE_FUNCTIONS,
     **SIZE_FUNCTIONS,
+    **STATISTICS_FUNCTIONS,
 }
 """By name.  Optional arguments may be missing."""

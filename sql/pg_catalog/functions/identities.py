@@ -186,6 +186,7 @@ _KINDS: dict[str, tuple[str, Callable[[CatalogView, _Row], Identity]]] = {
             ("pg_collation", _member, "collation", "coll"),
             ("pg_opclass", _of_method, "operator class", "opc"),
             ("pg_opfamily", _of_method, "operator family", "opf"),
+            ("pg_statistic_ext", _member, "statistics object", "stx"),
             ("pg_ts_config", _member, "text search configuration", "cfg"),
             ("pg_ts_dict", _member, "text search dictionary", "dict"),
             ("pg_ts_parser", _member, "text search parser", "prs"),

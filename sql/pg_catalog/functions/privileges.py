@@ -13,6 +13,7 @@ from typing import TypeAlias
 from dsdb.sql.catalog.code.routines import LANGUAGE_OIDS, RoutineDescriptor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
 from dsdb.sql.catalog.object_ids import DATABASE_OWNER, FIRST_OID, PUBLIC_OID, descriptor_id, type_id_of
+from dsdb.sql.catalog.options.tablespaces import PG_DEFAULT, tablespace_named
 from dsdb.sql.catalog.rights import EVERY_RIGHT, Access, Owned, role_ids
 from dsdb.sql.catalog.roles import PUBLIC_ID, Right, RoleDescriptor
 from dsdb.sql.catalog.virtual.system_tables import is_virtual
@@ -31,6 +32,7 @@ _KNOWN = {
     "language": "USAGE",
     "parameter": "SET ALTER_SYSTEM",
     "schema": "CREATE USAGE",
+    "tablespace": "CREATE",
     "type": "USAGE",
     "sequence": "USAGE SELECT UPDATE",
     "table": _TABLE_RIGHTS,
@@ -54,6 +56,9 @@ def has_privilege(kind: str) -> Callable[..., bool | None]:
         if kind in ("table", "any_column", "column", "sequence"):
             relation = view.relation(read_object(view, "regclass", found) if isinstance(found, str) else found)
             return None if relation is None else _may_use(relation, kind, column, wanted, access)
+        if kind == "tablespace":
+            space = tablespace_named(found, view.catalog)
+            return space is PG_DEFAULT or _has(access, wanted, space)
         if kind == "language":
             return _may_use_language(view, found, wanted, access)
         if kind == "database":

@@ -11,12 +11,12 @@ from typing import Any
 from dsdb.sql.bind.writes.updatable_views import writable_columns
 from dsdb.sql.catalog.code.triggers import replaces_writes
 from dsdb.sql.catalog.descriptors import SequenceDescriptor, TableDescriptor
-from dsdb.sql.catalog.object_ids import type_oid
+from dsdb.sql.catalog.object_ids import descriptor_id, object_oid, type_oid
 from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
 from dsdb.sql.catalog.options.operator_classes import shown_method
+from dsdb.sql.catalog.options.tablespaces import used_by
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.catalog.roles import Right
-from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
 from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.ddl.sequences import type_of_sequence
 from dsdb.sql.errors import InvalidParameterError, UndefinedObjectError, WrongObjectTypeError
@@ -25,7 +25,6 @@ from dsdb.sql.pg_catalog.functions.identities import address_of, describe_object
 from dsdb.sql.pg_catalog.functions.privileges import has_parameter_privilege
 from dsdb.sql.pg_catalog.postgres.access_lists import list_item
 from dsdb.sql.pg_catalog.reg_types import read_object
-from dsdb.sql.pg_catalog.virtual_tables import rows_with
 from dsdb.sql.session.commands.sequences import usable_sequence
 from dsdb.sql.text.names import NAME_BYTES_MAX, cut_name
 from dsdb.sql.types.sql_type import DEFINITIONS, SqlType
@@ -178,7 +177,9 @@ def _version(table: str, noun: str, column: str) -> Callable[[CatalogView, int],
 
 
 def _databases_in(view: CatalogView, tablespace: int) -> tuple[Datum, ...]:
-    return tuple([row["oid"] for row in rows_with(view, CATALOG_TABLES["pg_database"], "dattablespace", tablespace)])
+    return tuple(
+        [object_oid(each.database_id) for each in view.catalog.databases() if descriptor_id(tablespace) in used_by(each, view.catalog)]
+    )
 
 
 def _log_file(_: CatalogView, log_format: str = "stderr") -> None:
@@ -217,13 +218,7 @@ OBJECT_FUNCTIONS: dict[str, Callable[..., Any]] = {
     "row_security_active": _has_active_policies,
     # No transaction waits for a safe snapshot.
     "pg_safe_snapshot_blocking_pids": lambda *_: (),
-    # No node is a standby, and dsdb has no extended statistics.
-    **dict.fromkeys(
-        (
-            *("pg_last_wal_receive_lsn", "pg_last_wal_replay_lsn", "pg_last_xact_replay_timestamp"),
-            *("pg_get_statisticsobjdef", "pg_get_statisticsobjdef_expressions"),
-        ),
-        lambda *_: None,
-    ),
+    # No node is a standby.
+    **dict.fromkeys(("pg_last_wal_receive_lsn", "pg_last_wal_replay_lsn", "pg_last_xact_replay_timestamp"), lambda *_: None),
 }
 """By name.  Optional arguments may be missing."""

@@ -15,10 +15,11 @@ from typing import Any
 import msgspec
 
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
-from dsdb.sql.catalog.object_ids import descriptor_id
+from dsdb.sql.catalog.object_ids import descriptor_id, object_oid
+from dsdb.sql.catalog.options.tablespaces import PG_DEFAULT, tablespace_named
 from dsdb.sql.catalog.predefined_roles import READ_ALL_STATS
-from dsdb.sql.errors import InsufficientPrivilegeError, InvalidCatalogNameError, UndefinedObjectError
-from dsdb.sql.pg_catalog.catalog_view import DEFAULT_TABLESPACE_OID, CatalogView
+from dsdb.sql.errors import InsufficientPrivilegeError, InvalidCatalogNameError
+from dsdb.sql.pg_catalog.catalog_view import CatalogView
 from dsdb.sql.pg_catalog.postgres.statistics_rows import BLOCK_BYTES, estimated_bytes
 from dsdb.sql.session.context.execution import Execution
 from dsdb.storage.keys import EVERYTHING, Span, index_prefix, prefix_span, table_prefix
@@ -85,12 +86,13 @@ def _database_size(view: CatalogView, found: int | str) -> int:
 
 
 def _tablespace_size(view: CatalogView, found: int | str) -> int:
-    if isinstance(found, str) and found != "pg_default":
-        raise UndefinedObjectError(f'tablespace "{found}" does not exist')
-    oid = DEFAULT_TABLESPACE_OID if isinstance(found, str) else found
-    if oid != DEFAULT_TABLESPACE_OID and not view.access.has_role(READ_ALL_STATS):
-        raise InsufficientPrivilegeError(f"permission denied for tablespace with OID {oid}")
-    return sum(size for _, size in view.range_sizes)
+    """Return the size of all ranges for pg_default, and 0 for other tablespaces, which hold no bytes."""
+    space = tablespace_named(found, view.catalog) if isinstance(found, str) else view.catalog.member(descriptor_id(found))
+    if found in (PG_DEFAULT.name, object_oid(PG_DEFAULT.tablespace_id)):
+        return sum(size for _, size in view.range_sizes)
+    if not view.access.has_role(READ_ALL_STATS) and (space is None or not view.access.rights(space)):
+        raise InsufficientPrivilegeError(f"permission denied for tablespace {found}")
+    return 0
 
 
 SIZE_FUNCTIONS: dict[str, Callable[..., Any]] = {

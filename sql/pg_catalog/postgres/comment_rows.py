@@ -6,6 +6,7 @@ from typing import TypeAlias
 from dsdb.sql.catalog.code.extensions import EXTENSIONS
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.object_ids import object_oid, role_oid, row_constraint_oids, schema_oid
+from dsdb.sql.catalog.options.tablespaces import users_tablespaces
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
 from dsdb.sql.pg_catalog.catalog_view import CatalogView, Rows, composites, find_composite, relation_oid
 from dsdb.sql.pg_catalog.postgres.relation_rows import PG_CLASS, PG_CONSTRAINT
@@ -16,6 +17,7 @@ _PUBLIC_COMMENT = "standard public schema"
 _BUILT_IN = ("pg_extension", "pg_namespace")
 _OF_SHARED_OBJECTS: _Comments = {
     "pg_database": lambda view: [(object_oid(each.database_id), each.comment) for each in view.catalog.databases()],
+    "pg_tablespace": lambda view: [(object_oid(each.tablespace_id), each.comment) for each in users_tablespaces(view.catalog)],
     "pg_authid": lambda view: [(role_oid(each.role_id), each.comment) for each in view.catalog.roles()],
 }
 
@@ -56,7 +58,7 @@ def description_rows(view: CatalogView) -> Rows:
 
 
 def shared_description_rows(view: CatalogView) -> Rows:
-    """Yield pg_shdescription: the comments on databases and roles."""
+    """Yield pg_shdescription: the comments on databases, tablespaces and roles."""
     for catalog, comments in _OF_SHARED_OBJECTS.items():
         for oid, text in comments(view):
             if text is not None:

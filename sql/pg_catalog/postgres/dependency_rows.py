@@ -25,6 +25,7 @@ from dsdb.sql.ddl.routines.functions import Routine
 from dsdb.sql.ddl.schemas import PublicSchema
 from dsdb.sql.ddl.tables.objects import ForeignKey, Index, Table, ViewQuery, column_address
 from dsdb.sql.ddl.tables.rules import rule_text
+from dsdb.sql.ddl.tablespaces import Tablespace
 from dsdb.sql.pg_catalog.catalog_view import CatalogView, Fields, Rows, relation_oid
 from dsdb.sql.pg_catalog.postgres.relation_rows import parent_index
 from dsdb.sql.pg_catalog.postgres.server_rows import members_of
@@ -123,10 +124,10 @@ def rule_view_rows(view: CatalogView) -> Rows:
 
 def role_dependency_rows(view: CatalogView) -> Rows:
     """Yield pg_shdepend for this database: the objects that a role owns (o), has rights on (a), or has policies for (r)."""
-    databases = [(each, each.address) for each in Database.every(view.place)] if view.lists_non_relations else []
-    for each, own in (*databases, *_shown_objects(view)):
+    shared: list[CatalogObject] = [*Database.every(view.place), *Tablespace.every(view.place)] if view.lists_non_relations else []
+    for each, own in (*[(each, each.address) for each in shared], *_shown_objects(view)):
         assert own is not None, each.name
-        database = 0 if isinstance(each, Database) else object_oid(view.database_id)
+        database = 0 if isinstance(each, Database | Tablespace) else object_oid(view.database_id)
         for dependent, role_id, kind in dict.fromkeys(_roles_of(each, own)):
             if role_id > ROOT_ID:  # the others cannot be dropped
                 yield _fields(dependent) | _fields(Address("pg_authid", role_oid(role_id)), "ref") | {"dbid": database, "deptype": kind}

@@ -84,6 +84,7 @@ def class_rows(view: CatalogView) -> Rows:
             "relowner": role_oid(found.table.owner_id),
             "relam": ACCESS_METHODS[shown_method(found.table, found.index)].oid,
             "reloptions": found.index.parameters or None,
+            "reltablespace": found.index.tablespace_id and view.tablespace_oid(found.index),
             "relpersistence": persistence(view, found.table),
             "relkind": "i" if found.table.partition_key is None else "I",
             "relispartition": bool(found.index.parent_index),
@@ -122,6 +123,7 @@ def _table_class(view: CatalogView, table: TableDescriptor) -> Fields:
         "relrowsecurity": table.has_row_security,
         "relforcerowsecurity": table.forces_row_security,
         "reloptions": tuple(parameters) or None,
+        "reltablespace": table.tablespace_id and view.tablespace_oid(table),
         "reltoastrelid": toast_oid(table) if len(parameters) < len(table.parameters) else 0,
     }
 

@@ -28,6 +28,7 @@ def table_rows(view: CatalogView) -> Rows:
                 "schemaname": view.schema_name(table),
                 "tablename": table.name,
                 "tableowner": view.owner(table),
+                "tablespace": view.tablespace_name(table),
                 "hasindexes": bool(view.indexes_of(table)),
                 "hasrules": bool(table.rules),
                 "hastriggers": table.has_triggers,
@@ -47,7 +48,9 @@ def materialized_view_rows(view: CatalogView) -> Rows:
     for relation in user_tables(view):
         if relation.is_materialized:
             own: Fields = {"matviewname": relation.name, "matviewowner": view.owner(relation), "ispopulated": relation.is_populated}
-            yield _view(view, relation) | own | {"hasindexes": bool(view.indexes_of(relation))}
+            yield (
+                _view(view, relation) | own | {"hasindexes": bool(view.indexes_of(relation)), "tablespace": view.tablespace_name(relation)}
+            )
 
 
 def _view(view: CatalogView, relation: TableDescriptor) -> Fields:
@@ -62,6 +65,7 @@ def index_rows(view: CatalogView) -> Rows:
                 "schemaname": view.schema_name(table),
                 "tablename": table.name,
                 "indexname": found.index.name,
+                "tablespace": view.tablespace_name(found.index),
                 "indexdef": index_definition(view, found, 0, is_pretty=False),
             }
 

@@ -11,10 +11,11 @@ from dsdb.sql.catalog.code.routines import LANGUAGE_OIDS
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor
 from dsdb.sql.catalog.object_ids import DATABASE_OWNER, PUBLIC_OID, ROOT_OID, object_oid, role_oid, schema_oid
 from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
+from dsdb.sql.catalog.options.tablespaces import PG_DEFAULT, users_tablespaces
 from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, Grant, Right
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, PG_CATALOG
 from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA, SYSTEM_TABLES
-from dsdb.sql.pg_catalog.catalog_view import DEFAULT_TABLESPACE_OID, PG_CATALOG_OID, SCHEMA_OIDS, UTF8, CatalogView, Fields, Rows, Wanted
+from dsdb.sql.pg_catalog.catalog_view import PG_CATALOG_OID, SCHEMA_OIDS, UTF8, CatalogView, Fields, Rows, Wanted
 from dsdb.sql.pg_catalog.postgres.access_lists import access_list
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.text.keywords import COLUMN_NAMES, FUNCTION_NAMES, LABELS_AFTER_AS, RESERVED, UNRESERVED
@@ -39,7 +40,6 @@ _USAGE = (Grant(PUBLIC_ID, Right.USAGE),)
 _DEFAULT_COLLATION: Fields = {"collprovider": "d", "collisdeterministic": True, "collencoding": -1}
 _ZONE_VALUES = 20
 """Reading a time zone takes as long as so many values."""
-TABLESPACE = "pg_default"
 _ACCESS_METHODS = (("heap", 2, "t"), *[(name, method.oid, "i") for name, method in ACCESS_METHODS.items()])
 _CATEGORIES = (
     (UNRESERVED, "U", "unreserved"),
@@ -82,7 +82,7 @@ def database_rows(view: CatalogView) -> Rows:
             "datistemplate": database.is_template,
             "datallowconn": database.allows_connections,
             "datconnlimit": database.connections_max,
-            "dattablespace": DEFAULT_TABLESPACE_OID,
+            "dattablespace": view.tablespace_oid(database) or object_oid(PG_DEFAULT.tablespace_id),
             "datcollate": database.lc_collate,
             "datctype": database.lc_ctype,
             "daticulocale": database.icu_locale,
@@ -116,9 +116,11 @@ def default_acl_rows(view: CatalogView) -> Rows:
         }
 
 
-def tablespace_rows(_: CatalogView) -> Rows:
+def tablespace_rows(view: CatalogView) -> Rows:
     """Yield pg_tablespace."""
-    yield {"oid": DEFAULT_TABLESPACE_OID, "spcname": TABLESPACE, "spcowner": ROOT_OID}
+    for each in (PG_DEFAULT, *users_tablespaces(view.catalog)):
+        named: Fields = {"oid": object_oid(each.tablespace_id), "spcname": each.name, "spcowner": role_oid(each.owner_id)}
+        yield named | {"spcacl": access_list(view, "t", each.owner_id, each.grants), "spcoptions": each.parameters or None}
 
 
 def access_method_rows(_: CatalogView) -> Rows:

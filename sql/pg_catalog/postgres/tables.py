@@ -33,6 +33,7 @@ from dsdb.sql.pg_catalog.postgres import (
     type_rows,
 )
 from dsdb.sql.pg_catalog.postgres.partition_rows import inheritance_rows, partitioned_table_rows
+from dsdb.sql.pg_catalog.postgres.statistics_object_rows import statistics_object_rows
 from dsdb.sql.pg_catalog.postgres.statistics_rows import relation_blocks
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import BOOL, SqlType
@@ -92,6 +93,7 @@ _TABLES: Mapping[str, Callable[[CatalogView], Rows]] = {
     "pg_shdepend": dependency_rows.role_dependency_rows,
     "pg_shdescription": comment_rows.shared_description_rows,
     "pg_statistic": statistics_rows.statistic_rows,
+    "pg_statistic_ext": statistics_object_rows,
     "pg_stats": statistics_rows.column_statistics_rows,
     "pg_tables": relation_view_rows.table_rows,
     "pg_tablespace": server_rows.tablespace_rows,

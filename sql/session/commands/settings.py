@@ -10,6 +10,7 @@ Invariants:
 import logging
 from collections.abc import Mapping
 
+from dsdb.sql.catalog.options.tablespaces import PG_DEFAULT, users_tablespaces
 from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.catalog.rights import acting_role, role_ids
 from dsdb.sql.catalog.roles import RoleDescriptor
@@ -97,6 +98,8 @@ def change_setting(execution: Execution, name: str, value: str | None, *, is_loc
             session.transaction.set_level(level, session.settings)
     else:
         check_may_set(key, acting_role(catalog, session.current_user))
+        if key == "default_tablespace" and value and value not in [each.name for each in (PG_DEFAULT, *users_tablespaces(catalog))]:
+            raise InvalidParameterError(f'invalid value for parameter "{key}": "{value}"', detail=f'Tablespace "{value}" does not exist.')
         if key == "isolation_mode" and is_local:
             _check_mode_open(session, session.defaults[key] if value is None else SETTINGS[key].checked(key, value))
         if key == "client_encoding" and value and not session.is_postgres_client and converting_encoding(SETTINGS[key].checked(key, value)):

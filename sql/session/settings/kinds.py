@@ -217,7 +217,7 @@ SETTINGS: Mapping[str, Setting] = {
     "client_min_messages": Setting("notice", "Least severity of messages to the client.", "enum", words=SEVERITIES),
     "datestyle": Setting("ISO, MDY", "How dates are written and read.", read=read_date_style),
     "default_table_access_method": _only("heap", "How tables are stored."),
-    "default_tablespace": _only("", "Always the one of the nodes."),
+    "default_tablespace": Setting("", "The tablespace that new tables and indexes are listed in. It has no other effect."),
     "default_text_search_config": Setting(
         "pg_catalog.english", "Language of full-text search where a call names none.", read=_search_configuration
     ),
