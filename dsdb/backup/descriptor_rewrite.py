@@ -27,12 +27,13 @@ from dsdb.sql.bind.definitions.inherited_parts import detached
 from dsdb.sql.catalog import large_objects
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
+from dsdb.sql.catalog.code.casts import CastDescriptor
 from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.code.member import Member
-from dsdb.sql.catalog.code.named_types import with_each_type
+from dsdb.sql.catalog.code.named_types import id_of_type, with_each_type
 from dsdb.sql.catalog.code.operators import OperatorDescriptor, operation_text
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
-from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor
+from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor, DictionaryDescriptor, has_same_lexemes
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.draft import is_in_public
 from dsdb.sql.catalog.inheritance import parents_of, with_parents
@@ -176,8 +177,8 @@ class DescriptorRewrite:
             existing = self._catalog.member(self.ids[id_of(part)])
             if isinstance(part, DomainDescriptor) and isinstance(existing, DomainDescriptor):
                 check_domain(with_each_type(new_ids.renumbered(self._with_labels(part)), draft.present_type), existing)
-            elif isinstance(part, ConfigurationDescriptor) and isinstance(existing, ConfigurationDescriptor):
-                if part.mapping != existing.mapping:
+            elif isinstance(part, ConfigurationDescriptor | DictionaryDescriptor) and existing is not None:
+                if not has_same_lexemes(new_ids.renumbered(part), existing):
                     message = f'{part.noun} "{part.name}" differs from that in the backup'
                     raise DatatypeMismatchError(message, hint="Rename it, or restore into another database.")
             elif isinstance(part, OperatorDescriptor) and isinstance(existing, OperatorDescriptor):
@@ -335,6 +336,8 @@ class DescriptorRewrite:
         if isinstance(part, SchemaDescriptor) and part.name == large_objects.SCHEMA:
             # Their functions use these tables as root, so no other role may decide what is in them.
             raise InsufficientPrivilegeError("must be superuser to restore a database that has had large objects")
+        if isinstance(part, CastDescriptor) and not (id_of_type(part.source) or id_of_type(part.target)):
+            raise InsufficientPrivilegeError("must be superuser to restore a cast between built-in types")
         if isinstance(part, RoutineDescriptor):
             self._access.check_language(part.language, self._target)
             part = _replace(part, is_leakproof=False)

@@ -48,7 +48,7 @@ SCHEMA = "schema.sql"
 _PUBLIC = "public"
 _PLAIN = ("sequence", "position", "table")
 """Kinds of statements that dumps of version 1 have, for objects in schema `public`."""
-_FIRST = ("setting", "tablespace", "schema", "extension", "configuration", "type", "routine", "sequence")
+_FIRST = ("setting", "tablespace", "schema", "extension", "dictionary", "configuration", "type", "routine", "sequence")
 """Kinds of statements that can come before all tables."""
 _NEXTVAL = re.compile(r"nextval\('(.*)'\)")
 _PLACEMENT = re.compile(r'(?P<head>ALTER \w+ (?P<name>(?:"[^"]*"|[^" ])+) CONFIGURE PLACEMENT \()(?:(?P<replicas>replicas = \d+), )?')

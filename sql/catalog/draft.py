@@ -22,7 +22,7 @@ from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.code.extensions import ExtensionDescriptor
 from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.code.named_types import types_within
-from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor
+from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor, DictionaryDescriptor, has_same_lexemes
 from dsdb.sql.catalog.code.tablespaces import TablespaceDescriptor
 from dsdb.sql.catalog.compatibility import can_coexist, can_outlive, enforces
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
@@ -337,14 +337,21 @@ def _check_needs(changes: Changes, seen: Catalog, applied: Catalog, others: Iter
 def _check_configurations(changes: Changes, own: Catalog, others: Catalog, applied: Catalog) -> Iterator[None]:
     """Check that the text search configurations in each table have the mappings with which its lexemes were computed."""
     tables = {new.table_id: (new, own) for _, new in changes.values() if isinstance(new, TableDescriptor)}
-    for number in sorted({new.database_id for _, new in changes.values() if isinstance(new, ConfigurationDescriptor)}):
+    changed = sorted({new.database_id for _, new in changes.values() if isinstance(new, ConfigurationDescriptor | DictionaryDescriptor)})
+    for number in changed:
         tables = {table.table_id: (table, others) for table in applied.tables(number)} | tables
     for table, seen in [each for each in tables.values() if each[0].query is None]:
         yield
-        for number in [number for stored in texts_of(table) if "::regconfig" in stored.text for number in sorted(ids_in(stored.text))]:
+        for number in [number for stored in texts_of(table) if "::reg" in stored.text for number in sorted(ids_in(stored.text))]:
             old, new = seen.member(number), applied.member(number)
-            if isinstance(old, ConfigurationDescriptor) and isinstance(new, ConfigurationDescriptor) and old.mapping != new.mapping:
+            if not has_same_lexemes(old, new):
                 raise changed_by_others(new if seen is own else table, others)
+    # A mapping has copies of its dictionaries' options.
+    for number in changed:
+        for each in [each for each in applied.members(number) if isinstance(each, ConfigurationDescriptor)]:
+            values = {value for _, listed in each.mapping for value in listed}
+            if any(isinstance(used, DictionaryDescriptor) and used.value not in values for used in map(applied.member, needed_ids(each))):
+                raise changed_by_others(each, applied)
 
 
 def _check_domains(changes: Changes, applied: Catalog) -> Iterator[None]:

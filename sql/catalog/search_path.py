@@ -17,13 +17,14 @@ from collections.abc import Iterator, Sequence
 from functools import lru_cache
 from typing import TypeVar
 
+from dsdb.sql.catalog.code.casts import CAST_NAME, CastDescriptor
 from dsdb.sql.catalog.code.collations import CollationDescriptor, of_stored_name
 from dsdb.sql.catalog.code.extensions import ExtensionDescriptor
 from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.code.named_types import id_of_type, named_type
 from dsdb.sql.catalog.code.operators import OperatorDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
-from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor
+from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor, DictionaryDescriptor
 from dsdb.sql.catalog.descriptors import IndexDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.object_ids import FIRST_OID, descriptor_id, type_id_of, type_oid
 from dsdb.sql.catalog.port import CatalogSnapshot
@@ -43,10 +44,12 @@ from dsdb.sql.errors import (
     UndefinedTableError,
     WrongObjectTypeError,
 )
+from dsdb.sql.text.characters import is_digits
 from dsdb.sql.text.names import NAME_BYTES_MAX, hint_of_like, name_parts, quoted_name
 from dsdb.sql.types.builtin.geometry import GEOMETRIC_TYPES
 from dsdb.sql.types.collation import DEFAULT_NAME, Collation, built_in_collation
 from dsdb.sql.types.search.configurations import built_in_configuration
+from dsdb.sql.types.search.dictionaries import DICTIONARIES, UNACCENT
 from dsdb.sql.types.sql_type import DEFINITIONS, SqlType, TypeName, array_of
 
 PUBLIC_SCHEMA = "public"
@@ -241,6 +244,24 @@ class Names:
         if own == (None if implied is None else implied.item_collation):
             return ""
         return f" COLLATE {'.'.join(map(quoted_name, (DEFAULT_NAME,) if own is None else self.collation_parts(own)))}"
+
+    def casts(self) -> list[CastDescriptor]:
+        """List the casts that users have created."""
+        return [each for each in self.catalog.members_named(self.database_id, CAST_NAME) if isinstance(each, CastDescriptor)]
+
+    def dictionary(self, parts: Sequence[str]) -> DictionaryDescriptor | None:
+        """Find a user's text search dictionary; None if there is none, or a built-in one hides it."""
+        is_hidden = len(parts) == 1 and parts[0] in DICTIONARIES and parts[0] != UNACCENT
+        return None if is_hidden else self.member(parts, DictionaryDescriptor)
+
+    def dictionary_in_text(self, text: str) -> DictionaryDescriptor | None:
+        """Do the same for the text of a dotted name or an oid."""
+        found = self.catalog.member(descriptor_id(int(text[:20]))) if is_digits(text) else self.dictionary(name_parts(text))
+        return found if isinstance(found, DictionaryDescriptor) else None
+
+    def dictionary_parts(self, dictionary: Member) -> tuple[str, ...]:
+        """Return the name of a user's dictionary, with its schema unless the path finds it."""
+        return (dictionary.name,) if self.dictionary((dictionary.name,)) == dictionary else (self.schema_of(dictionary), dictionary.name)
 
     def configurations(self) -> list[ConfigurationDescriptor]:
         """List the text search configurations that users have created."""

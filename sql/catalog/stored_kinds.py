@@ -5,6 +5,7 @@ import operator
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, TypeAlias
 
+from dsdb.sql.catalog.code.casts import CastDescriptor
 from dsdb.sql.catalog.code.collations import CollationDescriptor
 from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
 from dsdb.sql.catalog.code.domains import DomainDescriptor
@@ -14,14 +15,16 @@ from dsdb.sql.catalog.code.operators import OperatorDescriptor
 from dsdb.sql.catalog.code.publications import PublicationDescriptor
 from dsdb.sql.catalog.code.range_types import RangeTypeDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
-from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor
+from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor, DictionaryDescriptor
 from dsdb.sql.catalog.code.statistics_objects import StatisticsDescriptor
 from dsdb.sql.catalog.code.tablespaces import TablespaceDescriptor
 
 _DESCRIPTORS: tuple[type[Member], ...] = (
+    CastDescriptor,
     CollationDescriptor,
     CompositeDescriptor,
     ConfigurationDescriptor,
+    DictionaryDescriptor,
     DomainDescriptor,
     ExtensionDescriptor,
     PublicationDescriptor,

@@ -22,7 +22,7 @@ from dsdb.sql.catalog.code.extensions import (
 )
 from dsdb.sql.catalog.code.named_types import types_within, with_each_type
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
-from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor
+from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor, DictionaryDescriptor
 from dsdb.sql.catalog.descriptors import IndexDescriptor
 from dsdb.sql.catalog.options.operator_classes import class_names
 from dsdb.sql.catalog.rights import Access
@@ -74,6 +74,8 @@ def extensions_used_by(user: CatalogObject) -> set[str]:
         found.update(map(EXTENSION_OF_CLASS.get, class_names(user.table, desc)))
     if isinstance(desc, ConfigurationDescriptor):
         found.update(name for _, dictionaries in desc.mapping for name in dictionaries)
+    if isinstance(desc, DictionaryDescriptor):
+        found.add(desc.template)
     if isinstance(desc, RoutineDescriptor):
         found.add(desc.language)
     return {name for name in EXTENSIONS if name in found}

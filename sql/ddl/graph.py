@@ -22,6 +22,7 @@ from dsdb.sql.ddl.routines.functions import Routine
 from dsdb.sql.ddl.routines.languages import RoutineLanguage
 from dsdb.sql.ddl.routines.operators import Operator
 from dsdb.sql.ddl.schemas import PublicSchema, Schema
+from dsdb.sql.ddl.search_dictionaries import SearchDictionary
 from dsdb.sql.ddl.sequences import SequenceObject
 from dsdb.sql.ddl.statistics_objects import StatisticsObject
 from dsdb.sql.ddl.tables.objects import Check, Column, Default, ForeignKey, Index, Table, TablePart, Ttl, ViewQuery, relation_object
@@ -30,6 +31,7 @@ from dsdb.sql.ddl.tables.rules import TableRule
 from dsdb.sql.ddl.tables.triggers import Trigger
 from dsdb.sql.ddl.tablespaces import Tablespace
 from dsdb.sql.ddl.text_search import Configuration
+from dsdb.sql.ddl.types.casts import UserCast
 from dsdb.sql.ddl.types.composites import Attribute, Composite
 from dsdb.sql.ddl.types.domains import Domain, DomainConstraint
 from dsdb.sql.ddl.types.enums import Enum
@@ -43,6 +45,7 @@ KINDS: tuple[type[CatalogObject], ...] = (
     InstalledExtension,
     RoutineLanguage,
     UserCollation,
+    SearchDictionary,
     Configuration,
     Enum,
     RangeType,
@@ -51,6 +54,7 @@ KINDS: tuple[type[CatalogObject], ...] = (
     DomainConstraint,
     Routine,
     Operator,
+    UserCast,
     Table,
     SequenceObject,
     Column,

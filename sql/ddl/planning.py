@@ -19,6 +19,7 @@ from dsdb.sql.parse.rights.policies import PolicyStatement
 from dsdb.sql.parse.schema.aggregates import AlterOperatorStatement, CreateAggregateStatement, CreateOperatorStatement
 from dsdb.sql.parse.schema.alter_actions import Rename, SetOwner
 from dsdb.sql.parse.schema.alter_table import AlterPartitions, AlterStatement
+from dsdb.sql.parse.schema.casts import CreateCastStatement
 from dsdb.sql.parse.schema.databases import (
     AlterDatabaseStatement,
     CreateDatabaseStatement,
@@ -37,7 +38,7 @@ from dsdb.sql.parse.schema.sequences import AlterSequenceStatement, CreateSequen
 from dsdb.sql.parse.schema.statistics_objects import AlterStatisticsStatement, CreateStatisticsStatement
 from dsdb.sql.parse.schema.tables import TruncateStatement
 from dsdb.sql.parse.schema.tablespaces import AlterTablespaceStatement, CreateTablespaceStatement, MoveAllStatement
-from dsdb.sql.parse.schema.text_rules import CollationStatement, CreateConfigurationStatement, MappingStatement
+from dsdb.sql.parse.schema.text_rules import CollationStatement, CreateConfigurationStatement, DictionaryStatement, MappingStatement
 from dsdb.sql.parse.schema.triggers import CreateTriggerStatement
 from dsdb.sql.parse.schema.user_types import AlterTypeStatement, CompositeStatement, CreateRangeType, CreateTypeStatement
 from dsdb.sql.parse.schema.views import CreateViewStatement, RefreshStatement
@@ -54,6 +55,7 @@ with deferrable_imports():
     from dsdb.sql.ddl.routines.operators import plan_alter_operator, plan_create_operator
     from dsdb.sql.ddl.schema_elements import SchemaElementsPlan
     from dsdb.sql.ddl.schemas import plan_create_schema
+    from dsdb.sql.ddl.search_dictionaries import plan_dictionary
     from dsdb.sql.ddl.statistics_objects import plan_alter_statistics, plan_create_statistics
     from dsdb.sql.ddl.tables.alter import AlterTablePlan
     from dsdb.sql.ddl.tables.comments import plan_comment
@@ -68,6 +70,7 @@ with deferrable_imports():
     from dsdb.sql.ddl.tables.truncate import plan_truncate
     from dsdb.sql.ddl.tablespaces import plan_alter_tablespace, plan_create_tablespace, plan_move_all
     from dsdb.sql.ddl.text_search import plan_create_configuration, plan_mapping
+    from dsdb.sql.ddl.types.casts import plan_create_cast
     from dsdb.sql.ddl.types.composites import CompositePlan, plan_attribute_comment
     from dsdb.sql.ddl.types.domains import DomainPlan
     from dsdb.sql.ddl.types.enums import plan_alter_type, plan_create_type
@@ -100,6 +103,8 @@ _PLANNERS: Mapping[type[Definition], Callable[[Any, StatementBinder], Plan]] = {
     CreateTablespaceStatement: plan_create_tablespace,
     AlterTablespaceStatement: plan_alter_tablespace,
     MoveAllStatement: plan_move_all,
+    CreateCastStatement: plan_create_cast,
+    DictionaryStatement: partial(plan_dictionary, graph_of=ObjectGraph),
     CollationStatement: plan_collation,
     CompositeStatement: CompositePlan,
     CreateRangeType: plan_range_type,

@@ -11,20 +11,24 @@ from typing import Self
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor
+from dsdb.sql.catalog.object_ids import descriptor_id
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
-from dsdb.sql.ddl.core.objects import DependencyGraph, GraphOf, MemberObject, Place, check_schema_right, place_of
+from dsdb.sql.catalog.search_path import Names
+from dsdb.sql.ddl.core.objects import CatalogObject, DependencyGraph, GraphOf, MemberObject, Place, check_schema_right, place_of
 from dsdb.sql.ddl.core.plan import DdlPlan
 from dsdb.sql.ddl.tables.objects import TablePart
 from dsdb.sql.errors import DuplicateObjectError, FeatureNotSupportedError, InvalidParameterError, UndefinedObjectError
 from dsdb.sql.functions.search.conversion import check_parser
-from dsdb.sql.functions.search.dictionaries import TokenMapping, dictionary_named, mapping_of
+from dsdb.sql.functions.search.dictionaries import TokenMapping, mapping_of
 from dsdb.sql.functions.search.tokens import TOKEN_TYPES
 from dsdb.sql.parse.object_names import CONFIGURATION, ObjectName
 from dsdb.sql.parse.schema.text_rules import CreateConfigurationStatement, MappingStatement
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice
+from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.search.configurations import built_in_configuration
+from dsdb.sql.types.search.dictionaries import dictionary_named, dictionary_rules
 
 
 class Configuration(MemberObject[ConfigurationDescriptor]):
@@ -57,7 +61,7 @@ class Configuration(MemberObject[ConfigurationDescriptor]):
         """Return CREATE, and the statements that add its mapping."""
         types: dict[tuple[str, ...], list[str]] = {}
         for kind, dictionaries in self.desc.mapping:
-            types.setdefault(dictionaries, []).append(kind)
+            types.setdefault(tuple([_dictionary_name(each, self.place.names) for each in dictionaries]), []).append(kind)
         added = [f"ALTER {self.sql_name()} ADD MAPPING FOR {', '.join(kinds)} WITH {', '.join(names)}" for names, kinds in types.items()]
         return ";\n".join([f'CREATE {self.sql_name()} (PARSER = pg_catalog."default")', *added])
 
@@ -113,15 +117,32 @@ def plan_mapping(statement: MappingStatement, binder: StatementBinder, graph_of:
         graph = graph_of(place_of(editor.catalog, binder.session))
         found = _found(statement.name, graph)
         found.check_owner(Access(editor.catalog, binder.session.current_user))
-        mapping, notices = _changed(statement, found.desc.mapping)
-        user = next((each for each, _ in graph.dependents(found) if isinstance(each, TablePart)), None)
-        if user is not None and mapping != found.desc.mapping:
-            hint = "Drop that first, and create it again afterwards."
-            raise FeatureNotSupportedError(f"cannot change {found.description} because {user.description} uses it", hint=hint)
+        mapping, notices = _changed(statement, found.desc.mapping, graph.place)
+        if mapping != found.desc.mapping:
+            check_no_table_uses(found, graph)
         found.change(editor, mapping=mapping)
         return notices
 
     return DdlPlan(statement.tag, edit)
+
+
+def check_no_table_uses(changed: CatalogObject, graph: DependencyGraph) -> None:
+    """Check that no table has lexemes of a configuration or a dictionary.  Raises FeatureNotSupportedError."""
+    users = [each for each, _ in graph.dependents(changed)]
+    users += [further for each in users if isinstance(each, Configuration) for further, _ in graph.dependents(each)]
+    if user := next((each for each in users if isinstance(each, TablePart)), None):
+        hint = "Drop that first, and create it again afterwards."
+        raise FeatureNotSupportedError(f"cannot change {changed.description} because {user.description} uses it", hint=hint)
+
+
+def _dictionary_value(parts: tuple[str, ...], place: Place) -> str:
+    place.names.check_usage(parts, Access(place.catalog, place.session.current_user))
+    return dictionary_named(parts) if (own := place.names.dictionary(parts)) is None else own.value
+
+
+def _dictionary_name(value: str, names: Names) -> str:
+    own = names.catalog.member(descriptor_id(dictionary_rules(value).oid))
+    return value if own is None else ".".join(map(quoted_name, names.dictionary_parts(own)))
 
 
 def _found(parts: tuple[str, ...], graph: DependencyGraph) -> Configuration:
@@ -130,10 +151,10 @@ def _found(parts: tuple[str, ...], graph: DependencyGraph) -> Configuration:
     return found
 
 
-def _changed(statement: MappingStatement, before: TokenMapping) -> tuple[TokenMapping, tuple[Notice, ...]]:
+def _changed(statement: MappingStatement, before: TokenMapping, place: Place) -> tuple[TokenMapping, tuple[Notice, ...]]:
     mapping, notices = dict(before), list[Notice]()
-    dictionaries = tuple(map(dictionary_named, statement.dictionaries))
-    replaced = dictionary_named(statement.replaced) if statement.replaced else None
+    dictionaries = tuple([_dictionary_value(parts, place) for parts in statement.dictionaries])
+    replaced = _dictionary_value(statement.replaced, place) if statement.replaced else None
     for kind in dict.fromkeys(statement.token_types or TOKEN_TYPES):
         if kind not in TOKEN_TYPES:
             raise InvalidParameterError(f'token type "{kind}" does not exist')

@@ -14,11 +14,12 @@ from typing import TypeAlias
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.parse.admin import analyze, cluster, ranges, show
 from dsdb.sql.parse.dialect.grammar import Parser
-from dsdb.sql.parse.object_names import CONFIGURATION, NAMINGS, ObjectName
+from dsdb.sql.parse.object_names import CONFIGURATION, DICTIONARY, NAMINGS, ObjectName
 from dsdb.sql.parse.rights import grants, policies, roles
 from dsdb.sql.parse.schema import (
     aggregates,
     alter_table,
+    casts,
     databases,
     domains,
     indexes,
@@ -111,6 +112,7 @@ _OWN_ACTIONS: dict[str, Callable[[Parser, ObjectName], Command]] = {
     CONFIGURATION: text_rules.parse_mapping,
     "DATABASE": databases.parse_alter_database,
     "SCHEMA": databases.parse_alter_schema,
+    DICTIONARY: text_rules.parse_alter_dictionary,
     "DOMAIN": domains.parse_alter_domain,
     "EXTENSION": databases.parse_alter_extension,
     "OPERATOR": aggregates.parse_alter_operator,
@@ -147,6 +149,7 @@ _SINGLE_HEADS: dict[str, _Production] = {
     "COMMENT ON CONSTRAINT": domains.parse_constraint_comment,
     "COMMENT ON LARGE OBJECT": large_objects.parse_comment,
     "COPY": loads.parse_copy,
+    "CREATE CAST": casts.parse_create_cast,
     "CREATE COLLATION": text_rules.parse_create_collation,
     "CREATE DATABASE": databases.parse_create_database,
     "CREATE DOMAIN": domains.parse_create_domain,
@@ -162,6 +165,7 @@ _SINGLE_HEADS: dict[str, _Production] = {
     "CREATE SUBSCRIPTION": subscriptions.parse_create,
     "CREATE TABLESPACE": tablespaces.parse_create_tablespace,
     "CREATE TEXT SEARCH CONFIGURATION": text_rules.parse_create_configuration,
+    "CREATE TEXT SEARCH DICTIONARY": text_rules.parse_create_dictionary,
     "CREATE TYPE": user_types.parse_create_type,
     "CREATE UNIQUE INDEX": partial(indexes.parse_create_index, is_unique=True),
     "DEALLOCATE": calls.parse_deallocate,
@@ -206,19 +210,19 @@ _MISSING_STATEMENTS = (
     "IMPORT FOREIGN SCHEMA, LOAD, PRAGMA, ROLLBACK PREPARED, SECURITY LABEL, USE"
 )
 _MISSING_KINDS = (
-    "ACCESS METHOD, CAST, CONVERSION, EVENT TRIGGER, FOREIGN DATA WRAPPER, FOREIGN TABLE, "
-    "SERVER, TEXT SEARCH DICTIONARY, TEXT SEARCH PARSER, "
+    "ACCESS METHOD, CONVERSION, EVENT TRIGGER, FOREIGN DATA WRAPPER, FOREIGN TABLE, "
+    "SERVER, TEXT SEARCH PARSER, "
     "TEXT SEARCH TEMPLATE, OPERATOR CLASS, OPERATOR FAMILY, TRANSFORM"
 )
 _HINTS = {
-    "CAST": "Write a function that converts the value, and call it.",
 }
 
 
 def _families() -> Iterator[tuple[str, _Production]]:
     """Yield the heads that differ in a word or two.  A later entry replaces an earlier one."""
     for kind in NAMINGS:
-        yield f"ALTER {kind}", partial(objects.parse_alter_object, kind=kind, others=_OWN_ACTIONS.get(kind))
+        if kind != "CAST":
+            yield f"ALTER {kind}", partial(objects.parse_alter_object, kind=kind, others=_OWN_ACTIONS.get(kind))
         yield f"DROP {kind}", partial(objects.parse_drop, kind=kind)
     for kind in (*NAMINGS, "INDEX", "COLUMN"):
         yield f"COMMENT ON {kind}", partial(objects.parse_comment, kind=kind)

@@ -26,16 +26,20 @@ class Naming(enum.Enum):
     OPERATOR = enum.auto()
     """A symbol, perhaps with a schema, and the types of its operands."""
     ON_TABLE = enum.auto()
+    CAST = enum.auto()
+    """Two types, as its arguments."""
 
 
 CONFIGURATION = "TEXT SEARCH CONFIGURATION"
+DICTIONARY = "TEXT SEARCH DICTIONARY"
 NAMINGS = {
-    **dict.fromkeys((CONFIGURATION, "STATISTICS"), Naming.DOTTED),
+    **dict.fromkeys((CONFIGURATION, DICTIONARY, "STATISTICS"), Naming.DOTTED),
     **dict.fromkeys(("DATABASE", "SCHEMA", "ROLE", "PUBLICATION", "LANGUAGE", "TABLESPACE"), Naming.PLAIN),
     **dict.fromkeys(("TABLE", "VIEW", "MATERIALIZED VIEW", "SEQUENCE", "TYPE", "DOMAIN", "EXTENSION", "COLLATION"), Naming.DOTTED),
     **dict.fromkeys(("FUNCTION", "PROCEDURE", "ROUTINE", "AGGREGATE"), Naming.SIGNATURE),
     "OPERATOR": Naming.OPERATOR,
     **dict.fromkeys(("POLICY", "RULE", "TRIGGER"), Naming.ON_TABLE),
+    "CAST": Naming.CAST,
 }
 """By the words that name a kind in statements."""
 _MODES = {"IN": ArgumentMode.IN, "OUT": ArgumentMode.OUT, "INOUT": ArgumentMode.INOUT, "VARIADIC": ArgumentMode.VARIADIC}
@@ -90,6 +94,8 @@ def take_object_name(parser: Parser, kind: str) -> ObjectName:
             parts = parser.name(NO_FUNCTION)
             arguments = take_arguments(parser, has_defaults=False) if parser.peek() == "(" else None
             return ObjectName(kind=kind, parts=parts, arguments=arguments)
+        case Naming.CAST:
+            return ObjectName(kind=kind, parts=(), arguments=parser.wrapped(lambda: _take_cast_types(parser)))
         case Naming.ON_TABLE:
             name = parser.word(NO_NAME)
             parser.expect("ON")
@@ -99,7 +105,7 @@ def take_object_name(parser: Parser, kind: str) -> ObjectName:
 def take_object_names(parser: Parser, kind: str) -> tuple[ObjectName, ...]:
     """Take a list of names, without repetitions."""
     names = [take_object_name(parser, kind)]
-    while NAMINGS[kind] is not Naming.ON_TABLE and parser.take(","):
+    while NAMINGS[kind] not in (Naming.ON_TABLE, Naming.CAST) and parser.take(","):
         if parser.peek() in ("TO", "FROM"):
             raise parser.error()
         names.append(take_object_name(parser, kind))
@@ -138,6 +144,12 @@ def _take_operands(parser: Parser) -> tuple[Argument, ...]:
     if parser.peek() == "NONE":
         raise SqlSyntaxError("postfix operators are not supported")
     return (*left, Argument(type=parser.type_name()))
+
+
+def _take_cast_types(parser: Parser) -> tuple[Argument, ...]:
+    source = Argument(type=parser.type_name())
+    parser.expect("AS")
+    return source, Argument(type=parser.type_name())
 
 
 def _take_mode(parser: Parser) -> ArgumentMode | None:

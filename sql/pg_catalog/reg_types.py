@@ -40,12 +40,12 @@ from dsdb.sql.errors import (
     UndefinedObjectError,
     UndefinedParameterError,
 )
-from dsdb.sql.functions.search.dictionaries import DICTIONARIES, dictionary_named
 from dsdb.sql.parse.parser import parse_type
 from dsdb.sql.parse.type_names import type_from
 from dsdb.sql.pg_catalog.catalog_view import USER_OID, CatalogView, find_composite, relation_oid, short_name
 from dsdb.sql.text.names import checked_name_parts, name_parts, quoted_name
 from dsdb.sql.types.collation import DEFAULT_NAME, DEFAULT_OID, built_in_collations, built_in_oid
+from dsdb.sql.types.search.dictionaries import DICTIONARIES, dictionary_named
 from dsdb.sql.types.sql_type import OID, TEXT
 from dsdb.sql.types.text_format import parse_text
 from dsdb.sql.types.type_ids import TYPE_ENTRIES, type_text
@@ -265,7 +265,14 @@ def _role_id(view: CatalogView, text: str) -> int:
     return USER_OID if role is None else role_oid(role.role_id)
 
 
+def _dictionary_id(view: CatalogView, text: str) -> int:
+    own = view.names.dictionary(parts := checked_name_parts(text))
+    return DICTIONARIES[dictionary_named(parts)] if own is None else object_oid(own.dictionary_id)
+
+
 def _dictionary_name(view: CatalogView, oid: int) -> str | None:
+    if (own := view.names.dictionary_in_text(str(oid))) is not None and own.database_id == view.database_id:
+        return ".".join(map(quoted_name, view.names.dictionary_parts(own)))
     name = next((name for name, known in DICTIONARIES.items() if known == oid), None)
     return name and ".".join([*map(quoted_name, view.names.extension_qualifiers(name)), name])
 
@@ -292,7 +299,7 @@ _READERS: dict[str, Callable[[CatalogView, str], int]] = {
     "regprocedure": read_signature,
     "regnamespace": _schema_id,
     "regrole": _role_id,
-    "regdictionary": lambda _, text: DICTIONARIES[dictionary_named(checked_name_parts(text))],
+    "regdictionary": _dictionary_id,
 }
 _WRITERS: dict[str, Callable[[CatalogView, int], str | None]] = {
     "regclass": _relation_name,

@@ -211,7 +211,7 @@ class StatementBinder:
         """Bind an expression, and cast it to the type of the column that it is assigned to.  Raises DatatypeMismatchError."""
         with self.formats():
             bound = bind_scalar(node, scope, self.context.within(clause))
-            return assigned(bound, node, column)
+            return assigned(bound, node, column, self.context)
 
     def bind_stored(self, text: str, use: Use, table: TableDescriptor, scope: Scope, column: ColumnDescriptor | None = None) -> Scalar:
         """Bind a stored expression of a table.  column: the one that gets its value.

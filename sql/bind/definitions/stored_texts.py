@@ -18,14 +18,15 @@ from collections.abc import Callable, Mapping, Sequence
 from sqlglot import exp
 from sqlglot.dialects.dialect import Dialect
 
-from dsdb.sql.bind.queries.output_names import UNNAMED
+from dsdb.sql.bind.queries.output_names import UNNAMED, output_name
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.queries.state import NamedTable
 from dsdb.sql.bind.scalars.binder import BindContext
 from dsdb.sql.bind.scalars.domains import checking_domains
+from dsdb.sql.bind.scalars.routines.casts import cast_tree
 from dsdb.sql.bind.scalars.scalar import bind_scalar
 from dsdb.sql.bind.stored.expression_printer import is_keyword_value
-from dsdb.sql.bind.stored.notes import Notes, noting
+from dsdb.sql.bind.stored.notes import CastUse, Notes, noting
 from dsdb.sql.bind.stored.object_names import put_collation_ids, put_ids, resolve_types
 from dsdb.sql.bind.stored.printer import exact_text
 from dsdb.sql.bind.stored.reading import own_columns
@@ -45,7 +46,7 @@ from dsdb.sql.parse.dialect.nodes import IS_NATIONAL
 from dsdb.sql.parse.dialect.spellings import written_out
 from dsdb.sql.parse.parser import parse_type
 from dsdb.sql.parse.trees import START, copy_of, without_positions
-from dsdb.sql.parse.type_names import built_in_type, type_node
+from dsdb.sql.parse.type_names import built_in_type, type_from, type_node
 from dsdb.sql.text.characters import is_digits
 from dsdb.sql.text.names import name_parts, quoted_name
 from dsdb.sql.types.search.configurations import REGCONFIG
@@ -94,6 +95,8 @@ def resolved(
         for node in reversed(implied):
             node.replace(written_out(node, copy_of))
         return resolved(root.this, bind, names, now, is_query=is_query, only_enums=only_enums, keeps_qualifiers=keeps_qualifiers)
+    for position, use in notes.casts.items():
+        _put_cast(nodes[position - 1], use, names)
     own = set() if is_query else set(map(id, own_columns(root)))
     # A star of fields copies its row, so it comes after the row's parts.
     order = sorted(enumerate(nodes, start=1), key=lambda each: -each[0] if each[0] in notes.fields else -len(nodes) - 1)
@@ -143,6 +146,17 @@ def without_path(names: Names) -> Names:
     return Names(names.catalog, names.database_id, names.database, ())
 
 
+def _put_cast(node: exp.Expr, use: CastUse, names: Names) -> None:
+    """Write out a user's cast of a node.  The output of a query keeps its name."""
+    item = node
+    while item.parent is not None and not isinstance(item.parent, exp.Select):
+        item = item.parent
+    if item.parent is not None and item.arg_key == "expressions" and not isinstance(item, exp.Alias):
+        type_ = type_from(item.to, names.type) if isinstance(item, exp.Cast) else None
+        item.replace(exp.Alias(alias=identifier(output_name(item, type_ and type_.name)))).set("this", item)
+    node.replace(exp.Null()).replace(cast_tree(use, node, names))
+
+
 def _refuse_whole_row(node: exp.Expr, position: int, notes: Notes) -> None:
     """Refuse the row of a table in its own definition, where each new column would change it.  Released versions took it for JSON."""
     if position in notes.rows and not (isinstance(node.parent, exp.Anonymous) and "json" in node.parent.name):
@@ -187,6 +201,8 @@ def _type_node(type_: SqlType) -> exp.DataType:
 def _final_text(text: str, type_: SqlType, names: Names, now: int | None) -> str:
     if type_ == REGCONFIG and (found := names.configuration_in_text(text)) is not None:
         return str(object_oid(found.configuration_id))
+    if type_.name is TypeName.REGDICTIONARY and (dictionary := names.dictionary_in_text(text)) is not None:
+        return str(object_oid(dictionary.dictionary_id))
     if type_.name in OBJECT_NAMES:
         return text if is_digits(text) or text == "-" else _object_text(text, type_, names)
     if type_.is_text or type_ != type_.shown or (now is None and clock_word(text) is not None):

@@ -8,6 +8,7 @@ from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.facts import SHOWS_HIDDEN
 from dsdb.sql.bind.queries.from_clause import hidden_name
 from dsdb.sql.bind.queries.whole_query import WholeQuery
+from dsdb.sql.bind.scalars.routines.casts import user_cast
 from dsdb.sql.bind.writes.target_table import WriteTarget
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.errors import DatatypeMismatchError
@@ -31,7 +32,7 @@ def bind_conversion(
 ) -> exp.Expr | None:
     """Check and return the expression for a column's new values; None if a cast gives them.  Raises SqlErrors."""
     using = action.using
-    if using is None and _converts_names(column.type, new_type):
+    if using is None and (_converts_names(column.type, new_type) or user_cast(column.type, new_type, CastContext.ASSIGNMENT, binder.names)):
         return exp.Cast(this=column_value(column.name), to=action.type)
     if using is None or _is_plain_cast(using, column, new_type, binder):
         if not is_assignable(column.type, new_type):
@@ -41,7 +42,7 @@ def bind_conversion(
             )
         return None
     found = binder.bind_scalar(using, WriteTarget(table, binder.database.name).scope, "USING").type
-    if isinstance(using, exp.Literal | exp.Null):
+    if isinstance(using, exp.Literal | exp.Null) or user_cast(found, new_type, CastContext.ASSIGNMENT, binder.names):
         return exp.Cast(this=using, to=action.type)
     if not is_assignable(found, new_type):
         raise DatatypeMismatchError(

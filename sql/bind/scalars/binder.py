@@ -7,7 +7,7 @@ Not here: the rules (`leaves`, `conditions`, `operators`, `special_syntax`, `cal
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Protocol, TypeAlias
+from typing import Any, NamedTuple, Protocol, TypeAlias
 
 import msgspec
 from sqlglot import exp
@@ -17,7 +17,7 @@ from dsdb.sql.bind.stored.notes import annotation_of
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.search_path import Names
-from dsdb.sql.errors import FeatureNotSupportedError
+from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, SqlError, UndefinedFunctionError
 from dsdb.sql.ir.relational import SubQuery
 from dsdb.sql.ir.scalars import Parameter, ParameterTypes, Scalar, column_of, split_type
 from dsdb.sql.parse.dialect.nodes import SPELLING
@@ -128,6 +128,8 @@ class BindContext(msgspec.Struct, kw_only=True, eq=False):
     """The users' functions that the statement calls, also inlined ones.  All its contexts share the list."""
     session_values: list[str] = []
     """The names such as current_user that were replaced by their values.  All contexts of the statement share the list."""
+    mismatches: list[SqlError] = []
+    """The errors for which users' casts were tried, so that no node further out tries again.  All contexts share the list."""
     is_fixed: bool = False
     """Whether the values are stored in an index or a generated column, so that they must not depend on the search path."""
     is_in_policy: bool = False
@@ -143,14 +145,20 @@ class BindContext(msgspec.Struct, kw_only=True, eq=False):
         )
 
 
+class UserRules(NamedTuple):
+    """The rules for the operators and casts of users (`routines.operators`, `routines.casts`).  Each returns None if it finds none."""
+
+    bind_operator: "Callable[[exp.Expr, Binder], Scalar | None]"
+    """Runs before the rule of an operator."""
+    bind_with_casts: "Callable[[exp.Expr, Rule, SqlError, Binder], Scalar | None]"
+    """Runs after a rule has refused the types of its operands."""
+
+
 class Binder:
-    """Binds the nodes of one expression with the rules that `rule` registers.
+    """Binds the nodes of one expression with the rules that `rule` registers."""
 
-    bind_user_operator: runs before the rule of an operator, and returns None for a built-in one (`routines.operators`).
-    """
-
-    def __init__(self, scope: Scope, context: BindContext, bind_user_operator: "Callable[[exp.Expr, Binder], Scalar | None]") -> None:
-        self.bind_user_operator = bind_user_operator
+    def __init__(self, scope: Scope, context: BindContext, users: UserRules) -> None:
+        self.users = users
         self.scope = scope
         self.context = context
         self._ahead: dict[int, tuple[exp.Expr, Scalar]] = {}
@@ -163,7 +171,12 @@ class Binder:
         rule = _RULES.get(type(node))
         if rule is None:
             raise FeatureNotSupportedError(f"the expression {_sql_excerpt(node)} is not supported", position=position_of(node))
-        bound = (self.bind_user_operator(node, self) if SPELLING.is_on(node) else None) or rule(node, self)
+        try:
+            bound = (self.users.bind_operator(node, self) if SPELLING.is_on(node) else None) or rule(node, self)
+        except (UndefinedFunctionError, DatatypeMismatchError) as error:
+            if (with_casts := self.users.bind_with_casts(node, rule, error, self)) is None:
+                raise
+            self._ahead[id(node)] = (node, bound := with_casts)  # the node above may need casts too, and then binds this one again
         if (annotation := annotation_of(node)) is not None:
             annotation.type = bound.type
             annotation.declared = bound.declared_type
@@ -172,7 +185,7 @@ class Binder:
 
     def within(self, clause: str, *, allow_aggregates: bool = False) -> "Binder":
         """Return a binder for a part of the expression that counts as another clause."""
-        return Binder(self.scope, self.context.within(clause, allow_aggregates=allow_aggregates), self.bind_user_operator)
+        return Binder(self.scope, self.context.within(clause, allow_aggregates=allow_aggregates), self.users)
 
     def bind_ahead(self, node: exp.Expr) -> Scalar:
         """Bind an operand to learn its type.  The next `bind` of it takes this result, so nested operators are not bound over and over."""

@@ -12,14 +12,16 @@ Not here: sub-queries (`BindContext.bind_subquery` binds them), `*` (`queries.se
 from sqlglot import exp
 
 from dsdb.sql.bind.scalars import calls, conditions, leaves, operators, records, special_syntax
-from dsdb.sql.bind.scalars.binder import BindContext, Binder, Scope
+from dsdb.sql.bind.scalars.binder import BindContext, Binder, Scope, UserRules
 from dsdb.sql.bind.scalars.coerce import coerce
+from dsdb.sql.bind.scalars.routines.casts import bind_with_casts
 from dsdb.sql.bind.scalars.routines.operators import bind_user_operator
 from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.types.sql_type import SqlType
 
 RULE_FILES = (leaves, operators, conditions, special_syntax, calls, records)
 """Importing these modules registers their rules."""
+USER_RULES = UserRules(bind_user_operator, bind_with_casts)
 
 
 def bind_scalar(expr: exp.Expr, scope: Scope, context: BindContext, *, expected: SqlType | None = None) -> Scalar:
@@ -29,5 +31,5 @@ def bind_scalar(expr: exp.Expr, scope: Scope, context: BindContext, *, expected:
 
     Raises: SqlError.
     """
-    bound = Binder(scope, context, bind_user_operator).bind(expr)
+    bound = Binder(scope, context, USER_RULES).bind(expr)
     return bound if expected is None else coerce(bound, expected)

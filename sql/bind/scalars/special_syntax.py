@@ -3,6 +3,7 @@
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.facts import IS_BUILT_IN
 from dsdb.sql.bind.scalars.arrays import array_of_items
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.catalog_functions import with_information_check
@@ -12,6 +13,7 @@ from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.database_order import database_order
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.parent_rows import as_parent_row
+from dsdb.sql.bind.scalars.routines.casts import with_user_cast
 from dsdb.sql.bind.scalars.routines.search_configurations import refuse_own_configuration
 from dsdb.sql.bind.scalars.session_formats import clock_reading, zone_field
 from dsdb.sql.catalog.code.named_types import types_within, without_domains
@@ -68,14 +70,20 @@ def _bind_cast(node: exp.Expr, binder: Binder) -> Scalar:
     if (domain := information_domain(node.args["to"])) is not None and domain.constraint:
         return with_information_check(cast_to(binder.bind(node.this), domain.base), domain)
     target = type_from(node.args["to"], binder.context.find_type)
+    is_stored = IS_BUILT_IN.is_on(node)
     if target.element is not None and _is_array_constructor(node.this):
-        return cast_to(_array_as(node.this, target.element.base, binder), target)
-    operand = binder.bind(node.this)
+        return cast_to(_array_as(node.this, target.element.base, binder, is_stored), target)
+    operand = _cast_operand(node.this, target, binder, is_stored)
     if target.fields is not None:
         operand = as_parent_row(operand, target, binder.context.names)
     if target == REGCONFIG:
         refuse_own_configuration(operand, binder)
     return cast_to(with_clock(operand, target, binder), target)
+
+
+def _cast_operand(node: exp.Expr, target: SqlType, binder: Binder, is_stored: bool) -> Scalar:
+    value = binder.bind(node)
+    return value if is_stored or is_unknown(value) else with_user_cast(value, node, target, CastContext.EXPLICIT, binder)
 
 
 def with_clock(operand: Scalar, target: SqlType, binder: Binder) -> Scalar:
@@ -94,9 +102,12 @@ def _is_array_constructor(node: exp.Expr) -> bool:
     return isinstance(items, exp.Array) and bool(items.expressions) and not isinstance(items.expressions[0], exp.Query | exp.Values)
 
 
-def _array_as(node: exp.Expr, element: SqlType, binder: Binder) -> Scalar:
+def _array_as(node: exp.Expr, element: SqlType, binder: Binder, is_stored: bool) -> Scalar:
     """Bind ARRAY[…] in a cast.  Each item is cast by itself, as in ARRAY[1.5, '-infinity']::real[], so they need no common type."""
-    items = [_array_as(item, element, binder) if _is_array_constructor(item) else binder.bind(item) for item in node.unnest().expressions]
+    items = [
+        (_array_as if _is_array_constructor(item) else _cast_operand)(item, element, binder, is_stored)
+        for item in node.unnest().expressions
+    ]
     wanted = array_of(element) if any(item.type.is_array for item in items) else element
     return array_of_items(items, position_of(node), lambda item: cast_to(item, wanted))
 

@@ -13,6 +13,7 @@ from sqlglot import exp
 from dsdb.sql.bind.facts import KEEPS_OIDS, VARIABLE
 from dsdb.sql.bind.scalars.binder import Binder, parameter_node, rule
 from dsdb.sql.bind.scalars.coerce import coerce
+from dsdb.sql.bind.scalars.routines.casts import with_user_cast
 from dsdb.sql.bind.scalars.special_syntax import cast_to, with_clock
 from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.errors import AmbiguousColumnError, DatatypeMismatchError, UndefinedColumnError, UndefinedParameterError, UndefinedTableError
@@ -117,6 +118,7 @@ def _bind_assigned(node: Assigned, binder: Binder) -> Scalar:
     value, target = binder.bind(node.this), node.target
     if isinstance(value, Parameter):
         value = msgspec.structs.replace(value, is_variable=True)
+    value = with_user_cast(value, None, target, CastContext.ASSIGNMENT, binder)
     try:
         return coerce(value, target, CastContext.ASSIGNMENT)
     except DatatypeMismatchError:

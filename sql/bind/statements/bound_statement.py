@@ -26,8 +26,7 @@ from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.scalars.routines.calls import resolve_call
-from dsdb.sql.bind.scalars.routines.operators import bind_user_operator
-from dsdb.sql.bind.scalars.scalar import bind_scalar
+from dsdb.sql.bind.scalars.scalar import USER_RULES, bind_scalar
 from dsdb.sql.bind.stored.reading import with_current_types
 from dsdb.sql.catalog.code.routines import RoutineCall
 from dsdb.sql.catalog.roles import Right
@@ -204,7 +203,7 @@ def bind_argument(node: exp.Expr, number: int, type_: SqlType, binder: Statement
 def bind_procedure_call(statement: CallStatement, binder: StatementBinder) -> ProcedureCall:
     """Find the procedure of a CALL, and bind its arguments.  Raises SqlErrors."""
     with binder.formats():
-        scalars = Binder(QueryScope((), ()), binder.context.within("CALL arguments"), bind_user_operator)
+        scalars = Binder(QueryScope((), ()), binder.context.within("CALL arguments"), USER_RULES)
         call, arguments = resolve_call(statement.query.expressions[0], scalars, is_procedure=True)
     outputs = [(argument.name, type_) for argument, type_ in zip(call.routine.arguments, call.types) if argument.is_output]
     columns = [ResultColumn(name or f"column{number}", type_) for number, (name, type_) in enumerate(outputs, start=1)]

@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import NamedTuple
 
+from dsdb.sql.catalog.code.casts import CastDescriptor
 from dsdb.sql.catalog.code.operators import OperatorDescriptor
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.parse.trees import Fact
@@ -30,6 +31,14 @@ class UsingPair(NamedTuple):
     right: JoinedColumn
     merged: str
     keeps_right: bool
+
+
+class CastUse(NamedTuple):
+    """A use of a user's cast.  Its function may take the modifier of the wanted type, and whether the cast was written."""
+
+    cast: CastDescriptor
+    modifier: int = -1
+    is_explicit: bool = False
 
 
 class Annotation:
@@ -64,6 +73,8 @@ class Notes:
         """The user's function that a call means."""
         self.operators: dict[int, OperatorDescriptor] = {}
         """The user's operator that a symbol means."""
+        self.casts: dict[int, CastUse] = {}
+        """The user's cast that converts the value of a node."""
         self.implied: set[int | None] = set()
         """The nodes that compare by a user's operator without naming it, as IN may."""
         self.rows: set[int | None] = set()

@@ -146,6 +146,8 @@ def _parts_of_oid(number: int, type_: SqlType | None, names: Names) -> tuple[str
         case TypeName.REGCONFIG if (member := names.catalog.member(number)) is not None:
             parts = (names.schema_of(member), member.name)
             return parts[1:] if names.configuration(parts[1:]) == member else parts
+        case TypeName.REGDICTIONARY if (member := names.catalog.member(number)) is not None:
+            return names.dictionary_parts(member)
         case TypeName.REGNAMESPACE if (schema := names.catalog.schema_by_id(number)) is not None:
             return (schema.name,)
     return ()

@@ -26,9 +26,9 @@ def routine_id_of(call: exp.Expr) -> int | None:
 
 
 def mark_stored_calls(tree: exp.Expr) -> None:
-    """Mark the calls of a stored tree, so that the search path does not resolve them."""
-    for call in find_all(tree, exp.Anonymous):
-        IS_BUILT_IN.put(call)
+    """Mark the calls and casts of a stored tree, and its root for assignments, so that no later object of a user changes them."""
+    for node in (tree, *find_all(tree, exp.Anonymous, exp.Cast)):
+        IS_BUILT_IN.put(node)
 
 
 def put_routine_id(call: exp.Expr, routine: RoutineDescriptor) -> None:

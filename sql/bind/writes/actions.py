@@ -128,7 +128,7 @@ class WriteBinder:
             if not is_default(node):
                 if column.generated is not None or (column.identity is not None and column.identity.always):
                     raise generated_always(column, "update")
-                values[position] = self.add(assigned(self.state.scalar(node, scope, Clause.UPDATE), node, column))
+                values[position] = self.add(assigned(self.state.scalar(node, scope, Clause.UPDATE), node, column, self.state.context))
             elif column.identity is not None:
                 numbered.append(self.numbered(position))
             else:

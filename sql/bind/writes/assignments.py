@@ -10,30 +10,38 @@ from typing import TypeAlias
 
 from sqlglot import exp
 
+from dsdb.sql.bind.facts import IS_BUILT_IN
 from dsdb.sql.bind.literal_parameters import slot_of
-from dsdb.sql.bind.queries.scope import RelationColumn
+from dsdb.sql.bind.queries.scope import QueryScope, RelationColumn
 from dsdb.sql.bind.scalars.arrays import only_subscript, slice_ends
+from dsdb.sql.bind.scalars.binder import BindContext, Binder
 from dsdb.sql.bind.scalars.coerce import coerce_unchecked
 from dsdb.sql.bind.scalars.records import without_stars
+from dsdb.sql.bind.scalars.routines.casts import with_user_cast
+from dsdb.sql.bind.scalars.scalar import USER_RULES
 from dsdb.sql.bind.writes.written_relation import WrittenRelation
 from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, GeneratedAlwaysError, SqlSyntaxError, UndefinedColumnError
 from dsdb.sql.functions.arrays.subscripts import OMITTED
+from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.ir.scalars import Scalar, is_literal
 from dsdb.sql.parse.parser import parse_type, position_of
 from dsdb.sql.parse.trees import copy_of, find
 from dsdb.sql.types.array_format import check_dimensions
-from dsdb.sql.types.sql_type import NUMERIC, SqlType, TypeName, array_of
+from dsdb.sql.types.sql_type import NUMERIC, UNKNOWN, SqlType, TypeName, array_of
 
 PathStep: TypeAlias = str | exp.Expr
 """The name of a field, or a subscript."""
 
 
-def assigned(bound: Scalar, node: exp.Expr | None, column: ColumnDescriptor) -> Scalar:
+def assigned(bound: Scalar, node: exp.Expr | None, column: ColumnDescriptor, context: BindContext | None = None) -> Scalar:
     """Cast a bound value to the type of the column that gets it.  `RowConstraints` checks its domains.
 
-    node: the value as parsed.  Raises DatatypeMismatchError.
+    node: the value as parsed.  context: None to use no cast of a user.  Raises DatatypeMismatchError.
     """
+    names = None if context is None or bound.type.name is UNKNOWN.name or bound.type == column.type else context.names
+    if context is not None and names is not None and names.casts() and not (node is not None and IS_BUILT_IN.is_on(node)):
+        bound = with_user_cast(bound, node, column.type, CastContext.ASSIGNMENT, Binder(QueryScope((), ()), context, USER_RULES))
     if is_literal(bound) and node is not None and node.is_number and bound.type.name is NUMERIC.name and column.type.is_numeric:
         bound = slot_of(bound).without_digits(bound)
     try:

@@ -137,7 +137,7 @@ class ColumnList:
 
     def value(self, node: exp.Expr, position: int, scope: QueryScope) -> Scalar:
         """Bind a value other than DEFAULT."""
-        return assigned(self.write.state.scalar(node, scope, Clause.VALUES), node, self.given(position))
+        return assigned(self.write.state.scalar(node, scope, Clause.VALUES), node, self.given(position), self.write.state.context)
 
     def insertion(self, given: dict[int, Scalar], numbered: Sequence[SequenceDefault] = ()) -> Action:
         """Do as `WriteBinder.insertion`.  OVERRIDING USER VALUE leaves out the values for identity columns."""
@@ -206,7 +206,7 @@ def _of_query(listed: ColumnList, node: exp.Expr, outer: Environment) -> _Insert
     state = listed.write.state
     bound = state.bind_query(_typed(node, listed), outer)
     positions = listed.positions(len(bound.columns))
-    given = {at: assigned(value, None, listed.given(at)) for at, value in zip(positions, bound.values())}
+    given = {at: assigned(value, None, listed.given(at), state.context) for at, value in zip(positions, bound.values())}
     return _InsertSource(bound.tree, positions, listed.insertion(given))
 
 

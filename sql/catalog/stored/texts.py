@@ -7,7 +7,7 @@ A stored text is SQL in which ids stand for the objects that a user can rename:
     pg_proc."57".gross(price)        a call of the function with id 57, which was then called gross
     a OPERATOR(pg_operator."57".===) b   the operator with id 57
     COLLATE pg_collation."57".…      the collation with id 57 (`code.collations`)
-    '16390'::regclass                the relation with that oid; regtype, regnamespace and regconfig likewise
+    '16390'::regclass                the relation with that oid; regtype, regnamespace, regconfig and regdictionary likewise
 
 Columns of the table itself have their names, and change with the same descriptor.  The tables of a query have `ViewReference`s.
 
@@ -37,7 +37,7 @@ OID_END = 1 << 30
 """Oids from here on belong to array types, indexes and constraints, which have no ids of their own."""
 
 _ID = deferrable_pattern(
-    r"""'(?P<oid>\d+)'::reg(?:class|type|namespace|config)\b|"""
+    r"""'(?P<oid>\d+)'::reg(?:class|type|namespace|config|dictionary)\b|"""
     rf"""\b(?:{TYPE_SCHEMA}|{LABEL_SCHEMA}|{COLLATION_SCHEMA}|(?P<routine>{ROUTINE_SCHEMA}|{OPERATOR_SCHEMA}))\."(?P<type>\d+)"|"""
     r"""'(?:[^']|'')*'|"(?:[^"]|"")*\""""
 )

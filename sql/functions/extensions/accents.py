@@ -6,6 +6,7 @@ from functools import cache
 
 from dsdb.sql.errors import UndefinedObjectError
 from dsdb.sql.functions.registry import define
+from dsdb.sql.types.search.dictionaries import dictionary_rules
 
 _NAMED = re.compile(r"LATIN (?:(?P<small>SMALL)|CAPITAL) LETTER (?P<letter>[A-Z]) WITH ")
 _MARKS = (*range(0x300, 0x363), *range(0x20DD, 0x20E1), *range(0x20E2, 0x20E5))
@@ -50,8 +51,8 @@ def unaccent(text: str) -> str:
 
 
 def _by_dictionary(dictionary: str, text: str) -> str:
-    if dictionary.rpartition(".")[2] != "unaccent":
-        raise UndefinedObjectError(f'text search dictionary "{dictionary}" does not exist')
+    if (rules := dictionary_rules(dictionary)).template != "unaccent":
+        raise UndefinedObjectError(f'text search dictionary "{rules.name}" does not exist')
     return unaccent(text)
 
 

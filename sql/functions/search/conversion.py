@@ -12,11 +12,12 @@ import msgspec
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, ProgramLimitError, UndefinedObjectError
 from dsdb.sql.functions.extensions.accents import unaccent
 from dsdb.sql.functions.registry import Volatility, define
-from dsdb.sql.functions.search.dictionaries import UNACCENT, analyzer_of, dictionary_named, lexeme_of, mapping_of
+from dsdb.sql.functions.search.dictionaries import UNKNOWN_WORD, analyzer_of, lexeme_of, mapping_of
 from dsdb.sql.functions.search.tokens import PARSER_OID, TOKEN_TYPES, tokens_of
 from dsdb.sql.text.names import name_parts, quoted_name
 from dsdb.sql.types.array_format import text_of_items
 from dsdb.sql.types.search.configurations import CONFIGURATIONS, DEFAULT_CONFIGURATION, configuration_named
+from dsdb.sql.types.search.dictionaries import UNACCENT, dictionary_rules
 from dsdb.sql.types.search.documents import DOCUMENT_BYTES_MAX, PLACES_MAX, POSITION_MAX, checked_size, quoted_lexeme
 from dsdb.sql.types.search.queries import AND, PHRASE, query_text
 from dsdb.sql.types.search.query_syntax import CACHED_QUERIES_MAX, query_of_words, read_query, read_web_query
@@ -30,6 +31,7 @@ _KINDS_HINT = 'Possible values are: "string", "numeric", "boolean", "key", and "
 _TYPE_NUMBERS = {kind: str(number) for number, kind in enumerate(TOKEN_TYPES, start=1)}
 
 CONFIGURATION_CALL = "CONFIGURATION"
+DICTIONARY_CALL = "DICTIONARY"
 define_with_default = partial(
     define, engine="{udf}", setting=DEFAULT_CONFIGURATION, setting_reader="CONFIGURATION_SETTING", volatility=Volatility.STABLE
 )
@@ -43,10 +45,14 @@ def define_configured(name: str, arguments: str, result: str, evaluate: Callable
 
 
 @lru_cache(CACHED_QUERIES_MAX)
+def _own_value(text: str, values: str) -> str:
+    """Return the value of a user's configuration or dictionary, and any other name as it is.  values: by their names, as JSON."""
+    found: str = json.loads(values).get(".".join(map(quoted_name, name_parts(text))), text)
+    return found
+
+
 def _configuration(text: str, values: str) -> str:
-    """Return the configuration of a name.  values: those of users by their names, as JSON."""
-    found: str | None = json.loads(values).get(".".join(map(quoted_name, name_parts(text))))
-    return found or configuration_named(text)
+    return configuration_named(text) if (found := _own_value(text, values)) == text else found
 
 
 def _built_in(configuration: str) -> str:
@@ -121,9 +127,9 @@ def _json_kinds(text: str) -> Collection[str]:
 
 def _lexize(dictionary: str, token: str) -> tuple[str, ...] | None:
     """Return the lexemes of a token; None if the dictionary does not know it."""
-    if (name := dictionary_named(name_parts(dictionary))) == UNACCENT:
+    if dictionary_rules(dictionary).template == UNACCENT:
         return None if unaccent(token) == token else (unaccent(token),)
-    return () if (lexeme := lexeme_of([name], token)) is None else (lexeme,)
+    return () if (lexeme := lexeme_of([dictionary], token)) is None else None if lexeme == UNKNOWN_WORD else (lexeme,)
 
 
 def check_parser(parts: Sequence[str]) -> None:
@@ -145,8 +151,9 @@ def _token_rows(parser: str | int, text: str) -> Iterator[Sequence[str | None]]:
 def _debug_rows(configuration: str, text: str) -> Iterator[Sequence[str | None]]:
     mapping = dict(mapping_of(configuration))
     for kind, token in tokens_of(text):
-        names = mapping.get(kind, ())
-        found = ((name, text_of_items(lexemes)) for name in names if (lexemes := _lexize(name, token)) is not None)
+        values = mapping.get(kind, ())
+        names = [quoted_name(dictionary_rules(value).name) for value in values]
+        found = ((name, text_of_items(lexemes)) for name, value in zip(names, values) if (lexemes := _lexize(value, token)) is not None)
         yield kind, TOKEN_TYPES[kind], token, text_of_items(names), *next(found, (None, None))
 
 
@@ -173,6 +180,7 @@ for _name, _read in _QUERY_READERS.items():
     define_configured(_name, "text", "tsquery", lru_cache(CACHED_QUERIES_MAX)(_read))
 define_with_default("get_current_ts_config() -> regconfig", evaluate=_built_in)
 define(f"{CONFIGURATION_CALL}(text, text) -> regconfig", engine="{udf}", evaluate=_configuration)
+define(f"{DICTIONARY_CALL}(text, text) -> text", engine="{udf}", evaluate=_own_value, since=5)
 define("ts_lexize(text, text) -> text[]", engine="{udf}", evaluate=_lexize, since=3)
 for _code in ("text", "oid"):
     define(f"TS_TOKEN_TYPE({_code}) -> text", engine="{udf}", evaluate=_packed(_type_rows))

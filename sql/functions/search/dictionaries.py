@@ -13,11 +13,11 @@ from typing import Any, TypeAlias
 
 import msgspec
 
-from dsdb.sql.errors import UndefinedObjectError
 from dsdb.sql.functions.extensions.accents import unaccent
 from dsdb.sql.functions.search.tokens import BLANK, TAG, TOKEN_TYPES, stretches_of, tokens_of
 from dsdb.sql.functions.texts.strings import lower
 from dsdb.sql.types.search.configurations import CONFIGURATIONS, SIMPLE
+from dsdb.sql.types.search.dictionaries import UNACCENT, dictionary_rules
 from dsdb.sql.types.search.documents import LEXEME_BYTES_MAX
 
 SPLIT_CHARS = 64 << 10
@@ -29,9 +29,8 @@ CACHED_WORD_CHARS_MAX = 40
 CACHED_CONFIGURATIONS_MAX = 4
 _STEMMED_BYTES_MAX = 1_000
 
-UNACCENT = "unaccent"
-DICTIONARIES = {SIMPLE: 3_765, UNACCENT: 13_399} | {f"{name}_stem": oid - 1 for name, oid in CONFIGURATIONS.items() if name != SIMPLE}
-"""Their oids by name."""
+UNKNOWN_WORD = ""
+"""Stands for the lexeme of a token that no dictionary knows.  Unlike a stop word, it gets no position."""
 TokenMapping: TypeAlias = tuple[tuple[str, tuple[str, ...]], ...]
 """Types of tokens, each with its dictionaries."""
 _ASCII_WORDS = ("asciiword", "asciihword", "hword_asciipart")
@@ -59,16 +58,8 @@ def value_of_mapping(mapping: TokenMapping) -> str:
 
 @lru_cache(len(CONFIGURATIONS))
 def dictionaries_of(configuration: str) -> dict[str, tuple[str, ...]]:
-    """Return the dictionaries for each type of token that gets a position."""
-    return {kind: names for kind, names in mapping_of(configuration) if set(names) != {UNACCENT}}
-
-
-def dictionary_named(parts: Sequence[str]) -> str:
-    """Return the dictionary for a dotted name.  That of an extension may have any schema.  Raises UndefinedObjectError."""
-    *schema, name = parts
-    if name not in DICTIONARIES or (name != UNACCENT and schema not in ([], ["pg_catalog"])):
-        raise UndefinedObjectError(f'text search dictionary "{".".join(parts)}" does not exist')
-    return name
+    """Return the dictionaries for each type of token that is not ignored."""
+    return dict(mapping_of(configuration))
 
 
 @cache
@@ -79,20 +70,19 @@ def stop_words() -> dict[str, frozenset[str]]:
 
 
 def lexeme_of(dictionaries: Sequence[str], token: str) -> str | None:
-    """Return the lexeme of a token; None for a stop word.  UNACCENT passes a token on, and each other dictionary knows all words."""
-    dictionary = dictionaries[0]
-    if dictionary == UNACCENT:
-        return lexeme_of(dictionaries[1:], unaccent(token))
-    word = lower(token)
-    if dictionary == SIMPLE or len(token.encode()) > _STEMMED_BYTES_MAX:
-        return word or None
-    return _stem(dictionary.removesuffix("_stem"), word)
+    """Return the lexeme of a token; None for a stop word, or UNKNOWN_WORD.  A dictionary of UNACCENT changes a token and passes it on."""
+    for rules in map(dictionary_rules, dictionaries):
+        if rules.template == UNACCENT:
+            token = unaccent(token)
+        elif not (word := lower(token)) or word in stop_words().get(rules.stop_words, ()):
+            return None
+        elif rules.accepts:
+            return word if rules.template == SIMPLE or len(token.encode()) > _STEMMED_BYTES_MAX else _stem(rules.language, word)
+    return UNKNOWN_WORD
 
 
 @lru_cache(CACHED_WORDS_MAX)
-def _stem(language: str, word: str) -> str | None:
-    if not word or word in stop_words().get(language, ()):
-        return None
+def _stem(language: str, word: str) -> str:
     # A stemmer has state, and the engine calls from several threads, so each word gets its own.
     stem: str = _stemmer(language)().stemWord(word)
     return stem or word
@@ -149,7 +139,8 @@ class Analyzer(dict[str, list[str | None]]):
 
     def _lexemes(self, text: str) -> Iterator[str | None]:
         dictionaries = self._dictionaries
-        return (lexeme_of(dictionaries[kind], token) for kind, token in tokens_of(text) if kind in dictionaries and not is_too_long(token))
+        found = (lexeme_of(dictionaries[kind], token) for kind, token in tokens_of(text) if kind in dictionaries and not is_too_long(token))
+        return (lexeme for lexeme in found if lexeme != UNKNOWN_WORD)
 
 
 @lru_cache(CACHED_CONFIGURATIONS_MAX)

@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.errors import InvalidParameterError, SqlSyntaxError
 from dsdb.sql.functions.search.conversion import JSON_SCALAR, define_configured
-from dsdb.sql.functions.search.dictionaries import dictionaries_of, is_too_long, lexeme_of
+from dsdb.sql.functions.search.dictionaries import UNKNOWN_WORD, dictionaries_of, is_too_long, lexeme_of
 from dsdb.sql.functions.search.matching import names, satisfies
 from dsdb.sql.functions.search.tokens import BLANK, TAG, tokens_of
 from dsdb.sql.text.characters import BLANKS
@@ -92,9 +92,9 @@ def _tokens(configuration: str, text: str, terms: Sequence[Term]) -> Iterator[_T
     for kind, token in tokens_of(text):
         if is_too_long(token):
             continue
-        position = min(position + (kind in dictionaries), POSITION_MAX)
-        lexeme = lexeme_of(dictionaries[kind], token) if kind in dictionaries else None
-        matching = [] if lexeme is None else [term for term in terms if names(term, lexeme)]
+        lexeme = lexeme_of(dictionaries[kind], token) if kind in dictionaries else UNKNOWN_WORD
+        position = min(position + (lexeme != UNKNOWN_WORD), POSITION_MAX)
+        matching = [term for term in terms if names(term, lexeme)] if lexeme else []
         yield _Token(kind, token, position, matching[0] if matching else None)
         yield from [_Token(kind, token, position, term, is_copy=True) for term in matching[1:]]
 

@@ -1,19 +1,20 @@
-"""Parses the statements about collations and text search configurations.
+"""Parses the statements about collations, and text search configurations and dictionaries.
 
 CREATE COLLATION [IF NOT EXISTS] name (option [= value], …) | FROM other        ALTER COLLATION name REFRESH VERSION
 CREATE TEXT SEARCH CONFIGURATION name (COPY = other | PARSER = default)
 ALTER TEXT SEARCH CONFIGURATION name  {ADD | ALTER} MAPPING FOR type, … WITH dictionary, …
                                       ALTER MAPPING [FOR type, …] REPLACE old WITH new
                                       DROP MAPPING [IF EXISTS] FOR type, …
+CREATE | ALTER TEXT SEARCH DICTIONARY name (option [= value], …)
 """
 
 from dsdb.sql.errors import SqlSyntaxError
 from dsdb.sql.parse.cursor import TableName, repeated_option
 from dsdb.sql.parse.dialect.grammar import Parser
-from dsdb.sql.parse.object_names import CONFIGURATION, ObjectName
-from dsdb.sql.parse.phrases import is_string
+from dsdb.sql.parse.object_names import CONFIGURATION, DICTIONARY, ObjectName
+from dsdb.sql.parse.phrases import is_string, take_value
 from dsdb.sql.parse.schema.objects import Definition
-from dsdb.sql.parse.schema.storage import take_parameters
+from dsdb.sql.parse.schema.storage import StorageParameter, take_parameters
 
 
 class CollationStatement(Definition, frozen=True, kw_only=True):
@@ -58,6 +59,19 @@ class MappingStatement(Definition, frozen=True, kw_only=True):
     def tag(self) -> str:
         """Its command tag."""
         return f"ALTER {CONFIGURATION}"
+
+
+class DictionaryStatement(Definition, frozen=True, kw_only=True):
+    """CREATE or ALTER TEXT SEARCH DICTIONARY.  In ALTER, an option without a value is removed."""
+
+    name: TableName
+    is_new: bool
+    options: tuple[StorageParameter, ...]
+
+    @property
+    def tag(self) -> str:
+        """Its command tag."""
+        return f"{'CREATE' if self.is_new else 'ALTER'} {DICTIONARY}"
 
 
 def parse_create_collation(parser: Parser) -> CollationStatement:
@@ -110,3 +124,20 @@ def parse_mapping(parser: Parser, name: ObjectName) -> MappingStatement:
     return MappingStatement(
         name=name.parts, action=action, if_exists=if_exists, token_types=tuple(types), replaced=replaced, dictionaries=tuple(dictionaries)
     )
+
+
+def parse_create_dictionary(parser: Parser) -> DictionaryStatement:
+    """Parse CREATE TEXT SEARCH DICTIONARY."""
+    return DictionaryStatement(name=parser.name(), is_new=True, options=_dictionary_options(parser))
+
+
+def parse_alter_dictionary(parser: Parser, name: ObjectName) -> DictionaryStatement:
+    """Parse the action of ALTER TEXT SEARCH DICTIONARY."""
+    return DictionaryStatement(name=name.parts, is_new=False, options=_dictionary_options(parser))
+
+
+def _dictionary_options(parser: Parser) -> tuple[StorageParameter, ...]:
+    def value() -> str:
+        return ".".join(parser.name(())) if parser.is_name(()) else take_value(parser)
+
+    return tuple(parser.wrapped_list(lambda: StorageParameter(parser.word(), value() if parser.take("=") else None)))

@@ -26,7 +26,7 @@ from dsdb.sql.pg_catalog.postgres.comment_rows import column_comment, object_com
 from dsdb.sql.pg_catalog.postgres.partition_rows import PARTITION_FUNCTIONS
 from dsdb.sql.pg_catalog.postgres.publication_rows import publication_tables
 from dsdb.sql.pg_catalog.postgres.routine_rows import ROUTINE_FUNCTIONS
-from dsdb.sql.pg_catalog.postgres.search_rows import configuration_is_visible
+from dsdb.sql.pg_catalog.postgres.search_rows import configuration_is_visible, dictionary_is_visible
 from dsdb.sql.pg_catalog.postgres.statistics_object_rows import STATISTICS_FUNCTIONS
 from dsdb.sql.pg_catalog.postgres.trigger_rows import trigger_definition
 from dsdb.sql.pg_catalog.reg_types import OBJECT_KINDS, operator_is_visible, read_object, write_object
@@ -159,6 +159,7 @@ READING_FUNCTIONS: dict[str, Callable[..., Any]] = {
     **{f"pg_{kind}_is_visible": lambda *_: True for kind in VISIBLE},
     "pg_operator_is_visible": operator_is_visible,
     "pg_ts_config_is_visible": configuration_is_visible,
+    "pg_ts_dict_is_visible": dictionary_is_visible,
     "pg_table_is_visible": _is_visible,
     "pg_type_is_visible": _type_is_visible,
     "PUBLICATION_TABLES": publication_tables,

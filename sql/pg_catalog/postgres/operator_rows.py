@@ -45,19 +45,19 @@ def aggregate_rows(view: CatalogView) -> Rows:
 def _of_aggregate(routine: RoutineDescriptor, aggregate: Aggregate) -> Fields:
     fields = _of_implementation(aggregate.plain, "agg")
     if aggregate.moving is not None:
-        fields |= _of_implementation(aggregate.moving, "aggm") | {"aggminvtransfn": _function_oid(aggregate.moving.inverse)}
+        fields |= _of_implementation(aggregate.moving, "aggm") | {"aggminvtransfn": reference_oid(aggregate.moving.inverse)}
     sort_operator = _operator_oid(aggregate.sort_operator, [each.type for each in routine.arguments] * 2)
     return fields | {
         "aggfnoid": object_oid(routine.routine_id),
-        "aggcombinefn": _function_oid(aggregate.combine),
+        "aggcombinefn": reference_oid(aggregate.combine),
         "aggsortop": sort_operator,
     }
 
 
 def _of_implementation(own: Implementation, start: str) -> Fields:
     fields: Fields = {
-        "transfn": _function_oid(own.transition),
-        "finalfn": _function_oid(own.final),
+        "transfn": reference_oid(own.transition),
+        "finalfn": reference_oid(own.final),
         "finalextra": own.has_extra_arguments,
         "finalmodify": own.modification,
         "transtype": type_oid(own.state_type),
@@ -92,13 +92,14 @@ def _of_operator(operator: OperatorDescriptor) -> Fields:
         "oprresult": listed.result,
         "oprcom": _operator_oid(operator.commutator, operator.operands[::-1]),
         "oprnegate": _operator_oid(operator.negator, operator.operands),
-        "oprcode": _function_oid(operator.function),
+        "oprcode": reference_oid(operator.function),
         "oprrest": function_oid(operator.restrict) or 0,
         "oprjoin": function_oid(operator.join) or 0,
     }
 
 
-def _function_oid(reference: FunctionReference | None) -> int:
+def reference_oid(reference: FunctionReference | None) -> int:
+    """Return the oid of a function; 0 for none."""
     if reference is None:
         return 0
     return object_oid(reference.routine_id) if reference.routine_id else _FUNCTION_OIDS[reference.built_in]

@@ -17,6 +17,7 @@ from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, PG_CATALOG
 from dsdb.sql.catalog.virtual.system_tables import SYSTEM_SCHEMA, SYSTEM_TABLES
 from dsdb.sql.pg_catalog.catalog_view import PG_CATALOG_OID, SCHEMA_OIDS, UTF8, CatalogView, Fields, Rows, Wanted
 from dsdb.sql.pg_catalog.postgres.access_lists import access_list
+from dsdb.sql.pg_catalog.postgres.search_rows import TEMPLATE_OIDS
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.text.keywords import COLUMN_NAMES, FUNCTION_NAMES, LABELS_AFTER_AS, RESERVED, UNRESERVED
 from dsdb.sql.types.collation import (
@@ -203,6 +204,8 @@ def members_of(extension: Extension) -> Iterator[tuple[str, int]]:
     if extension is SYSTEM_EXTENSION:
         yield "pg_namespace", SCHEMA_OIDS[SYSTEM_SCHEMA]
         yield from (("pg_class", table.table_id) for table in SYSTEM_TABLES.values())
+    if extension.name in TEMPLATE_OIDS:
+        yield "pg_ts_template", TEMPLATE_OIDS[extension.name]
     if extension.name in LANGUAGE_OIDS:
         yield "pg_language", LANGUAGE_OIDS[extension.name]
     for type_ in DEFINITIONS.values():

@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 from dsdb.sql.bind.definitions.domains import check_text
+from dsdb.sql.catalog.code.casts import CastDescriptor
 from dsdb.sql.catalog.code.composite_types import CompositeDescriptor
 from dsdb.sql.catalog.code.domains import DomainCheck, DomainDescriptor
 from dsdb.sql.catalog.code.range_types import RangeTypeDescriptor, declared_subtype
@@ -37,6 +38,7 @@ from dsdb.sql.pg_catalog.catalog_view import (
     composites,
 )
 from dsdb.sql.pg_catalog.postgres.access_lists import object_list
+from dsdb.sql.pg_catalog.postgres.operator_rows import reference_oid
 from dsdb.sql.text.names import array_name
 from dsdb.sql.types.builtin.ranges import MULTIRANGE_READER, RANGE_FAMILIES, family_of
 from dsdb.sql.types.sql_type import DEFINITIONS, RECORD, SqlType, TypeName, array_of
@@ -189,7 +191,7 @@ def range_rows(view: CatalogView) -> Rows:
         }
 
 
-def cast_rows(_: CatalogView) -> Rows:
+def cast_rows(view: CatalogView) -> Rows:
     """Yield pg_cast.  As in PostgreSQL, it leaves out the casts from and to text, which all types have."""
     types = [SqlType(name) for name, each in sorted(DEFINITIONS.items()) if each.entry.category not in "APX"]
     pairs = [(source, target) for source in types for target in types if source != target and source.is_text == target.is_text]
@@ -197,6 +199,15 @@ def cast_rows(_: CatalogView) -> Rows:
     for oid, (source, target, context) in enumerate(casts, start=_CASTS_FROM):
         how: Fields = {"castcontext": _CONTEXTS[context], "castmethod": "b" if cast_function(source, target) is None else "f"}
         yield how | {"oid": oid, "castsource": type_oid(source), "casttarget": type_oid(target)}
+    for own in view.members(CastDescriptor):
+        yield {
+            "oid": object_oid(own.cast_id),
+            "castsource": type_oid(own.source),
+            "casttarget": type_oid(own.target),
+            "castfunc": reference_oid(own.function),
+            "castcontext": _CONTEXTS[own.context],
+            "castmethod": "f" if own.function else "b" if own.is_binary else "i",
+        }
 
 
 def domain_fields(view: CatalogView, domain: DomainDescriptor) -> dict[str, Datum]:

@@ -157,9 +157,10 @@ SELECT 'francais'::regconfig;
 ---
 0A000 a text search configuration that is not built in can only be the first argument of a function
 
-CREATE TEXT SEARCH DICTIONARY mine (TEMPLATE = simple);
+CREATE TEXT SEARCH DICTIONARY mine (TEMPLATE = ispell);
 ---
-0A000 CREATE TEXT SEARCH DICTIONARY is not supported
+0A000 text search template "ispell" is not supported
+detail: dsdb reads no files of text search. It has those that come with PostgreSQL for simple, snowball and unaccent.
 
 SHOW CREATE DATABASE;
 ---

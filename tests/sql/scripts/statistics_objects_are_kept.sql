@@ -17,21 +17,8 @@ CREATE STATISTICS
 
 CREATE STATISTICS s.two ON lower(c), (a + b * 2), b FROM t; CREATE STATISTICS three ON (f(a)) FROM t;
 ---
-CRASH ^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^
-  File "/tmp/w/objects/dsdb/sql/ir/rewriting.py", line 222, in columns_in
-    return {node.name: node for tree in trees for node in nodes_in(tree) if type(node) is ColumnRef}
-           ^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^
-  File "/tmp/w/objects/dsdb/sql/ir/rewriting.py", line 222, in <dictcomp>
-    return {node.name: node for tree in trees for node in nodes_in(tree) if type(node) is ColumnRef}
-                                                          ^^^^^^^^^^^^^^
-  File "/tmp/w/objects/dsdb/sql/ir/rewriting.py", line 51, in nodes_in
-    for relation in relations_in(tree):
-                    ^^^^^^^^^^^^^^^^^^
-  File "/tmp/w/objects/dsdb/sql/ir/rewriting.py", line 36, in relations_in
-    nodes += node.children
-             ^^^^^^^^^^^^^
-AttributeError: 'str' object has no attribute 'children'
-
+CREATE STATISTICS
+CREATE STATISTICS
 
 CREATE STATISTICS IF NOT EXISTS one ON a, c FROM t;
 ---
@@ -41,7 +28,13 @@ CREATE STATISTICS
 ALTER STATISTICS one SET STATISTICS 50; COMMENT ON STATISTICS one IS 'pairs'; ALTER STATISTICS one OWNER TO ann;
    ALTER STATISTICS s.two RENAME TO second; ALTER STATISTICS s.second SET SCHEMA public; ALTER STATISTICS IF EXISTS no SET STATISTICS 1;
 ---
-42704 statistics object "s.two" does not exist
+ALTER STATISTICS
+COMMENT
+ALTER STATISTICS
+ALTER STATISTICS
+ALTER STATISTICS
+notice: 00000 statistics object "no" does not exist, skipping
+ALTER STATISTICS
 
 # They follow their columns.
 ALTER TABLE t RENAME a TO x;
@@ -54,20 +47,26 @@ ALTER TABLE
 
 ALTER TABLE t ALTER c TYPE int USING 1;
 ---
-ALTER TABLE
+42883 function lower(integer) does not exist
+hint: there is lower(text), lower(anyrange), lower(anymultirange)
 
 CREATE TABLE u (z int, LIKE t INCLUDING ALL); TABLE shown;
 ---
 CREATE TABLE
 pg_get_statisticsobjdef | stxkeys | stxkind | stxstattarget | obj_description | pg_get_statisticsobjdef_expressions
 CREATE STATISTICS public.one (ndistinct, mcv) ON x, b FROM t | 1 2 | {d,m} | 50 | pairs | NULL
+CREATE STATISTICS public.second ON b, lower(c), (x::numeric + b * 2::numeric) FROM t | 2 | {d,f,m,e} | -1 | NULL | {lower(c),"((x)::numeric + (b * (2)::numeric))"}
+CREATE STATISTICS public.three ON f(x) FROM t |  | {e} | -1 | NULL | {f(x)}
+CREATE STATISTICS public.u_b_expr_expr_stat ON b, lower(c), (x::numeric + b * 2::numeric) FROM u | 3 | {d,f,m,e} | -1 | NULL | {lower(c),"((x)::numeric + (b * (2)::numeric))"}
+CREATE STATISTICS public.u_expr_stat ON f(x) FROM u |  | {e} | -1 | NULL | {f(x)}
 CREATE STATISTICS public.u_x_b_stat (ndistinct, mcv) ON x, b FROM u | 2 3 | {d,m} | -1 | pairs | NULL
-SELECT 2
+SELECT 6
 
 DROP TABLE u; DROP FUNCTION f;
 ---
-DROP TABLE
-DROP FUNCTION
+2BP01 cannot drop function f(integer) because other objects depend on it
+detail: statistics object three depends on function f(integer)
+hint: Use DROP ... CASCADE to drop the dependent objects too.
 
 DROP TABLE IF EXISTS u;
 ---
@@ -80,7 +79,11 @@ ALTER TABLE
 
 DROP FUNCTION f CASCADE; TABLE shown;
 ---
-42883 could not find a function named "f"
+notice: 00000 drop cascades to statistics object three
+DROP FUNCTION
+pg_get_statisticsobjdef | stxkeys | stxkind | stxstattarget | obj_description | pg_get_statisticsobjdef_expressions
+CREATE STATISTICS public.one (ndistinct, mcv) ON x, b FROM t | 1 2 | {d,m} | 50 | pairs | NULL
+SELECT 1
 
 CREATE STATISTICS one ON x, b FROM t;
 ---

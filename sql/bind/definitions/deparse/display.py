@@ -288,8 +288,9 @@ def _qualify_constant(cast: exp.Cast, names: Names) -> None:
     kind = "" if type_ is None else str(type_)
     if isinstance(call, exp.Anonymous) and call.name in ("ts_lexize", "unaccent") and (cast.index, len(call.expressions)) == (0, 2):
         # In dsdb this argument is a text, which PostgreSQL would refuse.  Both take a literal without a type.
+        if kind != "regdictionary":
+            cast.replace(literal)
         kind = "regdictionary"
-        cast.replace(literal)
     if kind in _EXTENSION_OF_NAME and (found := _MEMBER_NAME.fullmatch(literal.name)):
         qualifiers = names.extension_qualifiers(_EXTENSION_OF_NAME[kind].get(found["name"]))
         literal.set("this", ".".join([*map(quoted_name, qualifiers), literal.name]))

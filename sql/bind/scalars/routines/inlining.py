@@ -193,7 +193,7 @@ def _bound_expression(body: exp.Expr, resolved: ResolvedCall, binder: Binder) ->
         context.find_type = context.names.type
     # IMMUTABLE promises that the time zone does not matter.
     with in_formats(DEFAULT_FORMATS) if context.is_fixed and called.routine.volatility == "i" else nullcontext():
-        value = Binder(_NoColumns(), context, binder.bind_user_operator).bind(tree)
+        value = Binder(_NoColumns(), context, binder.users).bind(tree)
     value = coerce(value, TEXT) if is_unknown(value) else value
     if result_form(called, [value.type]).is_row:
         return None

@@ -1,4 +1,4 @@
-"""Binds the argument of a function of full-text search that names a user's configuration.
+"""Binds the argument of a function of full-text search that names a user's configuration or dictionary.
 
     to_tsvector('fr', body)                ─▶  to_tsvector(<the mapping of fr>, body)
     to_tsvector(language::regconfig, body) ─▶  to_tsvector(CONFIGURATION(language, <all mappings by name>), body)
@@ -14,15 +14,17 @@ from collections.abc import Sequence
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.facts import IS_BUILT_IN
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
 from dsdb.sql.bind.scalars.overloads import make_call
-from dsdb.sql.bind.stored.notes import note_type
+from dsdb.sql.bind.stored.notes import current_notes, note_since, note_type
+from dsdb.sql.catalog.code.search_configurations import DictionaryDescriptor
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions import BY_NAME
 from dsdb.sql.functions.casts import CastContext
-from dsdb.sql.functions.search.conversion import CONFIGURATION_CALL
+from dsdb.sql.functions.search.conversion import CONFIGURATION_CALL, DICTIONARY_CALL
 from dsdb.sql.functions.search.dictionaries import value_of_mapping
 from dsdb.sql.ir.rewriting import first_position
 from dsdb.sql.ir.scalars import Scalar, constant, constant_of, is_constant
@@ -31,7 +33,11 @@ from dsdb.sql.parse.type_names import type_from
 from dsdb.sql.text.characters import is_digits
 from dsdb.sql.text.names import name_parts, quoted_name
 from dsdb.sql.types.search.configurations import REGCONFIG, configuration_named
-from dsdb.sql.types.sql_type import TEXT
+from dsdb.sql.types.sql_type import TEXT, SqlType, TypeName
+
+FORMAT_OF_DICTIONARIES = 5
+"""The first version of the cluster whose functions take a REGDICTIONARY."""
+_REGDICTIONARY = SqlType(TypeName.REGDICTIONARY)
 
 
 def configuration_in(names: Names, text: str) -> str:
@@ -76,7 +82,47 @@ def _bind_call(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Binder) ->
     return make_call(node.name, [*first, *rest], position_of(node))
 
 
+def _dictionary_value(given: Scalar, binder: Binder) -> Scalar:
+    """Replace the name or oid of a user's dictionary by its value."""
+    names, is_oid = binder.context.names, given.type == _REGDICTIONARY
+    if names is None or not (is_oid or is_unknown(given) or given.type.is_text):
+        return given
+    if is_constant(given) and (found := names.dictionary_in_text(text := str(constant_of(given)))) is not None:
+        names.check_usage(() if is_digits(text) else name_parts(text), binder.context.access)
+        note_type(first_position(given), _REGDICTIONARY)
+        return constant(found.value, TEXT)
+    if is_oid:
+        note_since(FORMAT_OF_DICTIONARIES)
+    name = coerce(given, TEXT, CastContext.EXPLICIT)
+    members = () if is_constant(given) or binder.context.is_fixed else names.catalog.members(names.database_id)
+    own = [each for each in members if isinstance(each, DictionaryDescriptor)]
+    values = {
+        ".".join(map(quoted_name, parts)): each.value
+        for each in own
+        for parts in (names.dictionary_parts(each), (names.schema_of(each), each.name))
+    }
+    return make_call(DICTIONARY_CALL, [name, constant(msgspec.json.encode(values).decode(), TEXT)], None) if own else name
+
+
+def _bind_dictionary(node: exp.Expr, binder: Binder) -> Scalar:
+    if not isinstance(node, exp.Cast) or not node.this.is_string:
+        return _dictionary_value(binder.bind(node), binder)
+    if is_oid := type_from(node.to, binder.context.find_type) == _REGDICTIONARY:
+        note_since(FORMAT_OF_DICTIONARIES)
+    given = binder.bind(node.this if is_oid else node)
+    # A stored text names a user's dictionary only by its oid.
+    may_be_own = is_digits(node.this.name) if IS_BUILT_IN.is_on(node) else is_oid or current_notes() is None
+    return _dictionary_value(given, binder) if may_be_own else given
+
+
+def _bind_dictionary_call(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Binder) -> Scalar:
+    return make_call(
+        node.name, [*[_bind_dictionary(each, binder) for each in arguments[:-1]], *map(binder.bind, arguments[-1:])], position_of(node)
+    )
+
+
 SEARCH_CALLS = {
+    **dict.fromkeys(("ts_lexize", "unaccent"), _bind_dictionary_call),
     CONFIGURATION_CALL: lambda _, arguments, binder: _bind_configuration(arguments[0], binder),
     **{name: _bind_call for name, overloads in BY_NAME.items() if any(each.arguments[:1] == ("regconfig",) for each in overloads)},
 }
