@@ -77,7 +77,7 @@ nav:
       - Functions and operators: sql/functions.md
       - Routines and triggers: sql/routines.md
       - Functions in Python: sql/python.md
-      - Your own aggregates and operators: sql/aggregates.md
+      - Your own aggregates, operators and casts: sql/aggregates.md
       - Collations: sql/collations.md
       - Large objects: sql/large-objects.md
       - SQL/JSON: sql/json.md

@@ -4,7 +4,7 @@ A file or folder has all about one kind of object: its class, its statements and
 
     planning, dump, generic, roles    the statements that concern all kinds
     graph                             the list of kinds, and the dependencies between objects
-    databases, schemas, views, types, collations, text_search, extensions, publications
+    databases, schemas, views, types, collations, text_search, extensions, publications, tablespaces and so on
     tables                            with columns, constraints, indexes, partitions, triggers, policies and online changes
     routines, sequences
     core                              the interface of kinds, and what every change does: checks, locks, CASCADE

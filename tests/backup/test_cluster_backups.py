@@ -22,7 +22,7 @@ from dsdb.sql.errors import InvalidParameterError
 LONG_NAME = "a" * 63
 SETUP = """
     CREATE ROLE staff IN ROLE pg_monitor; CREATE ROLE ann LOGIN PASSWORD 'correct horse' CONNECTION LIMIT 7 VALID UNTIL '2099-01-01';
-    GRANT staff TO ann WITH ADMIN OPTION; COMMENT ON ROLE ann IS 'the owner'; ALTER ROLE ann SET lock_timeout = '3s';
+    GRANT staff TO ann WITH ADMIN OPTION, SET FALSE; COMMENT ON ROLE ann IS 'the owner'; ALTER ROLE ann SET lock_timeout = '3s';
     CREATE DATABASE shop OWNER ann; ALTER ROLE ann IN DATABASE shop SET search_path = 'public, x';
     REVOKE CONNECT ON DATABASE shop FROM PUBLIC; ALTER DATABASE shop SET timezone = 'Asia/Tokyo';
     SET CLUSTER SETTING dead_after = '7min'; RESET CLUSTER SETTING merge_after; CREATE TABLE notes AS SELECT 'kept' AS note
@@ -35,7 +35,8 @@ IN_SHOP = """
 """
 FACTS = (
     "SELECT rolname, rolsuper, rolcanlogin, rolconnlimit, rolvaliduntil, shobj_description(oid, 'pg_authid') FROM pg_authid",
-    "SELECT roleid::regrole::text, member::regrole::text, admin_option FROM pg_auth_members",
+    "SELECT roleid::regrole::text, member::regrole::text, admin_option, set_option FROM pg_auth_members",
+    "SELECT spcname, spcowner::regrole::text, spcacl::text, pg_tablespace_location(oid) FROM pg_tablespace",
     "SELECT datname, pg_get_userbyid(datdba), datacl::text, datistemplate, datallowconn FROM pg_database",
     "SELECT datname, setrole::regrole::text, setconfig::text FROM pg_db_role_setting LEFT JOIN pg_database d ON d.oid = setdatabase",
     "SHOW CLUSTER SETTINGS",
@@ -92,6 +93,8 @@ def source() -> Iterator[Connection]:
 
 def test_a_cluster_comes_back_whole_or_not_at_all(source: Connection, empty: Connection, tmp_path: Path) -> None:
     key, place = key_option(tmp_path), tmp_path / "all/monday"
+    source.execute("CREATE TABLESPACE fast OWNER ann LOCATION '/mnt/a'; GRANT CREATE ON TABLESPACE fast TO staff")
+    run_in(source, "shop", "ALTER TABLE orders SET TABLESPACE fast")
     made = rows(source, f"BACKUP CLUSTER INTO '{place}' {key}")
     assert [(row[2], row[3], row[5]) for row in made] == [("defaultdb", made[0][3], 1), ("shop", made[0][3], 2)]
     run_in(source, "shop", "INSERT INTO orders (who) VALUES ('cy')")

@@ -327,6 +327,7 @@ WITHOUT_IDS = {
     "DomainDescriptor": "validations",
     "DomainName": "validations",
     "ViewReference": "columns",
+    "StatisticsDescriptor": "target",
     "ListedTable": "columns",
     "Implementation": "state_bytes",
     "Grant": "rights grantable column_id",

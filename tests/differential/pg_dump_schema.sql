@@ -205,3 +205,20 @@ ALTER DOMAIN circular ADD CONSTRAINT round CHECK (is_circular(NULL));
 CREATE PUBLICATION everything FOR ALL TABLES WITH (publish = 'insert, truncate');
 CREATE PUBLICATION "Chosen" FOR TABLE tally (name, n) WHERE (n > 1 AND name LIKE 'a%') WITH (publish = 'insert');
 CREATE PUBLICATION of_schema FOR TABLES IN SCHEMA public WITH (publish = '', publish_via_partition_root);
+
+CREATE EXTENSION bloom;
+CREATE SCHEMA tuned CREATE VIEW seen AS SELECT a FROM kept CREATE TABLE kept (a int PRIMARY KEY, b text)
+    CREATE INDEX ON kept USING bloom (a, b) WITH (length = 64);
+CLUSTER tuned.kept USING kept_pkey;
+CREATE STATISTICS tuned.pairs (mcv) ON b, a, (a + 1), lower(b) FROM tuned.kept;
+ALTER STATISTICS tuned.pairs SET STATISTICS 7;
+COMMENT ON STATISTICS tuned.pairs IS 'kept';
+CREATE TYPE tuned.level AS ENUM ('low');
+CREATE FUNCTION tuned.rank_of(tuned.level) RETURNS int LANGUAGE sql AS 'SELECT 1';
+CREATE CAST (tuned.level AS int) WITH FUNCTION tuned.rank_of AS ASSIGNMENT;
+CREATE CAST (varchar AS tuned.level) WITH INOUT AS IMPLICIT;
+COMMENT ON CAST (varchar AS tuned.level) IS 'for drivers';
+CREATE TEXT SEARCH DICTIONARY tuned.stems (TEMPLATE = snowball, language = german, stopwords = english);
+CREATE TEXT SEARCH CONFIGURATION tuned.words (PARSER = default);
+ALTER TEXT SEARCH CONFIGURATION tuned.words ADD MAPPING FOR word WITH tuned.stems;
+CREATE INDEX ON tuned.kept (ts_lexize('tuned.stems', b));

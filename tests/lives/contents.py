@@ -36,6 +36,8 @@ CATALOGUE = {
     "pg_inherits": f"""
         SELECT nspname, relname, inhparent::regclass::text, pg_get_expr(relpartbound, c.oid)
         FROM {_RELATIONS} JOIN pg_inherits ON inhrelid = c.oid""",
+    "pg_statistic_ext": "SELECT stxname, stxrelid::regclass::text, pg_get_statisticsobjdef_columns(oid) FROM pg_statistic_ext",
+    "pg_tablespace": f"SELECT nspname, relname, spcname FROM {_RELATIONS} JOIN pg_tablespace t ON t.oid = reltablespace",
     "pg_enum": """
         SELECT nspname, typname, pg_get_userbyid(typowner), enumlabel, rank() OVER (PARTITION BY t.oid ORDER BY enumsortorder) AS place
         FROM pg_enum JOIN pg_type t ON t.oid = enumtypid JOIN pg_namespace n ON n.oid = typnamespace""",

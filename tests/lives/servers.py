@@ -52,6 +52,7 @@ class Servers:
         self.cluster = self._start_cluster()
         with psycopg.connect(postgres, autocommit=True) as connection:
             connection.execute("CREATE ROLE root SUPERUSER LOGIN CREATEDB CREATEROLE BYPASSRLS")
+            connection.execute("ALTER ROLE root SET allow_in_place_tablespaces = on")
             # dsdb's default lacks "$user".
             connection.execute("ALTER ROLE root SET search_path = public")
 
@@ -138,6 +139,8 @@ def _renew(connection: psycopg.Connection | Connection, own: str, locale: str, f
             connection.execute(f'DROP DATABASE "{name}"{force}')
     for (name,) in connection.execute("SELECT rolname FROM pg_roles WHERE rolname !~ '^(pg_|root$|postgres$)'").fetchall():
         connection.execute(f'DROP ROLE "{name}"')
+    for (name,) in connection.execute("SELECT spcname FROM pg_tablespace WHERE spcname !~ '^pg_'").fetchall():
+        connection.execute(f"DROP TABLESPACE {name}")
     connection.execute(f"CREATE DATABASE {DATABASE} {locale}" + (" OWNER root" if force else ""))
 
 

@@ -407,3 +407,17 @@ def test_skipped_changes_do_not_return_after_a_crash(servers: tuple[PostgresServ
     servers[0].kill()
     servers[0].start()
     assert run(move.source, position) == skipped
+
+
+def test_tablespaces_and_other_kept_objects_move(move: Move) -> None:
+    run(
+        make_conninfo(move.source, options="-c allow_in_place_tablespaces=on"),
+        "CREATE TABLESPACE fast LOCATION '' WITH (seq_page_cost = 2)",
+    )
+    run(move.source, f"{NOTES}; ALTER TABLE notes SET TABLESPACE fast; GRANT CREATE ON TABLESPACE fast TO PUBLIC")
+    run(move.source, "CREATE STATISTICS pairs ON id, body FROM notes; CREATE CAST (text AS jsonb) WITH INOUT AS ASSIGNMENT")
+    move.migrate()
+    query = """SELECT stxname, spcname, spcoptions, spcacl::text FROM pg_statistic_ext
+        JOIN pg_class c ON c.oid = stxrelid JOIN pg_tablespace t ON t.oid = reltablespace"""
+    assert run(move.target, query) == run(move.source, query) != []
+    move.migrate("--give-up")

@@ -14,13 +14,15 @@ from typing import NamedTuple
 from dsdb.sql.errors import UndefinedObjectError
 from dsdb.sql.text.names import name_parts
 from dsdb.sql.types.search.configurations import CONFIGURATIONS, SIMPLE
+from dsdb.sql.types.sql_type import SqlType, TypeName
 
 UNACCENT, SNOWBALL = "unaccent", "snowball"
 DICTIONARIES = {SIMPLE: 3_765, UNACCENT: 13_399} | {f"{name}_stem": oid - 1 for name, oid in CONFIGURATIONS.items() if name != SIMPLE}
 """The oids of the built-in ones, by name."""
+REGDICTIONARY = SqlType(TypeName.REGDICTIONARY)
 NO_LANGUAGE = "-"
 CACHED_DICTIONARIES_MAX = 256
-_VALUE = re.compile(r"'(\d{1,10})'::regdictionary (simple|snowball|unaccent) ([a-z-]+) ([a-z-]+) ([tf]) '(.*)'", re.DOTALL)
+_VALUE = re.compile(r"'(\d{1,10})'::regdictionary (simple|snowball|unaccent) ([a-z-]+) ([a-z-]+) ([tf]) '(.*)'", re.DOTALL | re.ASCII)
 
 
 class DictionaryRules(NamedTuple):

@@ -1,5 +1,7 @@
 """Enum types, whose labels and names change under the columns, defaults and views that use them."""
 
+from collections.abc import Iterator
+
 from tests.lives.draw import Draw, kind, listed, literal
 from tests.lives.schema import quoted
 
@@ -35,3 +37,12 @@ def move_enum(draw: Draw) -> str:
         f"ALTER TYPE {name} OWNER TO {draw.role()}",
         f"DROP TYPE {name}{draw.maybe(' CASCADE')}",
     )
+
+
+@kind()
+def use_cast(draw: Draw) -> Iterator[str]:
+    table = draw.relation()
+    column = draw.pick(each for each in table.columns if each.labels and not each.is_generated)
+    cast = f"CAST (varchar AS {column.type})"
+    yield f"CREATE {cast} WITH INOUT AS ASSIGNMENT" if draw.chance(0.8) else f"DROP {cast}"
+    yield f"UPDATE {draw.name(table)} SET {column} = {column}::varchar"

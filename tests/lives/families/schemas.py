@@ -30,3 +30,8 @@ def comment_on_schema(draw: Draw) -> str:
 def set_schema(draw: Draw) -> str:
     relation = draw.relation("rvmS")
     return f"ALTER {OBJECT_WORDS[relation.kind]} {draw.name(relation)} SET SCHEMA {quoted(draw.pick(draw.schema.schemas))}"
+
+
+@kind()
+def create_schema_with_elements(draw: Draw) -> str:
+    return f"{create_schema(draw)} CREATE VIEW seen AS SELECT id FROM kept CREATE TABLE kept (id int PRIMARY KEY, note text)"

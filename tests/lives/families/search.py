@@ -15,7 +15,10 @@ def use_configuration(draw: Draw) -> Iterator[str]:
     column = draw.pick(each for each in table.columns if each.sort == "text")
     yield f"DROP {KIND} IF EXISTS {name} CASCADE"
     yield f"CREATE {KIND} {name} (COPY = english)"
-    yield f"ALTER {KIND} {name} ALTER MAPPING FOR asciiword WITH {draw.one('simple', 'german_stem')}"
+    if (dictionary := draw.one("simple", "german_stem", "roots")) == "roots":
+        yield "DROP TEXT SEARCH DICTIONARY IF EXISTS roots CASCADE"
+        yield "CREATE TEXT SEARCH DICTIONARY roots (TEMPLATE = snowball, language = english)"
+    yield f"ALTER {KIND} {name} ALTER MAPPING FOR asciiword WITH {dictionary}"
     yield f"CREATE INDEX ON {draw.name(table)} USING gin (to_tsvector('{name}', {column}))"
     yield f"SELECT {column} FROM {draw.name(table)} WHERE to_tsvector('{name}', {column}) @@ 'ab | long:*'"
 

@@ -23,10 +23,17 @@ hint: You will need to rewrite or cast the expression.
 CREATE CAST (varchar AS mood) WITH INOUT AS IMPLICIT; CREATE CAST (text AS jsonb) WITH INOUT AS ASSIGNMENT;
    CREATE CAST (smallint AS bool) WITH FUNCTION truth(smallint) AS ASSIGNMENT; CREATE CAST (pair AS int) WITH FUNCTION total AS IMPLICIT;
    CREATE CAST (pair AS varchar) WITH FUNCTION words AS ASSIGNMENT; CREATE CAST (varchar AS json) WITHOUT FUNCTION;
-   CREATE CAST (int AS jsonb) WITH INOUT; CREATE CAST (bytea AS uuid) WITH INOUT; CREATE CAST (macaddr AS jsonb) WITH FUNCTION to_jsonb(anyelement);
+   CREATE CAST (int AS jsonb) WITH INOUT; CREATE CAST (bytea AS uuid) WITH INOUT; CREATE CAST (bytea AS int) WITH FUNCTION octet_length(bytea);
 ---
-42883 function to_jsonb(macaddr) does not exist
-hint: It must take exactly these types. A function in SQL can call any other.
+CREATE CAST
+CREATE CAST
+CREATE CAST
+CREATE CAST
+CREATE CAST
+CREATE CAST
+CREATE CAST
+CREATE CAST
+CREATE CAST
 
 # Assignments.
 INSERT INTO t VALUES (1, 'calm'::varchar, 2::smallint, '[1]'::text, (1, 2)); INSERT INTO t (id, flag, p) SELECT p, 0::smallint, p FROM t;
@@ -50,10 +57,10 @@ DO $$ DECLARE v varchar := (5, 6)::pair; BEGIN ASSERT v = '5 -1 f', v; END $$;
 DO
 
 # Written casts.  A view keeps the conversion that it had.
-SELECT p::int, p::varchar(20), id::jsonb, ARRAY[p]::int[], '{1}'::int[]::jsonb[], (TABLE earlier) AS earlier FROM t WHERE id = 1;
+SELECT p::int, p::varchar(20), 'ab'::bytea::int, id::jsonb, ARRAY[p]::int[], '{1}'::int[]::jsonb[], (TABLE earlier) AS earlier FROM t WHERE id = 1;
 ---
-p | p | id | array | jsonb | earlier
-3 | 1 24 t | 1 | {3} | {1} | (1,2)
+p | p | int4 | id | array | jsonb | earlier
+3 | 1 24 t | 2 | 1 | {3} | {1} | (1,2)
 SELECT 1
 
 # Implicit casts.
@@ -150,7 +157,8 @@ pair | character varying | words | a | f | NULL
 character varying | json | - | e | b | NULL
 integer | jsonb | - | e | i | NULL
 bytea | uuid | - | e | i | NULL
-SELECT 6
+bytea | integer | octet_length | e | f | NULL
+SELECT 7
 
 -- session ann
 DROP CAST (varchar AS feeling);

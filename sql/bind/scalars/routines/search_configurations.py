@@ -33,11 +33,11 @@ from dsdb.sql.parse.type_names import type_from
 from dsdb.sql.text.characters import is_digits
 from dsdb.sql.text.names import name_parts, quoted_name
 from dsdb.sql.types.search.configurations import REGCONFIG, configuration_named
-from dsdb.sql.types.sql_type import TEXT, SqlType, TypeName
+from dsdb.sql.types.search.dictionaries import REGDICTIONARY
+from dsdb.sql.types.sql_type import TEXT
 
 FORMAT_OF_DICTIONARIES = 5
 """The first version of the cluster whose functions take a REGDICTIONARY."""
-_REGDICTIONARY = SqlType(TypeName.REGDICTIONARY)
 
 
 def configuration_in(names: Names, text: str) -> str:
@@ -84,12 +84,12 @@ def _bind_call(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Binder) ->
 
 def _dictionary_value(given: Scalar, binder: Binder) -> Scalar:
     """Replace the name or oid of a user's dictionary by its value."""
-    names, is_oid = binder.context.names, given.type == _REGDICTIONARY
+    names, is_oid = binder.context.names, given.type == REGDICTIONARY
     if names is None or not (is_oid or is_unknown(given) or given.type.is_text):
         return given
     if is_constant(given) and (found := names.dictionary_in_text(text := str(constant_of(given)))) is not None:
         names.check_usage(() if is_digits(text) else name_parts(text), binder.context.access)
-        note_type(first_position(given), _REGDICTIONARY)
+        note_type(first_position(given), REGDICTIONARY)
         return constant(found.value, TEXT)
     if is_oid:
         note_since(FORMAT_OF_DICTIONARIES)
@@ -107,7 +107,7 @@ def _dictionary_value(given: Scalar, binder: Binder) -> Scalar:
 def _bind_dictionary(node: exp.Expr, binder: Binder) -> Scalar:
     if not isinstance(node, exp.Cast) or not node.this.is_string:
         return _dictionary_value(binder.bind(node), binder)
-    if is_oid := type_from(node.to, binder.context.find_type) == _REGDICTIONARY:
+    if is_oid := type_from(node.to, binder.context.find_type) == REGDICTIONARY:
         note_since(FORMAT_OF_DICTIONARIES)
     given = binder.bind(node.this if is_oid else node)
     # A stored text names a user's dictionary only by its oid.
