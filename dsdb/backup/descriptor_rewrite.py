@@ -33,7 +33,7 @@ from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.code.named_types import id_of_type, with_each_type
 from dsdb.sql.catalog.code.operators import OperatorDescriptor, operation_text
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
-from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor, DictionaryDescriptor, has_same_lexemes
+from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor, DictionaryDescriptor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.draft import is_in_public
 from dsdb.sql.catalog.inheritance import parents_of, with_parents
@@ -43,6 +43,7 @@ from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right, RoleDescriptor
 from dsdb.sql.catalog.search_path import schema_name
+from dsdb.sql.catalog.stored.dictionary_values import has_same_lexemes
 from dsdb.sql.catalog.stored.texts import with_new_labels
 from dsdb.sql.ddl.routines.functions import check_replacement
 from dsdb.sql.ddl.types.enums import give_types

@@ -22,7 +22,7 @@ from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.code.extensions import ExtensionDescriptor
 from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.code.named_types import types_within
-from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor, DictionaryDescriptor, has_same_lexemes
+from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor, DictionaryDescriptor
 from dsdb.sql.catalog.code.tablespaces import TablespaceDescriptor
 from dsdb.sql.catalog.compatibility import can_coexist, can_outlive, enforces
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
@@ -31,6 +31,7 @@ from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.rights import InSchema
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.row_layouts import is_rewritten, is_same_definition
+from dsdb.sql.catalog.stored.dictionary_values import has_same_lexemes, value_of_dictionary
 from dsdb.sql.catalog.stored.indexed_routines import changed_code, check_indexed_routines, has_indexed_routines
 from dsdb.sql.catalog.stored.needed_ids import needed_ids, place_and_name
 from dsdb.sql.catalog.stored.texts import ids_in, texts_of
@@ -350,7 +351,10 @@ def _check_configurations(changes: Changes, own: Catalog, others: Catalog, appli
     for number in changed:
         for each in [each for each in applied.members(number) if isinstance(each, ConfigurationDescriptor)]:
             values = {value for _, listed in each.mapping for value in listed}
-            if any(isinstance(used, DictionaryDescriptor) and used.value not in values for used in map(applied.member, needed_ids(each))):
+            if any(
+                isinstance(used, DictionaryDescriptor) and value_of_dictionary(used) not in values
+                for used in map(applied.member, needed_ids(each))
+            ):
                 raise changed_by_others(each, applied)
 
 

@@ -97,7 +97,7 @@ _PLANNERS: Mapping[type[Definition], Callable[[Any, StatementBinder], Plan]] = {
     AlterObject: plan_alter_object,
     CommentOnObject: plan_comment_on_object,
     ClusterTableStatement: plan_cluster,
-    CreateSchemaWithElements: SchemaElementsPlan,
+    CreateSchemaWithElements: lambda statement, _: SchemaElementsPlan(statement),
     CreateStatisticsStatement: plan_create_statistics,
     AlterStatisticsStatement: plan_alter_statistics,
     CreateTablespaceStatement: plan_create_tablespace,

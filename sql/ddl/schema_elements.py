@@ -7,7 +7,6 @@ Invariants:
 
 import msgspec
 
-from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.statements.nested import NestedStatement
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.ddl.core.objects import place_of
@@ -33,7 +32,7 @@ class SchemaElementsPlan:
 
     is_writing = is_reading = False
 
-    def __init__(self, statement: CreateSchemaWithElements, binder: StatementBinder) -> None:
+    def __init__(self, statement: CreateSchemaWithElements) -> None:
         self._statement = statement
 
     async def run(self, execution: Execution) -> Result:

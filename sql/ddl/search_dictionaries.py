@@ -17,6 +17,7 @@ from dsdb.sql.catalog.catalog import key_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.search_configurations import DictionaryDescriptor
 from dsdb.sql.catalog.rights import Access
+from dsdb.sql.catalog.stored.dictionary_values import value_of_dictionary
 from dsdb.sql.ddl.core.objects import GraphOf, MemberObject, Place, place_of
 from dsdb.sql.ddl.core.plan import DdlPlan
 from dsdb.sql.ddl.text_search import check_no_table_uses
@@ -74,7 +75,7 @@ class SearchDictionary(MemberObject[DictionaryDescriptor]):
     def change(self, editor: CatalogEditor, **fields: Any) -> None:
         """Replace fields of its descriptor, and its value in all mappings."""
         super().change(editor, **fields)
-        old, new = self.desc.value, msgspec.structs.replace(self.desc, **fields).value
+        old, new = value_of_dictionary(self.desc), value_of_dictionary(msgspec.structs.replace(self.desc, **fields))
         for each in self.place.names.configurations():
             if (changed := each.with_texts(lambda value: new if value == old else value)) != each:
                 editor.put(changed)

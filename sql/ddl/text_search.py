@@ -15,6 +15,7 @@ from dsdb.sql.catalog.object_ids import descriptor_id
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.search_path import Names
+from dsdb.sql.catalog.stored.dictionary_values import value_of_dictionary
 from dsdb.sql.ddl.core.objects import CatalogObject, DependencyGraph, GraphOf, MemberObject, Place, check_schema_right, place_of
 from dsdb.sql.ddl.core.plan import DdlPlan
 from dsdb.sql.ddl.tables.objects import TablePart
@@ -137,7 +138,7 @@ def check_no_table_uses(changed: CatalogObject, graph: DependencyGraph) -> None:
 
 def _dictionary_value(parts: tuple[str, ...], place: Place) -> str:
     place.names.check_usage(parts, Access(place.catalog, place.session.current_user))
-    return dictionary_named(parts) if (own := place.names.dictionary(parts)) is None else own.value
+    return dictionary_named(parts) if (own := place.names.dictionary(parts)) is None else value_of_dictionary(own)
 
 
 def _dictionary_name(value: str, names: Names) -> str:

@@ -4,9 +4,9 @@ from typing import ClassVar
 
 from dsdb.sql.catalog.code.aggregates import FunctionReference
 from dsdb.sql.catalog.code.member import Member
-from dsdb.sql.catalog.object_ids import type_oid
-from dsdb.sql.functions.casts import CastContext
-from dsdb.sql.types.sql_type import SqlType
+from dsdb.sql.catalog.code.named_types import id_of_type
+from dsdb.sql.types.sql_type import CastContext, SqlType
+from dsdb.sql.types.type_ids import entry_of
 
 CAST_NAME = "cast"
 """The name of every cast, so that one look-up finds all those of a database."""
@@ -36,8 +36,12 @@ class CastDescriptor(Member, frozen=True, kw_only=True):
 
     def converts(self, source: SqlType, target: SqlType) -> bool:
         """Tell whether it is the cast between two types, whatever their modifiers are."""
-        return (type_oid(self.source), type_oid(self.target)) == (type_oid(source), type_oid(target))
+        return _identity(self.source) == _identity(source) and _identity(self.target) == _identity(target)
 
     def clashes_with(self, other: Member) -> bool:
         """Tell whether another member is a cast between the same types."""
         return isinstance(other, CastDescriptor) and self.converts(other.source, other.target)
+
+
+def _identity(type_: SqlType) -> tuple[int, bool, int]:
+    return id_of_type(type_), type_.is_array, entry_of(type_.element or type_).oid

@@ -6,9 +6,7 @@ from typing import ClassVar, Self
 import msgspec
 
 from dsdb.sql.catalog.code.member import Member
-from dsdb.sql.catalog.object_ids import object_oid
 from dsdb.sql.text.names import quoted_text
-from dsdb.sql.types.search.dictionaries import NO_LANGUAGE, DictionaryRules
 
 
 class ConfigurationDescriptor(Member, frozen=True, kw_only=True):
@@ -38,21 +36,6 @@ class DictionaryDescriptor(Member, frozen=True, kw_only=True):
     options: tuple[tuple[str, str], ...] = ()
 
     @property
-    def value(self) -> str:
-        """Its value in mappings and calls."""
-        options = {name: value.lower() for name, value in self.options}
-        language, stop_words = options.get("language", NO_LANGUAGE), options.get("stopwords", NO_LANGUAGE)
-        accepts = options.get("accept") not in ("false", "off", "0")
-        return str(DictionaryRules(object_oid(self.dictionary_id), self.name, self.template, language, stop_words, accepts))
-
-    @property
     def option_texts(self) -> list[str]:
         """Its options as SQL."""
         return [f"{name} = {value if value.isdecimal() else quoted_text(value)}" for name, value in self.options]
-
-
-def has_same_lexemes(one: Member | None, other: Member | None) -> bool:
-    """Tell whether two versions of a configuration or a dictionary work alike.  True for any other members."""
-    if isinstance(one, ConfigurationDescriptor) and isinstance(other, ConfigurationDescriptor):
-        return one.mapping == other.mapping
-    return not (isinstance(one, DictionaryDescriptor) and isinstance(other, DictionaryDescriptor)) or one.value == other.value

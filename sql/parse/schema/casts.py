@@ -1,9 +1,9 @@
 """Parses CREATE CAST (source AS target) WITH FUNCTION f[(…)] | WITH INOUT | WITHOUT FUNCTION [AS ASSIGNMENT | IMPLICIT]."""
 
-from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.object_names import ObjectName, take_object_name
 from dsdb.sql.parse.schema.objects import Definition
+from dsdb.sql.types.sql_type import CastContext
 
 
 class CreateCastStatement(Definition, frozen=True, kw_only=True):

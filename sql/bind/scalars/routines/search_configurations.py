@@ -21,6 +21,7 @@ from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.stored.notes import current_notes, note_since, note_type
 from dsdb.sql.catalog.code.search_configurations import DictionaryDescriptor
 from dsdb.sql.catalog.search_path import Names
+from dsdb.sql.catalog.stored.dictionary_values import value_of_dictionary
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions import BY_NAME
 from dsdb.sql.functions.casts import CastContext
@@ -90,14 +91,14 @@ def _dictionary_value(given: Scalar, binder: Binder) -> Scalar:
     if is_constant(given) and (found := names.dictionary_in_text(text := str(constant_of(given)))) is not None:
         names.check_usage(() if is_digits(text) else name_parts(text), binder.context.access)
         note_type(first_position(given), REGDICTIONARY)
-        return constant(found.value, TEXT)
+        return constant(value_of_dictionary(found), TEXT)
     if is_oid:
         note_since(FORMAT_OF_DICTIONARIES)
     name = coerce(given, TEXT, CastContext.EXPLICIT)
     members = () if is_constant(given) or binder.context.is_fixed else names.catalog.members(names.database_id)
     own = [each for each in members if isinstance(each, DictionaryDescriptor)]
     values = {
-        ".".join(map(quoted_name, parts)): each.value
+        ".".join(map(quoted_name, parts)): value_of_dictionary(each)
         for each in own
         for parts in (names.dictionary_parts(each), (names.schema_of(each), each.name))
     }
