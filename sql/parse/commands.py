@@ -214,8 +214,6 @@ _MISSING_KINDS = (
     "SERVER, TEXT SEARCH PARSER, "
     "TEXT SEARCH TEMPLATE, OPERATOR CLASS, OPERATOR FAMILY, TRANSFORM"
 )
-_HINTS = {
-}
 
 
 def _families() -> Iterator[tuple[str, _Production]]:
@@ -264,16 +262,16 @@ def _families() -> Iterator[tuple[str, _Production]]:
 def _refusals() -> Iterator[tuple[str, _Production]]:
     """Yield the heads of the statements that dsdb lacks."""
 
-    def refuse(statement: str, hint: str | None, parser: Parser) -> SimpleStatement:
-        raise FeatureNotSupportedError(f"{statement} is not supported", hint=hint, position=parser.tokens[0].start + 1)
+    def refuse(statement: str, parser: Parser) -> SimpleStatement:
+        raise FeatureNotSupportedError(f"{statement} is not supported", position=parser.tokens[0].start + 1)
 
     for head in _MISSING_STATEMENTS.split(", "):
-        yield head, partial(refuse, head, None)
+        yield head, partial(refuse, head)
     for verb, kind in itertools.product(("CREATE", "CREATE OR REPLACE", "ALTER", "DROP", "COMMENT ON"), _MISSING_KINDS.split(", ")):
-        yield f"{verb} {kind}", partial(refuse, f"{verb.removesuffix(' OR REPLACE')} {kind}", _HINTS.get(kind))
+        yield f"{verb} {kind}", partial(refuse, f"{verb.removesuffix(' OR REPLACE')} {kind}")
     # Without one of these words, `mapping` is the name of a user.
     for verb, word in itertools.product(("CREATE", "ALTER", "DROP"), ("FOR", "IF")):
-        yield f"{verb} USER MAPPING {word}", partial(refuse, f"{verb} USER MAPPING", None)
+        yield f"{verb} USER MAPPING {word}", partial(refuse, f"{verb} USER MAPPING")
 
 
 _PRODUCTIONS = {tuple(head.split()): production for head, production in (*_refusals(), *_families(), *_SINGLE_HEADS.items())}
