@@ -36,7 +36,7 @@ from dsdb.sql.parse.object_names import ObjectName
 from dsdb.sql.parse.schema.databases import ExtensionStatement
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice
-from dsdb.sql.table.inverted.operator_class import INVERTED_CLASSES
+from dsdb.sql.table.inverted.classes import is_scalar_class
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.sql_type import DEFINITIONS, SqlType
 
@@ -69,7 +69,7 @@ def extensions_used_by(user: CatalogObject) -> set[str]:
     if isinstance(desc, IndexDescriptor):
         found.update([desc.method], map(EXTENSION_OF_CLASS.get, desc.operator_classes))
     if isinstance(desc, IndexDescriptor) and isinstance(user, TablePart) and desc.method == "gin":
-        found.update(["btree_gin" for name in class_names(user.table, desc) if name not in INVERTED_CLASSES])
+        found.update(["btree_gin" for name in class_names(user.table, desc) if is_scalar_class(name)])
     if isinstance(desc, IndexDescriptor) and isinstance(user, TablePart) and desc.method == "gist":
         found.update(map(EXTENSION_OF_CLASS.get, class_names(user.table, desc)))
     if isinstance(desc, ConfigurationDescriptor):

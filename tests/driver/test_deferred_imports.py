@@ -15,7 +15,7 @@ from dsdb import large_imports
 MODULES_MAX = 1_240
 """Of dsdb, up to the first row.  Each takes a millisecond or two."""
 HELP_MODULES_MAX = 12
-UNUSED = ("pandas", "duckdb", "cryptography", "regex", "pyarrow.compute", "pyarrow.parquet", "hypercorn", "dsdb.backup.service")
+UNUSED = ("pandas", "duckdb", "cryptography", "regex", "lxml", "pyarrow.compute", "pyarrow.parquet", "hypercorn", "dsdb.backup.service")
 LATER = r"""
 import threading
 from dsdb import large_imports
@@ -27,6 +27,7 @@ connection.commit()
 connection.autocommit = True
 for text, expected in (
     ("SELECT note ~ '^f[a-z]+$' FROM notes", [(True,)]),
+    ("SELECT xmlelement(NAME a)", [("<a/>",)]),
     ("SELECT relname FROM pg_class WHERE oid = 'notes'::regclass", [("notes",)]),
     ("CREATE DOMAIN positive AS int CHECK (VALUE > 0)", None),
     ("ALTER TABLE notes ADD COLUMN stars positive DEFAULT 2", None),

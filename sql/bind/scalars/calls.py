@@ -28,13 +28,13 @@ from dsdb.sql.bind.scalars.rewritten_calls import REWRITTEN_CALLS
 from dsdb.sql.bind.scalars.routines.calls import ResolvedCall, resolve_function
 from dsdb.sql.bind.scalars.routines.references import bind_operator_function
 from dsdb.sql.bind.scalars.routines.search_configurations import SEARCH_CALLS
-from dsdb.sql.bind.scalars.routines.tablefunc import TABLE_ROUTINES
 from dsdb.sql.bind.scalars.row_values import field_of
 from dsdb.sql.bind.scalars.session_formats import zone_field
 from dsdb.sql.bind.scalars.set_functions import SET_FUNCTIONS, bind_set_call, check_set_place
 from dsdb.sql.bind.scalars.special_syntax import cast_to, setting, with_clock
 from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.bind.stored.routine_names import dotted_name
+from dsdb.sql.catalog.code.extensions import EXTENSIONS
 from dsdb.sql.catalog.object_ids import type_oid
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, InvalidParameterError, SqlSyntaxError, UndefinedFunctionError
 from dsdb.sql.functions import BY_NAME, is_aggregate_name, is_window_name
@@ -49,7 +49,7 @@ from dsdb.sql.ir.properties import is_flat
 from dsdb.sql.ir.rewriting import Tree, find_nodes
 from dsdb.sql.ir.scalars import Call, Comparator, Scalar, case_of, coalesce_of, constant, constant_of, is_constant, negated
 from dsdb.sql.parse.dialect.json_nodes import JSON_AGGREGATE_CALLS, JsonCall
-from dsdb.sql.parse.dialect.nodes import CatalogCall
+from dsdb.sql.parse.dialect.nodes import CatalogCall, IsDocument, XmlCall
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of, find
 from dsdb.sql.parse.type_names import type_of_function
@@ -79,6 +79,7 @@ from dsdb.storage.arrays import Numbers, ShapedArray, firsts_of, lengths_of
 
 with deferrable_imports():
     from dsdb.sql.bind.scalars.routines.inlining import bind_routine_call
+    from dsdb.sql.bind.scalars.xml import bind_xml
 
 _NOW = frozenset({"now", "transaction_timestamp", "statement_timestamp"})
 _SETTINGS = ("current_database", "current_schema", "current_user", "version")
@@ -134,6 +135,11 @@ def _bind_call(node: exp.Expr, binder: Binder) -> Scalar:
 @rule(JsonCall)
 def _bind_json_call(node: exp.Expr, binder: Binder) -> Scalar:
     return (CLAUSE_CONSTRUCTORS.get(node.name) or _SPECIAL[node.name])(node, list(node.expressions), binder)
+
+
+@rule(XmlCall, IsDocument)
+def _bind_xml_syntax(node: exp.Expr, binder: Binder) -> Scalar:
+    return bind_xml(node, binder)
 
 
 def _bind_json_aggregate(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
@@ -289,7 +295,7 @@ _SPECIAL: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], Scalar]] = {
         lambda node, arguments, binder: populated(node.name, list(map(binder.bind, arguments)), position_of(node)),
     ),
     **dict.fromkeys(SET_FUNCTIONS, bind_set_call),
-    **dict.fromkeys(TABLE_ROUTINES, _refuse_outside_from),
+    **dict.fromkeys(sorted(set(EXTENSIONS["tablefunc"].functions.split()) - SET_FUNCTIONS.keys()), _refuse_outside_from),
 }
 
 

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable
 
 from sqlglot import exp
 
-from dsdb.sql.bind.scalars.binder import Binder, rule
+from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import as_shown, cast, coerce, coerce_exactly, is_unknown
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.session_formats import formatted_call
@@ -21,7 +21,7 @@ from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.xml.constructors import xml_name
 from dsdb.sql.functions.xml.paths import AS_NUMBER, AS_ORDINAL, AS_TEXT, AS_XML
 from dsdb.sql.ir.scalars import Scalar, coalesce_of, constant, constant_of, is_constant
-from dsdb.sql.parse.dialect.nodes import IsDocument, XmlCall
+from dsdb.sql.parse.dialect.nodes import IsDocument
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.type_names import type_from
 from dsdb.sql.types.builtin.xml import XML
@@ -30,17 +30,14 @@ from dsdb.sql.types.sql_type import INT, TEXT, SqlType, array_of
 _STANDALONE = {None: None, "YES": "yes", "NO": "no", "NO VALUE": ""}
 
 
-@rule(XmlCall)
-def _bind_xml_call(node: exp.Expr, binder: Binder) -> Scalar:
+def bind_xml(node: exp.Expr, binder: Binder) -> Scalar:
+    """Bind an `XmlCall`, or IS DOCUMENT."""
+    if isinstance(node, IsDocument):
+        return _call("XML_IS_DOCUMENT", binder.bind_as(node.this, XML))
     if node.name not in _CALLS:
         raise SqlSyntaxError("XMLTABLE stands in FROM", position=position_of(node))
     note_since(XML.name.since)
     return _CALLS[node.name](node, binder)
-
-
-@rule(IsDocument)
-def _bind_is_document(node: exp.Expr, binder: Binder) -> Scalar:
-    return _call("XML_IS_DOCUMENT", binder.bind_as(node.this, XML))
 
 
 def _call(name: str, *arguments: Scalar | str | None) -> Scalar:

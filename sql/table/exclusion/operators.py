@@ -18,8 +18,8 @@ from collections.abc import Callable
 from decimal import Decimal
 from typing import Any, NamedTuple
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.table.exclusion.intervals import Interval
-from dsdb.sql.table.inverted.shapes import POSITION_BITS, extents
 from dsdb.sql.table.table_rows import value_encoder
 from dsdb.sql.types.builtin.geometry import GeometricType
 from dsdb.sql.types.builtin.networks import address_of
@@ -30,6 +30,9 @@ from dsdb.sql.types.sql_type import SqlType
 from dsdb.sql.types.times.calendar import SECOND_MICROSECONDS
 from dsdb.sql.types.type_ids import entry_of
 from dsdb.storage.datum import Kind
+
+with deferrable_imports():
+    from dsdb.sql.table.inverted import shapes
 
 EQUALS, DIFFERS, OVERLAPS, TOUCHES, SAME = "=", "<>", "&&", "-|-", "~="
 INTERVALS_MAX = 16
@@ -58,7 +61,8 @@ def operator_for(symbol: str, type_: SqlType) -> Operator:
     if isinstance(definition := type_.definition, GeometricType):
         holds, shape = (OVERLAP_TESTS if symbol == OVERLAPS else SAMENESS_TESTS)[definition.sql_name], definition.shape
         return Operator(
-            lambda one, other: holds(shape(one), shape(other)), intervals=lambda value: [Interval(POSITION_BITS, *extents(value)[0])]
+            lambda one, other: holds(shape(one), shape(other)),
+            intervals=lambda value: [Interval(shapes.POSITION_BITS, *shapes.extents(value)[0])],
         )
     if type_.subtype is None:
         return Operator(_networks_overlap, intervals=lambda value: [_addresses(value)])

@@ -2,13 +2,8 @@
 
     operator_class     the interface; start here
     jsonb, hstore, ltree, ranges, scalars, shapes, trigrams, tsvector     the classes
+    classes            finds them by name
     stored_entries     their entries as keys
-
-Importing this package registers all classes.
 
 Not here: choosing an index (`dsdb.sql.plan.access.inverted_paths`), and reading it (`dsdb.sql.execute.operators.inverted_search`).
 """
-
-from dsdb.sql.table.inverted import hstore, jsonb, ltree, ranges, scalars, shapes, trigrams, tsvector
-
-CLASS_MODULES = (jsonb, hstore, ltree, ranges, scalars, shapes, trigrams, tsvector)

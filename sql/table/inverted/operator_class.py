@@ -77,4 +77,4 @@ class InvertedClass(NamedTuple):
 
 
 INVERTED_CLASSES: dict[str, Callable[[SqlType], InvertedClass]] = {}
-"""Makes the class of a name for a type.  Importing this package fills it; the rows of pg_opclass are in `options.operator_classes`."""
+"""Makes the class of a name for a type.  Importing `classes` fills it; the rows of pg_opclass are in `options.operator_classes`."""

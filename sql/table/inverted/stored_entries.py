@@ -16,10 +16,13 @@ Invariants:
 from collections.abc import Iterable
 from zlib import crc32
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.options.operator_classes import class_names, key_types
-from dsdb.sql.table.inverted.operator_class import INVERTED_CLASSES, Between, InvertedClass
-from dsdb.sql.table.inverted.scalars import scalar_class
+from dsdb.sql.table.inverted.operator_class import Between, InvertedClass
+
+with deferrable_imports():
+    from dsdb.sql.table.inverted.classes import class_for
 
 ENTRY_BYTES = 16
 _WHOLE_BYTES_MAX, _ORDERED_BYTES = 15, 11
@@ -28,7 +31,7 @@ _WHOLE_BYTES_MAX, _ORDERED_BYTES = 15, 11
 def classes_of(table: TableDescriptor, index: IndexDescriptor) -> list[InvertedClass]:
     """Return the operator class of each column of an inverted index."""
     types = [type_.unkeyed for type_ in key_types(table, index)]
-    return [INVERTED_CLASSES.get(name, scalar_class)(type_) for name, type_ in zip(class_names(table, index), types)]
+    return [class_for(name, type_) for name, type_ in zip(class_names(table, index), types)]
 
 
 def stored_entries(column: int, entries: Iterable[bytes]) -> set[bytes]:

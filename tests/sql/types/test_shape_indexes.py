@@ -7,7 +7,8 @@ from random import Random
 import pytest
 
 from dsdb.sql.functions import OVERLOADS
-from dsdb.sql.table.inverted.operator_class import EVERYTHING, INVERTED_CLASSES, AtLeast, Need
+from dsdb.sql.table.inverted.classes import class_for
+from dsdb.sql.table.inverted.operator_class import EVERYTHING, AtLeast, Need
 from dsdb.sql.table.inverted.shapes import extents
 from dsdb.sql.table.inverted.stored_entries import stored_bounds, stored_entries
 from dsdb.sql.types.builtin.geometry import GEOMETRIC_TYPES
@@ -29,7 +30,7 @@ def test_no_match_is_missed(scale: float) -> None:
         numbers = [chance.randint(-3, 3) * scale + chance.choice((0, 0, 9e-7, -4e-7)) for _ in range(count)]
         numbers[0] = chance.choice([math.inf, math.nan, *numbers * 5])
         type_ = SqlType(GEOMETRIC_TYPES[code].name)
-        values.append((code, parse_text(",".join(map(str, [*numbers[:-1], abs(numbers[-1])])), type_), INVERTED_CLASSES["box_ops"](type_)))
+        values.append((code, parse_text(",".join(map(str, [*numbers[:-1], abs(numbers[-1])])), type_), class_for("box_ops", type_)))
     for (code, value, class_), (other_code, other, _) in product(values, values):
         tests = [OVERLOADS.get(f"{symbol}({code},{other_code})") for symbol in ("&&", "@>", "<@", "~=")]
         if not any(tests):
