@@ -120,6 +120,11 @@ OWN_STATEMENTS = {
         "Run a resumable import from any client. `BEGIN` returns the job's number, and the number of rows that have arrived. Give both "
         "to the `COPY` of the next part. `FINISH` commits all parts, and `FORGET` then deletes the record of the import.",
     ),
+    "INHERIT": Entry(
+        "ALTER TABLE table INHERIT parent ({ column | CONSTRAINT name }, …)",
+        "Add a parent, and name the parts that the table has only by inheritance. Dumps use this form.",
+        "sql/inheritance.md",
+    ),
     "PAUSE SCHEDULE": Entry("PAUSE SCHEDULE [IF EXISTS] name", "Stop a schedule's backups until it is resumed."),
     "RESET CLUSTER SETTING": Entry("RESET CLUSTER SETTING name", "Give a cluster setting its default."),
     "RESTORE": Entry(
