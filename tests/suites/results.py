@@ -1,6 +1,6 @@
 """Compares the tests that pass on both servers with the list of known failures.
 
-`failures/SUITE.txt` has paragraphs: a reason after `# `, and below it the tests that fail for that reason.
+Each file in `failures` has paragraphs: a reason after `# `, and below it the tests that fail for that reason.
 
 Invariants:
 - Only tests that pass on PostgreSQL count.  One that dsdb skips, or never reaches, has failed.
