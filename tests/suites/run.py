@@ -23,11 +23,14 @@ import psycopg
 from bench.machine import read_machine
 from dsdb.cli.processes import NodeProcess
 from tests.differential.postgres import PostgresServer, find_programs
+from tests.suites.asyncpg_suite import Asyncpg
 from tests.suites.django_suite import Django
+from tests.suites.psycopg_suite import Psycopg
 from tests.suites.results import FAILURES, Run, known_failures, passed_tests, summary, surprises
+from tests.suites.sqlalchemy_suite import SQLAlchemy
 from tests.suites.suite import RESULTS, Server, Suite
 
-SUITES: dict[str, Suite] = {suite.name: suite for suite in (Django(),)}
+SUITES: dict[str, Suite] = {suite.name: suite for suite in (Asyncpg(), Psycopg(), SQLAlchemy(), Django())}
 PART_S = 3600
 """Time after which a part counts as hung."""
 POSTGRES_DEFAULTS = {"fsync": "on", "autovacuum": "on", "shared_buffers": "128MB", "max_connections": 100}
@@ -72,7 +75,8 @@ def run_part(suite: Suite, part: str, tests: Sequence[str], server: Server, *, m
     with (folder / "output.log").open("w") as log, contextlib.suppress(subprocess.TimeoutExpired):
         streams = {"stdin": subprocess.DEVNULL, "stdout": log, "stderr": log}
         subprocess.run([suite.python, *command.arguments], cwd=command.folder, env=variables, timeout=PART_S, check=False, **streams)
-    result = Run(passed=passed_tests(report), processor_s=read_machine().tree_cpu_s([server.pid]) - before_s)
+    passed = frozenset(map(suite.common_name, passed_tests(report)))
+    result = Run(passed=passed, processor_s=read_machine().tree_cpu_s([server.pid]) - before_s)
     kept.write_bytes(msgspec.json.encode(result))
     return result
 

@@ -12,7 +12,11 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+import psycopg
+
 RESULTS = Path(__file__).resolve().parents[2] / "build" / "suites"
+TEST_S = 120
+"""Time after which pytest ends a test as hung."""
 
 
 class Server(NamedTuple):
@@ -25,6 +29,16 @@ class Server(NamedTuple):
 
     def url(self, database: str = "postgres") -> str:
         return f"postgresql://{self.user}@127.0.0.1:{self.port}/{database}"
+
+    def create_database(self, name: str, *statements: str) -> dict[str, str]:
+        """Create a database anew, and run statements in it.  Return the environment variables that make it a driver's default."""
+        with psycopg.connect(self.url(), autocommit=True) as connection:
+            connection.execute(f"DROP DATABASE IF EXISTS {name} WITH (FORCE)")
+            connection.execute(f"CREATE DATABASE {name}")
+        with psycopg.connect(self.url(name), autocommit=True) as connection:
+            for statement in statements:
+                connection.execute(statement)
+        return {"PGHOST": "127.0.0.1", "PGPORT": str(self.port), "PGUSER": self.user, "PGDATABASE": name}
 
 
 class Command(NamedTuple):
@@ -64,6 +78,10 @@ class Suite(abc.ABC):
     def prepare(self, server: Server, tests: Sequence[str], report: Path) -> Command:
         """Create what the tests expect on a server.  Return the command that runs them, and writes `report` as JUnit XML."""
 
+    def common_name(self, test: str) -> str:
+        """Return the name that a test of a report has on both servers."""
+        return test
+
     def install(self) -> None:
         """Install the project and its tests.  Raises CalledProcessError."""
         requirement, uv = f"{self.name}=={self.version}", [sys.executable, "-m", "uv", "--quiet"]
@@ -73,9 +91,22 @@ class Suite(abc.ABC):
         if self.source.exists():
             return
         with tempfile.TemporaryDirectory(dir=self.folder) as folder:
-            options = ["--quiet", "--no-deps", "--no-binary", self.name, "--dest", folder]
-            subprocess.run([sys.executable, "-m", "pip", "download", *options, requirement], check=True)
-            with tarfile.open(next(Path(folder).glob("*.tar.gz"))) as archive:
+            with tarfile.open(self.download(Path(folder))) as archive:
                 archive.extraction_filter = getattr(tarfile, "data_filter", None)  # new in Python 3.11.4
                 archive.extractall(folder)
             next(path for path in Path(folder).iterdir() if path.is_dir()).rename(self.source)
+
+    def download(self, folder: Path) -> Path:
+        """Download the archive that has the tests into a folder, and return its path.  Raises CalledProcessError."""
+        options = ["--quiet", "--no-deps", "--no-binary", self.name, "--dest", folder]
+        subprocess.run([sys.executable, "-m", "pip", "download", *options, f"{self.name}=={self.version}"], check=True)
+        return next(folder.glob("*.tar.gz"))
+
+
+def pytest_arguments(report: Path, left_out: Sequence[str]) -> list[str]:
+    """Return the arguments that make Python run pytest, without the tests whose file, class or name contains a word of `left_out`.
+
+    The sources stay off the module path, so that the tests import the installed project with its compiled modules.
+    """
+    options = ["--tb=short", "--maxfail=0", "--cache-clear", f"--timeout={TEST_S}", f"--junitxml={report}"]
+    return ["-s", "-P", "-m", "pytest", *options, "-k", f"not ({' or '.join(left_out)})"]

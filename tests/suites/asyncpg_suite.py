@@ -1,0 +1,25 @@
+"""asyncpg's tests.  Given a running server, it skips those that must configure one: authentication, TLS and standbys."""
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from tests.suites.suite import Command, Server, Suite, pytest_arguments
+
+_LEFT_OUT = (
+    "test__sourcecode.py",  # runs mypy and flake8
+    "TestConnectionAttributes",  # starts its own PostgreSQL, and looks up an unknown host
+    "TestGssAuthentication",  # starts its own PostgreSQL and Kerberos
+    "test_connection_implicit_host",  # tries the default sockets
+)
+
+
+class Asyncpg(Suite):
+    name = "asyncpg"
+    version = "0.32.0"
+    packages = ("pytest", "pytest-timeout", "distro", "uvloop")
+
+    def parts(self) -> Mapping[str, Sequence[str]]:
+        return {"all": ["tests"]}
+
+    def prepare(self, server: Server, tests: Sequence[str], report: Path) -> Command:
+        return Command([*pytest_arguments(report, _LEFT_OUT), *tests], self.source, server.create_database("asyncpg_test"))
