@@ -162,6 +162,8 @@ class ParameterTypes:
 
     def __init__(self, declared: Sequence[SqlType] = ()) -> None:
         self._types = dict(enumerate(declared, start=1))
+        self.domains: dict[int, SqlType] = {}
+        """The domains whose base types parameters have got from their first use, by number."""
 
     def get(self, number: int) -> SqlType:
         """Return the type of a parameter, or UNKNOWN if it is not determined yet."""

@@ -365,9 +365,9 @@ class StatementExecutor:
             catalog = session.temporary.shown_in(await newest_catalog(catalogs))
         return names_of(catalog, session)
 
-    def now(self, session: SessionState) -> int:
-        """Return the value that now() would have in a statement of a session."""
-        return self._services.now() if session.transaction is None else session.transaction.now
+    def now(self, session: SessionState | None = None) -> int:
+        """Return the value that now() would have in a statement of a session; without one, the present time."""
+        return self._services.now() if session is None or session.transaction is None else session.transaction.now
 
     async def convert(self, session: SessionState, given: Parameter, target: SqlType) -> Parameter:
         """Convert a parameter as an assignment does, which checks the constraints of domains.  Raises as `run` does."""

@@ -63,7 +63,8 @@ class PreparePlan:
             raise DuplicatePreparedStatementError(f'prepared statement "{self._name}" already exists')
         if len(prepared) >= PREPARED_MAX:
             raise ProgramLimitError(f"a session has at most {PREPARED_MAX} prepared statements", hint="DEALLOCATE some.")
-        execution.session.take_prepared(self._name, self._prepared)
+        stamped = msgspec.structs.replace(self._prepared, prepare_time=execution.services.now(), is_from_sql=True)
+        execution.session.take_prepared(self._name, stamped)
         return Result("PREPARE")
 
 

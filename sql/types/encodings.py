@@ -4,6 +4,7 @@ import re
 from typing import NamedTuple
 
 from dsdb.sql.errors import CharacterError, FeatureNotSupportedError, UntranslatableCharacterError
+from dsdb.sql.types import euc_jp
 
 ENCODINGS = {
     **dict.fromkeys(("utf8", "unicode", "sqlascii"), "utf-8"),
@@ -14,7 +15,7 @@ ENCODINGS = {
     "koi8": "koi8-r",
     "koi8r": "koi8-r",
     "koi8u": "koi8-u",
-    "eucjp": "euc-jp",
+    "eucjp": euc_jp.NAME,
     "euckr": "euc-kr",
     "euccn": "gb2312",
     "uhc": "cp949",
@@ -32,13 +33,14 @@ def python_encoding(name: str) -> str | None:
     return ENCODINGS.get(_plain_name(name))
 
 
-_SINGLE_BYTE = (
+_CONVERTED = (
     *[f"LATIN{number}" for number in range(1, 11)],
     *[f"ISO_8859_{part}" for part in range(5, 9)],
     *[f"WIN{page}" for page in (866, 874, *range(1250, 1259))],
-    *("KOI8R", "KOI8U"),
+    *("KOI8R", "KOI8U", "EUC_JP", "EUC_CN"),
 )
-_CLIENT_NAMES = {python_encoding(name): name for name in ("UTF8", *_SINGLE_BYTE)}
+"""In these, a byte below 128 is always an ASCII character, so clients and nodes agree on quotes and backslashes."""
+_CLIENT_NAMES = {python_encoding(name): name for name in ("UTF8", *_CONVERTED)}
 """The encodings that clients may use, by Python's names."""
 
 
@@ -48,20 +50,23 @@ def client_encoding(text: str) -> str | None:
         return "SQL_ASCII"  # the client takes the bytes as they are
     codec = python_encoding(text)
     if codec is not None and codec not in _CLIENT_NAMES:
-        hint = "dsdb has UTF8, and the encodings with one byte for each character."
+        hint = "dsdb has UTF8, EUC_JP, EUC_CN, and the encodings with one byte for each character."
         raise FeatureNotSupportedError(f'parameter "client_encoding" does not support the value "{text}"', hint=hint)
     return _CLIENT_NAMES.get(codec)
 
 
 class ClientEncoding(NamedTuple):
-    """An encoding with one byte for each character, by PostgreSQL's name and by Python's."""
+    """An encoding other than UTF-8, by PostgreSQL's name and by Python's."""
 
     name: str
     codec: str
 
     def to_utf8(self, data: bytes) -> bytes:
-        """Convert a client's text.  A byte that the encoding lacks stays, so that decoding the result fails."""
-        return data if data.isascii() else data.decode(self.codec, "surrogateescape").encode(errors="surrogateescape")
+        """Convert a client's text.  It ends with the first byte that the encoding lacks, so that decoding the result fails."""
+        try:
+            return data if data.isascii() else data.decode(self.codec).encode()
+        except UnicodeDecodeError as error:
+            return self.to_utf8(data[: error.start]) + data[error.start : error.start + 1]
 
     def from_utf8(self, data: bytes) -> bytes:
         """Convert a value for the client.  Raises UntranslatableCharacterError."""
@@ -75,7 +80,7 @@ class ClientEncoding(NamedTuple):
 
 def converting_encoding(name: str) -> ClientEncoding | None:
     """Return the encoding for a result of `client_encoding`; None if its texts need no conversion."""
-    return ClientEncoding(name, python_encoding(name) or "") if name in _SINGLE_BYTE else None
+    return ClientEncoding(name, python_encoding(name) or "") if name in _CONVERTED else None
 
 
 def decode_value(data: bytes) -> str:

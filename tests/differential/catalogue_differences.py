@@ -48,7 +48,7 @@ COLUMNS = {
     r"pg_stat(io|_xact)?_(all|user)_(tables|indexes|sequences)\.(?!.*(name|relid)$)\w+": _OTHER_WORK,
     r"pg_stat_(database|archiver|recovery_prefetch)\.(?!dat|numbackends)\w+": _OTHER_WORK,
     r"pg_cursors\.creation_time": _NOT_COUNTED,
-    r"pg_prepared_statements\.(prepare_time|from_sql|generic_plans|custom_plans)": _NOT_COUNTED,
+    r"pg_prepared_statements\.(prepare_time|generic_plans|custom_plans)": _NOT_COUNTED,
     r"pg_stat_activity\.backend_xmin": _NOT_COUNTED,
     r"pg_stat_activity\.(pid|client_port|\w+_start|state_change)": "of another process and moment",
     r"pg_(cursors|prepared_statements)\.statement": "the query, without DECLARE or PREPARE",

@@ -11,6 +11,11 @@ _LEFT_OUT = (
     "TestGssAuthentication",  # starts its own PostgreSQL and Kerberos
     "test_connection_implicit_host",  # tries the default sockets
 )
+_LAST = (
+    "tests/test_execute.py::TestExecuteScript::test_execute_script_check_transactionality",
+    "tests/test_execute.py::TestExecuteMany::test_executemany_client_failure_in_transaction",
+)
+"""When these fail, they leave tables behind that later tests would create."""
 
 
 class Asyncpg(Suite):
@@ -19,7 +24,7 @@ class Asyncpg(Suite):
     packages = ("pytest", "pytest-timeout", "distro", "uvloop")
 
     def parts(self) -> Mapping[str, Sequence[str]]:
-        return {"all": ["tests"]}
+        return {"main": ["tests", *(f"--deselect={test}" for test in _LAST)], "last": _LAST}
 
     def prepare(self, server: Server, tests: Sequence[str], report: Path) -> Command:
-        return Command([*pytest_arguments(report, _LEFT_OUT), *tests], self.source, server.create_database("asyncpg_test"))
+        return Command([*pytest_arguments(report, _LEFT_OUT), *tests], self.source, server.variables())

@@ -19,8 +19,8 @@ _LEFT_OUT = (
     *("test_connectdb_error", "test_ping", "test_connect_bad", "test_pgconn_error", "test_bad_resize"),
     *("test_wait_conn_bad", "test_wait_conn_async_bad"),
 )
-_MARKS = "not (mypy or timing or proxy or dns)"
-"""Leaves out the tests that run mypy, measure times, open a proxy on all interfaces, or use DNS."""
+_MARKS = "not (mypy or timing or refcount or proxy or dns)"
+"""Leaves out the tests that run mypy, measure times or the client's memory, open a proxy on all interfaces, or use DNS."""
 
 
 class Psycopg(Suite):
@@ -35,7 +35,8 @@ class Psycopg(Suite):
         return {"types": ["tests/types"], "cursors": cursors, "others": [*others, "tests/pq", "tests/pool"]}
 
     def prepare(self, server: Server, tests: Sequence[str], report: Path) -> Command:
-        variables = {**server.create_database("psycopg_test"), "PYTHONPATH": str(self.source / "psycopg_pool")}
+        server.create_database("psycopg_test")
+        variables = {**server.variables("psycopg_test"), "PYTHONPATH": str(self.source / "psycopg_pool")}
         address = f"host=127.0.0.1 port={server.port} user={server.user} dbname=psycopg_test"
         return Command([*pytest_arguments(report, _LEFT_OUT), "-m", _MARKS, f"--test-dsn={address}", *tests], self.source, variables)
 

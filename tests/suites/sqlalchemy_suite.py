@@ -37,9 +37,10 @@ class SQLAlchemy(Suite):
         }
 
     def prepare(self, server: Server, tests: Sequence[str], report: Path) -> Command:
-        variables = server.create_database("test", *_SETUP)
+        server.create_database("test", *_SETUP)
         url = server.url("test").replace("postgresql:", "postgresql+psycopg:")
-        return Command([*pytest_arguments(report, _LEFT_OUT), "-m", _MARKS, f"--dburi={url}", *tests], self.source, variables)
+        arguments = [*pytest_arguments(report, _LEFT_OUT), "--assert=plain", "-m", _MARKS, f"--dburi={url}", *tests]
+        return Command(arguments, self.source, server.variables("test"))
 
     def common_name(self, test: str) -> str:
         return re.sub(r"_postgresql\+psycopg[_\d]*", "", test)  # the name of a class ends in the server's version

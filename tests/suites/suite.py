@@ -15,7 +15,7 @@ from typing import NamedTuple
 import psycopg
 
 RESULTS = Path(__file__).resolve().parents[2] / "build" / "suites"
-TEST_S = 120
+TEST_S = 60
 """Time after which pytest ends a test as hung."""
 
 
@@ -30,15 +30,18 @@ class Server(NamedTuple):
     def url(self, database: str = "postgres") -> str:
         return f"postgresql://{self.user}@127.0.0.1:{self.port}/{database}"
 
-    def create_database(self, name: str, *statements: str) -> dict[str, str]:
-        """Create a database anew, and run statements in it.  Return the environment variables that make it a driver's default."""
+    def variables(self, database: str = "postgres") -> dict[str, str]:
+        """Return the environment variables that make a database the default of drivers."""
+        return {"PGHOST": "127.0.0.1", "PGPORT": str(self.port), "PGUSER": self.user, "PGDATABASE": database}
+
+    def create_database(self, name: str, *statements: str) -> None:
+        """Create a database anew, and run statements in it."""
         with psycopg.connect(self.url(), autocommit=True) as connection:
             connection.execute(f"DROP DATABASE IF EXISTS {name} WITH (FORCE)")
             connection.execute(f"CREATE DATABASE {name}")
         with psycopg.connect(self.url(name), autocommit=True) as connection:
             for statement in statements:
                 connection.execute(statement)
-        return {"PGHOST": "127.0.0.1", "PGPORT": str(self.port), "PGUSER": self.user, "PGDATABASE": name}
 
 
 class Command(NamedTuple):

@@ -20,7 +20,7 @@ from dsdb.sql.types.array_format import check_dimensions, check_shape, text_of_i
 from dsdb.sql.types.bulk_parsing import parse_long_array
 from dsdb.sql.types.encodings import decode_value
 from dsdb.sql.types.record_format import row_function, row_writer
-from dsdb.sql.types.sql_type import DEFINITIONS, UNKNOWN, VECTORS, RowFields, SqlType, TypeName, array_of
+from dsdb.sql.types.sql_type import DEFINITIONS, UNKNOWN, VECTORS, VOID, RowFields, SqlType, TypeName, array_of
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS, Formats
 from dsdb.sql.types.text_format import format_text, parse_text, text_reader, text_writer
 from dsdb.sql.types.type_ids import entry_of, type_modifier
@@ -33,6 +33,7 @@ _SQL_TYPES = {
     if not (name is TypeName.UNKNOWN or each.is_pseudo or each.is_generic)
 }
 _SQL_TYPES |= {item.definition.entry.array: array_of(item) for item in _SQL_TYPES.values()}
+_SQL_TYPES[type_oid(VOID)] = VOID
 NAME_TYPE_IDS = frozenset([oid for oid, type_ in _SQL_TYPES.items() if type_.shown is not type_])
 """The types whose texts are names of objects."""
 _XML_ID, _UNKNOWN_ID = 142, 705

@@ -70,7 +70,6 @@ from dsdb.session.postgres.parameters import decoded_parameters, decoder, slow_p
 from dsdb.session.postgres.portals import PART_ROWS, PORTALS_MAX, OpenRows, Portal, describe_rows, fetch_statement, row_form
 from dsdb.session.postgres.prepared import Prepared, PreparedStatements
 from dsdb.session.session import Session
-from dsdb.sql.catalog.object_ids import type_oid
 from dsdb.sql.cursors.lazy_rows import pending_fetch
 from dsdb.sql.errors import (
     CharacterError,
@@ -453,6 +452,8 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         elif prepared.is_planned:
             # Running it finds the same errors, without planning it twice.
             self._unchecked = (prepared, self._outbox, len(self._outbox))
+        if name and prepared.described is not None:
+            prepared.described = replace(prepared.described, prepare_time=self.session.executor.now())
         self._statements.add(name, prepared)
         self._outbox.append(PARSE_COMPLETE)
 
@@ -515,7 +516,7 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         await self._described(prepared)
         described = prepared.described
         if not message.is_portal:
-            self.queue(parameter_description([] if described is None else [type_oid(type_) for type_ in described.types]))
+            self.queue(parameter_description(() if described is None else described.type_oids))
         prepared.was_told = True
         self.queue(describe_rows(None if described is None else described.columns, binary))
 

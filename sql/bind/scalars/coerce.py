@@ -132,6 +132,8 @@ def to_domain(node: Scalar, target: SqlType, convert: Callable[[Scalar, SqlType]
     if node.declared_type == target:
         return node
     base = target.base
+    if isinstance(node, Parameter) and node.types is not None and is_unknown(node) and target.domain is not None and base == base.shown:
+        node.types.domains[node.number] = target
     try:
         node = convert(node, base)
     except (CannotCoerceError, DatatypeMismatchError) as error:

@@ -108,6 +108,8 @@ _PREFIX: dict[type[exp.Expr], str] = {exp.Neg: "neg", exp.BitwiseNot: "~", exp.S
 
 @rule(*_PREFIX)
 def _bind_prefix(node: exp.Expr, binder: Binder) -> Scalar:
+    if isinstance(node, exp.Neg) and isinstance(node.this, exp.Neg) and node.this.this.is_number:
+        return binder.bind(node.this.this)  # signs belong to the literal, so - -2147483648 does not overflow
     if isinstance(node, exp.Neg) and isinstance(node.this, exp.Literal) and not node.this.is_string:
         if SLOT.is_on(node.this):
             number = binder.bind(node.this)

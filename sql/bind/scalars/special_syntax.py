@@ -14,8 +14,10 @@ from dsdb.sql.bind.scalars.database_order import database_order
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.parent_rows import as_parent_row
 from dsdb.sql.bind.scalars.routines.casts import with_user_cast
+from dsdb.sql.bind.scalars.routines.polymorphism import actual_types, is_polymorphic
 from dsdb.sql.bind.scalars.routines.search_configurations import refuse_own_configuration
 from dsdb.sql.bind.scalars.session_formats import clock_reading, zone_field
+from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.catalog.code.named_types import types_within, without_domains
 from dsdb.sql.catalog.search_path import find_collation
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, SqlSyntaxError
@@ -76,6 +78,9 @@ def _bind_cast(node: exp.Expr, binder: Binder) -> Scalar:
     operand = _cast_operand(node.this, target, binder, is_stored)
     if target.fields is not None:
         operand = as_parent_row(operand, target, binder.context.names)
+    if target.is_pseudo and is_polymorphic(target) and not is_unknown(operand) and actual_types([target], [operand.type]) is not None:
+        note_since(5)
+        return operand
     if target == REGCONFIG:
         refuse_own_configuration(operand, binder)
     return cast_to(with_clock(operand, target, binder), target)

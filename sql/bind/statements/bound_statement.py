@@ -12,7 +12,7 @@ Invariants:
 - Only its owner alters a relation, and moves it only to a schema on which the owner has CREATE.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import TypeAlias
 
 import msgspec
@@ -29,6 +29,7 @@ from dsdb.sql.bind.scalars.routines.calls import resolve_call
 from dsdb.sql.bind.scalars.scalar import USER_RULES, bind_scalar
 from dsdb.sql.bind.stored.reading import with_current_types
 from dsdb.sql.catalog.code.routines import RoutineCall
+from dsdb.sql.catalog.object_ids import type_oid
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.errors import (
@@ -69,6 +70,17 @@ class PreparedStatement(msgspec.Struct, frozen=True, kw_only=True):
     statement: ParsedStatement
     types: tuple[SqlType, ...]
     columns: tuple[ResultColumn, ...] | None
+    domains: Mapping[int, SqlType] = {}
+    """Those that the statement converts parameters to, by number."""
+    prepare_time: int = 0
+    """As a TIMESTAMPTZ, once a session keeps it under a name."""
+    is_from_sql: bool = False
+    """Whether PREPARE made it, and not a message of the protocol."""
+
+    @property
+    def type_oids(self) -> tuple[int, ...]:
+        """The types of its parameters, as clients are told them."""
+        return tuple([type_oid(self.domains.get(number, type_)) for number, type_ in enumerate(self.types, start=1)])
 
 
 class Prepare(msgspec.Struct, frozen=True):
@@ -167,7 +179,8 @@ def describe_general(statement: ParsedStatement, binder: StatementBinder) -> Pre
     if isinstance(tree, exp.Query | exp.Values) or (isinstance(tree, WRITES) and tree.args.get("returning")):
         # Only this second pass knows the types of all parameters from its start.
         columns = (binder.bind_writing(statement) if writes_in(tree) else binder.bind_query(tree)).columns
-    return PreparedStatement(statement=statement, types=tuple([TEXT if each == UNKNOWN else each for each in types]), columns=columns)
+    types = tuple([TEXT if each == UNKNOWN else each for each in types])
+    return PreparedStatement(statement=statement, types=types, columns=columns, domains=binder.parameter_types.domains)
 
 
 def describe_call(statement: ParsedStatement, call: CallStatement, binder: StatementBinder) -> PreparedStatement:

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from dsdb.sql.catalog.object_ids import object_oid, role_oid, type_oid
+from dsdb.sql.catalog.object_ids import object_oid, role_oid
 from dsdb.sql.pg_catalog.catalog_view import CatalogView, Fields, Rows
 from dsdb.sql.session.settings.kinds import CONSTANTS, SETTINGS, SPELLINGS
 from dsdb.sql.session.settings.values import SUPERUSER_SETTINGS, Settings
@@ -67,4 +67,5 @@ def cursor_rows(view: CatalogView) -> Rows:
 def prepared_statement_rows(view: CatalogView) -> Rows:
     """Yield pg_prepared_statements: those of PREPARE, and the named ones of the protocol."""
     for name, prepared in view.execution.session.prepared.items():
-        yield {"name": name, "statement": prepared.statement.text, "parameter_types": tuple(map(type_oid, prepared.types))}
+        origin = {"prepare_time": prepared.prepare_time, "from_sql": prepared.is_from_sql}
+        yield {"name": name, "statement": prepared.statement.text, "parameter_types": prepared.type_oids, **origin}

@@ -1,6 +1,7 @@
 """TEXT, VARCHAR(n) and CHAR(n), and the catalogue's NAME and "char".  Each type converts to and from them by its text form."""
 
 import re
+import struct
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
@@ -115,6 +116,12 @@ class _Byte(_Name):
     def fitter(self, type_: SqlType, *, explicit: bool) -> Conversion | None:
         return _one_byte
 
+    def sender(self, type_: SqlType) -> Callable[[Any], bytes]:
+        return lambda text: bytes([_byte_of(text)])
+
+    def receiver(self, type_: SqlType) -> Callable[[bytes], Datum]:
+        return lambda data: _byte_text(*struct.unpack("B", data))
+
 
 def lower(text: str) -> str:
     """Convert to lower case character by character, as Postgres does: İ becomes i, and Σ becomes σ even at the end of a word."""
@@ -162,7 +169,14 @@ def fit_string(text: str, type_: SqlType, *, explicit: bool = False) -> str:
 
 def _one_byte(text: str) -> str:
     r"""Return a text as "char": its first byte, or the one that an escape such as \102 names.  Bytes above 127 are such escapes."""
-    code = int(text[1:], 8) & 255 if re.fullmatch(r"\\[0-7]{3}", text) else text[:1].encode()[0] if text else 0
+    return _byte_text(_byte_of(text))
+
+
+def _byte_of(text: str) -> int:
+    return int(text[1:], 8) & 255 if re.fullmatch(r"\\[0-7]{3}", text) else text[:1].encode()[0] if text else 0
+
+
+def _byte_text(code: int) -> str:
     return "" if not code else chr(code) if code < 128 else f"\\{code:o}"
 
 

@@ -46,8 +46,8 @@ from dsdb.sql.functions.sessions.routines import routine_key
 from dsdb.sql.ir.scalars import Call, Scalar, call, type_of
 from dsdb.sql.parse.dialect.nodes import CatalogCall
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.parse.trees import START, find
-from dsdb.sql.types.sql_type import RECORD, TRIGGER, UNKNOWN, SqlType, array_of
+from dsdb.sql.parse.trees import START, copy_of, find
+from dsdb.sql.types.sql_type import RECORD, TRIGGER, UNKNOWN, VOID, SqlType, array_of
 
 _IN_ANY_SCHEMA = frozenset({*EXTENSION_OF_FUNCTION, "gen_random_uuid"})
 """Built-in functions that PostgreSQL also has outside pg_catalog."""
@@ -96,6 +96,8 @@ def may_return_set(node: exp.Expr, context: BindContext) -> bool:
 
 def resolve_function(node: exp.Expr, binder: Binder, is_built_in: Callable[[str], bool]) -> ResolvedCall | list[exp.Expr]:
     """Resolve the call of a function.  For a built-in one, return its parsed arguments by position.  Raises SqlErrors."""
+    if binder.context.parameter_count:
+        node = _without_void_parameters(node, binder)
     routines, parts = routines_for(node, binder.context), dotted_name(node)
     is_plain = len(parts) == 1 or parts[-2] == PG_CATALOG or parts[-1] in _IN_ANY_SCHEMA
     is_plain |= parts[-2:-1] == (INFORMATION_SCHEMA,) and parts[-1].startswith("_pg_")
@@ -117,6 +119,23 @@ def resolve_function(node: exp.Expr, binder: Binder, is_built_in: Callable[[str]
         return list(node.expressions)
     words = f"{parts[-1]}(*)" if isinstance(modified, exp.Star) else "ORDER BY" if isinstance(modified, exp.Order) else "DISTINCT"
     raise WrongObjectTypeError(f"{words} specified, but {parts[-1]} is not an aggregate function", position=position_of(node))
+
+
+def _without_void_parameters(node: exp.Expr, binder: Binder) -> exp.Expr:
+    """Drop the arguments that are parameters of type VOID.  JDBC sends one for the result of `{? = call f(?)}`, and for each output."""
+
+    def is_void(argument: exp.Expr) -> bool:
+        if isinstance(argument, exp.Cast) and isinstance(argument.this, exp.Parameter):
+            name = argument.to.args.get("kind")
+            return isinstance(name, exp.Identifier) and name.name == str(VOID) and binder.bind(argument).type == VOID
+        return isinstance(argument, exp.Parameter) and binder.context.parameters.get(int(argument.this.this)) == VOID
+
+    if not any(are_void := list(map(is_void, node.expressions))):
+        return node
+    shorter = copy_of(node)
+    shorter.set("expressions", [each for each, is_dropped in zip(shorter.expressions, are_void) if not is_dropped])
+    shorter.parent, shorter.arg_key = node.parent, node.arg_key  # the parent may have the name of its schema
+    return shorter
 
 
 def _resolve(
