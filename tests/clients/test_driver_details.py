@@ -76,3 +76,17 @@ def test_a_client_uses_euc_jp(client):
     assert client.execute("SELECT word || '本' || %b, length(word) FROM words", ["語"]).fetchone() == ("日本語", 1)
     assert raw_row(client.pgconn.exec_params(b"SELECT to_hex(ascii($1)), $1", [b"\xa1\xc1"])) == [b"ff5e", b"\xa1\xc1"]
     assert b"invalid byte sequence" in client.pgconn.exec_params(b"SELECT $1", ["€".encode()]).error_message
+
+
+def test_a_statement_that_cancels_or_ends_its_own_session_fails(client):
+    with pytest.raises(psycopg.errors.QueryCanceled):
+        client.execute("SELECT pg_cancel_backend(pg_backend_pid())")
+    with pytest.raises(psycopg.errors.AdminShutdown):
+        client.execute("SELECT pg_terminate_backend(pg_backend_pid())")
+    assert client.broken
+
+
+def test_bit_strings_can_be_declared_eight_times_as_long_as_texts(client):
+    assert client.execute("SELECT NULL::varbit(83886080)").description[0].display_size == 83886080
+    with pytest.raises(psycopg.errors.InvalidParameterValue):
+        client.execute("SELECT NULL::varbit(83886081)")

@@ -1,5 +1,7 @@
 """Checks for statements that concern the cluster, or other sessions."""
 
+import trio
+
 from dsdb.sql.bind.context.session import current_database
 from dsdb.sql.catalog.object_ids import descriptor_id, table_ids_of_part
 from dsdb.sql.catalog.predefined_roles import SIGNAL_BACKEND
@@ -24,7 +26,10 @@ async def cancel_session(execution: Execution, pid: int, *, is_ended: bool) -> b
         if not users:
             return False
         _check_are_own(execution, users)
-    return await execution.services.cluster.cancel_session(pid, is_ended=is_ended)
+    is_found = await execution.services.cluster.cancel_session(pid, is_ended=is_ended)
+    # A statement that cancels its own session stops here, before it can commit or answer.
+    await trio.lowlevel.checkpoint_if_cancelled()
+    return is_found
 
 
 async def reset_statements(execution: Execution) -> str:

@@ -7,7 +7,7 @@ from typing import Any
 
 from dsdb.sql.errors import BitLengthError, InvalidTextError, NumericOutOfRangeError, StringTruncationError
 from dsdb.sql.types.builtin.integers import INTEGER_BOUNDS
-from dsdb.sql.types.builtin.strings import with_length
+from dsdb.sql.types.builtin.strings import LENGTH_MAX, with_length
 from dsdb.sql.types.sql_type import Cast, CastContext, Conversion, SqlType, TypeDefinition, TypeName, define_casts, define_types
 from dsdb.sql.types.type_entry import TypeSizes
 from dsdb.storage.datum import Datum
@@ -15,7 +15,7 @@ from dsdb.storage.datum import Datum
 
 class _Bits(TypeDefinition):
     def with_arguments(self, arguments: Sequence[int]) -> SqlType:
-        return with_length(self.name, arguments or ([1] if self.name is TypeName.BIT else []))
+        return with_length(self.name, arguments or ([1] if self.name is TypeName.BIT else []), 8 * LENGTH_MAX)
 
     def modifier(self, type_: SqlType) -> int:
         return -1 if type_.length is None else type_.length

@@ -143,10 +143,10 @@ def _capital(char: str) -> str:
     return changed if len(changed) == 1 else char
 
 
-def with_length(name: TypeName, arguments: Sequence[int]) -> SqlType:
+def with_length(name: TypeName, arguments: Sequence[int], length_max: int = LENGTH_MAX) -> SqlType:
     """Return a type with the length in its parentheses, if it has one.  Raises InvalidParameterError."""
-    if len(arguments) > 1 or (arguments and not 1 <= arguments[0] <= LENGTH_MAX):
-        raise InvalidParameterError(f"length for type {SqlType(name)} must be between 1 and {LENGTH_MAX}")
+    if len(arguments) > 1 or (arguments and not 1 <= arguments[0] <= length_max):
+        raise InvalidParameterError(f"length for type {SqlType(name)} must be between 1 and {length_max}")
     return SqlType(name, length=arguments[0] if arguments else None)
 
 
