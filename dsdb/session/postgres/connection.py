@@ -7,6 +7,7 @@
 Invariants:
 - Each Query and each Sync is answered by one ReadyForQuery, also after an error or an interruption.
 - An implicit transaction ends before ReadyForQuery.
+- As in PostgreSQL, a few small answers wait for Sync, Flush or an error.
 
 Not here: the order of messages (`dsdb.protocol.postgres.states`), reading beside a running statement (`dsdb.session.connection`).
 """
@@ -105,6 +106,8 @@ _ENDING_VERBS = (Verb.COMMIT, Verb.ROLLBACK, Verb.ROLLBACK_TO)
 _TEXT_ERROR_CLASSES = ("0A", "22", "3F", "42")
 """Classes of the errors that planning a statement may raise."""
 _ENDS_GROUP = frozenset({Query, Run, FunctionCall, Sync})
+_HELD_ANSWERS_MAX = 256
+"""Queued messages that wait for Sync or Flush."""
 _KEEPS_UNCHECKED = frozenset({Parse, Bind, Describe})
 """They precede the Execute of the unnamed statement."""
 _IDLE, _FAILED = READY[TransactionStatus.NONE], TransactionStatus.FAILED
@@ -168,9 +171,11 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         if self._owes_ready:
             await self._finish()
         session, inbox, side, handlers, closed = self.session, self._inbox, self._side, self._handlers, Phase.CLOSED
+        is_due = True
         while side.phase is not closed:
-            if not inbox or self._outbox_bytes > self._limits.output_bytes:
+            if (not inbox and (is_due or len(self._outbox) > _HELD_ANSWERS_MAX)) or self._outbox_bytes > self._limits.output_bytes:
                 await self._flush()
+                is_due = False
             if (message := inbox.popleft() if inbox else await self._read_message()) is None:
                 return
             kind: type = type(message)
@@ -187,13 +192,14 @@ class PostgresConnection(ClientConnection[ClientMessage]):
                 raise
             except Exception as error:
                 # The root of a statement: a bug ends the statement, not the session, and its details stay in the log.
-                kind = await self._fail(message, error)
+                kind, is_due = await self._fail(message, error), True
             if session.running_id:
                 session.end_statement()
                 self.is_reading_input = False
             if self._unchecked is not None and kind not in _KEEPS_UNCHECKED:
                 self._unchecked = None
             if kind in _ENDS_GROUP:
+                is_due = True
                 await self._finish()
             # A cancellation that came too late for the statement must not interrupt its answer.  The next round handles it.  A session
             # that is to end first answers all up to Sync: clients take an error before ReadyForQuery for a failure of their statement,
