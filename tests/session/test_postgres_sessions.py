@@ -12,7 +12,7 @@ from scripted import NoRoles
 from dsdb.protocol.postgres.frames import message
 from dsdb.session import SessionLimits, SessionServer
 from dsdb.session.accept import serve_client
-from tests.session.postgres_client import COPY_DONE, SYNC, Client, bind, describe, execute, parse, query, text
+from tests.session.postgres_client import COPY_DONE, FLUSH, SYNC, Client, bind, describe, execute, parse, query, text
 from tests.sql.conformance import LocalDatabase
 
 PATIENCE_S = 60.0
@@ -253,5 +253,17 @@ def test_a_statement_that_has_run_is_answered_whole_before_its_session_ends() ->
 def test_each_statement_of_a_text_has_the_timeout_that_is_set_when_it_begins() -> None:
     async def test(client: Client) -> None:
         assert await client.ask(query("SET statement_timeout = 50; SELECT pg_sleep(30)")) == ["C SET", "E 57014", "Z I"]
+
+    run_session(test)
+
+
+def test_answers_wait_for_flush_or_an_error() -> None:
+    async def test(client: Client) -> None:
+        await client.stream.send_all(parse("SELECT 1"))
+        with trio.move_on_after(0.1) as silence:
+            await client.next()
+        assert silence.cancelled_caught
+        assert await client.ask(FLUSH, until="1") == ["1"]
+        assert await client.ask(parse("SELEC"), until="E") == ["E 42601 1"]
 
     run_session(test)

@@ -1,6 +1,6 @@
 """The tests of SQLAlchemy that depend on the database, with its stock dialect for psycopg.
 
-The tests of two-phase commit skip themselves, because PostgreSQL disables it by default.
+The tests of two-phase commit do not count, because PostgreSQL disables it by default.
 """
 
 import re
@@ -19,6 +19,7 @@ _SETUP = (
     "CREATE SCHEMA test_schema",
     "CREATE SCHEMA test_schema_2",
     "CREATE EXTENSION btree_gist",
+    "CREATE EXTENSION hstore",
     "ALTER DATABASE test SET default_text_search_config = 'pg_catalog.english'",
 )
 
