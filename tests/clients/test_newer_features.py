@@ -56,6 +56,8 @@ def test_xmin_is_a_token_of_32_bits_in_binary(clients: tuple[Connection, psycopg
     """These are the statements and types of Entity Framework."""
     link = clients[1].pgconn
     clients[1].execute("CREATE TABLE blogs (id int PRIMARY KEY); INSERT INTO blogs VALUES (1)")
+    assert isinstance(clients[1].execute("SELECT xmin FROM blogs").fetchall()[0][0], int), "as in version 0.4"
+    clients[1].execute("SET xmin_type = xid")
     read = partial(link.exec_params, b"SELECT xmin FROM blogs", [], result_format=1)
     for _ in range(2):
         token = read().get_value(0, 0)

@@ -121,6 +121,8 @@ class BindContext(msgspec.Struct, kw_only=True, eq=False):
     find_type: Callable[[Sequence[str]], SqlType | None] = lambda parts: None
     access: Access | None = None
     is_seeded: bool = False
+    is_xmin_xid: bool = False
+    """Whether xmin has PostgreSQL's type.  Released programs read it as a bigint."""
     names: Names | None = None
     is_validating: bool = False
     """Whether the statement is only validated, as a part of a new routine's body.  Its indexes may be created later."""

@@ -44,7 +44,7 @@ def _bind_column(node: exp.Expr, binder: Binder) -> Scalar:
         return row
     if parts[-1] in SYSTEM_COLUMNS and (table_row := binder.scope.table_row(parts, position)) is not None:
         bound, names = bind_system_column(parts[-1], table_row, position), binder.context.names
-        is_xid = parts[-1] == "xmin" and names is not None and names.catalog.format >= XID.name.since
+        is_xid = parts[-1] == "xmin" and binder.context.is_xmin_xid and names is not None and names.catalog.format >= XID.name.since
         return coerce(bound, XID, CastContext.ASSIGNMENT) if is_xid else bound
     try:
         found = binder.scope.resolve(parts, position)

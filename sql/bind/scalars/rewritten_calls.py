@@ -13,6 +13,7 @@ from dsdb.sql.bind.scalars.coerce import cast, coerce, collated, is_unknown, wit
 from dsdb.sql.bind.scalars.collations import collation_of
 from dsdb.sql.bind.scalars.input_checks import bind_error_info, bind_is_valid
 from dsdb.sql.bind.scalars.overloads import make_call, no_such_function
+from dsdb.sql.bind.scalars.system_columns import is_row_version
 from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.errors import DatatypeMismatchError, SqlSyntaxError, UndefinedColumnError, UndefinedFunctionError, UndefinedTableError
 from dsdb.sql.functions.casts import CastContext
@@ -24,7 +25,6 @@ from dsdb.sql.ir.scalars import ColumnRef, Comparator, Scalar, case_of, column, 
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import find_all
 from dsdb.sql.text.names import quoted_name
-from dsdb.sql.types.builtin.integers import XID
 from dsdb.sql.types.collation import DEFAULT_NAME, INDETERMINATE, named
 from dsdb.sql.types.sql_type import BIGINT, BOOL, BYTEA, DATE, INT, INTERVAL, REAL, TEXT, TIMESTAMP, TIMESTAMPTZ
 from dsdb.sql.types.type_ids import entry_of
@@ -38,7 +38,7 @@ _SHORT_BYTES_MAX = 126
 
 def _bind_age(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     bound = [binder.bind(argument) for argument in arguments]
-    if len(bound) == 1 and bound[0].type == XID:
+    if len(bound) == 1 and is_row_version(bound[0]):
         return make_call("VERSION_AGE", bound, position_of(node))
     if len(bound) == 1 and bound[0].type.plain != BIGINT:  # A bigint is the id of a transaction.
         today = cast(binder.statement_value("now"), DATE, explicit=True)

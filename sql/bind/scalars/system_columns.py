@@ -23,6 +23,7 @@ from dsdb.sql.ir.relational import SubQuery, SubQueryKind, quantified, sub_query
 from dsdb.sql.ir.rewriting import has_query
 from dsdb.sql.ir.scalars import (
     And,
+    Call,
     ColumnRef,
     Comparator,
     Comparison,
@@ -41,7 +42,7 @@ from dsdb.sql.ir.scalars import (
     session_number,
     type_of,
 )
-from dsdb.sql.types.builtin.integers import XID_MODULUS
+from dsdb.sql.types.builtin.integers import XID, XID_MODULUS
 from dsdb.sql.types.builtin.tid import TID
 from dsdb.sql.types.sql_type import BIGINT, BOOL, INT, OID, TEXT, array_of
 
@@ -76,6 +77,11 @@ def bind_system_column(name: str, row: TableRow, position: int | None) -> Scalar
         return case_of([(is_new, constant(0, BIGINT))], constant(1, BIGINT), BIGINT, nullable=False)
     where = " outside the RETURNING of an INSERT" if name == "xmax" else ""
     raise FeatureNotSupportedError(f'system column "{name}" is not supported{where}', position=position)
+
+
+def is_row_version(value: Scalar) -> bool:
+    """Tell whether a value is an xmin, in either of its types."""
+    return value.type == XID or (isinstance(value, Call) and value.overload.name.endswith("ROW_VERSION"))
 
 
 def compared_version(value: Scalar) -> Scalar:

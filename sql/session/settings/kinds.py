@@ -302,6 +302,7 @@ SETTINGS: Mapping[str, Setting] = {
     "transaction_read_only": _bool("off", "Whether the open transaction is READ ONLY."),
     "transaction_timeout": _timeout("Milliseconds that a transaction may take before its session ends; 0: no limit."),
     "xmlbinary": Setting("base64", "How XML constructors write a bytea.", "enum", words=("base64", "hex")),
+    "xmin_type": Setting("bigint", "The type of the system column xmin. Npgsql needs xid.", "enum", words=("bigint", "xid")),
     "xmloption": Setting("content", "Whether a text that becomes xml must be a document.", "enum", words=("content", "document")),
     "cpu_index_tuple_cost": _cost("0.005"),
     "cpu_operator_cost": _cost("0.0025"),

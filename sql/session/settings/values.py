@@ -74,7 +74,13 @@ class Settings(dict[str, str]):
     @cached_property
     def of_plans(self) -> tuple[str, ...]:
         """The settings on which the plan of a statement depends."""
-        return tuple([self[name] for name in ("search_path", *FORMAT_SETTINGS, "row_security", "role", REPLICATION_ROLE, STANDARD_STRINGS)])
+        names = ("search_path", *FORMAT_SETTINGS, "row_security", "role", REPLICATION_ROLE, STANDARD_STRINGS, "xmin_type")
+        return tuple([self[name] for name in names])
+
+    @cached_property
+    def is_xmin_xid(self) -> bool:
+        """Whether the system column xmin has the type xid."""
+        return self["xmin_type"] == "xid"
 
     @cached_property
     def of_trees(self) -> tuple[str, bool]:

@@ -168,6 +168,6 @@ for _name in INTEGERS:
     define_casts(*[Cast(oid, _name, _context, to_integer) for oid in _OIDS])
 # Clients pass oids as integers of any size.
 define_casts(*[Cast(name, oid, CastContext.IMPLICIT, to_integer) for name in (*INTEGERS, *_OIDS) for oid in _OIDS if name is not oid])
-# In version 0.4, xmin was a bigint.
+# By default, xmin is a bigint.
 define_casts(*[Cast(name, TypeName.XID, CastContext.ASSIGNMENT) for name in INTEGERS])
 define_casts(Cast(TypeName.XID, TypeName.BIGINT, CastContext.IMPLICIT))

@@ -121,7 +121,7 @@ UPDATE 2
 UPDATE h SET b = b WHERE a = 1 RETURNING age(xmin), xmin = old.xmin, pg_typeof(xmin);
 ---
 age | ?column? | pg_typeof
-0 | f | xid
+0 | f | bigint
 UPDATE 1
 
 BEGIN; UPDATE h SET b = 'z' WHERE a = 1; SELECT xmin > 0 FROM h WHERE a = 2;
