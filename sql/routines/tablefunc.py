@@ -154,7 +154,7 @@ async def _walk_tree(table: _Table, arguments: Sequence[Any]) -> None:
         shown = [separator.join(branch)] if has_branch else []
         check_length(chars := chars + sum(map(len, shown)))
         table.add([own, above, str(level), *shown, *[str(len(table.rows) + 1)] * len(order)])
-        if not 0 < depth_max <= level:
+        if not 0 < int(depth_max) <= level:
             types, rows = await table.query(query, own)
             table.check_types(types[:2] if rows else ())
             pending += [(row[0], row[1], level + 1) for row in reversed(rows) if row[0] is not None]

@@ -44,6 +44,7 @@ WITH_POSTGRES_MODE = frozenset(
         "django_workers",
         "gitea_issues",
         "optuna_study",
+        "parse_objects",
         "pgbench_default",
         "pgloader_sqlite",
         "pgmq_messages",
