@@ -288,7 +288,7 @@ class _DumpWriter:
         catalog = self._catalog
         for each in self.tables:
             yield from (_statement("constraint", each, text, [each]) for text in attach_texts(self._tables[each.object_id], catalog))
-            needs = [each, *[self._order.graph.by_id[number] for number in each.desc.inherits_from]]
+            needs = [each, *[self._order.graph.by_id[number] for number in self._tables[each.object_id].inherits_from]]
             yield from (_statement("constraint", each, text, needs) for text in inherit_texts(self._tables[each.object_id], catalog))
         for each in sorted(self.tables, key=lambda each: -len(catalog.ancestors(each.object_id))):
             yield from (_statement("constraint", each, text, [each]) for text in partial_index_texts(self._tables[each.object_id], catalog))

@@ -82,3 +82,10 @@ def test_a_child_that_is_restored_alone_owns_its_columns(server: Server, tmp_pat
         connection.execute("DROP TABLE t CASCADE")
         connection.execute(f"RESTORE TABLE one FROM '{tmp_path}/backup'")
         assert answer(connection, "ALTER TABLE one DROP k; TABLE one") == [[b"2"]]
+
+
+def test_the_driver_copies_only_the_rows_of_the_parent(server: Server, tmp_path: Path) -> None:
+    with dsdb.connect(server.url.replace("postgresql:", "dsdb:"), autocommit=True) as own:
+        own.execute("CREATE TABLE t (k int); CREATE TABLE one () INHERITS (t); INSERT INTO t VALUES (1); INSERT INTO one VALUES (2)")
+        own.execute(f"COPY t TO '{tmp_path}/t.csv' (HEADER false)")
+    assert (tmp_path / "t.csv").read_text().split() == ["1"]

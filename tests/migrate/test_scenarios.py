@@ -36,7 +36,8 @@ def test_a_django_site_moves_in_and_back_without_losing_a_write() -> None:
 
 
 def test_a_move_goes_through_deploys_partitions_and_changed_roles() -> None:
-    plan = "partitions odd_settings next_month loaded_month add_random_column change_roles replace_key switch old_month replace_key"
+    plan = "partitions inheritance odd_settings next_month loaded_month add_random_column change_roles replace_key switch"
+    plan += " old_month replace_key"
     with contextlib.closing(Servers()) as servers:
         live(servers, find_programs(), 1, plan.split(), pause_limit_s=120, say=print)
 

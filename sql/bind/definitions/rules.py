@@ -93,7 +93,9 @@ def _insertion(action: exp.Expr, texts: _RuleTexts, binder: StatementBinder) -> 
     )
     if not isinstance(rows, exp.Values) or len(rows.expressions) != 1 or has_more:
         raise unsupported_rule("with another action than a plain INSERT of one row of VALUES")
-    table = binder.names.changed_table([part.name for part in target_of(action).parts])
+    named = target_of(action)
+    assert isinstance(named, exp.Table), named
+    table = binder.names.changed_table([part.name for part in named.parts])
     listed = action.this.expressions if isinstance(action.this, exp.Schema) else []
     if table.query is not None or not all(isinstance(each, exp.Identifier) for each in listed):
         raise unsupported_rule("that inserts into a view or into a part of a column")
@@ -104,6 +106,6 @@ def _insertion(action: exp.Expr, texts: _RuleTexts, binder: StatementBinder) -> 
     if len(columns) != len(values):
         more = "expressions than target columns" if len(values) > len(columns) else "target columns than expressions"
         raise SqlSyntaxError(f"INSERT has more {more}")
-    named = tuple([(each.column_id, each.name) for each in columns])
-    reference = ViewReference(table_id=table.table_id, schema=binder.names.schema_of(table), name=table.name, columns=named)
+    names = tuple([(each.column_id, each.name) for each in columns])
+    reference = ViewReference(table_id=table.table_id, schema=binder.names.schema_of(table), name=table.name, columns=names)
     return reference, tuple([None if is_default(value) else texts.stored(value, column) for value, column in zip(values, columns)])

@@ -145,6 +145,16 @@ def keyless_partitions(life: Life) -> None:
 
 
 @trait
+def inheritance(life: Life) -> None:
+    """The application writes a parent, whose child has other rows."""
+    child = "CREATE TABLE old_actions (PRIMARY KEY (id), CHECK (id < 0), url text) INHERITS (actions)"
+    rule = "CREATE RULE old AS ON INSERT TO actions WHERE NEW.id < 0 DO INSTEAD INSERT INTO old_actions VALUES (NEW.id, NEW.n)"
+    _table(life, "actions", then=f"{child}; {rule}")
+    life.at_leader("INSERT INTO actions (id, n) VALUES (-1, 1), (-2, 2)")
+    life.still_tables.append("public.old_actions")
+
+
+@trait
 def forced_policy(life: Life) -> None:
     secured = "ALTER TABLE notes ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; CREATE POLICY own ON notes USING (n > 0)"
     _table(life, "notes", then=secured)
