@@ -395,7 +395,9 @@ def _bind_recursive(state: QueryState, node: exp.CTE, engine_name: str, environm
                 f'recursive query "{name}" column {index + 1} has another collation in its non-recursive term than overall',
                 hint="Use the COLLATE clause to set the collation of the non-recursive term.",
             )
-        if common_type([ours.type, with_default_order(theirs.type, None).with_collation(None)]) != ours.type:
+        overall = common_type([ours.type, with_default_order(theirs.type, None).with_collation(None)])
+        holds_any_text = ours.type.name is TypeName.VARCHAR and ours.type == ours.type.plain
+        if overall != ours.type and not (holds_any_text and overall.is_text):
             raise DatatypeMismatchError(
                 f'recursive query "{name}" column {index + 1} has type {ours.type} in non-recursive term but type {theirs.type} overall',
                 hint="cast the output of the non-recursive term to the correct type",
