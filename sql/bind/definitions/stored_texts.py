@@ -152,8 +152,8 @@ def _put_cast(node: exp.Expr, use: CastUse, names: Names) -> None:
     while item.parent is not None and not isinstance(item.parent, exp.Select):
         item = item.parent
     if item.parent is not None and item.arg_key == "expressions" and not isinstance(item, exp.Alias):
-        type_ = type_from(item.to, names.type) if isinstance(item, exp.Cast) else None
-        item.replace(exp.Alias(alias=identifier(output_name(item, type_ and type_.name)))).set("this", item)
+        type_name = type_from(item.to, names.type).name if isinstance(item, exp.Cast) else None
+        item.replace(exp.Alias(alias=identifier(output_name(item, type_name)))).set("this", item)
     node.replace(exp.Null()).replace(cast_tree(use, node, names))
 
 

@@ -38,9 +38,9 @@ from dsdb.sql.bind.scalars.routines.arguments import call_in
 from dsdb.sql.bind.scalars.routines.bodies import result_form
 from dsdb.sql.bind.scalars.routines.calls import ResolvedCall, call_node, resolve_function
 from dsdb.sql.bind.scalars.routines.inlining import bind_routine_call, inlining, is_plain, of_type, simple_query, with_arguments
-from dsdb.sql.bind.scalars.routines.operators import bind_user_operator
 from dsdb.sql.bind.scalars.routines.tablefunc import TABLE_ROUTINES, resolve_table_routine
 from dsdb.sql.bind.scalars.row_values import field_of
+from dsdb.sql.bind.scalars.scalar import USER_RULES
 from dsdb.sql.bind.scalars.set_functions import SET_FUNCTIONS, UNNEST, Columns, ordinality, set_columns
 from dsdb.sql.bind.scalars.xml import xml_table_columns
 from dsdb.sql.catalog.virtual.pg_catalog import CALLABLE_TABLES, PG_CATALOG
@@ -86,7 +86,7 @@ class _ArgumentBinder(Binder):
     """Binds the arguments of a function in FROM."""
 
     def __init__(self, state: QueryState, scope: QueryScope) -> None:
-        super().__init__(scope, state.context, bind_user_operator)
+        super().__init__(scope, state.context, USER_RULES)
         self.state = state
         self.query_scope = scope
 

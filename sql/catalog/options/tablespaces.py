@@ -48,7 +48,8 @@ def tablespace_id_for(name: str, database: DatabaseDescriptor | None, catalog: C
 
 def used_within(database_id: int, catalog: Catalog) -> set[int]:
     """Return the `tablespace_id` of each table and index of a database."""
-    return {each.tablespace_id for table in catalog.tables(database_id) for each in (table, table.primary, *table.indexes)}
+    tables = list(catalog.tables(database_id))
+    return {table.tablespace_id for table in tables} | {each.tablespace_id for table in tables for each in (table.primary, *table.indexes)}
 
 
 def used_by(database: DatabaseDescriptor, catalog: Catalog) -> set[int]:

@@ -68,7 +68,8 @@ def plan_owned(statement: OwnedStatement) -> DdlPlan:
             return ()
         if any(isinstance(each, Database) for each in owned):
             raise ObjectInUseError("a role that owns databases cannot drop all that it owns", hint="REASSIGN OWNED gives them away.")
-        for each in (Database(place, place.database), *Tablespace.every(place), *graph.objects):
+        granted: list[CatalogObject] = [Database(place, place.database), *Tablespace.every(place), *graph.objects]
+        for each in granted:
             _revoke_all(each, ids, editor)
         notices = await remove_objects(owned, graph, editor, cascade=statement.cascade)
         check_is_online(editor, execution)
