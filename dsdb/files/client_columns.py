@@ -3,7 +3,7 @@
 an enum              int64, the numbers of its labels   ─▶  dictionary of its labels, in their order; pandas: an ordered categorical
     an array of an enum  lists of int64                     ─▶  lists of strings
 a computed DECIMAL   text                               ─▶  decimal128 (`with_decimals`)
-a wide DECIMAL(p,s)  text                               ─▶  decimal256, up to 76 digits
+a wide DECIMAL(p,s)  text                               ─▶  decimal256, from 39 to 76 digits
 a row                binary                             ─▶  struct (`dsdb.sql.rows.row_structs`)
 several dimensions   lists with headers                 ─▶  nested lists, as deep as the arrays of the first batch
 a vector             binary                             ─▶  fixed-size list of floats (`dsdb.sql.types.vector_arrays`)
@@ -32,7 +32,7 @@ _EXACT = Context(prec=2_100, rounding=ROUND_HALF_UP)
 
 
 class ArrayShapeError(DataError):
-    """A column has arrays for which Arrow has no type.  place: of the column in the result."""
+    """A column has arrays, or a NaN, for which Arrow has no type.  place: of the column in the result."""
 
     place = 0
 
@@ -56,6 +56,8 @@ def for_clients(
     converters: dict[int, Callable[[pa.Array], pa.Array]] = {}
     for place, column in enumerate(columns):
         convert = _converter(column.type, has_structs)
+        if has_structs and (wide := _wide_decimal(column.type)) is not None:
+            convert = partial(_as_wide, wide=wide, name=column.name, place=place)
         if has_structs and (column.type.is_array or column.type.is_row):
             convert = _Shapes(column, place, convert, None if has_nested_lists and not has_list_items(column.type) else 1).convert
         if convert is not None:
@@ -84,9 +86,20 @@ def _converter(type_: SqlType, has_structs: bool) -> "Callable[[pa.Array], pa.Ar
         return partial(as_structs if has_structs else as_texts, type_=type_)
     if vector_type(item):
         return partial(as_texts if type_.is_array and not has_structs else as_lists, type_=type_)
-    if has_structs and (wide := _wide_decimal(type_)) is not None:
-        return lambda texts: texts.cast(wide)
     return None
+
+
+def _as_wide(texts: "pa.Array", wide: "pa.DataType", name: str, place: int) -> "pa.Array":
+    import pyarrow as pa
+
+    try:
+        return texts.cast(wide)
+    except pa.ArrowInvalid:
+        error = ArrayShapeError(
+            f'the column "{name}" has a NaN, which Arrow\'s {wide} does not hold', sqlstate="22003", hint="Cast it to text."
+        )
+        error.place = place
+        raise error from None
 
 
 class _Shapes:
@@ -145,7 +158,7 @@ def _wide_decimal(type_: SqlType) -> "pa.DataType | None":
 
     item = type_.element or type_
     digits = None if item.modifier is None else declared_digits(item)
-    if digits is None or not 0 <= digits[1] <= digits[0] <= WIDE_DIGITS_MAX:
+    if digits is None or not 0 <= digits[1] <= digits[0] <= WIDE_DIGITS_MAX or digits[0] <= DIGITS_MAX:
         return None
     return pa.list_(pa.decimal256(*digits)) if type_.is_array else pa.decimal256(*digits)
 

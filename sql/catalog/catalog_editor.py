@@ -44,8 +44,8 @@ class CatalogEditor:
         """Changes, by kind and id, that a user may make without owning the object."""
         self.rows: dict[bytes, bytes | None] = {}
         """Other rows of the system range that the same transaction writes, or deletes where None."""
-        self.fills: dict[int, Callable[..., Awaitable[None]]] = {}
-        """By table id: work on rows, which is called with the statement's execution once its draft has the changes."""
+        self.follow_ups: dict[int, Callable[..., Awaitable[None]]] = {}
+        """By table id: work that is called with the statement's execution once its draft has the changes."""
         self.before_commit: Callable[[Transaction], Awaitable[Timestamp | None]] | None = None
         """Is called last, with the transaction of a change that commits by itself, and gives the deadline of the commit."""
 
@@ -56,7 +56,7 @@ class CatalogEditor:
 
     def clear(self) -> None:
         """Forget the changes of descriptors and sequences so far."""
-        for collected in (self.changes, self.discarded, self.restarted, self.excused, self.fills):
+        for collected in (self.changes, self.discarded, self.restarted, self.excused, self.follow_ups):
             collected.clear()
 
     def missing_listings(self) -> Changes:

@@ -43,7 +43,16 @@ from dsdb.sql.errors import (
     WrongObjectTypeError,
 )
 from dsdb.sql.parse.object_names import ObjectName
-from dsdb.sql.parse.schema.alter_actions import Rename, SetLogged, SetOwner, SetParameters, SetRowSecurity, SetSchema, StorageAction
+from dsdb.sql.parse.schema.alter_actions import (
+    AllowNan,
+    Rename,
+    SetLogged,
+    SetOwner,
+    SetParameters,
+    SetRowSecurity,
+    SetSchema,
+    StorageAction,
+)
 from dsdb.sql.parse.schema.alter_table import AlterStatement
 from dsdb.sql.parse.schema.objects import AlterObject, CommentOnObject, DropObjects
 from dsdb.sql.session.context.execution import Execution
@@ -158,7 +167,7 @@ def is_for_relations(statement: AlterStatement, binder: StatementBinder) -> bool
     """Tell whether this module plans an ALTER.  ALTER TABLE can also rename views and sequences."""
     found = binder.names.relation(statement.name)
     if isinstance(found, TableDescriptor) and found.is_materialized and statement.kind in ("TABLE", "MATERIALIZED VIEW"):
-        return not all(isinstance(action, StorageAction) for action in statement.actions)
+        return not all(isinstance(action, StorageAction | AllowNan) for action in statement.actions)
     if statement.kind not in ("TABLE", "INDEX"):
         return True
     is_table = found is None or kind_of_owned(found) == "table"

@@ -30,6 +30,7 @@ from dsdb.sql.errors import InvalidColumnReferenceError, ObjectNotInStateError, 
 from dsdb.sql.execute.operators.run import begin_run
 from dsdb.sql.execute.plans.compiler import compile_operator
 from dsdb.sql.execute.plans.loads import Batches, Load, Loading
+from dsdb.sql.execute.writes.column_casts import name_nan_column
 from dsdb.sql.execute.writes.statement_end import run_queue
 from dsdb.sql.execute.writes.steps import CompiledWrite
 from dsdb.sql.parse.transfer.subscriptions import ReplicationStep
@@ -42,6 +43,7 @@ from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.table.violations import unique_violation
+from dsdb.sql.types.builtin.numeric import NanError
 from dsdb.sql.types.named_objects import object_conversion
 from dsdb.sql.types.text_format import text_reader
 from dsdb.sql.types.type_ids import type_modifier
@@ -167,6 +169,8 @@ class ChangeWriter:
                 if execution.queue is not None:
                     await run_queue(execution)
             except SqlError as error:
+                if isinstance(error, NanError):
+                    error.table_id = error.table_id or sent.table_id
                 error.add_context(f'table "{self._tables[sent].name}"')
                 raise
             execution.written_by_nested = frozenset()
@@ -300,6 +304,7 @@ class _TableChanges:
                     hint = "Give the table REPLICA IDENTITY FULL at the source. Then insert this row here, and skip its transaction."
                     raise ObjectNotInStateError("the source has left out a long value of a row that is not here", hint=hint)
         except SqlError as error:
+            name_nan_column(error, self._table.columns[self._positions[len(values)]])
             error.detail = f'It is column "{self._sent.columns[len(values)][0]}" of the row {_spelled(self._sent, texts)}.'
             raise
         return values

@@ -234,7 +234,7 @@ def _are_fitted(array: pa.Array, sql_type: SqlType) -> bool:
     digits = declared_digits(sql_type)
     if digits is None or not 0 <= digits[1] <= digits[0]:
         return True
-    return not pc.match_substring_regex(array, f"^{fitted_pattern(*digits)}$").false_count
+    return not pc.match_substring_regex(array, f"^(NaN|{fitted_pattern(*digits)})$").false_count
 
 
 def _first_bad(array: pa.Array, check: Callable[[pa.Array], Any]) -> int:

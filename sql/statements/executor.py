@@ -29,6 +29,7 @@ from dsdb.scheduler import turn
 from dsdb.sql.bind.context.effects import ROW_STATEMENTS, check_read_only, may_run_in_one_commit, needs_implicit_block, writes_rows
 from dsdb.sql.bind.context.session import names_of
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement
+from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.draft import Exclusion
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.virtual.system_tables import is_virtual
@@ -77,6 +78,7 @@ from dsdb.sql.statements.transactions.replay import RETRY_SECONDS_MAX
 from dsdb.sql.statements.transactions.session_transaction import SessionTransactions, fail_block
 from dsdb.sql.text.backslash_strings import STANDARD_STRINGS, to_standard
 from dsdb.sql.text.scanner import masked
+from dsdb.sql.types.builtin.numeric import NanError, is_nan_error
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.timestamp import Timestamp
@@ -87,6 +89,7 @@ with deferrable_imports():
     from dsdb.sql.history.as_of import past_timestamp
     from dsdb.sql.statements.explain import with_whole_time
     from dsdb.sql.statements.nested.procedure_run import ProcedureRun
+    from dsdb.sql.statements.transactions.nan_reruns import allowing_nan
 
 ATTEMPTS_MAX = 20
 """Attempts at a statement.  After the last one the client gets 40001."""
@@ -122,7 +125,8 @@ class _Retries(msgspec.Struct):
 
     async def prepare(self, error: Exception, failed: Execution) -> bool:
         """Wait until another attempt has a chance, and undo the failed one.  Return whether the next needs a block.  Raises SqlErrors."""
-        session, services, needs_block = failed.session, failed.services, isinstance(error, BlockNeededError | StatementRetryError)
+        session, services = failed.session, failed.services
+        needs_block = isinstance(error, BlockNeededError | StatementRetryError) or is_nan_error(error)
         if needs_block:
             session.next_runs = ()
             session.retry_start_ts = failed.txn.start_ts if isinstance(error, StatementRetryError) else session.retry_start_ts
@@ -284,7 +288,7 @@ class StatementExecutor:
             except BaseException as error:
                 session.restore_settings(retries.before[0])
                 session.added_rows.take()
-                if not isinstance(error, _REPEATED):
+                if not isinstance(error, _REPEATED) and (not is_nan_error(error) or past is not None or session.inputs.is_spent):
                     if isinstance(error, PortError | CorruptionError):
                         raise to_sql_error(error, catalog, execution.access) from error
                     raise
@@ -326,7 +330,7 @@ class StatementExecutor:
         catalog = None if transaction is None else transaction.shown_catalog
         if transaction is not None and catalog is not None:
             try:
-                return await self._planner.describe(session, statement, types, catalog)
+                return await self._described(session, statement, types, catalog)
             except InsufficientPrivilegeError:
                 # The transaction's next statement will have the present rights.
                 if transaction.draft is not None:
@@ -334,7 +338,7 @@ class StatementExecutor:
         catalogs = self._services.catalogs
         held = catalogs.acquire_nowait() or await catalogs.acquire()
         try:
-            return await self._planner.describe(session, statement, types, session.temporary.shown_in(held))
+            return await self._described(session, statement, types, session.temporary.shown_in(held))
         except SqlError as error:
             # The catalogue of an idle node may be old, so an error such as a missing table counts only under the lease.
             if error.sqlstate[:2] not in CATALOG_ERROR_CLASSES or not await catalogs.has_expired(held):
@@ -343,6 +347,17 @@ class StatementExecutor:
             catalogs.release(held.edition)
         await catalogs.renew()
         return await self.describe(session, statement, types)
+
+    async def _described(
+        self, session: SessionState, statement: ParsedStatement, types: Sequence[SqlType], catalog: Catalog
+    ) -> PreparedStatement:
+        try:
+            return await self._planner.describe(session, statement, types, catalog)
+        except NanError:
+            if session.settings["allow_nan"] == "on":
+                raise
+        with allowing_nan(session):
+            return await self._planner.describe(session, statement, types, catalog)
 
     async def find_types(self, session: SessionState, oids: Sequence[int]) -> list[SqlType]:
         """Return the user's type that each oid stands for; UNKNOWN if the session's database has none.  Raises SqlErrors."""

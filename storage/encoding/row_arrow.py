@@ -384,7 +384,8 @@ def cast_array(array: pa.Array, source: LayoutColumn, target: LayoutColumn) -> p
     if array.type == to_type and source.kind is target.kind:
         return array
     check_kinds(source, target)
-    if source.kind in (Kind.INT, Kind.FLOAT):
+    # With a larger scale, Arrow writes small decimals with an exponent.
+    if source.kind in (Kind.INT, Kind.FLOAT) or (target.is_unbounded and source.scale <= 6):
         try:
             return array.cast(to_type)
         except pa.ArrowInvalid as error:

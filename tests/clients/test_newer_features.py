@@ -1,11 +1,15 @@
 """The features of PostgreSQL 16 to 18 with parameters, in COPY, and in dumps and backups."""
 
+from decimal import Decimal
 from functools import partial
+from itertools import chain
 from pathlib import Path
 
 import psycopg
+import pyarrow as pa
 import pytest
 
+import dsdb
 from dsdb.driver.connection import Connection
 from tests.clients.test_types import clients, copies, port
 from tests.node.copy_option_cases import CASES, outcome
@@ -65,3 +69,33 @@ def test_xmin_is_a_token_of_32_bits_in_binary(clients: tuple[Connection, psycopg
         first, second = [link.exec_params(update, [token], [28], [1], 1) for _ in range(2)]
         assert (len(token), first.ftype(0), first.ntuples, second.ntuples) == (4, 28, 1, 0)
         assert token != first.get_value(0, 0) == read().get_value(0, 0)
+
+
+def test_changed_columns_in_blocks_the_past_and_copies(clients: tuple[Connection, psycopg.Connection], tmp_path: Path) -> None:
+    own, other = clients
+    own.execute("""
+        CREATE TABLE t (id int PRIMARY KEY, a numeric(8,2), b numeric(8,2), c numeric(8,2), w numeric(50,2),
+            v int NOT NULL GENERATED ALWAYS AS (-id));
+        INSERT INTO t SELECT n, n, n, n FROM generate_series(1, 20000) n; ANALYZE t;
+        CREATE TYPE pair AS (a int, b int); CREATE TABLE pairs (p pair PRIMARY KEY); INSERT INTO pairs SELECT (0, id)::pair FROM t LIMIT 300
+    """)
+    own.execute(f"BACKUP INTO '{tmp_path}/chain'")
+    [(then,)] = own.execute("SELECT system_timestamp()").fetchall()
+    other.execute("UPDATE t SET a = %s::numeric(8,2) WHERE id = 1 RETURNING xmin", [Decimal("NaN")], prepare=True)
+    with other.cursor().copy("COPY t (id, b, w) FROM STDIN") as copy:
+        copy.write_row((0, "NaN", "NaN"))
+    own.cursor().adbc_ingest("t", pa.table({"id": [-1], "c": [float("nan")]}), "append")
+    other.execute("ALTER TYPE pair DROP ATTRIBUTE a")
+    assert own.execute(f"SELECT sum(a), min(v) FROM t AS OF SYSTEM TIME '{then}'").fetchall() == [(200_010_000, -20_000)]
+    assert own.execute("SELECT v FROM changes(t, ?) ORDER BY id", [then]).fetchall() == [(1,), (0,), (-1,)]
+    assert own.execute("SELECT a FROM t WHERE id IN (1, 2) ORDER BY id").fetch_arrow_table()["a"].to_pylist() == ["NaN", "2.00"]
+    with pytest.raises(dsdb.DataError, match="has a NaN"):
+        own.execute("SELECT w FROM t WHERE id = 0").fetch_arrow_table()
+    own.execute(f"BACKUP INTO '{tmp_path}/chain' INCREMENTAL; RESTORE FROM '{tmp_path}/chain' INTO chained")
+    chained = own.clone("chained")
+    for each in chain([other, chained], copies(own, tmp_path)):
+        query = "SELECT concat_ws(' ', sum(a), sum(a) FILTER (WHERE id > 1), max(b), min(b), sum(c), max(w), min(v)) FROM t"
+        assert each.execute(query).fetchall() == [("NaN 200009999.00 NaN 1.00 NaN NaN -20000",)]
+        assert each.execute("SELECT count(*) FROM t WHERE a > 19998.5").fetchall() == [(3,)]
+        assert each.execute("SELECT count((p).b) FROM pairs").fetchall() == [(300,)]
+    chained.close()

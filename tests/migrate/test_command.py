@@ -253,8 +253,8 @@ def test_changed_schemas_and_rows_are_noticed_and_a_failed_switch_is_undone(move
     run(move.target, f"{WRITE} UPDATE notes SET body = 'first'")
 
     # Only the pause meets the value that dsdb cannot hold.
-    change = "CREATE UNLOGGED TABLE cache (n numeric(5, 2))"
-    run(move.source, f"{change}; INSERT INTO cache VALUES ('NaN')")
+    change = "CREATE UNLOGGED TABLE cache (n interval)"
+    run(move.source, f"{change}; INSERT INTO cache VALUES ('9999999:00:00')")
     run(move.target, f"{WRITE} SET ROLE postgres; {change}")
     assert "Nothing was switched" in move.migrate("--switch", PATIENT, code=1)
     run(move.source, "UPDATE notes SET body = 'written again'")

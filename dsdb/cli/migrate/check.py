@@ -400,11 +400,14 @@ def _of_locale(trial: Server, options: dict[str, str]) -> Iterator[Finding]:
 def _of_values(trial: Server, samples: Sequence[Sample]) -> Iterator[Finding]:
     def refusal(some: Sequence[Sample]) -> ServerError | None:
         table, rows = f"public.{OWN_NAME}_values", ", ".join(f"({quoted_text(sample.text)})" for sample in some)
+        if some[0].is_domain:
+            casts = f"SELECT text::{table} FROM (VALUES {rows}) AS given (text)"
+            return _refusal(trial, f"CREATE DOMAIN {table} AS {some[0].type}; {casts}; DROP DOMAIN {table}")
         return _refusal(trial, f"CREATE TABLE {table} (value {some[0].type}); INSERT INTO {table} VALUES {rows}; DROP TABLE {table}")
 
-    by_type: dict[str, dict[str, list[Sample]]] = {}
+    by_type: dict[tuple[str, bool], dict[str, list[Sample]]] = {}
     for sample in samples:
-        by_type.setdefault(sample.type, {}).setdefault(sample.column, []).append(sample)
+        by_type.setdefault((sample.type, sample.is_domain), {}).setdefault(sample.column, []).append(sample)
     for columns in by_type.values():
         if refusal([sample for of_column in columns.values() for sample in of_column]) is None:
             continue

@@ -23,9 +23,10 @@ _WITH_LENGTH = ("text", "varchar", "bpchar", "bytea")
 """PostgreSQL knows the length of these without reading the value."""
 _COLUMNS = """
     WITH RECURSIVE typed AS (
-        SELECT attname, atttypid AS type, atttypmod AS modifier FROM pg_attribute WHERE attrelid = %s AND attnum > 0 AND NOT attisdropped
-        UNION ALL SELECT attname, typbasetype, typtypmod FROM typed JOIN pg_type t ON t.oid = type WHERE typtype = 'd')
-    SELECT attname, typname, format_type(type, modifier), typlen < 0 FROM typed JOIN pg_type t ON t.oid = type
+        SELECT attname, atttypid AS type, atttypmod AS modifier, false AS is_domain FROM pg_attribute
+        WHERE attrelid = %s AND attnum > 0 AND NOT attisdropped AND attgenerated <> 'v'
+        UNION ALL SELECT attname, typbasetype, typtypmod, true FROM typed JOIN pg_type t ON t.oid = type WHERE typtype = 'd')
+    SELECT attname, typname, format_type(type, modifier), typlen < 0, is_domain FROM typed JOIN pg_type t ON t.oid = type
     WHERE typtype <> 'd' ORDER BY 1"""
 _DOUBTFUL_CHECKS = """
     WITH RECURSIVE typed AS (
@@ -48,6 +49,8 @@ class Sample(msgspec.Struct, frozen=True):
     column: str
     type: str
     text: str
+    is_domain: bool = False
+    """Whether the column has a domain over that type."""
 
 
 class Extremes(msgspec.Struct, frozen=True):
@@ -100,15 +103,19 @@ def scan_extremes(source: Server, tables: Sequence[Relation]) -> Iterator[Extrem
 
 def _scan(source: Server, table: Relation) -> Extremes:
     lengths: list[str] = []
-    tried: list[tuple[str, str, str]] = []
-    for name, base, type_, has_length in source.rows(_COLUMNS, [table.oid]):
+    tried: list[tuple[str, str, bool, str]] = []
+    for name, base, type_, has_length, is_domain in source.rows(_COLUMNS, [table.oid]):
         column = quoted_name(name)
-        tried += [(column, type_, aggregate.format(column)) for aggregate in _EXTREMES.get(base, ())]
+        tried += [(column, type_, is_domain, aggregate.format(column)) for aggregate in _EXTREMES.get(base, ())]
         if has_length:
             lengths.append(f"coalesce(octet_length({column}{'' if base in _WITH_LENGTH else '::text'}), 0)::bigint")
     if not lengths and not tried:
         return Extremes(table.name, 0, [])
-    aggregates = ", ".join(f"({aggregate})::text" for _, _, aggregate in tried)
+    aggregates = ", ".join(f"({aggregate})::text" for *_, aggregate in tried)
     [(row_bytes, texts)] = source.rows(f"SELECT max({' + '.join(lengths) or 0}), ARRAY[{aggregates}]::text[] FROM ONLY {table.name}")
-    samples = [Sample(f"{table.name}.{column}", type_, text) for (column, type_, _), text in zip(tried, texts) if text is not None]
+    samples = [
+        Sample(f"{table.name}.{column}", type_, text, is_domain)
+        for (column, type_, is_domain, _), text in zip(tried, texts)
+        if text is not None
+    ]
     return Extremes(table.name, row_bytes or 0, samples)

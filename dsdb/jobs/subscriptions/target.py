@@ -30,7 +30,9 @@ from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.state.client_inputs import NO_INPUTS, InputStream, inputs_of
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.executor import StatementExecutor
+from dsdb.sql.statements.transactions.nan_reruns import allowing_statement
 from dsdb.sql.text.names import quoted_name
+from dsdb.sql.types.builtin.numeric import NanError
 
 
 class SupersededError(SqlError):
@@ -65,11 +67,17 @@ class SubscriberSession:
 
     @asynccontextmanager
     async def opened(self) -> AsyncIterator["SubscriberSession"]:
-        """Begin the session, and roll back what is open at its end."""
+        """Begin the session, and roll back what is open at its end.  A column's first NaN ends it without an error, for another attempt."""
         try:
             await self.run("SET session_replication_role = replica")
             await self.run("SET isolation_mode = 'postgres'")
             yield self
+        except NanError as error:
+            await self._executor.end(self._session)
+            catalog = self._services.catalogs.newest
+            if catalog is None or (found := allowing_statement(error, catalog)) is None:
+                raise
+            await self.run(found[1])
         finally:
             with trio.CancelScope(shield=True):
                 await self._executor.end(self._session)

@@ -88,6 +88,7 @@ class StatementBinder:
             settings=partial(_session_values, session, self.names),
             find_type=partial(_find_type, self.names, self.access),
             access=self.access,
+            allows_nan=session.settings["allow_nan"] == "on",
             is_seeded=session.random_values is not None,
             is_xmin_xid=session.settings.is_xmin_xid,
             names=self.names,

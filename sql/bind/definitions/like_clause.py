@@ -27,6 +27,7 @@ from dsdb.sql.parse.schema.constraints import Check
 from dsdb.sql.parse.schema.tables import ColumnDefinition, Default, Generated, Like, TableElement, take_element
 from dsdb.sql.parse.trees import Node, without_positions
 from dsdb.sql.text.names import quoted_name, quoted_text
+from dsdb.sql.types.builtin.numeric import without_nan
 
 with deferrable_imports():
     from dsdb.sql.bind.definitions.deparse.constraint_text import constraints_of, shown_indexes, type_name
@@ -93,6 +94,7 @@ def _definitions(source: LikeSource, binder: StatementBinder) -> Iterator[str]:
 def _column_text(table: TableDescriptor, column: ColumnDescriptor, options: frozenset[str], binder: StatementBinder) -> str:
     display = display_for_dumps(binder.catalog, table)
     text = f"{quoted_name(column.name)} {type_name(column.type, binder.catalog)}{display.names.collate_clause(column.type)}"
+    text += " ALLOW NAN" * (without_nan(column.type) != column.type)
     text += "" if column.nullable else " NOT NULL"
     if column.generated is not None:
         clause = f"GENERATED ALWAYS AS ({display.expression(column.generated, table)}) {column.generation}"

@@ -33,6 +33,7 @@ from dsdb.sql.catalog.descriptors import (
 from dsdb.sql.catalog.search_path import TEMPORARY_SCHEMA
 from dsdb.sql.catalog.stored.texts import Use, ids_in
 from dsdb.sql.errors import (
+    DatatypeMismatchError,
     DuplicateColumnError,
     FeatureNotSupportedError,
     InvalidObjectDefinitionError,
@@ -50,6 +51,7 @@ from dsdb.sql.parse.schema.tables import ColumnDefinition, Default, Generated, I
 from dsdb.sql.parse.trees import find_all
 from dsdb.sql.resources.limits import COLUMNS_MAX
 from dsdb.sql.text.names import generated_name
+from dsdb.sql.types.builtin.numeric import with_nan
 from dsdb.sql.types.collation import INDETERMINATE, IndeterminateCollationError
 from dsdb.sql.types.sql_type import BIGINT, INT, SMALLINT, SqlType
 from dsdb.sql.types.type_ids import entry_of, type_modifier
@@ -204,6 +206,8 @@ class _Reader:
             raise DuplicateColumnError(f'column "{name}" specified more than once', position=new.position)
         serial = _SERIAL.get(type_node.name if isinstance(type_node, exp.DType) else "")
         column_type = self._binder.database.keyed(self._binder.names.collated(serial or self._binder.type_named(new.type), new.collation))
+        if new.allows_nan or self._binder.context.allows_nan:
+            column_type = nan_type(column_type) if new.allows_nan else with_nan(column_type)
         check_storable(name, column_type)
         column = _Column(descriptor=ColumnDescriptor(column_id=0, name=name, type=column_type, nullable=serial is None))
         if name in self.inherited:
@@ -332,6 +336,13 @@ class _Reader:
 def _is_no_default(node: exp.Expr, type_: SqlType) -> bool:
     """Tell whether a DEFAULT is not kept.  NULL overrides the default of a domain, and PostgreSQL keeps it for a type with a length."""
     return isinstance(node, exp.Null) and type_.domain is None and (type_modifier(type_) < 0 or type_.kind is Kind.INTERVAL)
+
+
+def nan_type(type_: SqlType) -> SqlType:
+    """Return the type of a column with ALLOW NAN.  Raises DatatypeMismatchError."""
+    if type_.has_domain or (type_.element or type_).kind is not Kind.DECIMAL:
+        raise DatatypeMismatchError(f"ALLOW NAN needs a column of type numeric, not {type_}")
+    return with_nan(type_)
 
 
 def generation_text(node: exp.Expr, column: ColumnDescriptor, table: TableDescriptor, binder: StatementBinder) -> str:

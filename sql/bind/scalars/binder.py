@@ -124,6 +124,8 @@ class BindContext(msgspec.Struct, kw_only=True, eq=False):
     is_xmin_xid: bool = False
     """Whether xmin has PostgreSQL's type.  Released programs read it as a bigint."""
     names: Names | None = None
+    allows_nan: bool = False
+    """The setting allow_nan."""
     is_validating: bool = False
     """Whether the statement is only validated, as a part of a new routine's body.  Its indexes may be created later."""
     called: list[RoutineDescriptor] = []

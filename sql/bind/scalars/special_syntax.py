@@ -25,11 +25,23 @@ from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.decimals import decimal_of
 from dsdb.sql.functions.formats import FORMAT_OF_CLOCK_WORDS
 from dsdb.sql.functions.times.time_zones import ZONE_FIELDS
-from dsdb.sql.ir.scalars import Comparator, Parameter, Scalar, case_of, constant, constant_of, is_constant, is_literal, nullable_of
+from dsdb.sql.ir.scalars import (
+    Comparator,
+    Constant,
+    Parameter,
+    Scalar,
+    case_of,
+    constant,
+    constant_of,
+    is_constant,
+    is_literal,
+    nullable_of,
+)
 from dsdb.sql.parse.dialect.nodes import collation_parts
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.type_names import information_domain, type_from
 from dsdb.sql.text.characters import ascii_lower
+from dsdb.sql.types.builtin.numeric import with_nan
 from dsdb.sql.types.builtin.timetz import TIMETZ
 from dsdb.sql.types.search.configurations import REGCONFIG
 from dsdb.sql.types.sql_type import (
@@ -73,6 +85,8 @@ def _bind_cast(node: exp.Expr, binder: Binder) -> Scalar:
         return with_information_check(cast_to(binder.bind(node.this), domain.base), domain)
     target = type_from(node.args["to"], binder.context.find_type)
     is_stored = IS_BUILT_IN.is_on(node)
+    if binder.context.allows_nan and not binder.context.is_fixed:
+        target = with_nan(target)
     if target.element is not None and _is_array_constructor(node.this):
         return cast_to(_array_as(node.this, target.element.base, binder, is_stored), target)
     operand = _cast_operand(node.this, target, binder, is_stored)
@@ -81,6 +95,8 @@ def _bind_cast(node: exp.Expr, binder: Binder) -> Scalar:
     if target.is_pseudo and is_polymorphic(target) and not is_unknown(operand) and actual_types([target], [operand.type]) is not None:
         note_since(5)
         return operand
+    if target.precision is not None and isinstance(operand, Constant) and str(operand.value).lower() == "nan":
+        target = with_nan(target)
     if target == REGCONFIG:
         refuse_own_configuration(operand, binder)
     return cast_to(with_clock(operand, target, binder), target)

@@ -35,10 +35,11 @@ from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import InsufficientPrivilegeError, SqlError
 from dsdb.sql.ir.relational import Modify, Output, Query, Select, ValuesList
 from dsdb.sql.ir.rewriting import column_names, with_columns, with_scalars_rewritten
-from dsdb.sql.ir.scalars import Comparator, Scalar, case_of, column, constant
+from dsdb.sql.ir.scalars import Comparator, Scalar, call_by_key, case_of, column, constant
 from dsdb.sql.parse.dialect.nodes import ROW_VERSIONS
 from dsdb.sql.parse.trees import find_all
-from dsdb.sql.types.sql_type import TEXT
+from dsdb.sql.types.builtin.numeric import with_nan
+from dsdb.sql.types.sql_type import BIGINT, TEXT
 
 with deferrable_imports():
     from dsdb.sql.bind.writes.rules import with_rules
@@ -94,6 +95,15 @@ class WriteBinder:
 
     # ---- Values ----
 
+    def assigned(self, value: Scalar, node: exp.Expr | None, column: ColumnDescriptor) -> Scalar:
+        """Cast a value to the type of a column.  With allow_nan, the error for a NaN tells the column.  Raises DatatypeMismatchError."""
+        if self.state.context.allows_nan and (wide := with_nan(column.type)) != column.type:
+            value = assigned(value, node, msgspec.structs.replace(column, type=wide), self.state.context)
+            place = constant(self.table.table_id, BIGINT), constant(column.name, TEXT)
+            value = call_by_key("NOT_NAN(each,int8,text)", [value, *place], wide.evaluated, nullable=True)
+            return assigned(value, node, column)
+        return assigned(value, node, column, self.state.context)
+
     def default(self, column: ColumnDescriptor) -> Scalar:
         """Bind the DEFAULT of a column that has no sequence."""
         if column.default is None:
@@ -128,7 +138,7 @@ class WriteBinder:
             if not is_default(node):
                 if column.generated is not None or (column.identity is not None and column.identity.always):
                     raise generated_always(column, "update")
-                values[position] = self.add(assigned(self.state.scalar(node, scope, Clause.UPDATE), node, column, self.state.context))
+                values[position] = self.add(self.assigned(self.state.scalar(node, scope, Clause.UPDATE), node, column))
             elif column.identity is not None:
                 numbered.append(self.numbered(position))
             else:

@@ -20,7 +20,7 @@ from dsdb.sql.bind.scalars.records import without_stars
 from dsdb.sql.bind.scalars.routines.calls import may_return_set
 from dsdb.sql.bind.scalars.set_functions import is_set_returning
 from dsdb.sql.bind.writes.actions import WriteBinder
-from dsdb.sql.bind.writes.assignments import assign_part, assigned, generated_always, is_default, split_target
+from dsdb.sql.bind.writes.assignments import assign_part, generated_always, is_default, split_target
 from dsdb.sql.bind.writes.bound_write import Action, SequenceDefault
 from dsdb.sql.bind.writes.conflicts import bind_conflict
 from dsdb.sql.bind.writes.target_table import TableBinder
@@ -137,7 +137,7 @@ class ColumnList:
 
     def value(self, node: exp.Expr, position: int, scope: QueryScope) -> Scalar:
         """Bind a value other than DEFAULT."""
-        return assigned(self.write.state.scalar(node, scope, Clause.VALUES), node, self.given(position), self.write.state.context)
+        return self.write.assigned(self.write.state.scalar(node, scope, Clause.VALUES), node, self.given(position))
 
     def insertion(self, given: dict[int, Scalar], numbered: Sequence[SequenceDefault] = ()) -> Action:
         """Do as `WriteBinder.insertion`.  OVERRIDING USER VALUE leaves out the values for identity columns."""
@@ -206,7 +206,7 @@ def _of_query(listed: ColumnList, node: exp.Expr, outer: Environment) -> _Insert
     state = listed.write.state
     bound = state.bind_query(_typed(node, listed), outer)
     positions = listed.positions(len(bound.columns))
-    given = {at: assigned(value, None, listed.given(at), state.context) for at, value in zip(positions, bound.values())}
+    given = {at: listed.write.assigned(value, None, listed.given(at)) for at, value in zip(positions, bound.values())}
     return _InsertSource(bound.tree, positions, listed.insertion(given))
 
 

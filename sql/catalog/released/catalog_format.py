@@ -26,6 +26,7 @@ from dsdb.sql.catalog.code.range_types import RangeTypeDescriptor
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
 from dsdb.sql.errors import FeatureNotSupportedError
+from dsdb.sql.types.builtin.numeric import without_nan
 from dsdb.sql.types.collation import order_of
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage import formats
@@ -80,6 +81,8 @@ def _fits(value: object) -> bool:
     if not isinstance(value, msgspec.Struct):
         return True
     if _since(value) > formats.CLUSTER_OF_LAST_RELEASE:
+        return False
+    if isinstance(value, SqlType) and without_nan(value) != value:
         return False
     if isinstance(value, RangeTypeDescriptor) and order_of(value.subtype.collation):
         return False

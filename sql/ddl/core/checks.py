@@ -52,7 +52,7 @@ def checked(edit: Callable[[CatalogEditor], Awaitable[T]], session: SessionState
 
     async def run(editor: CatalogEditor) -> T:
         result = await edit(editor)
-        if editor.fills and session.transaction is None:
+        if editor.follow_ups and session.transaction is None:
             raise BlockNeededError
         check_changes(editor, session)
         catalog = editor.catalog

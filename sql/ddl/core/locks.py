@@ -112,8 +112,8 @@ async def add_to_draft(editor: CatalogEditor, execution: Execution) -> None:
             execution.draft.check_unchanged([key for key in changes if key in execution.draft.changes], await present_catalog(execution))
         except SerializationError as error:
             raise TableChangedError(error.message) from error
-    for fill in editor.fills.values():
-        await fill(execution)
+    for work in editor.follow_ups.values():
+        await work(execution)
 
 
 class LocksNeededError(Exception):

@@ -67,7 +67,7 @@ class DdlPlan:
             if busy is not None:
                 await wait_idle(busy, execution)
             await add_to_draft(editor, execution)
-            self.is_writing |= bool(editor.fills)
+            self.is_writing |= bool(editor.follow_ups)
         else:
             notices = await commit_change(edit, execution, execution.session.note_commit)
         return Result(self._tag, notices=notices)

@@ -28,7 +28,7 @@ from dsdb.sql.catalog.transition import Step, Work, WorkKind, has_work, next_ste
 from dsdb.sql.ddl.core.objects import GraphOf
 from dsdb.sql.ddl.core.plan import need_block, wait_idle
 from dsdb.sql.ddl.tables.alteration import Alteration
-from dsdb.sql.ddl.tables.column_types import check_foreign_keys, set_type, with_new_columns
+from dsdb.sql.ddl.tables.column_types import allow_nan, check_foreign_keys, set_type, with_new_columns
 from dsdb.sql.ddl.tables.columns import (
     add_column,
     add_identity,
@@ -67,6 +67,7 @@ from dsdb.sql.parse.schema.alter_actions import (
     AddConstraint,
     AddIdentity,
     AddIndexConstraint,
+    AllowNan,
     AlterAction,
     AlterConstraint,
     ClusterOn,
@@ -200,7 +201,7 @@ def _pass_of(action: AlterAction | Constraint) -> _Pass:
     match action:
         case DropColumn() | DropConstraint() | DropGenerated() | SetDefault(expression=None) | SetNotNull(is_required=False):
             return _Pass.DROP
-        case SetType():
+        case SetType() | AllowNan():
             return _Pass.TYPE
         case AddColumn():
             return _Pass.ADD_COLUMN
@@ -261,6 +262,8 @@ async def _apply(action: AlterAction, alteration: Alteration) -> None:
             await add_identity(action, alteration)
         case SetIdentity():
             await set_identity(action, alteration)
+        case AllowNan():
+            await allow_nan(action, alteration)
         case SetExpression():
             set_expression(action, alteration)
         case DropGenerated():

@@ -11,35 +11,46 @@ Online, a new column gets the converted values, and then replaces the old one:
 If indexes, policies, grants or other parts need the column, the table is rewritten instead (`rewrite`).
 """
 
+from functools import partial
+
 import msgspec
 
 from dsdb.sql.bind.definitions.constraints import check_key_types
+from dsdb.sql.bind.definitions.enum_migration import replace_dependent
 from dsdb.sql.bind.definitions.exclusions import check_operators
 from dsdb.sql.bind.definitions.expressions import check_immutable, is_volatile, key_type, stored_expression
 from dsdb.sql.bind.definitions.sequences import column_sequence, retyped
 from dsdb.sql.bind.definitions.statistics_objects import present_keys, statistics_on
-from dsdb.sql.bind.definitions.tables import check_storable
+from dsdb.sql.bind.definitions.tables import check_storable, nan_type
 from dsdb.sql.bind.definitions.type_changes import WIDER, bind_conversion, column_value, is_assignable, is_cast_of_column, is_readable_as
 from dsdb.sql.bind.definitions.used_columns import check_uses_column, columns_in, ttl_uses_column, uses_column
 from dsdb.sql.bind.scalars.domains import bind_test
 from dsdb.sql.bind.writes.target_table import RowConstraints, WriteTarget, bind_index, compile_default
+from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.options.access_methods import has_entries
 from dsdb.sql.catalog.options.operator_classes import check_classes
 from dsdb.sql.catalog.row_layouts import layout_column, with_columns
 from dsdb.sql.catalog.stored.texts import Use, texts_of
 from dsdb.sql.ddl.core.partition_rules import refuse_key_column
+from dsdb.sql.ddl.core.plan import edit_draft, need_block
 from dsdb.sql.ddl.tables.alteration import Alteration
 from dsdb.sql.ddl.tables.dependents import check_no_view_uses
 from dsdb.sql.ddl.tables.policies import check_policies_fit
 from dsdb.sql.ddl.tables.triggers import check_no_trigger_uses
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, InvalidColumnDefinitionError, InvalidParameterError
-from dsdb.sql.parse.schema.alter_actions import SetType
+from dsdb.sql.parse.schema.alter_actions import AllowNan, SetType
+from dsdb.sql.ports.transactions import SpanScan
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table.index_table import index_table, is_inverted
+from dsdb.sql.table.table_rows import rows_of
+from dsdb.sql.types.builtin.numeric import with_nan
 from dsdb.sql.types.key_forms import compare_alike
-from dsdb.sql.types.sql_type import BIGINT, SqlType
+from dsdb.sql.types.sql_type import BIGINT, SqlType, stored_type
 from dsdb.storage.encoding.row_codec import decode_datum, encode_datum
 
+IMPLIED_REWRITE_ROWS_MAX = 50_000
+"""Rows of a table that its first NaN may rewrite.  Other writers wait for that."""
 _OF_INDEXES = (Use.INDEX_KEY, Use.INDEX_PREDICATE)
 _replace = msgspec.structs.replace
 
@@ -55,6 +66,7 @@ def set_type(action: SetType, alteration: Alteration) -> None:
     check_no_view_uses(alteration, column)
     check_no_trigger_uses(alteration, column)
     new_type = binder.database.keyed(binder.names.collated(binder.type_named(action.type), action.collation))
+    new_type = with_nan(new_type) if binder.context.allows_nan else new_type
     check_storable(column.name, new_type)
     _check_made_values(action, column, new_type)
     using = bind_conversion(action, column, new_type, alteration.first, binder)
@@ -74,6 +86,42 @@ def set_type(action: SetType, alteration: Alteration) -> None:
     check_operators(alteration.table, binder)
     _check_expressions(alteration, column.name)
     check_policies_fit(alteration, column)
+
+
+async def allow_nan(action: AllowNan, alteration: Alteration) -> None:
+    """Let a column hold NaN, and the generated columns that use it.  Older rows are converted when they are read."""
+    named, first = alteration.column(action.column), alteration.first
+    nan_type(named.type)
+    need_block(alteration.execution)
+    alteration.editor.follow_ups[first.table_id] = partial(_retype_views, first)
+    for column in [named, *[each for each in alteration.table.columns if each.generated and named.name in columns_in(each.generated)]]:
+        if (new_type := with_nan(column.type)) != column.type:
+            refuse_key_column(first, column.name, alteration.editor.catalog, "alter")
+            is_keyed = _is_indexed(column, new_type, first) or uses_column(first, first.primary, column.column_id)
+            alteration.is_rewritten |= is_keyed or new_type.is_array
+            alteration.replace_column(column, type=new_type, initial=_converted(column, new_type))
+            _retype_index_expressions(column, new_type, alteration)
+    if action.is_implied and alteration.is_rewritten:
+        [keys] = await alteration.execution.txn.scan_many([SpanScan(rows_of(first).span, IMPLIED_REWRITE_ROWS_MAX + 1, only_keys=True)])
+        if len(keys) > IMPLIED_REWRITE_ROWS_MAX:
+            hint = "Run ALTER TABLE ... ALTER COLUMN ... ALLOW NAN, which rewrites the table."
+            raise FeatureNotSupportedError(f'column "{named.name}" of the large table "{first.name}" does not allow NaN', hint=hint)
+
+
+async def _retype_views(table: TableDescriptor, execution: Execution) -> None:
+    """Give the views above a table the types that their queries have since it allows NaN."""
+    binder, read = execution.binder().as_root(), {table.table_id}
+    views = [each for each in execution.catalog.relations(table.database_id) if isinstance(each, TableDescriptor) and each.is_view]
+    while more := {view.table_id for view in views if any(each.table_id in read for each in view.references)} - read:
+        read |= more
+
+    def retype(editor: CatalogEditor) -> None:
+        for view in [each for each in views if each.table_id in read]:
+            pairs = zip(view.columns, binder.bind_view(view).columns, strict=True)
+            columns = [each if with_nan(each.type) == each.type else _replace(each, type=stored_type(now.type)) for each, now in pairs]
+            replace_dependent(editor, view, _replace(view, columns=tuple(columns)))
+
+    await edit_draft(retype, execution)
 
 
 def _check_made_values(action: SetType, column: ColumnDescriptor, new_type: SqlType) -> None:

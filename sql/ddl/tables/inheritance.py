@@ -27,6 +27,7 @@ from dsdb.sql.ddl.tables.constraints import validate_constraint
 from dsdb.sql.ddl.tables.parents import check_mergeable
 from dsdb.sql.errors import DuplicateObjectError, InvalidTableDefinitionError
 from dsdb.sql.parse.schema.alter_actions import (
+    AllowNan,
     AlterAction,
     DropColumn,
     DropConstraint,
@@ -80,7 +81,9 @@ class ParentChangePlan:
         pairs = [(old, column) for old, new in zip(olds, parents) for column in inheritable_columns(new).values()]
         added = {column.name: column for old, column in pairs if column.column_id >= old.next_column_id}
         kept = {column.name for old, column in pairs if column.column_id < old.next_column_id}
-        taken: list[AlterAction] = [each for each in self._actions if isinstance(each, SetType | SetExpression | Rename | DropGenerated)]
+        taken: list[AlterAction] = [
+            each for each in self._actions if isinstance(each, SetType | AllowNan | SetExpression | Rename | DropGenerated)
+        ]
         if self._is_only and (added or taken):
             raise _only_error()
         if self._is_only:

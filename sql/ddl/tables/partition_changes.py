@@ -28,6 +28,7 @@ from dsdb.sql.errors import InvalidTableDefinitionError, WrongObjectTypeError
 from dsdb.sql.parse.schema.alter_actions import (
     AddColumn,
     AddConstraint,
+    AllowNan,
     AlterAction,
     AlterConstraint,
     DropColumn,
@@ -90,7 +91,7 @@ async def _without_partitions(
         if is_foreign_key:
             raise WrongObjectTypeError(f'cannot use ONLY for foreign key on partitioned table "{after.name}"')
         is_inherited = isinstance(
-            action, AddColumn | DropColumn | SetType | SetExpression | DropConstraint | ValidateConstraint | AlterConstraint
+            action, AddColumn | DropColumn | SetType | AllowNan | SetExpression | DropConstraint | ValidateConstraint | AlterConstraint
         )
         is_inherited |= isinstance(action, Rename) and action.kind != "relation"
         is_inherited |= isinstance(action, DropGenerated) and action.kind == "expression"
@@ -154,7 +155,9 @@ def _for_partitions(actions: Sequence[AlterAction], parent: TableDescriptor) -> 
                 return action.kind in ("column", "expression")
             case SetFiring():
                 return action.name is None or action.name in row_triggers(parent)
-        return isinstance(action, DropColumn | SetType | SetExpression | SetDefault | SetNotNull | SetStatistics | SetColumnStorage)
+        return isinstance(
+            action, DropColumn | SetType | AllowNan | SetExpression | SetDefault | SetNotNull | SetStatistics | SetColumnStorage
+        )
 
     return list(filter(is_taken, actions))
 

@@ -66,6 +66,7 @@ from dsdb.sql.session.context.execution import BlockNeededError, Execution
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.table.partitions.levels import bound_of
 from dsdb.sql.table.table_rows import Row
+from dsdb.sql.types.builtin.numeric import with_nan
 from dsdb.storage.datum import Datum
 
 _replace = msgspec.structs.replace
@@ -264,6 +265,9 @@ def _check_attachable(parent: TableDescriptor, table: TableDescriptor, catalog: 
             raise DatatypeMismatchError(f'child table is missing column "{name}"')
         if column.type.with_collation(None) != inherited.type.with_collation(None):
             raise DatatypeMismatchError(f'child table "{table.name}" has different type for column "{name}"')
+        if column.type != inherited.type and with_nan(column.type) == with_nan(inherited.type):
+            hint = "Run ALTER TABLE ... ALTER COLUMN ... ALLOW NAN on the other."
+            raise DatatypeMismatchError(f'only one of "{table.name}" and "{parent.name}" allows NaN in column "{column.name}"', hint=hint)
         if column.type != inherited.type:
             raise CollationMismatchError(f'child table "{table.name}" has different collation for column "{name}"')
         if column.nullable and not inherited.nullable:

@@ -68,14 +68,14 @@ async def copy_for_streams(table: TableDescriptor, index_id: int, execution: Exe
 
 def without_fields(table: TableDescriptor, type_id: int, names: Iterable[str], editor: CatalogEditor) -> TableDescriptor:
     """Return a table with new indexes, and let the editor's statement fill them with values that lack some fields of a type."""
-    if not isinstance(removal := editor.fills.get(table.table_id), _FieldRemoval):
+    if not isinstance(removal := editor.follow_ups.get(table.table_id), _FieldRemoval):
         old, table = editor.catalog.table_by_id(table.table_id), with_new_indexes(table)
         assert old is not None, "the statement creates no table"
         copy_id = table.next_index_id if sent_as(old, editor.catalog) else 0
         if copy_id:
             editor.discarded.append(IndexGarbage(table.database_id, table.table_id, copy_id))
             table = _replace(table, next_index_id=copy_id + 1)
-        removal = editor.fills[table.table_id] = _FieldRemoval(old, copy_id)
+        removal = editor.follow_ups[table.table_id] = _FieldRemoval(old, copy_id)
     removal.dropped.update([(type_id, name) for name in names])
     return table
 

@@ -108,7 +108,7 @@ class TableChangePlan:
         check_changes(editor, execution.session)
         follow_table_change(change.old, versions[-1], editor, execution.session)
         await add_to_draft(editor, execution)
-        self.is_writing |= bool(editor.fills)
+        self.is_writing |= bool(editor.follow_ups)
         if works:
             binder = self._binder.for_catalog(execution.catalog)
             # The work may take long, and must not delay other schema changes.

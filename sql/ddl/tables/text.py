@@ -39,6 +39,7 @@ from dsdb.sql.ddl.tables.rules import rule_texts
 from dsdb.sql.ddl.tables.triggers import trigger_texts
 from dsdb.sql.functions.formats import in_formats
 from dsdb.sql.text.names import quoted_name, quoted_text
+from dsdb.sql.types.builtin.numeric import without_nan
 from dsdb.sql.types.sql_type import TypeName
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS
 
@@ -183,7 +184,7 @@ def _column_text(table: TableDescriptor, column: ColumnDescriptor, catalog: Cata
     is_serial = sequence is not None and column.identity is not None and column.identity.is_default
     words = [quoted_name(column.name), SERIALS[column.type.name] if is_serial else type_name(column.type, catalog)]
     display = display_for_dumps(catalog, table)
-    words[-1] += display.names.collate_clause(column.type)
+    words[-1] += display.names.collate_clause(column.type) + " ALLOW NAN" * (without_nan(column.type) != column.type)
     if not column.nullable:
         words.append("NOT NULL")
     default = display.default(column, table)

@@ -15,6 +15,7 @@ from dsdb.sql import errors
 from dsdb.sql.errors import FrameOffsetError, NtileError
 from dsdb.sql.resources.memory_budget import MORE_MEMORY
 from dsdb.sql.resources.temporary_files import temporary_file_error
+from dsdb.sql.types.builtin.numeric import NanError
 
 
 class EngineFaultError(Exception):
@@ -51,8 +52,8 @@ def _of_text(found: re.Match[str]) -> errors.SqlError:
         return errors.NumericOutOfRangeError(f'value "{text}" is out of range for type {name}')
     if name == "numeric" and text.lower().lstrip("-") in ("inf", "infinity"):
         return errors.NumericOutOfRangeError("cannot convert infinity to numeric")
-    if name == "numeric" and text.lower() == "nan":
-        return errors.FeatureNotSupportedError("NaN as a DECIMAL with a precision is not supported over the rows of a query")
+    if name == "numeric" and text.lower().lstrip("-") == "nan":
+        return NanError()
     if name == "numeric" and _NUMBER.fullmatch(text):
         return errors.NumericOutOfRangeError("numeric field overflow")
     return errors.InvalidTextError(f'invalid input syntax for type {name}: "{text}"')

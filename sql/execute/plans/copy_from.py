@@ -11,7 +11,7 @@ Invariants:
 
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
-from contextlib import aclosing
+from contextlib import AsyncExitStack, aclosing
 from functools import cache
 
 import msgspec
@@ -46,9 +46,10 @@ from dsdb.sql.ports.counters import Command, Progress
 from dsdb.sql.rows.client_tables import Columns
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema
 from dsdb.sql.session.context.execution import Execution
-from dsdb.sql.session.state.client_inputs import InputStream
+from dsdb.sql.session.state.client_inputs import InputStream, ResumedStream
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.text.plurals import counted
+from dsdb.sql.types.builtin.numeric import NanError
 from dsdb.sql.types.named_objects import object_conversion
 from dsdb.storage.encoding.row_arrow import array_to_datums, datums_to_arrow
 
@@ -101,10 +102,20 @@ class _CopyFrom(ABC):
 
     async def _received(self, stream: InputStream, job: ImportJob, progress: Progress, execution: Execution) -> Batches:
         row, skipped, lenient = self._statement.after + 1, 0, self._lenient
-        async with aclosing(stream.batches()) as batches:  # type: ignore[type-var]
+        async with AsyncExitStack() as exits:
+            batches = await exits.enter_async_context(aclosing(stream.batches()))  # type: ignore[type-var]
             async for batch in batches:
                 now = execution.session.now
-                kept = await (lenient.convert(batch, row, skipped, execution) if lenient else self._converter.convert(batch, row, now))
+                try:
+                    kept = await (lenient.convert(batch, row, skipped, execution) if lenient else self._converter.convert(batch, row, now))
+                except NanError as error:
+                    error.table_id = self._table.table_id
+                    if row == 1 and error.column is not None:
+                        # Nothing is written yet, so the statement can run again.
+                        exits.pop_all()
+                        resumed = ResumedStream(stream.columns, batch, batches)
+                        execution.session.inputs = msgspec.structs.replace(execution.session.inputs, stream=resumed)
+                    raise
                 yield _with_oids(kept, self._columns, execution)
                 row, skipped = row + batch.num_rows, skipped + batch.num_rows - kept.num_rows
                 progress.rows += kept.num_rows

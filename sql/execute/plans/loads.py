@@ -43,6 +43,7 @@ from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, rows_of_bat
 from dsdb.sql.rows.staged_import import NUMBER, staged_table
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table.writer import TableWriter
+from dsdb.sql.types.builtin.numeric import NanError
 from dsdb.sql.types.sql_type import stored_type
 
 Batches: TypeAlias = AsyncGenerator[pa.RecordBatch, None]
@@ -73,7 +74,7 @@ class Load:
     def __init__(
         self, target: WriteTarget, binder: StatementBinder, positions: Sequence[int], changed: Collection[int] | None = None
     ) -> None:
-        self._columns = [target.table.columns[at] for at in positions]
+        self._table_id, self._columns = target.table.table_id, [target.table.columns[at] for at in positions]
         self._policy = _RowPolicy(target.table, binder) if changed is None and binder.access.is_filtered(target.table) else None
         self._bound = bind_load(target, binder, positions, changed=changed, policy_names=self._policy.columns if self._policy else ())
         self._compiled: tuple[CompiledWrite, WriteSteps] | None = None
@@ -98,7 +99,11 @@ class Load:
         async def batches() -> Batches:
             row = 1
             for batch in batches_of(found):
-                yield await converter.convert(batch, row, execution.session.now)
+                try:
+                    yield await converter.convert(batch, row, execution.session.now)
+                except NanError as error:
+                    error.table_id = self._table_id if are_new else 0
+                    raise
                 row += batch.num_rows
 
         return await Loading(self, execution, are_new=are_new).write(batches(), is_many=found.num_rows > bulk_limits.BLOCK_ROWS_MIN)

@@ -23,6 +23,7 @@ from dsdb.sql.functions.json.to_rows import json_reader
 from dsdb.sql.resources.worker_thread import evaluate_in_thread
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, arrow_type
 from dsdb.sql.rows.text_columns import BULK_TEXTS_MIN, parse_column
+from dsdb.sql.types.builtin.numeric import NanError, with_nan
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType, TypeName
 from dsdb.sql.types.times.clock import read_by_clock
@@ -118,6 +119,7 @@ class ColumnConverter:
             try:
                 converted.append(None if value is None else self._convert(value))
             except SqlError as error:
+                name_nan_column(error, self._column)
                 if not error.sqlstate.startswith(("22", "42601")):
                     raise
                 wrong.append(len(converted))
@@ -134,6 +136,7 @@ class ColumnConverter:
             converted += (None if value is None else self._convert(value) for value in datums)
             return row_arrow.datums_to_arrow(self._layout, converted)
         except SqlError as error:
+            name_nan_column(error, self._column)
             raise of_row(error, first_row + len(converted), self._column.name) from None
         except ValueRangeError as error:
             raise InvalidDataError(f'column "{self._column.name}": {error}') from None
@@ -161,6 +164,12 @@ def cast_unchanged(array: pa.Array, given: SqlType, wanted: SqlType) -> pa.Array
     except pa.ArrowInvalid:
         pass
     return None
+
+
+def name_nan_column(error: SqlError, column: ColumnDescriptor) -> None:
+    """If the value of a column has failed for a NaN, and the column could hold one, put its name into the error."""
+    if isinstance(error, NanError) and with_nan(column.type) != column.type:
+        error.column = column.name
 
 
 def of_row(error: SqlError, row: int, column: str | None) -> SqlError:

@@ -10,8 +10,9 @@ from typing import Any
 
 from dsdb.sql.functions.casts import cast_function, comparison_key
 from dsdb.sql.functions.decimals import canonical
-from dsdb.sql.functions.registry import define
+from dsdb.sql.functions.registry import Volatility, define
 from dsdb.sql.functions.rows.engine import Maker, engine_rule, strict_maker
+from dsdb.sql.types.builtin.numeric import NanError, with_nan
 from dsdb.sql.types.json_text import canonical_numbers
 from dsdb.sql.types.record_format import row_function
 from dsdb.sql.types.sql_type import SqlType, TypeName, array_of
@@ -33,13 +34,23 @@ def _fitted(types: Sequence[SqlType], _: SqlType) -> Callable[[Any, int], Any]:
 
     @cache
     def cast_for(modifier: int) -> Callable[[Any], Any]:
-        item = (type_.element or type_).definition.with_modifier(modifier)
+        item = with_nan((type_.element or type_).definition.with_modifier(modifier))
         return cast_function(type_, array_of(item) if type_.is_array else item) or (lambda value: value)
 
     return lambda value, modifier: cast_for(modifier)(value)
 
 
+def _not_nan(value: Any, table_id: int, column: str) -> Any:
+    """Return the value for a column that does not hold NaN yet.  Raises NanError."""
+    if any(item is not None and item.is_nan() for item in ([value] if isinstance(value, Decimal) else value)):
+        error = NanError()
+        error.table_id, error.column = table_id, column
+        raise error
+    return value
+
+
 define_of_rows("FITTED(each, int4) -> any", _fitted)
+define("NOT_NAN(each, int8, text) -> any since=5", engine="{python}", evaluate=_not_nan, any_shape=None, volatility=Volatility.STABLE)
 
 
 def _is_null(types: Sequence[SqlType], _: SqlType) -> Callable[[Any, bool], bool]:

@@ -103,6 +103,13 @@ class SetIdentity(msgspec.Struct, frozen=True, kw_only=True):
     options: SequenceOptions
 
 
+class AllowNan(msgspec.Struct, frozen=True, kw_only=True):
+    """ALTER COLUMN column ALLOW NAN.  is_implied: a write of a NaN has caused it."""
+
+    column: str
+    is_implied: bool = False
+
+
 class SetExpression(msgspec.Struct, frozen=True, kw_only=True):
     """ALTER COLUMN column SET EXPRESSION AS (expression)."""
 
@@ -245,6 +252,7 @@ AlterAction: TypeAlias = (
     | SetType
     | AddIdentity
     | SetIdentity
+    | AllowNan
     | SetExpression
     | DropGenerated
     | SetSchema

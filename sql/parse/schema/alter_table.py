@@ -17,6 +17,7 @@ from dsdb.sql.parse.schema.alter_actions import (
     AddConstraint,
     AddIdentity,
     AddIndexConstraint,
+    AllowNan,
     AlterAction,
     AlterConstraint,
     ClusterOn,
@@ -240,6 +241,8 @@ def _alter_column(parser: Parser, column: str) -> AlterAction:
         return SetDefault(column=column, expression=None)
     if (is_required := parser.take("SET", "NOT", "NULL")) or parser.take("DROP", "NOT", "NULL"):
         return SetNotNull(column=column, is_required=is_required)
+    if parser.take("ALLOW", "NAN"):
+        return AllowNan(column=column)
     if parser.take("SET", "EXPRESSION", "AS"):
         return SetExpression(column=column, expression=parser.wrapped(parser.scalar))
     if parser.take("DROP"):

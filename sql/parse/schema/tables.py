@@ -59,7 +59,7 @@ ColumnClause: TypeAlias = Nullable | Default | Generated | Identity | Constraint
 
 
 class ColumnDefinition(msgspec.Struct, frozen=True, kw_only=True):
-    """name type [COMPRESSION method] [COLLATE collation] clauses.  position: of the name."""
+    """name type [ALLOW NAN] [COMPRESSION method] [COLLATE collation] clauses.  position: of the name."""
 
     name: str
     type: exp.DataType
@@ -67,6 +67,7 @@ class ColumnDefinition(msgspec.Struct, frozen=True, kw_only=True):
     compression: str | None = None
     collation: TableName | None = None
     clauses: tuple[ColumnClause, ...] = ()
+    allows_nan: bool = False
 
 
 class Like(msgspec.Struct, frozen=True, kw_only=True):
@@ -212,12 +213,21 @@ def take_column_definition(parser: Parser) -> ColumnDefinition:
         # A foreign key with a comma before it must not become a column of the parent's row type.
         parser.index = begin
         raise parser.error()
+    allows_nan = parser.take("ALLOW", "NAN")
     compression = parser.word() if parser.take("COMPRESSION") else None
     collation, clauses = take_collation(parser), list[ColumnClause]()
     while parser.peek() not in (",", ")", ""):
         clauses.append(_column_clause(parser, ColumnName(name, position)))
         collation = collation or take_collation(parser)
-    return ColumnDefinition(name=name, type=type_, position=position, compression=compression, collation=collation, clauses=tuple(clauses))
+    return ColumnDefinition(
+        name=name,
+        type=type_,
+        position=position,
+        compression=compression,
+        collation=collation,
+        clauses=tuple(clauses),
+        allows_nan=allows_nan,
+    )
 
 
 def _column_clause(parser: Parser, column: ColumnName) -> ColumnClause:

@@ -74,7 +74,7 @@ class Settings(dict[str, str]):
     @cached_property
     def of_plans(self) -> tuple[str, ...]:
         """The settings on which the plan of a statement depends."""
-        names = ("search_path", *FORMAT_SETTINGS, "row_security", "role", REPLICATION_ROLE, STANDARD_STRINGS, "xmin_type")
+        names = ("search_path", *FORMAT_SETTINGS, "row_security", "role", REPLICATION_ROLE, STANDARD_STRINGS, "xmin_type", "allow_nan")
         return tuple([self[name] for name in names])
 
     @cached_property

@@ -5,6 +5,7 @@ Invariants:
 """
 
 from collections.abc import AsyncIterator
+from contextlib import aclosing
 from typing import Protocol
 
 import msgspec
@@ -27,6 +28,26 @@ class InputStream(Protocol):
 
         Raises SqlError if the client fails, or sends an invalid batch.
         """
+
+
+class ResumedStream:
+    """A stream whose first batch was read, and given back.  It must be read or closed."""
+
+    def __init__(self, columns: Columns, first: pa.RecordBatch, rest: AsyncIterator[pa.RecordBatch]) -> None:
+        self.columns, self.is_begun = columns, False
+        self._first, self._rest = first, rest
+
+    async def batches(self) -> AsyncIterator[pa.RecordBatch]:
+        """Stream all rows."""
+        self.is_begun = True
+        async with aclosing(self):
+            yield self._first
+            async for batch in self._rest:
+                yield batch
+
+    async def aclose(self) -> None:
+        """Give up the rest."""
+        await self._rest.aclose()  # type: ignore[attr-defined]
 
 
 class StatementInputs(msgspec.Struct, frozen=True, kw_only=True):

@@ -1,7 +1,7 @@
 """NUMERIC, with or without precision and scale.
 
 NUMERIC(p, s) with more digits than Arrow and the engine have, or a scale outside 0 to p, is a NUMERIC without precision whose
-`SqlType.modifier` limits the values.
+`SqlType.modifier` limits the values.  Only this form holds NaN, so columns and casts that meet one change to it (`with_nan`).
 
 The binary form is: number of groups of four digits, weight of the first, sign, digits after the point, groups.
 
@@ -28,6 +28,7 @@ from dsdb.sql.types.sql_type import (
     SqlType,
     TypeDefinition,
     TypeName,
+    array_of,
     define_casts,
     define_types,
     invalid_text,
@@ -48,6 +49,23 @@ DECIMAL_PRECISION_MAX = 38
 """Largest `SqlType.precision`: Arrow and the engine hold no more digits."""
 _SCALE_BITS = 0x7FF
 """Of a modifier, in two's complement."""
+
+
+class NanError(FeatureNotSupportedError):
+    """A NaN has met a NUMERIC(p, s) that is stored as an integer.  `dsdb.sql.statements.transactions.nan_reruns` handles it."""
+
+    MESSAGE = "NaN is not allowed in this numeric with a precision"
+    table_id = 0
+    """The table of `column`, if the value was meant for that."""
+
+    def __init__(self, message: str = MESSAGE) -> None:
+        hint = "For a column, run ALTER TABLE ... ALTER COLUMN ... ALLOW NAN. For a cast, set allow_nan. Elsewhere, use plain numeric."
+        super().__init__(message, hint=hint)
+
+
+def is_nan_error(error: BaseException) -> bool:
+    """Tell whether an error is a NanError, or was one in the engine or at another node."""
+    return isinstance(error, FeatureNotSupportedError) and error.message == NanError.MESSAGE
 
 
 class _Numeric(TypeDefinition):
@@ -142,6 +160,24 @@ def declared_digits(type_: SqlType) -> tuple[int, int] | None:
     return _digits(type_.modifier) if type_.modifier is not None and type_.is_numeric else None
 
 
+def with_nan(type_: SqlType) -> SqlType:
+    """Return the form of NUMERIC(p, s), or of its array, that holds NaN.  Other types, and domains, stay as they are."""
+    item = type_.element or type_
+    if item.precision is None or type_.has_domain:
+        return type_
+    wide = SqlType(item.name, modifier=_modifier(item.precision, item.scale or 0))
+    return array_of(wide) if type_.is_array else wide
+
+
+def without_nan(type_: SqlType) -> SqlType:
+    """Undo `with_nan`."""
+    item = type_.element or type_
+    if item.modifier is None or item.name is not TypeName.DECIMAL or type_.has_domain:
+        return type_
+    narrow = item.definition.with_modifier(item.modifier)
+    return array_of(narrow) if type_.is_array else narrow
+
+
 def fitted_pattern(precision: int, scale: int) -> str:
     """Return a regular expression for the texts of all values of NUMERIC(p, s), and of negative zero.  0 <= s <= p."""
     whole = rf"(?:0|[1-9]\d{{0,{precision - scale - 1}}})" if precision > scale else "0"
@@ -174,8 +210,9 @@ def _rounder(type_: SqlType) -> Callable[[Decimal], Decimal]:
     def fit(value: Decimal) -> Decimal:
         if not value.is_finite():
             if value.is_nan():
-                hint = "A column of type numeric, without precision, can hold it."
-                raise FeatureNotSupportedError(f"NaN is not supported in {type_}", hint=hint)
+                if type_.precision is not None:
+                    raise NanError
+                return Decimal("NaN")
             raise NumericOutOfRangeError("numeric field overflow", detail=f"A field of type {type_} cannot hold an infinite value.")
         try:
             rounded = EXACT.quantize(value, unit)

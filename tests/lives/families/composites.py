@@ -1,5 +1,7 @@
 """A composite type, whose values are stored, indexed and changed field by field.  All its columns have the sort `row`."""
 
+from collections.abc import Iterator
+
 from tests.lives.draw import TEXTS, Draw, UnfitError, kind, literal
 from tests.lives.schema import quoted
 
@@ -29,3 +31,10 @@ def set_field(draw: Draw) -> str:
     table, column = draw.pick((table, column) for table in draw.schema.of_kind("r") for column in table.columns if column.sort == "row")
     change = draw.one(f"{column}.t = {literal(draw.pick(TEXTS))}", f"{column}.n = length(({column}).t)")
     return f"UPDATE {draw.name(table)} SET {change}{draw.where(table.columns)} RETURNING ({column}).*"
+
+
+@kind()
+def add_and_drop_field(draw: Draw) -> Iterator[str]:
+    name = draw.name(draw.relation("c"))
+    yield f"ALTER TYPE {name} ADD ATTRIBUTE extra date"
+    yield f"ALTER TYPE {name} DROP ATTRIBUTE extra"

@@ -80,3 +80,31 @@ def sql_json(life: Life, name: str, column: str, executor: str) -> str | None:
         query = f"SELECT from_json FROM {name} WHERE JSON_EXISTS({document}, '$.k') AND JSON_VALUE({document}, '$.k') >= ''"
         expect_rows("a column from JSON", query, life.ask(query).rows, expected.rows)
     return None
+
+
+@kind(2)
+def virtual_column_nan_and_xmin(draw: Draw) -> Command:
+    table = stored_table(draw)
+    column = draw.pick(each for each in table.columns if each.sort in ("int", "text") and not each.is_generated)
+    return call("computed_columns", table, column, draw.one("auto", "rows", "engine"))
+
+
+@command
+def computed_columns(life: Life, name: str, column: str, executor: str) -> str | None:
+    """Read a column back through a virtual one, and give all rows their first NaN and a token."""
+    table = find_table(life, name)
+    if table is None or table.triggers or column not in map(str, table.columns):
+        return "skipped"
+    expected = life.inspector.theirs.run(f"SELECT {column}::text, 'NaN' FROM ONLY {name}")
+    with _rolled_back(life):
+        life.ask(f"SET LOCAL executor = {executor}")
+        for text in (
+            f"ALTER TABLE {name} ADD computed text GENERATED ALWAYS AS ({column}::text), ADD unknown_yet numeric(4,1) DEFAULT 1",
+            f"UPDATE ONLY {name} SET unknown_yet = 'NaN' RETURNING xmin::text",
+        ):
+            # Released versions lack the syntax, and a NOT VALID constraint or a publication may refuse the update.
+            if (answer := life.ask(text, or_else=(REFUSED, "42601", "42809", "23514", "55000", "42P10"))).sqlstate:
+                return answer.sqlstate
+        query = f"SELECT computed, unknown_yet::text FROM ONLY {name}"
+        expect_rows("a virtual column and NaN", query, life.ask(query).rows, expected.rows)
+    return None

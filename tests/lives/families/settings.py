@@ -93,3 +93,10 @@ def connect(life: Life, name: str, driver: str, node: str, options: str = "") ->
     if name in life.sessions:
         life.sessions[name].close()
     life.sessions[name] = Session(life.servers, driver, int(node), options)
+
+
+@kind()
+def nonstandard_strings(draw: Draw) -> Iterator[str]:
+    for value in ("off", "on"):
+        yield f"SET standard_conforming_strings = {value}"
+        yield rf"SELECT '\10{draw.one(1, 2)}\\' AS text"

@@ -24,6 +24,7 @@ def _given(draw: Draw, table: Relation, *, takes_numbers: bool = True) -> list[C
 
 def _into(draw: Draw, table: Relation, columns: list[Column]) -> str:
     overriding = " OVERRIDING SYSTEM VALUE" if any(column.identity == "a" for column in columns) else ""
+    overriding = " OVERRIDING USER VALUE" if any(column.identity for column in columns) and draw.chance(0.2) else overriding
     return f"INSERT INTO {draw.name(table)} ({listed(columns)}){overriding}"
 
 
@@ -293,4 +294,5 @@ def copy_from(draw: Draw) -> Iterator[Statement]:
     data = "".join(",".join(map(field, columns)) + "\n" for _ in range(draw.one(1, 2, 3)))
     if draw.session.driver != "native" and draw.chance(0.15):
         data += draw.one("\n", '"cut')
-    yield Statement(f"COPY {draw.name(table)} ({listed(columns)}) FROM STDIN (FORMAT csv, DELIMITER ',')", (data,))
+    where = draw.maybe(f" WHERE {draw.pick(columns)} IS NOT NULL", 0.2)
+    yield Statement(f"COPY {draw.name(table)} ({listed(columns)}) FROM STDIN (FORMAT csv, DELIMITER ','){where}", (data,))

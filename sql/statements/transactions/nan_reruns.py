@@ -1,0 +1,98 @@
+"""Runs a statement again that has failed because a NaN met a NUMERIC(p, s), which is stored and computed as an integer.
+
+    NanError ─┬─ for a column ─▶ ALTER TABLE … ALLOW NAN, as its owner, in the same transaction ─▶ run again
+              └─ else ─▶ run again with allow_nan: casts pass NaN, and a column that gets one is named
+
+Invariants:
+- Each rerun follows a change of the setting or of a column, so they end.
+- NaN never enters a decimal of Arrow or of the engine.  If the statement cannot run again, the client gets the error.
+"""
+
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager
+
+from msgspec.structs import replace
+
+from dsdb.sql.catalog.catalog import Catalog
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.roles import ROOT
+from dsdb.sql.catalog.search_path import schema_name
+from dsdb.sql.errors import SqlError
+from dsdb.sql.parse.parser import ParsedStatement, parse_statements
+from dsdb.sql.parse.schema.alter_actions import AllowNan
+from dsdb.sql.parse.schema.alter_table import AlterStatement
+from dsdb.sql.parse.transfer.subscriptions import ReplicationStep
+from dsdb.sql.session.settings.values import RoleIds
+from dsdb.sql.session.state.client_inputs import NO_INPUTS, ResumedStream
+from dsdb.sql.session.state.result import Parameter, Result
+from dsdb.sql.session.state.session_state import SessionState
+from dsdb.sql.text.names import quoted_name
+from dsdb.sql.types.builtin.numeric import NanError, with_nan
+
+Run = Callable[[SessionState, ParsedStatement, Sequence[Parameter]], Awaitable[Result]]
+
+
+async def rerun_with_nan(
+    error: SqlError, run: Run, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog
+) -> Result | None:
+    """Run a statement of the open transaction again; None if that is not possible, or would not help.  Raises SqlErrors."""
+    transaction, inputs, found = session.transaction, session.inputs, allowing_statement(error, catalog)
+    assert transaction is not None, "the statement has failed in it"
+    try:
+        # The callers of these run the statement again in another way.
+        is_repeated = transaction.exclusion is not None or not transaction.may_wait or isinstance(statement.tree, ReplicationStep)
+        if is_repeated or inputs.is_spent or (found is None and session.settings["allow_nan"] == "on"):
+            return None
+        transaction.journal.close()
+        if found is None:
+            with allowing_nan(session):
+                return await run(session, statement, parameters)
+        transaction.is_alone = False
+        [alter] = parse_statements(found[1])
+        assert isinstance(alter.tree, AlterStatement), alter
+        with _as_owner(found[0], session, catalog):
+            await run(
+                session, replace(alter, tree=replace(alter.tree, actions=(AllowNan(column=error.column or "", is_implied=True),))), ()
+            )
+        return await run(session, statement, parameters)
+    finally:
+        if isinstance(inputs.stream, ResumedStream):
+            inputs.stream.is_begun = True
+            await inputs.stream.aclose()
+
+
+def allowing_statement(error: SqlError, catalog: Catalog) -> tuple[TableDescriptor, str] | None:
+    """Return the table to alter after an error, and the statement; None if the error names no column that can change."""
+    table = catalog.table_by_id(error.table_id) if isinstance(error, NanError) else None
+    if table is None or table.is_view or (column := table.column(error.column or "")) is None or with_nan(column.type) == column.type:
+        return None
+    while parents := [each for each in map(catalog.table_by_id, table.parent_ids) if each is not None and each.column(column.name)]:
+        table = parents[0]
+    name = f"{quoted_name(schema_name(catalog, table))}.{quoted_name(table.name)}"
+    return table, f"ALTER TABLE {name} ALTER {quoted_name(column.name)} ALLOW NAN"
+
+
+@contextmanager
+def allowing_nan(session: SessionState) -> Iterator[None]:
+    """Set allow_nan, which is off, for a while."""
+    session.change_setting("allow_nan", "on")
+    try:
+        yield
+    finally:
+        session.change_setting("allow_nan", "off")
+
+
+@contextmanager
+def _as_owner(table: TableDescriptor, session: SessionState, catalog: Catalog) -> Iterator[None]:
+    """Act as a table's owner.  The functions of its indexes must not find names by the path of another user."""
+    settings, inputs, owner = session.settings, session.inputs, catalog.role_by_id(table.owner_id)
+    role, ids = owner or ROOT, RoleIds(settings.role_ids.user, None if owner is None else owner.role_id)
+    try:
+        session.inputs = NO_INPUTS
+        if role.name != session.current_user:
+            session.act_as(session.user, role.name, ids, is_superuser=role.is_superuser, is_local=True)
+            session.change_setting("search_path", "pg_catalog, pg_temp", is_local=True)
+        yield
+    finally:
+        session.inputs = inputs
+        session.restore_settings(settings)

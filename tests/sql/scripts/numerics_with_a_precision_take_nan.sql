@@ -1,0 +1,167 @@
+SELECT 'NaN'::numeric(5,2) AS a, 'nan'::numeric(50,2) AS b, '{NaN,1}'::numeric(5,2)[] AS c;
+---
+a | b | c
+NaN | NaN | {NaN,1.00}
+SELECT 1
+
+CREATE TABLE floats (id int, f float8); INSERT INTO floats VALUES (1, 'NaN'), (2, 1.005); SELECT f::numeric(5,2) + 1 AS n, f::text::numeric(5,2) AS m FROM floats ORDER BY id;
+---
+CREATE TABLE
+INSERT 0 2
+n | m
+NaN | NaN
+2.01 | 1.01
+SELECT 2
+
+CREATE TABLE t (id int PRIMARY KEY, a numeric(5,2), b numeric(5,2) UNIQUE, c numeric(5,2) CHECK (c < 10), d numeric(5,2)[], g numeric(6,2) GENERATED ALWAYS AS (a * 2) STORED);
+---
+CREATE TABLE
+
+INSERT INTO t VALUES (1, 1.5, 2, 3); CREATE VIEW v AS SELECT sum(a) AS total, max(a) FROM t; CREATE MATERIALIZED VIEW kept AS SELECT a FROM t; ANALYZE t;
+---
+INSERT 0 1
+CREATE VIEW
+SELECT 1
+ANALYZE
+
+# A column changes its form with its first NaN, whoever writes that, and only if the statement succeeds.
+CREATE ROLE reader; GRANT INSERT, SELECT ON t TO reader; SET ROLE reader;
+---
+warning: 00000 this is the first role: from now on, users without a role cannot connect or run statements. Create one for each
+CREATE ROLE
+GRANT
+SET
+
+INSERT INTO t VALUES (2, 'NaN'), (3, 1.234) RETURNING a, g, current_user = session_user AS is_owner;
+---
+a | g | is_owner
+NaN | NaN | f
+1.23 | 2.46 | f
+INSERT 0 2
+
+RESET ROLE; BEGIN; INSERT INTO t VALUES (4); UPDATE t SET b = f, d = ARRAY[f] FROM floats WHERE t.id = floats.id; COMMIT;
+---
+RESET
+BEGIN
+INSERT 0 1
+UPDATE 2
+COMMIT
+
+UPDATE t SET c = 'NaN';
+---
+23514 new row for relation "t" violates check constraint "t_c_check"
+detail: Failing row contains (1, 1.50, NaN, NaN, {NaN}, 3.00).
+
+SHOW CREATE TABLE t; SHOW allow_nan;
+---
+table_name | create_statement
+t | CREATE TABLE t (
+    id integer NOT NULL,
+    a numeric(5,2) ALLOW NAN,
+    b numeric(5,2) ALLOW NAN,
+    c numeric(5,2),
+    d numeric(5,2)[] ALLOW NAN,
+    g numeric(6,2) ALLOW NAN GENERATED ALWAYS AS (a * 2) STORED,
+    CONSTRAINT t_pkey PRIMARY KEY (id),
+    CONSTRAINT t_b_key UNIQUE (b),
+    CONSTRAINT t_c_check CHECK (c < 10)
+)
+SHOW
+allow_nan
+off
+SHOW
+
+SELECT * FROM t ORDER BY a, id; SELECT * FROM v; SELECT id FROM t WHERE b = 'NaN' OR a > 100 ORDER BY id;
+---
+id | a | b | c | d | g
+3 | 1.23 | NULL | NULL | NULL | 2.46
+1 | 1.50 | NaN | 3.00 | {NaN} | 3.00
+2 | NaN | 1.01 | NULL | {1.01} | NaN
+4 | NULL | NULL | NULL | NULL | NULL
+SELECT 4
+total | max
+NaN | NaN
+SELECT 1
+id
+1
+2
+SELECT 2
+
+SELECT format_type(atttypid, atttypmod) FROM pg_attribute WHERE attrelid = 't'::regclass AND attname = 'a';
+---
+format_type
+numeric(5,2)
+SELECT 1
+
+INSERT INTO t VALUES (5, 1000);
+---
+22003 numeric field overflow
+detail: A field with precision 5, scale 2 must round to an absolute value less than 10^3.
+
+INSERT INTO t VALUES (5, 'Infinity');
+---
+22003 numeric field overflow
+detail: A field of type numeric(5,2) cannot hold an infinite value.
+
+INSERT INTO t VALUES (5, 1, 'NaN');
+---
+23505 duplicate key value violates unique constraint "t_b_key"
+detail: Key (b)=(NaN) already exists.
+
+REFRESH MATERIALIZED VIEW kept; SELECT * FROM kept ORDER BY a;
+---
+REFRESH MATERIALIZED VIEW
+a
+1.23
+1.50
+NaN
+NULL
+SELECT 4
+
+CREATE OR REPLACE VIEW v AS SELECT sum(a) AS total, max(a) FROM t WHERE id > 2;
+---
+CREATE VIEW
+
+ALTER TABLE floats ALTER f TYPE numeric(4,1); ALTER TABLE floats ADD n numeric(3) DEFAULT 'NaN'; SELECT * FROM floats ORDER BY id;
+---
+ALTER TABLE
+ALTER TABLE
+id | f | n
+1 | NaN | NaN
+2 | 1.0 | NaN
+SELECT 2
+
+CREATE TABLE parts (n numeric(5,2) REFERENCES t (b), k numeric(3) DEFAULT 1) PARTITION BY RANGE (k); CREATE TABLE high PARTITION OF parts FOR VALUES FROM (1) TO (MAXVALUE); INSERT INTO high SELECT b FROM t WHERE b > 0; SELECT * FROM parts WHERE n > 1 ORDER BY n;
+---
+CREATE TABLE
+CREATE TABLE
+INSERT 0 2
+n | k
+1.01 | 1
+NaN | 1
+SELECT 2
+
+CREATE TEMPORARY TABLE own (n numeric(3) PRIMARY KEY); CREATE FUNCTION put(numeric) RETURNS void LANGUAGE plpgsql AS $$ BEGIN INSERT INTO own VALUES ($1); END $$; SELECT count(put(b)) FROM t WHERE b > 0; SELECT * FROM own ORDER BY n;
+---
+CREATE TABLE
+CREATE FUNCTION
+count
+2
+SELECT 1
+n
+1
+NaN
+SELECT 2
+
+INSERT INTO parts VALUES (NULL, 'NaN');
+---
+42P16 cannot alter column "k" because it is part of the partition key of relation "parts"
+
+ALTER TABLE t ALTER id ALLOW NAN;
+---
+42804 ALLOW NAN needs a column of type numeric, not integer
+
+CREATE DOMAIN amount AS numeric(5,2); SELECT 'NaN'::amount;
+---
+0A000 NaN is not allowed in this numeric with a precision
+hint: For a column, run ALTER TABLE ... ALTER COLUMN ... ALLOW NAN. For a cast, set allow_nan. Elsewhere, use plain numeric.
