@@ -97,7 +97,7 @@ class ModuleNames:
 
     def _defines(self, module: str, name: str) -> bool:
         """Tell whether a module defines a name.  A folder also has the names that it exports."""
-        definition = rf'\b(?:def|class) {name}\b|^{name}\b' + (f'|"{name}"' if module in self._folders else "")
+        definition = rf"\b(?:def|class) {name}\b|^{name}\b" + (f'|"{name}"' if module in self._folders else "")
         return bool(re.search(definition, self._code[module], re.MULTILINE))
 
 

@@ -120,7 +120,7 @@ def precision_and_scale(type_: SqlType) -> tuple[int, int]:
         return 5, 0
     if type_.name is TypeName.INT:
         return 10, 0
-    if type_.name is TypeName.BIGINT:
+    if type_.name in (TypeName.BIGINT, TypeName.XID):
         return 19, 0
     assert type_.precision is not None, "a plain DECIMAL has no precision"
     return type_.precision, type_.scale or 0

@@ -346,6 +346,6 @@ def _matches(code: str, type_: SqlType) -> bool:
     if code.endswith("[]"):
         return type_.element is not None and _matches(code.removesuffix("[]"), type_.element)
     name = TYPE_CODES.get(code)
-    if type_.name in (TypeName.OID, *OBJECT_NAMES):
+    if type_.name in (TypeName.OID, TypeName.XID, *OBJECT_NAMES):
         return name in (TypeName.BIGINT, TypeName.OID, *OBJECT_NAMES)
     return name is (TypeName.TEXT if type_.is_text and type_.name not in (TypeName.CHAR, TypeName.CITEXT) else type_.name)

@@ -11,7 +11,7 @@ Vector = dict[Labels, float]
 Scrape = dict[str, Vector]
 Value = float | Vector
 
-_TOKEN = re.compile(r'\[\d+[mh]\]|\{[^}]*\}|\d+(?:\.\d+)?|\w+|==|\S')
+_TOKEN = re.compile(r"\[\d+[mh]\]|\{[^}]*\}|\d+(?:\.\d+)?|\w+|==|\S")
 _LEVELS = (("and", "unless"), ("==", ">", "<"), ("+", "-"), ("*", "/"))
 """Operators, from the weakest to the strongest."""
 _COMPARISONS = {"==": operator.eq, ">": operator.gt, "<": operator.lt}

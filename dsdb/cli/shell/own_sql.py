@@ -20,6 +20,11 @@ _KEY = "key: WITH (key_file = 'path')"
 _OF_CLIENT = "It needs `dsdb sql` or dsdb's driver."
 
 OWN_STATEMENTS = {
+    "ALLOW NAN": Entry(
+        "CREATE TABLE table (column DECIMAL(p,s) ALLOW NAN …)\nALTER TABLE table ALTER [COLUMN] column ALLOW NAN",
+        "Give a column the slower form that holds `NaN`. Its first `NaN` usually does that too.",
+        "sql/types.md#numbers",
+    ),
     "ALTER BACKUP SCHEDULE": Entry(
         "ALTER BACKUP SCHEDULE name EXECUTE IMMEDIATELY",
         "Make a schedule's next backup now.",
@@ -114,9 +119,7 @@ OWN_STATEMENTS = {
         "guides/data.md#resumable-imports",
     ),
     "IMPORT BEGIN": Entry(
-        "IMPORT INTO table BEGIN 'name'\n"
-        "COPY table FROM STDIN (IMPORT number, AFTER number)\n"
-        "IMPORT INTO table { FINISH | FORGET } number",
+        "IMPORT INTO table BEGIN 'name'\nCOPY table FROM STDIN (IMPORT number, AFTER number)\nIMPORT INTO table { FINISH | FORGET } number",
         "Run a resumable import from any client. `BEGIN` returns the job's number, and the number of rows that have arrived. Give both "
         "to the `COPY` of the next part. `FINISH` commits all parts, and `FORGET` then deletes the record of the import.",
     ),
@@ -185,8 +188,7 @@ OWN_STATEMENTS = {
         "sql/system-tables.md#systemtable_statistics",
     ),
     "SPLIT AT": Entry(
-        "ALTER { TABLE table | INDEX index } { SPLIT | UNSPLIT } AT VALUES (key, …), …\n"
-        "ALTER { TABLE table | INDEX index } UNSPLIT ALL",
+        "ALTER { TABLE table | INDEX index } { SPLIT | UNSPLIT } AT VALUES (key, …), …\nALTER { TABLE table | INDEX index } UNSPLIT ALL",
         "Begin a range at each key, or merge the ranges there. A key may be only the first columns. `ALTER TABLE` leaves secondary "
         "indexes as they are.",
         "operations/ranges.md",

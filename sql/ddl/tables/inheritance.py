@@ -25,7 +25,7 @@ from dsdb.sql.ddl.tables.alter import AlterTablePlan, apply_all
 from dsdb.sql.ddl.tables.alteration import Alteration
 from dsdb.sql.ddl.tables.constraints import validate_constraint
 from dsdb.sql.ddl.tables.parents import check_mergeable
-from dsdb.sql.errors import DuplicateObjectError, InvalidTableDefinitionError
+from dsdb.sql.errors import DuplicateObjectError, FeatureNotSupportedError, InvalidTableDefinitionError
 from dsdb.sql.parse.schema.alter_actions import (
     AllowNan,
     AlterAction,
@@ -84,6 +84,9 @@ class ParentChangePlan:
         taken: list[AlterAction] = [
             each for each in self._actions if isinstance(each, SetType | AllowNan | SetExpression | Rename | DropGenerated)
         ]
+        for name in [each.column for each in taken if isinstance(each, AllowNan)]:
+            if len({column.type for _, column in pairs if column.name == name}) > 1:
+                raise FeatureNotSupportedError(f'column "{name}" cannot allow NaN: "{alteration.table.name}" has it from several parents')
         if self._is_only and (added or taken):
             raise _only_error()
         if self._is_only:

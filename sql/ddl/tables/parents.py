@@ -37,6 +37,7 @@ from dsdb.sql.parse.schema.alter_actions import (
     AddColumn,
     AddConstraint,
     AddIndexConstraint,
+    AllowNan,
     AlterAction,
     DropColumn,
     DropConstraint,
@@ -168,4 +169,4 @@ def reaches_children(action: AlterAction, table: TableDescriptor) -> bool:
             return action.name in inheritable_checks(table)
         case DropGenerated(kind="expression") | SetColumnStorage(is_compression=False):
             return True
-    return isinstance(action, AddColumn | DropColumn | SetType | SetExpression | SetDefault | SetNotNull | SetStatistics)
+    return isinstance(action, AddColumn | DropColumn | SetType | AllowNan | SetExpression | SetDefault | SetNotNull | SetStatistics)

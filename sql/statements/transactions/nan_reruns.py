@@ -66,7 +66,11 @@ def allowing_statement(error: SqlError, catalog: Catalog) -> tuple[TableDescript
     table = catalog.table_by_id(error.table_id) if isinstance(error, NanError) else None
     if table is None or table.is_view or (column := table.column(error.column or "")) is None or with_nan(column.type) == column.type:
         return None
-    while parents := [each for each in map(catalog.table_by_id, table.parent_ids) if each is not None and each.column(column.name)]:
+    while parents := [
+        each
+        for each in map(catalog.table_by_id, table.parent_ids)
+        if each and (own := each.column(column.name)) and own.type == column.type
+    ]:
         table = parents[0]
     name = f"{quoted_name(schema_name(catalog, table))}.{quoted_name(table.name)}"
     return table, f"ALTER TABLE {name} ALTER {quoted_name(column.name)} ALLOW NAN"

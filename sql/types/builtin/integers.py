@@ -138,7 +138,8 @@ _OIDS = (*sorted(OBJECT_NAMES), TypeName.OID)
 
 
 def casts_of_numbers(target: TypeName, conversion: Callable[[SqlType, SqlType], Conversion | None]) -> Iterator[Cast]:
-    """Yield the casts of the other NUMBERS to one of them."""
+    """Yield the casts of the other NUMBERS to one of them, and that of XID: by default, xmin is a bigint."""
+    yield Cast(TypeName.XID, target, CastContext.ASSIGNMENT if target in INTEGERS[:2] else CastContext.IMPLICIT, conversion)
     for source in NUMBERS:
         if source is not target:
             widens = NUMBERS.index(source) < NUMBERS.index(target)
@@ -168,6 +169,4 @@ for _name in INTEGERS:
     define_casts(*[Cast(oid, _name, _context, to_integer) for oid in _OIDS])
 # Clients pass oids as integers of any size.
 define_casts(*[Cast(name, oid, CastContext.IMPLICIT, to_integer) for name in (*INTEGERS, *_OIDS) for oid in _OIDS if name is not oid])
-# By default, xmin is a bigint.
-define_casts(*[Cast(name, TypeName.XID, CastContext.ASSIGNMENT) for name in INTEGERS])
-define_casts(Cast(TypeName.XID, TypeName.BIGINT, CastContext.IMPLICIT))
+define_casts(*[Cast(name, TypeName.XID, CastContext.IMPLICIT) for name in INTEGERS])

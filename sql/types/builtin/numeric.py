@@ -22,8 +22,6 @@ from dsdb.sql.types.builtin.integers import DIGITS, PREFIXED_INTEGER, casts_of_n
 from dsdb.sql.types.sql_type import (
     LENGTH_BYTES,
     NUMERIC,
-    Cast,
-    CastContext,
     Conversion,
     SqlType,
     TypeDefinition,
@@ -288,4 +286,4 @@ def _to_decimal(source: SqlType, target: SqlType) -> Conversion:
 
 
 define_types(_Numeric(TypeName.DECIMAL, "numeric", "numeric 1700 1231 -1 N f i m 0 1701 1702 2460 2461"))
-define_casts(*casts_of_numbers(TypeName.DECIMAL, _to_decimal), Cast(TypeName.XID, TypeName.DECIMAL, CastContext.ASSIGNMENT, _to_decimal))
+define_casts(*casts_of_numbers(TypeName.DECIMAL, _to_decimal))

@@ -165,3 +165,31 @@ CREATE DOMAIN amount AS numeric(5,2); SELECT 'NaN'::amount;
 ---
 0A000 NaN is not allowed in this numeric with a precision
 hint: For a column, run ALTER TABLE ... ALTER COLUMN ... ALLOW NAN. For a cast, set allow_nan. Elsewhere, use plain numeric.
+
+CREATE TABLE elder (a numeric(5,2)); CREATE TABLE heir () INHERITS (elder); INSERT INTO elder VALUES (1); INSERT INTO heir VALUES (2);
+---
+CREATE TABLE
+CREATE TABLE
+INSERT 0 1
+INSERT 0 1
+
+INSERT INTO heir VALUES ('NaN'); SELECT * FROM elder ORDER BY 1;
+---
+INSERT 0 1
+a
+1.00
+2.00
+NaN
+SELECT 3
+
+CREATE TABLE mother (a numeric(5,2)); CREATE TABLE father (a numeric(5,2)); CREATE TABLE of_both () INHERITS (mother, father);
+---
+CREATE TABLE
+CREATE TABLE
+notice: 00000 merging multiple inherited definitions of column "a"
+CREATE TABLE
+
+# Unlike PostgreSQL.
+INSERT INTO of_both VALUES ('NaN');
+---
+0A000 column "a" cannot allow NaN: "of_both" has it from several parents

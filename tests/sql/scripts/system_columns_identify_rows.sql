@@ -169,3 +169,14 @@ INSERT 0 1
 xmin | count
 1 | 1
 SELECT 1
+
+SET xmin_type = xid;
+---
+SET
+
+# As an xid, xmin still serves as a bigint.
+SELECT bool_and(xmin::numeric + 1 = xmin + 1 AND xmin / 2.0 < xmin::float8 AND to_json(xmin) IS NOT NULL AND coalesce(xmin, 0) NOT IN (1, 2) AND xmin = xmin::text::xid AND xmin <> 1.5) AND max(xmin) <= sum(xmin) AS holds FROM h;
+---
+holds
+t
+SELECT 1

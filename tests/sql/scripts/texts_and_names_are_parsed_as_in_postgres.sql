@@ -284,8 +284,7 @@ SELECT 1
 
 INSERT INTO fixed (n) VALUES ('NaN');
 ---
-0A000 NaN is not supported in numeric(5,2)
-hint: A column of type numeric, without precision, can hold it.
+INSERT 0 1
 
 # A bound of a frame needs its side, and a dot its name.
 SELECT sum(g) OVER (ORDER BY g ROWS UNBOUNDED) FROM generate_series(1, 2) g;
