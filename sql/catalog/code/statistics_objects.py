@@ -15,7 +15,7 @@ STATISTICS_KINDS = {"ndistinct": "d", "dependencies": "f", "mcv": "m"}
 class StatisticsDescriptor(Member, frozen=True, kw_only=True):
     """A statistics object."""
 
-    KIND: ClassVar[str] = "statistics"
+    KIND: ClassVar[str] = "statistics_object"  # the keys of `statistics` have the results of ANALYZE
     ID_FIELD: ClassVar[str] = "statistics_id"
     NAME_SPACE: ClassVar[str] = "statistics object"
 
