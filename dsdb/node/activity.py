@@ -26,6 +26,7 @@ from dsdb.rpc import Method, MethodKind, Peers, RpcError
 from dsdb.session.server import SessionServer
 from dsdb.sql.ports.cluster import (
     PIDS_OF_NODE,
+    ActivityInfo,
     AuditEvent,
     LoadSample,
     LockInfo,
@@ -369,10 +370,17 @@ class Activity:
         replies, missing = await self._gather(ActivityRequest(locks=True))
         return sorted((row for reply in replies.values() for row in reply.locks), key=lambda row: row.key), missing
 
-    async def waits(self) -> tuple[list[WaitInfo], list[str]]:
-        """Return the waits of all nodes, and a sentence for each gap."""
-        replies, missing = await self._gather(ActivityRequest(waits=True))
-        return [row for reply in replies.values() for row in reply.waits], missing
+    async def activity(self, *, with_sessions: bool) -> tuple[ActivityInfo, list[str]]:
+        """Return the transactions, row locks and waits of all nodes, perhaps their sessions, and a sentence for each gap."""
+        replies, missing = await self._gather(ActivityRequest(sessions=with_sessions, transactions=True, locks=True, waits=True))
+        found = ActivityInfo([], [], [], [])
+        for reply in replies.values():
+            found.sessions.extend(reply.sessions)
+            found.transactions.extend(reply.transactions)
+            found.locks.extend(reply.locks)
+            found.waits.extend(reply.waits)
+        found.locks.sort(key=lambda row: row.key)
+        return found, missing
 
     async def failed_tasks(self) -> list[tuple[NodeId, TaskReport]]:
         """Return the background tasks that have failed since their node started.  Skips nodes that do not answer."""

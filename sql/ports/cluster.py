@@ -110,8 +110,8 @@ class ClusterView(Protocol):
     async def locks(self) -> tuple[list["LockInfo"], list[str]]:
         """Return the row locks of all ranges, ordered by key, and a sentence for each range or node that did not answer."""
 
-    async def waits(self) -> tuple[list["WaitInfo"], list[str]]:
-        """Return the waits of all nodes, and a sentence for each node that did not answer."""
+    async def activity(self, *, with_sessions: bool) -> tuple["ActivityInfo", list[str]]:
+        """Ask each node once what it is doing.  Also return a sentence for each node that did not answer."""
 
 
 class LeaseholderInfo(NamedTuple):
@@ -409,6 +409,15 @@ class WaitInfo(msgspec.Struct, frozen=True, kw_only=True):
     waiter: bytes | int
     blockers: tuple[bytes | int, ...]
     event: str
+
+
+class ActivityInfo(NamedTuple):
+    """The rows of all nodes.  Those of one node are of one moment.  locks: ordered by key."""
+
+    sessions: list[SessionInfo]
+    transactions: list[OpenTransactionInfo]
+    locks: list[LockInfo]
+    waits: list[WaitInfo]
 
 
 class StoreInfo(msgspec.Struct, frozen=True, kw_only=True):

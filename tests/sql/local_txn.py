@@ -19,6 +19,7 @@ from dsdb.sql.duckdb.engine.engine_errors import sql_error
 from dsdb.sql.duckdb.engine.python_functions import EngineFunctions
 from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.sql.ports.cluster import (
+    ActivityInfo,
     AuditEvent,
     EventInfo,
     LeaseholderInfo,
@@ -32,7 +33,6 @@ from dsdb.sql.ports.cluster import (
     SessionInfo,
     SlowStatementInfo,
     StatementInfo,
-    WaitInfo,
 )
 from dsdb.sql.ports.counters import Counters, CountsRequest, NodeCounts
 from dsdb.sql.ports.notifications import ChannelCommands, ListenChange, Notification
@@ -644,8 +644,8 @@ class LocalCluster:
         )
         return [counted], self.missing
 
-    async def waits(self) -> tuple[list[WaitInfo], list[str]]:
-        return [], []
+    async def activity(self, *, with_sessions: bool) -> tuple[ActivityInfo, list[str]]:
+        return ActivityInfo((await self.sessions())[0], (await self.transactions())[0], self.held_locks, []), self.missing
 
     async def locks(self) -> tuple[list[LockInfo], list[str]]:
         return self.held_locks, self.missing

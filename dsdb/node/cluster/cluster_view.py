@@ -89,7 +89,7 @@ class NodeClusterView:
         self._wake_coordinator = wake_coordinator
         self.transactions = activity.transactions
         self.locks = activity.locks
-        self.waits = activity.waits
+        self.activity = activity.activity
         self.writer = activity.writer
         self.sessions = activity.sessions
         self.slow_statements = activity.slow_statements

@@ -64,24 +64,22 @@ class Wait(NamedTuple):
 
 
 class Transactions(NamedTuple):
-    """The open transactions of all nodes.  started_us, waits: by process id; locks: by key."""
+    """The open transactions of all nodes.  started_us, waits: by process id; locks: by key; sessions: if they were asked for."""
 
     started_us: dict[int, int]
     locks: dict[bytes, RowLock]
     waits: dict[int, Wait]
+    sessions: list[SessionInfo]
 
     def blockers(self) -> dict[int, tuple[int, ...]]:
         """Return for each waiting process the conflicting holders of its lock, and the conflicting processes before it in the queue."""
         return {pid: wait.blockers for pid, wait in self.waits.items()}
 
 
-async def open_transactions(view: CatalogView) -> Transactions:
+async def open_transactions(view: CatalogView, *, with_sessions: bool = False) -> Transactions:
     """Ask all nodes for their transactions, row locks and waits."""
-    cluster = view.execution.services.cluster
-    infos, missing = await cluster.locks()
-    other_waits, waits_missing = await cluster.waits()
-    found, more_missing = await cluster.transactions()
-    warn(view, [*missing, *waits_missing, *more_missing])
+    (sessions, found, infos, other_waits), missing = await view.execution.services.cluster.activity(with_sessions=with_sessions)
+    warn(view, missing)
     by_pid = {process_id(info.node_id, info.session_id): info for info in found}
     pids: dict[bytes | int, int] = {info.attempt: pid for pid, info in by_pid.items() if info.attempt is not None}
     pids |= {party: party for wait in other_waits for party in (wait.waiter, *wait.blockers) if isinstance(party, int)}
@@ -97,7 +95,7 @@ async def open_transactions(view: CatalogView) -> Transactions:
     }
     for lock in locks.values():
         waits |= _row_waits(lock)
-    return Transactions({pid: info.started_us for pid, info in by_pid.items()}, locks, waits)
+    return Transactions({pid: info.started_us for pid, info in by_pid.items()}, locks, waits, sessions)
 
 
 def _row_waits(lock: RowLock) -> Iterator[tuple[int, Wait]]:
@@ -126,7 +124,7 @@ async def all_sessions(view: CatalogView) -> list[SessionInfo]:
 
 async def activity_rows(view: CatalogView, _: Wanted) -> list[Fields]:
     """Return pg_stat_activity."""
-    found, transactions = await all_sessions(view), await open_transactions(view)
+    transactions = await open_transactions(view, with_sessions=True)
     ids = {database.name: object_oid(database.database_id) for database in (IMPLICIT_DATABASE, *view.catalog.databases())}
     viewer = Viewer(view.execution)
     return [
@@ -139,7 +137,7 @@ async def activity_rows(view: CatalogView, _: Wanted) -> list[Fields]:
             "application_name": info.application,
             **(_activity_of(info, transactions, view.execution.session.pid) if viewer.may_watch(info.user) else {"query": HIDDEN}),
         }
-        for info in found
+        for info in transactions.sessions
     ]
 
 
