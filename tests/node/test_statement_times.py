@@ -1,5 +1,6 @@
 """Where the time of a statement went, as EXPLAIN, the system tables and the event log tell it.  Simulated time makes the parts exact."""
 
+import itertools
 import json
 import random
 import time
@@ -69,6 +70,8 @@ def test_a_wait_for_an_answer_counts_for_the_node_while_its_loop_is_late() -> No
 def test_waits_for_locks_name_their_holders_at_any_node() -> None:
     async def body(hosts: Hosts) -> None:
         nodes = await three_nodes(hosts)
+        for source, target in itertools.permutations(nodes, 2):
+            hosts.network.slow(source.name, target.name, (1, 3))  # otherwise a round trip may take no time
         (root, _), (holder, holder_pid) = await connect(hosts, nodes[0]), await connect(hosts, nodes[1])
         setup = "CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 0); CREATE ROLE ann LOGIN; GRANT ALL ON t TO ann"
         assert not await values(root, setup)
