@@ -14,6 +14,7 @@ class Django(Suite):
     name = "django"
     version = "5.2.20"
     packages = ("psycopg[binary,pool]", "unittest-xml-reporting", "docutils", "jinja2", "numpy", "Pillow", "PyYAML", "tblib", "tzdata")
+    uncounted = ("serializers.test_deserialization.TestDeserializer.test_crafted_xml_performance",)
 
     def parts(self) -> Mapping[str, Sequence[str]]:
         names = sorted({path.parent.name for path in self.source.glob("tests/*/__init__.py")} - _NOT_RUN_BY_DJANGO)

@@ -75,7 +75,7 @@ def run_part(suite: Suite, part: str, tests: Sequence[str], server: Server, *, m
     with (folder / "output.log").open("w") as log, contextlib.suppress(subprocess.TimeoutExpired):
         streams = {"stdin": subprocess.DEVNULL, "stdout": log, "stderr": log}
         subprocess.run([suite.python, *command.arguments], cwd=command.folder, env=variables, timeout=PART_S, check=False, **streams)
-    passed = frozenset(map(suite.common_name, passed_tests(report)))
+    passed = frozenset(map(suite.common_name, passed_tests(report))).difference(suite.uncounted)
     result = Run(passed=passed, processor_s=read_machine().tree_cpu_s([server.pid]) - before_s)
     kept.write_bytes(msgspec.json.encode(result))
     return result

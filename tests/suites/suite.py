@@ -60,6 +60,8 @@ class Suite(abc.ABC):
     version: str
     packages: Sequence[str]
     """What its tests need besides the project."""
+    uncounted: Sequence[str] = ()
+    """Tests that use no database, and fail on a busy machine."""
 
     @property
     def folder(self) -> Path:
