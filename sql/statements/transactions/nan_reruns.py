@@ -1,10 +1,11 @@
 """Runs a statement again that has failed because a NaN met a NUMERIC(p, s), which is stored and computed as an integer.
 
-    NanError ─┬─ for a column ─▶ ALTER TABLE … ALLOW NAN, as its owner, in the same transaction ─▶ run again
+    NanError ─┬─ for a column ─▶ ALTER TABLE … ALLOW NAN, in the same transaction ─▶ run again
               └─ else ─▶ run again with allow_nan: casts pass NaN, and a column that gets one is named
 
 Invariants:
 - Each rerun follows a change of the setting or of a column, so they end.
+- Only a role that may alter the table changes a column, and it gets a warning: others' queries get slower, and another type in Arrow.
 - NaN never enters a decimal of Arrow or of the engine.  If the statement cannot run again, the client gets the error.
 """
 
@@ -15,14 +16,13 @@ from msgspec.structs import replace
 
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.roles import ROOT
 from dsdb.sql.catalog.search_path import schema_name
-from dsdb.sql.errors import SqlError
+from dsdb.sql.errors import InsufficientPrivilegeError, SqlError
+from dsdb.sql.notice import Notice
 from dsdb.sql.parse.parser import ParsedStatement, parse_statements
 from dsdb.sql.parse.schema.alter_actions import AllowNan
 from dsdb.sql.parse.schema.alter_table import AlterStatement
 from dsdb.sql.parse.transfer.subscriptions import ReplicationStep
-from dsdb.sql.session.settings.values import RoleIds
 from dsdb.sql.session.state.client_inputs import NO_INPUTS, ResumedStream
 from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.session.state.session_state import SessionState
@@ -50,11 +50,18 @@ async def rerun_with_nan(
         transaction.is_alone = False
         [alter] = parse_statements(found[1])
         assert isinstance(alter.tree, AlterStatement), alter
-        with _as_owner(found[0], session, catalog):
-            await run(
-                session, replace(alter, tree=replace(alter.tree, actions=(AllowNan(column=error.column or "", is_implied=True),))), ()
-            )
-        return await run(session, statement, parameters)
+        allowing = replace(alter.tree, actions=(AllowNan(column=error.column or "", is_implied=True),))
+        session.inputs = NO_INPUTS
+        try:
+            await run(session, replace(alter, tree=allowing), ())
+        except InsufficientPrivilegeError:
+            raise error from None
+        finally:
+            session.inputs = inputs
+        result = await run(session, statement, parameters)
+        changed = Notice(f'column "{error.column}" now allows NaN, so it is slower, and a string in Arrow', "01000", "WARNING")
+        result.notices = (changed, *result.notices)
+        return result
     finally:
         if isinstance(inputs.stream, ResumedStream):
             inputs.stream.is_begun = True
@@ -84,19 +91,3 @@ def allowing_nan(session: SessionState) -> Iterator[None]:
         yield
     finally:
         session.change_setting("allow_nan", "off")
-
-
-@contextmanager
-def _as_owner(table: TableDescriptor, session: SessionState, catalog: Catalog) -> Iterator[None]:
-    """Act as a table's owner.  The functions of its indexes must not find names by the path of another user."""
-    settings, inputs, owner = session.settings, session.inputs, catalog.role_by_id(table.owner_id)
-    role, ids = owner or ROOT, RoleIds(settings.role_ids.user, None if owner is None else owner.role_id)
-    try:
-        session.inputs = NO_INPUTS
-        if role.name != session.current_user:
-            session.act_as(session.user, role.name, ids, is_superuser=role.is_superuser, is_local=True)
-            session.change_setting("search_path", "pg_catalog, pg_temp", is_local=True)
-        yield
-    finally:
-        session.inputs = inputs
-        session.restore_settings(settings)

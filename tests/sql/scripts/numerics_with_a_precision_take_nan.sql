@@ -24,7 +24,7 @@ CREATE VIEW
 SELECT 1
 ANALYZE
 
-# A column changes its form with its first NaN, whoever writes that, and only if the statement succeeds.
+# A column changes its form with its first NaN, if its owner writes that and the statement succeeds.
 CREATE ROLE reader; GRANT INSERT, SELECT ON t TO reader; SET ROLE reader;
 ---
 warning: 00000 this is the first role: from now on, users without a role cannot connect or run statements. Create one for each
@@ -32,18 +32,26 @@ CREATE ROLE
 GRANT
 SET
 
-INSERT INTO t VALUES (2, 'NaN'), (3, 1.234) RETURNING a, g, current_user = session_user AS is_owner;
+INSERT INTO t VALUES (2, 'NaN');
 ---
-a | g | is_owner
-NaN | NaN | f
-1.23 | 2.46 | f
-INSERT 0 2
+0A000 NaN is not allowed in this numeric with a precision
+hint: For a column, run ALTER TABLE ... ALTER COLUMN ... ALLOW NAN. For a cast, set allow_nan. Elsewhere, use plain numeric.
 
-RESET ROLE; BEGIN; INSERT INTO t VALUES (4); UPDATE t SET b = f, d = ARRAY[f] FROM floats WHERE t.id = floats.id; COMMIT;
+RESET ROLE; INSERT INTO t VALUES (2, 'NaN'), (3, 1.234) RETURNING a, g;
 ---
 RESET
+a | g
+NaN | NaN
+1.23 | 2.46
+warning: 01000 column "a" now allows NaN, so it is slower, and a string in Arrow
+INSERT 0 2
+
+BEGIN; INSERT INTO t VALUES (4); UPDATE t SET b = f, d = ARRAY[f] FROM floats WHERE t.id = floats.id; COMMIT;
+---
 BEGIN
 INSERT 0 1
+warning: 01000 column "b" now allows NaN, so it is slower, and a string in Arrow
+warning: 01000 column "d" now allows NaN, so it is slower, and a string in Arrow
 UPDATE 2
 COMMIT
 
@@ -110,6 +118,7 @@ detail: Key (b)=(NaN) already exists.
 
 REFRESH MATERIALIZED VIEW kept; SELECT * FROM kept ORDER BY a;
 ---
+warning: 01000 column "a" now allows NaN, so it is slower, and a string in Arrow
 REFRESH MATERIALIZED VIEW
 a
 1.23
@@ -135,6 +144,7 @@ CREATE TABLE parts (n numeric(5,2) REFERENCES t (b), k numeric(3) DEFAULT 1) PAR
 ---
 CREATE TABLE
 CREATE TABLE
+warning: 01000 column "n" now allows NaN, so it is slower, and a string in Arrow
 INSERT 0 2
 n | k
 1.01 | 1
@@ -147,6 +157,7 @@ CREATE TABLE
 CREATE FUNCTION
 count
 2
+warning: 01000 column "n" now allows NaN, so it is slower, and a string in Arrow
 SELECT 1
 n
 1
@@ -175,6 +186,7 @@ INSERT 0 1
 
 INSERT INTO heir VALUES ('NaN'); SELECT * FROM elder ORDER BY 1;
 ---
+warning: 01000 column "a" now allows NaN, so it is slower, and a string in Arrow
 INSERT 0 1
 a
 1.00
