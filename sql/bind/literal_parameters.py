@@ -53,7 +53,7 @@ def read_literals(texts: Sequence[str], needs: bytes) -> tuple[tuple[object, ...
         elif text[0] == "'":
             key.append(need and _type_hint(text))
             values.append(string_value(text))
-        elif "." in text:
+        elif "." in text or "-" in text:
             values.append(decimal := Decimal(text))
             key.append(decimal_type(decimal) if need else None)
         else:

@@ -2,7 +2,7 @@
 
     SELECT a FROM t WHERE id = 7 AND b = 'x'    ─▶    fingerprint  SELECT a FROM t WHERE id = 0 AND b = ''      literals  7, 'x'
 
-The literals are plain strings, and numbers without sign and exponent.  The place of a literal in a fingerprint is a *slot*.
+The literals are plain strings, and numbers without a sign or a positive exponent.  A literal's place in a fingerprint is a *slot*.
 
 Invariants:
 - The scan is one regular expression, and skips what `text.scanner` skips.  It finds no literals after a dollar quote, a nested comment
@@ -26,12 +26,14 @@ LITERALS_MAX = 256
 """The scan ends after so many literals."""
 
 _WORD = or_non_ascii("A-Za-z0-9_$")
+_NUMBER = r"[0-9]{1,19}+(?:\.[0-9]{1,24}+)?(?:[eE]-[0-9]{1,3}+)?"
+"""Drivers write a small float with 17 digits after several zeros, or with an exponent."""
 _SKIPPED = rf"""
     [^'"$0-9/\-]++ | "[^"]*+" | (?<=(?<!{_WORD})[eE])'(?:[^'\\]++|''|\\.)*'
   | --[^\n\r]*+ | - | /\*(?:[^*/]++|\*(?!/)|/(?!\*))*\*/ | /(?!\*)
-  | (?<={_WORD})[0-9$] | \$(?=[0-9]) | (?<=\.)[0-9] | (?=[0-9])(?![0-9]{{1,19}}+(?:\.[0-9]{{1,18}}+)?(?!{_WORD}|\.))[0-9]
+  | (?<={_WORD})[0-9$] | \$(?=[0-9]) | (?<=\.)[0-9] | (?=[0-9])(?!{_NUMBER}(?!{_WORD}|\.))[0-9]
 """
-_PIECE = re.compile(rf"((?:{_SKIPPED})*)(?:(?=('?))('[^']*+(?:''[^']*+)*'|[0-9]++(?:\.[0-9]++)?)|(.*))", re.VERBOSE | re.DOTALL)
+_PIECE = re.compile(rf"((?:{_SKIPPED})*)(?:(?=('?))('[^']*+(?:''[^']*+)*'|{_NUMBER})|(.*))", re.VERBOSE | re.DOTALL)
 """Matches the text up to a literal, a quote if that is a string, and the literal; or the rest of the text."""
 
 

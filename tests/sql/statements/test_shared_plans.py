@@ -52,6 +52,7 @@ async def outcome(database: LocalDatabase, session: SessionState, text: str) -> 
         ("SELECT t1.a2, \"x'1\" FROM t WHERE a = 7 AND b = 'it''s' AND c<-1.50", ("7", "'it''s'", "1.50")),
         ("SELECT $1, $12, a$3, 5 -- 'x' 6\n, /* 7 ' */ 8", ("5", "8")),
         ("SELECT 1e5, 0x1F, 1_000, .5, 5., 123456789012345678901234, 9", ("9",)),
+        ("SELECT 0.0019455252918287938, 1e-05, 2.5E-300-1", ("0.0019455252918287938", "1e-05", "2.5E-300", "1")),
         (r"SELECT E'a\'b', 1, date'x', ''", ("1", "'x'", "''")),
         ("SELECT 1, $q$ 2 $q$, 3", ("1",)),
         ("SELECT 1 /* /* 2 */ 3 */", ("1",)),
@@ -67,6 +68,7 @@ def test_the_scan_finds_plain_literals(text: str, literals: tuple[str, ...]) -> 
 
 
 NUMBERS = ("0", "1", "2", "12", "007", "1.5", "1.50", "0.05", "12.25", "9999.999", "2147483647", "2147483648", "9223372036854775808")
+FLOATS = ("0.00019455252918287938", "1e-05", "10e-1", "2.5E-300", "1e-999")
 STRINGS = ("'a'", "'b  '", "'it''s'", "'1'", "'12.25'", "'0.05'", "''", "'too long'", "'2024-05-01'", "'2024-05-02 00:00'", "'infinity'")
 SHAPES = (
     "SELECT id, #, @, -# FROM t WHERE id = # OR n IN (#, -#) ORDER BY #, 1 LIMIT # OFFSET #",
@@ -96,7 +98,9 @@ def test_a_shared_plan_has_the_outcome_of_the_exact_text(seed: int, monkeypatch:
         is_timed = ["day" in shape.lower() and sign == "@" for sign in signs]
         usual = ["1" if sign == "#" else "'2024-05-01'" if timed and "SET" not in shape else "'1'" for sign, timed in zip(signs, is_timed)]
         for _ in range(60 if seed else 4):
-            values = [chance.choice(NUMBERS if sign == "#" else STRINGS) if chance.random() < 0.3 else u for sign, u in zip(signs, usual)]
+            values = [
+                chance.choice(NUMBERS + FLOATS if sign == "#" else STRINGS) if chance.random() < 0.3 else u for sign, u in zip(signs, usual)
+            ]
             texts += [joined(tuple(pieces), tuple(values)), "ROLLBACK"]
 
     async def outcomes() -> list[str]:
@@ -116,6 +120,7 @@ def test_a_shared_plan_has_the_outcome_of_the_exact_text(seed: int, monkeypatch:
         'SELECT "t"."id", "t"."name" FROM "t" WHERE ("t"."id" = {0} AND "t"."name" LIKE \'a{0}%\' AND n <> $1) LIMIT 21',
         "SELECT max(price) FROM t WHERE day > '2024-05-{0}'::date AND code = '{0}' AND n BETWEEN -{0} AND $1 GROUP BY n ORDER BY 1",
         "INSERT INTO t (id, n, name, price, share, at) VALUES ({0}, $1, '{0}', {0}.5, -0.{0}{0}, '2024-05-{0} 10:00+00'::timestamptz)",
+        "INSERT INTO t (id, n, share) VALUES ({0}, $1, 0.00194552529182879{0}), (1{0}, 1, 1.{0}e-{0})",
         "UPDATE t SET n = n + -{0}, price = price - {0}, data = '[{0}]' WHERE id = {0} AND n = $1",
         "BEGIN; DELETE FROM t WHERE n IN ({0}, 1{0}) AND id > $1 OR id = {0} OR id = 1{0}; SELECT {0} FROM t FOR UPDATE; COMMIT",
         "SELECT id FROM t WHERE id = ANY (ARRAY[{0}, 1]) AND n <> ALL ('{{{0}, 5}}') AND n IN (SELECT unnest(ARRAY[{0}]::int[])) OR n = $1",
@@ -124,7 +129,7 @@ def test_a_shared_plan_has_the_outcome_of_the_exact_text(seed: int, monkeypatch:
         "INSERT INTO t (id, n) SELECT * FROM unnest(('{{{0}}}'::int2[])::bigint[], ('{{{0}}}'::int2[])::bigint[]) RETURNING $1",
         "UPDATE t SET at = '2024-05-{0}'::timestamp, day = '2024-05-{0} 01:00Z'::timestamptz WHERE at > '2024-05-{0}'::date AND n = $1",
     ],
-    ids=range(10),
+    ids=range(11),
 )
 @pytest.mark.parametrize("zone", ["UTC", "America/Chicago"])
 def test_new_literals_need_no_parser_no_binder_and_no_thread(shape: str, zone: str, monkeypatch: pytest.MonkeyPatch) -> None:
