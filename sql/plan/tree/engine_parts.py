@@ -197,9 +197,10 @@ def adaptive(by_rows: Operator, in_engine: Callable[[], EngineQuery], scope: Sco
 
 
 def _has_assumed_sizes(plan: Operator, scope: Scope) -> bool:
-    """Tell whether a plan reads only tables whose rows nobody has counted.  Most of those are small, so a trial by rows is worth it."""
+    """Tell whether nobody has counted the rows of most tables of a plan.  Such tables are usually small, so a trial by rows is worth it."""
     scans = [each for each in walk_plan(plan) if isinstance(each, Scan | VirtualScan)]
-    return bool(scans) and all(scope.planning.statistics_of(each.table) is None for each in scans if isinstance(each, Scan))
+    counted = [each for each in scans if isinstance(each, Scan) and scope.planning.statistics_of(each.table) is not None]
+    return 2 * len(counted) < len(scans)
 
 
 def cheaper_executor(item: Item, plan: Operator, scope: Scope, request: Request) -> Operator:

@@ -16,6 +16,7 @@ Invariants:
 
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
+from operator import attrgetter
 from typing import Any, NamedTuple
 
 import msgspec
@@ -53,6 +54,8 @@ with deferrable_imports():
 
 SETS_MAX = 6
 """Sets of items of one size that the search extends."""
+LEFT_JOINS_SEARCHED_MAX = 5
+"""More left joins keep their written order among themselves.  ORMs write dozens, and most orders of them cost the same."""
 MERGED_ROWS_MIN = 100
 """A merge join is not tried if fewer rows are wanted of its source."""
 ITEMS_PLANNED_MAX = 400
@@ -166,6 +169,7 @@ class _JoinSearch:
         self._names = frozenset[str]().union(*own)
         self._conditions = tuple(map(self._condition, conditions))
         self._items = [self._item(node, names, kind, on) for (node, kind, on), names in zip(operands, own)]
+        self._has_many_left = [*map(attrgetter("kind"), self._items)].count(JoinKind.LEFT) > LEFT_JOINS_SEARCHED_MAX
         self._plans: dict[tuple[object, ...], Operator] = {}
         """Cache of the plans of items."""
         self._share = 1.0
@@ -271,9 +275,12 @@ class _JoinSearch:
             return bool(item.needs) or any(each.names & item.names and each.names & joined.names for each in conditions)
 
         ready = self._ready(joined)
-        if joined.plan is None or joined.plan.estimate.is_single:
+        if joined.plan is not None and not joined.plan.estimate.is_single:
+            ready = [at for at in ready if is_linked(self._items[at])] or ready
+        if not self._has_many_left:
             return ready
-        return [at for at in ready if is_linked(self._items[at])] or ready
+        later = [at for at in ready if self._items[at].kind is JoinKind.LEFT][1:]
+        return [at for at in ready if at not in later]
 
     def _ready(self, joined: _Joined) -> list[int]:
         """Return the items that can be joined next."""
