@@ -6,9 +6,11 @@ It polls nothing.  Its own host is deleted before the server first starts, and a
 
 import contextlib
 import gzip
+import hashlib
 import json
 import random
 import re
+import shutil
 import socket
 import struct
 import tempfile
@@ -78,6 +80,10 @@ class Site(Browser):
             raise ProductError(f"{action}: {page[max(page.find('Error in query'), 0) :]:.1000}")
         return sorted(shown)
 
+    def draw(self, item: str) -> str:
+        """Return a checksum of an item's graph."""
+        return hashlib.sha256(self.fetch(f"/chart.php?itemids[]={item}&{GRAPH}").encode()).hexdigest()
+
 
 class Zabbix(Product):
     objects = "items"
@@ -85,6 +91,8 @@ class Zabbix(Product):
     def install(self) -> str:
         versions, packages = [], ["zabbix-server-pgsql", "zabbix-frontend-php"]
         (self.folder / "zabbix.conf.php").write_text(FRONTEND)
+        # Without this locale, graphs show only an error.
+        shutil.copytree("/usr/lib/locale/C.utf8", self.folder / "locales/en_US.utf8", dirs_exist_ok=True)
         for is_upgraded in (False, True):
             versions.append(unpack_from_debian(packages, self._root(is_upgraded), is_backport=is_upgraded))
             # Debian has fixed the places of the settings and of a font.
@@ -157,7 +165,7 @@ class Zabbix(Product):
             "hosts": lambda: site.show("host.view.refresh"),
             "latest data": lambda: site.show(f"latest.view.refresh&hostids[]={host}"),
             "items of a host": lambda: site.show(f"item.list&context=host&filter_set=1&filter_hostids[]={host}"),
-            "graph": lambda: site.fetch(f"/chart.php?itemids[]={item}&{GRAPH}")[:24],
+            "graph": lambda: site.draw(item),
             "history.get": lambda: site.call("history.get", history=0, itemids=[item], time_from=CLOCK, sortfield="clock"),
             "item.get": lambda: site.call("item.get", groupids=[group], search={"name": "Metric 42"}, sortfield="itemid"),
             "trigger.get": lambda: site.call("trigger.get", output=["description"], selectHosts=["host"], **active),
@@ -188,7 +196,8 @@ class Zabbix(Product):
     def _frontend(self, database: Database, is_upgraded: bool, server_port: int) -> Iterator[Site]:
         port, pages = free_port(), self._root(is_upgraded) / "usr/share/zabbix"
         command = ["php", "-q", "-d", "opcache.enable_cli=1", "-d", "max_execution_time=300", "-S", f"127.0.0.1:{port}", "-t", pages]
-        with self.start_program(command, {**database.environment, "SERVER_PORT": str(server_port)}, port=port):
+        environment = {**database.environment, "SERVER_PORT": str(server_port), "LOCPATH": str(self.folder / "locales")}
+        with self.start_program(command, environment, port=port):
             yield Site(port, server_port)
 
 
