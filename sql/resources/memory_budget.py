@@ -22,6 +22,7 @@ import weakref
 from collections import deque
 from collections.abc import Sequence
 from contextvars import ContextVar
+from itertools import chain
 from threading import Lock
 from typing import TypeVar
 
@@ -222,8 +223,23 @@ class HeldRows(list[RowT]):
         self.extend(rows)
         if len(self) > UNCOUNTED_ROWS or (len(self) > 1 and is_statement_heavy()):
             self._holding = self._holding or Holding()
-            self._size += (ROW_TIMES if len(self) > UNCOUNTED_ROWS else 1) * size_of_rows(rows)
+            self._size += self._size_of(rows)
             self._holding.cover_or_fail(self._size, self._what)
+
+    def _size_of(self, rows: Sequence[RowT]) -> int:
+        return (ROW_TIMES if len(self) > UNCOUNTED_ROWS else 1) * size_of_rows(rows)
+
+
+class QueuedRows(HeldRows[RowT]):
+    """Rows that are later used one at a time, and never copied together.  So a value that several of them share counts once."""
+
+    __slots__ = ()
+
+    def _size_of(self, rows: Sequence[RowT]) -> int:
+        sample = rows[:: len(rows) // SAMPLED_ROWS + 1]
+        distinct = {id(value): value for row in sample for value in row}.values()
+        items = chain.from_iterable([value for value in distinct if type(value) is tuple])
+        return sum(map(sys.getsizeof, chain(sample, distinct, items))) * len(rows) // max(len(sample), 1)
 
 
 def size_of_rows(rows: Sequence[tuple[object, ...]]) -> int:

@@ -20,7 +20,7 @@ import msgspec
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import ObjectInUseError
 from dsdb.sql.ports.transactions import Transaction
-from dsdb.sql.resources.memory_budget import HeldRows
+from dsdb.sql.resources.memory_budget import HeldRows, QueuedRows
 from dsdb.sql.rows.client_tables import GivenTable
 from dsdb.sql.session.state.client_inputs import NO_INPUTS, StatementInputs
 from dsdb.sql.table.references import ChangedKeys
@@ -103,7 +103,7 @@ class StatementQueue(msgspec.Struct, eq=False):
     """The pending work for the end of a statement, also for the actions of its foreign keys."""
 
     keys: ChangedKeys = msgspec.field(default_factory=ChangedKeys)
-    events: HeldRows[Event] | None = None
+    events: QueuedRows[Event] | None = None
     """Of AFTER triggers for rows, in order."""
     begun: tuple[Change, ...] = ()
     """Changes whose BEFORE triggers for the statement have fired."""
@@ -114,7 +114,7 @@ class StatementQueue(msgspec.Struct, eq=False):
     def add(self, events: Sequence[Event]) -> None:
         """Add events of rows.  Raises OutOfMemoryError."""
         if self.events is None:
-            self.events = HeldRows(_WHAT)
+            self.events = QueuedRows(_WHAT)
         self.events.take(events)
 
     def add_end(self, change: Change, handlers: Sequence[Handler]) -> None:
@@ -138,7 +138,7 @@ class DeferredQueue:
     def __init__(self) -> None:
         self.keys = ChangedKeys()
         """Of foreign keys and EXCLUDE.  Their checks look at the rows, so an entry whose write was undone only costs time."""
-        self.events: HeldRows[Event] = HeldRows(_WHAT)
+        self.events: QueuedRows[Event] = QueuedRows(_WHAT)
 
     def __bool__(self) -> bool:
         """Whether there is anything to do."""
@@ -158,7 +158,7 @@ class DeferredQueue:
         if waiting == handlers:
             return ()
         txn.on_rollback(partial(setattr, self, "events", events))
-        self.events = HeldRows(_WHAT)
+        self.events = QueuedRows(_WHAT)
         if not waiting:
             return events
         self.events.take([event for event in events if event[0] in waiting])

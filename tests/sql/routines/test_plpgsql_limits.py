@@ -208,3 +208,16 @@ def test_a_long_item_of_a_short_array_is_not_evaluated_on_the_event_loop(type_: 
     monkeypatch.setattr(worker_thread, "_run", noted)
     with_database(scenario)
     assert any(isinstance(rows, list) and type(rows[0][0]) is int and rows[0][0] > 100_000 for rows in results)
+
+
+def test_pending_trigger_events_count_shared_values_once() -> None:
+    async def scenario(run: Run, _: Run) -> None:
+        columns = ", ".join(f"n{n} int DEFAULT 0, t{n} text DEFAULT ''" for n in range(25))
+        await run(f"CREATE TABLE wide (id int PRIMARY KEY, {columns}); INSERT INTO wide SELECT generate_series(1, 3000)")
+        await run("CREATE FUNCTION nothing() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RETURN NULL; END $$")
+        await run("CREATE TRIGGER changed AFTER UPDATE ON wide FOR EACH ROW EXECUTE FUNCTION nothing(); SET statement_memory = '24MB'")
+        await run("UPDATE wide SET n0 = 1")
+        with pytest.raises(OutOfMemoryError, match="statement_memory"):
+            await run("UPDATE wide SET t0 = repeat('x', 10000) || id")
+
+    with_database(scenario)
