@@ -75,6 +75,10 @@ BUCKETS_MERGED_MAX = 16
 UNION_SCANS_MAX = 8
 UNION_COST_MIN = 100.0
 """A union has at most so many scans, and is not tried in place of a scan that costs less."""
+FEW_SPANS = 16
+"""A list of up to so many values is cheap for either executor, whatever the statistics say."""
+ENGINE_SPAN_ROWS = 5_000
+"""Each further span costs the engine as much as scanning so many rows: up to 0.4 ms."""
 
 
 def plan_scan(source: BaseSource, scope: Scope, request: Request) -> Operator:
@@ -173,9 +177,10 @@ class _TableReads:
         return cost + (0 if _is_narrowed(plan) else WHOLE_TABLE_COST), -len(plan.access.equal)
 
     def _by_keys(self, access: KeyAccess) -> Scan:
-        """Return the scan of whole keys.  It rests on statistics only if it filters the rows of a join."""
+        """Return the scan of whole keys.  It rests on statistics only if it filters the rows of a join or of a long list."""
         is_inner = any(map(is_correlated, access.taken))
-        selectivity = self._selectivity if is_inner and access.residual else self._scope.planning.selectivity(self._source, is_blind=True)
+        is_estimated = access.residual and (is_inner or math.prod(map(len, access.equal)) > FEW_SPANS)
+        selectivity = self._selectivity if is_estimated else self._scope.planning.selectivity(self._source, is_blind=True)
         path = self._path(access, None, selectivity)
         rows = path.read * selectivity.share(access.residual)
         return self._scan(path, None, rows if is_inner else max(rows, 1.0), EngineWork(0.0, 0.0))
@@ -240,7 +245,7 @@ class _TableReads:
         """The engine scans the table or a covering index once.  It compares each outer row with all rows that equalities leave."""
         usable = [path for path in paths if path.index is None or (self._is_covering(path) and path.index.is_narrowed)]
         usable = [path for path in usable if not path.skips and not any(map(is_correlated, path.access.taken))]
-        total, best = self._selectivity.rows, min(usable, key=lambda path: (path.read, path.index is None), default=None)
+        total, best = self._selectivity.rows, min(usable, key=_engine_rank, default=None)
         read, index = (total, None) if best is None else (min(total, best.read), best.index)
         pairs = 0.0
         if any(map(is_correlated, conditions)):
@@ -374,6 +379,10 @@ def key_columns(source: BaseSource) -> tuple[str, ...]:
     """Return the engine names of a table's primary key."""
     names = {position: name for name, position in source.positions.items()}
     return tuple([names[position] for position in rows_of(source.table).key_positions])
+
+
+def _engine_rank(path: _Path) -> tuple[float, bool]:
+    return path.read + max(path.spans - FEW_SPANS, 0) * ENGINE_SPAN_ROWS, path.index is None
 
 
 def _order_of(path: _Path, order: Sequence[SortKey], positions: dict[str, int]) -> KeyOrder | None:

@@ -154,6 +154,18 @@ def test_the_engine_reads_a_table_by_the_optimisers_path():
     in_database(work)
 
 
+def test_long_lists_are_estimated_and_the_engine_scans_for_them():
+    async def work(run):
+        listed, query = ", ".join(map(str, range(1, 800, 2))), "SELECT count(DISTINCT id) FROM events WHERE author IN ({})".format
+        assert "rows=400)" in await run(f"EXPLAIN SELECT ref FROM events WHERE id IN ({listed}) AND kind IN (0, 1, 2)")
+        await run("SET executor = engine")
+        assert "by index: events_author_idx" in await run(f"EXPLAIN {query('1, 3, 5')}")
+        assert "keys: all" in await run(f"EXPLAIN {query(listed)}")
+        assert (await run(query(listed))).splitlines()[1] == "2000"
+
+    in_database(work)
+
+
 @pytest.mark.long
 def test_the_engine_sees_the_transactions_own_writes_through_found_keys():
     async def work(run):
