@@ -47,11 +47,14 @@ def contains_type(type_: SqlType, row_type_id: int) -> bool:
 
 def named_types_of(value: object) -> Iterator[SqlType]:
     """Yield the named types, and arrays of them, in a descriptor or a part of one, but not those that these consist of."""
-    if isinstance(value, SqlType) and id_of_type(value):
-        yield value
-    elif isinstance(value, tuple | msgspec.Struct):
-        for part in value if isinstance(value, tuple) else msgspec.structs.astuple(value):
-            yield from named_types_of(part)
+    pending = [value]
+    while pending:
+        if isinstance(part := pending.pop(), SqlType) and id_of_type(part):
+            yield part
+        elif isinstance(part, tuple):
+            pending += part[::-1]
+        elif isinstance(part, msgspec.Struct):
+            pending += msgspec.structs.astuple(part)[::-1]
 
 
 def type_ids_of(value: object) -> Iterator[int]:
