@@ -485,8 +485,9 @@ def _render_sub_query(node: SubQuery) -> str:
     return f"(EXISTS{text})" if node.kind is SubQueryKind.EXISTS else text
 
 
-_CAST_ITEMS_MAX = 64
-"""Longest IN list of integers in which each has a cast.  DuckDB parses a list without casts four times as fast, holding the GIL."""
+_CAST_ITEMS_MAX = 16
+"""Longest IN list of integers in which each has a cast.  DuckDB takes 40 µs to parse such an item, holding the GIL.
+A longer list is printed as one string, at 3 µs an item, which DuckDB's optimiser turns into IN again."""
 
 
 def _is_integer_constant(node: Scalar) -> bool:
@@ -496,7 +497,7 @@ def _is_integer_constant(node: Scalar) -> bool:
 def _render_in(node: InList) -> str:
     tested, *listed = node.operands
     if len(listed) > _CAST_ITEMS_MAX and tested.type.is_integer and all(map(_is_integer_constant, listed)):
-        return f"({render(tested)} IN ({', '.join([str(constant_of(item)) for item in listed])}))"
+        return f"list_contains(CAST('{[constant_of(item) for item in listed]}' AS BIGINT[]), {render(tested)})"
     value, *items = _comparable(*node.operands)
     return f"({value} IN ({', '.join(items)}))"
 

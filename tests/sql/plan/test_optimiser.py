@@ -162,6 +162,11 @@ def test_long_lists_are_estimated_and_the_engine_scans_for_them():
         assert "by index: events_author_idx" in await run(f"EXPLAIN {query('1, 3, 5')}")
         assert "keys: all" in await run(f"EXPLAIN {query(listed)}")
         assert (await run(query(listed))).splitlines()[1] == "2000"
+        tests = f"nullif(author, 2) IN ({listed}, -1), nullif(author, 3) NOT IN ({listed}, 9223372036854775807)"
+        grouped = f"SELECT {tests}, count(size) FROM events e LEFT JOIN details d ON d.id = e.id AND size + kind IN ({listed}) "
+        in_engine = await run(f"{grouped} GROUP BY 1, 2 ORDER BY 1, 2")
+        await run("SET executor = rows")
+        assert in_engine == await run(f"{grouped} GROUP BY 1, 2 ORDER BY 1, 2")
 
     in_database(work)
 
