@@ -10,6 +10,8 @@ import pytest
 from bench.table import BEGIN, END, with_table
 from dsdb.cli.processes import NodeProcess
 from tests.applications import packages, run, table
+from tests.applications.products import trial
+from tests.applications.products.product import ProductError
 from tests.differential.postgres import NoPostgresError, find_programs
 
 
@@ -98,3 +100,12 @@ def test_a_new_result_replaces_only_the_row_of_its_script(tmp_path):
     rows = [line.strip("| ").split(" | ") for line in page.read_text().splitlines() if line.startswith("| ")][1:]
     shown = [(row[0], *row[3:]) for row in rows]
     assert shown == [("django_site", "passes", "first"), ("polars_frames", "**fails**: needs rules", "second")]
+
+
+def test_a_page_of_a_product_must_show_the_same_on_both_servers():
+    with pytest.raises(ProductError, match=r"\[1, 2\] on PostgreSQL, but \[1\] on dsdb"):
+        trial.time_page(lambda: [1, 2], lambda: [1])
+
+
+def test_every_product_loads():
+    assert {"issues", "items"} <= {trial.load_product(name).objects for name in trial.product_names()}
