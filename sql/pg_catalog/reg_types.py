@@ -281,6 +281,12 @@ def _collation_id(view: CatalogView, text: str) -> int:
     return collation_oid(TEXT.with_collation(view.names.collation(view.parts_of(text))))
 
 
+def collation_is_visible(view: CatalogView, oid: int) -> bool:
+    """Answer pg_collation_is_visible()."""
+    own = view.catalog.member(descriptor_id(oid))
+    return not isinstance(own, CollationDescriptor) or len(view.names.collation_parts(own.collation)) == 1
+
+
 def _collation_name(view: CatalogView, oid: int) -> str | None:
     own = view.catalog.member(descriptor_id(oid))
     if isinstance(own, CollationDescriptor) and own.database_id == view.database.database_id:

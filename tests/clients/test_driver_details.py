@@ -90,3 +90,12 @@ def test_bit_strings_can_be_declared_eight_times_as_long_as_texts(client):
     assert client.execute("SELECT NULL::varbit(83886080)").description[0].display_size == 83886080
     with pytest.raises(psycopg.errors.InvalidParameterValue):
         client.execute("SELECT NULL::varbit(83886081)")
+
+
+def test_a_collation_or_index_is_visible_only_if_its_name_finds_it(client):
+    for schema in ("near", "far"):
+        client.execute(f'CREATE SCHEMA {schema}; CREATE COLLATION {schema}.plain FROM "C"; CREATE TABLE {schema}.t (id int PRIMARY KEY)')
+    text = "SELECT pg_collation_is_visible('far.plain'::regcollation), pg_table_is_visible('far.t_pkey'::regclass)"
+    for path, is_visible in (("public", False), ("far, near", True), ("near, far", False)):
+        client.execute(f"SET search_path = {path}")
+        assert client.execute(text).fetchone() == (is_visible, is_visible)

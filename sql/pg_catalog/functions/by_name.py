@@ -29,7 +29,7 @@ from dsdb.sql.pg_catalog.postgres.routine_rows import ROUTINE_FUNCTIONS
 from dsdb.sql.pg_catalog.postgres.search_rows import configuration_is_visible, dictionary_is_visible
 from dsdb.sql.pg_catalog.postgres.statistics_object_rows import STATISTICS_FUNCTIONS
 from dsdb.sql.pg_catalog.postgres.trigger_rows import trigger_definition
-from dsdb.sql.pg_catalog.reg_types import OBJECT_KINDS, operator_is_visible, read_object, write_object
+from dsdb.sql.pg_catalog.reg_types import OBJECT_KINDS, collation_is_visible, operator_is_visible, read_object, write_object
 from dsdb.sql.session.commands.notifications import queue_usage
 from dsdb.sql.session.commands.sequences import current_value, last_value
 from dsdb.sql.session.commands.transaction_ids import current_id, id_if_assigned
@@ -47,8 +47,8 @@ def _is_visible(view: CatalogView, oid: int) -> bool | None:
     index = view.index(oid)
     if index is None:
         return None
-    schema = view.schema_name(index.table)
-    return schema in view.names.current_schemas()
+    named = view.names.index((index.index.name,))
+    return named is not None and named[0].table_id == index.table.table_id
 
 
 def _id_or_null(kind: str) -> Callable[[CatalogView, str], int | None]:
@@ -157,6 +157,7 @@ READING_FUNCTIONS: dict[str, Callable[..., Any]] = {
     "shobj_description": shared_comment,
     # Users create relations, types and routines.  All other objects are in schema pg_catalog.
     **{f"pg_{kind}_is_visible": lambda *_: True for kind in VISIBLE},
+    "pg_collation_is_visible": collation_is_visible,
     "pg_operator_is_visible": operator_is_visible,
     "pg_ts_config_is_visible": configuration_is_visible,
     "pg_ts_dict_is_visible": dictionary_is_visible,
