@@ -74,8 +74,17 @@ def check_changes(editor: CatalogEditor, session: SessionState) -> None:
             _check_change(old, new, access, editor)
         elif new is not None:
             _check_new(new, access, editor)
-            editor.changes[key] = (None, _owned(new, access.role, editor.catalog))
+            editor.changes[key] = (None, _owned(new, _owner_of_its_table(new, editor) or access.role, editor.catalog))
     check_dependencies(editor, access)
+
+
+def _owner_of_its_table(new: AnyDescriptor, editor: CatalogEditor) -> RoleDescriptor | None:
+    """Return the owner of the existing table to which a new sequence belongs.  A superuser or a member of that role may be adding it."""
+    if not isinstance(new, SequenceDescriptor) or (old := editor.catalog.table_by_id(new.owner_table_id or 0)) is None:
+        return None
+    table = editor.changes.get(key_of(old), (old, old))[1]
+    owner = editor.catalog.descriptor("role", table.owner_id) if isinstance(table, TableDescriptor) else None
+    return owner if isinstance(owner, RoleDescriptor) else None
 
 
 def _owned(new: Any, role: RoleDescriptor, catalog: Catalog) -> Any:
