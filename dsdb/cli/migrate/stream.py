@@ -193,17 +193,19 @@ class Stream:
         Raises StreamError, also for a lag above the limit, and TimeoutError at the deadline, which is a time of `time.monotonic`.
         """
         began, position, first = time.monotonic(), position_of(self._publisher), 0
-        applied, advanced_at = 0, began
+        applied, advanced_at, problem = 0, began, ""
         while (status := self._patient_status() if deadline is None else self._status()).applied < position or status.is_copying:
             now, first = time.monotonic(), first or status.applied
             if deadline is not None and now > deadline:
                 raise TimeoutError
             if status.applied > applied or status.is_copying:
-                applied, advanced_at = status.applied, now
+                applied, advanced_at, problem = status.applied, now, ""
+            # A worker that fails and is restarted looks healthy most of the time.
+            problem = status.problem or problem
             remark = status.problem or ("a first copy is under way" if status.is_copying else f"the lag is above {now - began:.0f} s")
             if now - began > lag_max_s or now - advanced_at > COPY_PATIENCE_S:
                 hint = f"Wait, or see whether {self._subscriber.name} waits for a lock. Then run dsdb migrate without options."
-                raise self._stuck(status.problem) if status.problem else StreamError(remark, hint=hint)
+                raise self._stuck(problem) if problem else StreamError(remark, hint=hint)
             if report is not None:
                 report(status.applied - first, position - first, remark)
             time.sleep(min(max((now - began) / 20, _POLL_S_MIN), _POLL_S_MAX))
