@@ -35,6 +35,10 @@ def test_a_binary_char_is_one_byte(client, byte, text):
     assert raw_row(client.pgconn.exec_params(b"SELECT $1, $1::text", [byte], [CHAR_OID], [1], 1)) == [byte, text]
 
 
+def test_the_largest_binary_xid_comes_back_unchanged(client):
+    assert raw_row(client.pgconn.exec_params(b"SELECT $1::xid", [b"\xff" * 4], None, [1], 1)) == [b"\xff" * 4]
+
+
 def test_a_call_ignores_parameters_of_type_void(client):
     client.execute("CREATE SCHEMA calls; CREATE FUNCTION calls.twice(n int) RETURNS int RETURN 2 * n")
     for text in (b"SELECT * FROM calls.twice($1, $2) AS result", b"SELECT calls.twice($1, $2)", b"SELECT 2 * abs($2, $1)"):

@@ -104,7 +104,7 @@ class _Xid(_Oid):
         self.bulk_form = None
 
     def sender(self, type_: SqlType) -> Callable[[Any], bytes]:
-        return lambda value: self._packed.pack(value % XID_MODULUS)
+        return lambda value: self._packed.pack(value % XID_MODULUS if value >> 32 else value)
 
 
 def to_integer(source: SqlType, target: SqlType) -> Conversion | None:
