@@ -263,18 +263,14 @@ DELETE 2
 EXPLAIN (COSTS OFF) SELECT count(*) FROM customers a FULL JOIN customers b ON a.city = b.city AND a.id < b.id;
 ---
 QUERY PLAN
-Custom Scan (Engine)
-  gateway
-    SELECT CAST(count(*) AS BIGINT) AS c7 FROM t1 FULL JOIN t2 ON ((c3 = c6) AND (c1 < c4))
-  t1: leaf over customers on node 1 (1 range)
-    keys: all
-    SELECT c1, c3 FROM input
-    columns: c1 = id, c3 = city
-  t2: leaf over customers on node 1 (1 range)
-    keys: all
-    SELECT c4, c6 FROM input
-    columns: c4 = id, c6 = city
-Executor: the engine at first; later runs also try rows
+Aggregate
+  ->  Hash Full Join
+        Hash Cond: (a.city = b.city)
+        Join Filter: (a.id < b.id)
+        ->  Seq Scan on customers a
+        ->  Hash
+              ->  Seq Scan on customers b
+Executor: rows on the gateway, or the engine if they are many
 EXPLAIN
 
 SET executor = rows;

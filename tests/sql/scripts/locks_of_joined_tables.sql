@@ -99,18 +99,10 @@ EXPLAIN SELECT * FROM a JOIN b ON b.a = a.id FOR UPDATE OF b;
 ---
 QUERY PLAN
 LockRows  (cost=2016.00..4016.00 rows=1000)
-  ->  Custom Scan (Engine)  (cost=2016.00..4016.00 rows=1000)
-        Executor: the engine at first; later runs also try rows
-        gateway
-          SELECT CAST(c1 AS INTEGER) AS c6, CAST(c2 AS INTEGER) AS c7, CAST(c3 AS INTEGER) AS c8, CAST(c4 AS INTEGER) AS c9, CAST(c5 AS INTEGER) AS c10, CAST(c3 AS INTEGER) AS v1, CAST(c4 AS INTEGER) AS v2 FROM t1 JOIN t2 ON (c5 = c1)
-        t1: leaf over a on node 1 (1 range)
-          keys: all
-          SELECT c1, c2 FROM input
-          perhaps only: c1 in t2.c5
-          columns: c1 = id, c2 = n
-        t2: leaf over b on node 1 (1 range)
-          keys: all
-          SELECT c3, c4, c5 FROM input
-          perhaps only: c5 in t1.c1
-          columns: c3 = x, c4 = y, c5 = a
+  ->  Hash Join  (cost=2016.00..4016.00 rows=1000)
+        Hash Cond: (b.a = a.id)
+        Executor: rows on the gateway, or the engine beyond a cost of 3000
+        ->  Seq Scan on b  (cost=8.00..1008.00 rows=1000)
+        ->  Hash  (cost=8.00..1008.00 rows=1000)
+              ->  Seq Scan on a  (cost=8.00..1008.00 rows=1000)
 EXPLAIN

@@ -136,27 +136,27 @@ SELECT * FROM t JOIN nokey ON id = a FOR UPDATE;
 ---
 id | n | state | a
 1 | 10 | done | 1
-2 | 20 | done | 2
 1 | 10 | done | 1
+2 | 20 | done | 2
 SELECT 3
 
 SELECT * FROM t, nokey FOR UPDATE;
 ---
 id | n | state | a
 0 | 0 | ready | 1
-1 | 10 | done | 1
-2 | 20 | done | 1
-3 | 30 | ready | 1
-4 | NULL | ready | 1
 0 | 0 | ready | 1
-1 | 10 | done | 1
-2 | 20 | done | 1
-3 | 30 | ready | 1
-4 | NULL | ready | 1
 0 | 0 | ready | 2
+1 | 10 | done | 1
+1 | 10 | done | 1
 1 | 10 | done | 2
+2 | 20 | done | 1
+2 | 20 | done | 1
 2 | 20 | done | 2
+3 | 30 | ready | 1
+3 | 30 | ready | 1
 3 | 30 | ready | 2
+4 | NULL | ready | 1
+4 | NULL | ready | 1
 4 | NULL | ready | 2
 SELECT 15
 

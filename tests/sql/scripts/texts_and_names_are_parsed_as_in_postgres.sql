@@ -284,6 +284,7 @@ SELECT 1
 
 INSERT INTO fixed (n) VALUES ('NaN');
 ---
+warning: 01000 column "n" now allows NaN, so it is slower, and a string in Arrow
 INSERT 0 1
 
 # A bound of a frame needs its side, and a dot its name.

@@ -418,7 +418,7 @@ concat_all(text) | textcat | - | - | f | r | 0 | text | 0 | NULL | a | u | text 
 group_concat(text,text) | joined | - | - | f | r | 0 | text | 0 | NULL | a | u | text | NULL
 tally() | int8inc | - | - | f | r | 0 | bigint | 0 | 0 | a | u | bigint | counts
 mean(double precision) | float8_accum | float8_avg | - | f | r | 0 | double precision[] | 0 | {0,0,0} | a | u | double precision | NULL
-span(integer[]) | widened | width | - | f | r | 0 | spread | 0 | NULL | a | u | integer | NULL
+span(integer[]) | widened | public.width | - | f | r | 0 | spread | 0 | NULL | a | u | integer | NULL
 nulls_for(anyelement) | counted | filled | - | t | w | 0 | integer | 8 | 0 | a | u | anyarray | NULL
 sum(jsonb) | larger | - | - | f | r | >(jsonb,jsonb) | jsonb | 0 | NULL | a | u | jsonb | NULL
 app.top(integer) | int4larger | - | - | f | r | 0 | integer | 0 | 4 | a | u | integer | NULL
