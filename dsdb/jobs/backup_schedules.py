@@ -30,12 +30,12 @@ from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.executor import StatementExecutor
-from dsdb.sql.text.cron import read_cron
 from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, from_milliseconds
 
 with deferrable_imports():
     from dsdb.files.locations import inside
+    from dsdb.sql.text.cron import read_cron
 
 PAUSES_S = (10.0, 60.0, 600.0)
 """Pauses before a backup that has failed is tried again.  After the last one, the next due time counts."""

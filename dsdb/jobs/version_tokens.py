@@ -6,9 +6,12 @@ Invariants:
 
 from collections.abc import Callable
 
-from dsdb.sql.history.table_changes import stored_pages
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.storage.keys import token_key
+
+with deferrable_imports():
+    from dsdb.sql.history.table_changes import stored_pages
 
 SWEEP_INTERVAL_S = 6 * 3_600.0
 """Time between two sweeps of all tables.  Each costs a request for a table without tokens."""

@@ -71,7 +71,6 @@ from dsdb.rpc.server import Hello
 from dsdb.session.accept import serve_client
 from dsdb.session.limits import limits_of_node
 from dsdb.session.server import SessionServer
-from dsdb.sql.bind.definitions.needed_format import format_of_texts
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.lease_trust import LeaseTrust
 from dsdb.sql.catalog.leases import CatalogLeases
@@ -94,6 +93,7 @@ from dsdb.txn.notifications.sending import ANNOUNCE, Announcement
 
 with deferrable_imports():
     from dsdb.backup.service import NodeBackups
+    from dsdb.sql.bind.definitions.needed_format import format_of_texts
     from dsdb.sql.pg_catalog.virtual_tables import VirtualTables
     from dsdb.sql.routines.invoke import call_routine, call_together
     from dsdb.sql.statements.nested.computed import compile_call

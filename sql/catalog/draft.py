@@ -15,6 +15,7 @@ from collections.abc import Collection, Iterable, Iterator
 
 import msgspec
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, Changes, IndexGarbage, key_of, pause_after, schema_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.catalog_rows import Cut, NewVersion, write_changes
@@ -31,7 +32,6 @@ from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.catalog.rights import InSchema
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.row_layouts import is_rewritten, is_same_definition
-from dsdb.sql.catalog.stored.dictionary_values import has_same_lexemes, value_of_dictionary
 from dsdb.sql.catalog.stored.indexed_routines import changed_code, check_indexed_routines, has_indexed_routines
 from dsdb.sql.catalog.stored.needed_ids import needed_ids, place_and_name
 from dsdb.sql.catalog.stored.texts import ids_in, texts_of
@@ -39,6 +39,9 @@ from dsdb.sql.catalog.stored_kinds import MEMBER_KINDS
 from dsdb.sql.errors import DependentObjectsError, SerializationError
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.sql.types.enum_labels import EnumLabels
+
+with deferrable_imports():
+    from dsdb.sql.catalog.stored.dictionary_values import has_same_lexemes, value_of_dictionary
 
 _AGAIN = "Run the transaction again."
 

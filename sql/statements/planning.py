@@ -78,7 +78,6 @@ from dsdb.sql.statements.describe import describe_statement
 from dsdb.sql.statements.discard import DiscardPlan
 from dsdb.sql.statements.plan_cache import CachedPlan, parameter_converter
 from dsdb.sql.statements.prepared import DeallocatePlan, PreparePlan
-from dsdb.sql.statements.scripts import parse_script
 from dsdb.sql.text.fingerprint import SCANNED_CHARS_MAX
 from dsdb.sql.text.plurals import counted
 from dsdb.sql.text.trace_comments import TRACE_KEY, split_trace
@@ -101,6 +100,7 @@ with deferrable_imports():
     from dsdb.sql.routines.call_plans import CallPlan, DoPlan
     from dsdb.sql.statements.explain import ExplainPlan
     from dsdb.sql.statements.nested.computed import compile_call
+    from dsdb.sql.statements.scripts import parse_script
 
 PLANS_MAX = 2_048
 PLANS_BYTES_MAX = 64 << 20

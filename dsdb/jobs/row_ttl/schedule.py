@@ -27,12 +27,12 @@ from dsdb.sql.ports.cluster import JobInfo
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.statements.executor import StatementExecutor
-from dsdb.sql.text.cron import read_cron
 from dsdb.sql.text.names import quoted_name
 
 with deferrable_imports():
     from dsdb.jobs.row_ttl.expired_rows import ExpiredRows
     from dsdb.sql.bind.definitions.deparse.constraint_text import relation_name
+    from dsdb.sql.text.cron import read_cron
 
 log = logging.getLogger("dsdb.jobs")
 

@@ -20,10 +20,10 @@ from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, Sql
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.parser import parse_part
 from dsdb.sql.parse.schema.storage import StorageParameter
-from dsdb.sql.text.cron import read_cron
 
 with deferrable_imports():
     from dsdb.sql.bind.definitions.deparse.display import display_for_dumps
+    from dsdb.sql.text.cron import read_cron
 
 WHOLE, EXPRESSION, CRON, PAUSE, BATCH = "ttl", "ttl_expiration_expression", "ttl_job_cron", "ttl_pause", "ttl_delete_batch_size"
 _EXPIRE_AFTER = "ttl_expire_after"

@@ -69,7 +69,6 @@ from dsdb.sql.ir.scalars import column as column_node
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.rows.client_tables import is_given
-from dsdb.sql.table.partitions.inheritance import inheritance_tree
 from dsdb.sql.table.partitions.tree import PartitionTree, partition_tree
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.text.names import quoted_name
@@ -79,6 +78,7 @@ from dsdb.sql.types.styles.formats import DEFAULT_FORMATS
 
 with deferrable_imports():
     from dsdb.sql.bind.queries.table_functions import bind_table_function, named_table
+    from dsdb.sql.table.partitions.inheritance import inheritance_tree
 
 NO_FROM = FromItem(tree=None, relations=(), visible=(), filterable=())
 """The item of a query without FROM."""

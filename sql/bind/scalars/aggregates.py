@@ -12,6 +12,7 @@ from contextlib import nullcontext
 import msgspec
 from sqlglot import exp
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.facts import IS_BUILT_IN, VARIABLE
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.coerce import coerce, is_unknown, largest_common_scale, require_equality, require_order, without_relabelling
@@ -21,7 +22,6 @@ from dsdb.sql.bind.scalars.json_building import JSON_AGGREGATES, aggregate_piece
 from dsdb.sql.bind.scalars.json_constructors import GATHERING_AGGREGATES, gathered_pieces, returned_by_aggregate, standard_aggregate
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.pattern_order import in_using_order
-from dsdb.sql.bind.scalars.routines.aggregates import aggregate_call, as_array_reduction
 from dsdb.sql.bind.scalars.routines.arguments import aggregate_parts
 from dsdb.sql.bind.scalars.routines.calls import ResolvedCall
 from dsdb.sql.bind.scalars.row_values import is_never_compared
@@ -62,6 +62,9 @@ from dsdb.sql.parse.parser import parse_type, position_of
 from dsdb.sql.parse.trees import copy_of, walk
 from dsdb.sql.types.builtin.times import interval_span
 from dsdb.sql.types.sql_type import BIGINT, DOUBLE, INTERVAL, NUMERIC, TEXT, SqlType, TypeName
+
+with deferrable_imports():
+    from dsdb.sql.bind.scalars.routines.aggregates import aggregate_call, as_array_reduction
 
 
 def is_windowed(node: exp.Expr) -> bool:

@@ -3,6 +3,7 @@
 import msgspec
 from sqlglot import exp
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.facts import IS_BUILT_IN
 from dsdb.sql.bind.scalars.arrays import array_of_items
 from dsdb.sql.bind.scalars.binder import Binder, rule
@@ -12,7 +13,6 @@ from dsdb.sql.bind.scalars.collations import collation_of_type
 from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.database_order import database_order
 from dsdb.sql.bind.scalars.overloads import make_call
-from dsdb.sql.bind.scalars.parent_rows import as_parent_row
 from dsdb.sql.bind.scalars.routines.casts import with_user_cast
 from dsdb.sql.bind.scalars.routines.polymorphism import actual_types, is_polymorphic
 from dsdb.sql.bind.scalars.routines.search_configurations import refuse_own_configuration
@@ -61,6 +61,9 @@ from dsdb.sql.types.sql_type import (
     array_of,
 )
 from dsdb.sql.types.text_format import parse_text
+
+with deferrable_imports():
+    from dsdb.sql.bind.scalars.parent_rows import as_parent_row
 
 
 @rule(exp.Case)

@@ -16,6 +16,7 @@ from typing import NamedTuple
 import msgspec
 from sqlglot import exp
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.facts import SHOWS_HIDDEN
 from dsdb.sql.bind.queries.from_clause import base_source, rename_columns, with_hidden
 from dsdb.sql.bind.queries.row_security import guarded
@@ -27,7 +28,6 @@ from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.stored.reading import reference_of, view_query
 from dsdb.sql.bind.writes.bound_write import MERGE
 from dsdb.sql.bind.writes.target_table import find_relation
-from dsdb.sql.bind.writes.updatable_views import why_read_only
 from dsdb.sql.catalog.code.triggers import replaces_writes
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.options.storage_parameters import SECURITY_BARRIER, check_option_of, is_on
@@ -42,6 +42,9 @@ from dsdb.sql.ir.scalars import ColumnRef, Scalar, conjunction, conjuncts_of
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.rows.client_tables import transition_key
 from dsdb.sql.types.sql_type import TEXT, UNKNOWN
+
+with deferrable_imports():
+    from dsdb.sql.bind.writes.updatable_views import why_read_only
 
 
 class _Layer(NamedTuple):

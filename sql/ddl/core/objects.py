@@ -16,14 +16,13 @@ from typing import Any, ClassVar, Generic, NamedTuple, Protocol, Self, TypeAlias
 
 import msgspec
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.context.session import Session, current_database, names_of
-from dsdb.sql.bind.definitions.enum_migration import replace_dependent
 from dsdb.sql.catalog.catalog import Catalog, key_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.code.named_types import id_of_type, named_types_of
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, DatabaseDescriptor, SequenceDescriptor, TableDescriptor
-from dsdb.sql.catalog.grants.chains import with_new_owner
 from dsdb.sql.catalog.object_ids import object_oid
 from dsdb.sql.catalog.rights import Access, Owned, kind_of_owned
 from dsdb.sql.catalog.roles import Grant, Right
@@ -42,6 +41,10 @@ from dsdb.sql.errors import (
 from dsdb.sql.parse.object_names import ObjectName
 from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.types.sql_type import SqlType
+
+with deferrable_imports():
+    from dsdb.sql.bind.definitions.enum_migration import replace_dependent
+    from dsdb.sql.catalog.grants.chains import with_new_owner
 
 NORMAL, AUTOMATIC, INTERNAL = "n", "a", "i"
 """How an object depends on another, as in pg_depend: it keeps that one from being dropped, is dropped with it, or is a part of it."""

@@ -17,7 +17,6 @@ from dsdb.sql.bind.definitions.create_table import CreateInvalidTable, CreateTab
 from dsdb.sql.bind.definitions.like_clause import with_copies
 from dsdb.sql.bind.definitions.partitions import check_partitioned, with_partition_key
 from dsdb.sql.bind.definitions.row_ttl import with_ttl
-from dsdb.sql.bind.definitions.statistics_objects import copy_statistics
 from dsdb.sql.bind.writes.target_table import WriteTarget
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -31,6 +30,7 @@ from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice, Result
 
 with deferrable_imports():
+    from dsdb.sql.bind.definitions.statistics_objects import copy_statistics
     from dsdb.sql.execute.plans.loads import Load
 
 

@@ -19,9 +19,12 @@ from pathlib import Path
 import pyarrow as pa
 import trio
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.errors import DiskFullError, OutOfMemoryError
 from dsdb.sql.resources.memory_budget import MORE_MEMORY, Holding, tied
-from dsdb.sql.resources.temporary_files import temporary_file_error
+
+with deferrable_imports():
+    from dsdb.sql.resources.temporary_files import temporary_file_error
 
 
 class Spool:

@@ -23,12 +23,13 @@ from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.writes.ordered_rows import PIECE_ROWS
 from dsdb.sql.execute.writes.sorted_runs import Runs, Span
 from dsdb.sql.resources.memory_budget import Holding
-from dsdb.sql.resources.temporary_files import temporary_file_error
 from dsdb.sql.resources.worker_thread import evaluate_in_thread
 from dsdb.sql.table.table_rows import TableRows
 
 with deferrable_imports():
     import pyarrow.compute as pc
+
+    from dsdb.sql.resources.temporary_files import temporary_file_error
 
 T = TypeVar("T")
 Places: TypeAlias = npt.NDArray[np.int64]

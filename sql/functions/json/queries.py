@@ -17,17 +17,20 @@ from typing import Any
 
 import msgspec
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.errors import DatatypeMismatchError, NoJsonItemError, ScalarRequiredError, SeveralJsonItemsError, SqlError
 from dsdb.sql.functions.json.path import VALUE_ERRORS, Run, finds_any, plain_value
 from dsdb.sql.functions.json.path_methods import Moment, moment_of
 from dsdb.sql.functions.json.path_parser import parse_path
-from dsdb.sql.functions.json.to_rows import json_reader
 from dsdb.sql.functions.memory_limits import check_length
 from dsdb.sql.functions.registry import define
 from dsdb.sql.types.json_text import jsonb_text, value_of
 from dsdb.sql.types.sql_type import INT, SqlType
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS, Formats
 from dsdb.sql.types.text_format import text_reader, text_writer
+
+with deferrable_imports():
+    from dsdb.sql.functions.json.to_rows import json_reader
 
 
 class Question(enum.Enum):

@@ -4,15 +4,18 @@ from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from typing import Any
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.errors import InvalidParameterError, SqlError
 from dsdb.sql.functions.formats import define_formatted, in_iso_style, text_parser, text_printer
 from dsdb.sql.functions.json.access import elements, members
 from dsdb.sql.functions.json.building import PIECES, json_array
-from dsdb.sql.functions.json.to_rows import json_reader, object_members
 from dsdb.sql.types.builtin.hstore import from_items, pairs_of
 from dsdb.sql.types.json_text import quoted
 from dsdb.sql.types.record_format import row_function
 from dsdb.sql.types.sql_type import RowFields, SqlType, TypeName
+
+with deferrable_imports():
+    from dsdb.sql.functions.json.to_rows import json_reader, object_members
 
 RECORD_TEST = "jsonb_populate_record_valid"
 JSON_TIME_TYPES = (TypeName.DATE, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ)

@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 
 import msgspec
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.errors import SqlError
@@ -30,11 +31,13 @@ from dsdb.sql.ir.scalars import (
     disjuncts_of,
     null_test,
 )
-from dsdb.sql.plan.access.constraint_exclusion import exclusion_of
 from dsdb.sql.plan.access.constraints import NULL_VALUE, Constraint, ConstraintReader, values_for
 from dsdb.sql.plan.access.spans import is_one_value
 from dsdb.sql.table.partitions.levels import Limits
 from dsdb.storage.datum import Datum
+
+with deferrable_imports():
+    from dsdb.sql.plan.access.constraint_exclusion import exclusion_of
 
 BRANCHES_MAX = 64
 """Branches of an OR over several operands that are pruned one by one."""

@@ -52,7 +52,6 @@ from dsdb.sql.plan.rewrites.rules import rewrite
 from dsdb.sql.plan.tree.blocks import plan_block
 from dsdb.sql.plan.tree.effects import plan_calls_last, plan_locking
 from dsdb.sql.plan.tree.engine_parts import UNKNOWN, adaptive, as_in_engine, as_query, engine_query
-from dsdb.sql.plan.tree.partitions import plan_partitions
 from dsdb.sql.plan.tree.results import distinct
 from dsdb.sql.plan.tree.scalars import appended, filtered, plan_scalar, projected, with_scalars
 from dsdb.sql.plan.tree.scans import may_match_index, plan_scan
@@ -64,6 +63,7 @@ from dsdb.sql.statistics.table import TableStatistics
 with deferrable_imports():
     from dsdb.sql.duckdb.evaluation_order import has_guarded_query
     from dsdb.sql.plan.tree.expansions import plan_expansion
+    from dsdb.sql.plan.tree.partitions import plan_partitions
 
 RECURSION_STEPS = 10
 """Steps that a recursive query is expected to take."""

@@ -15,6 +15,7 @@ from typing import NamedTuple, TypeAlias
 
 import msgspec
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.queries.scope import BaseSource
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.duckdb.support import needs_lazy_steps, supports
@@ -28,13 +29,15 @@ from dsdb.sql.plan.access.constraints import ConstraintReader
 from dsdb.sql.plan.access.index_paths import IndexPath
 from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.plan.engine.partition_groups import GROUPS_MAX, groups_of
-from dsdb.sql.plan.estimates.index_statistics import index_statistics
 from dsdb.sql.plan.estimates.selectivity import Selectivity, StatisticsOf, distinct_left
 from dsdb.sql.plan.operators import Arguments, EngineWork, Operator
 from dsdb.sql.ports.transactions import RowWait
 from dsdb.sql.statistics.table import TableStatistics
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum
+
+with deferrable_imports():
+    from dsdb.sql.plan.estimates.index_statistics import index_statistics
 
 Order: TypeAlias = tuple[SortKey, ...]
 """The elements of an ORDER BY."""

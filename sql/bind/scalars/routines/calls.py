@@ -13,12 +13,12 @@ from typing import NamedTuple
 import msgspec
 from sqlglot import exp
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.facts import IS_BUILT_IN
 from dsdb.sql.bind.scalars.arrays import array_of_items
 from dsdb.sql.bind.scalars.binder import BindContext, Binder
 from dsdb.sql.bind.scalars.coerce import coerce, in_collation, is_text_list
 from dsdb.sql.bind.scalars.collations import common_collation, has_collation
-from dsdb.sql.bind.scalars.parent_rows import as_parent_row
 from dsdb.sql.bind.scalars.routines.arguments import ARGUMENT_NAMES, ParsedCall, as_parsed, by_position, call_in, parsed_call
 from dsdb.sql.bind.scalars.routines.polymorphism import actual_types, is_polymorphic, item_type
 from dsdb.sql.bind.scalars.routines.resolution import Candidate, call_text, choose_candidate, no_such_routine, parameters
@@ -48,6 +48,9 @@ from dsdb.sql.parse.dialect.nodes import CatalogCall
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import START, copy_of, find
 from dsdb.sql.types.sql_type import RECORD, TRIGGER, UNKNOWN, VOID, SqlType, array_of
+
+with deferrable_imports():
+    from dsdb.sql.bind.scalars.parent_rows import as_parent_row
 
 _IN_ANY_SCHEMA = frozenset({*EXTENSION_OF_FUNCTION, "gen_random_uuid"})
 """Built-in functions that PostgreSQL also has outside pg_catalog."""

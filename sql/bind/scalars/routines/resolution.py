@@ -11,7 +11,7 @@ from functools import lru_cache
 from itertools import product
 from typing import NamedTuple
 
-from dsdb.sql.bind.scalars.parent_rows import is_child_row
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.scalars.routines.arguments import ParsedCall, by_position
 from dsdb.sql.bind.scalars.routines.polymorphism import actual_types, identity, is_polymorphic, item_type
 from dsdb.sql.catalog.code.extensions import EXTENSION_OF_FUNCTION, EXTENSION_OF_OPERATOR
@@ -43,6 +43,9 @@ from dsdb.sql.types.sql_type import (
     TypeName,
 )
 from dsdb.sql.types.type_ids import entry_of
+
+with deferrable_imports():
+    from dsdb.sql.bind.scalars.parent_rows import is_child_row
 
 _ANY = UNKNOWN
 """In a signature: a value of any type."""

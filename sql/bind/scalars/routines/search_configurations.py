@@ -14,6 +14,7 @@ from collections.abc import Sequence
 import msgspec
 from sqlglot import exp
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.facts import IS_BUILT_IN
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
@@ -21,7 +22,6 @@ from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.stored.notes import current_notes, note_since, note_type
 from dsdb.sql.catalog.code.search_configurations import DictionaryDescriptor
 from dsdb.sql.catalog.search_path import Names
-from dsdb.sql.catalog.stored.dictionary_values import value_of_dictionary
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions import BY_NAME
 from dsdb.sql.functions.casts import CastContext
@@ -36,6 +36,9 @@ from dsdb.sql.text.names import name_parts, quoted_name
 from dsdb.sql.types.search.configurations import REGCONFIG, configuration_named
 from dsdb.sql.types.search.dictionaries import REGDICTIONARY
 from dsdb.sql.types.sql_type import TEXT
+
+with deferrable_imports():
+    from dsdb.sql.catalog.stored.dictionary_values import value_of_dictionary
 
 FORMAT_OF_DICTIONARIES = 5
 """The first version of the cluster whose functions take a REGDICTIONARY."""
