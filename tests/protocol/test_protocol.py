@@ -262,7 +262,7 @@ def test_parameters_and_types_must_have_the_same_number() -> None:
     with pytest.raises(ProtocolError):
         parameter_datums((), [1])
     with pytest.raises(ProtocolError):
-        parameter_types(b"\x63")
+        parameter_types(bytes([max(TypeName) + 1]))
 
 
 def test_a_node_expects_one_hello_first() -> None:

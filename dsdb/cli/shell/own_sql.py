@@ -21,7 +21,7 @@ _OF_CLIENT = "It needs `dsdb sql` or dsdb's driver."
 
 OWN_STATEMENTS = {
     "ALLOW NAN": Entry(
-        "CREATE TABLE table (column DECIMAL(p,s) ALLOW NAN …)\nALTER TABLE table ALTER [COLUMN] column ALLOW NAN",
+        "CREATE TABLE table (column DECIMAL(8,2) ALLOW NAN)\nALTER TABLE table ALTER [COLUMN] column ALLOW NAN",
         "Give a column the slower form that holds `NaN`. Its first `NaN` usually does that too.",
         "sql/types.md#numbers",
     ),

@@ -260,17 +260,27 @@ ROLLBACK
 DELETE 2
 
 # This join is expected to be large, so the engine has it first.
-EXPLAIN (COSTS OFF) SELECT count(*) FROM customers a FULL JOIN customers b ON a.city = b.city AND a.id < b.id;
+CREATE TABLE many AS SELECT g AS id, g % 3 AS city FROM generate_series(1, 1000) g; ANALYZE many;
+EXPLAIN (COSTS OFF) SELECT count(*) FROM many a FULL JOIN many b ON a.city = b.city AND a.id < b.id;
 ---
+SELECT 1000
+ANALYZE
 QUERY PLAN
-Aggregate
-  ->  Hash Full Join
-        Hash Cond: (a.city = b.city)
-        Join Filter: (a.id < b.id)
-        ->  Seq Scan on customers a
-        ->  Hash
-              ->  Seq Scan on customers b
-Executor: rows on the gateway, or the engine if they are many
+Custom Scan (Engine)
+  gateway
+    SELECT CAST(count(*) AS BIGINT) AS c7 FROM t1 FULL JOIN t2 ON ((c2 = c5) AND (c1 < c4))
+    estimated: at most 2000 rows gathered
+  t1: leaf over many on node 1 (1 range)
+    keys: all
+    SELECT c1, c2 FROM input
+    columns: c1 = id, c2 = city
+    estimated: 1000 rows read, 1000 given
+  t2: leaf over many on node 1 (1 range)
+    keys: all
+    SELECT c4, c5 FROM input
+    columns: c4 = id, c5 = city
+    estimated: 1000 rows read, 1000 given
+Executor: the engine at first; later runs also try rows
 EXPLAIN
 
 SET executor = rows;
