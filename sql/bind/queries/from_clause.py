@@ -61,7 +61,7 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.functions.formats import in_formats
 from dsdb.sql.functions.row_ids import ROW_ID
-from dsdb.sql.ir.properties import has_volatile, is_effect
+from dsdb.sql.ir.properties import has_volatile, is_effect, is_same
 from dsdb.sql.ir.relational import CteReference, Derived, Item, Join, JoinSide, Output, Select, SubQuery, own_nodes
 from dsdb.sql.ir.rewriting import column_names, running_for
 from dsdb.sql.ir.scalars import Comparator, Scalar, call_by_key, conjunction, conjuncts_of, constant, constant_of, is_constant
@@ -74,11 +74,14 @@ from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.builtin.tid import TID
 from dsdb.sql.types.sql_type import DOUBLE
-from dsdb.sql.types.styles.formats import DEFAULT_FORMATS
+from dsdb.sql.types.styles.formats import DEFAULT_FORMATS, Formats
 
 with deferrable_imports():
     from dsdb.sql.bind.queries.table_functions import bind_table_function, named_table
     from dsdb.sql.table.partitions.inheritance import inheritance_tree
+
+_OPPOSITE_FORMATS = (Formats("Etc/GMT+12"), Formats("Etc/GMT-14", "escape", "German, DMY", "iso_8601", "0"))
+"""Those of two sessions that never agree on the date."""
 
 NO_FROM = FromItem(tree=None, relations=(), visible=(), filterable=())
 """The item of a query without FROM."""
@@ -293,18 +296,28 @@ def _bound_operands(state: QueryState, tree: PartitionTree, columns: tuple[Relat
 
 
 def _bound_checks(state: QueryState, tree: PartitionTree) -> dict[int, list[Scalar]]:
-    """Return `BaseSource.checks`.  All sessions share them, so they leave out the constraints that name objects of users."""
+    """Return `BaseSource.checks`.  All sessions share them, so they leave out those that depend on a session or name users' objects."""
     known = tree.memo(_check_cache)
     for leaf in tree.leaves if len(known) < len(tree.leaves) else ():
         columns = tuple([msgspec.structs.replace(each, engine_name=str(at)) for each, at in zip(table_columns(leaf), tree.places(leaf))])
-        scope, context = QueryScope((Relation(alias=leaf.name, columns=columns),), columns), state.context.within(Use.CHECK.value)
+        scope = QueryScope((Relation(alias=leaf.name, columns=columns),), columns)
         bound: list[Scalar] = []
         for text in [each.expression for each in leaf.checks if each.is_valid and not ids_in(each.expression)]:
             # It may name a column that is still being added.
             with suppress(SqlError):
-                bound += conjuncts_of(bind_scalar(stored_tree(text, Use.CHECK, leaf, state.names), scope, context))
+                bound += _common_conjuncts(state, stored_tree(text, Use.CHECK, leaf, state.names), scope)
         known[leaf.table_id] = bound
     return known
+
+
+def _common_conjuncts(state: QueryState, check: exp.Expr, scope: QueryScope) -> list[Scalar]:
+    """Bind the parts of a CHECK that mean the same in all sessions.  The binder folds the user and the time zone into constants."""
+    context, versions = state.context.within(Use.CHECK.value), list[Sequence[Scalar]]()
+    context.session_values = []
+    for formats in _OPPOSITE_FORMATS:
+        with in_formats(formats):
+            versions.append(list(conjuncts_of(bind_scalar(copy_of(check), scope, context))))
+    return [] if context.session_values else [one for one, other in zip(*versions) if is_same(one, other)]
 
 
 def _check_cache(_: PartitionTree) -> dict[int, list[Scalar]]:
