@@ -62,7 +62,7 @@ from dsdb.sql.parse.dialect.nodes import COMPARISONS, SYMBOLS, without_parenthes
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.builtin.vectors import vector_type
-from dsdb.sql.types.sql_type import BOOL, DATE, DOUBLE, INT, REAL, TEXT, VARBIT, SqlType, TypeName, array_of
+from dsdb.sql.types.sql_type import BIGINT, BOOL, DATE, DOUBLE, INT, REAL, TEXT, VARBIT, SqlType, TypeName, array_of
 from dsdb.storage.datum import DAY_MICROSECONDS
 
 _ASSIGNMENT = CastContext.ASSIGNMENT
@@ -268,7 +268,7 @@ def compare(operator: Comparator, left: Scalar, right: Scalar, position: int | N
         raise UndefinedFunctionError(f"operator does not exist: {type_} {operator} {type_}", hint=hint, position=position)
     if is_order:
         require_order(left)
-    elif TypeName.XID in (type_.name, right.type.name) and type_.is_integer and right.type.is_integer and not is_bare:
+    elif TypeName.XID in (type_.name, right.type.name) and type_.is_integer and right.type.is_integer:
         left, right = compared_version(left), compared_version(right)
     elif type_.element is not None and is_never_compared(type_):
         require_equality(left)
@@ -358,7 +358,12 @@ def _compare_with_items(operator: Comparator, left: Scalar, array: Scalar, posit
         if is_never_compared(element):
             own = compare(operator, left, column("item", element, nullable=True), position)
             return make_call("QUANTIFIED", [own.operands[0], array, constant(call_of(own), TEXT), constant(every, BOOL)], position)
-        return make_call(f"{operator}{'ALL' if every else 'ANY'}", [left, array], position)
+        name = f"{operator}{'ALL' if every else 'ANY'}"
+        if left.type.name is TypeName.XID and element.is_integer and name in ("=ANY", "<>ALL"):
+            # An item may have all bits of the xid, or its binary form.
+            forms, array = (coerce(left, BIGINT), compared_version(left)), coerce(array, array_of(BIGINT))
+            return connected(And if every else Or, [make_call(name, [each, array], position) for each in forms])
+        return make_call(name, [left, array], position)
     if not items:
         return constant(every, BOOL)
     if operator is Comparator.EQ and not every:
@@ -415,6 +420,8 @@ def make_in(operand: Scalar, items: list[Scalar], position: int | None) -> Scala
     if is_unknown(operand):
         nodes, _ = unify([operand, *items], "IN")
         operand, items = nodes[0], nodes[1:]
+    if operand.type.name is TypeName.XID and all(item.type.is_integer or is_unknown(item) for item in items):
+        operand, *items = [compared_version(coerce(each, operand.type) if is_unknown(each) else each) for each in (operand, *items)]
     if not any(item.type.name is TypeName.CHAR for item in items):
         operand = without_relabelling(operand)
     operand = unordered(operand)

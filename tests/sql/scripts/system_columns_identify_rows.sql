@@ -180,3 +180,10 @@ SELECT bool_and(xmin::numeric + 1 = xmin + 1 AND xmin / 2.0 < xmin::float8 AND t
 holds
 t
 SELECT 1
+
+# Lists, arrays and sub-queries match the 32 bits that binary clients get.
+SELECT x IN ('7', '8') AS listed, x NOT IN (7, 8) AS unlisted, x = ANY (short) AND x = ANY (whole) AS found, x <> ALL (short) AS absent, x IN (SELECT '7'::xid) AS selected FROM (VALUES ('4294967298'::xid, '{7}'::xid[], '{4294967298}'::xid[])) v (x, short, whole);
+---
+listed | unlisted | found | absent | selected
+t | f | t | f | t
+SELECT 1
