@@ -22,6 +22,7 @@ from dsdb.sql.errors import (
     WrongObjectTypeError,
 )
 from dsdb.sql.notice import Notice
+from dsdb.sql.types.builtin.numeric import with_nan
 
 _replace = msgspec.structs.replace
 
@@ -37,6 +38,9 @@ def check_may_inherit(parent: TableDescriptor, binder: StatementBinder) -> None:
 
 def check_same_type(inherited: ColumnDescriptor, column: ColumnDescriptor, message: str) -> None:
     """Check that two columns can be merged.  message: has `{}` for the word that says what differs.  Raises SqlErrors."""
+    if column.type != inherited.type and with_nan(column.type) == with_nan(inherited.type):
+        hint = "Run ALTER TABLE ... ALTER COLUMN ... ALLOW NAN on the other."
+        raise DatatypeMismatchError(message.replace("{}", "type"), detail="Only one of the columns allows NaN.", hint=hint)
     if column.type.with_collation(None) != inherited.type.with_collation(None):
         raise DatatypeMismatchError(message.replace("{}", "type"), detail=f"{inherited.type} versus {column.type}")
     if column.type != inherited.type:
@@ -89,6 +93,8 @@ class Heritage:
         self.notices.append(Notice(f'merging column "{name}" with inherited definition'))
         if overrides and inherited.generated is not None:
             raise InvalidColumnDefinitionError(f'column "{name}" inherits from generated column but specifies its own values')
+        if with_nan(own.type) == inherited.type:
+            own = _replace(own, type=inherited.type)
         settings = {"storage": inherited.storage, "compression": own.compression or inherited.compression}
         check_same_type(inherited, own if overrides else _replace(inherited, type=own.type), f'column "{name}" has a {{}} conflict')
         return _replace(own if overrides else inherited, nullable=own.nullable and inherited.nullable, is_local=True, **settings)

@@ -205,3 +205,14 @@ CREATE TABLE
 INSERT INTO of_both VALUES ('NaN');
 ---
 0A000 column "a" cannot allow NaN: "of_both" has it from several parents
+
+# A new child may repeat the column as its parent was declared.
+CREATE TABLE above (n numeric(6,2) ALLOW NAN); CREATE TABLE below (n numeric(6,2)) INHERITS (above); INSERT INTO below VALUES ('NaN'); TABLE above;
+---
+CREATE TABLE
+notice: 00000 merging column "n" with inherited definition
+CREATE TABLE
+INSERT 0 1
+n
+NaN
+SELECT 1
