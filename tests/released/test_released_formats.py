@@ -4,7 +4,9 @@
 does not know at the end of a struct.  But it closes a connection, with all requests on it, after a message of an unknown type.
 """
 
+import importlib
 import json
+import pkgutil
 import runpy
 import tomllib
 from pathlib import Path
@@ -35,6 +37,10 @@ REMOVED = {"UnpackBlocksRequest"}
 @pytest.fixture(scope="module")
 def present(tmp_path_factory: pytest.TempPathFactory) -> Any:
     """Return the formats of this version."""
+    # The script finds only imported structs, and a node imports these packages on first use.
+    for module in pkgutil.walk_packages(dsdb.__path__, "dsdb."):
+        if module.name.split(".")[1] in ("backup", "jobs", "publishing"):
+            importlib.import_module(module.name)
     path = tmp_path_factory.mktemp("formats") / "formats.json"
     runpy.run_path(str(VERSIONS[-1].with_name("make_formats.py")))["main"](path)
     return json.loads(path.read_text())

@@ -9,6 +9,7 @@ from dsdb.kv.requests import SplitRequest
 from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.operators.locks import in_parts
+from dsdb.sql.execute.writes import source_rows
 from dsdb.sql.ports.transactions import Isolation, LockStrength, RowLockedError, RowWait
 from dsdb.store.requests import lock_request_server
 from dsdb.txn import KvTransaction
@@ -166,5 +167,31 @@ def test_a_large_statement_and_small_writers_wait_for_each_other() -> None:
                 await run("1", "UPDATE t SET n = n + 100 WHERE id = 25", "COMMIT")
             expected = 30 * min(number, 5) + 300 * number if "DELETE" not in large else 5
             assert await nodes.run("a", "SELECT sum(n)::int FROM t") == str(expected), large
+
+    on_nodes(body)
+
+
+def test_a_repeated_search_locks_the_new_rows_of_a_partitioned_table(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(source_rows, "FOUND_ROWS_LOCKED_MAX", 0)
+
+    async def body(cluster: Cluster) -> None:
+        await cluster.wait_balanced()
+        nodes = Nodes(cluster)
+        for session, text in (
+            ("a", "CREATE TABLE t (id int PRIMARY KEY, n int) PARTITION BY RANGE (id)"),
+            ("a", "CREATE TABLE rest PARTITION OF t DEFAULT"),
+            ("a", "INSERT INTO t SELECT i, i % 9 FROM generate_series(1, 9) i"),
+            ("1", "BEGIN"),
+            ("1", "UPDATE t SET n = 1 WHERE id IN (5, 9)"),
+            ("2", "SET executor = engine"),
+            ("2", "BEGIN"),
+        ):
+            await nodes.run(session, text)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(nodes.run, "2", "UPDATE t SET n = n + 1 WHERE n > 0")
+            await trio.sleep(1)
+            await nodes.run("1", "COMMIT")
+        assert await nodes.run("3", "SELECT n FROM t WHERE id = 9 FOR UPDATE NOWAIT") == "55P03"
+        assert await nodes.run("2", "SELECT n FROM t WHERE id = 9") == "2"
 
     on_nodes(body)

@@ -1,7 +1,8 @@
-"""Columns of money, xml and the geometric types, with their indexes and views."""
+"""Columns of money, xml and the geometric types, with their indexes and views; and the extension tablefunc."""
 
 from collections.abc import Iterator
 
+from dsdb.sql.text.names import quoted_text
 from tests.lives.draw import COLUMN_NAMES, Draw, kind
 from tests.lives.schema import Column
 
@@ -26,3 +27,12 @@ def add_rare_column(draw: Draw) -> Iterator[str]:
     yield f"CREATE INDEX ON {name} {index}"
     yield f"UPDATE {name} SET {column} = {draw.constant(column)}{draw.where(table.columns)}"
     yield f"{draw.maybe(f'CREATE VIEW {draw.new_name()} AS ')}SELECT {column} FROM {name} WHERE {condition}"
+
+
+@kind(1)
+def pivot_rows(draw: Draw) -> Iterator[str]:
+    """Count the rows of a table through crosstab."""
+    query = quoted_text(f"SELECT 'rows'::text, 'all'::text, count(*) FROM {draw.name(draw.relation())}")
+    yield "CREATE EXTENSION IF NOT EXISTS tablefunc SCHEMA pg_catalog"
+    if draw.life.outcomes[-1] == "ok":
+        yield f"SELECT * FROM crosstab({query}) AS pivoted (label text, total bigint)"
