@@ -377,6 +377,7 @@ def _use_settings(connection: "Connection") -> None:
     if not _is_early_release(connection):
         connection.execute("SET LOCAL check_immutability = off")
         connection.execute("SET LOCAL standard_conforming_strings = on")
+        connection.execute("SET LOCAL xmloption = content")
         connection.execute("SET LOCAL check_function_bodies = off")
 
 

@@ -46,8 +46,8 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.text.characters import is_digits
 from dsdb.sql.text.names import NAME_BYTES_MAX, hint_of_like, name_parts, quoted_name
-from dsdb.sql.types.builtin.geometry import GEOMETRIC_TYPES
 from dsdb.sql.types.collation import DEFAULT_NAME, Collation, built_in_collation
+from dsdb.sql.types.newer_types import YIELDING_TYPES
 from dsdb.sql.types.search.configurations import built_in_configuration
 from dsdb.sql.types.search.dictionaries import DICTIONARIES, UNACCENT
 from dsdb.sql.types.sql_type import DEFINITIONS, SqlType, TypeName, array_of
@@ -181,8 +181,7 @@ class Names:
                 if member.defined_type is not None:
                     return member.defined_type
             if (table := self.catalog.table(schema_id, parts[-1])) is not None:
-                # As in PostgreSQL, a table that is called `path` does not hide that type.
-                return None if len(parts) == 1 and parts[0] in GEOMETRIC_TYPES else row_type_of(table)
+                return row_type_of(table)
         return None
 
     def type_by_id(self, number: int) -> SqlType | None:
@@ -289,6 +288,12 @@ class Names:
         """Return the schema of an extension if the path lacks it, so that PostgreSQL would not find its members without."""
         schema = self.extension_schema(name)
         return () if schema is None or schema in self.path else (schema,)
+
+    def type_qualifiers(self, type_: SqlType) -> tuple[str, ...]:
+        """Return the schema of a built-in type, if its name needs that."""
+        if type_.name in YIELDING_TYPES and self.type((str(type_),)) is not None:
+            return (PG_CATALOG,)
+        return self.extension_qualifiers(type_.definition.extension)
 
     def routines(self, parts: Sequence[str]) -> list[RoutineDescriptor]:
         """Find the routines of a name, in the order of the path.  One hides those with the same inputs in later schemas.

@@ -15,6 +15,7 @@ _GEOMETRIC = """
     path pclose point polygon popen radius slope width
 """
 GEOMETRIC_FUNCTIONS = frozenset(_GEOMETRIC.split())
-YIELDING_FUNCTIONS = NEWER_FUNCTIONS | GEOMETRIC_FUNCTIONS
+_OTHERS = "cash_words xml_is_well_formed xml_is_well_formed_content xml_is_well_formed_document xmlagg xmlcomment xpath xpath_exists"
+YIELDING_FUNCTIONS = NEWER_FUNCTIONS | GEOMETRIC_FUNCTIONS | frozenset(_OTHERS.split())
 SYNTAX_CALLS = frozenset({"json", *_SYNTAX.split()})
 """These are syntax in PostgreSQL, so that `t.json` is no call there."""

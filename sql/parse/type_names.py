@@ -11,7 +11,7 @@ from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, Sql
 from dsdb.sql.parse.dialect.nodes import name_parts_of
 from dsdb.sql.parse.parser import parse_type, position_of
 from dsdb.sql.parse.trees import Fact, copy_of
-from dsdb.sql.types.builtin.geometry import GEOMETRIC_TYPES
+from dsdb.sql.types.newer_types import unambiguous_name
 from dsdb.sql.types.sql_type import BIT, DEFINITIONS, DOUBLE, REAL, TEXT, SqlType, TypeDefinition, TypeName, array_of
 
 KNOWN_TYPE = Fact[SqlType]("known type")
@@ -82,13 +82,8 @@ def type_from(node: exp.Expr, find_type: Callable[[Sequence[str]], SqlType | Non
         if arguments and (found.row_type_id or found.domain is not None):
             raise SqlSyntaxError(f'type modifier is not allowed for type "{found}"', position=position)
         # A table that is called `trigger` or `oid` does not hide the built-in type, but one called `vector` hides that of an extension.
-        # Released versions lacked the geometric types, so a composite type hides these too.
-        if (
-            not found.row_type_id
-            or (hidden := _BY_WORD.get(name.strip('"'))) is None
-            or hidden.extension
-            or hidden.sql_name in GEOMETRIC_TYPES
-        ):
+        # Released versions lacked the newer types, so it hides these too.
+        if not found.row_type_id or (hidden := _BY_WORD.get(name.strip('"'))) is None or hidden.extension or hidden.name.since > 4:
             return found
     if (definition := _BY_WORD.get(word := name.split("(")[0]) or _BY_WORD.get(word.strip('"'))) is not None:
         return _with_arguments(definition, arguments, position)
@@ -153,7 +148,7 @@ def type_node(type_: SqlType) -> exp.DataType:
     if type_.element is not None and type_ == array_of(type_.element):
         return exp.DataType(this=exp.DType.ARRAY, expressions=[type_node(type_.element)], nested=True)
     if named is None:
-        return parse_type("varbit" if type_.is_bits and type_.modifier is None else str(type_))
+        return parse_type("varbit" if type_.is_bits and type_.modifier is None else unambiguous_name(type_))
     node = _quoted(named.name)
     KNOWN_TYPE.set(node, type_)  # whatever the search_path is
     return node

@@ -21,6 +21,7 @@ from dsdb.sql.errors import DatatypeMismatchError, DuplicateObjectError, Undefin
 from dsdb.sql.parse.parser import parse_type
 from dsdb.sql.parse.schema.domains import AddCheck, ChangeCheck, DomainAction, DomainStatement, SetDefault, SetRequired
 from dsdb.sql.text.names import quoted_name
+from dsdb.sql.types.newer_types import unambiguous_name
 from dsdb.sql.types.sql_type import SqlType
 
 _replace = msgspec.structs.replace
@@ -91,7 +92,7 @@ def _default(tree: exp.Expr, domain: DomainDescriptor, binder: StatementBinder) 
 def qualified_type(type_: SqlType, names: Names) -> str:
     """Return the name of a type, with a schema unless `names` finds it without."""
     if named_type(type_) is None:
-        return str(type_)
+        return unambiguous_name(type_)
     return ".".join(map(quoted_name, names.type_parts(type_))) + "[]" * (type_.is_array and type_.domain is None)
 
 

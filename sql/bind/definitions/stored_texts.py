@@ -49,6 +49,7 @@ from dsdb.sql.parse.trees import START, copy_of, without_positions
 from dsdb.sql.parse.type_names import built_in_type, type_from, type_node
 from dsdb.sql.text.characters import is_digits
 from dsdb.sql.text.names import name_parts, quoted_name
+from dsdb.sql.types.newer_types import unambiguous_name
 from dsdb.sql.types.search.configurations import REGCONFIG
 from dsdb.sql.types.sql_type import BOOL, INT, OBJECT_NAMES, TEXT, SqlType, TypeName
 from dsdb.sql.types.text_format import format_text
@@ -195,7 +196,7 @@ def _takes_any_type(argument: exp.Expr) -> bool:
 
 
 def _type_node(type_: SqlType) -> exp.DataType:
-    return type_node(type_) if id_of_type(type_) else parse_type(str(type_))
+    return type_node(type_) if id_of_type(type_) else parse_type(unambiguous_name(type_))
 
 
 def _final_text(text: str, type_: SqlType, names: Names, now: int | None) -> str:

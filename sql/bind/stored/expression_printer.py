@@ -38,6 +38,7 @@ from dsdb.sql.parse.dialect.printing import sql_of
 from dsdb.sql.parse.trees import HAS_COMMAS, walk
 from dsdb.sql.parse.type_names import type_from
 from dsdb.sql.text.names import quoted_name, quoted_text
+from dsdb.sql.types.newer_types import unambiguous_name
 from dsdb.sql.types.sql_type import BIT
 
 BREAK = "\0"
@@ -162,7 +163,8 @@ class ExpressionPrinter:
             if (found := type_from(node)) == BIT:
                 return '"bit"'  # without quotes it would be BIT(1)
             if not id_of_type(found):
-                return ".".join([*map(quoted_name, (QUALIFIERS.get(node) or ())), str(found)])
+                name = unambiguous_name(found) if self.style is Style.PLAIN else str(found)
+                return ".".join([*map(quoted_name, (QUALIFIERS.get(node) or ())), name])
         except SqlError:
             if not isinstance(node.args.get("kind"), exp.Expr):
                 raise

@@ -9,10 +9,11 @@ from dsdb.sql.catalog.code.aggregates import MODIFICATIONS, FunctionReference, I
 from dsdb.sql.catalog.code.named_types import id_of_type
 from dsdb.sql.catalog.code.operators import OperatorDescriptor
 from dsdb.sql.catalog.code.routines import DEFAULT_COST, DEFAULT_ROWS, ArgumentMode, RoutineArgument, RoutineDescriptor
-from dsdb.sql.catalog.search_path import Names, parse_search_path
+from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names, parse_search_path
 from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
 from dsdb.sql.errors import WrongObjectTypeError
 from dsdb.sql.text.names import quoted_name, quoted_text
+from dsdb.sql.types.newer_types import YIELDING_TYPES, unambiguous_name
 from dsdb.sql.types.sql_type import SqlType
 
 _VOLATILITIES = {"i": "IMMUTABLE", "s": "STABLE", "v": ""}
@@ -31,7 +32,9 @@ def type_text(type_: SqlType, names: Names) -> str:
         return f"{type_text(type_.element, names)}[]"
     if id_of_type(type_):
         return ".".join(map(quoted_name, names.type_parts(type_)))
-    return ".".join([*map(quoted_name, names.extension_qualifiers(type_.definition.extension)), type_.general_name])
+    if type_.name in YIELDING_TYPES and names.type((PUBLIC_SCHEMA, str(type_))) is not None:
+        return unambiguous_name(type_)  # a dump is written without a search_path, but loaded with `public`
+    return ".".join([*map(quoted_name, names.type_qualifiers(type_)), type_.general_name])
 
 
 def routine_name(routine: RoutineDescriptor, names: Names) -> str:

@@ -76,8 +76,8 @@ t
 f
 SELECT 2
 
-# Users' types and functions of these names come first, but tables do not.
-CREATE TYPE line AS (width int); CREATE FUNCTION area(int) RETURNS int RETURN $1 * $1; CREATE TABLE path (way path); INSERT INTO path VALUES ('1,2'::path);
+# Users' types, tables and functions of these names come first.
+CREATE TYPE line AS (width int); CREATE FUNCTION area(int) RETURNS int RETURN $1 * $1; CREATE TABLE path (way path); INSERT INTO path VALUES ('1,2'::pg_catalog.path);
 ---
 CREATE TYPE
 CREATE FUNCTION

@@ -277,7 +277,7 @@ def _qualify_extensions(tree: exp.Expr, names: Names) -> None:
             extension = OF_EXTENSION.get(node) or EXTENSION_OF_OPERATOR.get(symbol_of(node))
             QUALIFIERS.set(node, names.extension_qualifiers(extension))
         elif (type_ := type_of_name(node)) is not None:
-            QUALIFIERS.set(node, names.extension_qualifiers(type_.definition.extension))
+            QUALIFIERS.set(node, names.type_qualifiers(type_))
     for cast in [cast for cast in find_all(tree, exp.Cast) if cast.this.is_string]:
         _qualify_constant(cast, names)
 
