@@ -4,7 +4,7 @@ Invariants:
 - The owner of a rule's table needs the right to insert.  Functions and sequences are used with the rights of the user.
 """
 
-from collections.abc import Sequence
+from typing import TypeAlias
 
 import msgspec
 from sqlglot import exp
@@ -24,9 +24,12 @@ from dsdb.sql.errors import FeatureNotSupportedError, InvalidObjectDefinitionErr
 from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.rows.result_columns import ResultColumn
 
+_KnownRules: TypeAlias = dict[tuple[int, str], tuple[BoundRule, ...] | None]
+"""By table id and command; None while they are being bound.  The number of paths that lead to one table can be exponential."""
 
-def with_rules(write: Write, binder: TableBinder, active: Sequence[tuple[int, str]] = ()) -> Write:
-    """Give a write the rules for its command.  active: the tables and commands whose rules have led to it.  Raises SqlErrors."""
+
+def with_rules(write: Write, binder: TableBinder, known: _KnownRules | None = None) -> Write:
+    """Give a write the rules for its command.  Raises SqlErrors."""
     table, enabled = write.table, [each for each in write.table.rules if each.firing.holds(is_replica=binder.is_replica)]
     if write.command == MERGE and enabled:
         raise FeatureNotSupportedError(f'cannot execute MERGE on relation "{table.name}"', detail="It has rules.")
@@ -34,15 +37,17 @@ def with_rules(write: Write, binder: TableBinder, active: Sequence[tuple[int, st
         raise FeatureNotSupportedError("INSERT with ON CONFLICT clause cannot be used with table that has INSERT or UPDATE rules")
     if not (rules := [each for each in enabled if each.command == write.command]):
         return write
-    if (table.table_id, write.command) in active:
+    known, key = known or {}, (table.table_id, write.command)
+    if (bound := known.get(key, ())) is None:
         raise InvalidObjectDefinitionError(f'infinite recursion detected in rules for relation "{table.name}"')
     if not write.is_statement:
         raise FeatureNotSupportedError("rules are not supported for data-modifying statements in WITH")
     if write.is_returning and any(each.is_instead for each in rules):
         message = f'cannot perform {write.command.upper()} RETURNING on relation "{table.name}"'
         raise FeatureNotSupportedError(message, detail="It has a DO INSTEAD rule.")
-    scope = condition_scope(table)
-    bound = tuple([_bound(each, table, scope, binder, (*active, (table.table_id, write.command))) for each in rules])
+    if not bound:
+        known[key], scope = None, condition_scope(table)
+        bound = known[key] = tuple([_bound(each, table, scope, binder, known) for each in rules])
     triggers = None if any(each.replaces_statement for each in rules) else write.triggers
     return msgspec.structs.replace(write, table_rules=bound, triggers=triggers)
 
@@ -56,9 +61,7 @@ def bind_rule_expression(tree: exp.Expr, scope: QueryScope, target: ColumnDescri
     return binder.bind_assignment(tree, scope, target, "VALUES")
 
 
-def _bound(
-    rule: RuleDescriptor, table: TableDescriptor, scope: QueryScope, binder: TableBinder, active: Sequence[tuple[int, str]]
-) -> BoundRule:
+def _bound(rule: RuleDescriptor, table: TableDescriptor, scope: QueryScope, binder: TableBinder, known: _KnownRules) -> BoundRule:
     def bind(text: str, column: ColumnDescriptor | None = None) -> Scalar:
         return bind_rule_expression(rule_tree(text, table, rule, binder.names), scope, column, binder)
 
@@ -76,4 +79,4 @@ def _bound(
         check_default(binder, column)
     load = bind_load(WriteTarget(target, binder.database.name), binder, list(map(target.columns.index, given)))
     values = [bind(text, column) for column, text in given.items()]
-    return BoundRule(rule, columns, condition, values, load._replace(write=with_rules(load.write, binder, active)))
+    return BoundRule(rule, columns, condition, values, load._replace(write=with_rules(load.write, binder, known)))
