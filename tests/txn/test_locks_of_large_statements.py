@@ -181,6 +181,9 @@ def test_a_repeated_search_locks_the_new_rows_of_a_partitioned_table(monkeypatch
             ("a", "CREATE TABLE t (id int PRIMARY KEY, n int) PARTITION BY RANGE (id)"),
             ("a", "CREATE TABLE rest PARTITION OF t DEFAULT"),
             ("a", "INSERT INTO t SELECT i, i % 9 FROM generate_series(1, 9) i"),
+            # The large statement writes no row, because its intents would hide a missing lock.
+            ("a", "CREATE FUNCTION skipped() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END'"),
+            ("a", "CREATE TRIGGER skipping BEFORE UPDATE ON t FOR EACH ROW WHEN (new.n > 1) EXECUTE FUNCTION skipped()"),
             ("1", "BEGIN"),
             ("1", "UPDATE t SET n = 1 WHERE id IN (5, 9)"),
             ("2", "SET executor = engine"),
@@ -192,6 +195,6 @@ def test_a_repeated_search_locks_the_new_rows_of_a_partitioned_table(monkeypatch
             await trio.sleep(1)
             await nodes.run("1", "COMMIT")
         assert await nodes.run("3", "SELECT n FROM t WHERE id = 9 FOR UPDATE NOWAIT") == "55P03"
-        assert await nodes.run("2", "SELECT n FROM t WHERE id = 9") == "2"
+        assert await nodes.run("2", "SELECT n FROM t WHERE id = 9") == "1"
 
     on_nodes(body)
