@@ -47,10 +47,9 @@ from dsdb.sql.errors import (
 from dsdb.sql.text.characters import is_digits
 from dsdb.sql.text.names import NAME_BYTES_MAX, hint_of_like, name_parts, quoted_name
 from dsdb.sql.types.collation import DEFAULT_NAME, Collation, built_in_collation
-from dsdb.sql.types.newer_types import YIELDING_TYPES
 from dsdb.sql.types.search.configurations import built_in_configuration
 from dsdb.sql.types.search.dictionaries import DICTIONARIES, UNACCENT
-from dsdb.sql.types.sql_type import DEFINITIONS, SqlType, TypeName, array_of
+from dsdb.sql.types.sql_type import DEFINITIONS, YIELDING_TYPES, SqlType, TypeName, array_of
 
 PUBLIC_SCHEMA = "public"
 """The schema that a new database has.  It has no descriptor of its own."""

@@ -11,8 +11,7 @@ from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, Sql
 from dsdb.sql.parse.dialect.nodes import name_parts_of
 from dsdb.sql.parse.parser import parse_type, position_of
 from dsdb.sql.parse.trees import Fact, copy_of
-from dsdb.sql.types.newer_types import unambiguous_name
-from dsdb.sql.types.sql_type import BIT, DEFINITIONS, DOUBLE, REAL, TEXT, SqlType, TypeDefinition, TypeName, array_of
+from dsdb.sql.types.sql_type import BIT, DEFINITIONS, DOUBLE, REAL, TEXT, SqlType, TypeDefinition, TypeName, array_of, unambiguous_name
 
 KNOWN_TYPE = Fact[SqlType]("known type")
 """The user-defined type that a name means, whatever the search_path is."""

@@ -610,3 +610,12 @@ def plain_type(type_: SqlType) -> SqlType:
         if type_.element is None
         else array_of(plain_type(type_.element))
     )
+
+
+YIELDING_TYPES = frozenset([name for name in TypeName if name.since > 4]) - {TypeName.MONEY, TypeName.POINT, TypeName.XML}
+"""A user's type or table hides these types, because released versions left their names to users.  The other three were keywords."""
+
+
+def unambiguous_name(type_: SqlType) -> str:
+    """Return a name of a built-in type that no user's type can hide, for stored texts and dumps."""
+    return f"pg_catalog.{type_}" if (type_.element or type_).name in YIELDING_TYPES else str(type_)

@@ -21,8 +21,7 @@ from dsdb.sql.errors import DatatypeMismatchError, DuplicateObjectError, Undefin
 from dsdb.sql.parse.parser import parse_type
 from dsdb.sql.parse.schema.domains import AddCheck, ChangeCheck, DomainAction, DomainStatement, SetDefault, SetRequired
 from dsdb.sql.text.names import quoted_name
-from dsdb.sql.types.newer_types import unambiguous_name
-from dsdb.sql.types.sql_type import SqlType
+from dsdb.sql.types.sql_type import SqlType, unambiguous_name
 
 _replace = msgspec.structs.replace
 

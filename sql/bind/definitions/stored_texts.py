@@ -49,9 +49,8 @@ from dsdb.sql.parse.trees import START, copy_of, without_positions
 from dsdb.sql.parse.type_names import built_in_type, type_from, type_node
 from dsdb.sql.text.characters import is_digits
 from dsdb.sql.text.names import name_parts, quoted_name
-from dsdb.sql.types.newer_types import unambiguous_name
 from dsdb.sql.types.search.configurations import REGCONFIG
-from dsdb.sql.types.sql_type import BOOL, INT, OBJECT_NAMES, TEXT, SqlType, TypeName
+from dsdb.sql.types.sql_type import BOOL, INT, OBJECT_NAMES, TEXT, SqlType, TypeName, unambiguous_name
 from dsdb.sql.types.text_format import format_text
 from dsdb.sql.types.times.time_fields import clock_word
 

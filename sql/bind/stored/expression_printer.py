@@ -38,8 +38,7 @@ from dsdb.sql.parse.dialect.printing import sql_of
 from dsdb.sql.parse.trees import HAS_COMMAS, walk
 from dsdb.sql.parse.type_names import type_from
 from dsdb.sql.text.names import quoted_name, quoted_text
-from dsdb.sql.types.newer_types import unambiguous_name
-from dsdb.sql.types.sql_type import BIT
+from dsdb.sql.types.sql_type import BIT, unambiguous_name
 
 BREAK = "\0"
 """Stands for a line break that replaces the blanks before it.  No text contains the character."""

@@ -13,8 +13,7 @@ from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names, parse_search_path
 from dsdb.sql.catalog.virtual.pg_catalog import PG_CATALOG
 from dsdb.sql.errors import WrongObjectTypeError
 from dsdb.sql.text.names import quoted_name, quoted_text
-from dsdb.sql.types.newer_types import YIELDING_TYPES, unambiguous_name
-from dsdb.sql.types.sql_type import SqlType
+from dsdb.sql.types.sql_type import YIELDING_TYPES, SqlType, unambiguous_name
 
 _VOLATILITIES = {"i": "IMMUTABLE", "s": "STABLE", "v": ""}
 _PARALLELS = {"s": "PARALLEL SAFE", "r": "PARALLEL RESTRICTED", "u": ""}

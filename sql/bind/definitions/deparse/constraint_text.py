@@ -28,8 +28,7 @@ from dsdb.sql.catalog.options.operator_classes import class_names, key_types
 from dsdb.sql.catalog.options.storage_parameters import parameter_texts, with_clause
 from dsdb.sql.catalog.search_path import BUILT_IN_TYPE_NAMES, PUBLIC_SCHEMA, schema_name
 from dsdb.sql.text.names import quoted_name
-from dsdb.sql.types.newer_types import unambiguous_name
-from dsdb.sql.types.sql_type import SqlType
+from dsdb.sql.types.sql_type import SqlType, unambiguous_name
 
 
 class Constraint(msgspec.Struct, frozen=True, kw_only=True):
