@@ -33,6 +33,7 @@ def add_rare_column(draw: Draw) -> Iterator[str]:
 def pivot_rows(draw: Draw) -> Iterator[str]:
     """Count the rows of a table through crosstab."""
     query = quoted_text(f"SELECT 'rows'::text, 'all'::text, count(*) FROM {draw.name(draw.relation())}")
-    yield "CREATE EXTENSION IF NOT EXISTS tablefunc SCHEMA pg_catalog"
+    yield "CREATE EXTENSION IF NOT EXISTS tablefunc SCHEMA public"
     if draw.life.outcomes[-1] == "ok":
-        yield f"SELECT * FROM crosstab({query}) AS pivoted (label text, total bigint)"
+        yield f"SELECT * FROM public.crosstab({query}) AS pivoted (label text, total bigint)"
+        yield "DROP EXTENSION tablefunc"  # in PostgreSQL it has types, which other steps would use
