@@ -1,11 +1,12 @@
 """The encodings of texts that PostgreSQL has, and the decoding of what clients send."""
 
+import codecs
 import re
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from dsdb.sql.errors import CharacterError, FeatureNotSupportedError, UntranslatableCharacterError
-from dsdb.sql.types import euc_jp
 
+_EUC_JP = "postgres_euc_jp"
 ENCODINGS = {
     **dict.fromkeys(("utf8", "unicode", "sqlascii"), "utf-8"),
     **{f"latin{number}": f"iso8859-{part}" for number, part in enumerate((1, 2, 3, 4, 9, 10, 13, 14, 15, 16), start=1)},
@@ -15,7 +16,7 @@ ENCODINGS = {
     "koi8": "koi8-r",
     "koi8r": "koi8-r",
     "koi8u": "koi8-u",
-    "eucjp": euc_jp.NAME,
+    "eucjp": _EUC_JP,
     "euckr": "euc-kr",
     "euccn": "gb2312",
     "uhc": "cp949",
@@ -97,3 +98,29 @@ def decode_value(data: bytes) -> str:
 def invalid_bytes(data: bytes) -> str:
     """Return the message for bytes that are no UTF-8."""
     return f'invalid byte sequence for encoding "UTF8": {" ".join([f"0x{byte:02x}" for byte in data])}'
+
+
+# PostgreSQL's EUC_JP reads seven signs as other characters than Python's does, so it needs a codec of its own.
+
+_OF_PYTHON, _OF_POSTGRES = "\xa2\xa3\xa6\xac\u2016\u2212\u301c", "\uffe0\uffe1\uffe4\uffe2\u2225\uff0d\uff5e"
+_READ, _WRITTEN = str.maketrans(_OF_PYTHON, _OF_POSTGRES), str.maketrans(_OF_POSTGRES, _OF_PYTHON)
+
+
+class _EucJpDecoder(codecs.IncrementalDecoder):
+    def __init__(self, errors: str = "strict") -> None:
+        super().__init__(errors)
+        self._decoder = codecs.getincrementaldecoder("euc_jp")(errors)
+
+    def decode(self, input: Any, final: bool = False) -> str:
+        return self._decoder.decode(input, final).translate(_READ)
+
+
+def _encode_euc_jp(text: str, errors: str = "strict") -> tuple[bytes, int]:
+    return text.translate(_WRITTEN).encode("euc_jp", errors), len(text)
+
+
+def _decode_euc_jp(data: Any, errors: str = "strict") -> tuple[str, int]:
+    return _EucJpDecoder(errors).decode(data, final=True), len(data)
+
+
+codecs.register({_EUC_JP: codecs.CodecInfo(_encode_euc_jp, _decode_euc_jp, incrementaldecoder=_EucJpDecoder, name=_EUC_JP)}.get)
