@@ -444,18 +444,21 @@ def intents(reader: Reader, span: Span, *, at_or_below: Timestamp, limit: int) -
 
 
 def intents_of(reader: Reader, span: Span, attempt_id: bytes, *, rows_max: int) -> tuple[list[tuple[bytes, Intent]], bytes | None]:
-    """Return the intents of an attempt among the first `rows_max` entries of a span, and the key to continue from, None at the end."""
+    """Return the intents of an attempt among at most `rows_max` entries of a span, and the key to continue from, None at the end."""
     found: list[tuple[bytes, Intent]] = []
     if span.end == span.start + b"\x00":
         intent = get_intent(reader, span.start)
         return ([(span.start, intent)] if intent is not None and intent.attempt_id == attempt_id else []), None
-    for engine_keys, stored in entries(reader, span, reverse=False, chunk_rows=rows_max):
+    chunks = entries(reader, span, reverse=False, chunk_rows=rows_max)
+    for engine_keys, stored in chunks:
         for engine_key, entry in zip(engine_keys, stored):
             if entry[:1] == INTENT and attempt_id in entry[:INTENT_HEAD_BYTES]:
                 intent = decode_intent(entry)
                 if intent.attempt_id == attempt_id:
                     found.append((engine_key[:-SUFFIX_BYTES], intent))
-        return found, engine_keys[-1][:-SUFFIX_BYTES] + b"\x00" if len(engine_keys) >= rows_max else None
+        # A chunk of large rows is short, although more may follow.
+        has_more = len(engine_keys) >= rows_max or next(chunks, None) is not None
+        return found, engine_keys[-1][:-SUFFIX_BYTES] + b"\x00" if has_more else None
     return found, None
 
 

@@ -135,6 +135,19 @@ def test_a_few_intents_are_resolved_without_reading_the_versions_between_them(mo
     on_two_ranges(body)
 
 
+def test_large_intents_are_resolved_beyond_the_first_chunk_of_their_span() -> None:
+    async def body(desk: TxnDesk) -> None:
+        meta, ts, keys = desk.meta(), desk.now(), [b"\x10b%04d" % number for number in range(600)]
+        await begin(desk, meta)
+        for at in range(0, len(keys), 50):
+            await lay(desk, meta, ts, dict.fromkeys(keys[at : at + 50], bytes(4_000)))
+        await commit(desk, meta, ts)
+        await resolve(desk, meta, ts, LEFT_SPAN)
+        assert sum(desk.intent(key) is not None for key in keys) == 0
+
+    on_two_ranges(body)
+
+
 def test_very_many_intents_are_resolved_within_the_time_of_a_call_on_a_slow_disk() -> None:
     async def body(desk: TxnDesk) -> None:
         meta, ts = desk.meta(), desk.now()
