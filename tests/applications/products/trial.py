@@ -11,6 +11,7 @@ Each step saves the servers' data under build/applications/products.  A run begi
 import argparse
 import contextlib
 import importlib
+import os
 import signal
 import statistics
 import subprocess
@@ -193,7 +194,9 @@ def time_page(*pages: Callable[[], object]) -> tuple[float, ...]:
             shown.append(page())
             taken_ms.append(1000 * (time.perf_counter() - began))
         if shown[0] != shown[1]:
-            raise ProductError(f"it shows {shown[0]!r:.300} on PostgreSQL, but {shown[1]!r:.300} on dsdb")
+            expected, found = map(repr, shown)
+            at = max(len(os.path.commonprefix([expected, found])) - 100, 0)
+            raise ProductError(f"it shows {expected[at:]:.300} on PostgreSQL, but {found[at:]:.300} on dsdb")
     return tuple(round(statistics.median(taken_ms[WARM_ROUNDS:]), 1) for taken_ms in times_ms)
 
 
