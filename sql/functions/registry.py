@@ -261,6 +261,7 @@ def choose(name: str, types: tuple[SqlType, ...]) -> Overload | None:
         candidates = [overload for overload in candidates if overload.extension is None] or candidates
     if len(candidates) <= 1:
         return candidates[0] if candidates else None
+    released = [] if name[0].isalpha() else [overload for overload in candidates if overload.since <= 4]
     known = {type_.name for type_ in types if type_.name is not TypeName.UNKNOWN}
     if len(known) == 1 and len(types) == 2 and not (name[0].isalpha() and candidates[0].extension):
         # If one of two operands is UNKNOWN, first assume that it has the type of the other.  But delete(pairs, 'k') takes a text.
@@ -282,6 +283,8 @@ def choose(name: str, types: tuple[SqlType, ...]) -> Overload | None:
     if not candidates or (len(candidates) > 1 and TypeName.UNKNOWN in {type_.name for type_ in types}):
         if len(alike) == 1:
             return alike[0]
+        if len(released) == 1:
+            return released[0]  # a newer overload must not make the call of a released program ambiguous
         raise AmbiguousFunctionError(f"{_call_text(name, types)} is not unique", hint="cast the arguments to the types that you mean")
     return candidates[0]
 

@@ -138,6 +138,8 @@ def type_of_function(name: str, find_type: Callable[[Sequence[str]], SqlType | N
     if name in _INTERNAL or name == "name":
         return type_from(parse_type(name))
     definition = _BY_WORD.get(name)
+    if definition is not None and definition.name.since > 4 and (own := find_type([name])) is not None and not own.is_row:
+        return own  # released versions lacked the built-in type
     return find_type([name]) if definition is None or definition.is_pseudo or name == "bit" else definition.with_arguments([])
 
 

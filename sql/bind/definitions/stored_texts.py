@@ -42,7 +42,7 @@ from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.functions import BY_NAME
 from dsdb.sql.ir.evaluate import compile_scalar
-from dsdb.sql.parse.dialect.nodes import IS_NATIONAL
+from dsdb.sql.parse.dialect.nodes import IS_NATIONAL, XmlCall
 from dsdb.sql.parse.dialect.spellings import written_out
 from dsdb.sql.parse.parser import parse_type
 from dsdb.sql.parse.trees import START, copy_of, without_positions
@@ -108,7 +108,8 @@ def resolved(
         elif IS_NATIONAL.is_on(node):
             node.replace(exp.Cast(this=exp.Literal.string(node.name), to=parse_type("bpchar")))
         elif position in notes.routines and isinstance(node, exp.Anonymous):
-            put_routine_id(node, notes.routines[position])
+            call = node.replace(exp.Anonymous(this=node.name, expressions=node.expressions)) if isinstance(node, XmlCall) else node
+            put_routine_id(call, notes.routines[position])
         elif position in notes.operators:
             put_operator_id(node, notes.operators[position])
         elif position in notes.calls and isinstance(node, exp.Column):

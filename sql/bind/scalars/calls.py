@@ -12,6 +12,7 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.large_imports import deferrable_imports
+from dsdb.sql.bind.facts import IS_BUILT_IN
 from dsdb.sql.bind.scalars.aggregates import bind_aggregate_call, bind_user_aggregate, finish_aggregate
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.catalog_functions import OBJECT_CALLS
@@ -127,9 +128,13 @@ def _bind_call(node: exp.Expr, binder: Binder) -> Scalar:
         # The variance of exact numbers is a DECIMAL in PostgreSQL, and programs round it.
         note_since(4)
         bound[0] = coerce(bound[0], NUMERIC, CastContext.ASSIGNMENT)
-    is_cast = name in GEOMETRIC_TYPES and len(bound) == 1 and (is_unknown(bound[0]) or bound[0].type.is_text or str(bound[0].type) == name)
+    is_cast = name in GEOMETRIC_TYPES and len(bound) == 1 and not _is_other_shape(bound[0].type, name)
     target = None if name in BY_NAME and not is_cast else type_of_function(name, binder.context.find_type)
     return make_call(name, bound, position) if target is None else _bind_as_cast(node, bound, target, binder)
+
+
+def _is_other_shape(type_: SqlType, name: str) -> bool:
+    return str(type_.base) in GEOMETRIC_TYPES and str(type_.base) != name
 
 
 @rule(JsonCall)
@@ -139,6 +144,12 @@ def _bind_json_call(node: exp.Expr, binder: Binder) -> Scalar:
 
 @rule(XmlCall, IsDocument)
 def _bind_xml_syntax(node: exp.Expr, binder: Binder) -> Scalar:
+    names = None if IS_BUILT_IN.is_on(node) else binder.context.names
+    if node.name == "xmlconcat" and names is not None and names.routines([node.name]):
+        # Released versions left this name to users.
+        call = exp.Anonymous(this=node.name, expressions=copy_of(node).expressions)
+        call.meta.update(node.meta)
+        return _bind_call(call, binder)
     return bind_xml(node, binder)
 
 

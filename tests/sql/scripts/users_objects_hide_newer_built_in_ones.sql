@@ -38,3 +38,14 @@ u | CREATE TABLE u (
     CONSTRAINT u_b_check CHECK (b <@ '(5,5),(0,0)'::pg_catalog.box)
 )
 SHOW
+
+CREATE DOMAIN circle AS int; CREATE FUNCTION "xmlconcat"(int, int) RETURNS int RETURN $1 + $2;
+CREATE VIEW sums AS SELECT xmlconcat(1, 2) AS three;
+SELECT circle('1') + circle(2), xmlconcat(1, 2), three, '{"a": 1}' ?| '{a}' AS has_key FROM sums;
+---
+CREATE DOMAIN
+CREATE FUNCTION
+CREATE VIEW
+?column? | xmlconcat | three | has_key
+3 | 3 | 3 | t
+SELECT 1
