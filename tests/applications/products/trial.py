@@ -195,7 +195,7 @@ def time_page(*pages: Callable[[], object]) -> tuple[float, ...]:
             taken_ms.append(1000 * (time.perf_counter() - began))
         if shown[0] != shown[1]:
             expected, found = map(repr, shown)
-            at = max(len(os.path.commonprefix([expected, found])) - 100, 0)
+            at = max(len(os.path.commonprefix([expected, found])) - 100, 0)  # noqa: RUF071 - these are no paths
             raise ProductError(f"it shows {expected[at:]:.300} on PostgreSQL, but {found[at:]:.300} on dsdb")
     return tuple(round(statistics.median(taken_ms[WARM_ROUNDS:]), 1) for taken_ms in times_ms)
 
