@@ -9,6 +9,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 
 from dsdb.storage import mvcc
+from dsdb.storage.engine import memory
 from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.engine.port import Engine, Family
 from dsdb.storage.engine.rocksdb import RocksEngine
@@ -50,12 +51,15 @@ Versions = dict[tuple[bytes, Timestamp], bytes | None]
 Intents = dict[bytes, tuple[bytes, Timestamp, bytes | None]]
 
 
-@pytest.fixture(params=["memory", "rocksdb"], scope="module")
+@pytest.fixture(params=["memory", "rocksdb", "short chunks"], scope="module")
 def engine(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Engine]:
     made: Engine = MemoryEngine()
     if request.param == "rocksdb":
         made = RocksEngine.open(tmp_path_factory.mktemp("mvcc") / "store", create=True)
-    yield made
+    with pytest.MonkeyPatch.context() as patch:
+        if request.param == "short chunks":
+            patch.setattr(memory, "SCAN_CHUNK_BYTES", 4)  # as if all rows were large
+        yield made
     made.close()
 
 
