@@ -21,6 +21,10 @@ class SessionSettings(Protocol):
     def formats(self) -> Formats:
         """The formats that they give to values."""
 
+    @property
+    def is_xmin_xid(self) -> bool:
+        """Whether the system column xmin has the type xid."""
+
 
 class Session(Protocol):
     """The parts of `SessionState` that decide what a statement means."""

@@ -13,7 +13,7 @@ import struct
 from collections.abc import Callable, Sequence
 from decimal import ROUND_HALF_UP, Context, Decimal, InvalidOperation
 from functools import lru_cache
-from typing import Any
+from typing import Any, TypeGuard
 
 from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, NumericOutOfRangeError
@@ -61,7 +61,7 @@ class NanError(FeatureNotSupportedError):
         super().__init__(message, hint=hint)
 
 
-def is_nan_error(error: BaseException) -> bool:
+def is_nan_error(error: BaseException) -> TypeGuard[FeatureNotSupportedError]:
     """Tell whether an error is a NanError, or was one in the engine or at another node."""
     return isinstance(error, FeatureNotSupportedError) and error.message == NanError.MESSAGE
 
