@@ -17,6 +17,7 @@ import pytest
 import trio
 
 import dsdb
+from dsdb.sql.catalog.code.extensions import EXTENSIONS
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor
 from dsdb.sql.catalog.released import catalog_format
 from dsdb.sql.catalog.roles import Grant, Right
@@ -116,3 +117,11 @@ def test_the_catalogue_of_a_newer_version_is_refused(monkeypatch: pytest.MonkeyP
         database.close()
 
     trio.run(main)
+
+
+def test_an_extension_that_the_last_release_lacks_needs_a_newer_format() -> None:
+    released = """
+        btree_gin btree_gist citext fuzzystrmatch hstore ltree pg_stat_statements pg_trgm pgcrypto plpgsql plpyarrow plpython3u unaccent
+        uuid-ossp vector
+    """
+    assert sorted(name for name, extension in EXTENSIONS.items() if extension.since <= 4) == released.split()

@@ -167,6 +167,7 @@ _ALL = (
         "1.0",
         "functions that manipulate whole tables, including crosstab",
         functions="crosstab crosstab2 crosstab3 crosstab4 connectby normal_rand",
+        since=5,
     ),
 )
 EXTENSIONS = {each.name: each for each in _ALL}
