@@ -88,9 +88,9 @@ class _RuleTexts:
 
 def _insertion(action: exp.Expr, texts: _RuleTexts, binder: StatementBinder) -> tuple[ViewReference, tuple[str | None, ...]]:
     rows = action.expression if type(action) is exp.Insert else None
-    has_more = any(
-        each.args.get(name) for each in (action, rows or action) for name in ("conflict", "returning", "with_", "limit", "offset")
-    )
+    if action.args.get("returning") or action.args.get("conflict"):
+        raise unsupported_rule("with RETURNING or ON CONFLICT")
+    has_more = any(each.args.get(name) for each in (action, rows or action) for name in ("with_", "limit", "offset"))
     if not isinstance(rows, exp.Values) or len(rows.expressions) != 1 or has_more:
         raise unsupported_rule("with another action than a plain INSERT of one row of VALUES")
     named = target_of(action)

@@ -59,9 +59,9 @@ def bind_system_column(name: str, row: TableRow, position: int | None) -> Scalar
     if name == "tableoid" and row.is_parent:
         return key[0]
     if row.operands is not None and name not in ("ctid", "tableoid"):
-        kind, hint = ("table with children", "Say ONLY") if row.is_parent else ("partitioned table", "Name the partition")
+        kind, holder = ("table with children", "row's table with ONLY") if row.is_parent else ("partitioned table", "partition")
         message = f'system column "{name}" is not supported for a {kind}'
-        raise FeatureNotSupportedError(message, hint=f"{hint}, or use the primary key.", position=position)
+        raise FeatureNotSupportedError(message, hint=f"Name the {holder}, or count versions in a column of your own.", position=position)
     if name == "ctid":
         return call_by_key(ROW_ID, key, TID, nullable=key[0].is_nullable)
     if name == "tableoid":

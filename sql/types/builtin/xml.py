@@ -98,7 +98,8 @@ def checked_content(text: str) -> str:
     try:
         checked_document(text if _DOCUMENT_TYPE.match(body) else f"<content>{body}</content>")
     except InvalidXmlDocumentError as error:
-        raise InvalidXmlContentError("invalid XML content", detail=error.detail) from None
+        # The library counts the columns of the enclosing tag too.
+        raise InvalidXmlContentError("invalid XML content", detail=(error.detail or "").partition(", column ")[0]) from None
     return text
 
 

@@ -89,7 +89,7 @@ CREATE TABLE overlaps_low PARTITION OF t FOR VALUES FROM (5) TO (6);
 SELECT xmin FROM t;
 ---
 0A000 system column "xmin" is not supported for a partitioned table
-hint: Name the partition, or use the primary key.
+hint: Name the partition, or count versions in a column of your own.
 
 CREATE TABLE by_json (j jsonb) PARTITION BY HASH (j);
 ---
