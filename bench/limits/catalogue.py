@@ -85,7 +85,7 @@ class Server:
         with dsdb.connect(f"dsdb://{self.node.address}/copy", autocommit=True) as connection:
             load_s = self._cpu_s(lambda: list(dump.load(connection, directory)))
         self.connection.execute("DROP DATABASE copy")
-        return {"`dsdb dump`": f"{dump_s:.1f} s", "`dsdb load`": f"{load_s:.1f} s"}
+        return {"`dsdb dump`": f"{dump_s:.1f} s", "`dsdb import --dump`": f"{load_s:.1f} s"}
 
     def _median_ms(self, statement: Callable[[int], str]) -> str:
         texts = iter([statement(turn) for turn in range(TIMES)])
