@@ -51,6 +51,9 @@ CLUSTER_WITH_GUESSES = 5
 CLUSTER_WITH_VERSION_TOKENS = 5
 """From this format on, a transaction may choose the xmin of its rows.  An older node would report the commit timestamp instead."""
 
+CLUSTER_WITH_NAN = 5
+"""From this version on, a column of NUMERIC(p, s) can hold NaN."""
+
 CLUSTER_OF_LAST_RELEASE = 4
 """Nodes of this version serve beside those of the last release, but only in a cluster of this format.  Older clusters upgrade with all
 nodes stopped (`in_effect`).  Nodes of releases do not say which format they know, so they count as knowing this one."""

@@ -21,6 +21,7 @@ from dsdb.sql.catalog.code.extensions import EXTENSIONS
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor
 from dsdb.sql.catalog.released import catalog_format
 from dsdb.sql.catalog.roles import Grant, Right
+from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.types.sql_type import TypeName
 from dsdb.storage import formats
@@ -125,3 +126,19 @@ def test_an_extension_that_the_last_release_lacks_needs_a_newer_format() -> None
         uuid-ossp vector
     """
     assert sorted(name for name, extension in EXTENSIONS.items() if extension.since <= 4) == released.split()
+
+
+def test_a_first_nan_does_not_finish_an_upgrade(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def main() -> None:
+        database, session = LocalDatabase(), SessionState()
+        with monkeypatch.context() as older:
+            older.setattr(formats, "CLUSTER", formats.CLUSTER_WITH_NAN - 1)
+            await database.found()
+        await database.run(session, "CREATE TABLE t (n numeric(8,2))")
+        for before in ("", "BEGIN; CREATE TABLE other (a int);"):
+            with pytest.raises(FeatureNotSupportedError, match='"n" of table "t" does not allow NaN while the cluster has version 4'):
+                await database.run(session, f"{before} INSERT INTO t VALUES ('NaN')")
+        await database.run(session, f"ROLLBACK; SET CLUSTER SETTING version = {formats.CLUSTER}; INSERT INTO t VALUES ('NaN')")
+        database.close()
+
+    trio.run(main)

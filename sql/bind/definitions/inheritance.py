@@ -22,7 +22,7 @@ from dsdb.sql.errors import (
     WrongObjectTypeError,
 )
 from dsdb.sql.notice import Notice
-from dsdb.sql.types.builtin.numeric import with_nan
+from dsdb.sql.types.builtin.numeric import NanError, with_nan
 
 _replace = msgspec.structs.replace
 
@@ -34,6 +34,17 @@ def check_may_inherit(parent: TableDescriptor, binder: StatementBinder) -> None:
     if parent.partition_key is not None or parent.partition_of is not None:
         raise WrongObjectTypeError(f'cannot inherit from {"partitioned table" if parent.partition_key else "partition"} "{parent.name}"')
     binder.access.check_owner(parent)
+
+
+def check_nan_alike(parent: TableDescriptor, child: TableDescriptor) -> None:
+    """Raise NanError for a column that allows NaN in only one of two tables.  The other then changes as for its first NaN."""
+    for table, other in ((child, parent), (parent, child)):
+        for name, column in inheritable_columns(table).items():
+            if (twin := other.column(name)) is not None and column.type != twin.type == with_nan(column.type):
+                error = NanError(f'column "{name}" allows NaN in table "{other.name}", but not in "{table.name}"')
+                error.table_id, error.column = table.table_id, name
+                error.hint = f'Run ALTER TABLE ... ALTER COLUMN ... ALLOW NAN on "{table.name}".'
+                raise error
 
 
 def check_same_type(inherited: ColumnDescriptor, column: ColumnDescriptor, message: str) -> None:

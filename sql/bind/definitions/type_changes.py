@@ -16,6 +16,7 @@ from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.parse.parser import parse_expression
 from dsdb.sql.parse.schema.alter_actions import SetType
 from dsdb.sql.parse.trees import copy_of
+from dsdb.sql.types.builtin.numeric import with_nan, without_nan
 from dsdb.sql.types.collation import order_of
 from dsdb.sql.types.sql_type import CLOCK_TYPES, SqlType, TypeName
 
@@ -61,7 +62,11 @@ def _is_plain_cast(using: exp.Expr, column: ColumnDescriptor, new_type: SqlType,
     """Tell whether USING equals the default conversion, as in `TYPE text USING a::text`."""
     if not isinstance(using, exp.Cast) or not isinstance(using.this, exp.Column) or using.this.name != column.name:
         return False
-    return binder.type_named(using.to) == new_type and is_readable_as(column.type, new_type)
+    target = binder.type_named(using.to)
+    if target != new_type == with_nan(target):
+        # The cast as it is written would refuse NaN.
+        return without_nan(column.type) != column.type
+    return target == new_type and is_readable_as(column.type, new_type)
 
 
 def column_value(name: str) -> exp.Expr:

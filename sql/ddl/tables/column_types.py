@@ -44,10 +44,11 @@ from dsdb.sql.ports.transactions import SpanScan
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table.index_table import index_table, is_inverted
 from dsdb.sql.table.table_rows import rows_of
-from dsdb.sql.types.builtin.numeric import with_nan
+from dsdb.sql.types.builtin.numeric import with_nan, without_nan
 from dsdb.sql.types.key_forms import compare_alike
 from dsdb.sql.types.sql_type import BIGINT, SqlType, stored_type
 from dsdb.storage.encoding.row_codec import decode_datum, encode_datum
+from dsdb.storage.formats import CLUSTER_WITH_NAN
 
 IMPLIED_REWRITE_ROWS_MAX = 50_000
 """Rows of a table that its first NaN may rewrite.  Other writers wait for that."""
@@ -66,7 +67,7 @@ def set_type(action: SetType, alteration: Alteration) -> None:
     check_no_view_uses(alteration, column)
     check_no_trigger_uses(alteration, column)
     new_type = binder.database.keyed(binder.names.collated(binder.type_named(action.type), action.collation))
-    new_type = with_nan(new_type) if binder.context.allows_nan else new_type
+    new_type = with_nan(new_type) if binder.context.allows_nan or without_nan(column.type) != column.type else new_type
     check_storable(column.name, new_type)
     _check_made_values(action, column, new_type)
     using = bind_conversion(action, column, new_type, alteration.first, binder)
@@ -101,11 +102,28 @@ async def allow_nan(action: AllowNan, alteration: Alteration) -> None:
             alteration.is_rewritten |= is_keyed or new_type.is_array
             alteration.replace_column(column, type=new_type, initial=_converted(column, new_type))
             _retype_index_expressions(column, new_type, alteration)
-    if action.is_implied and alteration.is_rewritten:
-        [keys] = await alteration.execution.txn.scan_many([SpanScan(rows_of(first).span, IMPLIED_REWRITE_ROWS_MAX + 1, only_keys=True)])
+    if action.is_implied:
+        await _check_implied(named.name, alteration)
+    if alteration.is_rewritten and (transaction := alteration.execution.session.transaction) is not None:
+        if action.is_implied:
+            transaction.nan_rewrites.setdefault(first.table_id, (first.primary.index_id, named.name))
+        else:
+            transaction.nan_rewrites.pop(first.table_id, None)
+
+
+async def _check_implied(column: str, alteration: Alteration) -> None:
+    """Refuse the effects that only an explicit ALLOW NAN may have: the end of an upgrade, and a long rewrite."""
+    table, execution = alteration.first, alteration.execution
+    if execution.catalog.format < CLUSTER_WITH_NAN:
+        raise FeatureNotSupportedError(
+            f'column "{column}" of table "{table.name}" does not allow NaN while the cluster has version {execution.catalog.format}',
+            hint=f"Upgrade all nodes, and then run SET CLUSTER SETTING version = {CLUSTER_WITH_NAN}.",
+        )
+    if alteration.is_rewritten:
+        [keys] = await execution.txn.scan_many([SpanScan(rows_of(table).span, IMPLIED_REWRITE_ROWS_MAX + 1, only_keys=True)])
         if len(keys) > IMPLIED_REWRITE_ROWS_MAX:
             hint = "Run ALTER TABLE ... ALTER COLUMN ... ALLOW NAN, which rewrites the table."
-            raise FeatureNotSupportedError(f'column "{named.name}" of the large table "{first.name}" does not allow NaN', hint=hint)
+            raise FeatureNotSupportedError(f'column "{column}" of the large table "{table.name}" does not allow NaN', hint=hint)
 
 
 async def _retype_views(table: TableDescriptor, execution: Execution) -> None:

@@ -15,7 +15,7 @@ import msgspec
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import find_table
 from dsdb.sql.bind.definitions.create_table import CreateTable
-from dsdb.sql.bind.definitions.inheritance import check_may_inherit, check_same_type
+from dsdb.sql.bind.definitions.inheritance import check_may_inherit, check_nan_alike, check_same_type
 from dsdb.sql.catalog.catalog import Catalog, key_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import CheckDescriptor, TableDescriptor
@@ -125,6 +125,7 @@ def _check_fits(parent: TableDescriptor, table: TableDescriptor, catalog: Catalo
         raise DuplicateTableError("circular inheritance not allowed", detail=f'"{parent.name}" is already a child of "{table.name}".')
     if parent.table_id in table.inherits_from:
         raise DuplicateTableError(f'relation "{parent.name}" would be inherited from more than once')
+    check_nan_alike(parent, table)
     columns, checks = inheritable_columns(table), {each.name: each for each in table.checks}
     for name, inherited in inheritable_columns(parent).items():
         if (column := columns.get(name)) is None:

@@ -17,6 +17,7 @@ import msgspec
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import find_table
 from dsdb.sql.bind.definitions.create_table import CreateTable
+from dsdb.sql.bind.definitions.inheritance import check_nan_alike
 from dsdb.sql.bind.definitions.inherited_parts import (
     detached,
     index_shape,
@@ -66,7 +67,6 @@ from dsdb.sql.session.context.execution import BlockNeededError, Execution
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.table.partitions.levels import bound_of
 from dsdb.sql.table.table_rows import Row
-from dsdb.sql.types.builtin.numeric import with_nan
 from dsdb.storage.datum import Datum
 
 _replace = msgspec.structs.replace
@@ -257,6 +257,7 @@ def _check_attachable(parent: TableDescriptor, table: TableDescriptor, catalog: 
     if table.table_id in [each.table_id for each in (parent, *catalog.ancestors(parent.table_id))]:
         raise DuplicateTableError("circular inheritance not allowed", detail=f'"{parent.name}" is already a child of "{table.name}".')
     check_parent(parent, table, catalog, "attach")
+    check_nan_alike(parent, table)
     own, above = [{column.name: column for column in each.columns if not column.hidden} for each in (table, parent)]
     for name in [name for name in own if name not in above]:
         raise DatatypeMismatchError(f'table "{table.name}" contains column "{name}" not found in parent "{parent.name}"')
@@ -265,9 +266,6 @@ def _check_attachable(parent: TableDescriptor, table: TableDescriptor, catalog: 
             raise DatatypeMismatchError(f'child table is missing column "{name}"')
         if column.type.with_collation(None) != inherited.type.with_collation(None):
             raise DatatypeMismatchError(f'child table "{table.name}" has different type for column "{name}"')
-        if column.type != inherited.type and with_nan(column.type) == with_nan(inherited.type):
-            hint = "Run ALTER TABLE ... ALTER COLUMN ... ALLOW NAN on the other."
-            raise DatatypeMismatchError(f'only one of "{table.name}" and "{parent.name}" allows NaN in column "{column.name}"', hint=hint)
         if column.type != inherited.type:
             raise CollationMismatchError(f'child table "{table.name}" has different collation for column "{name}"')
         if column.nullable and not inherited.nullable:

@@ -29,6 +29,7 @@ FINE_AGE_MS = 10**9
 
 async def row_version(execution: Execution, table_id: int, *values: Datum) -> int:
     """Return the xmin of the row with a primary key, which a statement has read.  Raises FeatureNotSupportedError."""
+    _check_not_rewritten(execution, table_id)
     key = _key(execution, table_id, values)
     return await (_own_version if execution.whole_txn.has_written_row(key) else _stored_version)(execution, key)
 
@@ -50,6 +51,21 @@ async def version_age(execution: Execution, version: int) -> int:
         return 0
     age_ms = max(await execution.txn.read_timestamp() - version, 0) // from_milliseconds(1) + 1
     return min(age_ms, FINE_AGE_MS + max(age_ms - FINE_AGE_MS, 0) // 1000, INT32_MAX)
+
+
+def _check_not_rewritten(execution: Execution, table_id: int) -> None:
+    """Refuse xmin after a rewrite that the client has not asked for: a comparison with an earlier xmin would silently miss its row."""
+    transaction = execution.session.transaction
+    if transaction is None or table_id not in transaction.nan_rewrites:
+        return
+    (index_id, column), table = transaction.nan_rewrites[table_id], execution.catalog.table_by_id(table_id)
+    # ROLLBACK TO may have undone the rewrite.
+    if table is not None and table.primary.index_id != index_id:
+        raise FeatureNotSupportedError(
+            f'cannot read xmin in the transaction that writes the first NaN to column "{column}" of table "{table.name}"',
+            detail="That NaN rewrites the table, which changes the xmin of all rows.",
+            hint="First run ALTER TABLE ... ALTER COLUMN ... ALLOW NAN, and then read xmin again.",
+        )
 
 
 def _key(execution: Execution, table_id: int, values: tuple[Datum, ...]) -> bytes:

@@ -164,6 +164,8 @@ class OpenTransaction(msgspec.Struct, eq=False):
     """Some of its statements, to name their tables in errors."""
     imports: list[ImportJob] = []
     """Jobs that end with it."""
+    nan_rewrites: dict[int, tuple[int, str]] = {}
+    """By the id of each table that a first NaN has rewritten: the id of its earlier primary index, and the column."""
 
     @property
     def shown_catalog(self) -> Catalog | None:

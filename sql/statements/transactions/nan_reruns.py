@@ -6,6 +6,7 @@
 Invariants:
 - Each rerun follows a change of the setting or of a column, so they end.
 - Only a role that may alter the table changes a column, and it gets a warning: others' queries get slower, and another type in Arrow.
+- The implied ALTER never raises the version of the cluster.
 - NaN never enters a decimal of Arrow or of the engine.  If the statement cannot run again, the client gets the error.
 """
 
@@ -17,7 +18,7 @@ from msgspec.structs import replace
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.search_path import schema_name
-from dsdb.sql.errors import InsufficientPrivilegeError, SqlError
+from dsdb.sql.errors import FeatureNotSupportedError, InsufficientPrivilegeError, SqlError, concerning
 from dsdb.sql.notice import Notice
 from dsdb.sql.parse.parser import ParsedStatement, parse_statements
 from dsdb.sql.parse.schema.alter_actions import AllowNan
@@ -55,7 +56,9 @@ async def rerun_with_nan(
         try:
             await run(session, replace(alter, tree=allowing), ())
         except InsufficientPrivilegeError:
-            raise error from None
+            message = f'column "{error.column}" of table "{found[0].name}" does not allow NaN'
+            refusal = FeatureNotSupportedError(message, hint=f"The table's owner must run {found[1]}.")
+            raise concerning(refusal, found[0], column=error.column) from None
         finally:
             session.inputs = inputs
         result = await run(session, statement, parameters)

@@ -63,7 +63,7 @@ class NanError(FeatureNotSupportedError):
 
 def is_nan_error(error: BaseException) -> TypeGuard[FeatureNotSupportedError]:
     """Tell whether an error is a NanError, or was one in the engine or at another node."""
-    return isinstance(error, FeatureNotSupportedError) and error.message == NanError.MESSAGE
+    return isinstance(error, NanError) or (isinstance(error, FeatureNotSupportedError) and error.message == NanError.MESSAGE)
 
 
 class _Numeric(TypeDefinition):

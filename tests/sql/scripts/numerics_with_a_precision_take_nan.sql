@@ -34,8 +34,8 @@ SET
 
 INSERT INTO t VALUES (2, 'NaN');
 ---
-0A000 NaN is not allowed in this numeric with a precision
-hint: For a column, run ALTER TABLE ... ALTER COLUMN ... ALLOW NAN. For a cast, set allow_nan. Elsewhere, use plain numeric.
+0A000 column "a" of table "t" does not allow NaN
+hint: The table's owner must run ALTER TABLE public.t ALTER a ALLOW NAN.
 
 RESET ROLE; INSERT INTO t VALUES (2, 'NaN'), (3, 1.234) RETURNING a, g;
 ---
@@ -215,4 +215,109 @@ CREATE TABLE
 INSERT 0 1
 n
 NaN
+SELECT 1
+
+# A rewrite changes every xmin, so a comparison with an earlier one is refused.  It keeps every ctid.
+CREATE TABLE versioned (id int, n numeric(8,2) UNIQUE, m numeric(8,2)); INSERT INTO versioned VALUES (1, 1), (2, 2); CREATE TABLE seen AS SELECT id, xmin AS version, ctid::text AS place FROM versioned;
+---
+CREATE TABLE
+INSERT 0 2
+SELECT 2
+
+UPDATE versioned SET n = 'NaN' WHERE id = 1 AND xmin = (SELECT version FROM seen WHERE id = 1);
+---
+0A000 cannot read xmin in the transaction that writes the first NaN to column "n" of table "versioned"
+detail: That NaN rewrites the table, which changes the xmin of all rows.
+hint: First run ALTER TABLE ... ALTER COLUMN ... ALLOW NAN, and then read xmin again.
+
+BEGIN; SAVEPOINT s; UPDATE versioned SET n = 'NaN' WHERE id = 2; DELETE FROM versioned WHERE xmin = (SELECT version FROM seen WHERE id = 1);
+---
+0A000 cannot read xmin in the transaction that writes the first NaN to column "n" of table "versioned"
+detail: That NaN rewrites the table, which changes the xmin of all rows.
+hint: First run ALTER TABLE ... ALTER COLUMN ... ALLOW NAN, and then read xmin again.
+
+ROLLBACK TO s; UPDATE versioned SET m = 'NaN' WHERE id = 1 AND xmin = (SELECT version FROM seen WHERE id = 1); COMMIT;
+---
+ROLLBACK
+warning: 01000 column "m" now allows NaN, so it is slower, and a string in Arrow
+UPDATE 1
+COMMIT
+
+UPDATE versioned SET n = 'NaN' WHERE ctid = (SELECT place::tid FROM seen WHERE id = 2) RETURNING id, xmin > 0 AS has_version;
+---
+id | has_version
+2 | t
+warning: 01000 column "n" now allows NaN, so it is slower, and a string in Arrow
+UPDATE 1
+
+# A table and its new parent get the same form.
+CREATE TABLE low (n numeric(5,2), k numeric(3)); INSERT INTO low VALUES (1.01, 0); ALTER TABLE parts ATTACH PARTITION low FOR VALUES FROM (0) TO (1); SELECT * FROM parts ORDER BY k, n;
+---
+CREATE TABLE
+INSERT 0 1
+warning: 01000 column "n" now allows NaN, so it is slower, and a string in Arrow
+ALTER TABLE
+n | k
+1.01 | 0
+1.01 | 1
+NaN | 1
+SELECT 3
+
+CREATE TABLE whole (k int, n numeric(5,2)) PARTITION BY LIST (k); CREATE INDEX ON whole (n); CREATE TABLE one PARTITION OF whole FOR VALUES IN (1); CREATE TABLE two (LIKE whole); INSERT INTO one VALUES (1, 1); INSERT INTO two VALUES (2, 'NaN');
+---
+CREATE TABLE
+CREATE INDEX
+CREATE TABLE
+CREATE TABLE
+INSERT 0 1
+warning: 01000 column "n" now allows NaN, so it is slower, and a string in Arrow
+INSERT 0 1
+
+ALTER TABLE whole ATTACH PARTITION two FOR VALUES IN (3);
+---
+23514 partition constraint of relation "two" is violated by some row
+
+ALTER TABLE whole ATTACH PARTITION two FOR VALUES IN (2); SELECT * FROM whole ORDER BY n;
+---
+warning: 01000 column "n" now allows NaN, so it is slower, and a string in Arrow
+ALTER TABLE
+k | n
+1 | 1.00
+2 | NaN
+SELECT 2
+
+CREATE TABLE late (n numeric(6,2)); CREATE TABLE top (n numeric(6,2)); INSERT INTO late VALUES (1); ALTER TABLE late INHERIT above; BEGIN; ALTER TABLE above INHERIT top; COMMIT; SELECT * FROM top ORDER BY n;
+---
+CREATE TABLE
+CREATE TABLE
+INSERT 0 1
+warning: 01000 column "n" now allows NaN, so it is slower, and a string in Arrow
+ALTER TABLE
+BEGIN
+warning: 01000 column "n" now allows NaN, so it is slower, and a string in Arrow
+ALTER TABLE
+COMMIT
+n
+1.00
+NaN
+SELECT 2
+
+# Another precision keeps the form, and plain numeric ends it.
+CREATE TABLE wider (a numeric(8,2) ALLOW NAN, b numeric(8,2) ALLOW NAN, c numeric(8,2) ALLOW NAN); INSERT INTO wider VALUES (1, 'NaN', 1); ALTER TABLE wider ALTER a TYPE numeric(12,3); ALTER TABLE wider ALTER b TYPE numeric(12,3) USING b::numeric(12,3); ALTER TABLE wider ALTER c TYPE numeric; ALTER TABLE wider ALTER c TYPE numeric(8,2); SHOW CREATE TABLE wider; TABLE wider;
+---
+CREATE TABLE
+INSERT 0 1
+ALTER TABLE
+ALTER TABLE
+ALTER TABLE
+ALTER TABLE
+table_name | create_statement
+wider | CREATE TABLE wider (
+    a numeric(12,3) ALLOW NAN,
+    b numeric(12,3) ALLOW NAN,
+    c numeric(8,2)
+)
+SHOW
+a | b | c
+1.000 | NaN | 1.00
 SELECT 1
