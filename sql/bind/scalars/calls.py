@@ -52,7 +52,7 @@ from dsdb.sql.ir.scalars import Call, Comparator, Scalar, case_of, coalesce_of, 
 from dsdb.sql.parse.dialect.json_nodes import JSON_AGGREGATE_CALLS, JsonCall
 from dsdb.sql.parse.dialect.nodes import CatalogCall, IsDocument, XmlCall
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.parse.trees import START, copy_of, find
+from dsdb.sql.parse.trees import copy_of, find, with_facts_of
 from dsdb.sql.parse.type_names import type_of_function
 from dsdb.sql.text.characters import ascii_lower, is_digits
 from dsdb.sql.types.builtin.geometry import GEOMETRIC_TYPES
@@ -148,9 +148,7 @@ def _bind_xml_syntax(node: exp.Expr, binder: Binder) -> Scalar:
     if node.name == "xmlconcat" and names is not None and names.routines([node.name]):
         # Released versions left this name to users.
         call = exp.Anonymous(this=node.name, expressions=copy_of(node).expressions)
-        if START.is_on(node):
-            START.set(call, START.of(node))
-        return _bind_call(call, binder)
+        return _bind_call(with_facts_of(node, call), binder)
     return bind_xml(node, binder)
 
 
