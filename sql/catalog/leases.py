@@ -21,6 +21,7 @@ Invariants:
 Not here: the content of the catalogue (`catalog`), a node's own lease and answers (`node_lease`), and how notices travel (`notify`).
 """
 
+import weakref
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import suppress
 from typing import TypeAlias, TypeVar
@@ -154,10 +155,11 @@ class CatalogLeases(NodeLease):
         while True:
             while not self._promises:
                 await self._switched.wait()
-            promised = self._stored
+            # A weak reference keeps no dropped table in memory.
+            promised = None if self._stored is None else weakref.ref(self._stored)
             await trio.sleep(PROMISE_S)
-            if promised is not None and self._stored is promised:
-                await self._end_promises(promised.version)
+            if promised is not None and self._stored is not None and self._stored is promised():
+                await self._end_promises(self._stored.version)
 
     async def _end_promises(self, version: int) -> None:
         """End all promises that were made at a version, by a later one.  Wait for no lease: statements wait for this."""
