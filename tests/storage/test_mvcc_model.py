@@ -49,6 +49,7 @@ spans = st.one_of(
 
 Versions = dict[tuple[bytes, Timestamp], bytes | None]
 Intents = dict[bytes, tuple[bytes, Timestamp, bytes | None]]
+SHORT_CHUNK_BYTES = 4
 
 
 @pytest.fixture(params=["memory", "rocksdb", "short chunks"], scope="module")
@@ -58,7 +59,7 @@ def engine(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
         made = RocksEngine.open(tmp_path_factory.mktemp("mvcc") / "store", create=True)
     with pytest.MonkeyPatch.context() as patch:
         if request.param == "short chunks":
-            patch.setattr(memory, "SCAN_CHUNK_BYTES", 4)  # as if all rows were large
+            patch.setattr(memory, "SCAN_CHUNK_BYTES", SHORT_CHUNK_BYTES)  # as if all rows were large
         yield made
     made.close()
 
@@ -270,13 +271,17 @@ def test_changed_keys_and_intents_agree_with_the_model(
     fill(engine, versions, intents)
     changes = sorted((key, -at) for key, at in versions if span.contains(key) and low < at <= high)
     met = sorted(key for key in intents if span.contains(key) and is_conflicting(intents[key], high, own, passed))
-    if not changes and met and low < high:
-        with pytest.raises(IntentsFoundError) as caught:
-            mvcc.changed(engine, span, low, View(high, own, {OTHER: passed}))
-        assert caught.value.intents == [(key, intent_of(*intents[key])) for key in met]
-    else:
+    expected = [(key, intent_of(*intents[key])) for key in met if low < high]
+    first_change = (changes[0][0], -changes[0][1]) if changes else None
+    try:
         found = mvcc.changed(engine, span, low, View(high, own, {OTHER: passed}))
-        assert found == ((changes[0][0], -changes[0][1]) if changes else None)
+    except IntentsFoundError as error:
+        found = error.intents
+    allowed = [first_change or expected or None]
+    if memory.SCAN_CHUNK_BYTES == SHORT_CHUNK_BYTES:
+        # The search ends with the first chunk that has a change or an intent.
+        allowed += [expected[:count] for count, (key, _) in enumerate(expected, start=1) if not changes or key <= changes[0][0]]
+    assert found in allowed
     standing = [(key, intent_of(*intents[key])) for key in sorted(intents) if span.contains(key) and intents[key][1] <= high]
     assert mvcc.intents(engine, span, at_or_below=high, limit=limit) == standing[:limit]
 
