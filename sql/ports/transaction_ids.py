@@ -18,22 +18,17 @@ import threading
 from collections import deque
 from typing import Protocol
 
+from dsdb.sql.types.builtin.transaction_ids import FIRST_ID
 from dsdb.storage.timestamp import SPACING, Timestamp
 
 ENDED_MAX = 20_000
 """Ended transactions that a node remembers, for snapshots that were taken before their end."""
-_FIRST = 2**62
 _NODES = 256
 
 
 def id_at(ts: int) -> int:
     """Return the id that stands for a timestamp."""
-    return _FIRST + ts // SPACING
-
-
-def token_of(transaction_id: int) -> int:
-    """Return a number near the timestamps at which a transaction got its id.  No other transaction has it, and it is no timestamp."""
-    return (transaction_id - _FIRST) * SPACING + 1
+    return FIRST_ID + ts // SPACING
 
 
 class IdHolder(Protocol):

@@ -14,10 +14,10 @@ Not here: removing the tokens of deleted rows (`dsdb.jobs.version_tokens`).
 """
 
 from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.ports.transaction_ids import token_of
 from dsdb.sql.session.commands.transaction_ids import current_id
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table.table_rows import primary_key
+from dsdb.sql.types.builtin.transaction_ids import token_of
 from dsdb.storage.datum import INT32_MAX, Datum
 from dsdb.storage.formats import CLUSTER_WITH_VERSION_TOKENS
 from dsdb.storage.keys import token_key

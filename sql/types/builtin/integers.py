@@ -169,4 +169,4 @@ for _name in INTEGERS:
     define_casts(*[Cast(oid, _name, _context, to_integer) for oid in _OIDS])
 # Clients pass oids as integers of any size.
 define_casts(*[Cast(name, oid, CastContext.IMPLICIT, to_integer) for name in (*INTEGERS, *_OIDS) for oid in _OIDS if name is not oid])
-define_casts(*[Cast(name, TypeName.XID, CastContext.IMPLICIT) for name in INTEGERS])
+define_casts(*[Cast(name, TypeName.XID, CastContext.IMPLICIT) for name in (TypeName.SMALLINT, TypeName.INT)])

@@ -24,7 +24,10 @@ from dsdb.sql.types.sql_type import (
     invalid_text,
 )
 from dsdb.storage.datum import Datum
+from dsdb.storage.timestamp import SPACING
 
+FIRST_ID = 2**62
+"""The ids of transactions lie above this, and the versions of rows below."""
 XID8, PG_SNAPSHOT = SqlType(TypeName.XID8), SqlType(TypeName.PG_SNAPSHOT)
 _ID = deferrable_pattern(r"\s*([+-]?)(?:0[xX]([0-9a-fA-F]+)|(0[0-7]*)|([1-9][0-9]*))\s*", re.ASCII)
 _SNAPSHOT = deferrable_pattern(r"([0-9]{1,20}):([0-9]{1,20}):((?:[0-9]{1,20},)*(?:[0-9]{1,20})?)")
@@ -109,6 +112,16 @@ def _from_bigint(_source: SqlType, _target: SqlType) -> Conversion:
     return _id_text
 
 
+def token_of(transaction_id: int) -> int:
+    """Return a number near the timestamps at which a transaction got its id.  No other transaction has it, and it is no timestamp."""
+    return (transaction_id - FIRST_ID) * SPACING + 1
+
+
+def _to_xid(_source: SqlType, _target: SqlType) -> Conversion:
+    """Convert the id of a transaction to the xmin of its rows, as in `xmin = pg_current_xact_id()::xid`."""
+    return lambda number: token if 0 < (token := token_of(number)) < FIRST_ID else number
+
+
 define_types(
     _Xid8(TypeName.XID8, "xid8", "xid8 5069 271 8 U f d p 0 5070 5081 5082 5083"),
     _Snapshot(TypeName.PG_SNAPSHOT, "pg_snapshot", "pg_snapshot 5038 5039 -1 U f d x 0 5055 5056 5057 5058"),
@@ -116,3 +129,4 @@ define_types(
 )
 # PostgreSQL lacks this cast.  Here pg_current_xact_id() returns a bigint, as released programs expect.
 define_casts(Cast(TypeName.BIGINT, TypeName.XID8, CastContext.IMPLICIT, _from_bigint, "{udf}"))
+define_casts(Cast(TypeName.BIGINT, TypeName.XID, CastContext.IMPLICIT, _to_xid, "{udf}"))

@@ -79,3 +79,10 @@ def test_a_returned_version_is_the_one_that_others_read(database: Connection, be
     assert len(set(versions)) == len(versions)
     assert database.execute("SELECT id FROM counters WHERE age(xmin) > 0 ORDER BY age(xmin) LIMIT 1").fetchall() == [(3,)]
     assert database.execute("DELETE FROM counters WHERE id = 3 RETURNING xmin").fetchall() == versions[-1:]
+
+
+@pytest.mark.parametrize("xmin_type", ["bigint", "xid"])
+def test_a_transaction_finds_its_own_rows_by_its_id(database: Connection, xmin_type: str) -> None:
+    database.execute(f"SET xmin_type = {xmin_type}; BEGIN; INSERT INTO counters VALUES (3, 0)")
+    assert database.execute("SELECT id FROM counters WHERE xmin = pg_current_xact_id()::xid").fetchall() == [(3,)]
+    database.execute("ROLLBACK")
