@@ -540,3 +540,18 @@ SELECT count(*) FROM t;
 count
 12
 SELECT 1
+
+# A sort key gets the cast of its argument.  PostgreSQL would else refuse the dump.
+CREATE AGGREGATE public.widest(bigint) (SFUNC = int8larger, STYPE = bigint); CREATE TABLE public.tags (n int, v varchar);
+CREATE VIEW public.tag_list AS SELECT public.widest(DISTINCT n ORDER BY n), string_agg(DISTINCT v, ',' ORDER BY v DESC) AS a, string_agg(v, ',' ORDER BY v) AS b FROM public.tags;
+SELECT pg_get_viewdef('public.tag_list');
+---
+CREATE AGGREGATE
+CREATE TABLE
+CREATE VIEW
+pg_get_viewdef
+ SELECT widest(DISTINCT (tags.n)::bigint ORDER BY ((tags.n)::bigint)) AS widest,
+    string_agg(DISTINCT (tags.v)::text, ','::text ORDER BY (tags.v)::text DESC) AS a,
+    string_agg((tags.v)::text, ','::text ORDER BY (tags.v)::text) AS b
+   FROM tags;
+SELECT 1

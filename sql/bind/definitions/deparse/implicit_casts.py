@@ -90,7 +90,10 @@ def put_implicit_casts(root: exp.Expr, names: Names, assigned: SqlType | None = 
             case XmlCall():
                 _of_xml_call(node)
             case exp.Anonymous():
+                keys = _keys_among_arguments(node)
                 _of_call(node, names)
+                for key, at in keys:
+                    key.replace(copy_of(_arguments(node)[at]))
             case exp.Select() | exp.SetOperation() | exp.Values() if shows_names(node) or (node.parent is root and assigned == TEXT):
                 _of_outputs(node)
             case _ if isinstance(node, _OPERATORS):
@@ -351,6 +354,13 @@ def _arguments(call: exp.Anonymous) -> list[exp.Expr]:
     """Return the arguments of a call, without the DISTINCT and ORDER BY of an aggregate."""
     listed = [each.this if isinstance(each, exp.Order) else each for each in call.expressions]
     return [part for each in listed if each is not None for part in (each.expressions if isinstance(each, exp.Distinct) else [each])]
+
+
+def _keys_among_arguments(call: exp.Anonymous) -> list[tuple[exp.Expr, int]]:
+    """Return the sort keys of an aggregate that are arguments too, with their places.  With DISTINCT, both must get the same cast."""
+    keys = [key.this for each in call.expressions if isinstance(each, exp.Order) for key in each.expressions]
+    arguments = _arguments(call)
+    return [(key, arguments.index(key)) for key in keys if key in arguments]
 
 
 def _argument_types(name: str, types: tuple[SqlType, ...]) -> list[SqlType]:
