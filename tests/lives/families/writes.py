@@ -154,7 +154,9 @@ def update(draw: Draw) -> str:
 def update_parameters(draw: Draw) -> Statement:
     table = draw.relation()
     column, key = draw.pick(_settable(draw, table)), draw.pick(table.key or table.columns)
-    return Statement(f"UPDATE {draw.name(table)} SET {column} = $1 WHERE {key} = $2", (parameter(draw, column), parameter(draw, key)))
+    # PostgreSQL cannot infer that a parameter has a composite type, which any column outside a key may have.
+    test = f"{key} = $2" if table.key else f"{key} = CAST($2 AS {key.type})"
+    return Statement(f"UPDATE {draw.name(table)} SET {column} = $1 WHERE {test}", (parameter(draw, column), parameter(draw, key)))
 
 
 @kind(3)
