@@ -16,6 +16,7 @@ _FORMS = (
     (r"\bIN \[([^]]*)\]", r"IN (\1)"),
     (r"\bARRAY \(", "ROW ("),
     (r"\bANY (?!\()", ""),
+    (r"\bANY ARRAY \( \[", "ANY ( ARRAY ["),  # three of the forms above together
     (r"(?<=[])]) (\[[^]]*\]|\. \S+)", ""),
     (r"(?<!IS )\bNOT NULL\b", "NOTNULL"),
     (r"\bAS '[^']*'", "AS a"),
