@@ -93,7 +93,7 @@ class Consumer:
             if heard is None or heard[0] != ord("d"):
                 raise RefusedError("08006" if heard is None else shown(*heard).split()[1])
             kind, position = struct.unpack_from(">cQ", heard[1])
-            assert position >= self.position, "a position has gone back"
+            assert position >= self.position, f"a position has gone back by {self.position - position}"
             if kind == b"w":
                 payloads.append(heard[1][25:])
             elif payloads:

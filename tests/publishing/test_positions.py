@@ -84,6 +84,8 @@ def test_large_commits_have_room_beside_small_ones_and_every_node_gives_the_same
                 (0, "INSERT INTO t SELECT generate_series(1, 300)"),
                 (1, "INSERT INTO t SELECT generate_series(301, 1000)"),
                 (1, "BEGIN; UPDATE t SET n = 1 WHERE id = ANY (ARRAY(SELECT generate_series(1, 200))); COMMIT"),
+                # In strict mode these blocks would be serializable, and go without room because they scan.
+                *[(each, "SET isolation_mode = postgres") for each in (0, 1)],
                 (0, "BEGIN ISOLATION LEVEL READ COMMITTED; UPDATE t SET n = 2 WHERE id <= 200; COMMIT"),
                 (1, "BEGIN ISOLATION LEVEL REPEATABLE READ; DELETE FROM t WHERE id > 700; COMMIT"),
             ):
