@@ -12,11 +12,12 @@ import trio
 
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.operators import bulk_limits
+from dsdb.sql.session.context import catalog_moves
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.timestamp import Timestamp, from_milliseconds
 from tests.sql.conformance import telling
 from tests.sql.ddl.test_ddl_transactions import Client
-from tests.sql.ddl.test_online_changes import CHANGES, run
+from tests.sql.ddl.test_online_changes import CHANGES, PATIENCE_S, run
 from tests.sql.local_txn import LocalTransaction
 
 LEASE_MS = 3_600_000
@@ -31,6 +32,12 @@ UPDATE = "UPDATE t SET a = a + 10 WHERE id = 1"
 READS_OTHER = (
     "CREATE FUNCTION f(n INT) RETURNS INT STABLE LANGUAGE plpgsql AS $$BEGIN RETURN (SELECT max(id) FROM other WHERE a = n); END$$"
 )
+
+
+@pytest.fixture(autouse=True)
+def long_grace(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A pause of the machine must not end the time for which a change waits for a statement."""
+    monkeypatch.setattr(catalog_moves, "GRACE_S", PATIENCE_S)
 
 
 class Paused:
