@@ -194,7 +194,8 @@ async def fail_attempt(error: BaseException, execution: Execution, statement: Pa
         if execution.is_in_block:
             # Locks find the newest rows, which may belong to a later version of the table than the transaction's.
             raise TransactionRetryError("the table of a row was changed meanwhile") from error
-        if await catalogs.has_expired(attempt.held):
+        # After its grace, the statement's own lease ends before that of its first version (`catalog_moves`).
+        if await catalogs.has_expired(attempt.held) or await catalogs.has_expired(attempt.leased):
             raise DeadlineExceededError("the catalogue's lease has run out") from error
 
 

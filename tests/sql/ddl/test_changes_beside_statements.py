@@ -311,3 +311,17 @@ def test_a_write_that_has_moved_leaves_right_rows_and_entries(change: str, metho
         assert await one.run("SHOW CONSISTENCY FROM INDEXES") == []
 
     run(scenario)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("change", CHANGES)
+def test_a_write_whose_grace_ends_before_its_first_read_starts_again(change: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def scenario(one: Client, two: Client) -> None:
+        async with paused(two, "UPDATE t SET a = a + 10 WHERE id < 50", FIRST_READ) as statement:
+            await statement.delays(lambda: one.run(change))
+        assert statement.outcome == []
+        assert await one.run("SELECT id, a FROM t ORDER BY id") == [(i, i % 5 + 10 * (i < 50)) for i in range(1, 101)]
+        assert await one.run("SHOW CONSISTENCY FROM INDEXES") == []
+
+    monkeypatch.setattr(catalog_moves, "GRACE_S", 0.0)
+    run(scenario)
