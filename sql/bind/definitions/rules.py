@@ -1,4 +1,4 @@
-"""Checks CREATE RULE, and makes its descriptor.  It refuses every rule whose effect on single rows would differ from PostgreSQL's."""
+"""Checks CREATE RULE, and makes its descriptor.  It accepts only rules that do nothing or insert one row."""
 
 from sqlglot import exp
 

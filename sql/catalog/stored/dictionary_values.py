@@ -1,4 +1,4 @@
-"""Gives a user's text search dictionary the value that mappings and calls have for it (`dsdb.sql.types.search.dictionaries`)."""
+"""Encodes a user's text search dictionary as the value that mappings and functions use (`dsdb.sql.types.search.dictionaries`)."""
 
 from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.code.search_configurations import ConfigurationDescriptor, DictionaryDescriptor
