@@ -77,7 +77,7 @@ SAMPLES = {
 }  # fmt: skip
 """Texts of each type.  Some break the constraint of their domain."""
 UNORDERED = frozenset({"not_large", "json", "lquery", "ltxtquery", "hstore", "tsquery", "tsvector", "regtype", "regclass"})
-UNORDERED |= {"pg_snapshot", "txid_snapshot"}
+UNORDERED |= {"pg_snapshot", "txid_snapshot", "xid"}
 """Types for which PostgreSQL has no `<`, or an arbitrary one."""
 NAMES = frozenset({"regtype", "regclass"})
 """Their texts are SQL, in which dsdb takes Unicode's blanks for blanks and folds all letters.  So they get only other digits."""
