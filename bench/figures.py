@@ -22,6 +22,7 @@ from bench.sides.port import end_servers_on_sigterm
 from bench.table import FIGURES, FIGURES_VARIABLE, PAGE, ROOT, Figure, current_commit, read_figures, write_figures, write_pages
 
 LIBRARIES = ("matplotlib", "datafusion")
+PROGRAMS = ("pgbench", "sysbench")
 LOAD_MAX = 0.5
 
 
@@ -38,8 +39,8 @@ class Step(NamedTuple):
 
 
 STEPS = (
-    Step("everyday", "bench.everyday", 7),
-    Step("contention", "bench.contention --only pgbench", 2),
+    Step("everyday", "bench.everyday", 8),
+    Step("contention", "bench.contention", 4),
     Step("tpcc", "bench.tpcc", 1),
     Step("latency", "bench.latency", 12),
     Step("partitions", "bench.partitions", 2, has_goals=True),
@@ -53,9 +54,11 @@ STEPS = (
     Step("moving-site", "tests.migrate.moving_site", 1, has_goals=True),
     Step("tenants-3", "bench.scale_out --load a --nodes 3 --against=", 2, has_goals=True),
     Step("tenants-6", "bench.scale_out --load a --nodes 6 --against=", 2, has_goals=True),
+    Step("schemas-6", "bench.scale_out --load b --nodes 6 --against=", 2, has_goals=True),
     Step("django-3", "bench.scale_out --load c --nodes 3 --against=", 1, has_goals=True),
     Step("django-6", "bench.scale_out --load c --nodes 6 --against=", 1, has_goals=True),
     Step("tpcc-3", "bench.scale_out --load d --nodes 3 --against=", 2, has_goals=True),
+    Step("tpcc-6", "bench.scale_out --load d --nodes 6 --against=", 2, has_goals=True),
     Step("no-tenants-6", "bench.scale_out --load e --nodes 6 --against=", 1, has_goals=True),
     Step("gateway", "bench.scale_out --load f", 1, has_goals=True),
     Step("regions", "bench.scale_out --regions", 1, has_goals=True),
@@ -97,14 +100,14 @@ def measure(steps: Sequence[Step], folder: Path, commit: str) -> dict[str, Figur
 
 @click.command()
 def main() -> None:
-    """Measure the figures of the manual.  It takes about 35 minutes on two cores, which nothing else may use."""
+    """Measure the figures of the manual.  It takes about 45 minutes on two cores, which nothing else may use."""
     end_servers_on_sigterm()
     if (commit := current_commit()).endswith("+"):
         raise click.ClickException("dsdb has uncommitted changes, and figures belong to a commit")
     if missing := [name for name in LIBRARIES if importlib.util.find_spec(name) is None]:
         raise click.ClickException(f"{missing[0]} is not installed: pip install '.[bench]'")
-    if shutil.which("pgbench") is None:
-        raise click.ClickException("pgbench is not installed: apt-get install postgresql")
+    if missing := [name for name in PROGRAMS if shutil.which(name) is None]:
+        raise click.ClickException(f"{missing[0]} is not installed: apt-get install postgresql sysbench")
     if (load := os.getloadavg()[0]) > LOAD_MAX:
         click.echo(f"The machine's load is {load:.1f}.  Other programs spoil the figures.")
     from bench.plots import draw
