@@ -28,7 +28,7 @@ import trio
 from dsdb.env.disk import Offload
 from dsdb.env.traffic import Traffic
 from dsdb.kv.descriptor import RangeDescriptor
-from dsdb.kv.errors import DiskTrouble, KvError, RangeKeyMismatch, Unavailable
+from dsdb.kv.errors import Conflict, DiskTrouble, KvError, RangeKeyMismatch, Unavailable
 from dsdb.kv.intent_requests import LayBlockRequest, LayChangesReply, LayChangesRequest
 from dsdb.scheduler import in_turn
 from dsdb.sql.errors import SqlError
@@ -126,9 +126,9 @@ class BlockWriter:
             await self._lay_by_range(place, keys, columns, send)
             is_known = True
         except KvError as error:
-            if isinstance(error.detail, DiskTrouble):
+            if isinstance(error.detail, DiskTrouble) or (isinstance(error.detail, Conflict) and place.flushed.refusal is None):
                 # Other blocks are on their way, and their errors may reach the statement first.
-                place.flushed.disk_refusal = error
+                place.flushed.refusal = error
             raise self._port_error(error) from error
         finally:
             place.flushed.is_broken = place.flushed.is_broken or not is_known

@@ -93,8 +93,8 @@ class FlushedWrites:
         """A request was sent and not acknowledged, so the transaction can only be rolled back."""
         self.is_broken = False
         """The same for a request about blocks."""
-        self.disk_refusal: KvError | None = None
-        """The error of that request, if a disk refused it.  Another attempt would fail too."""
+        self.refusal: KvError | None = None
+        """The error of that request, if it decides how the statement goes on: a disk's, or a conflict with its key."""
         self.rows_to_merge = 0
         """Rows of the block intents that lie among other rows (rule 48)."""
         self._has_record = False
@@ -158,8 +158,8 @@ class FlushedWrites:
 
     def check_alive(self) -> None:
         """Raise TransactionRetryError if the transaction can only be rolled back, or the error of a disk that caused that."""
-        if self.disk_refusal is not None:
-            raise port_error(self.disk_refusal)
+        if self.refusal is not None:
+            raise port_error(self.refusal)
         if self.is_lost or self.is_broken:
             raise TransactionRetryError("some of what the transaction wrote could not be stored")
 

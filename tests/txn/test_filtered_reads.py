@@ -1,11 +1,18 @@
 """A large serializable write ends beside readers and writers, and conflicts only with changes of the rows that it wants (rule 61)."""
 
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
 import pytest
 import trio
 
+from dsdb.kv.errors import Conflict, KvError
 from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.sql.execute.operators import bulk_limits
+from dsdb.sql.ports.transactions import TransactionRetryError
+from dsdb.sql.statements.transactions import replay
 from dsdb.store.evaluation import changed_rows
+from dsdb.txn.block_writer import BlockWriter
 from tests.differential.test_interleavings import Nodes
 from tests.sim.rare_events import _in_the_loop
 from tests.txn.test_large_transactions import Cluster, engine_in_the_loop, on_nodes  # noqa: F401 (a fixture)
@@ -101,30 +108,73 @@ def test_a_row_with_a_newer_label_conflicts() -> None:
     on_nodes(body)
 
 
+@asynccontextmanager
+async def busy_table(sessions: Sessions, updates: int) -> AsyncIterator[None]:
+    """Let others keep adding, changing and reading rows.  updates: how often the body must have committed ODD."""
+    added, is_done = 0, False
+    await sessions.all("3", *TABLES[:2])
+    await sessions.fill("t")
+
+    async def repeat(session: str, text: str) -> None:
+        nonlocal added
+        number = 100
+        while not is_done:
+            await sessions.all(session, text.format(number := number + 1))
+            added += text.startswith("UPDATE")
+            await trio.sleep(0.005)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(repeat, "1", "INSERT INTO t VALUES ({}, 1, 0)")
+        nursery.start_soon(repeat, "2", "UPDATE t SET n = n + 1000 WHERE id = 21")
+        nursery.start_soon(repeat, "a", "SELECT * FROM t WHERE id IN (3, 23)")
+        await trio.sleep(0.02)
+        with trio.fail_after(1):
+            yield
+        is_done = True
+    assert await sessions.all("a", "SELECT sum(n)::int FROM t WHERE id <= 30") == str(15 * updates + 1000 * added)
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("level", ["SERIALIZABLE", "READ COMMITTED"])
 def test_it_ends_while_others_keep_adding_and_changing_its_rows(level: str) -> None:
     async def body(cluster: Cluster) -> None:
-        sessions, added, is_done = Sessions(cluster), 0, False
-        await sessions.all("3", *TABLES[:2], f"SET default_transaction_isolation = '{level}'")
+        sessions = Sessions(cluster)
+        await sessions.all("3", f"SET default_transaction_isolation = '{level}'")
+        async with busy_table(sessions, updates=1):
+            await sessions.all("3", ODD.format("t"))
+
+    on_nodes(body)
+
+
+@pytest.mark.long
+def test_a_block_ends_beside_them_if_it_locks_the_table() -> None:
+    async def body(cluster: Cluster) -> None:
+        async with busy_table(sessions := Sessions(cluster), updates=1):
+            await sessions.all("3", "BEGIN ISOLATION LEVEL SERIALIZABLE", "LOCK t IN SHARE ROW EXCLUSIVE MODE", ODD.format("t"), "COMMIT")
+
+    on_nodes(body)
+
+
+def test_the_runs_of_a_large_write_in_a_block_count_as_time_of_replays(monkeypatch: pytest.MonkeyPatch) -> None:
+    attempts = set()
+
+    async def conflict(_, place, *__) -> bytes:
+        attempts.add(place.flushed)
+        await trio.sleep(0.1)
+        raise KvError(Conflict(b"key", place.ts))
+
+    async def body(cluster: Cluster) -> None:
+        sessions = Sessions(cluster)
+        await sessions.all("1", *TABLES[:2])
         await sessions.fill("t")
-
-        async def repeat(session: str, text: str) -> None:
-            nonlocal added
-            number = 100
-            while not is_done:
-                await sessions.all(session, text.format(number := number + 1))
-                added += text.startswith("UPDATE")
-                await trio.sleep(0.005)
-
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(repeat, "1", "INSERT INTO t VALUES ({}, 1, 0)")
-            nursery.start_soon(repeat, "2", "UPDATE t SET n = n + 1000 WHERE id = 21")
-            nursery.start_soon(repeat, "a", "SELECT * FROM t WHERE id IN (3, 23)")
-            await trio.sleep(0.02)
-            with trio.fail_after(1):
-                await sessions.all("3", ODD.format("t"))
-            is_done = True
-        assert await sessions.all("a", "SELECT sum(n)::int FROM t WHERE id <= 30") == str(15 + 1000 * added)
+        monkeypatch.setattr(replay, "REPLAY_SECONDS_MAX", 0.2)
+        monkeypatch.setattr(BlockWriter, "_send", conflict)
+        await sessions.all("1", "BEGIN ISOLATION LEVEL SERIALIZABLE")
+        assert await sessions.run("1", ODD.format("t")) == "40001"
+        assert len(attempts) == 3
+        # The statement's other blocks report the same conflict, which names the table to lock.
+        with pytest.raises(TransactionRetryError) as raised:
+            attempts.pop().check_alive()
+        assert raised.value.key == b"key"
 
     on_nodes(body)

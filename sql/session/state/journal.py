@@ -100,7 +100,7 @@ class Journal(msgspec.Struct, eq=False):
     has_statements: bool = False
     replays: int = 0
     replayed_s: float = 0.0
-    """Time of its replays, and of their commits that have failed."""
+    """Time of its replays, and of the commits and large writes that have failed after them."""
     spent_s: float = 0.0
     """Time that its attempts have lost to blocking transactions that could not be aborted.  Waits for locks do not count."""
     _bytes: int = 0

@@ -63,7 +63,7 @@ from dsdb.timeline import Purpose, spending
 REPLAYS_MAX = 32
 """Replays of one transaction; then the client gets 40001."""
 REPLAY_SECONDS_MAX = 20.0
-"""Time of a transaction's replays and their failed commits, after which no further one begins."""
+"""Time of a transaction's replays, and of the commits and large writes that failed after them.  Then no further one begins."""
 RETRY_SECONDS_MAX = 8.0
 """Time lost to blocking transactions that could not be aborted, after which nothing is repeated.  Waits for locks do not count."""
 PAUSE_SECONDS = 0.005
@@ -95,7 +95,8 @@ class Replayer:
         if not journal.is_open or session.inputs.is_spent or is_needed:
             counters.impossible += 1
             return False
-        if is_commit and journal.replays:
+        # The time of a small statement is mostly its wait for locks.
+        if journal.replays and (is_commit or transaction.txn.has_flushed):
             journal.replayed_s += self._services.clock() - began
         old, is_done, has_newer_locks = copy(transaction), False, session.locks.is_newer_than_reads
         try:
