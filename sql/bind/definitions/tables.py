@@ -47,7 +47,7 @@ from dsdb.sql.notice import Notice
 from dsdb.sql.parse.schema.constraints import Constraint, ForeignKey, Timing, Unique
 from dsdb.sql.parse.schema.indexes import ColumnName
 from dsdb.sql.parse.schema.sequences import SequenceOptions
-from dsdb.sql.parse.schema.tables import ColumnDefinition, Default, Generated, Identity, Nullable, TableElement
+from dsdb.sql.parse.schema.tables import ColumnDefinition, Default, Generated, Identity, NotNull, Nullable, TableElement
 from dsdb.sql.parse.trees import find_all
 from dsdb.sql.resources.limits import COLUMNS_MAX
 from dsdb.sql.text.names import generated_name
@@ -164,7 +164,7 @@ class _Reader:
 
     def read(self, elements: Sequence[TableElement], heritage: Heritage | None = None) -> TableDefinition:
         """Return the definition."""
-        constraints, others = list[Constraint](), list[Constraint]()
+        constraints, others = list[Constraint | NotNull](), list[Constraint]()
         for element in elements:
             constraints += self._column(element) if isinstance(element, ColumnDefinition) else [element]
         if heritage is not None:
@@ -174,6 +174,8 @@ class _Reader:
                 # A DEFERRABLE key is a secondary index, and so is that of a partitioned table.
                 case Unique(is_key=True) if not (constraint.timing.is_deferrable or self._is_partitioned):
                     self._primary_key(constraint)
+                case NotNull():
+                    self._require(constraint.column)
                 case _:
                     others.append(constraint)
         if not self._has_key and self._base is None:
@@ -192,6 +194,12 @@ class _Reader:
             descriptor = heritage.merged(name, None if known is None else known.descriptor, has_default=name in with_defaults)
             merged.append(_Column(descriptor=descriptor) if known is None else _replace(known, descriptor=descriptor))
         self._columns = [*merged, *own.values()]
+
+    def _require(self, name: ColumnName) -> None:
+        column = next((each for each in self._columns if each.descriptor.name == name.name), None)
+        if column is None:
+            raise UndefinedColumnError(f'column "{name.name}" of relation "{self._name}" does not exist', position=name.position)
+        column.change(nullable=False)
 
     def _with_columns(self) -> TableDefinition:
         sequences = [column.sequence for column in self._columns if column.sequence is not None]

@@ -51,7 +51,7 @@ from dsdb.sql.parse.schema.objects import Definition
 from dsdb.sql.parse.schema.partitions import BoundClause, take_bound
 from dsdb.sql.parse.schema.sequences import AlterSequenceStatement, take_always, take_identity, take_identity_changes, take_sequence_options
 from dsdb.sql.parse.schema.storage import take_access_method, take_parameters, take_tablespace
-from dsdb.sql.parse.schema.tables import take_column_definition
+from dsdb.sql.parse.schema.tables import take_column_definition, take_not_null
 
 _MISSING_ACTIONS = (
     "OF",
@@ -172,11 +172,13 @@ def _unknown_action(parser: Parser, kind: str) -> SqlError:
     return FeatureNotSupportedError(f"ALTER {kind} ... {action} is not supported", position=parser.position())
 
 
-def _add(parser: Parser) -> AddColumn | AddConstraint | AddIndexConstraint:
+def _add(parser: Parser) -> AddColumn | AddConstraint | AddIndexConstraint | SetNotNull:
     if parser.take("COLUMN") or not is_constraint(parser):
         return AddColumn(if_not_exists=parser.take("IF", "NOT", "EXISTS"), definition=take_column_definition(parser))
     name, is_primary = take_constraint_name(parser), parser.take("PRIMARY", "KEY", "USING", "INDEX")
     if not is_primary and not parser.take("UNIQUE", "USING", "INDEX"):
+        if not_null := take_not_null(parser):
+            return SetNotNull(column=not_null.column.name, is_required=True)
         return AddConstraint(take_constraint(parser, name))
     index = parser.word(NO_NAME)
     if DEFERRABLE in take_marks(parser, "PRIMARY KEY" if is_primary else "UNIQUE", DEFERRABLE):

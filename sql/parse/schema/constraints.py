@@ -98,7 +98,7 @@ def is_constraint(parser: Parser) -> bool:
     word, following = parser.peek(), parser.after(1)
     if word in ("CHECK", "EXCLUDE"):
         return following in ("(", "USING")
-    return word in ("CONSTRAINT", "UNIQUE") or (word in ("PRIMARY", "FOREIGN") and following == "KEY")
+    return word in ("CONSTRAINT", "UNIQUE") or (word, following) in (("PRIMARY", "KEY"), ("FOREIGN", "KEY"), ("NOT", "NULL"))
 
 
 def take_constraint_name(parser: Parser) -> str | None:

@@ -16,7 +16,7 @@ from dsdb.sql.errors import FeatureNotSupportedError, InvalidTableDefinitionErro
 from dsdb.sql.parse.cursor import NO_NAME, TableName
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.phrases import is_string, take_cascade, take_collation, take_relation, take_text
-from dsdb.sql.parse.schema.constraints import Constraint, is_constraint, take_constraint, take_constraint_name
+from dsdb.sql.parse.schema.constraints import Constraint, is_constraint, take_constraint, take_constraint_name, take_marks
 from dsdb.sql.parse.schema.indexes import ColumnName
 from dsdb.sql.parse.schema.partitions import BoundClause, PartitionBy, take_bound, take_partition_by
 from dsdb.sql.parse.schema.sequences import SequenceOptions, take_always, take_identity
@@ -78,7 +78,13 @@ class Like(msgspec.Struct, frozen=True, kw_only=True):
     options: frozenset[str]
 
 
-TableElement: TypeAlias = ColumnDefinition | Constraint
+class NotNull(msgspec.Struct, frozen=True):
+    """[CONSTRAINT name] NOT NULL column, as PostgreSQL 18 dumps it for an inherited column.  The name is not kept."""
+
+    column: ColumnName
+
+
+TableElement: TypeAlias = ColumnDefinition | Constraint | NotNull
 
 
 class CreateTableStatement(msgspec.Struct, frozen=True, kw_only=True):
@@ -185,7 +191,7 @@ def _elements(parser: Parser) -> tuple[TableElement | Like, ...]:
 
 def _partition_element(parser: Parser) -> TableElement:
     if is_constraint(parser):
-        return take_constraint(parser, take_constraint_name(parser))
+        return take_element(parser)
     column, clauses = ColumnName(position=parser.position(), name=parser.word(NO_NAME)), list[ColumnClause]()
     parser.take("WITH", "OPTIONS")
     while parser.peek() not in (",", ")", ""):
@@ -203,7 +209,19 @@ def _like(parser: Parser) -> Like:
 
 def take_element(parser: Parser) -> TableElement:
     """Take the definition of a column or constraint."""
-    return take_constraint(parser, take_constraint_name(parser)) if is_constraint(parser) else take_column_definition(parser)
+    if not is_constraint(parser):
+        return take_column_definition(parser)
+    name = take_constraint_name(parser)
+    return take_not_null(parser) or take_constraint(parser, name)
+
+
+def take_not_null(parser: Parser) -> NotNull | None:
+    """Take `NOT NULL column`, if it follows."""
+    if not parser.take("NOT", "NULL"):
+        return None
+    column = ColumnName(position=parser.position(), name=parser.word(NO_NAME))
+    take_marks(parser, "NOT NULL")
+    return NotNull(column)
 
 
 def take_column_definition(parser: Parser) -> ColumnDefinition:
