@@ -6,10 +6,12 @@ Invariants:
 """
 
 from collections.abc import Sequence
+from functools import partial
 
 import msgspec
 
 from dsdb.sql.bind.context.session import names_of
+from dsdb.sql.bind.definitions.default_names import free_sequence_name
 from dsdb.sql.bind.definitions.standard_bodies import follow_constraint
 from dsdb.sql.bind.definitions.used_columns import with_renamed_column, with_renamed_table
 from dsdb.sql.catalog.catalog import schema_of
@@ -107,11 +109,16 @@ def set_schema(action: SetSchema, alteration: Alteration) -> None:
     own = editor.catalog.owned_sequences(table.table_id)
     alteration.table = _replace(table, schema_id=schema_id)
     indexes = [index.name for index in (table.primary, *table.indexes) if not table.has_hidden_key(index)]
-    for name in (table.name, *indexes, *(sequence.name for sequence in own)):
-        if editor.catalog.is_relation(schema_of(alteration.table), name):
+    hidden = {column.identity.sequence_id for column in table.columns if column.hidden and column.identity}
+    names = [table.name, *indexes, *(sequence.name for sequence in own if sequence.sequence_id not in hidden)]
+    is_taken = partial(editor.catalog.is_relation, schema_of(alteration.table))
+    for name in names:
+        if is_taken(name):
             raise DuplicateTableError(f'relation "{name}" already exists in schema "{action.name}"')
     for sequence in own:
         moved: SequenceDescriptor = _replace(sequence, schema_id=schema_id)
+        if sequence.sequence_id in hidden:
+            moved = _replace(moved, name=free_sequence_name(moved.name, table.name, (), lambda name: name in names or is_taken(name)))
         editor.changes["sequence", sequence.sequence_id] = (sequence, moved)
 
 

@@ -209,3 +209,22 @@ SELECT 0
 CREATE TABLE
 ?column?
 SELECT 0
+
+# The hidden sequences of both tables have the same name.
+CREATE SCHEMA live; CREATE SCHEMA staged; CREATE TABLE live.log (n int); CREATE TABLE staged.log (n int); INSERT INTO staged.log VALUES (1);
+ALTER TABLE live.log RENAME TO old_log; ALTER TABLE staged.log SET SCHEMA live;
+DROP TABLE live.old_log; INSERT INTO live.log VALUES (2); SELECT n FROM live.log ORDER BY n;
+---
+CREATE SCHEMA
+CREATE SCHEMA
+CREATE TABLE
+CREATE TABLE
+INSERT 0 1
+ALTER TABLE
+ALTER TABLE
+DROP TABLE
+INSERT 0 1
+n
+1
+2
+SELECT 2
