@@ -9,6 +9,7 @@
 | relaid | the first request for each block gets no answer, so that its gateway sends it again |
 | orphan | a gateway dies just after it has sent its commit or a flush |
 | hot | a range with two lists is read so often that load splits it; in such a run ranges are also split by size |
+| wide | as orphan; in such a run a few rows take the paths of large transactions with wide rows |
 
 For the first two, the gateway leads neither the oracle nor a range that it writes to.  Otherwise others could not finish its transaction.
 """
@@ -26,9 +27,13 @@ from dsdb.kv.intent_requests import LayBlockRequest, LayChangesRequest, Prewrite
 from dsdb.kv.requests import SplitRequest
 from dsdb.sql.errors import DataCorruptedError
 from dsdb.sql.ports.transactions import PortError, RangeUnavailableError
+from dsdb.storage.columnar.scans import row_scan
+from dsdb.storage.engine import memory
 from dsdb.store.load import key_sample
 from dsdb.store.load.range_settings import CLUSTER_TABLE, StoredSettings
 from dsdb.store.reports import range_load
+from dsdb.store.state import open_intents
+from dsdb.txn import flushing
 from dsdb.txn.parallel_commit import ParallelCommit
 from dsdb.txn.sender import BUDGET_S
 from tests.sim.protocol_clients import LIST_KEYS, LISTS, RANGES
@@ -38,7 +43,7 @@ if TYPE_CHECKING:
     from tests.sim.protocol_node import Host, SimNode
     from tests.sim.protocol_sim import Simulation
 
-HOT = "hot"
+HOT, WIDE = "hot", "wide"
 AIMED_AT_BLOCKS = ("unlaid", "relaid")
 """Seeds with ingests draw these faults in addition."""
 AIMED_AT_PARALLEL_COMMITS = ("orphan", "unheard", "asleep")
@@ -68,6 +73,14 @@ def split_soon(hooks: Hooks) -> None:
     hooks.wrap(splitter, "SETTINGS_S", lambda _: 1_000.0)
 
 
+def widen_rows(hooks: Hooks) -> None:
+    """End the chunks of scans after a few rows, and let the clean-up search one span for the intents of a transaction."""
+    for module in (memory, row_scan):
+        hooks.wrap(module, "SCAN_CHUNK_BYTES", lambda _: 100)
+    hooks.wrap(open_intents, "FEW", lambda _: 0)
+    hooks.wrap(flushing, "RECORD_SPANS_MAX", lambda _: 1)
+
+
 class Aims:
     """Injects these faults into one run."""
 
@@ -88,6 +101,7 @@ class Aims:
             "asleep": self._put_to_sleep,
             "echo": self._echo,
             HOT: self._heat,
+            WIDE: self._orphan,
             "unlaid": self._keep_block_back,
             "relaid": self._lose_replies_to_blocks,
         }

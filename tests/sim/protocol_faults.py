@@ -40,7 +40,7 @@ from dsdb.storage.keys import SYSTEM_END
 from tests.sim.change_faults import AIMED_AT_CHANGES, BUSY
 from tests.sim.level_clients import LEVEL_KINDS
 from tests.sim.lock_clients import CALM
-from tests.sim.protocol_aims import AIMED_AT_BLOCKS, AIMED_AT_FLUSHES, AIMED_AT_PARALLEL_COMMITS, Aims
+from tests.sim.protocol_aims import AIMED_AT_BLOCKS, AIMED_AT_FLUSHES, AIMED_AT_PARALLEL_COMMITS, WIDE, Aims
 from tests.sim.protocol_clients import GUESSERS, KINDS, LIST_KEYS, RANGES, SPLIT_KEYS
 from tests.sim.protocol_coordinated import COORDINATED, RETIRING, SINGLE, Coordinated
 from tests.sim.protocol_members import DEPARTURE, ELASTIC, Members
@@ -158,7 +158,7 @@ def draw(
         clients=clients or own_clients,
         delay_ms=delay_ms,
         staged_keys=staged_keys,
-        flush_keys=flush_keys,
+        flush_keys=flush_keys or (2 if WIDE in (faults or ()) else None),
         closed_lag_s=closed_lag_s,
         # A separate random source, so that folding does not change the other draws.
         folds=random.Random(f"folds {seed}").random() < FOLDS,

@@ -18,6 +18,7 @@ from dsdb.flow.local_scan import VouchedSource
 from dsdb.kv.requests import ReadReply, VouchReply, VouchRequest
 from dsdb.raft.node import RaftNode
 from dsdb.sql.errors import SqlError
+from dsdb.storage import mvcc
 from dsdb.storage.columnar.rows import CachedRows
 from dsdb.storage.errors import StorageError
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
@@ -90,6 +91,12 @@ def newer_versions_do_not_bump_prewrites(patch: pytest.MonkeyPatch) -> None:
         return [replace(one, ts=MIN_TIMESTAMP) for one in found] if sys._getframe(1).f_code.co_name == "prewrite" else found
 
     patch.setattr(CachedRows, "key_states", older)
+
+
+def short_chunks_end_the_search_for_intents(patch: pytest.MonkeyPatch) -> None:
+    """The clean-up of a large transaction takes a chunk of a few wide rows for the end of its span."""
+    intents_of = mvcc.intents_of
+    patch.setattr(mvcc, "intents_of", lambda *args, **more: (intents_of(*args, **more)[0], None))
 
 
 def earlier_flushes_replace_later_ones(patch: pytest.MonkeyPatch) -> None:
@@ -201,6 +208,7 @@ MUTANTS = (
     Mutant(removed_records_leave_no_tombstone, ("asleep",)),
     Mutant(newer_versions_do_not_bump_prewrites, ("echo",)),
     Mutant(earlier_flushes_replace_later_ones, ("echo",)),
+    Mutant(short_chunks_end_the_search_for_intents, ("wide",), ("lists", "bank"), seconds=12.0),
     Mutant(nothing_is_noted_where_nothing_was_resolved, ("echo",)),
     Mutant(prewrites_do_not_check, ("splits", "transfer"), ("claims",), seconds=12.0),
     Mutant(stages_lay_unread_keys, ("splits", "transfer"), ("claims",), seconds=12.0),

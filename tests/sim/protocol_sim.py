@@ -44,7 +44,7 @@ from tests.sim.change_faults import ChangeFaults
 from tests.sim.ingest_aims import AimedIngests
 from tests.sim.ingest_events import IngestEvents
 from tests.sim.lock_clients import CALM
-from tests.sim.protocol_aims import AIMED, HOT, split_soon, splitting
+from tests.sim.protocol_aims import AIMED, HOT, WIDE, split_soon, splitting, widen_rows
 from tests.sim.protocol_changes import ChangeClients
 from tests.sim.protocol_clients import BOUNDARIES, GARBAGE_S, OTHER_KEYS, ROW, SPLIT_KEYS
 from tests.sim.protocol_coordinated import NEWCOMER_S, RETIRING, VISITS, coordinate, wait_closed
@@ -369,6 +369,8 @@ def simulate(
     hooks.install(mix.staged_keys, mix.closed_lag_s, mix.flush_keys)
     if HOT in mix.faults:
         split_soon(hooks)
+    if WIDE in mix.faults:
+        widen_rows(hooks)
     try:
         simulation = Simulation(seed, seconds, mix, hooks, counts, keep)
         run_simulation(simulation.heap, simulation.run, seed)

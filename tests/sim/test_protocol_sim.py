@@ -58,6 +58,12 @@ def test_a_key_is_inserted_once_while_ranges_split_and_leases_move() -> None:
     assert min(events[name] for name in ("claims: done", "claims: refused", "txn: parallel_commits")) > 0, events
 
 
+def test_large_transactions_with_wide_rows_stay_whole() -> None:
+    events: Counter[str] = Counter()
+    simulate(15, 12.0, ("wide",), clients=("lists", "bank"), events=events)
+    assert events["txn: flushes"], events
+
+
 @pytest.mark.long
 def test_a_killed_node_leaves_no_commit_waiting() -> None:
     simulate(2, 60.0, ("gather",), clients=("levels", "lists"))
