@@ -365,6 +365,9 @@ class IntentRequestServer:
             span = rest.pop()
             keys: list[bytes] = []
             while len(keys) < SLICE_KEYS:
+                # After a split or a move during a pause, the search would miss intents and report their spans as done.
+                replica.require_lease()
+                replica.require_span(span)
                 found, resume = self._next_intents(replica, span, attempt)
                 keys += [key for key, _ in found]
                 rows_done += LOOKED_AT_ROWS if resume is not None else max(len(found), 1)

@@ -5,7 +5,8 @@ from collections.abc import Mapping
 import pytest
 import trio
 
-from dsdb.kv.errors import Conflict, InvalidRequest, KeyExists, KvError
+from dsdb.kv.errors import Conflict, InvalidRequest, KeyExists, KvError, RangeKeyMismatch
+from dsdb.kv.ids import RangeId
 from dsdb.kv.intent_requests import (
     BeginTxnRequest,
     PrewriteReply,
@@ -36,6 +37,7 @@ from dsdb.storage import mvcc
 from dsdb.storage.keys import Span, key_after, point_span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.store.evaluation.intents import SLICE_KEYS
+from dsdb.store.requests import intent_request_server
 from dsdb.store.transactions.conflicts import READ_THROUGH_MIN
 from tests.store.txn_desk import ABORTED, BORDER, COMMITTED, GONE, LEFT, PUSHED, A, B, C, TxnDesk, X, Y, on_two_ranges
 
@@ -144,6 +146,33 @@ def test_large_intents_are_resolved_beyond_the_first_chunk_of_their_span() -> No
         await commit(desk, meta, ts)
         await resolve(desk, meta, ts, LEFT_SPAN)
         assert sum(desk.intent(key) is not None for key in keys) == 0
+
+    on_two_ranges(body)
+
+
+@pytest.mark.parametrize("is_rollback", [False, True])
+def test_a_split_during_the_search_for_intents_hides_none_of_them(monkeypatch: pytest.MonkeyPatch, is_rollback: bool) -> None:
+    async def body(desk: TxnDesk) -> None:
+        meta, ts, spans = desk.meta(), desk.now(), tuple(map(point_span, (A, B, C)))
+        await begin(desk, meta, *spans)
+        await lay(desk, meta, ts, dict.fromkeys((A, B, C), b"1"), 2)
+        if not is_rollback:
+            await commit(desk, meta, ts, *spans)
+
+        async def split() -> None:
+            await trio.sleep(0.45)
+            await desk.call(A, lambda range_id: SplitRequest(range_id, C, RangeId(9)))
+
+        async def busy_turn(**_: bool) -> None:
+            await trio.sleep(0.3)
+
+        monkeypatch.setattr(intent_request_server, "turn", busy_turn)
+        request = RollBackRequest(LEFT, meta, spans, 1, 3) if is_rollback else ResolveSpansRequest(LEFT, meta.attempt, spans, ts)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(split)
+            with pytest.raises(KvError) as caught:
+                await (await desk.store()).serve(request)
+        assert isinstance(caught.value.detail, RangeKeyMismatch)
 
     on_two_ranges(body)
 
