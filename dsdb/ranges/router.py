@@ -334,8 +334,11 @@ class Router:
         """Split spans at range boundaries."""
         pieces = []
         for span in spans:
+            # A look-up may find a merged range that overlaps the cached entries before it.  The pieces must not overlap.
+            start = span.start
             for entry in await self.ranges(span):
-                pieces.append((entry, span.clipped(Span(entry.start_key, entry.end_key))))
+                pieces.append((entry, Span(start, min(entry.end_key, span.end))))
+                start = entry.end_key
             if len(pieces) % SLICE_SPANS == SLICE_SPANS - 1:
                 await turn(is_urgent=True)
         return pieces

@@ -51,3 +51,29 @@ def test_the_ranges_that_dropped_tables_leave_become_one_but_for_a_placed_table(
         assert await parts.range_checks.structure() == []
 
     simulate(body)
+
+
+def test_a_gateway_that_knows_only_the_left_range_of_a_merge_reads_each_row_once() -> None:
+    async def body(hosts: Hosts) -> None:
+        host = await hosts.start(Host("a", Address("10.0.0.1", 7432)))
+        node, cache = host.node, host.parts.router.cache
+        assert node is not None
+        await execute(node, "CREATE TABLE t (k int PRIMARY KEY)")
+        await execute(node, "INSERT INTO t SELECT generate_series(1, 3000)")
+        await execute(node, "ALTER TABLE t SPLIT AT VALUES (2001)")
+        left = (await index(host))[-2]
+        await execute(node, "ALTER TABLE t UNSPLIT ALL")
+        await execute(node, "SET CLUSTER SETTING merge_after = '20s'")
+
+        async def is_merged() -> bool:
+            return all(desc.end_key != left.end_key for desc in await index(host))
+
+        await until(is_merged)
+        # The first run of a query may look up the ranges before its scan, which would correct the cache.
+        assert len(await execute(node, "SELECT k FROM t")) == 3000
+        # A node without a replica has this cache if its last look-up of descriptors ended at the left range.
+        cache.evict(cache.entries()[-1])
+        cache.update(left, left.replicas[0].store_id)
+        assert len(await execute(node, "SELECT k FROM t")) == 3000
+
+    simulate(body)
