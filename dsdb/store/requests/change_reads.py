@@ -103,6 +103,8 @@ class ChangeReads:
         until, bytes_max = clock.now() + PIECE_S, config.scan_read_bytes_max
         found = _Versions([], [], [])
         size, place = 0, b""
+        # Earlier replies have the versions up to here.  A reply that ended among them would make the next one repeat some.
+        sent = b"" if request.below is None else span.start + version_suffix(request.below)
         blocks, spans = self._context.blocks_of(snapshot), [span.clipped(each) for each in request.within or (span,)]
         versions = chain.from_iterable(changed_versions(blocks, each, request.after, view) for each in spans)
         for number, (engine_key, stored) in enumerate(versions):
@@ -117,7 +119,7 @@ class ChangeReads:
                     size += found.add(key, version.ts, version.value)
                 if request.only_first:
                     break
-            elif clock.now() > until and (is_next or not found.keys):
+            elif clock.now() > until and place > sent and (is_next or not found.keys):
                 return found, place
             if not is_version or number % VERSIONS_AT_ONCE == 0:
                 await turn(is_urgent=True)

@@ -148,3 +148,22 @@ def test_a_busy_node_answers_in_small_pieces(monkeypatch: pytest.MonkeyPatch) ->
             assert found == expected(versions_of(twins, span), span, after, until, with_base=with_base)
 
     simulate(1, run, config=CONFIG)
+
+
+def test_a_busy_node_repeats_no_version_of_a_key_whose_versions_fill_several_chunks(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def run(cluster: Cluster) -> None:
+        twins = await history(cluster)
+        after, span = twins.now(), point_span(key(PLAIN, 7))
+        written = [await cluster.put(span.start, bytes(400_000)) for _ in range(16)][::-1]
+        reply = await twins.store.serve(request := ChangesRequest(RANGES[PLAIN], span, after, twins.now()))
+        assert isinstance(reply, ChangesReply)
+        found = list(reply.timestamps)
+        while reply.resume is not None:
+            # The node is busy only for the second reply.
+            monkeypatch.setattr(change_reads, "PIECE_S", -1.0 if request.below is None else 1.0)
+            reply = await twins.store.serve(request := msgspec.structs.replace(request, span=reply.resume, below=reply.below))
+            assert isinstance(reply, ChangesReply)
+            found += reply.timestamps
+        assert found == written
+
+    simulate(1, run, config=CONFIG)
