@@ -12,6 +12,7 @@ import contextlib
 import logging
 import math
 import signal
+import sys
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
@@ -559,6 +560,8 @@ def find(mutant: Mutant, limit_s: float = math.inf, first: int = 1) -> tuple[int
                 return seed, error
             except _TooLong:
                 continue
+            except Exception as error:  # no finding: an outdated patch crashes too
+                print(f"{mutant.plant.__name__}: seed {seed} crashes with {error!r}", file=sys.stderr)
     return None
 
 
