@@ -19,8 +19,7 @@ type in a message, a log or a row.  So a new request gets a method of its own (`
 The first release has version 1 of each.  Since version 2 of STORE and CLUSTER, tables have indexes and rows of several layouts.  Since
 version 2 of DUMP, a dump has all objects of a database.  Version 3 of STORE and CLUSTER adds fields to descriptors (`catalog_format`),
 block intents among other rows, and histories of blocks in several parts.  Since version 4, blocks may have pages and several runs
-(version 2 of BLOCK).  Since version 5, rows of runs may have ended (version 3 of BLOCK).  Release 0.3 has version 3, and 0.4 has version 4;
-version 5 is not released yet.
+(version 2 of BLOCK).  Since version 5, rows of runs may have ended (version 3 of BLOCK).  Release 0.n has version n, from 0.3 on.
 Since version 2 of BACKUP, a backup has descriptors in place of SQL statements.
 """
 

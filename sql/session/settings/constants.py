@@ -12,7 +12,7 @@ OF_SERVER = {
     "Whether the connection uses TLS.": "ssl:bool=off",
     "How connections are encrypted.": """
         ssl_crl_dir:string= ssl_crl_file:string= ssl_dh_params_file:string= ssl_library:string=OpenSSL ssl_max_protocol_version:enum=
-        ssl_min_protocol_version:enum=TLSv1.2 ssl_passphrase_command:string= ssl_passphrase_command_supports_reload:bool=off""",
+        ssl_min_protocol_version:enum=TLSv1.3 ssl_passphrase_command:string= ssl_passphrase_command_supports_reload:bool=off""",
     "Time in which a client must log in.": "authentication_timeout:integer:s=10",
     "No session is kept for superusers.": "superuser_reserved_connections:integer=0",
     "Nodes remove old versions of rows, and renew statistics, by themselves.": "autovacuum:bool=on",

@@ -222,7 +222,7 @@ SETTINGS: Mapping[str, Setting] = {
     "default_text_search_config": Setting(
         "pg_catalog.english", "Language of full-text search where a call names none.", read=_search_configuration
     ),
-    "default_transaction_deferrable": _bool("off", "Without effect, because reads never wait for writes."),
+    "default_transaction_deferrable": _bool("off", "Without effect, because a read-only transaction needs no safe snapshot."),
     "default_transaction_isolation": Setting(
         "serializable", "Level of new transactions; read committed by default if isolation_mode is postgres.", "enum", words=LEVELS
     ),
@@ -298,7 +298,7 @@ SETTINGS: Mapping[str, Setting] = {
         words=("local", "remote_write", "remote_apply", "on", "off"),
     ),
     "timezone": Setting("UTC", "Time zone of TIMESTAMPTZ as text.", read=_zone_name),
-    "transaction_deferrable": _bool("off", "Without effect, because reads never wait for writes."),
+    "transaction_deferrable": _bool("off", "Without effect, because a read-only transaction needs no safe snapshot."),
     "transaction_isolation": Setting("serializable", "The level that the open transaction has asked for.", "enum", words=LEVELS),
     "transaction_read_only": _bool("off", "Whether the open transaction is READ ONLY."),
     "transaction_timeout": _timeout("Milliseconds that a transaction may take before its session ends; 0: no limit."),
