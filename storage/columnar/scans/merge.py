@@ -370,4 +370,12 @@ def _has_these(array: pa.Array, patch: Patch) -> bool:
         own = own.dictionary_decode()
     if pa.types.is_dictionary(values.type):
         values = values.dictionary_decode()
-    return bool(own.equals(values))
+    if not own.equals(values):
+        return False
+    # For Arrow −0.0 equals 0.0, so compare the bits of floats too.
+    if isinstance(own, pa.ListArray):
+        own, values = own.flatten(), values.flatten()
+    if not isinstance(own, pa.FloatingPointArray):
+        return True
+    bits = pa.int32() if own.type.bit_width == 32 else pa.int64()
+    return bool(own.view(bits).equals(values.view(bits)))

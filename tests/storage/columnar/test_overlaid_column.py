@@ -47,3 +47,12 @@ def test_new_values_are_in_their_places(data_type: pa.DataType, data: st.DataObj
     assert found.to_pylist() == expected
     assert (found is column) == (expected == own)
     assert column.to_pylist() == own, "others have it, too"
+
+
+@pytest.mark.parametrize("item_type", [pa.float32(), pa.float64()], ids=str)
+def test_a_zero_replaces_one_of_the_other_sign(item_type: pa.DataType) -> None:
+    for data_type, old, new in ((item_type, -0.0, 0.0), (pa.list_(item_type), [None, 0.0], [None, -0.0])):
+        patch = Patch(np.array([0]), pa.array([old, new], data_type).slice(1))
+        found = overlaid(pa.array([old, None], data_type), patch)
+        assert repr(found.to_pylist()) == repr([new, None])
+        assert overlaid(found, patch) is found
