@@ -37,6 +37,7 @@ from dsdb.kv.requests import Reply
 from dsdb.scheduler import turn
 from dsdb.storage.engine.port import Family
 from dsdb.storage.errors import CorruptionError
+from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MIN_TIMESTAMP
 from dsdb.storage.versions import INTENT_SUFFIX
 from dsdb.store.concurrency.latches import Latch
@@ -152,12 +153,12 @@ class RangeMerger:
         if machine.records or machine.intents.count > 0 or machine.provisional or (replica.has_served and len(replica.locks)):
             raise KvError(InvalidRequest(f"range {replica.range_id} takes part in transactions"))
 
-    async def _latch_all(self, replica: Replica) -> Latch:
-        """Wait until nothing is being evaluated or applied in a range."""
+    async def _latch_all(self, replica: Replica, *added: Span) -> Latch:
+        """Wait until nothing is being evaluated or applied in a range, nor in a span that it is about to get."""
         replica.require_lease()
         if replica.low_water_term != replica.lease_term:
             await replica.wait_low_water()
-        latch = replica.latches.acquire((), (replica.descriptor.span, RECORD_LATCHES))
+        latch = replica.latches.acquire((), (replica.descriptor.span, *added, RECORD_LATCHES))
         await replica.wait_latch(latch)
         return latch
 
@@ -222,7 +223,8 @@ class RangeMerger:
         attempt, contents = request.attempt, request.contents
         for chunk in contents.chunks:
             open_chunk(chunk)
-        latch = await self._latch_all(replica)
+        # While the engine refuses the batch of the merge, the range has the new keys, but neither their rows nor a new low water.
+        latch = await self._latch_all(replica, contents.descriptor.span)
 
         def make() -> Command:
             if not may_absorb(replica.machine.state, attempt):

@@ -428,6 +428,9 @@ class Replica(Leaseholder):
         The read need not be recorded: the leaseholder that closed the timestamp marked all keys as read up to it, and later leaseholders
         write above it.  No write is in progress there either, so latches need no check.
         """
+        if self.machine.state.merge is not None and not self.is_written:
+            # The descriptor may include the keys of a merged range whose rows the engine has refused so far.
+            return False
         return self.is_readable and ts <= self.resolved_ts()
 
     def serves_past_read(self, ts: Timestamp) -> bool:

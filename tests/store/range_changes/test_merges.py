@@ -1,6 +1,7 @@
 """Ranges merge with their right neighbours, and lose no row, read or outcome, whatever fails on the way."""
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 
 import pytest
 import trio
@@ -17,7 +18,20 @@ from dsdb.kv.merge_requests import (
     ReadFrozenReply,
     ReadFrozenRequest,
 )
-from dsdb.kv.requests import ChangeReplicasRequest, CommitReply, CommitRequest, DescribeReply, DescribeRequest, SplitRequest, Write
+from dsdb.kv.requests import (
+    ChangeReplicasRequest,
+    CommitReply,
+    CommitRequest,
+    DescribeReply,
+    DescribeRequest,
+    ReadReply,
+    ReadRequest,
+    SplitRequest,
+    TransferLeaseRequest,
+    Write,
+)
+from dsdb.storage.engine.port import WriteBatch
+from dsdb.storage.errors import WriteStallError
 from dsdb.store import StoreConfig
 from tests.sim import merge_mutants
 from tests.store.store_cluster import Cluster, descriptor_for, simulate
@@ -244,3 +258,36 @@ def test_planted_fault_is_found(scenario: Scenario, monkeypatch: pytest.MonkeyPa
     with pytest.raises(BaseExceptionGroup) as caught:
         run(scenario)
     assert caught.group_contains((AssertionError, pytest.fail.Exception))
+
+
+@pytest.mark.parametrize("stalled", [2, 3], ids=["leaseholder", "follower"])
+def test_no_read_misses_the_rows_of_a_merge_that_the_disk_has_not_taken(stalled: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body(cluster: Cluster) -> None:
+        read = ReadRequest(LEFT, (key(7),), ts := await cluster.put(key(7), b"x"), None, any_replica=True)
+        await cluster.call(lambda range_id: SplitRequest(range_id, key(5), RIGHT), key(5))
+        await cluster.replicate(LEFT, [2, 3])
+        await cluster.call(lambda range_id: TransferLeaseRequest(range_id, StoreId(2)), key(0))
+        store, engine = cluster.store(stalled), cluster.engines[StoreId(stalled)]
+        await cluster.eventually(lambda: store.reads_past(LEFT, ts))
+        await step(cluster, attempt := attempt_of(cluster), MergeStep.BEGIN)
+        index = (await step(cluster, attempt, MergeStep.FREEZE)).index
+        frozen = await cluster.store(1).serve(ReadFrozenRequest(RIGHT, attempt, index, with_contents=True))
+        assert isinstance(frozen, ReadFrozenReply)
+        assert frozen.contents is not None
+
+        def stall_at_the_merge(batch: WriteBatch, write: Callable[[WriteBatch], None] = engine.write) -> None:
+            if holder_of(cluster, stalled) == LEFT:
+                raise WriteStallError("Write stall")
+            write(batch)
+
+        monkeypatch.setattr(engine, "write", stall_at_the_merge)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(finish, cluster, attempt, frozen.contents)
+            await cluster.eventually(lambda: holder_of(cluster, stalled) == LEFT)
+            with suppress(KvError):
+                assert store.try_serve(read) is None
+            monkeypatch.undo()
+        await trio.sleep(0.1)
+        assert await store.serve(read) == ReadReply(ts, (b"x",))
+
+    simulate(3, body)
