@@ -368,7 +368,8 @@ class Folding:
 
     async def _try_step(self, replica: Replica, work: _Work) -> _StepResult | None:
         context = self._context
-        if not self._may_fold(replica):
+        # A refused batch of the Raft loop may hold the cut for a split, which would overwrite the blocks of this step.
+        if self._loop.is_stalled or not self._may_fold(replica):
             return None
         machine, stamp = replica.machine, _stamp(replica)
         resolved, threshold = replica.resolved_ts(), machine.state.threshold

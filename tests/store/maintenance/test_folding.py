@@ -23,6 +23,7 @@ from dsdb.storage.datum import Kind
 from dsdb.storage.encoding.row_arrow import LayoutColumn
 from dsdb.storage.encoding.row_codec import RowLayout, codec_for
 from dsdb.storage.engine.port import Family, WriteBatch
+from dsdb.storage.errors import WriteStallError
 from dsdb.storage.keys import Span, index_prefix, prefix_span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.store import Store, StoreConfig
@@ -30,6 +31,7 @@ from dsdb.store.maintenance.folding import is_worth_folding
 from dsdb.store.maintenance.range_checksum import checksum
 from dsdb.store.requests.removals import Removals
 from dsdb.store.shared.cuts_ahead import CutsAhead
+from dsdb.store.state.state_machine import StateMachine
 from dsdb.store.state.stored_state import ReplicaKeys
 from tests.storage.merged_rows import merge_rows
 from tests.storage.small_pages import small_pages
@@ -447,5 +449,41 @@ def test_a_range_is_not_split_inside_of_a_row_in_a_block() -> None:
         await trio.sleep(RESTED_S)
         with pytest.raises(KvError, match="inside the row"):
             await leader.serve(SplitRequest(TABLES, key(3) + b"more", RangeId(11)))
+
+    simulate(3, body, config=CONFIG)
+
+
+def test_no_fold_overtakes_the_cut_of_a_split_that_the_disk_has_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body(cluster: Cluster) -> None:
+        leader = await filled(cluster, rows=12)
+        await trio.sleep(RESTED_S)
+        follower, engine = cluster.store(3), cluster.engines[StoreId(3)]
+        follower.folding.is_on = False
+        for number in range(12):
+            await cluster.put(key(number), row(-number))
+        await trio.sleep(RESTED_S)
+        before, put, write, is_stalled = versions_on(cluster, 3), CutsAhead.put, engine.write, False
+
+        def stall_at_the_cut(self: CutsAhead, machine: StateMachine, batch: WriteBatch, bound: bytes) -> bool:
+            nonlocal is_stalled
+            has_part = put(self, machine, batch, bound)
+            if has_part and not self.waiting and machine.descriptor is follower.descriptor(TABLES):
+                is_stalled = follower.folding.is_on = True
+            return has_part
+
+        def end_the_stall_at_a_fold(batch: WriteBatch) -> None:
+            nonlocal is_stalled
+            if is_stalled := is_stalled and not batch.only_moves:
+                raise WriteStallError("Write stall")
+            write(batch)
+
+        monkeypatch.setattr(CutsAhead, "put", stall_at_the_cut)
+        monkeypatch.setattr(engine, "write", end_the_stall_at_a_fold)
+        await leader.serve(SplitRequest(TABLES, key(6), RangeId(11)))
+        await trio.sleep(1.0)
+        assert follower.folding.is_on
+        monkeypatch.undo()
+        await cluster.eventually(lambda: follower.descriptor(RangeId(11)) is not None)
+        assert versions_on(cluster, 3) == before
 
     simulate(3, body, config=CONFIG)
