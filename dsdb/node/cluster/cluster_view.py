@@ -189,12 +189,18 @@ class NodeClusterView:
             else:
                 assert isinstance(reply, DescribeReply)
                 desc, answer = reply.descriptor, reply
-                self._router.cache.update(desc, answer.leaseholder)
+                newest = self._router.cache.update(desc, answer.leaseholder).desc
                 if not desc.span.contains(key):
-                    continue  # the range was split, so look up the other half
-                if answer.requests_per_s is None and answer.leaseholder is not None and asked_again != key:
+                    if not newest.span.contains(key):
+                        continue  # the range was split, so look up the other half
+                    # The replica has not applied a merge yet.  If it is on this node, asking until it has would block the event loop.
+                    desc, answer = newest, None
+                if reply.requests_per_s is None and reply.leaseholder is not None and asked_again != key:
                     asked_again = key
                     continue  # a follower answered; ask again, because the leaseholder also knows the load
+            if desc.start_key <= span.start:
+                found.clear()
+            _cut_at(found, desc.start_key)
             found.append(_range_info(desc, answer))
             key = desc.end_key
         return found
@@ -272,6 +278,14 @@ class NodeClusterView:
                 )
             )
         return found
+
+
+def _cut_at(found: list[RangeInfo], key: bytes) -> None:
+    """Let a list of ranges end where the next one starts.  After a merge, that one covers keys of ranges that answered earlier."""
+    while found and found[-1].start_key >= key:
+        found.pop()
+    if found and found[-1].end_key > key:
+        found[-1] = msgspec.structs.replace(found[-1], end_key=key)
 
 
 def _locality_text(locality: Locality) -> str:
