@@ -4,10 +4,13 @@ from typing import Any
 
 import msgspec
 import pytest
+import trio
 
 from dsdb.env import Address
-from dsdb.kv.requests import DescribeReply, Reply
+from dsdb.kv.requests import CollectGarbageRequest, DescribeReply, Reply
 from dsdb.node.node import Node
+from dsdb.sql.ddl.tables.online import table_work
+from dsdb.sql.execute.writes.foreign_keys import check_parents
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.storage.keys import EVERYTHING
 from tests.coordinator.test_merger import index
@@ -65,5 +68,24 @@ def test_a_replica_that_lags_behind_a_merge_is_not_asked_forever(monkeypatch: py
         monkeypatch.setattr(router, "lookup", limited)
         *_, before, last = await host.parts.cluster.ranges(EVERYTHING)
         assert (before.end_key, last.start_key, last.end_key) == (left.start_key, left.start_key, right.end_key)
+
+    simulate(body)
+
+
+def test_the_validation_of_a_foreign_key_outlasts_old_versions(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body(hosts: Hosts) -> None:
+        host, node = await with_three_ranges(hosts)
+        last, thresholds = (await index(host))[-1], list[int]()
+
+        async def collect_first(*arguments: Any) -> None:
+            if not thresholds:
+                thresholds.append(now := await host.parts.transactions.begin().read_timestamp())
+                await trio.sleep(10)
+                await host.parts.router.send(last.start_key, lambda desc: CollectGarbageRequest(desc.range_id, now))
+            await check_parents(*arguments)
+
+        monkeypatch.setattr(table_work, "check_parents", collect_first)
+        await execute(node, "ALTER TABLE t ADD FOREIGN KEY (v) REFERENCES t")
+        assert thresholds
 
     simulate(body)

@@ -9,7 +9,7 @@ import trio
 import dsdb
 from dsdb.driver.connection import Connection
 from dsdb.errors import IntegrityError
-from dsdb.sql.ddl.tables.online import column_backfill, index_backfill
+from dsdb.sql.ddl.tables.online import column_backfill, index_backfill, table_work
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.txn.block_writer import BlockWriter
 
@@ -106,3 +106,12 @@ def test_validation_finds_one_wrong_row_among_many(connection: Connection, value
         connection.execute(f"ALTER TABLE t {action}")
     assert caught.value.sqlstate == sqlstate
     connection.execute(f"BEGIN; DELETE FROM t WHERE id = 2049; ALTER TABLE t {action}; COMMIT")
+
+
+def test_a_row_that_moves_behind_a_validation_needs_its_parent(connection: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
+    connection.execute("CREATE TABLE parents (id INT PRIMARY KEY); INSERT INTO parents SELECT a FROM t WHERE a <> 2000")
+    connection.execute("ALTER TABLE t SPLIT AT VALUES (1000)")
+    with connection.clone() as other:
+        write_before(monkeypatch, table_work, "check_parents", other, ["UPDATE t SET id = -id WHERE id = 2000"])
+        with pytest.raises(IntegrityError, match="violates foreign key"):
+            connection.execute("ALTER TABLE t ADD FOREIGN KEY (a) REFERENCES parents")

@@ -7,8 +7,8 @@ Invariants:
 - An online chunk commits only while its work is due, and no node uses a later version than the next one.  So a chunk that was delayed, or
   that a second node repeats, leaves nothing behind.
 - An online chunk never waits for a lock while its columnar block holds up other writers.  It is retried with fewer rows instead.
-- Online, each range is read in a transaction of its own, so no old version is needed for long.  A row that no statement changes meanwhile
-  is read once.
+- Online, each range can be read in a transaction of its own, so no old version is needed for long.  A row that no statement changes
+  meanwhile is read once.
 """
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Iterable, Iterator, Sequence

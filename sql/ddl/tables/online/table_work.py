@@ -33,7 +33,7 @@ from dsdb.sql.ddl.tables.online.column_backfill import ColumnBackfill
 from dsdb.sql.ddl.tables.online.index_backfill import load_index
 from dsdb.sql.ddl.tables.online.index_correction import correct_index
 from dsdb.sql.ddl.tables.online.violations import error_of_old_row
-from dsdb.sql.errors import CheckViolationError, FeatureNotSupportedError, NotNullViolationError, concerning
+from dsdb.sql.errors import CheckViolationError, FeatureNotSupportedError, InvalidParameterError, NotNullViolationError, concerning
 from dsdb.sql.execute.writes.foreign_keys import check_parents
 from dsdb.sql.execute.writes.unique_keys import all_duplicates, duplicate_entry
 from dsdb.sql.ports.counters import Command, Counters, Progress
@@ -46,6 +46,7 @@ from dsdb.sql.table.exclusion.search import any_conflict
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.table.violations import unique_violation
 from dsdb.storage.datum import Datum
+from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
 
 _BUILDING, _VALIDATING = "building index", "index validation: scanning table"
@@ -205,17 +206,32 @@ class TableWork:
         if self._stored is not None:
             await check_parents(self._table, key.name, self._few_rows(self._stored), self._binder.catalog, self._runner.reader(), present)
             return
-        positions = [at for at, column in enumerate(self._table.columns) if column.column_id in key.columns]
+        # An UPDATE checks only references that it changes.  With a timestamp for each range, it could move a row to one that was passed.
+        snapshot = await self._snapshot()
         async with aclosing(ranges_of(rows, self._services, self._runner)) as ranges:
-            async for span, txn in ranges:
-                distinct: list[pa.RecordBatch] = []
-                async with aclosing(read_span(rows, positions, span, self._services, txn)) as batches:
-                    async for batch in batches:
-                        self._runner.note(batch.num_rows)
-                        distinct.append(batch.take(first_of_each([batch.column(at) for at in positions])))
-                for part in chain.from_iterable(sliced_rows(rows, batch, positions) for batch in distinct):
-                    await check_parents(self._table, key.name, part, self._binder.catalog, txn, present)
-                    await pause(part)
+            async for span, _ in ranges:
+                try:
+                    await self._check_references(key, span, snapshot, present)
+                except InvalidParameterError:
+                    # A job does not hold old versions.  One that outlasts them goes on in the present, or else it could never end.
+                    snapshot = await self._snapshot()
+                    await self._check_references(key, span, snapshot, present)
+
+    async def _snapshot(self) -> Transaction:
+        """Return the block's transaction, or one that stays at the present timestamp."""
+        txn = self._runner.reader()
+        return txn if self._runner.is_block else self._services.begin(read_ts=await txn.read_timestamp())
+
+    async def _check_references(self, key: ForeignKeyDescriptor, span: Span, txn: Transaction, present: set[bytes]) -> None:
+        rows, distinct = self._target.rows, list[pa.RecordBatch]()
+        positions = [at for at, column in enumerate(self._table.columns) if column.column_id in key.columns]
+        async with aclosing(read_span(rows, positions, span, self._services, txn)) as batches:
+            async for batch in batches:
+                self._runner.note(batch.num_rows)
+                distinct.append(batch.take(first_of_each([batch.column(at) for at in positions])))
+        for part in chain.from_iterable(sliced_rows(rows, batch, positions) for batch in distinct):
+            await check_parents(self._table, key.name, part, self._binder.catalog, txn, present)
+            await pause(part)
 
 
 @contextmanager
