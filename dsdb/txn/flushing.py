@@ -236,6 +236,10 @@ class FlushedWrites:
         self._counters.blocks += 1
         self._count(rows, size_bytes)
 
+    def may_exceed(self, sequence: int) -> bool:
+        """Tell whether intents may lie above a sequence.  A flush or block that has failed may have laid some."""
+        return self.sequence > sequence or self.is_lost or self.is_broken
+
     async def roll_back(self, to_sequence: int, sequence: int) -> None:
         """Overwrite the writes above a sequence (rule 29).
 

@@ -159,7 +159,7 @@ class TxnWrites(msgspec.Struct, eq=False):
             self.channel_commands.rollback_to(savepoint)
         while self._undos and self._undos[-1][0] > savepoint:
             self._undos.pop()[1]()
-        if self._flushed is not None and self._flushed.sequence > savepoint and (self._undo_to is None or savepoint < self._undo_to):
+        if self._flushed is not None and self._flushed.may_exceed(savepoint) and (self._undo_to is None or savepoint < self._undo_to):
             self._undo_to, self._is_undo_lossy = savepoint, savepoint not in self._marks
             self._undo_sequence = self._buffer.savepoint()
 

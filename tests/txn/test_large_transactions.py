@@ -456,3 +456,20 @@ def test_statements_of_many_rows() -> None:
         assert not any(cluster.of(host).store.abandoned_txns.has_records() for host in cluster.hosts)
 
     on_nodes(body)
+
+
+def test_writes_of_a_failed_flush_are_not_read_after_a_rollback_to_a_savepoint() -> None:
+    async def body(cluster: Cluster) -> None:
+        holder, txn = cluster.begin(1), cluster.begin()
+        await holder.get_locked(ROWS[-1:])
+        savepoint = txn.savepoint()
+        txn.put(ROWS[0], b"1")
+        txn.put(ROWS[-1], b"1")
+        with pytest.raises(RowLockedError):
+            await txn.flush(timeout_s=0.1)
+        assert ROWS[0] in cluster.intents()
+        txn.rollback_to(savepoint)
+        with pytest.raises(TransactionRetryError):
+            await txn.get(ROWS[:1])
+
+    on_nodes(body)
