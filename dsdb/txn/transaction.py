@@ -320,10 +320,10 @@ class KvTransaction(TxnReads, eq=False):
                 self._buffer.rollback_to(before_row)
                 self._start_ts, limit_ms = self.start_ts, COMMIT_MS
                 self.attempt, self._locks, self._is_committing = self._services.new_attempt(), None, False
-            except WriteBlockedError:
-                # The key of the row has the deadline of this try, which a wait may outlast.
+            except (WriteBlockedError, CommitDisturbedError) as error:
+                # The key of the row has the deadline of this try, which a wait or a fail-over may outlast.
                 self._buffer.rollback_to(before_row)
-                if not may_wait:
+                if not may_wait or isinstance(error, CommitDisturbedError):
                     for notification in notifications:
                         self.defer(notification)
                     raise

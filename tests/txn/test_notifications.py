@@ -4,6 +4,7 @@ import pytest
 import trio
 
 from dsdb.env import Address
+from dsdb.sql.ports.transactions import CommitDisturbedError
 from dsdb.sql.session.state import listeners
 from dsdb.storage.timestamp import MIN_TIMESTAMP
 from dsdb.txn import transaction
@@ -121,6 +122,28 @@ def test_a_commit_that_misses_its_first_deadline_is_repeated(monkeypatch: pytest
             assert await run(ann, f"BEGIN; {text}; NOTIFY a; COMMIT") == ["A a"]
         assert await run(ann, "SELECT n FROM t") == ["D 1"]
         assert len(await host.parts.transactions.begin().scan(rows.rows_after(MIN_TIMESTAMP))) == 3
+
+    simulate(body)
+
+
+def test_a_schema_change_that_commits_again_after_a_lease_move_is_heard(monkeypatch: pytest.MonkeyPatch) -> None:
+    commit_buffer = transaction.KvTransaction._commit_buffer
+
+    async def disturbed(txn, deadline):
+        if txn.channel_commands is None:
+            return await commit_buffer(txn, deadline)
+        monkeypatch.setattr(transaction.KvTransaction, "_commit_buffer", commit_buffer)
+        await trio.sleep(sending.FIRST_TRY_MS / 1000 + delivery.POLL_S + 0.2)
+        raise CommitDisturbedError("the lease has moved")
+
+    async def body(hosts: Hosts) -> None:
+        (host,) = await cluster(hosts, 1)
+        ann, listener = await connect(hosts, host), await connect(hosts, host)
+        await run(listener, "LISTEN a")
+        await run(ann, "BEGIN", "CREATE TABLE t ()", "NOTIFY a")
+        monkeypatch.setattr(transaction.KvTransaction, "_commit_buffer", disturbed)
+        assert not await run(ann, "COMMIT")
+        assert await heard(listener, 2) == ["A a"]
 
     simulate(body)
 
