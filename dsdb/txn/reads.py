@@ -26,7 +26,7 @@ import msgspec
 from dsdb.kv.errors import BelowThreshold, Conflict, KvError
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.lock_requests import EARLIER_KEYS_MAX, LockedReadReply, LockMode, LockWait, NewerReply
-from dsdb.sql.errors import InvalidTransactionStateError
+from dsdb.sql.errors import InvalidTransactionStateError, SqlError
 from dsdb.sql.ports.transactions import (
     ConcurrentUpdateError,
     Fencing,
@@ -545,6 +545,11 @@ class TxnReads(TxnWrites, eq=False):
         snapshot.reads = found.spans
         try:
             yield found
+        except SqlError:
+            # The error may depend on the rows, and the transaction may go on from a savepoint.
+            if self._weak is None:
+                found.keep()
+            raise
         finally:
             snapshot.reads = reads
 

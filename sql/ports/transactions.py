@@ -257,7 +257,7 @@ class Transaction(Protocol):
         """Tell whether the transaction has read all these keys before, so that `get` needs no request."""
 
     def unrecorded(self) -> AbstractContextManager["UnrecordedReads"]:
-        """Read without recording it for the commit: other transactions may change these rows without a conflict."""
+        """Read without recording it for the commit: other transactions may change these rows, unless an SqlError ends the context."""
 
     def note_skipping(self) -> None:
         """Note that a read may have left out rows that no refresh will cover.  `get_locked` with SKIP does so itself."""

@@ -178,3 +178,18 @@ def test_the_runs_of_a_large_write_in_a_block_count_as_time_of_replays(monkeypat
         assert raised.value.key == b"key"
 
     on_nodes(body)
+
+
+@pytest.mark.parametrize("failing", ["DELETE FROM t WHERE 1 / n > 1", "SELECT FROM t WHERE 1 / n > 1 FOR UPDATE"])
+def test_the_reads_of_a_failed_search_count(failing: str) -> None:
+    async def body(cluster: Cluster) -> None:
+        sessions = Sessions(cluster)
+        await sessions.all("a", TABLES[0], "CREATE TABLE seen (id int PRIMARY KEY)", "INSERT INTO t VALUES (1, 0, 0)")
+        await sessions.all("1", "BEGIN ISOLATION LEVEL SERIALIZABLE", "SAVEPOINT s")
+        assert await sessions.run("1", failing) == "22012"
+        await sessions.all("1", "ROLLBACK TO s", "INSERT INTO seen VALUES (1)")
+        # Each has missed the other's write.
+        await sessions.all("2", "BEGIN ISOLATION LEVEL SERIALIZABLE", "UPDATE t SET n = 1 WHERE NOT EXISTS (TABLE seen)", "COMMIT")
+        assert await sessions.run("1", "COMMIT") == "40001"
+
+    on_nodes(body)
