@@ -15,7 +15,10 @@ from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from typing import Any, Protocol
 
+import numpy as np
+import numpy.typing as npt
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from dsdb.errors import DatabaseError
 from dsdb.files.folders import Folder
@@ -36,7 +39,7 @@ from dsdb.sql.types.vector_arrays import as_lists
 from dsdb.storage.encoding.array_lists import headers_in
 
 FILE_BYTES = 64 << 20
-"""Arrow bytes of one file.  A larger round becomes several files."""
+"""Bytes of the values in one file.  A larger round becomes several files."""
 
 
 class Sink(Protocol):
@@ -85,6 +88,17 @@ def _with_labels(batch: pa.RecordBatch, columns: Sequence[Column]) -> pa.RecordB
     return batch
 
 
+def _value_sizes(array: pa.Array) -> npt.NDArray[np.int64]:
+    """Estimate the bytes of each value.  Unlike `nbytes`, the result does not depend on the array that holds it."""
+    sizes = np.full(len(array), 8, np.int64)
+    if pa.types.is_string(array.type) or pa.types.is_binary(array.type):
+        sizes += pc.binary_length(array).fill_null(0).to_numpy()
+    elif pa.types.is_list(array.type):
+        totals = np.concatenate([[0], _value_sizes(array.flatten()).cumsum()])
+        sizes += np.diff(totals[pc.list_value_length(array).fill_null(0).to_numpy().cumsum()], prepend=0)
+    return sizes
+
+
 class FileSink:
     """Writes files.  A round without changes writes none."""
 
@@ -120,8 +134,15 @@ class FileSink:
             folder.remove(name)
 
     def write(self, rows: ChangedRows) -> None:
-        """Write rows to the current file."""
-        batch = rows.batch
+        """Write rows to the current file, and to further ones if it gets full."""
+        # A repeated piece may come in other batches.  Its files must end at the same rows, or a reader of the earlier ones would miss some.
+        sizes, begin = sum(map(_value_sizes, rows.batch.columns), np.zeros(rows.batch.num_rows, np.int64)), 0
+        while begin < len(sizes):
+            end = begin + int(sizes[begin:].cumsum().searchsorted(FILE_BYTES - self._size)) + 1
+            self._write(rows.batch[begin:end], int(sizes[begin:end].sum()))
+            begin = end
+
+    def _write(self, batch: pa.RecordBatch, size: int) -> None:
         try:
             written = batch if self._feed.format == "jsonl" else _with_labels(batch, self._round.columns)
             if written.schema.types != self._types:
@@ -129,7 +150,7 @@ class FileSink:
             if self._writer is None:
                 self._open(written.schema)
             self._writer.write(written)
-            self._size += batch.nbytes
+            self._size += size
             if self._size >= FILE_BYTES:
                 self._close()
         except Exception as error:  # raises bare Exception: file systems have their own errors
