@@ -3,6 +3,7 @@
     threshold = the oldest of:  `version_age` ago
                                 the read timestamps and exported snapshots of open transactions and running statements, on all nodes
                                 `kept_since` of changefeeds, replication slots, schedules of backups and copies of databases
+                                the start of each running schema change, whose validation reads a whole table at one timestamp
 
 Both jobs that raise thresholds ask here: `garbage_collection` for old versions, and `cleanup` for dropped tables.
 
@@ -16,9 +17,10 @@ from collections.abc import Awaitable, Callable
 from dsdb.sql.catalog.jobs.backup_schedules import backup_schedules
 from dsdb.sql.catalog.jobs.change_feeds import change_feeds
 from dsdb.sql.catalog.jobs.replication_slots import all_slots
+from dsdb.sql.catalog.jobs.schema_jobs import schema_jobs
 from dsdb.sql.catalog.temporary import all_listed
 from dsdb.sql.ports.transactions import Transaction
-from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp, from_milliseconds
+from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp, after, from_milliseconds
 
 AGE_S = 600.0
 """Default of the least time for which old versions and dropped tables are kept, by the oracle's timestamps."""
@@ -52,6 +54,8 @@ class VersionHolds:
         held = [feed.kept_since for feed in await change_feeds(txn)] + [schedule.kept_since for schedule in await backup_schedules(txn)]
         held += [rows.kept_since for rows in await all_listed(txn)] + [slot.kept_since for slot in await all_slots(txn)]
         too_old = _before(await txn.read_timestamp(), self.limit_s)
+        # A schema change takes new timestamps as it goes on, so its hold is still of use beyond the limit.
+        held += [max(from_milliseconds(job.began_us // 1000), after(too_old)) for job in await schema_jobs(txn) if not job.state.has_ended]
         return min([ts for ts in held if ts > too_old], default=MAX_TIMESTAMP)
 
 

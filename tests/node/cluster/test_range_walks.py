@@ -7,12 +7,14 @@ import pytest
 import trio
 
 from dsdb.env import Address
+from dsdb.jobs import VersionHolds
 from dsdb.kv.requests import CollectGarbageRequest, DescribeReply, Reply
 from dsdb.node.node import Node
-from dsdb.sql.ddl.tables.online import table_work
+from dsdb.sql.ddl.tables.online import index_correction, table_work
 from dsdb.sql.execute.writes.foreign_keys import check_parents
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.storage.keys import EVERYTHING
+from dsdb.storage.timestamp import Timestamp
 from tests.coordinator.test_merger import index
 from tests.node.hosts import Host, Hosts, simulate, until
 from tests.sim.node_clients import execute
@@ -87,5 +89,27 @@ def test_the_validation_of_a_foreign_key_outlasts_old_versions(monkeypatch: pyte
         monkeypatch.setattr(table_work, "check_parents", collect_first)
         await execute(node, "ALTER TABLE t ADD FOREIGN KEY (v) REFERENCES t")
         assert thresholds
+
+    simulate(body)
+
+
+def test_a_schema_change_holds_the_versions_that_it_compares(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body(hosts: Hosts) -> None:
+        host, node = await with_three_ranges(hosts)
+        parts, sums, last = host.parts, index_correction._Correction._sums, (await index(host))[-1]
+
+        async def threshold() -> Timestamp:
+            await trio.sleep(10)
+            holds = VersionHolds(parts.transactions.begin, parts.activity.oldest_read, age_s=5)
+            return await holds.threshold(await parts.oracle.fresh())
+
+        async def slow_sums(*arguments: Any, **options: Any) -> Any:
+            ts = await threshold()
+            await parts.router.send(last.start_key, lambda desc: CollectGarbageRequest(desc.range_id, ts))
+            return await sums(*arguments, **options)
+
+        monkeypatch.setattr(index_correction._Correction, "_sums", slow_sums)
+        await execute(node, "CREATE INDEX CONCURRENTLY ON t (v)")
+        assert await parts.oracle.fresh() < await threshold()
 
     simulate(body)

@@ -213,7 +213,7 @@ class TableWork:
                 try:
                     await self._check_references(key, span, snapshot, present)
                 except InvalidParameterError:
-                    # A job does not hold old versions.  One that outlasts them goes on in the present, or else it could never end.
+                    # A validation that outlasts `version_hold` goes on in the present, or else it could never end.
                     snapshot = await self._snapshot()
                     await self._check_references(key, span, snapshot, present)
 
