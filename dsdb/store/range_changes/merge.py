@@ -186,6 +186,9 @@ class RangeMerger:
             detail = Unavailable(f"range {replica.range_id} is late on store {context.store_id}")
             context.deadlines.add(waiter, context.clock.now(), context.config.vouched_wait_s, detail)
             await waiter.wait()
+        if replica.is_installing:
+            # The Raft core counts a Raft snapshot as applied at once, but the replica has its old descriptor until the copy ends.
+            raise KvError(Unavailable(f"range {replica.range_id} installs a Raft snapshot on store {context.store_id}"))
         await self._disk.run(context.engine.sync)
         if replica.range_id == request.attempt.left:
             return ReadFrozenReply()

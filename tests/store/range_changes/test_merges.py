@@ -20,6 +20,7 @@ from dsdb.kv.merge_requests import (
 )
 from dsdb.kv.requests import (
     ChangeReplicasRequest,
+    ClearSpanRequest,
     CommitReply,
     CommitRequest,
     DescribeReply,
@@ -30,9 +31,12 @@ from dsdb.kv.requests import (
     TransferLeaseRequest,
     Write,
 )
-from dsdb.storage.engine.port import WriteBatch
+from dsdb.storage.engine.port import Family, WriteBatch
 from dsdb.storage.errors import WriteStallError
+from dsdb.storage.keys import Span
 from dsdb.store import StoreConfig
+from dsdb.store.replica.replica import Replica
+from dsdb.store.snapshots.receiver import SnapshotReceiver
 from tests.sim import merge_mutants
 from tests.store.store_cluster import Cluster, descriptor_for, simulate
 
@@ -291,3 +295,38 @@ def test_no_read_misses_the_rows_of_a_merge_that_the_disk_has_not_taken(stalled:
         assert await store.serve(read) == ReadReply(ts, (b"x",))
 
     simulate(3, body)
+
+
+def test_a_merged_range_is_not_split_while_a_replica_installs_the_raft_snapshot_with_the_merge(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body(cluster: Cluster) -> None:
+        attempt, later, cleared = await split(cluster), RangeId(51), Span(key(7), key(8))
+        contents, store, copy, is_copied = await freeze(cluster, attempt), cluster.store(3), SnapshotReceiver._copy, trio.Event()
+
+        async def copy_slowly(receiver: SnapshotReceiver, replica: Replica) -> None:
+            await trio.sleep(0 if is_copied.is_set() else 20)
+            await copy(receiver, replica)
+            is_copied.set()
+
+        monkeypatch.setattr(SnapshotReceiver, "_copy", copy_slowly)
+        cluster.network.isolate(StoreId(3), [StoreId(1), StoreId(2)])
+        await finish(cluster, attempt, contents)
+        await trio.sleep(3)
+        for _ in range(30):
+            await cluster.put(key(0), b"x")
+        has_merged = ReadFrozenRequest(LEFT, attempt, (await step(cluster, attempt, MergeStep.GIVE_UP)).index, with_contents=False)
+        cluster.network.heal()
+        await cluster.eventually(lambda: store._replicas[LEFT].is_installing)
+        try:
+            await store.serve(has_merged)
+        except KvError:
+            await is_copied.wait()
+            await store.serve(has_merged)
+        await step(cluster, attempt, MergeStep.FORGET)
+        await cluster.call(lambda range_id: SplitRequest(range_id, key(5), later), key(5))
+        await cluster.call(lambda range_id: ClearSpanRequest(range_id, cleared), key(7))
+        await is_copied.wait()
+        await trio.sleep(3)
+        assert holder_of(cluster, 3) == later
+        assert cluster.engines[StoreId(3)].first(Family.DELTA, *cleared) is None
+
+    simulate(3, body, config=StoreConfig(log_keep_entries=8))
