@@ -166,7 +166,11 @@ def read_keys(
 
 def intents_seen_by(replica: Replica, view: View, span: Span) -> list[IntentRows]:
     """Return the block intents of a span whose rows a view sees.  Raises KvError."""
-    seen = replica.machine.provisional.seen_by(view, span)
+    provisional = replica.machine.provisional
+    if provisional.blocks and provisional.own_in(span, view.own):
+        # Check first, because `seen_by` reads the keys of a new exclusive block intent from the engine.
+        require_written(replica)
+    seen = provisional.seen_by(view, span)
     if seen:
         require_written(replica)
     return seen

@@ -96,3 +96,26 @@ def test_a_key_share_lock_finds_a_row_that_a_committed_block_has_put_where_none_
         assert reply.values == (value(1),)
 
     on_two_ranges(body)
+
+
+def test_a_block_that_the_engine_has_refused_so_far_is_not_taken_for_damage(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body(desk: TxnDesk) -> None:
+        store, engine, meta, ts = await desk.store(), engine_of(desk), desk.meta(), desk.now()
+        replica, write = store._replicas[LEFT], engine.write
+        await begin(desk, meta)
+        # This read bumps the block, so its latch lets the reads of its own transaction pass.
+        await store.serve(ReadRequest(LEFT, (LAST,), desk.now(), None))
+
+        def write_only_the_log(batch: Any) -> None:
+            if not replica.is_written:
+                raise WriteStallError("busy")
+            write(batch)
+
+        monkeypatch.setattr(engine, "write", write_only_the_log)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(store.serve, LayBlockRequest(LEFT, meta, ts, 1, FIRST, LAST, *block_of(KEYS)))
+            await trio.sleep(0.1)
+            await refused(store.serve(ReadRequest(LEFT, (LAST,), ts, meta.attempt)), Unavailable)
+            monkeypatch.undo()
+
+    on_two_ranges(body)
