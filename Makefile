@@ -90,7 +90,7 @@ sim: $(STAMP) ## one seed each of Raft, the transaction protocol and whole nodes
 
 SIMULATORS := raft_sim protocol_sim "protocol_sim --elastic" "protocol_sim --ingests" "protocol_sim --elastic --ingests" \
 	"protocol_sim --add retiring" "protocol_sim --add retiring,single" "protocol_sim --add lag" \
-	"protocol_sim --elastic --ingests --add wide" \
+	"protocol_sim --elastic --ingests --add wide" "protocol_sim --elastic --ingests --add stall" \
 	node_sim "node_sim --hosts 6" advisory_sim exclusion_sim link_sim migration_sim publication_sim read_sim
 sim-many: $(STAMP) ## seed after seed of every simulator, five minutes each; it goes on after a failure
 	code=0; for simulator in $(SIMULATORS); do echo "== $$simulator"; $(RUN) tests.sim.$$simulator $(SEARCH) || code=1; done; exit $$code

@@ -18,6 +18,7 @@
 | split, splits | a range is split; ranges are split while messages and syncs are slow |
 | gather | one host gets all leases of rows, and runs commits whose replies may be lost; then another fault strikes it |
 | lag | the replicas of a host stand still while it serves clients, and their ranges split or merge; only with `--add lag` |
+| stall | engines refuse a batch of the Raft loop for up to 3 s (`protocol_stalls`); only with `--add stall` |
 
 `protocol_aims` and `change_faults` have faults that strike at one step of a transaction.  `protocol_members` has faults of Raft snapshots,
 membership and damaged replicas.  These need a fourth host, and only runs with `--elastic` draw them.
@@ -46,6 +47,7 @@ from tests.sim.protocol_coordinated import COORDINATED, RETIRING, SINGLE, Coordi
 from tests.sim.protocol_members import DEPARTURE, ELASTIC, Members
 from tests.sim.protocol_merges import LATE_MERGE, MERGE, Merges
 from tests.sim.protocol_retirement import Retirement
+from tests.sim.protocol_stalls import STALL, Stalls
 from tests.sim.queue_clients import QUEUE
 
 if TYPE_CHECKING:
@@ -216,6 +218,8 @@ class Faults:
             self._strike |= self.members.faults | Coordinated(simulation, self.members).faults
         if RETIRING in self._mix.faults or self._mix.is_single:
             self._strike |= Retirement(simulation).faults
+        if STALL in self._mix.faults:
+            self._strike[STALL] = Stalls(simulation, self._strike).strike
 
     async def run(self, seconds: float) -> None:
         """Inject faults for some seconds of simulated time."""

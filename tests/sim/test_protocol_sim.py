@@ -58,6 +58,12 @@ def test_a_key_is_inserted_once_while_ranges_split_and_leases_move() -> None:
     assert min(events[name] for name in ("claims: done", "claims: refused", "txn: parallel_commits")) > 0, events
 
 
+def test_ranges_split_and_merge_while_engines_refuse_batches() -> None:
+    events: Counter[str] = Counter()
+    simulate(2, 12.0, ("stall",), clients=("lists",), events=events)
+    assert min(events[name] for name in ("batch refused", "stalled: SplitCommand", "stalled: MergeCommand")) > 0, events
+
+
 def test_large_transactions_with_wide_rows_stay_whole() -> None:
     events: Counter[str] = Counter()
     simulate(15, 12.0, ("wide",), clients=("lists", "bank"), events=events)
