@@ -57,7 +57,7 @@ def blocks_outlive_their_replica(patch: pytest.MonkeyPatch) -> None:
 SPLITS = ("splits", "split", "transfer", "crash")
 MUTANTS = (
     Mutant(splits_cut_no_block, SPLITS),
-    Mutant(batches_outlive_splits, SPLITS, ("lists", "bank", "registers")),
+    Mutant(batches_outlive_splits, ("slow folds",), ("lists", "bank", "registers"), seconds=20.0),
     Mutant(checksums_are_of_stored_bytes, ("crash",)),
     Mutant(raft_snapshots_are_of_rows_alone, ("snapshots", "members"), seconds=40.0),
     Mutant(blocks_outlive_their_replica, ("snapshots", "members"), seconds=40.0),

@@ -16,6 +16,7 @@
 | slow disk | syncs take up to 0.5 s |
 | transfer, storm, oracle | a lease moves; leases move many times while messages are slow; the lease of the system range moves |
 | split, splits | a range is split; ranges are split while messages and syncs are slow |
+| slow folds | a range is split while folds take up to a second; only with `--add "slow folds"` |
 | gather | one host gets all leases of rows, and runs commits whose replies may be lost; then another fault strikes it |
 | lag | the replicas of a host stand still while it serves clients, and their ranges split or merge; only with `--add lag` |
 | stall | engines refuse a batch of the Raft loop for up to 3 s (`protocol_stalls`); only with `--add stall` |
@@ -205,6 +206,7 @@ class Faults:
             "oracle": self._move_oracle,
             "split": self._split,
             "splits": self._split_often,
+            "slow folds": self._split_during_folds,
             "lag": self._lag,
             "gather": self._gather,
         }
@@ -525,6 +527,15 @@ class Faults:
             except (PortError, DataCorruptedError) as error:
                 self._events[f"pair: {type(error).__name__}"] += 1
             await trio.sleep(0.003)
+
+    async def _split_during_folds(self, host: "Host") -> None:
+        for each in self._hosts:
+            each.worker.slowness = 100
+        self._simulation.clients.burst(0.3)
+        await trio.sleep(self._chance.choice((0.3, 0.6, 1.0)))
+        await self._split(host, LIST_KEYS[RANGES:])
+        for each in self._hosts:
+            each.worker.slowness = 1
 
     async def _split_often(self, host: "Host") -> None:
         self._slow(host)
