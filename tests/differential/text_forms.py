@@ -128,6 +128,7 @@ KNOWN = (
     Known("ltxtquery", "[\t\n\r]|[^\0-\x7f]", "PostgreSQL", "after a word, it takes no other blank than the space"),
     Known(r"box\[", "", "PostgreSQL", "commas may separate boxes that are in quotes"),
     Known("xid8?", "", "dsdb", "PostgreSQL 15 ignores what follows the digits"),
+    Known("xml", '(^|["(])\n', "", "PostgreSQL's output drops a first line break, so each of its dumps changes the value"),
     Known("snapshot", "[ \t\n\r]", "dsdb", "PostgreSQL takes blanks before some of its numbers"),
     Known("to_tsquery", "[\u200b\ufeff]", "", "characters without a width belong to their word, as in PostgreSQL 18"),
     Known("tid", "", "dsdb", "PostgreSQL ignores what stands outside of the parentheses"),
