@@ -52,7 +52,7 @@ def open_transactions_ignore_watches(patch: pytest.MonkeyPatch) -> None:
 
 def migrations_take_no_locks(patch: pytest.MonkeyPatch) -> None:
     """A schema change in postgres mode copies rows while others write them."""
-    patch.setattr(changes, "_takes_locks", _nothing)
+    patch.setattr(changes, "_takes_locks", lambda _: False)
 
 
 def writes_outlive_renames(patch: pytest.MonkeyPatch) -> None:

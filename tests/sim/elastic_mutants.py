@@ -33,6 +33,11 @@ from tests.sim.protocol_mutants import Mutant
 # ---- Raft snapshots ----
 
 
+def snapshots_lack_records(patch: pytest.MonkeyPatch) -> None:
+    """A Raft snapshot lacks the transaction records."""
+    _snapshots_without(patch, chunks.RECORDS)
+
+
 def snapshots_lack_outcomes(patch: pytest.MonkeyPatch) -> None:
     """A Raft snapshot lacks the outcomes of one-range commits (rule 25)."""
     _snapshots_without(patch, chunks.OUTCOMES)
@@ -184,6 +189,7 @@ def removals_are_told_before_the_sync(patch: pytest.MonkeyPatch) -> None:
 SNAPSHOTS = ("snapshots", "members")
 MEMBERS = ("members", "transfer")
 MUTANTS = (
+    Mutant(snapshots_lack_records, (*SNAPSHOTS, "orphan"), ("lists", "bank"), seconds=40.0),
     Mutant(snapshots_lack_outcomes, SNAPSHOTS, seconds=40.0),
     Mutant(snapshots_are_not_summed, SNAPSHOTS, seconds=40.0),
     Mutant(installations_are_not_repeated, SNAPSHOTS, seconds=40.0),

@@ -475,11 +475,6 @@ def _snapshots_without(patch: pytest.MonkeyPatch, left_out: str) -> None:
     patch.setattr(receiver, "put_chunk", some)
 
 
-def snapshots_lack_records(patch: pytest.MonkeyPatch) -> None:
-    """A Raft snapshot lacks the transaction records."""
-    _snapshots_without(patch, chunks.RECORDS)
-
-
 def snapshots_lack_versions(patch: pytest.MonkeyPatch) -> None:
     """A Raft snapshot lacks the rows."""
     _snapshots_without(patch, Family.DELTA.value)
@@ -541,7 +536,6 @@ MUTANTS = (
     Mutant(stirred_ranges_are_not_looked_at, ("delays",), PAST, closed_lag_s=0.02),
     Mutant(removed_replicas_are_not_told, ("members",), ("insert", "count")),
     Mutant(snapshots_lack_versions, ("members", "transfer"), ("insert", "count")),
-    Mutant(snapshots_lack_records, ("members", "storm", "delays"), MANY),
 )
 
 
