@@ -64,8 +64,10 @@ def read_leases_outlast_their_promises(patch: pytest.MonkeyPatch) -> None:
 class ReadMutant(node_mutants.Mutant):
     """A fault that the clients of `read_sim` show."""
 
+    kind: type | None = None
+
     def run(self, seed: int) -> None:
-        read_sim.simulate(seed, faults=self.faults)
+        read_sim.simulate(seed, faults=self.faults, kind=self.kind)
 
 
 MUTANTS = (
@@ -75,5 +77,5 @@ MUTANTS = (
     ReadMutant(holders_keep_revoked_leases, ("transfer",)),
     ReadMutant(followers_forget_their_promises, ("storm",)),
     ReadMutant(holders_read_before_they_have_applied, read_sim.CALM),
-    ReadMutant(read_leases_outlast_their_promises, ("partition",)),
+    ReadMutant(read_leases_outlast_their_promises, read_sim.CALM, kind=read_sim.LostRevocations),
 )

@@ -107,10 +107,12 @@ class ReadSimulation(Simulation):
 
         return wrapped
 
+    def is_lagging(self, store_id: int, range_id: int) -> bool:
+        return int(trio.current_time()) % 6 == store_id and range_id > 1
+
     def with_lag(self, step):
         def wrapped(inbox, sender, range_id, message):
-            is_lagging = int(trio.current_time()) % 6 == inbox._context.store_id and range_id > 1
-            if not (is_lagging and type(message) is Append):
+            if not (self.is_lagging(inbox._context.store_id, range_id) and type(message) is Append):
                 step(inbox, sender, range_id, message)
 
         return wrapped
@@ -190,12 +192,34 @@ class ReadSimulation(Simulation):
             self.model.events["read leases revoked"] += host.node.parts.store.read_leases.revocations
 
 
-def simulate(seed: int, events: Counter[str] | None = None, faults: tuple[str, ...] = ()) -> Model:
+class LostRevocations(ReadSimulation):
+    """A calm run in which one holder at a time misses a revocation, and all notes and entries of its range for twice a promise."""
+
+    async def set_up(self) -> None:
+        await super().set_up()
+        self.deaf, self.deaf_until = (0, 0), 0.0
+        self.hooks.wrap(read_leases.ReadLeases, "_send", self.losing_revocations)
+
+    def losing_revocations(self, send):
+        def wrapped(leases, to, note):
+            if note.step is read_leases.ReadLeaseStep.REVOKE and trio.current_time() >= self.deaf_until:
+                self.deaf, self.deaf_until = (to, note.range_id), trio.current_time() + 1.5
+            if not self.is_lagging(to, note.range_id):
+                send(leases, to, note)
+
+        return wrapped
+
+    def is_lagging(self, store_id: int, range_id: int) -> bool:
+        return (store_id, range_id) == self.deaf and trio.current_time() < self.deaf_until
+
+
+def simulate(seed: int, events: Counter[str] | None = None, faults: tuple[str, ...] = (), kind: type | None = None) -> Model:
     """Run one seed.  Raises Violation."""
+    kind = kind or (ReadSimulation if faults or seed % 8 else LostRevocations)
     faults = faults or (FAULTS if seed % 4 else CALM)
     eager = mock.patch.multiple(read_leases, READS_MIN=1, QUIET_S=0.0, ASK_AGAIN_S=0.1, PAUSE_MAX_S=0.5, UNUSED_S=2.0)
     with eager, mock.patch.object(read_fences, "CONTENDED_S", 0.05):
-        return node_sim.simulate(seed, 8, faults, clients=("count",), events=events, kind=ReadSimulation)
+        return node_sim.simulate(seed, 8, faults, clients=("count",), events=events, kind=kind)
 
 
 if __name__ == "__main__":
