@@ -5,7 +5,7 @@ from collections.abc import Mapping
 import pytest
 import trio
 
-from dsdb.kv.errors import Conflict, InvalidRequest, KeyExists, KvError, RangeKeyMismatch
+from dsdb.kv.errors import Conflict, InvalidRequest, KeyExists, KvError, NotLeaseholder, RangeKeyMismatch
 from dsdb.kv.ids import RangeId
 from dsdb.kv.intent_requests import (
     BeginTxnRequest,
@@ -175,6 +175,25 @@ def test_a_split_during_the_search_for_intents_hides_none_of_them(monkeypatch: p
         assert isinstance(caught.value.detail, RangeKeyMismatch)
 
     on_two_ranges(body)
+
+
+def test_the_search_for_intents_ends_with_the_lease(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body(desk: TxnDesk) -> None:
+        store = await desk.store()
+        holder = store.identity.store_id
+        other = next(store_id for store_id in desk.cluster.ids if store_id != holder)
+
+        async def move_lease(**_: bool) -> None:
+            await desk.call(A, lambda range_id: TransferLeaseRequest(range_id, other))
+            await desk.cluster.wait_leaseholder(LEFT, but=holder)
+
+        monkeypatch.setattr(intent_request_server, "turn", move_lease)
+        # It finds no intent, as on a replica that was removed, so no proposal notices the loss.
+        with pytest.raises(KvError) as caught:
+            await store.serve(RollBackRequest(LEFT, desk.meta(), (point_span(A), point_span(B)), 1, 3))
+        assert isinstance(caught.value.detail, NotLeaseholder)
+
+    on_two_ranges(body, stores=3)
 
 
 def test_very_many_intents_are_resolved_within_the_time_of_a_call_on_a_slow_disk() -> None:
