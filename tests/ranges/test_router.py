@@ -1,5 +1,6 @@
 """The router's result for a commit that it sent more than once, when an earlier copy may have taken effect or may still arrive."""
 
+import random
 from typing import Any
 
 import pytest
@@ -201,3 +202,21 @@ def test_both_sides_of_a_split_keep_the_leaseholder(order: int) -> None:
     left = RangeDescriptor(RANGE, SYSTEM_END, KEY, 2, (HERE,), ReplicaId(2))
     right = RangeDescriptor(RangeId(3), KEY, KEY_MAX, 2, (HERE,), ReplicaId(2))
     assert [cache.update(desc).leaseholder for desc in (left, right)[::order]] == [HERE.store_id] * 2
+
+
+def test_late_descriptors_of_split_ranges_never_send_a_key_back_to_an_earlier_range() -> None:
+    """The refusal of a commit in one range names no key, so an earlier range would answer it without knowing the outcome."""
+    keys = [KEY + bytes([number]) for number in range(6)]
+    for chance in map(random.Random, range(300)):
+        history = [RangeDescriptor(RANGE, SYSTEM_END, KEY_MAX, 1, (HERE,), ReplicaId(2))]
+        for new_id, key in enumerate(chance.sample(keys, len(keys)), RANGE + 1):
+            whole = next(desc for desc in reversed(history) if desc.start_key <= key < desc.end_key)
+            sides = (whole.range_id, whole.start_key, key), (new_id, key, whole.end_key)
+            history += [RangeDescriptor(*side, whole.generation + 1, (HERE,), ReplicaId(2)) for side in sides]
+        cache, newest = RangeCache(), dict.fromkeys(keys, 0)
+        for desc in chance.choices(history, k=20):
+            cache.update(desc)
+            for key in keys:
+                if entry := cache.lookup(key):
+                    assert entry.desc.generation >= newest[key]
+                    newest[key] = entry.desc.generation
