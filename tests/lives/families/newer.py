@@ -91,7 +91,7 @@ def virtual_column_nan_and_xmin(draw: Draw) -> Command:
 
 @command
 def computed_columns(life: Life, name: str, column: str, executor: str) -> str | None:
-    """Read a column back through a virtual one, and give all rows their first NaN and a token."""
+    """Read a column back through a virtual one, give all rows their first NaN and a token, and refuse NULL by a table constraint."""
     table = find_table(life, name)
     if table is None or table.triggers or column not in map(str, table.columns):
         return "skipped"
@@ -107,4 +107,9 @@ def computed_columns(life: Life, name: str, column: str, executor: str) -> str |
                 return answer.sqlstate
         query = f"SELECT computed, unknown_yet::text FROM ONLY {name}"
         expect_rows("a virtual column and NaN", query, life.ask(query).rows, expected.rows)
+        # An update may have left deferred checks, which forbid ALTER TABLE.
+        if state := life.ask(f"ALTER TABLE {name} ADD NOT NULL unknown_yet", or_else=("55006",)).sqlstate:
+            return state
+        text = f"UPDATE ONLY {name} SET unknown_yet = NULL RETURNING 1"
+        expect_rows("NULL despite a NOT NULL constraint", text, life.ask(text, or_else=("23502",)).rows, [])
     return None
