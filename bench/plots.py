@@ -20,12 +20,12 @@ def rate_against_nodes(axes: Axes, figures: Mapping[str, Figure]) -> None:
         if found := PROJECTED.fullmatch(name):
             loads.setdefault(found[2], {1: 1.0})[int(found[1])] = number_in(figure.value)
     sizes = sorted({nodes for rates in loads.values() for nodes in rates})
-    axes.plot(sizes, sizes, ":", color="grey", label="in proportion to the nodes")
+    axes.plot(sizes, sizes, ":", color="black", label="in proportion to the nodes")
     for load, rates in loads.items():
-        axes.plot(*zip(*sorted(rates.items())), "o--", markerfacecolor="white", label=f"{load} (projected)")
+        axes.plot(*zip(*sorted(rates.items())), "o--", markerfacecolor="white", label=load)
     axes.set(title="Projected rate with a machine for each node", xticks=sizes, ylim=(0, None))
     axes.set(xlabel="nodes (projected from processor time on one machine)", ylabel="rate ÷ that of one node")
-    axes.legend(frameon=False)
+    axes.figure.legend(frameon=False, loc="outside lower center", ncols=3, fontsize="small")
 
 
 def latency_against_rows(axes: Axes, figures: Mapping[str, Figure]) -> None:
