@@ -10,6 +10,7 @@ Invariants:
 - 0 is below every issued timestamp, and `MAX_TIMESTAMP` above.
 """
 
+from bisect import bisect_left
 from typing import NamedTuple, NewType
 
 Timestamp = NewType("Timestamp", int)
@@ -27,6 +28,12 @@ AHEAD_FACTOR = 0.5
 """Speed of the oracle's time, relative to the wall clock, while it is ahead."""
 
 
+class TimeOfDay(NamedTuple):
+    """A time of the wall clock, in microseconds since the Unix epoch.  Only a `TimeLine` converts it to a timestamp."""
+
+    wall_us: int
+
+
 class TimeLine(NamedTuple):
     """Relation between the oracle's timestamps and its wall clock, in milliseconds since the Unix epoch.
 
@@ -41,14 +48,21 @@ class TimeLine(NamedTuple):
     begun_ms: int
     """The oracle's time at that moment."""
 
-    def at(self, wall_ms: int) -> int:
-        """Return the oracle's time, in milliseconds, at a time of its wall clock."""
-        elapsed_ms = wall_ms - self.begun_wall_ms
-        if elapsed_ms < 0:
-            return min(wall_ms, self.begun_ms)
-        if self.begun_ms > self.begun_wall_ms:
-            return max(wall_ms, self.begun_ms + int(elapsed_ms * AHEAD_FACTOR))
-        return min(wall_ms, self.begun_ms + elapsed_ms * BEHIND_FACTOR)
+    def timestamp_at(self, wall_us: int) -> Timestamp:
+        """Return the oracle's time at a time of its wall clock, in microseconds since the epoch."""
+        wall, begun = (wall_us << COUNTER_BITS) // 1000, from_milliseconds(self.begun_ms)
+        elapsed = wall - from_milliseconds(self.begun_wall_ms)
+        if elapsed >= 0 and self.begun_ms > self.begun_wall_ms:
+            return Timestamp(max(wall, begun + int(elapsed * AHEAD_FACTOR)))
+        return Timestamp(min(wall, begun + max(elapsed, 0) * BEHIND_FACTOR))
+
+    def wall_us_of(self, ts: Timestamp) -> int:
+        """Return the first microsecond of the wall clock at which a read sees everything up to a timestamp."""
+        return bisect_left(range(2**62), ts, key=self.timestamp_at)
+
+
+EVEN_LINE = TimeLine(0, 0, 0)
+"""Timestamps that equal the wall clock.  It stands for a line that is unknown."""
 
 
 def from_milliseconds(milliseconds: int) -> Timestamp:

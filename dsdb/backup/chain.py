@@ -19,7 +19,7 @@ from dsdb.backup.folder import BackupFolder
 from dsdb.backup.manifest import MANIFEST, Manifest, SavedTable, read_manifest, sizes_differ, time_text
 from dsdb.backup.sequence_values import next_values_at
 from dsdb.sql.errors import DataCorruptedError, InvalidParameterError
-from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, to_milliseconds
+from dsdb.storage.timestamp import EVEN_LINE, MIN_TIMESTAMP, TimeOfDay, Timestamp, from_milliseconds
 
 
 class Link(NamedTuple):
@@ -93,13 +93,30 @@ def check_complete(chain: Sequence[Link]) -> None:
             )
 
 
-def timestamp_for(chain: Sequence[Link], moment: Timestamp | None) -> Timestamp:
+def timestamp_for(chain: Sequence[Link], moment: Timestamp | TimeOfDay | None) -> Timestamp:
     """Return the timestamp that a user means by a moment; None: the latest."""
-    if moment is None:
-        return chain[-1].saved.timestamp
-    # Texts have milliseconds, and timestamps more digits.
-    near = [link.saved.timestamp for link in chain if to_milliseconds(link.saved.timestamp) == to_milliseconds(moment)]
-    return near[0] if near and moment not in near else moment
+    if not isinstance(moment, TimeOfDay):
+        return chain[-1].saved.timestamp if moment is None else moment
+    for _, saved in chain:
+        if moment.wall_us in (saved.wall_us, saved.wall_us // 1000 * 1000):
+            return saved.timestamp
+    # Each oracle has a line of its own, which ends at the timestamp where the next one begins.
+    ts = EVEN_LINE.timestamp_at(moment.wall_us)
+    for line in [saved.time_line for _, saved in chain if saved.time_line is not None]:
+        has_begun = line.begun_wall_ms * 1000 <= moment.wall_us
+        ts = line.timestamp_at(moment.wall_us) if has_begun else min(ts, from_milliseconds(line.begun_ms))
+    return ts
+
+
+def time_for(chain: Sequence[Link], moment: Timestamp) -> str:
+    """Return the time of day of a timestamp: the inverse of `timestamp_for`."""
+    line = None
+    for _, saved in chain:
+        if saved.timestamp == moment:
+            return saved.time
+        if saved.time_line is not None and from_milliseconds(saved.time_line.begun_ms) <= moment:
+            line = saved.time_line
+    return time_text(moment, line)
 
 
 def link_index_at(chain: Sequence[Link], moment: Timestamp) -> int:
@@ -110,12 +127,12 @@ def link_index_at(chain: Sequence[Link], moment: Timestamp) -> int:
         return place
     if not place:
         first, last = chain[0].saved.time, chain[-1].saved.time
-        raise InvalidParameterError(f"the backup has no rows of {time_text(moment)}: it goes from {first} to {last}")
+        raise InvalidParameterError(f"the backup has no rows of {time_for(chain, moment)}: it goes from {first} to {last}")
     if moment >= following.inner_end:
-        limit = time_text(max(following.inner_end, following.since))
+        limit = time_for(chain, max(following.inner_end, following.since))
         why = "tables were altered, created, dropped or emptied" if following.version == 1 else "versions were no longer kept"
         raise InvalidParameterError(
-            f"{time_text(moment)} cannot be restored: since {limit}, {why}", hint=f"Choose a moment before that, or {following.time}."
+            f"{time_for(chain, moment)} cannot be restored: since {limit}, {why}", hint=f"Choose a moment before that, or {following.time}."
         )
     return place
 
@@ -129,7 +146,7 @@ def at_moment(chain: Sequence[Link], moment: Timestamp) -> Manifest:
     saved = _of_statements(chain[place - 1].saved, following) if following.definitions is None else _of_definitions(chain[place], moment)
     # Rules have no history.  Objects that were dropped after the moment have theirs only in the earlier backup.
     rules = {**following.rules, **chain[max(place - 1, 0)].saved.rules}
-    return msgspec.structs.replace(saved, timestamp=moment, time=time_text(moment), rules=rules)
+    return msgspec.structs.replace(saved, timestamp=moment, time=time_for(chain, moment), rules=rules)
 
 
 def _of_definitions(following: Link, moment: Timestamp) -> Manifest:
@@ -140,7 +157,7 @@ def _of_definitions(following: Link, moment: Timestamp) -> Manifest:
         if undo.timestamp > moment:
             definitions = undo.applied(definitions)
     if definitions is None:
-        raise InvalidParameterError(f'database "{saved.database}" did not exist at {time_text(moment)}')
+        raise InvalidParameterError(f'database "{saved.database}" did not exist at {time_for([following], moment)}')
     next_values = next_values_at(following.folder, saved, moment)
     return msgspec.structs.replace(saved, definitions=definitions, next_values=next_values)
 

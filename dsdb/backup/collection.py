@@ -8,7 +8,7 @@ Invariants:
 All functions block, so call them in a worker thread.
 """
 
-from dsdb.backup.chain import Chain, read_chain
+from dsdb.backup.chain import Chain, read_chain, timestamp_for
 from dsdb.backup.descriptor_rewrite import warning
 from dsdb.backup.folder import BackupFolder
 from dsdb.backup.manifest import MANIFEST, OF_DATABASE, SCHEDULED, UNFINISHED, time_text
@@ -18,7 +18,7 @@ from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import BIGINT, TEXT
-from dsdb.storage.timestamp import Timestamp, to_milliseconds
+from dsdb.storage.timestamp import TimeOfDay, Timestamp
 
 _COLUMNS = tuple(
     ResultColumn(name, BIGINT if name == "incrementals" else TEXT)
@@ -26,7 +26,7 @@ _COLUMNS = tuple(
 )
 
 
-def latest_in(folder: BackupFolder, moment: Timestamp | None) -> tuple[Chain, list[Notice]]:
+def latest_in(folder: BackupFolder, moment: Timestamp | TimeOfDay | None) -> tuple[Chain, list[Notice]]:
     """Return the backups that reach furthest, of those that begin at or before a moment, and notices.  Raises SqlErrors, DatabaseError."""
     names = _candidates(folder)
     if names is None:
@@ -40,13 +40,13 @@ def latest_in(folder: BackupFolder, moment: Timestamp | None) -> tuple[Chain, li
             continue
         if inner.has(MANIFEST):
             chain = read_chain(inner)
-            if moment is None or to_milliseconds(chain.links[0].saved.timestamp) <= to_milliseconds(moment):
+            if chain.links[0].saved.timestamp <= timestamp_for(chain.links, moment):
                 found.append(chain)
                 has_scheduled |= is_scheduled
         elif is_scheduled or inner.has(UNFINISHED):
             notices.append(warning(f"the backup in {inner.name} is not complete"))
     if not found:
-        when = "" if moment is None else f" of {time_text(moment)} or earlier"
+        when = "" if moment is None else f" of {time_text(moment, None)} or earlier"
         raise UndefinedFileError(f"{folder.name} holds no complete backup{when}", hint="SHOW BACKUPS IN lists what it has.")
     return max(found, key=lambda chain: chain.links[-1].saved.timestamp), notices
 

@@ -9,12 +9,12 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
-from dsdb.backup.chain import Chain, Link, Rows, rows_at
+from dsdb.backup.chain import Chain, Link, Rows, rows_at, time_for
 from dsdb.backup.cluster.contents import all_databases, cluster_of, read_database
 from dsdb.backup.definitions import Definitions, Part
 from dsdb.backup.descriptor_rewrite import DescriptorRewrite, warning
 from dsdb.backup.folder import BackupFolder
-from dsdb.backup.manifest import SavedColumn, TableFile, sizes_differ, time_text
+from dsdb.backup.manifest import SavedColumn, TableFile, sizes_differ
 from dsdb.backup.new_ids import OBJECT_FIELDS, ids_in
 from dsdb.backup.old_backups import OldBackup
 from dsdb.backup.restoring import index_writer, unfinished_warning
@@ -87,7 +87,7 @@ async def _of_cluster(chain: Sequence[Link]) -> tuple[list[Row], list[list[Link]
         try:
             databases.append(await in_thread(read_database, chain, database))
         except DataCorruptedError as error:
-            rows.append((database.name, None, None, None, None, None, time_text(database.end), error.message))
+            rows.append((database.name, None, None, None, None, None, time_for(chain, database.end), error.message))
     return rows, databases
 
 

@@ -18,7 +18,7 @@ Version 1 has SQL statements in place of descriptors (`old_backups`).
 import hashlib
 import re
 from collections.abc import Mapping, Sequence
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
 import msgspec
 
@@ -32,7 +32,7 @@ from dsdb.sql.ddl.dump import CreateStatement
 from dsdb.sql.errors import DataCorruptedError, FeatureNotSupportedError
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage import formats
-from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, to_milliseconds
+from dsdb.storage.timestamp import EVEN_LINE, MIN_TIMESTAMP, TimeLine, TimeOfDay, Timestamp
 from dsdb.store.load.range_settings import StoredSettings
 
 MANIFEST = "backup.json"
@@ -42,6 +42,8 @@ SCHEDULED = re.compile(r"\d{4}-\d\d-\d\d-\d{6}")
 """Names of directories in which schedules make backups."""
 OF_DATABASE = re.compile(r"database-\d+-\d+")
 """Names of the directories of databases in a backup of the cluster."""
+_EPOCH = datetime.fromtimestamp(0, UTC)
+_MICROSECOND = timedelta(microseconds=1)
 SEARCHED_MAX = 20
 """Subdirectories in which an error looks for a backup to name."""
 KEY, WRITTEN_AT, IS_DELETED = CHANGE_NAMES = ("_key", "_timestamp", "_deleted")
@@ -160,6 +162,8 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     database: str
     timestamp: Timestamp
     time: str
+    time_line: TimeLine | None = None
+    """How the oracle's timestamps related to the time of day.  None in backups of dsdb 0.4 and earlier."""
     is_whole: bool
     """Whether it has the whole database, not only some tables."""
     cluster_id: str = ""
@@ -200,6 +204,11 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     """SHA-256 of the file without this value."""
 
     @property
+    def wall_us(self) -> int:
+        """The time of day of the backup, in microseconds since the epoch."""
+        return (datetime.fromisoformat(self.time) - _EPOCH) // _MICROSECOND
+
+    @property
     def files(self) -> list[TableFile]:
         """All Parquet files."""
         return [*[file for table in (*self.tables, *self.copies, *self.changes) for file in table.files], *self.sequence_files]
@@ -210,9 +219,13 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
         return sum(file.bytes for file in self.files)
 
 
-def time_text(timestamp: Timestamp) -> str:
-    """Return the time of day of a timestamp."""
-    return datetime.fromtimestamp(to_milliseconds(timestamp) / 1000, UTC).isoformat(timespec="milliseconds")
+def time_text(moment: Timestamp | TimeOfDay, line: TimeLine | None) -> str:
+    """Return a moment as AS OF SYSTEM TIME takes it.  It has microseconds, because several transactions commit in a millisecond."""
+    wall_us = moment.wall_us if isinstance(moment, TimeOfDay) else (line or EVEN_LINE).wall_us_of(moment)
+    try:
+        return (_EPOCH + wall_us * _MICROSECOND).isoformat(timespec="microseconds")
+    except OverflowError:
+        return "infinity" if wall_us > 0 else "-infinity"
 
 
 def write_manifest(folder: BackupFolder, name: str, manifest: Manifest) -> None:

@@ -10,7 +10,7 @@ from contextlib import nullcontext
 from pathlib import Path
 from urllib.parse import quote, unquote
 
-from dsdb.backup.chain import Chain, folder_name, read_chain, timestamp_for
+from dsdb.backup.chain import Chain, folder_name, read_chain, time_for, timestamp_for
 from dsdb.backup.cloning import Clone
 from dsdb.backup.cluster.contents import cluster_at, read_named
 from dsdb.backup.cluster.duties import omitted_duties
@@ -22,7 +22,7 @@ from dsdb.backup.directory_lock import in_use, locked
 from dsdb.backup.folder import BackupFolder
 from dsdb.backup.incremental import IncrementalBackup
 from dsdb.backup.inspecting import inspect
-from dsdb.backup.manifest import MANIFEST, Manifest, time_text
+from dsdb.backup.manifest import MANIFEST, Manifest
 from dsdb.backup.outcomes import BackupOutcomes
 from dsdb.backup.restoring import Restore, unfinished_warning
 from dsdb.backup.threads import UndefinedFileError, in_thread
@@ -79,7 +79,7 @@ class NodeBackups:
                 return _backup_result(backup, await backup.run(), folder, execution)
         moment = None
         if isinstance(statement, RestoreStatement) and statement.as_of is not None:
-            moment = moment_of(statement.as_of, await execution.txn.read_timestamp())
+            moment = moment_of(statement.as_of, execution.services.now())
         if isinstance(statement, BackupStatement) and await in_thread(folder.is_missing):
             hint = "INCREMENTAL adds to a full backup. Make one first, or check the path on the machine of this node."
             raise UndefinedFileError(f"directory {folder.name} does not exist", hint=hint)
@@ -161,7 +161,7 @@ async def _restore(statement: RestoreStatement, chain: Chain, moment: Timestamp,
         if duties is not None:
             notices += omitted_duties(duties, restore, has_rules=has_rules)
     start = execution.services.runner.node_id, folder.name
-    rows: list[Row] = [(*start, each.database, time_text(moment), each.tables, each.rows, each.bytes) for each in restores]
+    rows: list[Row] = [(*start, each.database, time_for(chain.links, moment), each.tables, each.rows, each.bytes) for each in restores]
     return Result("RESTORE", columns=_DONE, rows=rows, row_count=sum(each.rows for each in restores), notices=tuple(notices))
 
 

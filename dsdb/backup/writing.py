@@ -199,7 +199,8 @@ class Backup:
         return Manifest(
             database=name,
             timestamp=timestamp,
-            time=time_text(timestamp),
+            time=time_text(timestamp, line := self._services.time_line()),
+            time_line=line,
             is_whole=is_whole,
             cluster_id=self._cluster_id,
             definitions=definitions,

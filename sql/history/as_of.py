@@ -21,7 +21,7 @@ from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.types.sql_type import INTERVAL, TIMESTAMPTZ
 from dsdb.sql.types.text_format import parse_text
-from dsdb.storage.timestamp import COUNTER_BITS, MIN_TIMESTAMP, TimeLine, Timestamp, from_milliseconds
+from dsdb.storage.timestamp import EVEN_LINE, MIN_TIMESTAMP, TimeLine, TimeOfDay, Timestamp
 
 with deferrable_imports():
     from dsdb.sql.history.table_versions import lacking_columns, lacking_error, table_versions, was_filled
@@ -41,23 +41,22 @@ async def past_timestamp(text: str, services: Services) -> Timestamp:
         if known > MIN_TIMESTAMP:
             return known
         text = FOLLOWER_READ_AGO
-    number = _NUMBER.fullmatch(text)
-    is_from_now = text.lstrip().startswith(("-", "+"))
-    if not is_from_now:
-        ts = int(number[1]) if number is not None else _issued_at(_moment(text, MIN_TIMESTAMP), services.time_line())
+    if not _is_interval(text):
+        ts = _timestamp_of(moment_of(text, 0), services.time_line())
         if MIN_TIMESTAMP < ts <= services.latest_issued():
-            return Timestamp(ts)
+            return ts
     now = await services.begin().read_timestamp()
     line = services.time_line()
-    present = now if line is None or number is not None else max(from_milliseconds(line.wall_ms), MIN_TIMESTAMP)
-    moment = int(number[1]) if number is not None else _moment(text, present)
-    if moment > present:
+    now_us = EVEN_LINE.wall_us_of(now) if line is None else line.wall_ms * 1000
+    moment = moment_of(text, now_us)
+    if moment == TimeOfDay(now_us):
+        return now
+    # The oracle reads its clock in whole milliseconds.
+    if moment.wall_us // 1000 > now_us // 1000 if isinstance(moment, TimeOfDay) else moment > now:
         raise InvalidParameterError(f"cannot read AS OF SYSTEM TIME '{text}': it is in the future")
-    if moment <= MIN_TIMESTAMP:
+    if (ts := _timestamp_of(moment, line)) <= MIN_TIMESTAMP:
         raise InvalidParameterError(f"cannot read AS OF SYSTEM TIME '{text}': it is before all time")
-    if number is not None:
-        return Timestamp(moment)
-    return now if moment == present else Timestamp(min(_issued_at(moment, line), now))
+    return min(ts, now)
 
 
 async def check_rows_stayed(table_ids: Iterable[int], execution: Execution, read_columns: Mapping[int, Collection[int]]) -> None:
@@ -100,33 +99,28 @@ async def check_rows_stayed(table_ids: Iterable[int], execution: Execution, read
                     raise lacking_error(present, column)
 
 
-def moment_of(text: str, now: Timestamp) -> Timestamp:
-    """Return the timestamp that a text means for rows of another cluster, whose oracle cannot be asked.  Raises InvalidParameterError."""
-    number = _NUMBER.fullmatch(text)
-    return Timestamp(int(number[1]) if number is not None else _moment(text, now))
-
-
-def _issued_at(moment: int, line: TimeLine | None) -> int:
-    """Return the timestamp that was issued at a time of day.  Both differ only for a while after the oracle has started."""
-    return moment if line is None or moment <= 0 else from_milliseconds(line.at(moment >> COUNTER_BITS)) + moment % 2**COUNTER_BITS
-
-
-def _moment(text: str, now: int) -> int:
-    """Return the time of day that a text means, in the unit of timestamps."""
+def moment_of(text: str, now_us: int) -> Timestamp | TimeOfDay:
+    """Return the timestamp or the time of day that a text names.  Raises InvalidParameterError."""
+    if number := _NUMBER.fullmatch(text):
+        return Timestamp(int(number[1]))
     try:
-        if text.lstrip().startswith(("-", "+")):
+        if _is_interval(text):
             interval = parse_text(text, INTERVAL)
             assert isinstance(interval, tuple), interval
             months, days, microseconds = interval
-            return now + _in_timestamps((months * _DAYS_A_MONTH + days) * _MICROSECONDS_A_DAY + microseconds)
-        moment = parse_text(text, TIMESTAMPTZ)
-        assert isinstance(moment, int), moment
-        return _in_timestamps(moment)
+            return TimeOfDay(now_us + (months * _DAYS_A_MONTH + days) * _MICROSECONDS_A_DAY + microseconds)
+        wall_us = parse_text(text, TIMESTAMPTZ)
+        assert isinstance(wall_us, int), wall_us
+        return TimeOfDay(wall_us)
     except SqlError as error:
         raise InvalidParameterError(
             f"AS OF SYSTEM TIME '{text}' is not a time", hint="Write '-10s', '2026-01-31 12:00:00', or a timestamp as a number."
         ) from error
 
 
-def _in_timestamps(microseconds: int) -> int:
-    return (microseconds << COUNTER_BITS) // 1000
+def _is_interval(text: str) -> bool:
+    return text.lstrip().startswith(("-", "+"))
+
+
+def _timestamp_of(moment: Timestamp | TimeOfDay, line: TimeLine | None) -> Timestamp:
+    return (line or EVEN_LINE).timestamp_at(moment.wall_us) if isinstance(moment, TimeOfDay) else moment

@@ -1,10 +1,14 @@
 """AS OF SYSTEM TIME soon after a restart, while the oracle's timestamps still differ from the wall clock."""
 
+from datetime import datetime
+from pathlib import Path
+
 import pytest
 import trio
 
 import dsdb
 from dsdb.env import Address
+from dsdb.env.clock import SystemClock
 from tests.node.hosts import Host, Hosts, simulate
 from tests.sim.sql_clients import Session
 
@@ -35,6 +39,43 @@ def test_reads_of_the_past_find_the_rows_of_that_time(down_s: float) -> None:
                 assert await session.run(f"SELECT count(*) FROM t AS OF SYSTEM TIME '-{ago_s}s'") == [(expected,)], (number, ago_s)
 
     simulate(body)
+
+
+@pytest.mark.parametrize("down_s", [0.0, 3600.0])
+def test_backups_give_and_take_times_of_the_wall_clock(down_s: float, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    wall_ms, place = SystemClock.wall_ms, tmp_path / "backup"
+    with dsdb.connect(tmp_path / "store", autocommit=True) as connection:
+        connection.execute("CREATE TABLE t (id INT PRIMARY KEY); INSERT INTO t VALUES (0)")
+        connection.execute(f"BACKUP INTO '{place}'")
+    monkeypatch.setattr(SystemClock, "wall_ms", lambda self: wall_ms(self) + int(down_s * 1000))
+    with dsdb.connect(tmp_path / "store", autocommit=True) as connection:
+
+        def pause() -> datetime:
+            return connection.execute("SELECT now() + interval '100 ms', pg_sleep(0.2)").fetchall()[0][0]
+
+        connection.execute("INSERT INTO t VALUES (1)")
+        between = pause()
+        connection.execute("INSERT INTO t VALUES (2)")
+        [[_, _, _, moment, *_]] = connection.execute(f"BACKUP INTO '{place}' INCREMENTAL").fetchall()
+        assert between < datetime.fromisoformat(moment) < pause()
+        connection.execute("INSERT INTO t VALUES (3)")
+        for time, count in [(between, 2), (moment, 3)]:
+            assert connection.execute(f"SELECT count(*) FROM t AS OF SYSTEM TIME '{time}'").fetchall() == [(count,)]
+            restore = f"RESTORE FROM LATEST IN '{tmp_path}' AS OF SYSTEM TIME '{time}' INTO copy{count}"
+            [[_, _, _, restored, _, rows, _]] = connection.execute(restore).fetchall()
+            assert (datetime.fromisoformat(restored), rows) == (datetime.fromisoformat(str(time)), count)
+
+
+def test_the_time_of_a_backup_includes_the_commits_of_its_millisecond(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    with dsdb.connect(autocommit=True) as connection:
+        connection.execute("CREATE TABLE t (id INT PRIMARY KEY)")
+        stopped_ms = SystemClock().wall_ms()
+        monkeypatch.setattr(SystemClock, "wall_ms", lambda self: stopped_ms)
+        connection.execute("INSERT INTO t VALUES (1)")
+        [[_, _, _, moment, *_]] = connection.execute(f"BACKUP INTO '{tmp_path}/backup'").fetchall()
+        monkeypatch.undo()
+        connection.execute("INSERT INTO t VALUES (2)")
+        assert connection.execute(f"SELECT id FROM t AS OF SYSTEM TIME '{moment}'").fetchall() == [(1,)]
 
 
 def test_the_past_of_an_emptied_table_is_refused_and_not_empty() -> None:

@@ -8,8 +8,8 @@ The functions that read files block, so call them in a worker thread.
 
 from collections.abc import Sequence
 
-from dsdb.backup.chain import Link, link_index_at, read_chain
-from dsdb.backup.manifest import MANIFEST, Manifest, SavedCluster, SavedDatabase, time_text
+from dsdb.backup.chain import Link, link_index_at, read_chain, time_for
+from dsdb.backup.manifest import MANIFEST, Manifest, SavedCluster, SavedDatabase
 from dsdb.sql.errors import DataCorruptedError, InvalidCatalogNameError, InvalidParameterError
 from dsdb.storage.timestamp import Timestamp
 
@@ -56,7 +56,7 @@ def read_database(chain: Sequence[Link], database: SavedDatabase) -> list[Link]:
     """Read the manifests of a database up to its last timestamp.  Raises SqlErrors, DatabaseError."""
     if database.is_lost:
         raise InvalidParameterError(
-            f'the backup lacks database "{database.name}" from {time_text(database.begin)} to {time_text(database.end)}: '
+            f'the backup lacks database "{database.name}" from {time_for(chain, database.begin)} to {time_for(chain, database.end)}: '
             "its versions were no longer kept",
             hint="Choose another moment, such as one that SHOW BACKUP lists.",
         )
@@ -66,7 +66,7 @@ def read_database(chain: Sequence[Link], database: SavedDatabase) -> list[Link]:
     last = links[-1].saved if links else None
     if last is None or (last.cluster_id, last.database, last.timestamp) != (first.cluster_id, database.name, database.end):
         raise DataCorruptedError(
-            f'{folder.name} lacks the backup of database "{database.name}" of {time_text(database.end)}',
+            f'{folder.name} lacks the backup of database "{database.name}" of {time_for(chain, database.end)}',
             hint="Make a full backup into another directory.",
         )
     return links
@@ -79,7 +79,7 @@ def read_named(chain: Sequence[Link], moment: Timestamp, name: str) -> list[Link
             return read_database(chain, database)
     ends = [each.end for each in all_databases(chain) if each.name == name]
     raise InvalidCatalogNameError(
-        f'the backup has no database "{name}" at {time_text(moment)}',
+        f'the backup has no database "{name}" at {time_for(chain, moment)}',
         hint=f"It is there AS OF SYSTEM TIME {ends[-1]}."
         if ends
         else "SHOW BACKUP lists the databases. Name a table of another one than the session's as database.schema.table.",

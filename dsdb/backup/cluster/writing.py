@@ -100,7 +100,8 @@ class ClusterBackup(Backup):
         return Manifest(
             database="",
             timestamp=timestamp,
-            time=time_text(timestamp),
+            time=time_text(timestamp, line := self._services.time_line()),
+            time_line=line,
             is_whole=True,
             cluster_id=self._cluster_id,
             tables=(),
