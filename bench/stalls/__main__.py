@@ -19,7 +19,7 @@ from bench.stalls.nodes import Nodes, Stall
 from bench.stalls.timed import TimedWatch
 from dsdb.env.garbage_collector import COLLECTOR
 from dsdb.env.poller import Poller
-from dsdb.sql.resources.sized_cache import eviction_listeners
+from dsdb.sql.resources.sized_cache import cached_bytes, eviction_listeners
 
 AFTER_S = 0.3
 """Time for the clean-up of a case."""
@@ -59,7 +59,7 @@ def main(names: Sequence[str], rows: int, limit_ms: float, counted: bool) -> Non
             # As in `dsdb start`, once for the process.
             if not gc.isenabled():
                 eviction_listeners.append(COLLECTOR.note_evicted)
-                trio.lowlevel.spawn_system_task(COLLECTOR.run)
+                trio.lowlevel.spawn_system_task(COLLECTOR.run, cached_bytes)
 
         gc.disable()
         nodes = Nodes(stack, prepare)

@@ -52,7 +52,7 @@ from dsdb.node.node_config import DEFAULT_HTTP_PORT, DEFAULT_PORT, QUERY_BYTES, 
 from dsdb.node.shutdown_notice import describe_shutdown
 from dsdb.node.store_directory import check_place, full_disk_at_start
 from dsdb.session.spans import checked_endpoint
-from dsdb.sql.resources.sized_cache import eviction_listeners
+from dsdb.sql.resources.sized_cache import cached_bytes, eviction_listeners
 from dsdb.sql.types.collation import built_in_collations
 from dsdb.storage.encryption.encrypted_store import EncryptedStore, check_plain
 from dsdb.storage.encryption.secret_key import KeySource
@@ -487,7 +487,7 @@ async def _serve(config: NodeConfig, watchdog: Watchdog, member: Member | None, 
         if has_crashed:
             node.note_crash()
         eviction_listeners.append(COLLECTOR.note_evicted)
-        nursery.start_soon(COLLECTOR.run)
+        nursery.start_soon(COLLECTOR.run, cached_bytes)
         nursery.start_soon(release_after_growth)
         nursery.start_soon(collapse_while_busy)
         if member is None:

@@ -7,6 +7,7 @@
 Invariants:
 - Python's collector sees only SURVIVORS_MAX objects and those made lately, never the whole heap.
 - Reference counting still frees frozen objects.  Dead cycles wait for a pass, which begins when the heap has grown enough.
+- Growth that the caches account for is alive, and starts no pass.
 
 Only for processes of `dsdb start`.  A program with an embedded node configures its own garbage collection.
 """
@@ -16,7 +17,7 @@ import logging
 import sys
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple, NoReturn
 
 import trio
@@ -42,7 +43,9 @@ EVICTED_OBJECTS_MAX = 3_000
 GROWTH = 1.25
 """Growth of the heap from which a pass is due."""
 LIVE_GROWTH = 1.6
-"""The same after a pass that has found the growth alive, as it is while a node fills its caches; until a cache evicts a value."""
+"""The same after a pass that has found the growth alive, as it is while the catalogue grows; until a cache evicts a value."""
+CACHED_BYTES_PER_BLOCK = 128
+"""Converts the sizes that caches estimate to blocks of the heap."""
 PASS_INTERVAL_S = 600.0
 """A pass is also due after this time, because a few dead objects may hold large buffers."""
 BLOCK_INTERVAL_S = 0.001
@@ -89,8 +92,11 @@ class GarbageCollector:
         self._growth = GROWTH
         """Growth of the heap from which the next pass is due."""
 
-    async def run(self) -> NoReturn:
-        """Freeze all objects, then collect until cancelled.  They stay frozen, so that a stopping node does not pause either."""
+    async def run(self, cached_bytes: Callable[[], int] = lambda: 0) -> NoReturn:
+        """Freeze all objects, then collect until cancelled.  They stay frozen, so that a stopping node does not pause either.
+
+        cached_bytes: returns the estimated size of the process's caches.
+        """
         thresholds = gc.get_threshold()
         gc.freeze()
         gc.set_threshold(*THRESHOLDS)
@@ -98,11 +104,16 @@ class GarbageCollector:
         gc.enable()
         self._thread = threading.get_ident()
         try:
-            blocks: float = sys.getallocatedblocks()
+            blocks, cached = float(sys.getallocatedblocks()), cached_bytes()
+
+            def newly_cached() -> float:
+                return max(cached_bytes() - cached, 0) / CACHED_BYTES_PER_BLOCK
+
             while True:
-                await self._wait_pass_due(blocks)
-                before, blocks = blocks, await self._run_pass(blocks)
-                self._growth = LIVE_GROWTH if blocks > (1 + self._growth) / 2 * before else GROWTH
+                await self._wait_pass_due(blocks, newly_cached)
+                expected, cached = blocks + newly_cached(), cached_bytes()
+                blocks = await self._run_pass(expected)
+                self._growth = LIVE_GROWTH if blocks > (1 + self._growth) / 2 * expected else GROWTH
         finally:
             self._thread = None
             gc.callbacks.remove(self._watch)
@@ -122,21 +133,21 @@ class GarbageCollector:
         self._thawed = 0
         gc.collect(_FULL if self._aged > SURVIVORS_MAX else _AGING)
 
-    async def _wait_pass_due(self, blocks: float) -> None:
-        """blocks: the size of the live heap, in blocks of Python's allocator."""
+    async def _wait_pass_due(self, blocks: float, newly_cached: Callable[[], float]) -> None:
+        """blocks: the size of the live heap, in blocks of Python's allocator.  newly_cached: returns what the caches have added since."""
         due_at = trio.current_time() + max(PASS_INTERVAL_S, blocks * BLOCK_INTERVAL_S)
         while trio.current_time() < due_at:
             await beats.sleep_to_beat(LOOK_S)
             self._collect()
             if self._has_frozen:
                 self._has_frozen = False
-                if (size := sys.getallocatedblocks()) > self._growth * blocks:
+                if (size := sys.getallocatedblocks()) > self._growth * (blocks + newly_cached()):
                     return
                 # Python rarely gives memory back, so garbage must not pile up to the size of an earlier peak.
                 blocks = min(blocks, size)
 
     async def _run_pass(self, blocks: float) -> float:
-        """Take the last size of the live heap, and return the new one.  Growth during the pass does not count: it may be garbage."""
+        """Take the expected size of the live heap, and return the new one.  Growth during the pass does not count: it may be garbage."""
         cycles = CyclePass()
         steps = cycles.steps([sys.modules, trio.lowlevel.current_root_task()])
         before, share = sys.getallocatedblocks(), SHARE

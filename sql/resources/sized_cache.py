@@ -5,6 +5,7 @@ Large values, such as plans of statements that list many keys, are evicted befor
 
 from collections.abc import Callable, Iterator
 from typing import Any, Generic, TypeVar
+from weakref import WeakSet
 
 V = TypeVar("V")
 
@@ -15,6 +16,12 @@ STEP_ENTRIES = 256
 
 eviction_listeners: list[Callable[[object], None]] = []
 """They get each key and value that any cache evicts.  A node's garbage collector listens."""
+_caches: "WeakSet[SizedCache[Any]]" = WeakSet()
+
+
+def cached_bytes() -> int:
+    """Return the estimated size of all caches of the process."""
+    return sum(cache.size for cache in _caches)
 
 
 class SizedCache(Generic[V]):
@@ -30,6 +37,7 @@ class SizedCache(Generic[V]):
         self.size = 0
         """Sum of the estimated sizes, in bytes."""
         self.get = self._values.get
+        _caches.add(self)
 
     def __len__(self) -> int:
         return len(self._values)

@@ -16,7 +16,7 @@ from dsdb.env import frozen_cycles, garbage_collector
 from dsdb.env.frozen_cycles import STEP_OBJECTS, CyclePass
 from dsdb.env.frozen_objects import FrozenObjects, has_known_links
 from dsdb.env.garbage_collector import PASS_INTERVAL_S, THRESHOLDS, GarbageCollector
-from dsdb.sql.resources.sized_cache import SizedCache, eviction_listeners
+from dsdb.sql.resources.sized_cache import SizedCache, cached_bytes, eviction_listeners
 
 
 class Thing:
@@ -130,6 +130,28 @@ def evicted_values_need_no_pass() -> None:
     trio.run(main, clock=trio.testing.MockClock(autojump_threshold=0))
 
 
+def a_growing_cache_needs_no_pass_but_garbage_beside_it_does() -> None:
+    vars(garbage_collector)["REST_S"] = 1e-6
+
+    async def main() -> None:
+        collector, cache = GarbageCollector(), SizedCache[object](bytes_max=1 << 30, entries_max=1_000)
+        trees = sys.getallocatedblocks() // 400  # ten such lists double the heap
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(collector.run, cached_bytes)
+            await trio.sleep(0.1)
+            for number in range(10):
+                cache.keep(number, [tree() for _ in range(trees)], 5_000 * trees)
+                await trio.sleep(1.1)
+            assert collector.passes == 0
+            alive, garbage = Thing.alive, [tree() for _ in range(10 * trees)]
+            del garbage
+            await trio.sleep(3)
+            assert (collector.passes, Thing.alive) == (1, alive)
+            nursery.cancel_scope.cancel()
+
+    trio.run(main, clock=trio.testing.MockClock(autojump_threshold=0))
+
+
 def other_threads_build_and_change_objects_during_passes() -> None:
     shared: list[dict[int, object]] = [{} for _ in range(500)]
     is_done, ended = threading.Event(), []
@@ -184,6 +206,7 @@ CHECKS = {
         a_long_chain_of_dead_cycles_is_freed_in_small_steps,
         a_cache_that_evicts_cycles_stays_level_and_collections_stay_small,
         evicted_values_need_no_pass,
+        a_growing_cache_needs_no_pass_but_garbage_beside_it_does,
         other_threads_build_and_change_objects_during_passes,
         listing_ends_if_other_code_collects_the_frozen_objects,
         an_unknown_interpreter_collects_all_at_once,
