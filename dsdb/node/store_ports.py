@@ -8,6 +8,7 @@ import logging
 from collections.abc import AsyncIterator, Callable, Mapping
 
 import msgspec
+from msgspec.structs import replace
 
 from dsdb.env import Clock
 from dsdb.kv.ids import NodeId, RangeId, StoreId
@@ -15,6 +16,7 @@ from dsdb.kv.requests import RaiseMarkReply, RaiseMarkRequest
 from dsdb.oracle import OracleClient
 from dsdb.ranges import RangeCache
 from dsdb.rpc import Method, MethodKind, Peers, RpcError
+from dsdb.rpc.errors import FrameError
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.leases import CatalogLeases
 from dsdb.sql.catalog.row_layouts import known_layouts
@@ -130,8 +132,18 @@ class RpcTransport:
     def send(self, to: StoreId, frame: StoreFrame) -> None:
         """Send a frame if the store's node is known and connected.  Otherwise drop it, because Raft sends again."""
         node_id = self._node_of(to)
-        if node_id is not None:
+        if node_id is None:
+            return
+        try:
             self._peers.send(node_id, FRAME, frame)
+        except FrameError:
+            # Raft limits the bytes in flight for each range, but a store that returns catches up in many ranges at once.
+            half = len(frame.messages) // 2
+            if not half:
+                raise
+            self.send(to, replace(frame, messages=frame.messages[:half]))
+            plain = StoreFrame(sender=frame.sender, refuses_writes=frame.refuses_writes, is_stopping=frame.is_stopping, disk=frame.disk)
+            self.send(to, replace(plain, messages=frame.messages[half:]))
 
     async def send_snapshot(self, to: StoreId, header: SnapshotHeader, chunks: AsyncIterator[bytes]) -> None:
         """Stream a Raft snapshot, and return when the receiver has installed it.  Raises TransportError."""
