@@ -447,6 +447,9 @@ class RaftLoop:
                 else:
                     self.outbox.add(self._addressed(replica, ready.messages_after_sync))
             if ready.committed:
+                if raft.log.applied < raft.log.last_change:
+                    # A membership change suspends the lease from its commit on, because followers may apply it first.
+                    replica.recheck_lease()
                 if not replica.machine.is_damaged or replica.is_installing:
                     self._to_apply[range_id] += ready.committed
                 if raft.log.applying < raft.log.commit:

@@ -8,8 +8,10 @@ import trio
 from dsdb.kv.descriptor import RangeDescriptor, ReplicaDescriptor, ReplicaKind
 from dsdb.kv.errors import InvalidRequest, KvError
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId, RangeId, StoreId
-from dsdb.kv.requests import ChangeReplicasRequest, DescribeRequest
+from dsdb.kv.requests import ChangeReplicasRequest, CommitRequest, DescribeRequest, ReadRequest, Request, Write
 from dsdb.raft.messages import ReplicaId
+from dsdb.storage.engine.port import WriteBatch
+from dsdb.storage.errors import WriteStallError
 from dsdb.store import Store, StoreConfig
 from tests.store.store_cluster import NEVER, Cluster, simulate
 
@@ -375,3 +377,42 @@ def test_a_change_ends_soon_after_the_store_of_its_learner_died_for_good(is_catc
         await cluster.put(b"\x10a", b"y")
 
     simulate(4, body)
+
+
+def test_a_leader_serves_no_read_while_its_committed_removal_waits_behind_a_large_commit(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body(cluster: Cluster) -> None:
+        await cluster.put(b"\x10a", b"old")
+        await cluster.replicate(TABLES, [2])
+        await trio.sleep(1)
+        leader, engine = cluster.store(1), cluster.engines[StoreId(1)]
+        log, write = leader._replicas[TABLES].raft.log, engine.write
+        removal = log.last_index + 2
+
+        async def serve(request: Request) -> None:
+            with contextlib.suppress(KvError):
+                await leader.serve(request)
+
+        def commit(keys: list[bytes]) -> Request:
+            return CommitRequest(TABLES, cluster.new_attempt(), cluster.oracle.issue(), None, tuple(Write(key, b"1") for key in keys))
+
+        def write_until_the_follower_is_told(batch: WriteBatch) -> None:
+            if log.commit == removal:
+                if log.last_index > removal:
+                    raise WriteStallError("busy")
+                # The Append of this command carries the commit index.
+                cluster.nursery.start_soon(serve, commit([b"\x10c"]))
+            write(batch)
+
+        monkeypatch.setattr(engine, "write", write_until_the_follower_is_told)
+        cluster.disks[StoreId(2)].hold()
+        cluster.nursery.start_soon(serve, commit([b"\x10b%05d" % number for number in range(10_000)]))
+        await cluster.eventually(lambda: log.last_index == removal - 1)
+        cluster.nursery.start_soon(serve, ChangeReplicasRequest(TABLES, described(leader).generation, remove=(StoreId(1),)))
+        await cluster.eventually(lambda: log.last_index == removal)
+        cluster.disks[StoreId(2)].let_go()
+        successor = await cluster.wait_leaseholder(TABLES, but=StoreId(1))
+        await successor.serve(commit([b"\x10a"]))
+        with pytest.raises(KvError):
+            await leader.serve(ReadRequest(TABLES, (b"\x10a",), None))
+
+    simulate(2, body)
