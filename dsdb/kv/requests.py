@@ -286,7 +286,7 @@ class RefuseRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     attempt: AttemptId
     first_ts: Timestamp
     anchor: bytes | None = None
-    """After a NodeCommitRequest.  If the attempt has a record, that is the reply, and nothing is recorded."""
+    """A written key, which the range must hold.  If the attempt has a record, that is the reply, and nothing is recorded."""
 
 
 class OutcomeReply(msgspec.Struct, frozen=True, array_like=True, tag=True):

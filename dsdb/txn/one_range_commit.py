@@ -189,17 +189,19 @@ class OneRangeCommit:
     async def _give_up(self, why: PortError | SqlError) -> Timestamp:
         """End the attempt: raise `why` once no copy can take effect, or return the commit timestamp if one did (rule 10).
 
-        A split copies recorded outcomes to both sides, and a range refuses copies that name keys outside of it.
+        A split copies recorded outcomes to both sides, and a range refuses copies that name keys outside of it.  The refusal names a
+        key too, because the cache may have gone back to a range that lost the keys before the commit.
         """
         if self._copies.in_doubt:
             plan = self.plan
             try:
                 reply = await self._sender.send(
-                    plan.writes[0].key, lambda desc: RefuseRequest(desc.range_id, plan.attempt, self._first_ts), SentCopies()
+                    self._least, lambda desc: RefuseRequest(desc.range_id, plan.attempt, self._first_ts, self._least), SentCopies()
                 )
             except KvError as error:
                 raise KvError(AmbiguousResult(str(error))) from why
-            assert isinstance(reply, OutcomeReply)
+            if not isinstance(reply, OutcomeReply):
+                raise KvError(AmbiguousResult("the range recorded no refusal, because the attempt has a txn record")) from why
             if reply.ts is not None:
                 self._counters.one_range_commits += 1
                 return reply.ts

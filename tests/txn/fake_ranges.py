@@ -278,6 +278,8 @@ class FakeRange:
         return CommitReply(ts)
 
     def refuse(self, request: RefuseRequest) -> Reply:
+        if request.anchor is not None:
+            self.check(request.anchor)
         return OutcomeReply(self.outcomes.setdefault(request.attempt, None))  # type: ignore[arg-type]
 
     # ---- Intents ----

@@ -6,7 +6,7 @@ from contextlib import nullcontext
 import pytest
 import trio
 
-from dsdb.kv.errors import AmbiguousResult, KvError
+from dsdb.kv.errors import AmbiguousResult, KvError, Unavailable
 from dsdb.kv.intent_requests import EndTxnRequest, PrewriteRequest, Pusher, RecordReply, StageRequest, TxnStatus
 from dsdb.kv.requests import CommitRequest, RefuseRequest, Reply, Request
 from dsdb.sql.ports.transactions import (
@@ -295,5 +295,33 @@ def test_that_a_key_exists_is_told_once_no_copy_can_insert_it() -> None:
         with pytest.raises(KvError):
             await world.cluster.execute(lost[0])
         assert await world.read(A) == [None]
+
+    run(test)
+
+
+def test_a_refusal_is_not_taken_from_a_range_that_had_lost_the_keys_before_the_commit() -> None:
+    async def test(world: World) -> None:
+        cache = world.gateway.router.cache
+        before_split = (await world.gateway.router.lookup(C)).desc
+        world.cluster.split(C)
+        right = cache.update(world.cluster.ranges[max(world.cluster.ranges)].desc)
+
+        async def intercept(request: Request, serve: Callable[[Request], Awaitable[Reply]]) -> Reply:
+            if isinstance(request, RefuseRequest):
+                world.link.intercept = None
+                return await serve(request)
+            if request.range_id != right.desc.range_id:
+                raise KvError(Unavailable("the range elects a leader"))
+            await serve(request)
+            # Another task looks the key up anew, and finds an addressing entry from before the split.
+            cache.evict(right)
+            cache.update(before_split)
+            raise KvError(AmbiguousResult("the reply was lost"))
+
+        txn = world.begin()
+        txn.put(C, b"1")
+        world.link.intercept = intercept
+        await txn.commit()
+        assert await world.read(C) == [b"1"]
 
     run(test)
