@@ -176,6 +176,8 @@ class ClusterView:
         """Increases with every change of bounds or placements."""
         self.version = 0
         """Increases with every change."""
+        self._nearly_full: set[StoreId] = set()
+        """Stores that were nearly full at their last `put_store`, which every round calls."""
 
     def is_nearly_full(self, store: StoreView) -> bool:
         """Say whether a store's disk has too little room for further replicas."""
@@ -204,10 +206,17 @@ class ClusterView:
     def put_store(self, store: StoreView) -> None:
         """Add or replace a store."""
         known = self.stores.get(store.store_id)
+        self._rows_of(store.store_id)
+        if self.is_nearly_full(store):
+            self._nearly_full.add(store.store_id)
+        elif store.store_id in self._nearly_full:
+            # Plans have given up the repairs that found no store with room.
+            self._nearly_full.remove(store.store_id)
+            self.unchecked.update(self.ranges)
+            self.version += 1
         if known == store:
             return
         self.stores[store.store_id] = store
-        self._rows_of(store.store_id)
         self.version += 1
         is_other = known is None or _standing(known) != _standing(store)
         if is_other:
