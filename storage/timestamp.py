@@ -11,6 +11,8 @@ Invariants:
 """
 
 from bisect import bisect_left
+from collections.abc import Sequence
+from functools import partial
 from typing import NamedTuple, NewType
 
 Timestamp = NewType("Timestamp", int)
@@ -26,43 +28,52 @@ BEHIND_FACTOR = 10
 """Speed of the oracle's time, relative to the wall clock, while it is behind and catches up."""
 AHEAD_FACTOR = 0.5
 """Speed of the oracle's time, relative to the wall clock, while it is ahead."""
+STARTS_MAX = 128
+"""Starts of oracles that a cluster remembers.  Before the oldest, timestamps count as equal to the wall clock."""
 
 
 class TimeOfDay(NamedTuple):
-    """A time of the wall clock, in microseconds since the Unix epoch.  Only a `TimeLine` converts it to a timestamp."""
+    """A time of the wall clock, in microseconds since the Unix epoch.  `timestamp_at` converts it to a timestamp."""
 
     wall_us: int
 
 
-class TimeLine(NamedTuple):
-    """Relation between the oracle's timestamps and its wall clock, in milliseconds since the Unix epoch.
+class OracleStart(NamedTuple):
+    """The oracle's time and its wall clock when its lease began, in milliseconds since the Unix epoch.
 
     A new oracle starts above all timestamps issued before, which may be some seconds ahead of its wall clock.  After an outage of all
     nodes it starts behind, by the length of the outage.  It then approaches the wall clock at a bounded speed.
     """
 
+    oracle_ms: int
     wall_ms: int
-    """The oracle's wall clock when it sent this."""
+
+
+class TimeLine(NamedTuple):
+    """The oracle's wall clock when it sent this, and its `OracleStart`."""
+
+    wall_ms: int
     begun_wall_ms: int
-    """The oracle's wall clock when its lease began."""
     begun_ms: int
-    """The oracle's time at that moment."""
-
-    def timestamp_at(self, wall_us: int) -> Timestamp:
-        """Return the oracle's time at a time of its wall clock, in microseconds since the epoch."""
-        wall, begun = (wall_us << COUNTER_BITS) // 1000, from_milliseconds(self.begun_ms)
-        elapsed = wall - from_milliseconds(self.begun_wall_ms)
-        if elapsed >= 0 and self.begun_ms > self.begun_wall_ms:
-            return Timestamp(max(wall, begun + int(elapsed * AHEAD_FACTOR)))
-        return Timestamp(min(wall, begun + max(elapsed, 0) * BEHIND_FACTOR))
-
-    def wall_us_of(self, ts: Timestamp) -> int:
-        """Return the first microsecond of the wall clock at which a read sees everything up to a timestamp."""
-        return bisect_left(range(2**62), ts, key=self.timestamp_at)
 
 
-EVEN_LINE = TimeLine(0, 0, 0)
-"""Timestamps that equal the wall clock.  It stands for a line that is unknown."""
+def timestamp_at(starts: Sequence[OracleStart], wall_us: int) -> Timestamp:
+    """Return the oracle's time at a time of its wall clock.  starts: in ascending order."""
+    ts = wall = (wall_us << COUNTER_BITS) // 1000
+    for start in starts:
+        begun, elapsed = start.oracle_ms << COUNTER_BITS, wall - (start.wall_ms << COUNTER_BITS)
+        if elapsed < 0:
+            ts = min(ts, begun)
+        elif start.oracle_ms > start.wall_ms:
+            ts = max(wall, begun + int(elapsed * AHEAD_FACTOR))
+        else:
+            ts = min(wall, begun + elapsed * BEHIND_FACTOR)
+    return Timestamp(ts)
+
+
+def wall_us_of(starts: Sequence[OracleStart], ts: Timestamp) -> int:
+    """Return the first microsecond of the wall clock at which a read sees everything up to a timestamp."""
+    return bisect_left(range(2**62), ts, key=partial(timestamp_at, starts))
 
 
 def from_milliseconds(milliseconds: int) -> Timestamp:

@@ -19,7 +19,7 @@ from dsdb.backup.folder import BackupFolder
 from dsdb.backup.manifest import MANIFEST, Manifest, SavedTable, read_manifest, sizes_differ, time_text
 from dsdb.backup.sequence_values import next_values_at
 from dsdb.sql.errors import DataCorruptedError, InvalidParameterError
-from dsdb.storage.timestamp import EVEN_LINE, MIN_TIMESTAMP, TimeOfDay, Timestamp, from_milliseconds
+from dsdb.storage.timestamp import MIN_TIMESTAMP, OracleStart, TimeOfDay, Timestamp, timestamp_at
 
 
 class Link(NamedTuple):
@@ -100,23 +100,16 @@ def timestamp_for(chain: Sequence[Link], moment: Timestamp | TimeOfDay | None) -
     for _, saved in chain:
         if moment.wall_us in (saved.wall_us, saved.wall_us // 1000 * 1000):
             return saved.timestamp
-    # Each oracle has a line of its own, which ends at the timestamp where the next one begins.
-    ts = EVEN_LINE.timestamp_at(moment.wall_us)
-    for line in [saved.time_line for _, saved in chain if saved.time_line is not None]:
-        has_begun = line.begun_wall_ms * 1000 <= moment.wall_us
-        ts = line.timestamp_at(moment.wall_us) if has_begun else min(ts, from_milliseconds(line.begun_ms))
-    return ts
+    return timestamp_at(_oracle_starts(chain), moment.wall_us)
 
 
 def time_for(chain: Sequence[Link], moment: Timestamp) -> str:
     """Return the time of day of a timestamp: the inverse of `timestamp_for`."""
-    line = None
-    for _, saved in chain:
-        if saved.timestamp == moment:
-            return saved.time
-        if saved.time_line is not None and from_milliseconds(saved.time_line.begun_ms) <= moment:
-            line = saved.time_line
-    return time_text(moment, line)
+    return next((saved.time for _, saved in chain if saved.timestamp == moment), None) or time_text(moment, _oracle_starts(chain))
+
+
+def _oracle_starts(chain: Sequence[Link]) -> list[OracleStart]:
+    return sorted({start for _, saved in chain for start in saved.oracle_starts})
 
 
 def link_index_at(chain: Sequence[Link], moment: Timestamp) -> int:

@@ -46,7 +46,7 @@ def latest_in(folder: BackupFolder, moment: Timestamp | TimeOfDay | None) -> tup
         elif is_scheduled or inner.has(UNFINISHED):
             notices.append(warning(f"the backup in {inner.name} is not complete"))
     if not found:
-        when = "" if moment is None else f" of {time_text(moment, None)} or earlier"
+        when = "" if moment is None else f" of {time_text(moment, ())} or earlier"
         raise UndefinedFileError(f"{folder.name} holds no complete backup{when}", hint="SHOW BACKUPS IN lists what it has.")
     return max(found, key=lambda chain: chain.links[-1].saved.timestamp), notices
 

@@ -32,7 +32,7 @@ from dsdb.sql.ddl.dump import CreateStatement
 from dsdb.sql.errors import DataCorruptedError, FeatureNotSupportedError
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage import formats
-from dsdb.storage.timestamp import EVEN_LINE, MIN_TIMESTAMP, TimeLine, TimeOfDay, Timestamp
+from dsdb.storage.timestamp import MIN_TIMESTAMP, OracleStart, TimeOfDay, Timestamp, wall_us_of
 from dsdb.store.load.range_settings import StoredSettings
 
 MANIFEST = "backup.json"
@@ -162,8 +162,8 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     database: str
     timestamp: Timestamp
     time: str
-    time_line: TimeLine | None = None
-    """How the oracle's timestamps related to the time of day.  None in backups of dsdb 0.4 and earlier."""
+    oracle_starts: tuple[OracleStart, ...] = ()
+    """They relate timestamps to the time of day.  Empty in backups of dsdb 0.4 and earlier."""
     is_whole: bool
     """Whether it has the whole database, not only some tables."""
     cluster_id: str = ""
@@ -219,9 +219,9 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
         return sum(file.bytes for file in self.files)
 
 
-def time_text(moment: Timestamp | TimeOfDay, line: TimeLine | None) -> str:
+def time_text(moment: Timestamp | TimeOfDay, starts: Sequence[OracleStart]) -> str:
     """Return a moment as AS OF SYSTEM TIME takes it.  It has microseconds, because several transactions commit in a millisecond."""
-    wall_us = moment.wall_us if isinstance(moment, TimeOfDay) else (line or EVEN_LINE).wall_us_of(moment)
+    wall_us = moment.wall_us if isinstance(moment, TimeOfDay) else wall_us_of(starts, moment)
     try:
         return (_EPOCH + wall_us * _MICROSECOND).isoformat(timespec="microseconds")
     except OverflowError:

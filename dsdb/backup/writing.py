@@ -199,8 +199,8 @@ class Backup:
         return Manifest(
             database=name,
             timestamp=timestamp,
-            time=time_text(timestamp, line := self._services.time_line()),
-            time_line=line,
+            time=time_text(timestamp, starts := self._services.oracle_starts()),
+            oracle_starts=starts,
             is_whole=is_whole,
             cluster_id=self._cluster_id,
             definitions=definitions,

@@ -25,7 +25,7 @@ from dsdb.kv.lock_requests import LockMode, LockReply, LockRequest
 from dsdb.kv.merge_requests import MergeReply, MergeRequest, MergeStepReply, MergeStepRequest, ReadFrozenReply, ReadFrozenRequest
 from dsdb.storage.encoding.lookups import Lookups
 from dsdb.storage.keys import Span
-from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
+from dsdb.storage.timestamp import MIN_TIMESTAMP, OracleStart, Timestamp
 from dsdb.storage.versions import Intent
 
 NODE_COMMIT_ITEMS_MAX = 512
@@ -300,12 +300,15 @@ class RaiseMarkRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
 
     range_id: RangeId
     mark: Timestamp
+    start: OracleStart | None = None
+    """With the first mark of a lease."""
 
 
 class RaiseMarkReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
-    """The committed mark."""
+    """The committed mark, and the latest starts of oracles."""
 
     mark: Timestamp
+    starts: tuple[OracleStart, ...] = ()
 
 
 class SplitRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):

@@ -455,6 +455,7 @@ class NodeParts:
             clock=self._clock.now,
             latest_issued=lambda: self.oracle.latest,
             time_line=lambda: self.oracle.line,
+            oracle_starts=self.oracle.starts,
             follower_read_ts=self.store.follower_read_ts,
             backups=partial(NodeBackups, self.identity.cluster_id, self.backup_outcomes),
             full_disks=partial(describe_full_disks, self.store, self.directory, self.peers),

@@ -28,7 +28,7 @@ from dsdb.ranges import RangeCache
 from dsdb.ranges.quorum_loss import why_unavailable
 from dsdb.rpc import CallFailed, Method, MethodKind, NotSent, Peers, ReplyLost, RpcError
 from dsdb.rpc.errors import STOPPING
-from dsdb.storage.timestamp import MIN_TIMESTAMP, SPACING, TimeLine, Timestamp
+from dsdb.storage.timestamp import MIN_TIMESTAMP, SPACING, OracleStart, TimeLine, Timestamp
 from dsdb.timeline import REMOTE, TIMELINE, Purpose, spending
 
 TIMEOUT_S = 8.0
@@ -51,6 +51,8 @@ class IssueRequest(msgspec.Struct, frozen=True, array_like=True):
     """Requests `count` consecutive timestamps."""
 
     count: int
+    known_start_ms: int | None = None
+    """The latest start of an oracle that the sender knows.  None: it needs no starts."""
 
 
 class IssueReply(msgspec.Struct, frozen=True, array_like=True):
@@ -59,6 +61,8 @@ class IssueReply(msgspec.Struct, frozen=True, array_like=True):
     first: Timestamp
     line: TimeLine | None = None
     """None from nodes of the first release."""
+    starts: tuple[OracleStart, ...] = ()
+    """Empty if the sender of the request knows them."""
 
 
 ISSUE: Method[IssueRequest, IssueReply] = Method(
@@ -104,6 +108,9 @@ class OracleClient:
         """When this node last got a fresh timestamp from another node."""
         self._line: TimeLine | None = None
         """From the last reply of another node."""
+        self._starts: tuple[OracleStart, ...] = ()
+        self._known_start_ms = 0
+        """The starts of oracles that another node has sent, and the last of them."""
 
     @property
     def latest(self) -> Timestamp:
@@ -124,6 +131,11 @@ class OracleClient:
     def line(self) -> TimeLine | None:
         """Return how timestamps relate to the time of day, as of the last reply; None if unknown."""
         return self._line if self._issuer.newest_nowait() is None else self._issuer.line()
+
+    def starts(self) -> tuple[OracleStart, ...]:
+        """Return the known starts of oracles, in ascending order.  An oracle of dsdb 0.4 tells only its own."""
+        present = () if self._line is None else (OracleStart(self._line.begun_ms, self._line.begun_wall_ms),)
+        return tuple(sorted({*self._starts, *self._issuer.starts, *present}))
 
     def observe(self, ts: Timestamp) -> None:
         """Record a timestamp that was issued to any node."""
@@ -179,7 +191,7 @@ class OracleClient:
         if not self._waiting or (self._rounds_in_flight >= ROUNDS_IN_FLIGHT_MAX and now < self._sent_at + SLOW_ROUND_S):
             return
         answers, self._waiting, target = self._waiting, [], self.other_node()
-        request, after_round, self._sent_at = IssueRequest(len(answers) * SPACING), self.before_round(), now
+        request, after_round, self._sent_at = IssueRequest(len(answers) * SPACING, self._known_start_ms), self.before_round(), now
         try:
             call = None if target is None else self._peers.begin_call(target, ISSUE, request, deadline=now + CALL_TIMEOUT_S)
         except NotSent:
@@ -211,6 +223,8 @@ class OracleClient:
     def _take(self, reply: IssueReply, count: int) -> Timestamp:
         """Return the last timestamp of a reply."""
         self._line = reply.line
+        if reply.starts:
+            self._starts, self._known_start_ms = reply.starts, reply.starts[-1].oracle_ms
         self.observe_fresh(last := Timestamp(reply.first + count - 1))
         return last
 
@@ -244,7 +258,7 @@ class OracleClient:
                     self.observe(ts := Timestamp(await self._issuer.issue(count, timeout_s=timeout_s) + count - 1))
                     return ts
                 if target is not None:
-                    reply = await self._peers.call(target, ISSUE, IssueRequest(count), timeout_s=timeout_s)
+                    reply = await self._peers.call(target, ISSUE, IssueRequest(count, self._known_start_ms), timeout_s=timeout_s)
                     self._note_leaseholder(target)
                     return self._take(reply, count)
             except (KvError, NotSent, ReplyLost, CallFailed) as error:

@@ -10,6 +10,7 @@ Invariants (rule 1):
 - The lease is checked after a request has arrived.
 - The physical part advances with elapsed time, follows the wall clock in bounded steps, and never goes back.  If the wall clock jumps by an
   hour, timestamps advance at most STEP_FACTOR times as fast as time passes (B24).
+- The start of a lease commits with its first mark, so later oracles can still convert its timestamps to times of day.
 """
 
 import logging
@@ -29,6 +30,7 @@ from dsdb.storage.timestamp import (
     COUNTER_BITS,
     MIN_TIMESTAMP,
     SPACING,
+    OracleStart,
     TimeLine,
     Timestamp,
     from_milliseconds,
@@ -88,11 +90,12 @@ class Issuer:
         self._physical_at = clock.now()  # when `_physical_ms` was last updated, by the steady clock
         self._raise_wanted = trio.Event()  # set when the mark should be raised
         self._is_stuck = False  # the last attempt to raise the mark failed
-        self._line_start = (0, 0)  # the wall clock and the physical part when this lease began, in milliseconds
+        self.start = OracleStart(0, 0)  # of this lease
+        self.starts: tuple[OracleStart, ...] = ()  # of this lease and earlier ones, on any node
 
     def line(self) -> TimeLine:
         """Return how the physical part has followed the wall clock since this lease began."""
-        return TimeLine(self._clock.wall_ms(), *self._line_start)
+        return TimeLine(self._clock.wall_ms(), self.start.wall_ms, self.start.oracle_ms)
 
     def newest_nowait(self) -> Timestamp | None:
         """Return the highest timestamp that any oracle can have issued until now; None if this node cannot issue at once.
@@ -167,7 +170,7 @@ class Issuer:
         term = self._system_range.lease_term(SYSTEM_RANGE)
         if term is None:
             return
-        floor = self._next
+        floor, start = self._next, None
         if term != self._term:
             # A new lease starts at the mark of the previous one.
             floor = max(floor, self._system_range.oracle_mark())
@@ -175,14 +178,14 @@ class Issuer:
             if to_milliseconds(Timestamp(floor)) < FIRST_MS:
                 self._physical_ms = float(self._clock.wall_ms())  # the first start of a cluster
             self._physical_at = self._clock.now()
-            self._line_start = self._clock.wall_ms(), int(self._physical_ms)
+            self.start = start = OracleStart(int(self._physical_ms), self._clock.wall_ms())
         ahead_ms = max(self._advance(self._clock.wall_ms()), to_milliseconds(Timestamp(floor)) + 1) + MARK_AHEAD_MS
-        reply = await self._system_range.raise_mark(RaiseMarkRequest(SYSTEM_RANGE, from_milliseconds(ahead_ms)))
+        reply = await self._system_range.raise_mark(RaiseMarkRequest(SYSTEM_RANGE, from_milliseconds(ahead_ms), start))
         if self._system_range.lease_term(SYSTEM_RANGE) != term:
             return
         if term != self._term:
             log.info("issuing timestamps above %d, term %d", floor, term)
-            self._term, self._next = term, max(floor, self._next)
+            self._term, self._next, self.starts = term, max(floor, self._next), reply.starts
         self._limit, self._paced_ms = max(self._limit, reply.mark), None
 
     def _advance(self, wall_ms: int) -> int:

@@ -13,9 +13,11 @@ def serve_timestamps(registry: Registry, issuer: Issuer) -> None:
 
     def issue_nowait(request: IssueRequest) -> IssueReply | None:
         first = issuer.issue_nowait(request.count)
-        return None if first is None else IssueReply(first, issuer.line())
+        if first is None:
+            return None
+        return IssueReply(first, issuer.line(), () if request.known_start_ms in (None, issuer.start.oracle_ms) else issuer.starts)
 
     async def issue(request: IssueRequest) -> IssueReply:
-        return IssueReply(await issuer.issue(request.count, timeout_s=WAIT_S), issuer.line())
+        return IssueReply(await issuer.issue(request.count, timeout_s=WAIT_S), issuer.line(), issuer.starts)
 
     registry.serve_calls(ISSUE, issue, issue_nowait)

@@ -13,15 +13,19 @@ If the text names a fixed time that this node knows to be in the past, the oracl
 
 import re
 from collections.abc import Collection, Iterable, Mapping
+from contextlib import suppress
+
+import trio
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.catalog_rows import read_table
 from dsdb.sql.errors import InvalidParameterError, ObjectNotInStateError, SqlError
+from dsdb.sql.ports.transactions import PortError
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.types.sql_type import INTERVAL, TIMESTAMPTZ
 from dsdb.sql.types.text_format import parse_text
-from dsdb.storage.timestamp import EVEN_LINE, MIN_TIMESTAMP, TimeLine, TimeOfDay, Timestamp
+from dsdb.storage.timestamp import MIN_TIMESTAMP, TimeOfDay, Timestamp, timestamp_at, wall_us_of
 
 with deferrable_imports():
     from dsdb.sql.history.table_versions import lacking_columns, lacking_error, table_versions, was_filled
@@ -29,6 +33,8 @@ with deferrable_imports():
 FOLLOWER_READ = "follower_read_timestamp()"
 FOLLOWER_READ_AGO = "-5s"
 """Used if no closed timestamp is known: somewhat longer than replicas need to close timestamps."""
+ORACLE_WAIT_S = 0.5
+"""After this time, a node that is cut off converts a time of day by what it knows."""
 _NUMBER = re.compile(r"\s*(\d+)(\.\d*)?\s*")
 _MICROSECONDS_A_DAY = 86_400_000_000
 _DAYS_A_MONTH = 30
@@ -41,22 +47,31 @@ async def past_timestamp(text: str, services: Services) -> Timestamp:
         if known > MIN_TIMESTAMP:
             return known
         text = FOLLOWER_READ_AGO
-    if not _is_interval(text):
-        ts = _timestamp_of(moment_of(text, 0), services.time_line())
-        if MIN_TIMESTAMP < ts <= services.latest_issued():
-            return ts
+    if not _is_interval(text) and (issued := await _known_timestamp(moment_of(text, 0), services)) is not None:
+        return issued
     now = await services.begin().read_timestamp()
     line = services.time_line()
-    now_us = EVEN_LINE.wall_us_of(now) if line is None else line.wall_ms * 1000
+    now_us = wall_us_of((), now) if line is None else line.wall_ms * 1000
     moment = moment_of(text, now_us)
     if moment == TimeOfDay(now_us):
         return now
     # The oracle reads its clock in whole milliseconds.
     if moment.wall_us // 1000 > now_us // 1000 if isinstance(moment, TimeOfDay) else moment > now:
         raise InvalidParameterError(f"cannot read AS OF SYSTEM TIME '{text}': it is in the future")
-    if (ts := _timestamp_of(moment, line)) <= MIN_TIMESTAMP:
+    if (ts := _timestamp_of(moment, services)) <= MIN_TIMESTAMP:
         raise InvalidParameterError(f"cannot read AS OF SYSTEM TIME '{text}': it is before all time")
     return min(ts, now)
+
+
+async def _known_timestamp(moment: Timestamp | TimeOfDay, services: Services) -> Timestamp | None:
+    """Return the timestamp of a moment if this node knows that it was issued."""
+    line = services.time_line()
+    if isinstance(moment, TimeOfDay) and (line is None or line.wall_ms * 1000 < moment.wall_us):
+        # Another oracle may have started since the last answer.
+        with trio.move_on_after(ORACLE_WAIT_S), suppress(PortError):
+            await services.begin().read_timestamp()
+    ts = _timestamp_of(moment, services)
+    return ts if MIN_TIMESTAMP < ts <= services.latest_issued() else None
 
 
 async def check_rows_stayed(table_ids: Iterable[int], execution: Execution, read_columns: Mapping[int, Collection[int]]) -> None:
@@ -122,5 +137,5 @@ def _is_interval(text: str) -> bool:
     return text.lstrip().startswith(("-", "+"))
 
 
-def _timestamp_of(moment: Timestamp | TimeOfDay, line: TimeLine | None) -> Timestamp:
-    return (line or EVEN_LINE).timestamp_at(moment.wall_us) if isinstance(moment, TimeOfDay) else moment
+def _timestamp_of(moment: Timestamp | TimeOfDay, services: Services) -> Timestamp:
+    return timestamp_at(services.oracle_starts(), moment.wall_us) if isinstance(moment, TimeOfDay) else moment

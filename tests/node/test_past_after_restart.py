@@ -41,6 +41,38 @@ def test_reads_of_the_past_find_the_rows_of_that_time(down_s: float) -> None:
     simulate(body)
 
 
+def test_times_of_day_keep_their_rows_through_outages_and_fail_overs() -> None:
+    async def body(hosts: Hosts) -> None:
+        first = await hosts.start(Host("a", Address("10.0.0.1", 7432)))
+        await Session(first.node).run("CREATE TABLE t (id INT PRIMARY KEY)")
+        nodes, times = [first], []
+
+        async def write() -> None:
+            for _ in range(2):
+                await Session(nodes[-1].node).run(f"INSERT INTO t VALUES ({len(times)})")
+                await trio.sleep(0.2)
+                times.extend(*await Session(nodes[-1].node).run("SELECT now()::text"))
+                await trio.sleep(0.2)
+
+        for down_s in (60, 0.1):
+            hosts.kill(first)
+            await trio.sleep(down_s)
+            await hosts.start(first)
+            await write()
+        # The new nodes get the earlier starts in a Raft snapshot.
+        nodes += [await hosts.start(Host(f"n{at}", Address(f"10.0.0.{at}", 7432)), first) for at in (2, 3)]
+        await trio.sleep(15)
+        hosts.kill(first)
+        await write()
+        await hosts.start(first)
+        await trio.sleep(8)
+        for host in nodes:
+            for count, time in enumerate(times, start=1):
+                assert await Session(host.node).run(f"SELECT count(*) FROM t AS OF SYSTEM TIME '{time}'") == [(count,)], (host.name, time)
+
+    simulate(body)
+
+
 @pytest.mark.parametrize("down_s", [0.0, 3600.0])
 def test_backups_give_and_take_times_of_the_wall_clock(down_s: float, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     wall_ms, place = SystemClock.wall_ms, tmp_path / "backup"
@@ -56,6 +88,7 @@ def test_backups_give_and_take_times_of_the_wall_clock(down_s: float, tmp_path: 
         connection.execute("INSERT INTO t VALUES (1)")
         between = pause()
         connection.execute("INSERT INTO t VALUES (2)")
+    with dsdb.connect(tmp_path / "store", autocommit=True) as connection:
         [[_, _, _, moment, *_]] = connection.execute(f"BACKUP INTO '{place}' INCREMENTAL").fetchall()
         assert between < datetime.fromisoformat(moment) < pause()
         connection.execute("INSERT INTO t VALUES (3)")

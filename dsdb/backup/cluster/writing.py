@@ -100,8 +100,8 @@ class ClusterBackup(Backup):
         return Manifest(
             database="",
             timestamp=timestamp,
-            time=time_text(timestamp, line := self._services.time_line()),
-            time_line=line,
+            time=time_text(timestamp, starts := self._services.oracle_starts()),
+            oracle_starts=starts,
             is_whole=True,
             cluster_id=self._cluster_id,
             tables=(),

@@ -137,7 +137,7 @@ def _encode_state(state: ReplicatedState) -> bytes:
     membership = state.membership
     changed = {name: tuple(sorted(value)) for name in membership.__struct_fields__ if isinstance(value := getattr(membership, name), tuple)}
     fields = msgspec.structs.astuple(msgspec.structs.replace(state, membership=msgspec.structs.replace(membership, **changed)))
-    return encode(fields[:-1] if state.merge is None else fields)
+    return encode(fields[: state.__struct_fields__.index("merge" if state.merge is None else "oracle_starts")])
 
 
 def checksum(snapshot: EngineSnapshot, keys: ReplicaKeys) -> bytes:

@@ -523,8 +523,8 @@ class RequestServer:
         if replica.range_id != SYSTEM_RANGE:
             raise KvError(InvalidRequest(f"range {replica.range_id} has no oracle mark"))
         if request.mark <= replica.machine.state.mark:
-            return RaiseMarkReply(replica.machine.state.mark)
-        return await replica.propose(RaiseMarkCommand(replica.lease_term, request.mark), None).wait()
+            return RaiseMarkReply(replica.machine.state.mark, replica.machine.state.oracle_starts)
+        return await replica.propose(RaiseMarkCommand(replica.lease_term, request.mark, request.start), None).wait()
 
     async def _transfer(self, replica: Replica, request: TransferLeaseRequest) -> Reply:
         replica.require_lease()

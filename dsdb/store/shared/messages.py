@@ -17,7 +17,7 @@ from dsdb.kv.ids import AttemptId, RangeId, StoreId
 from dsdb.kv.intent_requests import Pusher, TxnMeta, TxnStatus
 from dsdb.kv.lock_requests import PassedLock
 from dsdb.raft.messages import Message, ReplicaId, SnapshotMetadata
-from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
+from dsdb.storage.timestamp import MIN_TIMESTAMP, OracleStart, Timestamp
 from dsdb.store.shared.index_copy import IndexCopy
 from dsdb.store.state.open_intents import UNKNOWN
 from dsdb.store.state.stored_state import MergeState
@@ -210,6 +210,7 @@ class SnapshotHeader(msgspec.Struct, frozen=True, array_like=True, kw_only=True)
     is_last: bool = True
     """This is the last part: the receiver acknowledges it after the Raft snapshot is installed."""
     merge: MergeState | None = None
+    oracle_starts: tuple[OracleStart, ...] = ()
 
 
 class TransportError(OSError):

@@ -329,6 +329,7 @@ class SnapshotReceiver:
             threshold=header.threshold,
             mark=header.mark,
             merge=header.merge,
+            oracle_starts=header.oracle_starts,
         )
         batch.put(META, keys.replicated, encode(state))
         applied = Applied(header.metadata.index, header.metadata.term, header.size_bytes, header.closed, header.intents)

@@ -174,6 +174,7 @@ class SnapshotSender:
                 floor=state.floor,
                 threshold=state.threshold,
                 mark=state.mark,
+                oracle_starts=state.oracle_starts,
                 size_bytes=applied.size_bytes,
                 closed=applied.closed,
                 intents=applied.intents,

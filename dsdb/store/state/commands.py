@@ -14,7 +14,7 @@ from dsdb.kv.ids import AttemptId, StoreId
 from dsdb.kv.intent_requests import ResolveItem, TxnMeta
 from dsdb.kv.merge_requests import FrozenContents, MergeAttempt, MergeStep
 from dsdb.storage.keys import Span
-from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
+from dsdb.storage.timestamp import MIN_TIMESTAMP, OracleStart, Timestamp
 
 
 class Cleanup(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -59,6 +59,7 @@ class RaiseMarkCommand(msgspec.Struct, frozen=True, array_like=True, tag=3, gc=F
 
     lease_term: int
     mark: Timestamp
+    start: OracleStart | None = None
 
 
 class SplitCommand(msgspec.Struct, frozen=True, array_like=True, tag=4, gc=False):

@@ -51,7 +51,7 @@ from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.folding import maintenance
 from dsdb.storage.engine.port import Family, Reader, WriteBatch
 from dsdb.storage.keys import Span
-from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
+from dsdb.storage.timestamp import MIN_TIMESTAMP, STARTS_MAX, Timestamp
 from dsdb.store.state import merging
 from dsdb.store.state.block_merging import BlockMerging, to_merge
 from dsdb.store.state.chunks import put_contents
@@ -246,8 +246,9 @@ class StateMachine:
                 return self._apply_refuse(batch, command)
             case RaiseMarkCommand():
                 if command.mark > self.state.mark:
-                    self._put_state(batch, mark=command.mark)
-                return RaiseMarkReply(self.state.mark)
+                    starts = self.state.oracle_starts + ((command.start,) if command.start else ())
+                    self._put_state(batch, mark=command.mark, oracle_starts=starts[-STARTS_MAX:])
+                return RaiseMarkReply(self.state.mark, self.state.oracle_starts)
             case SplitCommand():
                 return self._apply_split(batch, command)
             case ClearSpanCommand():

@@ -33,7 +33,7 @@ from dsdb.storage import mvcc
 from dsdb.storage.engine.port import Family, Reader, WriteBatch
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import Span, prefix_end
-from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
+from dsdb.storage.timestamp import MIN_TIMESTAMP, OracleStart, Timestamp
 from dsdb.store.state.open_intents import UNKNOWN
 
 INITIAL_INDEX = 10
@@ -97,6 +97,8 @@ class ReplicatedState(msgspec.Struct, frozen=True, array_like=True, kw_only=True
     """The oracle's high-water mark; used in the system range only."""
     merge: MergeState | None = None
     """The attempt to merge the range with a neighbour that it remembers.  Nodes of the first release do not store this field."""
+    oracle_starts: tuple[OracleStart, ...] = ()
+    """The latest ones, in the system range.  Nodes of dsdb 0.4 do not store them, so checksums leave them out."""
 
 
 class LogStart(msgspec.Struct, frozen=True, array_like=True, gc=False):

@@ -37,7 +37,7 @@ from dsdb.sql.session.state.open_transaction import TransactionJob
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statistics.source import GrowthWatch, StatisticsSource
-from dsdb.storage.timestamp import MIN_TIMESTAMP, TimeLine, Timestamp
+from dsdb.storage.timestamp import MIN_TIMESTAMP, OracleStart, TimeLine, Timestamp
 
 HELD_SHARE = 64
 """A result that is held while other statements run gets a query's memory divided by this.  More goes to files."""
@@ -82,7 +82,9 @@ class Services:
     latest_issued: Callable[[], Timestamp] = lambda: MIN_TIMESTAMP
     """Highest timestamp that this node knows to be issued."""
     time_line: Callable[[], TimeLine | None] = lambda: None
-    """Relation of timestamps to the time of day, from the oracle's last answer."""
+    """The oracle's wall clock, from its last answer."""
+    oracle_starts: Callable[[], tuple[OracleStart, ...]] = tuple
+    """They relate timestamps to the time of day, up to that answer."""
     follower_read_ts: Callable[[], Timestamp] = lambda: MIN_TIMESTAMP
     """A past timestamp at which any replica can serve reads, MIN_TIMESTAMP if none is known."""
     full_disks: Callable[[], tuple[str | None, str | None]] = lambda: (None, None)
