@@ -5,7 +5,7 @@
     python -m tests.suites.run django --tests queries lookup   some tests, as their own runner names them
 
 The cluster has isolation_mode = 'postgres'.  The exit code is 1 if a result contradicts the lists in `failures`.
-`build/suites` keeps the output of each part.
+`build/suites` keeps the output of each part.  Compare processor times only without --reuse: a shared machine's speed changes.
 """
 
 import argparse
