@@ -219,7 +219,8 @@ class Leading(Following):
 
     def _on_append_reply(self, message: AppendReply) -> None:
         progress = self._progress.get(message.sender)
-        if progress is None:
+        # A rejection at index 0 answers a message of an earlier term, so its sender may not follow this leader.
+        if progress is None or (message.rejected and not message.index):
             return
         progress.answered()
         if message.commit > progress.known_commit:
