@@ -304,6 +304,10 @@ class RaftLoop:
             self._is_syncing = False
             self._context.disk_health.end_sync()
         self._synced(unsynced)
+        if self._held and not self._needs_sync:
+            # Replies from during this sync depend on no later write, and no further sync is due.
+            self.outbox.add(self._held)
+            self._held = []
 
     def _sync_promptly(self) -> bool:
         """Sync in the calling task if there is little to sync and the disk has been fast.  Saves switches of two tasks and a thread."""
