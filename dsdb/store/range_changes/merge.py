@@ -117,6 +117,7 @@ class RangeMerger:
         command = MergeStepCommand(replica.raft.term, step, attempt)
         if step is MergeStep.UNFREEZE and is_frozen(replica.machine.state) and replica.is_leader:
             # A frozen range has no lease.  The command needs none, because the log of the left range has decided.
+            replica.give_up_older(replica.raft.term)
             reply = await replica.propose(command, None).wait()
         elif step is MergeStep.FREEZE:
             if replica.is_leader and replica.machine.state.merge == MergeState(MergePhase.FROZEN, attempt):

@@ -320,13 +320,13 @@ class Replica(Leaseholder):
         self.lease_term, self.first_lease_due = term, 0.0
         self.context.to_measure.add(self.range_id)
         self.recheck_lease()
-        self._give_up_older(term)
+        self.give_up_older(term)
         if self.range_id == SYSTEM_RANGE:
             self.set_low_water(term, self.machine.state.mark)
             return False
         return True
 
-    def _give_up_older(self, term: int) -> None:
+    def give_up_older(self, term: int) -> None:
         """Give up proposals of our earlier terms that are missing from the log with which we lead.
 
         Another leader may still commit one of them later.  Nothing waits for it here, because its place in our log goes to another command.

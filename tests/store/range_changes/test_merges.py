@@ -330,3 +330,32 @@ def test_a_merged_range_is_not_split_while_a_replica_installs_the_raft_snapshot_
         assert cluster.engines[StoreId(3)].first(Family.DELTA, *cleared) is None
 
     simulate(3, body, config=StoreConfig(log_keep_entries=8))
+
+
+def test_an_unfreeze_at_the_log_index_of_a_lost_command_releases_its_latch() -> None:
+    async def body(cluster: Cluster) -> None:
+        attempt, store = await split(cluster), cluster.store(1)
+        await cluster.put(key(7), b"x")
+
+        async def write_in_vain(number: int) -> None:
+            with pytest.raises(KvError):
+                await store.serve(CommitRequest(RIGHT, cluster.new_attempt(), cluster.oracle.issue(), None, (Write(key(number), b"lost"),)))
+
+        cluster.network.isolate(StoreId(1), cluster.ids)
+        async with trio.open_nursery() as nursery:
+            for number in range(10, 20):
+                nursery.start_soon(write_in_vain, number)
+        successor = await cluster.wait_leaseholder(RIGHT)
+        cluster.network.heal()
+        await trio.sleep(3)
+        await freeze(cluster, attempt)
+        successor._replicas[RIGHT].raft.transfer_leadership(store._replicas[RIGHT].replica_id)
+        successor._replicas[RIGHT].mark_dirty()
+        await trio.sleep(1)
+        assert store._replicas[RIGHT].is_leader
+        await step(cluster, attempt, MergeStep.GIVE_UP)
+        await step(cluster, attempt, MergeStep.UNFREEZE)
+        for number in range(10, 20):
+            await cluster.put(key(number), b"new")
+
+    simulate(3, body)
