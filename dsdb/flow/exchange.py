@@ -49,6 +49,8 @@ BUFFERED_S = 60.0
 """How long buffered rows wait to be fetched."""
 BUFFER_SHARE = 4
 """A fragment buffers this part (1 / BUFFER_SHARE) of a query's memory limit in memory, and the rest in files."""
+CHUNK_BYTES_MAX = 16 << 20
+"""A larger batch is sent in parts, because it must fit into an RPC frame.  The engine limits only the rows of its batches."""
 _MIXER = np.uint64(0x9E3779B97F4A7C15)
 """2⁶⁴ divided by the golden ratio [Knuth, "The Art of Computer Programming", volume 3, section 6.4]."""
 
@@ -110,6 +112,15 @@ JOIN_PARTS: Method[PartJoinRequest, None] = Method(
 
 Partitioner = Callable[[pa.Array], npt.NDArray[np.int64]]
 """Returns the part number of each value of a column."""
+
+
+def bounded_batches(batches: Sequence[pa.RecordBatch]) -> list[pa.RecordBatch]:
+    """Halve batches until each has at most CHUNK_BYTES_MAX, or one row."""
+    found: list[pa.RecordBatch] = []
+    for batch in batches:
+        half = batch.num_rows // 2
+        found += bounded_batches([batch.slice(0, half), batch.slice(half)]) if half and batch.nbytes > CHUNK_BYTES_MAX else [batch]
+    return found
 
 
 def partition_rows(batch: pa.RecordBatch, cut: Cut, parts_of: Partitioner) -> list[pa.RecordBatch]:
@@ -209,7 +220,7 @@ class ExchangeBuffers:
 
     async def serve(self, request: PartRequest) -> AsyncIterator[bytes]:
         """Return a part as chunks for RPC, and remove it.  Raises KvError."""
-        for batch in self.take(request).to_batches():
+        for batch in bounded_batches(self.take(request).to_batches()):
             yield batch.serialize().to_pybytes()
 
     async def drop_old(self) -> None:
@@ -268,5 +279,5 @@ class PartJoiner:
         except RpcError as error:
             raise KvError(Unavailable(f"a node with buffered rows of an exchange does not answer: {error}")) from error
         yield msgspec.msgpack.encode(JoinedHeader(counts, table.schema.serialize().to_pybytes()))
-        for batch in table.to_batches():
+        for batch in bounded_batches(table.to_batches()):
             yield batch.serialize().to_pybytes()

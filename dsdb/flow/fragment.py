@@ -18,7 +18,7 @@ from typing import NamedTuple
 import msgspec
 import pyarrow as pa
 
-from dsdb.flow.exchange import Cut, ExchangeBuffers
+from dsdb.flow.exchange import Cut, ExchangeBuffers, bounded_batches
 from dsdb.flow.failures import FailureDetail, FragmentError, failure
 from dsdb.flow.scanning import Piece, Scanner, ScanSource, input_table
 from dsdb.kv.ids import AttemptId, RangeId
@@ -239,8 +239,7 @@ class FragmentRunner:
         # The slices of a row-wise query are bounded, and so are the tables that it joins.
         table = await self._engine.run(sql, inputs, is_bounded=request.stage.is_rowwise, functions=request.stage.functions)
         meter.engine_s += time.perf_counter() - begun
-        found: list[pa.RecordBatch] = table.to_batches()
-        return found or [pa.RecordBatch.from_pylist([], schema=table.schema)]
+        return bounded_batches(table.to_batches()) or [pa.RecordBatch.from_pylist([], schema=table.schema)]
 
 
 def decode_chunk(chunk: bytes, schema: pa.Schema | None) -> tuple[FragmentOutput, pa.Schema | None]:

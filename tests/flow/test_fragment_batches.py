@@ -4,13 +4,15 @@ import contextlib
 from collections.abc import AsyncGenerator, Iterator
 from typing import Any
 
+import pyarrow as pa
 import pytest
 import trio
 
-from dsdb.flow.fragment import FragmentOutput, FragmentRequest, FragmentRunner
+from dsdb.flow.fragment import FragmentOutput, FragmentRequest, FragmentRunner, decode_chunk
 from dsdb.flow.gather import RemoteScanner
 from dsdb.flow.scanning import BATCH_BYTES, Piece
 from dsdb.kv.ids import RangeId
+from dsdb.rpc.frames import FRAME_BYTES_MAX
 from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.sql.ports.stages import LeafStage, TableScan
 from dsdb.storage.datum import Kind
@@ -90,3 +92,25 @@ def test_a_query_runs_here_over_the_rows_of_a_node_that_lacks_its_functions(is_r
     steps = trio.run(run)
     assert sum(step.batch.num_rows for step in steps if step.batch is not None) == steps[-1].counts.rows_read == 500
     assert queries == [None]
+
+
+@pytest.mark.long
+def test_sorted_wide_rows_leave_in_chunks_that_fit_into_rpc_frames() -> None:
+    async def run() -> None:
+        engine = QueryEngine()
+        try:
+            scan = TableScan(spans=(Span(b"", b"\xff"),), layouts=(LAYOUT,), columns=LAYOUT.columns, names=("c",))
+            stage = LeafStage(scan=scan, sql="SELECT row_number() OVER () AS n, c FROM input ORDER BY n LIMIT 1801", is_rowwise=False)
+            request = FragmentRequest(stage, (Piece(RangeId(1), Span(b"", b"\xff")),), Timestamp(1), None)
+            schema: pa.Schema | None = None
+            numbers: list[int] = []
+            async for chunk in FragmentRunner(Rows(1810, 40_000), engine).serve(request):
+                size_bytes = len(chunk)
+                assert size_bytes < FRAME_BYTES_MAX
+                step, schema = decode_chunk(chunk, schema)
+                numbers += [] if step.batch is None else step.batch.column("n").to_pylist()
+            assert numbers == list(range(1, 1802))
+        finally:
+            engine.close()
+
+    trio.run(run)
