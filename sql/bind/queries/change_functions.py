@@ -51,6 +51,8 @@ class ChangesSource(BaseSource):
         super().__init__(input_name, with_change(stored), positions)
         self.stored = stored
         self.is_net = is_net
+        # changes() gives several versions of a row, and neither function gives a hidden key.
+        self.has_unique_key = is_net and not any(stored.column_by_id(part.column_id).hidden for part in stored.primary.columns)
         self.moments = tuple(moments)
 
     @property

@@ -106,6 +106,8 @@ class Grouper:
         always = set[str]().union(*map(_always_grouped, self._grouping.elements))
         always |= {key.bound.name for key in self._grouping.keys if isinstance(key.bound, ColumnRef) and key.column.name in always}
         for source in sources:
+            if not source.has_unique_key:
+                continue
             declared = (source.table if source.tree is None else source.tree.members[0]).declared_key
             index = declared if declared is not None and declared.unique and declared.is_valid else source.table.primary
             key = {source.table.column_by_id(part.column_id).name for part in index.columns}

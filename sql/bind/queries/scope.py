@@ -190,6 +190,9 @@ class BaseSource:
     virtual: Mapping[str, int] = {}
     """The engine names that the statement has for the values of virtual columns, and the positions of these."""
 
+    has_unique_key = True
+    """Whether the primary key of `table` identifies its rows."""
+
     def __init__(self, input_name: str, table: TableDescriptor, positions: dict[str, int]) -> None:
         self.input_name = input_name
         self.table = table

@@ -121,3 +121,22 @@ SELECT 0
 SELECT * FROM changes(t, NULL);
 ---
 42501 permission denied for table t
+
+# Changes can be grouped without a primary key.  A key identifies a row of diff(), but not of changes().
+RESET ROLE; CREATE TABLE keyless (i int); CREATE TABLE keyed (k int PRIMARY KEY, v int);
+---
+RESET
+CREATE TABLE
+CREATE TABLE
+
+PREPARE counted AS SELECT count(*) FROM changes(keyless, '-1s') UNION ALL SELECT count(*) FROM diff(keyless, '-1s');
+---
+PREPARE
+
+PREPARE net AS SELECT v FROM diff(keyed, '-1s') GROUP BY k;
+---
+PREPARE
+
+SELECT v FROM changes(keyed, '-1s') GROUP BY k;
+---
+42803 column "changes.v" must appear in the GROUP BY clause or be used in an aggregate function
