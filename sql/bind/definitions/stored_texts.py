@@ -6,7 +6,7 @@
 Invariants:
 - A stored text means the same in every session.  Only calls and casts of stable functions, such as now(), current_setting() and
   `at::date`, depend on the session that runs them, as in PostgreSQL.
-- In a query, `*` is expanded, and tables and columns are qualified.
+- In a query, `*` is expanded, and tables and columns are qualified.  `ROW(t.*)` is expanded too, also for OLD and NEW.
 
 Not here: which expressions a clause allows (`dsdb.sql.bind.definitions.expressions`).
 """
@@ -45,7 +45,7 @@ from dsdb.sql.ir.evaluate import compile_scalar
 from dsdb.sql.parse.dialect.nodes import IS_NATIONAL, XmlCall
 from dsdb.sql.parse.dialect.spellings import written_out
 from dsdb.sql.parse.parser import parse_type
-from dsdb.sql.parse.trees import START, copy_of, without_positions
+from dsdb.sql.parse.trees import START, copy_of, own_position, without_positions
 from dsdb.sql.parse.type_names import built_in_type, type_from, type_node
 from dsdb.sql.text.characters import is_digits
 from dsdb.sql.text.names import name_parts, quoted_name
@@ -90,14 +90,11 @@ def resolved(
     except SqlError:
         bind(copy_of(tree))  # the same error, with its true position
         raise
-    if implied := [node for position, node in enumerate(nodes, start=1) if position in notes.implied]:
-        # Only a symbol has a place for the id of its operator.
-        for node in reversed(implied):
-            node.replace(written_out(node, copy_of))
+    own = set() if is_query else set(map(id, own_columns(root)))
+    if _write_out_operators(nodes, notes) or (not only_enums and _expand_rows(nodes, notes, set() if keeps_qualifiers else own)):
         return resolved(root.this, bind, names, now, is_query=is_query, only_enums=only_enums, keeps_qualifiers=keeps_qualifiers)
     for position, use in notes.casts.items():
         _put_cast(nodes[position - 1], use, names)
-    own = set() if is_query else set(map(id, own_columns(root)))
     # A star of fields copies its row, so it comes after the row's parts.
     order = sorted(enumerate(nodes, start=1), key=lambda each: -each[0] if each[0] in notes.fields else -len(nodes) - 1)
     for position, node in order:
@@ -114,16 +111,14 @@ def resolved(
             put_operator_id(node, notes.operators[position])
         elif position in notes.calls and isinstance(node, exp.Column):
             node.replace(exp.Anonymous(this=node.name, expressions=[]))
+        elif isinstance(node, exp.Dot) and position in notes.fields and not only_enums:
+            _put_fields(node, notes.fields[position])
         elif only_enums or keeps_qualifiers:
             continue
         elif id(node) in own and node.text("table") != POLICY_ROW:
             _refuse_whole_row(node, position, notes)
             node.replace(exp.Column(this=node.this))
-        elif isinstance(node, exp.Column | exp.Star):
-            _put_columns(node, position, notes)
-        elif isinstance(node, exp.Dot) and position in notes.fields:
-            _put_fields(node, notes.fields[position])
-        elif isinstance(node, exp.Dot):
+        elif isinstance(node, exp.Column | exp.Star | exp.Dot):
             _put_columns(node, position, notes)
         elif isinstance(node, exp.Table) and position in tables:
             node.set("catalog", None)
@@ -145,6 +140,37 @@ def stored_text(tree: exp.Expr, *, is_query: bool = False) -> str:
 def without_path(names: Names) -> Names:
     """Return the names of the same database without a search_path, so that each object needs its schema."""
     return Names(names.catalog, names.database_id, names.database, ())
+
+
+def _write_out_operators(nodes: Sequence[exp.Expr], notes: Notes) -> bool:
+    """Name the users' operators that nodes imply, because only a symbol has a place for an id.  Tell whether there were any."""
+    implied = [node for position, node in enumerate(nodes, start=1) if position in notes.implied]
+    for node in reversed(implied):
+        node.replace(written_out(node, copy_of))
+    return bool(implied)
+
+
+def _expand_rows(nodes: Sequence[exp.Expr], notes: Notes, own: set[int]) -> bool:
+    """Replace `t.*` and `(t).*` in row constructors by the columns that the table has now.  Tell whether there were any.
+
+    own: ids of the nodes that name a table in its own definition.  They stay for `_refuse_whole_row`.
+    """
+    is_changed = False
+    for position, node in enumerate(nodes, start=1):
+        if position not in notes.expanded or isinstance(node.parent, exp.Select | exp.Returning):
+            continue
+        row = node.this.unnest() if isinstance(node, exp.Dot) else node
+        names = notes.rows.get(own_position(row))
+        # Two columns of a sub-query may have one name, and then only the star finds them.
+        if isinstance(row, exp.Column) and id(row) not in own and names is not None and len(set(names)) == len(names):
+            table = [part.name for part in (row.parts[:-1] if row.is_star else row.parts)]
+            _replace_item(node, [_column_of(table, name) for name in names])
+            is_changed = True
+    return is_changed
+
+
+def _column_of(table: Sequence[str], name: str) -> exp.Column:
+    return exp.Column(this=identifier(name), **dict(zip(("table", "db", "catalog"), map(identifier, reversed(table)))))
 
 
 def _put_cast(node: exp.Expr, use: CastUse, names: Names) -> None:
@@ -251,10 +277,7 @@ def _put_columns(node: exp.Expr, position: int, notes: Notes) -> None:
         if parts is not None
     ]
     if node.is_star:
-        assert node.parent is not None, "an item of a SELECT"
-        assert node.index is not None, "an item of a SELECT"
-        items = node.parent.expressions
-        node.parent.set("expressions", [*items[: node.index], *columns, *items[node.index + 1 :]])
+        _replace_item(node, columns)
     else:
         columns[0].this.set("quoted", (node.expression if isinstance(node, exp.Dot) else node.this).args.get("quoted"))
         node.replace(columns[0])
@@ -262,10 +285,14 @@ def _put_columns(node: exp.Expr, position: int, notes: Notes) -> None:
 
 def _put_fields(node: exp.Expr, names: Sequence[str]) -> None:
     """Replace `(row).*` in a list by the fields that it stands for."""
+    _replace_item(node, [exp.Dot(this=copy_of(node.this), expression=identifier(name, is_free=True)) for name in names])
+
+
+def _replace_item(node: exp.Expr, new: Sequence[exp.Expr]) -> None:
     assert node.parent is not None, "an item of a list"
     assert node.index is not None, "an item of a list"
-    items, fields = node.parent.expressions, [exp.Dot(this=copy_of(node.this), expression=identifier(name, is_free=True)) for name in names]
-    node.parent.set("expressions", [*items[: node.index], *fields, *items[node.index + 1 :]])
+    items = node.parent.expressions
+    node.parent.set("expressions", [*items[: node.index], *new, *items[node.index + 1 :]])
 
 
 def identifier(name: str, *, is_free: bool = False) -> exp.Identifier:

@@ -29,6 +29,7 @@ from dsdb.sql.errors import (
     UndefinedFunctionError,
     WrongObjectTypeError,
 )
+from dsdb.sql.parse.parser import parse_expression
 from dsdb.sql.parse.schema.triggers import CreateTriggerStatement
 from dsdb.sql.parse.trees import find
 from dsdb.sql.types.sql_type import TypeName
@@ -125,7 +126,7 @@ def _condition(
 
     stored = text_to_store(tree, bind, binder, keeps_qualifiers=True)
     used: dict[int, str] = {}
-    for node in own_columns(tree):
+    for node in own_columns(parse_expression(stored)):
         row, column = node.table or node.name, table.column(node.name) if node.table else None
         if not statement.is_row:
             raise InvalidObjectDefinitionError("statement trigger's WHEN condition cannot reference column values")

@@ -32,7 +32,7 @@ from dsdb.sql.bind.scalars.collations import current_locale
 from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.scalar import bind_scalar
-from dsdb.sql.bind.stored.notes import JoinedColumn, UsingPair, annotation_of, note_since
+from dsdb.sql.bind.stored.notes import JoinedColumn, UsingPair, annotation_of, current_notes, note_since
 from dsdb.sql.bind.stored.reading import reference_of, stored_tree
 from dsdb.sql.catalog import large_objects
 from dsdb.sql.catalog.dependencies import whole_database
@@ -440,7 +440,12 @@ def _with_alias(item: FromItem, node: exp.Expr) -> FromItem:
     alias = node.args.get("alias")
     if alias is None:
         return item
-    relation = Relation(alias=alias.name, columns=rename_columns(item.visible, alias, alias.name))
+    if (notes := current_notes()) is not None:
+        # The alias names columns by their places, so a stored query needs even those that it does not read.
+        notes.used.update([each.engine_name for each in item.visible if not each.hidden][: len(alias.columns)])
+    # Unlike the row of a table, that of a join in a stored query does not gain the columns that were added later.
+    columns = [msgspec.structs.replace(each, row_name=None) if each.hidden else each for each in item.visible]
+    relation = Relation(alias=alias.name, columns=rename_columns(columns, alias, alias.name))
     return msgspec.structs.replace(item, relations=(relation,), visible=relation.columns)
 
 

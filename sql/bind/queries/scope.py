@@ -150,6 +150,7 @@ class Relation(msgspec.Struct, frozen=True, kw_only=True):
         is_named = type_ is not None and type_.fields is not None and type_.fields.types == tuple([each.declared_type for each in shown])
         return WholeRow(
             names=[each.row_name or each.name for each in shown],
+            aliases=[each.name for each in shown],
             columns=[each.scope_column() for each in shown],
             type=type_ if is_named else None,
             presence=[each.scope_column() for each in self.columns] if self.is_extended else (),

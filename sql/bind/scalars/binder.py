@@ -48,9 +48,11 @@ class WholeRow(msgspec.Struct, frozen=True, kw_only=True):
     """The columns of a table or query in FROM, as the fields of one value.
 
     type: None unless it is the row type of a table or view.  presence: all columns if a join may give a row of NULLs for it, else none.
+    aliases: the names that find the columns in this query, which `t AS u (x, y)` changes.
     """
 
     names: Sequence[str]
+    aliases: Sequence[str]
     columns: Sequence[ScopeColumn]
     type: SqlType | None = None
     presence: Sequence[ScopeColumn] = ()

@@ -48,8 +48,10 @@ def without_stars(nodes: Sequence[exp.Expr], bind: Callable[[exp.Expr], Scalar])
         if type_.fields is None:
             problem = "record type has not been registered" if type_.is_row else f"type {type_} is not composite"
             raise WrongObjectTypeError(problem, position=position_of(node))
-        if not is_of_table and (notes := current_notes()) is not None and (position := own_position(node)) is not None:
-            notes.fields[position] = type_.fields.names
+        if (notes := current_notes()) is not None and (position := own_position(node)) is not None:
+            notes.expanded.add(position)
+            if not is_of_table:
+                notes.fields[position] = type_.fields.names
         for place, name in enumerate(type_.fields.names):
             found.append(exp.Dot(this=exp.Paren(this=copy_of(row.unnest())), expression=exp.to_identifier(name, quoted=True)))
             FIELD_PLACE.set(found[-1], place)
@@ -62,7 +64,7 @@ def whole_row(parts: tuple[str, ...], binder: Binder, position: int | None) -> S
     if found is None:
         return None
     if (notes := current_notes()) is not None:
-        notes.rows.add(position)
+        notes.rows[position] = found.aliases
 
     def bound(each: ScopeColumn) -> Scalar:
         return column(each.engine_name, each.type, nullable=each.nullable, position=position)

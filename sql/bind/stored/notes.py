@@ -77,8 +77,10 @@ class Notes:
         """The user's cast that converts the value of a node."""
         self.implied: set[int | None] = set()
         """The nodes that compare by a user's operator without naming it, as IN may."""
-        self.rows: set[int | None] = set()
-        """The names that stand for the whole row of a table."""
+        self.rows: dict[int | None, Sequence[str]] = {}
+        """The names that stand for the whole row of a table, each with the names of its columns."""
+        self.expanded: set[int | None] = set()
+        """The `t.*` and `(row).*` that stand for several items of a list, and not for one row."""
         self.calls: set[int | None] = set()
         """The names that stand for a call without arguments, as SYSTEM_USER does."""
         self.variables: set[int | None] = set()
