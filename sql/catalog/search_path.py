@@ -30,6 +30,7 @@ from dsdb.sql.catalog.object_ids import FIRST_OID, descriptor_id, type_id_of, ty
 from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.catalog.rights import EVERY_RIGHT, Access
 from dsdb.sql.catalog.roles import Right
+from dsdb.sql.catalog.sequence_owners import owning_column
 from dsdb.sql.catalog.stored.row_types import row_type_of
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, PG_CATALOG
 from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS, read_only_error
@@ -348,8 +349,9 @@ class Names:
         column = table.column(name)
         if column is None or column.hidden:
             raise UndefinedColumnError(f'column "{name}" of relation "{table.name}" does not exist')
-        if column.identity is not None:
-            return self.catalog.sequence_by_id(column.identity.sequence_id)
+        used = None if column.identity is None else self.catalog.sequence_by_id(column.identity.sequence_id)
+        if used is not None and owning_column(table, used) == column:
+            return used
         # A virtual table may have the id of a stored one.
         owned = [found for found in self.catalog.owned_sequences(table.table_id) if found.database_id == table.database_id]
         return next((found for found in owned if found.owner_column_id == column.column_id), None)

@@ -13,6 +13,7 @@ from dsdb.sql.catalog.code.triggers import TRUNCATE
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import Right
+from dsdb.sql.catalog.sequence_owners import owning_column
 from dsdb.sql.catalog.transition import completed
 from dsdb.sql.ddl.core.plan import DdlPlan
 from dsdb.sql.errors import FeatureNotSupportedError, WrongObjectTypeError
@@ -65,10 +66,8 @@ async def _edit(statement: TruncateStatement, execution: Execution, editor: Cata
     for table in tables:
         editor.excused.add(("table", table.table_id))
         editor.replace_table(table, _emptied(table))
-        for column in table.columns if statement.restart_identity else ():
-            sequence = editor.catalog.sequence_by_id(column.identity.sequence_id) if column.identity is not None else None
-            is_parents = sequence is not None and table.parent_ids and sequence.owner_table_id != table.table_id
-            if sequence is not None and not column.hidden and not is_parents:
+        for sequence in editor.catalog.owned_sequences(table.table_id) if statement.restart_identity else ():
+            if (column := owning_column(table, sequence)) is not None and not column.hidden:
                 again = msgspec.structs.replace(sequence, generation=sequence.generation + 1)
                 editor.replace_sequence(sequence, again)
                 Access(editor.catalog, execution.session.current_user).check_owner(table)
