@@ -270,6 +270,9 @@ def _cast(node: Scalar, target: SqlType, explicit: bool) -> Scalar:
     source = node.type
     if source == target:
         return node
+    if not explicit and (target.element or target).name is TypeName.INTERNAL_CHAR and (source.element or source).name is TypeName.INT:
+        # PostgreSQL refuses this assignment.  Released versions assigned the first digit, and stored defaults may rely on that.
+        return _cast(_cast(node, TEXT if source.element is None else array_of(TEXT), explicit), target, explicit)
     if is_literal(node):
         return converted(node, cast_function(source, target, explicit=explicit), target)
     if is_constant(node):

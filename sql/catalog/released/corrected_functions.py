@@ -34,6 +34,9 @@ _ORDERING = deferrable_pattern(r"(?<![-<>@#])[<>](?![-<>@])|\b(?:BETWEEN|greates
 _PADDED_CAST = deferrable_pattern(r"\bCHAR(?:ACTER)?\b(?! VARYING)", re.IGNORECASE)
 _NOT_EQUATED = r'(?<!\w){}(?!\w|"?\s*(?:=|<>|!=|(?:NOT|IN|IS|I?LIKE)\b(?! BETWEEN)))'
 """96ead508 ordered CHAR(n) with its padding.  That needs `_ORDERING`, and such a cast or a column that is not just tested for equality."""
+_BYTE_CAST = deferrable_pattern(r'(?:::| AS )"char"(?<!\'::"char")', re.IGNORECASE)
+_INT_CAST = deferrable_pattern(r"(?:::| AS )int(?:eger|4)?\b", re.IGNORECASE)
+"""96ead508 cast between "char" and INT by the digit, not by the code of the character."""
 _FORMAT_OF_PATTERNS = 5
 
 
@@ -64,6 +67,8 @@ def _has_corrected_patterns(table: TableDescriptor, index: IndexDescriptor, bodi
     if any((type_.element or type_).name is TypeName.CITEXT for type_ in types) and _MATCHES.search(text):
         return True
     if any(column.type.is_text and re.search(_READING.format(re.escape(column.name)), text, re.IGNORECASE) for column in table.columns):
+        return True
+    if _BYTE_CAST.search(text) or (_INT_CAST.search(text) and any((each.element or each).name is TypeName.INTERNAL_CHAR for each in types)):
         return True
     is_collated = (index.locale and index.locale.cases) or "COLLATE" in text.upper() or any(type_.named_collation for type_ in types)
     return bool(_CORRECTED_IN_5.search(text) or (is_collated and _COLLATED_MATCHES.search(text)))

@@ -1,4 +1,7 @@
-"""TEXT, VARCHAR(n) and CHAR(n), and the catalogue's NAME and "char".  Each type converts to and from them by its text form."""
+"""TEXT, VARCHAR(n) and CHAR(n), and the catalogue's NAME and "char".  Each type converts to and from them by its text form.
+
+Only the casts between "char" and INT use the code of the character, as a signed byte.
+"""
 
 import re
 import struct
@@ -6,12 +9,23 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
-from dsdb.sql.errors import CharacterError, InvalidParameterError, StringTruncationError
+from dsdb.sql.errors import CharacterError, InvalidParameterError, NumericOutOfRangeError, StringTruncationError
 from dsdb.sql.text.names import quoted_text
 from dsdb.sql.types.collation import collation_key, order_of
 from dsdb.sql.types.encodings import decode_value
 from dsdb.sql.types.key_forms import unpadded
-from dsdb.sql.types.sql_type import LENGTH_BYTES, TEXT, Conversion, SqlType, TypeDefinition, TypeName, define_types
+from dsdb.sql.types.sql_type import (
+    LENGTH_BYTES,
+    TEXT,
+    Cast,
+    CastContext,
+    Conversion,
+    SqlType,
+    TypeDefinition,
+    TypeName,
+    define_casts,
+    define_types,
+)
 from dsdb.sql.types.type_entry import TypeSizes
 from dsdb.storage.datum import Datum
 
@@ -180,6 +194,22 @@ def _byte_text(code: int) -> str:
     return "" if not code else chr(code) if code < 128 else f"\\{code:o}"
 
 
+def _signed_code(text: str) -> int:
+    return code if (code := _byte_of(text)) < 128 else code - 256
+
+
+def _of_signed_code(code: int) -> str:
+    if not -128 <= code < 128:
+        raise NumericOutOfRangeError('"char" out of range')
+    return _byte_text(code & 255)
+
+
+_ENGINE_SIGNED_CODE = """(CASE WHEN strlen({0}) <= 1 THEN ascii({0})
+    ELSE (ascii(({0})[2]) - 48) * 64 + (ascii(({0})[3]) - 48) * 8 + ascii(({0})[4]) - 48 - 256 END)"""
+_ENGINE_OF_SIGNED_CODE = """(CASE WHEN {0} NOT BETWEEN -128 AND 127 THEN error('[22003] "char" out of range')
+    WHEN {0} < 0 THEN chr(92) || printf('%o', {0} & 255) WHEN {0} = 0 THEN '' ELSE chr({0} & 127) END)"""
+"""Both are without a Python function, which the nodes of earlier releases would lack."""
+
 define_types(
     Text(TypeName.TEXT, "text", "text 25 1009 -1 S t i x 100 46 47 2414 2415"),
     _Varchar(TypeName.VARCHAR, "character varying", "varchar 1043 1015 -1 S f i x 100 1046 1047 2432 2433"),
@@ -188,4 +218,8 @@ define_types(
     _Byte(TypeName.INTERNAL_CHAR, '"char"', "char 18 1002 1 Z f c p 0 1245 33 2434 2435"),
     _Literal(TypeName.UNKNOWN, "unknown", "unknown 705 0 -2 X f c p 0 109 110 2416 2417"),
     _Literal(TypeName.REFCURSOR, "refcursor", "refcursor 1790 2201 -1 U f i x 0 46 47 2414 2415"),
+)
+define_casts(
+    Cast(TypeName.INTERNAL_CHAR, TypeName.INT, CastContext.EXPLICIT, lambda _, __: _signed_code, _ENGINE_SIGNED_CODE),
+    Cast(TypeName.INT, TypeName.INTERNAL_CHAR, CastContext.ASSIGNMENT, lambda _, __: _of_signed_code, _ENGINE_OF_SIGNED_CODE),
 )

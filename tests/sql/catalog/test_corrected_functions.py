@@ -47,6 +47,9 @@ def test_an_outdated_index_hides_no_row(monkeypatch: pytest.MonkeyPatch) -> None
         ("(tr ~ 'i')::text", True),
         ("(s::text[])[1]", True),
         ("(c > 'a')::text", True),
+        ('lower(id::"char")', True),
+        ("b::int::text", True),
+        ("(b = 'a')::text", False),
         ("greatest(c, 'a')", True),
         ("(s::char(2) BETWEEN 'a' AND 'b')::text", True),
         ("(c = 'a' AND id > 0 OR c NOT IN ('b', 'e') OR c <> 'd' OR c IS NULL)::text", False),
@@ -60,7 +63,7 @@ def test_indexes_on_corrected_patterns_wait_for_reindex(key: str, is_outdated: b
     async def run() -> None:
         database, session, query = LocalDatabase(), SessionState(), f"EXPLAIN SELECT id FROM t WHERE {key} = 'x'"
         await database.found()
-        await database.run(session, 'CREATE TABLE t (id INT PRIMARY KEY, s TEXT, c CHAR(2), tr TEXT COLLATE "tr-x-icu")')
+        await database.run(session, 'CREATE TABLE t (id INT PRIMARY KEY, s TEXT, c CHAR(2), b "char", tr TEXT COLLATE "tr-x-icu")')
         with monkeypatch.context() as released:
             released.setattr(indexes, "newly_filled", lambda table, index, catalog: index)
             await database.run(session, f"CREATE INDEX matched ON t (({key}))")

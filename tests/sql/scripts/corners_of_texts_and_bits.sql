@@ -47,3 +47,29 @@ SELECT *, to_json('a'::char(3)), octet_length('a'::char(3)), pg_typeof(current_u
 id | a | b | c | to_json | octet_length | pg_typeof
 3 | 3 | 3 | 3 | "a  " | 3 | name
 SELECT 1
+
+# Casts between "char" and INT use the code of the character, as a signed byte.  An assignment takes the digit.
+CREATE TABLE codes (i int, c "char" DEFAULT 3); INSERT INTO codes (i) VALUES (-128), (-1), (0), (65), (NULL);
+---
+CREATE TABLE
+INSERT 0 5
+
+SELECT i::"char" AS letter, i::"char"::int AS code, c::int, '3'::"char"::int, 65::"char" FROM codes ORDER BY i;
+---
+letter | code | c | int4 | char
+\200 | -128 | 51 | 51 | A
+\377 | -1 | 51 | 51 | A
+ | 0 | 51 | 51 | A
+A | 65 | 51 | 51 | A
+NULL | NULL | 51 | 51 | A
+SELECT 5
+
+SELECT (i + 63)::"char" FROM codes;
+---
+22003 "char" out of range
+
+SELECT relkind::int FROM pg_class WHERE relname = 'codes';
+---
+relkind
+114
+SELECT 1
