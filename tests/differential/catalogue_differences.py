@@ -42,7 +42,7 @@ COLUMNS = {
     r"pg_proc\.pro(argnames|nargdefaults|argdefaults)": "functions have overloads, not named or optional arguments",
     r"pg_proc\.pro(volatile|isstrict|rettype)": "true of dsdb's function, which gets the time zone as an argument, or has another type",
     r"pg_cast\.castcontext": "true of dsdb, which casts among types of text, and among types of oids, more readily",
-    r"pg_attrdef\.adbin|pg_constraint\.conbin|pg_index\.ind(pred|exprs)": "SQL, where PostgreSQL has its internal form",
+    r"pg_attrdef\.adbin|pg_index\.ind(pred|exprs)": "SQL, where PostgreSQL has its internal form",
     r"pg_settings\.\w+": "describes dsdb's settings",
     r"pg_rewrite\.ev_(action|qual)": "PostgreSQL's internal form of a query",
     r"pg_stat(io|_xact)?_(all|user)_(tables|indexes|sequences)\.(?!.*(name|relid)$)\w+": _OTHER_WORK,

@@ -293,7 +293,7 @@ def constraint_rows(view: CatalogView) -> Rows:
                 own = (
                     inheritance_of(view, table, constraint) if table.inherits_from else _inherited(0 if constraint.name in above else None)
                 )
-                yield common | {"oid": oid} | _check(table, constraint) | own
+                yield common | {"oid": oid} | _check(view, table, constraint) | own
 
 
 def _inherited(parent: int | None) -> Fields:
@@ -305,11 +305,11 @@ def _timing(found: IndexDescriptor | TriggerDescriptor) -> Fields:
     return {"condeferrable": found.is_deferrable, "condeferred": found.is_deferred}
 
 
-def _check(table: TableDescriptor, found: CheckDescriptor) -> Fields:
+def _check(view: CatalogView, table: TableDescriptor, found: CheckDescriptor) -> Fields:
     numbers = {table.column_by_id(column_id).name: number for column_id, number in attribute_numbers(table).items()}
     key = tuple([numbers[name] for name in columns_in_order(found.expression) if name in numbers])
     own: Fields = {"conname": found.name, "contype": "c", "convalidated": found.is_valid, "connoinherit": found.is_no_inherit}
-    return own | {"conbin": found.expression, "conkey": key or None}
+    return own | {"conbin": view.display().expression(found.expression, table), "conkey": key or None}
 
 
 def parent_index(view: CatalogView, found: ForeignKeyDescriptor) -> tuple[TableDescriptor, Index | None]:

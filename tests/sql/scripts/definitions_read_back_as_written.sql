@@ -88,3 +88,14 @@ CREATE FUNCTION
 t | abc
 SELECT 1
 DROP FUNCTION
+
+# The condition of a CHECK has its parentheses, unless it is pretty.
+CREATE TABLE bounded (b int CHECK (b < 1000));
+---
+CREATE TABLE
+
+SELECT pg_get_expr(conbin, conrelid), pg_get_expr(conbin, conrelid, true) FROM pg_constraint WHERE conrelid = 'bounded'::regclass;
+---
+pg_get_expr | pg_get_expr
+(b < 1000) | b < 1000
+SELECT 1
