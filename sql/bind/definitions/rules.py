@@ -17,10 +17,12 @@ from dsdb.sql.catalog.code.triggers import NEW, OLD
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import DELETE, INSERT, SELECT
 from dsdb.sql.catalog.references import ViewReference
-from dsdb.sql.errors import InvalidObjectDefinitionError, SqlSyntaxError, UndefinedTableError
+from dsdb.sql.errors import InvalidObjectDefinitionError, SqlSyntaxError, UndefinedColumnError, UndefinedTableError
+from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.schema.rules import CreateRuleStatement, unsupported_rule
 from dsdb.sql.parse.trees import copy_of, find
 from dsdb.sql.parse.writes import target_of
+from dsdb.sql.text.names import quoted_name
 
 
 def read_rule(statement: CreateRuleStatement, table: TableDescriptor, binder: StatementBinder) -> RuleDescriptor:
@@ -66,6 +68,9 @@ class _RuleTexts:
         for node in own_columns(tree):
             if target is None and self._lacking and not node.table and self._table.column(node.name):
                 node.set("table", identifier(NEW if self._lacking == OLD else OLD))
+            elif target is not None and not node.table and node.name not in (OLD, NEW) and self._table.column(node.name):
+                hint = f"Name its row, as in {'OLD' if self._lacking == NEW else 'NEW'}.{quoted_name(node.name)}."
+                raise UndefinedColumnError(f'column "{node.name}" does not exist', hint=hint, position=position_of(node))
             self._note(node, is_condition=target is None)
 
         def bind(each: exp.Expr) -> None:
