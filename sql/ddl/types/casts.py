@@ -44,6 +44,11 @@ from dsdb.sql.types.sql_type import BOOL, CASTS, INT, RECORD, TEXT, VARCHAR, Sql
 from dsdb.sql.types.type_ids import entry_of
 
 _STORED_AS_TEXT = ("text", "varchar", "citext", "json", "xml")
+_TEXT_CASTS = frozenset(
+    [(other, text) for other in ("bool", "cidr", "inet", "xml") for text in ("text", "varchar", "bpchar")]
+    + [("text", "xml"), ("varchar", "xml"), ("bpchar", "xml"), ("text", "regclass"), ("varchar", "regclass")]
+)
+"""The casts through the text form that PostgreSQL has in pg_cast."""
 
 
 class UserCast(MemberObject[CastDescriptor]):
@@ -62,9 +67,9 @@ class UserCast(MemberObject[CastDescriptor]):
     def find(cls, name: ObjectName, place: Place) -> Self:
         """Find one.  Raises UndefinedObjectError, DependentObjectsError."""
         wanted = cls(place, _between(name, place))
-        if _is_built_in(wanted.desc):
-            raise DependentObjectsError(f"cannot drop {wanted.description} because it is required by the database system")
         if (found := next(filter(wanted.desc.clashes_with, place.names.casts()), None)) is None:
+            if _is_built_in(wanted.desc):
+                raise DependentObjectsError(f"cannot drop {wanted.description} because it is required by the database system")
             raise UndefinedObjectError(f"cast from type {' to type '.join(wanted.type_names)} does not exist")
         return cls(place, found)
 
@@ -123,6 +128,7 @@ def _is_built_in(cast: CastDescriptor) -> bool:
     """Tell whether the types have a cast of their own, and not just one through text or of their items."""
     source, target = cast.source, cast.target
     is_own = (source.name, target.name) in CASTS or (source.is_text and target.is_text)
+    is_own = is_own or (not id_of_type(source) and not id_of_type(target) and (entry_of(source).name, entry_of(target).name) in _TEXT_CASTS)
     return is_own and source.domain is None and target.domain is None and cast_context(source, target) is not None
 
 

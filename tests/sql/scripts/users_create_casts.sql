@@ -224,3 +224,8 @@ notice: 00000 type "nothing" does not exist, skipping
 DROP CAST
 notice: 00000 cast from type date to type integer does not exist, skipping
 DROP CAST
+
+# Some casts through text are built in.
+CREATE CAST (varchar AS xml) WITH INOUT;
+---
+42710 cast from type character varying to type xml already exists
