@@ -218,7 +218,8 @@ class LockRequestServer:
             known = self._context.waits.waiting(claim.attempt, claim.rank[0], "tuple", partial(locks.blockers, claim), interrupt)
             with waiting_for_lock() if is_brief else known:
                 # The wait keeps its number from look to look, because a search for deadlocks must meet it in three rounds of messages.
-                while True:
+                # Its registration may already have broken a cycle, by letting this claim pass.
+                while claim.state is ClaimState.WAITING:
                     look_s = min(max(locks.expires_at(claim.key) - clock.now(), LOOK_MIN_S), LOOK_S)
                     await beats.wait_at_most(min(max(until - clock.now(), 0.0), look_s), signal)
                     if claim.state is ClaimState.WAITING:
