@@ -23,7 +23,7 @@ SEEDS: Seeds = (
     (14, 25.0, ("crash", "split"), KINDS),
     (1, 10.0, ("relaid",), KINDS),
     # Slow disks let two commands resolve the same block intent.
-    (15, 6.0, ("slow disk", "late"), ("ingest", "read", "write")),
+    (24, 6.0, ("slow disk", "late"), ("ingest", "read", "write")),
 )
 CHANGE_SEEDS: Seeds = (
     (2, 8.0, ("block echo", "stalls"), True),
