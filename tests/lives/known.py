@@ -54,6 +54,10 @@ KNOWN = (
     ),
     Known("ALTER TABLE.* TYPE ", "42883|42804", "42883|42804|42P17", _TWO_ERRORS),
     Known(
+        "ALTER TABLE.* TYPE ", "ok", '42704 data type (text|character varying) has no default operator class for access method "gi(n|st)"',
+        "In dsdb, btree_gin and btree_gist work without CREATE EXTENSION.",
+    ),
+    Known(
         "ALTER TABLE.* TYPE ", "42883 operator does not exist: (text|character varying.*) [*] numeric", "",
         "PostgreSQL keeps an implicit cast of the old type, as in `a::numeric * 0.5`, which then parses the new texts.",
     ),
