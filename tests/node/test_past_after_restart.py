@@ -69,6 +69,9 @@ def test_times_of_day_keep_their_rows_through_outages_and_fail_overs() -> None:
         for host in nodes:
             for count, time in enumerate(times, start=1):
                 assert await Session(host.node).run(f"SELECT count(*) FROM t AS OF SYSTEM TIME '{time}'") == [(count,)], (host.name, time)
+            # A node can learn of new timestamps through its replicas, before any oracle has answered it.
+            vars(host.parts.oracle).update(_line=None, _starts=(), _known_start_ms=0)
+            assert await Session(host.node).run(f"SELECT count(*) FROM t AS OF SYSTEM TIME '{times[0]}'") == [(1,)], host.name
 
     simulate(body)
 
