@@ -66,8 +66,9 @@ sqlalchemy-suite: $(STAMP) ## SQLAlchemy's own tests of dialects
 
 ## Checks of the source and the release
 
-lint: $(STAMP) ## ruff and mypy
+lint: $(STAMP) ## ruff, the format and mypy
 	$(BIN)/ruff check .
+	$(BIN)/ruff format --check .
 	$(BIN)/mypy
 
 CLIENTS_CODE := -p dsdb.driver -p dsdb.files -m dsdb.errors -p dsdb.sqlalchemy -p dsdb.cli.shell $(addprefix -m dsdb.cli.,main import_export dump node_commands range_commands cert)

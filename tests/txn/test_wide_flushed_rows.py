@@ -1,6 +1,5 @@
 """A large transaction of wide rows is whole after its clean-up.  The engine's scans give such rows in short chunks."""
 
-
 import pytest
 
 import dsdb
