@@ -23,39 +23,21 @@ block intents among other rows, and histories of blocks in several parts.  Since
 Since version 2 of BACKUP, a backup has descriptors in place of SQL statements.
 """
 
-STORE = 5
+STORE = 6
 BLOCK = 3
 STORE_KEY = 1
 DUMP = 2
 BACKUP = 2
-CLUSTER = 5
+CLUSTER = 6
 RPC = 1
 PROTOCOL = 1
 
-CLUSTER_WITH_CHECKED_INTENTS = 5
-"""From this format on, the requests of a parallel commit may carry the checks of their keys.  An older leaseholder would ignore them."""
-
-CLUSTER_WITH_ENDINGS = 5
-"""From this format on, a store may write version 3 of BLOCK, which Raft snapshots carry to other nodes."""
-
-CLUSTER_WITH_FENCED_READS = 5
-"""From this format on, queries may read without a timestamp, because every schema change waits for them."""
-
-CLUSTER_WITH_REGIONS = 5
-"""From this format on, databases, schemas and partitioned tables may have placements, and constraints may count replicas."""
-
-CLUSTER_WITH_GUESSES = 5
-"""From this format on, a commit may carry guesses.  An older leaseholder would ignore them."""
-
-CLUSTER_WITH_VERSION_TOKENS = 5
-"""From this format on, a transaction may choose the xmin of its rows.  An older node would report the commit timestamp instead."""
-
-CLUSTER_WITH_NAN = 5
-"""From this version on, a column of NUMERIC(p, s) can hold NaN."""
-
-CLUSTER_OF_LAST_RELEASE = 4
+CLUSTER_OF_LAST_RELEASE = 5
 """Nodes of this version serve beside those of the last release, but only in a cluster of this format.  Older clusters upgrade with all
-nodes stopped (`in_effect`).  Nodes of releases do not say which format they know, so they count as knowing this one."""
+nodes stopped (`in_effect`)."""
+
+CLUSTER_OF_SILENT_NODES = 4
+"""Nodes before 0.5 do not say which format they know.  It is at most this one."""
 
 
 def in_effect(stored: int) -> int:

@@ -9,10 +9,9 @@ from collections.abc import Iterable, Mapping
 import msgspec
 
 from dsdb.backup.descriptor_rewrite import warning
-from dsdb.sql.admin.cluster import allow_rules
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.cluster import RefusedError
-from dsdb.sql.ports.placement_constraints import PlacedObject, Rules, public_schema_id, rules_text
+from dsdb.sql.ports.placement_constraints import PlacedObject, public_schema_id, rules_text
 from dsdb.sql.ports.transactions import PortError, Transaction
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.state.result import Notice
@@ -52,17 +51,13 @@ async def restore_rules(services: Services, ruled: Iterable[tuple[PlacedObject, 
         name, rules = f"{placed.name or 'the cluster'}{where}", settings.rules
         try:
             try:
-                doubts = await _configure(services, placed, rules)
+                doubts = await services.cluster.configure_ranges(placed, rules)
             except RefusedError as error:
                 if not (left_out := {rule: rules.pop(rule) for rule in _LOCAL_RULES if rule in rules}):
                     raise
                 texts.append(f"a placement was left out, because {error}; to restore it{where}: {placed.statement(left_out)}")
-                doubts = await _configure(services, placed, rules) if rules else []
+                doubts = await services.cluster.configure_ranges(placed, rules) if rules else []
             texts += [f"the placement of {name}: {text}" for text in doubts]
         except (PortError, SqlError, RefusedError) as error:
             texts.append(f"the rules for the ranges of {name} may be missing ({error}): they are {rules_text(rules)}")
     return [warning(text) for text in texts]
-
-
-async def _configure(services: Services, placed: PlacedObject, rules: Rules) -> list[str]:
-    return await allow_rules(services, placed, rules) + await services.cluster.configure_ranges(placed, rules)

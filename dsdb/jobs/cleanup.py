@@ -133,7 +133,7 @@ class Cleanup:
 
     async def _remove_layouts(self) -> None:
         if (catalogs := self.catalogs) is not None:
-            for table in await self._layouts.due_tables(catalogs):
+            for table in self._layouts.due_tables(catalogs):
                 name = f"layouts of table {table.table_id}"
                 await self._tasks.attempt("dropped tables", name, self._layouts.remove_from, table, catalogs, expected=EXPECTED)
 

@@ -26,7 +26,6 @@ from dsdb.sql.catalog.catalog_rows import read_table
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.leases import CatalogLeases
 from dsdb.sql.catalog.row_layouts import known_layouts
-from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.storage.columnar.blocks.block_rows import layout_id_of
 from dsdb.storage.keys import Span, index_prefix, key_after, prefix_span
 from dsdb.storage.timestamp import Timestamp
@@ -39,8 +38,6 @@ LAYOUTS_MIN = 8
 PAGE_ROWS = 1_000
 PAUSE_SEARCHES = 100
 """A table is searched again only after so many times the duration of its last search."""
-FORMAT = 5
-"""Nodes of dsdb 0.4 would fail the transactions that are changing the table."""
 IDLE_POLLS, IDLE_POLL_S = 50, 0.1
 """How often, and at what interval, the job looks for a moment at which nobody changes the table."""
 
@@ -56,18 +53,12 @@ class UnusedLayouts:
         self._due_at: dict[int, float] = {}
         """Table id → the earliest time of its next search, by this node's clock."""
 
-    async def due_tables(self, catalogs: CatalogLeases) -> list[TableDescriptor]:
-        """Return the tables that are worth a search.  Raises PortError."""
+    def due_tables(self, catalogs: CatalogLeases) -> list[TableDescriptor]:
+        """Return the tables that are worth a search."""
         catalog, now = catalogs.newest, self._clock.now()
         self._due_at = {table_id: at for table_id, at in self._due_at.items() if at > now}
         tables = [] if catalog is None else [table for each in catalog.databases() for table in catalog.tables(each.database_id)]
-        due = [table for table in tables if len(table.layouts) >= LAYOUTS_MIN and table.table_id not in self._due_at]
-        try:
-            if due:
-                await catalogs.check_versions("removing layouts is", FORMAT)
-        except FeatureNotSupportedError:
-            return []
-        return due
+        return [table for table in tables if len(table.layouts) >= LAYOUTS_MIN and table.table_id not in self._due_at]
 
     async def remove_from(self, table: TableDescriptor, catalogs: CatalogLeases) -> None:
         """Search a table, and remove its unused layouts.  Raises KvError, PortError, SqlError."""

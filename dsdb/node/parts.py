@@ -214,7 +214,6 @@ class NodeParts:
             counters=self.txn_counters,
             limits=self._config.transactions,
             worker=worker,
-            cluster_format=self.store.cluster_format.in_effect,
             has_publications=lambda: self.leases.newest is not None and self.leases.newest.has_publications(),
             announce=self._announce,
         )

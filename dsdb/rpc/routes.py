@@ -112,7 +112,7 @@ class Dialer:
                 raise Refused(reason, reason)
             if answer.kind != FrameKind.PONG:
                 raise FrameError(f"it answers a greeting with a frame of kind {answer.kind}")
-            if (answer.payload[0] if answer.payload else formats.CLUSTER_OF_LAST_RELEASE) < (needed := self._cluster_format()):
+            if (answer.payload[0] if answer.payload else formats.CLUSTER_OF_SILENT_NODES) < (needed := self._cluster_format()):
                 reason = too_old(route.node_id, needed)
                 raise Refused(reason, reason)
         return stream, frames

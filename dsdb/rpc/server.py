@@ -53,13 +53,13 @@ class Hello(msgspec.Struct, frozen=True, array_like=True):
     cluster_id: empty until the node has joined a cluster; wanted: the node expected at this address, 0 for any.
     format: the newest format of the cluster that the node knows.  A PONG has the same of the other side.
     via: the relay, 0 for none.  route: the same number on a control connection and its bulk connections; ended: the last routes to this
-    node that the caller has closed.  Nodes of dsdb 0.4 send none of these three, and ignore them.
+    node that the caller has closed.
     """
 
     cluster_id: str
     node_id: NodeId
     wanted: NodeId = NodeId(0)
-    format: int = formats.CLUSTER_OF_LAST_RELEASE
+    format: int = formats.CLUSTER_OF_SILENT_NODES
     via: NodeId = NodeId(0)
     route: int = 0
     ended: tuple[int, ...] = ()

@@ -10,7 +10,6 @@ from dsdb.kv.ids import AttemptId, NodeId
 from dsdb.oracle import OracleClient
 from dsdb.ranges import Router
 from dsdb.sql.ports.guessing import PAUSE_RUNS_MAX, GuessRecord
-from dsdb.storage.formats import CLUSTER
 from dsdb.storage.timestamp import Timestamp
 from dsdb.txn.cleanup.after_commit import TxnCleaner
 from dsdb.txn.counters import TxnCounters
@@ -47,7 +46,6 @@ class TransactionFactory:
         replicas: LocalReplicas | None = None,
         limits: TxnLimits | None = None,
         worker: Offload | None = None,
-        cluster_format: Callable[[], int] = lambda: CLUSTER,
         has_publications: Callable[[], bool] = lambda: False,
         announce: Callable[[Announcement], None] = lambda _: None,
     ) -> None:
@@ -66,7 +64,6 @@ class TransactionFactory:
             heartbeats=heartbeats,
             limits=limits or TxnLimits(),
             worker=worker,
-            cluster_format=cluster_format,
             has_publications=has_publications,
             notifier=self.notifier,
             new_attempt=attempts.__next__,

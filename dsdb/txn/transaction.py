@@ -40,7 +40,6 @@ from dsdb.sql.ports.transactions import (
     WriteBlockedError,
 )
 from dsdb.storage.encoding.row_codec import RowLayout
-from dsdb.storage.formats import CLUSTER_WITH_CHECKED_INTENTS
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.timestamp import SPACING, Timestamp
 from dsdb.txn.block_writer import BlockPlace, BlockWriter
@@ -465,7 +464,7 @@ class KvTransaction(TxnReads, eq=False):
     def _lows_for_intents(self, weak: WeakLevel) -> dict[bytes, Timestamp]:
         """Return the checks of written keys, if the requests that lay their intents can make them, which saves a round (rule 36)."""
         writes = self._buffer.by_key
-        if len(writes) > FEW_ITEMS or self._services.cluster_format() < CLUSTER_WITH_CHECKED_INTENTS:
+        if len(writes) > FEW_ITEMS:
             return {}
         if len(self._sender.router.cached_groups(sorted(writes)) or ()) < 2:
             return {}

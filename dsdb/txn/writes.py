@@ -48,7 +48,6 @@ class TxnServices(msgspec.Struct, frozen=True, kw_only=True):
     heartbeats: LockHeartbeats
     limits: TxnLimits
     worker: Offload | None
-    cluster_format: Callable[[], int]
     has_publications: Callable[[], bool]
     notifier: NotificationSender
     new_attempt: Callable[[], AttemptId]

@@ -36,18 +36,16 @@ from dsdb.sql.parse.admin.cluster import (
 from dsdb.sql.parse.admin.ranges import ConfigureStatement, SplitAtStatement, Subject
 from dsdb.sql.pg_catalog.system.tables import cluster_setting_rows, cluster_settings
 from dsdb.sql.ports.cluster import RefusedError
-from dsdb.sql.ports.placement_constraints import CLUSTER, PlacedObject, Rules
+from dsdb.sql.ports.placement_constraints import CLUSTER, PlacedObject
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.session.commands.administration import cancel_session, check_superuser
 from dsdb.sql.session.context.execution import Execution
-from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.table.index_table import index_table, is_inverted
 from dsdb.sql.table.partitions.tree import refuse_partitioned
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.text.plurals import counted
 from dsdb.sql.types.sql_type import BIGINT, TEXT
-from dsdb.storage.formats import CLUSTER_WITH_REGIONS
 
 T = TypeVar("T")
 _SETTING_COLUMNS = tuple(ResultColumn(name, TEXT) for name in ("name", "value", "default_value", "description"))
@@ -119,23 +117,8 @@ class ConfigurePlan:
 
     async def run(self, execution: Execution) -> Result:
         """Store the rules.  Warn about those that the present nodes cannot fulfil.  Raises PortError."""
-        if execution.catalog.format < CLUSTER_WITH_REGIONS and self._placed.needs_new_format(self._changes):
-            execution.release_catalog()
-            execution.attempt.notices += map(Notice, await _translate_refusal(allow_rules(execution.services, self._placed, self._changes)))
         warnings = await _translate_refusal(execution.services.cluster.configure_ranges(self._placed, self._changes))
         return Result(self._tag, row_count=None, notices=tuple(Notice(warning, "01000", "WARNING") for warning in warnings))
-
-
-async def allow_rules(services: Services, placed: PlacedObject, rules: Rules) -> list[str]:
-    """Raise the cluster's version if some rules need that, and return a sentence about it.  The caller holds no catalogue.
-
-    That step is final, so rules that are refused do not take it.  Raises RefusedError, PortError, FeatureNotSupportedError.
-    """
-    if placed.needs_new_format(rules):
-        await services.cluster.check_rules(placed, rules)
-        if await services.catalogs.raise_format("this placement is", CLUSTER_WITH_REGIONS):
-            return [f"this placement has raised the cluster's version to {CLUSTER_WITH_REGIONS}: older releases cannot return"]
-    return []
 
 
 def _placed_object(statement: ConfigureStatement, binder: StatementBinder) -> PlacedObject:

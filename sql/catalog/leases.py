@@ -259,8 +259,8 @@ class CatalogLeases(NodeLease):
                 hint="Upgrade these nodes, or decommission those that will not come back.",
             )
 
-    async def raise_format(self, what: str, format: int, *, committed: Callable[[], None] | None = None) -> bool:
-        """Keep older nodes out of the cluster for good.  Return False if that was done before.  The caller holds no catalogue.
+    async def raise_format(self, what: str, format: int, *, committed: Callable[[], None] | None = None) -> None:
+        """Keep older nodes out of the cluster for good.  The caller holds no catalogue.
 
         Raises as `check_versions` and `change` do.
         """
@@ -269,10 +269,9 @@ class CatalogLeases(NodeLease):
             editor.least_format = format
 
         if self._stored is not None and self._stored.format >= format:
-            return False
+            return
         await self.check_versions(what, format, is_final=True)
         await self.change(edit, committed=committed)
-        return True
 
     # Ids.
 

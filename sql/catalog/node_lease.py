@@ -40,7 +40,6 @@ from dsdb.sql.ports.transactions import (
     Transaction,
     TransactionRetryError,
 )
-from dsdb.storage import formats
 from dsdb.storage.errors import DiskFullError
 from dsdb.storage.keys import prefix_span, system_key
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp, from_milliseconds
@@ -317,8 +316,7 @@ class NodeLease:
         await txn.commit(deadline=row.expiration)
         self._row = row
         self._renewed_at = began
-        # The schema changes of older nodes would not wait for it.
-        self.trusted_until = trusted_until if catalog.format >= formats.CLUSTER_WITH_FENCED_READS else 0.0
+        self.trusted_until = trusted_until
         catalog.lease_expiration = row.expiration
         self._is_used = False
 

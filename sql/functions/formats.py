@@ -28,8 +28,6 @@ current_formats = _formats.get
 enter_formats, leave_formats = _formats.set, _formats.reset
 """Do as `in_formats`, for a caller that runs for each statement.  The second takes the result of the first."""
 _CODES = {TEXT: "text", TIMESTAMP: "timestamp", TIMESTAMPTZ: "timestamptz"}
-FORMAT_OF_CLOCK_WORDS = 5
-"""The first version of the cluster whose nodes have READ_BY_CLOCK."""
 _READERS_MAX = 8
 
 
@@ -174,4 +172,4 @@ def _clock_reader(_: Sequence[SqlType], target: SqlType) -> Callable[[str, int, 
 
 
 define_formatted("IN_FORMATS", lambda source, target: assignment_function(source, target) or (lambda value: value))
-define_of_rows(f"READ_BY_CLOCK(text, timestamptz, text) -> any since={FORMAT_OF_CLOCK_WORDS}", _clock_reader)
+define_of_rows("READ_BY_CLOCK(text, timestamptz, text) -> any since=5", _clock_reader)

@@ -55,9 +55,6 @@ class ClusterView(Protocol):
     async def leaseholder(self, spans: Sequence[Span]) -> "LeaseholderInfo":
         """Return the node with most leases of the ranges in some spans.  Raises PortError."""
 
-    async def check_rules(self, placed: PlacedObject, changes: Rules) -> list[str]:
-        """Refuse and warn as `configure_ranges` does, but change nothing."""
-
     async def configure_ranges(self, placed: PlacedObject, changes: Rules) -> list[str]:
         """Change settings of an object's ranges, by field name of RangeSettingsInfo.
 

@@ -79,11 +79,6 @@ class PlacedObject(NamedTuple):
         """Return the statement that gives it some rules."""
         return f"ALTER {f'{self.kind.word} {self.name}'.rstrip()} CONFIGURE PLACEMENT ({rules_text(rules)})"
 
-    def needs_new_format(self, rules: Rules) -> bool:
-        """Say whether nodes before `formats.CLUSTER_WITH_REGIONS` would misread these rules of it."""
-        has_numbers = any(isinstance(value, tuple) and counted_replicas(value) for value in rules.values())
-        return has_numbers or (self.kind not in (PlacedKind.CLUSTER, PlacedKind.TABLE) and set(rules.values()) != {None})
-
 
 CLUSTER = PlacedObject(PlacedKind.CLUSTER, 0, 0)
 

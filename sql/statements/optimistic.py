@@ -14,7 +14,6 @@ from dsdb.sql.rows.client_tables import is_given
 from dsdb.sql.session.context.execution import Execution, Plan, StatementServices
 from dsdb.sql.session.state.open_transaction import OpenTransaction
 from dsdb.sql.session.state.session_state import SessionState
-from dsdb.storage.formats import CLUSTER_WITH_GUESSES
 
 
 def may_guess(plan: Plan) -> bool:
@@ -24,7 +23,7 @@ def may_guess(plan: Plan) -> bool:
 
 def guess_in_statement(execution: Execution, record: GuessRecord) -> None:
     """Make the unused transaction of a write optimistic, if that may pay."""
-    if execution.catalog.format >= CLUSTER_WITH_GUESSES and (txn := execution.services.optimistic(execution.txn, record, False)):
+    if txn := execution.services.optimistic(execution.txn, record, False):
         execution.txn = execution.session.statement_txn = execution.attempt.optimistic = txn
         execution.session.tentative_counts = []
 

@@ -48,7 +48,9 @@ def test_an_older_cluster_refuses_new_nodes_and_upgrades_with_all_nodes_stopped(
             NodeProcess(tmp_path / "new", join=[first.address]).start()
         third.terminate()
         third.launcher = LAUNCHER
-        with pytest.raises(RuntimeError, match=r"this store has version 3, and node \d runs an older version.*Stop all nodes"):
+        with pytest.raises(
+            RuntimeError, match=rf"this store has version {len(RELEASES) - 1}, and node \d runs an older version.*Stop all nodes"
+        ):
             third.start()
         third.launcher = old
         run(third.start(), "INSERT INTO t VALUES (2)")

@@ -1,6 +1,7 @@
-"""Slots that the last release has made, and the positions that their consumers have stored, go on during and after a rolling upgrade."""
+"""Slots that releases have made, and the positions that their consumers have stored, go on during and after an upgrade."""
 
 import itertools
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -11,8 +12,9 @@ from dsdb.cli.processes import NodeProcess
 from tests.cluster.test_mixed_versions import released_launcher, run
 from tests.publishing.consumer import Connection, Consumer
 from tests.publishing.resuming_consumer import ResumingConsumer
+from tests.released.test_released import RELEASES
 
-RELEASE = "96ead508"
+FIRST_WITH_SLOTS = "96ead508"
 
 
 async def replication(node: NodeProcess) -> Connection:
@@ -26,8 +28,9 @@ async def replication(node: NodeProcess) -> Connection:
 
 
 @pytest.mark.long
-def test_consumers_have_no_gap_and_no_repeat(tmp_path: Path) -> None:
-    launcher, ids = released_launcher(RELEASE), itertools.count(1)
+@pytest.mark.parametrize("release", [FIRST_WITH_SLOTS, RELEASES[-1]])
+def test_consumers_have_no_gap_and_no_repeat(release: str, tmp_path: Path) -> None:
+    launcher, ids = released_launcher(release), itertools.count(1)
     whole, nodes = Consumer({"t": ("id",)}), list[NodeProcess]()
 
     def write(*at: NodeProcess) -> int:
@@ -66,14 +69,17 @@ def test_consumers_have_no_gap_and_no_repeat(tmp_path: Path) -> None:
 
         async def follow_into_the_next() -> None:
             await parts.follow(303 + 1)
-            # The older node gives all changes of a transaction one position, so its consumers can only continue after a whole one.
+            # A node of 0.4 gives all changes of a transaction one position, so its consumers can only continue after a whole one.
             parts.stored = parts.committed
             parts.changes.pop()
 
         trio.run(follow_into_the_next)
-        for place in (1, 0):
-            nodes[place].terminate()
-            nodes[place] = NodeProcess(nodes[place].store, listen=nodes[place].address).start()
+        for places in ([1], [0]) if release == RELEASES[-1] else ([1, 0],):
+            for place in places:
+                nodes[place].terminate()
+                nodes[place] = NodeProcess(nodes[place].store, listen=nodes[place].address)
+            with ThreadPoolExecutor() as threads:
+                list(threads.map(NodeProcess.start, [nodes[place] for place in places]))
             trio.run(resume, last, 170)
             for node in nodes:
                 last = write(*nodes)

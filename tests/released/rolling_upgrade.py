@@ -61,13 +61,7 @@ MIGRATION = (
     "NOTIFY migrated",
 )
 """A transaction with locks and a notification.  It must not wait for the end of an upgrade."""
-NEWEST_DEFINITIONS = (
-    "CREATE PUBLICATION {}_roots WITH (truncate_as_delete)",
-    "CREATE TABLE {}.days (day DATE DEFAULT ('now'::text)::date)",
-    "CREATE VIEW {}.bytewise AS SELECT 'B' ~<~ 'a' AS is_less",
-    "CREATE TABLE {}.ids (id XID8)",
-    "CREATE VIEW {}.acting AS SELECT current_role AS name",
-)
+NEWEST_DEFINITIONS = ("CREATE VIEW {}.patterns AS SELECT similar_escape('a%', NULL) AS pattern",)
 """No released version can read these, so they must wait for the end of an upgrade."""
 
 

@@ -14,7 +14,7 @@ import pytest
 from dsdb.cli.processes import NodeProcess
 
 HERE = Path(__file__).parent
-RELEASES = ("25b3505", "86c58855", "b55d6884", "96ead508")
+RELEASES = ("25b3505", "86c58855", "b55d6884", "96ead508", "bc673a44")
 """Oldest first."""
 PROGRAMS = sorted(HERE.glob("*/program_*.py"))
 STORES = sorted(path.parent for path in HERE.glob("*/stores/*/store.tar.xz"))

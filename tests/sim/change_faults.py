@@ -47,8 +47,7 @@ PAUSES_S = ((0.0,), (0.0, 0.0, 0.002, 0.02), (0.002, 0.02, 0.1))
 def lower_limits(hooks: Hooks, chance: random.Random) -> None:
     """Let a lookup or a merge of a few rows take several steps, and rewrite blocks or pass them by."""
     limits = merge_changes.BlockLimits(chance.choice((1, 1, 2, 3)), chance.choice((2, 3, 8)))
-    # A third of the runs have no endings, as during an upgrade.
-    hooks.wrap(block_merging, "BlockLimits", lambda _: lambda *given, **more: limits._replace(has_endings=limits.rows_max != 3))
+    hooks.wrap(block_merging, "BlockLimits", lambda _: lambda *given: limits)
     for module, name, value in SMALL_LIMITS:
         hooks.wrap(module, name, lambda _, value=value: value)
     hooks.wrap(merge_changes, "DENSE_PART", lambda usual: chance.choice((2, usual)))

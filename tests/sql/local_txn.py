@@ -563,9 +563,6 @@ class LocalCluster:
     async def leaseholder(self, spans: Sequence[Span]) -> LeaseholderInfo:
         return LeaseholderInfo(1, "localhost", 7432, "")
 
-    async def check_rules(self, placed: PlacedObject, changes: Rules) -> list[str]:
-        return []
-
     async def configure_ranges(self, placed: PlacedObject, changes: Rules) -> list[str]:
         defaults = {"max_bytes": 67108864, "load_requests": 1000, "load_bytes": 16777216, "replicas": 3}
         settings = {name: value for name, value in {**self.configured.get(placed.object_id, {}), **changes}.items() if value is not None}

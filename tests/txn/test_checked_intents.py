@@ -5,9 +5,8 @@ import pytest
 from bench.scale_out import by_hand
 from bench.scale_out.counts import REQUESTS, counting, kinds_of
 from dsdb.sql.ports.transactions import Isolation, KeyExistsError, TransactionRetryError
-from dsdb.storage.formats import CLUSTER
 from dsdb.storage.keys import index_prefix
-from dsdb.txn import KvTransaction, transaction
+from dsdb.txn import KvTransaction
 from tests.sim.slow_cluster import SlowCluster
 from tests.sim.test_slow_links import on_cluster
 
@@ -16,8 +15,7 @@ KEYS = [PREFIX + name for name in (b"a", b"b", b"c", b"d")]
 """Node 1 leads the first two, and node 2 the others."""
 
 
-@pytest.mark.parametrize("is_upgraded", [True, False])
-def test_each_key_is_checked_from_its_own_statement(is_upgraded: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_each_key_is_checked_from_its_own_statement() -> None:
     async def scenario(cluster: SlowCluster) -> None:
         async def change(key: bytes) -> None:
             (other := cluster.parts[1].transactions.begin()).put(key, b"other")
@@ -49,12 +47,11 @@ def test_each_key_is_checked_from_its_own_statement(is_upgraded: bool, monkeypat
         txn, before = await write_all(None), read()
         await txn.commit()
         requests = kinds_of(read() - before, REQUESTS)
-        assert (requests["Stage"], requests["Prewrite"], requests["Refresh"]) == (1, 1, 0 if is_upgraded else 2)
+        assert (requests["Stage"], requests["Prewrite"], requests["Refresh"]) == (1, 1, 0)
 
     async def without_moves(cluster: SlowCluster) -> None:
         with by_hand.without_moves():
             await scenario(cluster)
 
-    monkeypatch.setattr(transaction, "CLUSTER_WITH_CHECKED_INTENTS", CLUSTER if is_upgraded else CLUSTER + 1)
     with counting() as read:
         on_cluster(without_moves)

@@ -109,14 +109,14 @@ class NodeClusterView:
 
         Returns a warning for each wish that the current nodes cannot meet.  Raises PortError, RefusedError.
         """
-        warnings = await self.check_rules(placed, changes)
+        warnings = await self._check_rules(placed, changes)
         if not await change_range_settings(self._transactions, placed, changes):
             raise RefusedError(f"the {placed.kind} was dropped meanwhile")
         self._hurry_splitter()
         self._wake_coordinator()
         return warnings
 
-    async def check_rules(self, placed: PlacedObject, changes: Rules) -> list[str]:
+    async def _check_rules(self, placed: PlacedObject, changes: Rules) -> list[str]:
         """Refuse and warn as `configure_ranges` does, but change nothing."""
         places, stored = await self._places(), await self._range_settings()
         stored[placed.object_id] = msgspec.structs.replace(stored.get(placed.object_id, StoredSettings()), **changes)

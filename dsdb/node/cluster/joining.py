@@ -47,8 +47,8 @@ JOIN_PAUSE_S = 0.3
 """Pause after trying all addresses to join."""
 UPGRADE_STOPPED = (
     f"This version of dsdb serves beside older nodes only in a cluster of version {formats.CLUSTER_OF_LAST_RELEASE}.  "
-    "Stop all nodes, and then start them with this version; or first upgrade node by node to dsdb 0.4, and run "
-    f"SET CLUSTER SETTING version = {formats.CLUSTER_OF_LAST_RELEASE} there."
+    "Stop all nodes, and then start them with this version; or first upgrade to "
+    f"dsdb 0.{formats.CLUSTER_OF_LAST_RELEASE}, and run SET CLUSTER SETTING version = {formats.CLUSTER_OF_LAST_RELEASE} there."
 )
 
 
@@ -59,7 +59,7 @@ class JoinRequest(msgspec.Struct, frozen=True, array_like=True):
 
 
 class JoinReply(msgspec.Struct, frozen=True, array_like=True):
-    """The ids of a new node, the addresses of the others, and the format of the cluster, which releases do not send."""
+    """The ids of a new node, the addresses of the others, and the format of the cluster, which nodes before 0.5 do not send."""
 
     cluster_id: str
     node_id: NodeId
@@ -383,16 +383,7 @@ async def ask_to_join(
 async def _join_unless_too_old(peers: Peers) -> JoinReply | None:
     """Get ids from a node.  Return None if its cluster is older than the last release; the ids stay unused.  Raises KvError, RpcError."""
     reply = await peers.call(NodeId(0), JOIN, JoinRequest(formats.CLUSTER), timeout_s=5.0)
-    if reply.format is not None:
-        return reply
-    # A release shows the format of its cluster only by refusing nodes that do not know it.
-    try:
-        await peers.call(NodeId(0), JOIN, JoinRequest(formats.CLUSTER_OF_LAST_RELEASE - 1), timeout_s=5.0)
-    except KvError as error:
-        if isinstance(error.detail, InvalidRequest):
-            return reply
-        raise
-    return None
+    return reply if reply.format is not None and reply.format >= formats.CLUSTER_OF_LAST_RELEASE else None
 
 
 def _tried(reasons: dict[Address, str]) -> str:

@@ -54,7 +54,6 @@ def apply_part(replica: Replica, batch: WriteBatch, entry: Entry, command: Comma
             machine.descriptor.end_key,
             context.config,
             context.disk_health.has_room,
-            context.cluster_format.known,
             cache=context.column_cache,
         )
         machine.fold_invalidations += 1

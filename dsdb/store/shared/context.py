@@ -108,7 +108,7 @@ class StoreContext:
         """Requests that wait until a log index, or a commit, is applied here."""
         self.disk_health = DiskHealth(clock, engine)
         """Whether this store's disk, and those of other stores, accept writes."""
-        self.merges_ahead = MergesAhead(engine, config, self.traffic, self.disk_health.has_room, self.cluster_format)
+        self.merges_ahead = MergesAhead(engine, config, self.traffic, self.disk_health.has_room)
         self.cuts_ahead = CutsAhead(engine)
         self.split_at = -math.inf
         """When this store last applied a split."""

@@ -26,7 +26,6 @@ from dsdb.kv.intent_requests import ResolveItem
 from dsdb.scheduler import in_turn
 from dsdb.storage.engine.port import Engine
 from dsdb.storage.errors import StorageError
-from dsdb.store.identity import ClusterFormat
 from dsdb.store.state.block_merging import BlockMerging, to_merge
 from dsdb.store.state.state_machine import StateMachine
 from dsdb.store.store_config import StoreConfig
@@ -42,13 +41,12 @@ class _Merge:
         items: Sequence[ResolveItem],
         config: StoreConfig,
         has_room: Callable[[int], bool],
-        store_format: int,
     ) -> None:
         self.range_id = machine.descriptor.range_id
         self.inputs = _inputs(machine, items)
         intents = [(machine.provisional.rows_of(block), commit_ts) for block, commit_ts in to_merge(machine.provisional, items)]
         self.snapshot = engine.snapshot()
-        self.merging = BlockMerging(self.snapshot, intents, machine.descriptor.end_key, config, has_room, store_format)
+        self.merging = BlockMerging(self.snapshot, intents, machine.descriptor.end_key, config, has_room)
         self.is_computed = False
         self.ended = trio.Event()
 
@@ -61,11 +59,8 @@ def _inputs(machine: StateMachine, items: Sequence[ResolveItem]) -> object:
 class MergesAhead:
     """One for each store."""
 
-    def __init__(
-        self, engine: Engine, config: StoreConfig, traffic: Traffic, has_room: Callable[[int], bool], format: ClusterFormat
-    ) -> None:
+    def __init__(self, engine: Engine, config: StoreConfig, traffic: Traffic, has_room: Callable[[int], bool]) -> None:
         self._has_room = has_room
-        self._format = format
         self._engine = engine
         self._config = config
         self._traffic = traffic
@@ -87,7 +82,7 @@ class MergesAhead:
         merge = self._merges.get(machine)
         if merge is None:
             try:
-                merge = self._merges[machine] = _Merge(self._engine, machine, items, self._config, self._has_room, self._format.known)
+                merge = self._merges[machine] = _Merge(self._engine, machine, items, self._config, self._has_room)
             except StorageError:
                 return None  # the Raft loop finds the damage too, and reports it
             self._send.send_nowait(merge)

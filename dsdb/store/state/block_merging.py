@@ -13,7 +13,6 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 
 from dsdb.kv.intent_requests import ResolveItem
-from dsdb.storage import formats
 from dsdb.storage.columnar.blocks.block import Blocks, WriterBlocks
 from dsdb.storage.columnar.blocks.provisional import IntentRows
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
@@ -60,7 +59,6 @@ class BlockMerging:
         range_end: bytes,
         config: StoreConfig,
         has_room: Callable[[int], bool],
-        store_format: int,
         *,
         cache: ColumnCache | None = None,
     ) -> None:
@@ -71,9 +69,7 @@ class BlockMerging:
         self._has_room = has_room
         own_cache = ColumnCache(CACHE_BYTES)
         blocks = WriterBlocks(Blocks(reader, cache or own_cache), own_cache)
-        limits = BlockLimits(
-            max(config.fold_versions_min // 2, 1), config.fold_block_rows, has_endings=store_format >= formats.CLUSTER_WITH_ENDINGS
-        )
+        limits = BlockLimits(max(config.fold_versions_min // 2, 1), config.fold_block_rows)
         self._steps = self._all_steps(blocks, intents, range_end, limits)
         self.grown_bytes = 0
         self.rows = 0

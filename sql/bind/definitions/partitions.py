@@ -38,14 +38,12 @@ from dsdb.sql.table.partitions.hashing import hash_of_type
 from dsdb.sql.table.partitions.levels import NONE, Level, bound_of, levels_in_two
 from dsdb.sql.table.partitions.tree import operands_of
 from dsdb.sql.table.table_rows import out_of_range
-from dsdb.sql.types.sql_type import TEXT, SqlType
+from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_codec import encode_datum
 from dsdb.storage.errors import ValueRangeError
 
 KEY_PARTS_MAX = 32
-FORMAT_OF_KEY_COLLATIONS = 5
-"""The first format of the catalogue with `PartitionKey.collations`."""
 _replace = msgspec.structs.replace
 _ENDS = {"minvalue": MINVALUE, "maxvalue": MAXVALUE}
 
@@ -69,9 +67,7 @@ def with_partition_key(table: TableDescriptor, clause: PartitionBy, binder: Stat
     expressions = tuple([KeyExpression(each.column_id, each.text, each.type) for each in computed])
     new = PartitionKey(strategy=strategy, columns=tuple([part.column_id for part in columns]), expressions=expressions)
     collations = tuple([redundant_collation(key, table, binder) for key in keys])
-    # During an upgrade, drop a collation that does not affect routing, instead of refusing it.
-    changes_order = strategy is PartitionStrategy.RANGE and binder.database.keyed(TEXT) != TEXT
-    if any(collations) and (changes_order or binder.catalog.format >= FORMAT_OF_KEY_COLLATIONS):
+    if any(collations):
         new = _replace(new, collations=collations)
     table = _replace(table, partition_key=new, next_column_id=table.next_column_id + len(expressions))
     types = table.partition_types()

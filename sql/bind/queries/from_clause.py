@@ -32,7 +32,7 @@ from dsdb.sql.bind.scalars.collations import current_locale
 from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.scalar import bind_scalar
-from dsdb.sql.bind.stored.notes import JoinedColumn, UsingPair, annotation_of, current_notes, note_since
+from dsdb.sql.bind.stored.notes import JoinedColumn, UsingPair, annotation_of, current_notes
 from dsdb.sql.bind.stored.reading import reference_of, stored_tree
 from dsdb.sql.catalog import large_objects
 from dsdb.sql.catalog.dependencies import whole_database
@@ -503,7 +503,6 @@ def _join(state: QueryState, before: FromItem, left: FromItem, join: exp.Join, e
         annotation.using = [_using_pair(pair, merged, relations, side) for pair, merged in zip(pairs, item.visible)]
     if join.alias:
         # USING (…) AS alias names the merged columns, and hides nothing.
-        note_since(4)
         columns = tuple([msgspec.structs.replace(each, row_name=None) for each in item.visible[: len(pairs)]])
         item.relations += (Relation(alias=join.alias, columns=columns, is_join=True),)
     return item

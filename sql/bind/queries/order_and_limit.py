@@ -13,7 +13,6 @@ from dsdb.sql.bind.scalars.coerce import coerce, require_order
 from dsdb.sql.bind.scalars.collations import check_determinate
 from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.overloads import make_call
-from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.errors import (
     FeatureNotSupportedError,
     InvalidColumnReferenceError,
@@ -24,9 +23,8 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.ir.relational import Output, Select
-from dsdb.sql.ir.rewriting import find_nodes, with_columns
+from dsdb.sql.ir.rewriting import with_columns
 from dsdb.sql.ir.scalars import (
-    ColumnRef,
     Comparator,
     Over,
     Scalar,
@@ -90,7 +88,6 @@ def _with_ties(state: QueryState, body: Select, query: exp.Expr) -> Select:
         raise InvalidLimitError("row count cannot be null in FETCH FIRST ... WITH TIES clause")
     if query.args.get("locks"):
         raise FeatureNotSupportedError("WITH TIES is not supported with a locking clause", hint="Lock the rows in an outer query.")
-    note_since(4)
     renamed = {name: column_for(state.engine_name(), value) for name, value in body.outputs}
     inner = [Output(renamed[name].name, value) for name, value in body.outputs]
     written, order = with_sorted_values(body.order, lambda value: with_columns(value, renamed)), []
@@ -130,6 +127,4 @@ def _count(state: QueryState, raw: exp.Expr, environment: Environment, clause: s
         if any(isinstance(node, exp.Column) for node in walk(raw, prune=lambda node: isinstance(node, exp.Query))):
             raise InvalidColumnReferenceError(f"argument of {clause} must not contain variables", position=error.position) from error
         raise
-    if any(node.name in outer.engine_names for node in find_nodes(bound, ColumnRef) for outer in scope.outwards()):
-        note_since(4)
     return coerce(bound, BIGINT, CastContext.ASSIGNMENT)

@@ -29,7 +29,6 @@ from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.database_order import database_order, sorted_value
 from dsdb.sql.bind.scalars.overloads import canonical_value, make_call
 from dsdb.sql.bind.scalars.pattern_order import in_using_order
-from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.bind.stored.printer import lock_words
 from dsdb.sql.errors import (
     DatatypeMismatchError,
@@ -218,7 +217,6 @@ def _order_key(state: QueryState, raw: exp.Expr, columns: Sequence[RelationColum
         found = columns[number - 1]
         return column(found.engine_name, found.type, nullable=found.nullable)
     if not isinstance(raw, exp.Column) and isinstance(query, exp.Values):
-        note_since(4)
         return state.scalar(raw, scope, Clause.VALUES)
     if not isinstance(raw, exp.Column):
         raise FeatureNotSupportedError(

@@ -19,7 +19,7 @@ import msgspec
 from dsdb.sql.bind.queries.row_security import guarded
 from dsdb.sql.bind.scalars.binder import ScopeColumn, TableRow, WholeRow
 from dsdb.sql.bind.scalars.meant_types import MEANT_COLUMNS
-from dsdb.sql.bind.stored.notes import current_notes, note_since
+from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import POLICY_ROW
 from dsdb.sql.catalog.rights import Access
@@ -444,8 +444,6 @@ class QueryScope:
         columns = next(named, None) if qualifiers else self.visible
         if columns is None:
             raise UndefinedTableError(f'missing FROM-clause entry for table "{qualifiers[-1]}"', position=position)
-        if qualifiers and not any(each.is_named(qualifiers) for each in self.relations):
-            note_since(4)
         found = tuple(column for column in columns if not column.hidden and not column.is_system)
         self._note(position, found)
         return found

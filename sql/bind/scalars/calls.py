@@ -33,7 +33,6 @@ from dsdb.sql.bind.scalars.row_values import field_of
 from dsdb.sql.bind.scalars.session_formats import zone_field
 from dsdb.sql.bind.scalars.set_functions import SET_FUNCTIONS, bind_set_call, check_set_place
 from dsdb.sql.bind.scalars.special_syntax import cast_to, setting, with_clock
-from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.bind.stored.routine_names import dotted_name
 from dsdb.sql.catalog.code.extensions import EXTENSIONS
 from dsdb.sql.catalog.object_ids import type_oid
@@ -126,7 +125,6 @@ def _bind_call(node: exp.Expr, binder: Binder) -> Scalar:
         return field_of(bound[0], place)
     if name in ("round", "trunc") and len(bound) == 2 and bound[0].type == DOUBLE:
         # The variance of exact numbers is a DECIMAL in PostgreSQL, and programs round it.
-        note_since(4)
         bound[0] = coerce(bound[0], NUMERIC, CastContext.ASSIGNMENT)
     is_cast = name in GEOMETRIC_TYPES and len(bound) == 1 and not _is_other_shape(bound[0].type, name)
     target = None if name in BY_NAME and not is_cast else type_of_function(name, binder.context.find_type)
@@ -202,7 +200,6 @@ def _bind_current_schemas(node: exp.Expr, arguments: list[exp.Expr], binder: Bin
 
     if isinstance(arguments[0], exp.Boolean):
         return schemas(arguments[0].this)
-    note_since(4)
     flag = binder.bind_as(arguments[0], BOOL)
     return case_of([(flag, schemas(True)), (negated(flag), schemas(False))], constant(None, array_of(NAME)), array_of(NAME))
 

@@ -176,8 +176,7 @@ def _coerce(node: Scalar, target: SqlType, context: CastContext) -> Scalar:
         return node
     if is_meant_for(node, target, context):
         # Released versions can bind a cast to the type itself, also in a stored text.
-        is_released = context is not CastContext.IMPLICIT and target == node.meant_type
-        return _coerce(as_meant(node, is_released=is_released), target, context)
+        return _coerce(as_meant(node), target, context)
     if source.name is TypeName.UNKNOWN:
         note_type(node.position, target)
         return _determine_type(node, target)

@@ -17,7 +17,7 @@ from dsdb.sql.bind.scalars.domains import rules_for
 from dsdb.sql.bind.scalars.overloads import make_call, no_such_function
 from dsdb.sql.bind.scalars.row_values import field_of, make_row
 from dsdb.sql.bind.scalars.session_formats import formatted_call
-from dsdb.sql.bind.stored.notes import current_notes, note_since
+from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.catalog.code.named_types import id_of_type, types_within
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions.input_checks import ERROR_FIELDS, JSON_PATH, readable_type
@@ -35,7 +35,6 @@ def bind_error_info(node: exp.Expr, arguments: Sequence[exp.Expr], binder: Binde
     bound = list(map(binder.bind, arguments))
     if len(bound) != 2 or not all(is_unknown(each) or each.type.is_text for each in bound):
         raise no_such_function(node.name, bound, position_of(node))
-    note_since(4)
     (text, name), type_ = [coerce(each, TEXT) for each in bound], TEXT
     if is_constant(name) and constant_of(name) not in (None, JSON_PATH):
         type_, name = _named_type(str(constant_of(name)), binder), constant("", TEXT)

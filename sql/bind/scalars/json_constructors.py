@@ -19,7 +19,6 @@ from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown, to_domain, wi
 from dsdb.sql.bind.scalars.json_building import aggregate_pieces, joined, key_of, or_null, piece_of
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.routines.arguments import as_parsed
-from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.errors import CannotCoerceError, DatatypeMismatchError, FeatureNotSupportedError, SqlSyntaxError, UndefinedFunctionError
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.json.constructors import ITEM, VALUE
@@ -52,7 +51,6 @@ def _text(text: str) -> Scalar:
 
 def check_arguments(node: exp.Expr, arguments: Sequence[exp.Expr], count: int) -> None:
     """Check the number of arguments of a call.  Raises SqlSyntaxError."""
-    note_since(4)
     if len(arguments) != count:
         raise SqlSyntaxError(f"{node.name.upper()} takes {('one argument', 'two arguments')[count - 1]}", position=position_of(node))
 
@@ -82,7 +80,6 @@ def document_of(value: Scalar, target: SqlType, position: int | None) -> Scalar:
 @rule(Formatted)
 def _bind_formatted(node: exp.Expr, binder: Binder) -> Scalar:
     value, position = binder.bind(node.this), position_of(node)
-    note_since(4)
     if "ENCODING" in node.args["format"] and value.type != BYTEA:
         raise DatatypeMismatchError("JSON ENCODING clause is only allowed for bytea input type", position=position)
     _check_encoding(node)
@@ -146,7 +143,6 @@ def _is_binary(node: exp.Expr, values: Sequence[Scalar], binder: Binder) -> bool
 
 
 def _built(node: exp.Expr, text: Scalar, values: Sequence[Scalar], binder: Binder) -> Scalar:
-    note_since(4)
     document = cast(text, JSONB, explicit=True) if _is_binary(node, values, binder) else make_call("AS_JSON", [text], None)
     return _returned(node, document, returned_type(node, binder, document.type))
 
@@ -160,8 +156,6 @@ def _bind_parsed(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> S
         raise UndefinedFunctionError(f"function json does not exist with {len(arguments)} arguments", position=position_of(node))
     value = binder.bind(arguments[0])
     if node.args.get("unique") != WITH_UNIQUE_KEYS:
-        if node.args.get("unique") or value.type == BYTEA:
-            note_since(4)
         return document_of(value, JSON, position_of(node))
     if value.type == JSONB or _as_text(value) is None:
         raise DatatypeMismatchError("cannot use non-string types with WITH UNIQUE KEYS clause", position=position_of(node))

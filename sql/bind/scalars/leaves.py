@@ -15,7 +15,7 @@ from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.records import call_on_row, whole_row
 from dsdb.sql.bind.scalars.system_columns import SYSTEM_COLUMNS, bind_system_column
 from dsdb.sql.bind.scalars.variables import bind_variable
-from dsdb.sql.bind.stored.notes import current_notes, note_since
+from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.errors import DatatypeMismatchError, UndefinedColumnError, UndefinedParameterError, UndefinedTableError
 from dsdb.sql.functions.formats import in_iso_style, text_parser
 from dsdb.sql.functions.registry import TYPE_CODES
@@ -43,8 +43,8 @@ def _bind_column(node: exp.Expr, binder: Binder) -> Scalar:
             raise UndefinedTableError(f'missing FROM-clause entry for table "{parts[-2]}"', position=position)
         return row
     if parts[-1] in SYSTEM_COLUMNS and (table_row := binder.scope.table_row(parts, position)) is not None:
-        bound, names = bind_system_column(parts[-1], table_row, position), binder.context.names
-        is_xid = parts[-1] == "xmin" and binder.context.is_xmin_xid and names is not None and names.catalog.format >= XID.name.since
+        bound = bind_system_column(parts[-1], table_row, position)
+        is_xid = parts[-1] == "xmin" and binder.context.is_xmin_xid
         return coerce(bound, XID, CastContext.ASSIGNMENT) if is_xid else bound
     try:
         found = binder.scope.resolve(parts, position)
@@ -61,7 +61,6 @@ def _other_than_column(node: exp.Column, parts: tuple[str, ...], binder: Binder)
     if parts == ("user",) and not node.this.args.get("quoted"):
         return binder.bind(exp.CurrentUser())
     if parts == ("current_role",) and not node.this.args.get("quoted") and binder.scope.row_of(parts) is None:
-        note_since(5)
         return binder.bind(exp.CurrentUser())
     if parts == ("system_user",) and not node.this.args.get("quoted") and binder.scope.row_of(parts) is None:
         if (notes := current_notes()) is not None:

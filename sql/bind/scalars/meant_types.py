@@ -11,7 +11,6 @@ Likewise N'…' is a CHAR, which released versions took for a literal without a 
 
 from collections.abc import Sequence
 
-from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES
 from dsdb.sql.functions.casts import CastContext, cast_context
 from dsdb.sql.ir.scalars import Parameter, Scalar, case_of, cast_of, constant, constant_of, is_constant, null_test
@@ -37,15 +36,13 @@ def is_meant_for(node: Scalar, target: SqlType, context: CastContext = CastConte
     return (needed := cast_context(meant, target)) is not None and needed <= context
 
 
-def as_meant(node: Scalar, *, is_released: bool = False) -> Scalar:
-    """Convert a node to its meant type, if it has one.  is_released: released versions accept this use too."""
+def as_meant(node: Scalar) -> Scalar:
+    """Convert a node to its meant type, if it has one."""
     meant = node.meant_type
     if meant is None or not node.type.is_text:
         return node
     if meant == UNKNOWN:
         return constant(constant_of(node), UNKNOWN, position=node.position) if is_constant(node) else node
-    if not is_released:
-        note_since(4)
     if (oid := node.named_oid) is not None:
         # Keep the call, because an aggregate in it changes the number of rows.
         return case_of([(null_test(node), constant(None, REGTYPE))], constant(oid, REGTYPE), REGTYPE, nullable=False)

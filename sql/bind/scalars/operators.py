@@ -18,7 +18,6 @@ from dsdb.sql.bind.scalars.overloads import choose_overload, fit_arguments, fold
 from dsdb.sql.bind.scalars.pattern_order import PATTERN_COMPARISONS, compare_code_points
 from dsdb.sql.bind.scalars.record_functions import populated_row
 from dsdb.sql.bind.scalars.row_values import check_comparable
-from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidEscapeError, WrongObjectTypeError
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.casts import CastContext
@@ -45,8 +44,6 @@ def _bind_other_prefix(node: exp.Expr, binder: Binder) -> Scalar:
     name, operand = symbol_of(node), binder.bind(node.this)
     if name == "+" or (name == "!!" and operand.type == BOOL):  # the latter as in MySQL
         return operand
-    if name == "@":
-        note_since(4)
     return make_call("abs" if name == "@" else name, [operand], position_of(node))
 
 
@@ -171,7 +168,6 @@ def _pattern(node: exp.Expr, binder: Binder, escape: exp.Expr | None) -> Scalar:
         is_known = len(known) == len(operands) - 1
         operands[1:] = [constant(similar_pattern(*known), TEXT) if is_known else make_call("similar_to_escape", operands[1:], position)]
     elif escape is not None and not escape.is_string:
-        note_since(4)
         operands[1:] = [make_call("like_escape", operands[1:], position)]
     result = make_call(_PATTERNS[type(node)], operands, position)
     return negated(result) if node.args.get("negate") else result
@@ -182,7 +178,6 @@ def _array_of_any(quantifier: exp.Expr) -> exp.Expr:
     inner: exp.Expr = quantifier.this
     if not isinstance(query := as_query(without_parentheses(inner)), exp.Query):
         return inner
-    note_since(4)
     return exp.Array(expressions=[copy_of(query)])
 
 

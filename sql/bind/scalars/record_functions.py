@@ -12,7 +12,6 @@ from dsdb.sql.bind.scalars.domains import checked, rules_for
 from dsdb.sql.bind.scalars.overloads import make_call, no_such_function
 from dsdb.sql.bind.scalars.row_values import field_of, make_row
 from dsdb.sql.bind.scalars.session_formats import formatted_call
-from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.rows.documents import RECORD_TEST
@@ -46,7 +45,6 @@ def populated(name: str, arguments: Sequence[Scalar], position: int | None) -> S
 
 def _is_valid(row: Scalar, type_: SqlType, document: Scalar) -> Scalar:
     """Test a row, which is NULL if its document does not fit, against the domains of its type.  Raises FeatureNotSupportedError."""
-    note_since(4)
     fields = () if type_.domain is not None or type_.fields is None else type_.fields.types
     rules = rules_for(type_, row) if type_.domain is not None else []
     rules += [rule for at, field in enumerate(fields) if field.has_domain for rule in rules_for(field, field_of(row, at))]

@@ -14,7 +14,6 @@ from dsdb.sql.bind.scalars.collations import collation_of
 from dsdb.sql.bind.scalars.input_checks import bind_error_info, bind_is_valid
 from dsdb.sql.bind.scalars.overloads import make_call, no_such_function
 from dsdb.sql.bind.scalars.system_columns import is_row_version
-from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.errors import DatatypeMismatchError, SqlSyntaxError, UndefinedColumnError, UndefinedFunctionError, UndefinedTableError
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.draws import DRAWN
@@ -69,7 +68,6 @@ def _bind_zone(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Sca
     """Bind timezone().  With one argument, which AT LOCAL stands for, it takes the session's zone."""
     bound = list(map(binder.bind, arguments))
     if len(bound) == 1:
-        note_since(4)
         bound.insert(0, constant(f":{current_formats().zone_name}", TEXT))
     return make_call("timezone", bound, position_of(node))
 

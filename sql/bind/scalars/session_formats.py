@@ -18,8 +18,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from dsdb.sql.bind.literal_parameters import converted
-from dsdb.sql.bind.stored.notes import note_since
-from dsdb.sql.functions.formats import FORMAT_OF_CLOCK_WORDS, current_formats, formatted_cast, zone_cast, zone_step, zone_step_codes
+from dsdb.sql.functions.formats import current_formats, formatted_cast, zone_cast, zone_step, zone_step_codes
 from dsdb.sql.functions.times.to_char import shows_zone
 from dsdb.sql.ir.scalars import Scalar, call_by_key, constant, constant_of, is_constant, is_literal, parameter
 from dsdb.sql.types.sql_type import TEXT, TIMESTAMP, TIMESTAMPTZ, SqlType, array_of
@@ -146,9 +145,8 @@ def clock_reading(text: Scalar, target: SqlType) -> Scalar:
         ('today'::text)::date    ─▶  READ_BY_CLOCK('today', now())
         $1::date, for a text     ─▶  READ_BY_CLOCK($1, now())
 
-    `leaves` binds a literal that is a single date or time, with functions that older nodes have too.
+    `leaves` binds a literal that is a single date or time.
     `dsdb.sql.statements.plan_cache` converts parameters without a declared type.
     """
-    note_since(FORMAT_OF_CLOCK_WORDS)
     arguments = [text, parameter(_NOW, TIMESTAMPTZ, nullable=False), constant("|".join(current_formats().shortened), TEXT)]
     return call_by_key("READ_BY_CLOCK(text,timestamptz,text)", arguments, target, nullable=text.is_nullable)

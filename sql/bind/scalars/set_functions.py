@@ -21,7 +21,6 @@ from dsdb.sql.bind.scalars.ranges import as_array_of_ranges
 from dsdb.sql.bind.scalars.record_functions import RECORD_SET_FUNCTIONS, populated
 from dsdb.sql.bind.scalars.row_values import make_row
 from dsdb.sql.bind.scalars.session_formats import to_local, to_moment
-from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.errors import (
     AmbiguousFunctionError,
     DatatypeMismatchError,
@@ -142,7 +141,6 @@ def _series(name: str, arguments: list[Scalar], position: int | None) -> Columns
     if len(arguments) != 3 + has_zone or not names <= {TypeName.DATE, TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ, TypeName.UNKNOWN}:
         raise no_such_function(name, arguments, position)
     if has_zone:
-        note_since(4)
         return [("", _series_in_zone(arguments))]
     # Dates become TIMESTAMPTZ, PostgreSQL's preferred type of times.
     element = TIMESTAMP if TypeName.TIMESTAMP in names and TypeName.TIMESTAMPTZ not in names else TIMESTAMPTZ

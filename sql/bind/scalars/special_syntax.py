@@ -17,13 +17,11 @@ from dsdb.sql.bind.scalars.routines.casts import with_user_cast
 from dsdb.sql.bind.scalars.routines.polymorphism import actual_types, is_polymorphic
 from dsdb.sql.bind.scalars.routines.search_configurations import refuse_own_configuration
 from dsdb.sql.bind.scalars.session_formats import clock_reading, zone_field
-from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.catalog.code.named_types import types_within, without_domains
 from dsdb.sql.catalog.search_path import find_collation
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, SqlSyntaxError
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.decimals import decimal_of
-from dsdb.sql.functions.formats import FORMAT_OF_CLOCK_WORDS
 from dsdb.sql.functions.times.time_zones import ZONE_FIELDS
 from dsdb.sql.ir.scalars import (
     Comparator,
@@ -96,7 +94,6 @@ def _bind_cast(node: exp.Expr, binder: Binder) -> Scalar:
     if target.fields is not None:
         operand = as_parent_row(operand, target, binder.context.names)
     if target.is_pseudo and is_polymorphic(target) and not is_unknown(operand) and actual_types([target], [operand.type]) is not None:
-        note_since(5)
         return operand
     if target.precision is not None and isinstance(operand, Constant) and str(operand.value).lower() == "nan":
         target = with_nan(target)
@@ -114,9 +111,8 @@ def with_clock(operand: Scalar, target: SqlType, binder: Binder) -> Scalar:
     """Read a parameter or a variable as the target of its cast, if it is a text in which a word such as `today` can stand."""
     if not isinstance(operand, Parameter) or is_literal(operand) or not operand.type.is_text or target.shown is not target:
         return operand
-    names = binder.context.names
     has_times = any((each.subtype or each).definition.entry.category == "D" for each in types_within(target))
-    if not has_times or names is None or names.catalog.format < FORMAT_OF_CLOCK_WORDS:
+    if not has_times or binder.context.names is None:
         return operand
     return clock_reading(coerce(operand, TEXT), without_domains(target).plain)
 

@@ -15,7 +15,7 @@ from dsdb.sql.bind.scalars.coerce import as_shown, cast, coerce, coerce_exactly,
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.session_formats import formatted_call
 from dsdb.sql.bind.scalars.set_functions import Columns, unpacked_texts
-from dsdb.sql.bind.stored.notes import current_notes, note_since
+from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.errors import CannotCoerceError, SqlSyntaxError
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.xml.constructors import xml_name
@@ -36,7 +36,6 @@ def bind_xml(node: exp.Expr, binder: Binder) -> Scalar:
         return _call("XML_IS_DOCUMENT", binder.bind_as(node.this, XML))
     if node.name not in _CALLS:
         raise SqlSyntaxError("XMLTABLE stands in FROM", position=position_of(node))
-    note_since(XML.name.since)
     return _CALLS[node.name](node, binder)
 
 

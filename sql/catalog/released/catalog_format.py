@@ -22,12 +22,9 @@ import msgspec
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.code.extensions import EXTENSIONS, ExtensionDescriptor
-from dsdb.sql.catalog.code.range_types import RangeTypeDescriptor
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
 from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.types.builtin.numeric import without_nan
-from dsdb.sql.types.collation import order_of
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage import formats
 
@@ -35,16 +32,17 @@ with deferrable_imports():
     from dsdb.sql.catalog.transition import decode_target
 
 RELEASED_FIELDS: Mapping[str, int] = {
-    "RoleDescriptor": 17, "Membership": 2, "DatabaseDescriptor": 22, "EnumLabels": 5, "Grant": 5, "DefaultGrant": 4, "TypeOwner": 2,
-    "TypeComment": 2, "TypeGrants": 2, "SchemaDescriptor": 6, "TableDescriptor": 37, "ColumnDescriptor": 17, "SqlType": 11,
-    "RowFields": 5, "DomainName": 4, "Collation": 4, "RangeNames": 3, "RangeName": 3, "IdentityKind": 3, "IndexDescriptor": 35,
-    "IndexColumn": 2, "IndexExpression": 3, "CheckDescriptor": 6, "RowLayout": 2, "LayoutColumn": 8, "ValueShape": 2,
-    "ForeignKeyDescriptor": 13, "PendingChange": 6, "JobStatement": 3, "ViewReference": 4, "PolicyDescriptor": 10,
-    "TriggerDescriptor": 17, "RowTtl": 4, "SequenceDescriptor": 19, "CollationDescriptor": 11, "CompositeDescriptor": 11,
-    "ConfigurationDescriptor": 9, "DomainDescriptor": 13, "DomainCheck": 4, "ExtensionDescriptor": 9, "RangeTypeDescriptor": 11,
-    "RoutineDescriptor": 26, "RoutineArgument": 4, "Locale": 2, "KeyExpression": 3, "PartitionKey": 6, "PartitionBound": 6,
-    "PartitionOf": 3, "PublicationDescriptor": 14, "ListedTable": 3, "ListedSchema": 1, "OperatorDescriptor": 17, "FunctionReference": 2,
-    "OperatorReference": 2, "Implementation": 8, "Aggregate": 4,
+    "RoleDescriptor": 17, "Membership": 4, "DatabaseDescriptor": 24, "EnumLabels": 5, "Grant": 5, "DefaultGrant": 4, "TypeOwner": 2,
+    "TypeComment": 2, "TypeGrants": 2, "SchemaDescriptor": 6, "TableDescriptor": 42, "ColumnDescriptor": 19, "SqlType": 11, "RowFields": 5,
+    "DomainName": 4, "Collation": 4, "RangeNames": 3, "RangeName": 3, "IdentityKind": 3, "IndexDescriptor": 37, "IndexColumn": 2,
+    "IndexExpression": 3, "CheckDescriptor": 7, "RowLayout": 2, "LayoutColumn": 8, "ValueShape": 2, "ForeignKeyDescriptor": 13,
+    "PendingChange": 6, "JobStatement": 3, "ViewReference": 4, "PolicyDescriptor": 10, "TriggerDescriptor": 17, "RowTtl": 4,
+    "SequenceDescriptor": 19, "CollationDescriptor": 11, "CompositeDescriptor": 11, "ConfigurationDescriptor": 9, "DomainDescriptor": 13,
+    "DomainCheck": 4, "ExtensionDescriptor": 9, "RangeTypeDescriptor": 11, "RoutineDescriptor": 26, "RoutineArgument": 4, "Locale": 2,
+    "KeyExpression": 3, "PartitionKey": 8, "PartitionBound": 6, "PartitionOf": 3, "PublicationDescriptor": 15, "ListedTable": 3,
+    "ListedSchema": 1, "OperatorDescriptor": 17, "FunctionReference": 2, "OperatorReference": 2, "Implementation": 8, "Aggregate": 4,
+    "CastDescriptor": 13, "RuleDescriptor": 9, "DictionaryDescriptor": 10, "TablespaceDescriptor": 10, "StatisticsDescriptor": 13,
+    "LanguageEntry": 4,
 }  # fmt: skip
 """The number of fields of each struct in the last release.  Later versions add fields at the end of a struct."""
 
@@ -81,10 +79,6 @@ def _fits(value: object) -> bool:
     if not isinstance(value, msgspec.Struct):
         return True
     if _since(value) > formats.CLUSTER_OF_LAST_RELEASE:
-        return False
-    if isinstance(value, SqlType) and without_nan(value) != value:
-        return False
-    if isinstance(value, RangeTypeDescriptor) and order_of(value.subtype.collation):
         return False
     parts = msgspec.structs.astuple(value)
     known = RELEASED_FIELDS.get(type(value).__name__, len(parts))

@@ -48,7 +48,6 @@ from dsdb.sql.types.builtin.numeric import with_nan, without_nan
 from dsdb.sql.types.key_forms import compare_alike
 from dsdb.sql.types.sql_type import BIGINT, SqlType, stored_type
 from dsdb.storage.encoding.row_codec import decode_datum, encode_datum
-from dsdb.storage.formats import CLUSTER_WITH_NAN
 
 IMPLIED_REWRITE_ROWS_MAX = 50_000
 """Rows of a table that its first NaN may rewrite.  Other writers wait for that."""
@@ -112,13 +111,8 @@ async def allow_nan(action: AllowNan, alteration: Alteration) -> None:
 
 
 async def _check_implied(column: str, alteration: Alteration) -> None:
-    """Refuse the effects that only an explicit ALLOW NAN may have: the end of an upgrade, and a long rewrite."""
+    """Refuse a long rewrite, which only an explicit ALLOW NAN may cause."""
     table, execution = alteration.first, alteration.execution
-    if execution.catalog.format < CLUSTER_WITH_NAN:
-        raise FeatureNotSupportedError(
-            f'column "{column}" of table "{table.name}" does not allow NaN while the cluster has version {execution.catalog.format}',
-            hint=f"Upgrade all nodes, and then run SET CLUSTER SETTING version = {CLUSTER_WITH_NAN}.",
-        )
     if alteration.is_rewritten:
         [keys] = await execution.txn.scan_many([SpanScan(rows_of(table).span, IMPLIED_REWRITE_ROWS_MAX + 1, only_keys=True)])
         if len(keys) > IMPLIED_REWRITE_ROWS_MAX:

@@ -19,7 +19,6 @@ from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table.table_rows import primary_key
 from dsdb.sql.types.builtin.transaction_ids import token_of
 from dsdb.storage.datum import INT32_MAX, Datum
-from dsdb.storage.formats import CLUSTER_WITH_VERSION_TOKENS
 from dsdb.storage.keys import token_key
 from dsdb.storage.timestamp import from_milliseconds
 
@@ -75,8 +74,6 @@ def _key(execution: Execution, table_id: int, values: tuple[Datum, ...]) -> byte
 
 
 async def _own_version(execution: Execution, key: bytes) -> int:
-    if execution.catalog.format < CLUSTER_WITH_VERSION_TOKENS:
-        await execution.services.catalogs.check_versions("xmin of an uncommitted row is", CLUSTER_WITH_VERSION_TOKENS)
     token, txn = token_of(current_id(execution)), execution.whole_txn
     if (place := token_key(key)) not in txn.buffered_writes:
         txn.put(place, token.to_bytes(8))

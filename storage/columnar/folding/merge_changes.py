@@ -73,9 +73,7 @@ class BlockLimits(NamedTuple):
     """Fewer keys that no block can hold go to the delta."""
     rows_max: int
     in_pages: bool = True
-    """Whether all nodes can read pages and runs."""
-    has_endings: bool = True
-    """The same for endings."""
+    """False writes blocks without pages and runs, as the stores of 0.3 have them."""
 
 
 class _Changes(NamedTuple):
@@ -166,11 +164,10 @@ def _into_block(
                 if may_rewrite:
                     yield from _added(blocks, entry, _content_of(blocks, intents, changes, ts), limits)
                 return may_rewrite
-            if limits.has_endings:
-                fresh = _content_of(blocks, intents, changes.where(~changes.is_deleted), ts)
-                if may_amend(entry, fresh, len(fresh.keys) - sum(map(len, chain(*ended.values()))), limits.rows_max):
-                    yield from _amended(blocks, entry, ended, fresh, ts)
-                    return True
+            fresh = _content_of(blocks, intents, changes.where(~changes.is_deleted), ts)
+            if may_amend(entry, fresh, len(fresh.keys) - sum(map(len, chain(*ended.values()))), limits.rows_max):
+                yield from _amended(blocks, entry, ended, fresh, ts)
+                return True
     if count < _worth_rewriting(entry, limits) or not may_rewrite:
         return False
     content = yield from _merged(blocks, entry, intents, changes, ts)

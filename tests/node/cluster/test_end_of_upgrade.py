@@ -3,13 +3,11 @@
 import pytest
 import trio
 
-from dsdb.env import Address
 from dsdb.node.cluster.joining import take_id
 from dsdb.node.cluster.node_directory import NodeEntry
 from dsdb.sql.errors import SqlError
-from dsdb.sql.session.state.session_state import SessionState
 from dsdb.storage import formats
-from tests.node.hosts import Host, Hosts, simulate
+from tests.node.hosts import Hosts, simulate
 from tests.node.test_quorum_with_full_disk import _cluster, _run
 
 
@@ -34,23 +32,5 @@ def test_a_member_that_the_gateway_has_not_heard_of_counts(is_known_to_two: bool
             found = error.sqlstate
             assert "node 4" in f"{error} {error.detail}"  # noqa: PT017
         assert found == sqlstate
-
-    simulate(body)
-
-
-def test_a_placement_says_that_it_raises_the_version_and_a_refused_one_does_not_raise_it() -> None:
-    async def body(hosts: Hosts) -> None:
-        one, place = Host("h1", Address("10.0.0.1", 7432)), "ALTER DATABASE defaultdb CONFIGURE PLACEMENT"
-        with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(formats, "CLUSTER", formats.CLUSTER_WITH_REGIONS - 1)
-            await hosts.start(one)
-            await _run(one, "CREATE TABLE t (n INT PRIMARY KEY)")
-        hosts.kill(one)
-        await hosts.start(one)
-        with pytest.raises(SqlError, match="no node has a locality"):
-            await _run(one, f"{place} (constraints = 'region=eu')")
-        for wanted in ([True], []):
-            [result] = [each async for each in one.parts.executor.execute(SessionState(), f"{place} (replicas = 1)")]
-            assert ["raised the cluster's version to 5" in str(notice) for notice in result.notices] == wanted
 
     simulate(body)

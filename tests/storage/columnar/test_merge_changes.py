@@ -102,7 +102,7 @@ class Twins:
 
     def merge(self, intents: list[IntentRows], *, is_cut: bool) -> None:
         """Take the steps of a merge, or only the first ones."""
-        limits = BlockLimits(self.chance.choice((1, 3, 100)), self.chance.choice((2, 8, 50)), has_endings=self.chance.random() < 0.9)
+        limits = BlockLimits(self.chance.choice((1, 3, 100)), self.chance.choice((2, 8, 50)))
         for step in merge_steps(self.blocks, intents, self.ts, SPAN.end, limits, lambda size_bytes: size_bytes % 4 > 0):
             if step is not None:
                 step(batch := self.engine.new_batch())
@@ -198,9 +198,8 @@ def test_a_block_of_narrow_rows_is_rewritten_for_fewer_changes(text_bytes: int, 
     assert (engine.first(Family.DELTA, *SPAN) is None) == is_rewritten
 
 
-@pytest.mark.parametrize("has_endings", [True, False])
-def test_scattered_changes_cost_their_own_size_and_leave_nothing_after_collection(has_endings: bool) -> None:
-    engine, chance, limits = MemoryEngine(), random.Random(1), BlockLimits(2_048, 16_384, has_endings=has_endings)
+def test_scattered_changes_cost_their_own_size_and_leave_nothing_after_collection() -> None:
+    engine, chance, limits = MemoryEngine(), random.Random(1), BlockLimits(2_048, 16_384)
     keys, blocks = [SPAN.start + b"%04d" % number for number in range(3_000)], Blocks(engine, ColumnCache())
 
     def merge(some: list[bytes], ts: int, deleted: set[bytes]) -> int:
@@ -209,8 +208,8 @@ def test_scattered_changes_cost_their_own_size_and_leave_nothing_after_collectio
 
     loaded, updated, deleted = merge(keys, 1, set()), merge(keys[1::10], 2, set()), merge(keys[::3], 3, set(keys))
     [entry] = blocks.entries(SPAN)
-    assert (updated < loaded / 8, deleted < loaded / 50, entry.format > PAGED_FORMAT) == (has_endings,) * 3
-    assert (as_of(entry, Timestamp(2)).max_ts, as_of(entry, Timestamp(2)).rows) == ((2, 3_000) if has_endings else (3, 2_000))
+    assert (updated < loaded / 8, deleted < loaded / 50, entry.format > PAGED_FORMAT) == (True,) * 3
+    assert (as_of(entry, Timestamp(2)).max_ts, as_of(entry, Timestamp(2)).rows) == (2, 3_000)
     batch = engine.new_batch()
     assert collect_garbage(blocks, batch, SPAN, Timestamp(3), blocks_max=1)[0] == 2_300
     engine.write(batch)

@@ -19,7 +19,7 @@ from dsdb.sql.bind.facts import IS_BUILT_IN
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
 from dsdb.sql.bind.scalars.overloads import make_call
-from dsdb.sql.bind.stored.notes import current_notes, note_since, note_type
+from dsdb.sql.bind.stored.notes import current_notes, note_type
 from dsdb.sql.catalog.code.search_configurations import DictionaryDescriptor
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import FeatureNotSupportedError
@@ -39,9 +39,6 @@ from dsdb.sql.types.sql_type import TEXT
 
 with deferrable_imports():
     from dsdb.sql.catalog.stored.dictionary_values import value_of_dictionary
-
-FORMAT_OF_DICTIONARIES = 5
-"""The first version of the cluster whose functions take a REGDICTIONARY."""
 
 
 def configuration_in(names: Names, text: str) -> str:
@@ -95,8 +92,6 @@ def _dictionary_value(given: Scalar, binder: Binder) -> Scalar:
         names.check_usage(() if is_digits(text) else name_parts(text), binder.context.access)
         note_type(first_position(given), REGDICTIONARY)
         return constant(value_of_dictionary(found), TEXT)
-    if is_oid:
-        note_since(FORMAT_OF_DICTIONARIES)
     name = coerce(given, TEXT, CastContext.EXPLICIT)
     members = () if is_constant(given) or binder.context.is_fixed else names.catalog.members(names.database_id)
     own = [each for each in members if isinstance(each, DictionaryDescriptor)]
@@ -111,8 +106,7 @@ def _dictionary_value(given: Scalar, binder: Binder) -> Scalar:
 def _bind_dictionary(node: exp.Expr, binder: Binder) -> Scalar:
     if not isinstance(node, exp.Cast) or not node.this.is_string:
         return _dictionary_value(binder.bind(node), binder)
-    if is_oid := type_from(node.to, binder.context.find_type) == REGDICTIONARY:
-        note_since(FORMAT_OF_DICTIONARIES)
+    is_oid = type_from(node.to, binder.context.find_type) == REGDICTIONARY
     given = binder.bind(node.this if is_oid else node)
     # A stored text names a user's dictionary only by its oid.
     may_be_own = is_digits(node.this.name) if IS_BUILT_IN.is_on(node) else is_oid or current_notes() is None

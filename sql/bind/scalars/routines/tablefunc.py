@@ -10,7 +10,6 @@ from dsdb.sql.bind.scalars.coerce import coerce_exactly
 from dsdb.sql.bind.scalars.overloads import no_such_function
 from dsdb.sql.bind.scalars.routines.calls import ResolvedCall
 from dsdb.sql.bind.scalars.routines.resolution import accepts
-from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.catalog.code.routines import INTERNAL_LANGUAGE, RoutineArgument, RoutineCall, RoutineDescriptor
 from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.types.sql_type import INT, RECORD, TEXT, SqlType, row_of
@@ -46,7 +45,6 @@ TABLE_ROUTINES = {
 
 def resolve_table_routine(name: str, arguments: list[Scalar], context: BindContext, position: int | None) -> ResolvedCall:
     """Resolve a call of one of TABLE_ROUTINES.  Raises UndefinedFunctionError."""
-    note_since(5)
     for routine in TABLE_ROUTINES[name]:
         types = tuple([each.type for each in routine.arguments])
         if len(types) == len(arguments) and accepts(types, [each.type for each in arguments]):
