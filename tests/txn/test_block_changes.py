@@ -120,7 +120,7 @@ async def random_transaction(cluster: Cluster, chance: random.Random, committed:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", seeds(quick=1, long=5, first=1))
+@pytest.mark.parametrize("seed", seeds(quick=1, long=10, first=1))
 @small_pages()
 def test_transactions_and_reads_of_the_past_see_what_single_writes_would_give(seed: int) -> None:
     async def body(cluster: Cluster) -> None:

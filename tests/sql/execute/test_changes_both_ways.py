@@ -141,6 +141,6 @@ def test_both_ways_give_the_same(directory: str) -> None:
     assert all(both.blocks[command] for command in ("UPDATE", "DELETE", "MERGE", "UPSERT")), f"choose another seed: {both.blocks}"
 
 
-@pytest.mark.parametrize("seed", seeds(quick=0, long=3, first=1))
+@pytest.mark.parametrize("seed", seeds(quick=0, long=6, first=1))
 def test_both_ways_give_the_same_for_many_tables(directory: str, seed: int) -> None:
     assert compare(directory, seed, steps=12).total() > 0

@@ -191,10 +191,10 @@ def transcript(directory: str, seed: int, sources_of_a_fault: int, *, by_columns
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", seeds(quick=1, long=2))
+@pytest.mark.parametrize("seed", seeds(quick=1, long=3))
 def test_both_forms_write_and_refuse_the_same(directory: str, seed: int) -> None:
-    """Three seeds have all schema changes and both actions.  Every odd one tries each fault with each source."""
-    sources_of_a_fault = len(SOURCES) if seed % 2 else 1
+    """Three seeds have all schema changes and both actions.  All but the first try each fault with each source."""
+    sources_of_a_fault = len(SOURCES) if seed else 1
     by_rows, by_columns = (transcript(directory, seed, sources_of_a_fault, by_columns=each) for each in (False, True))
     for expected, found in zip(by_rows, by_columns, strict=True):
         assert found == expected

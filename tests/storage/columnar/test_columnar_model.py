@@ -422,7 +422,7 @@ def test_reads_over_blocks_agree_with_a_plain_list_of_versions(program: list[tup
 
 @pytest.mark.long
 @pytest.mark.parametrize("kind", ["insert", "change"])
-@pytest.mark.parametrize("seed", seeds(quick=6, long=24))
+@pytest.mark.parametrize("seed", seeds(quick=6, long=150))
 def test_reads_over_runs_agree_with_a_plain_list_of_versions(seed: int, kind: str) -> None:
     chance = random.Random(seed)
     history = History(World.made(MemoryEngine(), MemoryEngine(), cache_bytes=chance.choice((5_000, 500_000))))

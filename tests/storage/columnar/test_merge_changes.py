@@ -41,7 +41,7 @@ LAYOUTS = {
 SPAN = prefix_span(index_prefix(1, 2, 1))
 KEYS = [SPAN.start + b"%02d" % number for number in range(40)]
 ATTEMPT = b"a" * 16
-SEEDS = seeds(quick=12, long=28)
+SEEDS = seeds(quick=12, long=80)
 
 
 class Twins:
