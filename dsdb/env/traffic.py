@@ -28,9 +28,9 @@ class ForegroundReport(msgspec.Struct, frozen=True, array_like=True):
     samples: int = 0
     """Statements that ended; 0 without steady traffic."""
     slow: int = 0
-    """All of them if they fill the node, else 0.  Nodes of format 4 count those that took much longer than usual."""
+    """All of them if they fill the node, else 0."""
     awaited: tuple[bytes, ...] = ()
-    """Not empty if a request has waited for a lock since the last beat.  Nodes of format 4 name the holders, and take b"" for any."""
+    """Not empty if a request has waited for a lock since the last beat."""
     stands_for: int = 0
     """Further beats to which the report applies, unless its node sends another one."""
     is_alone: bool = False

@@ -29,9 +29,9 @@ class ChangesRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     exist then has none."""
     only_first: bool = False
     """Return only the first version.  For the span of one key that is its newest one, so `after` may be below the threshold of garbage
-    collection.  Older nodes ignore this: they return more versions, or BelowThreshold."""
+    collection."""
     within: tuple[Span, ...] = ()
-    """If there are any, return only the versions in these ascending spans.  Older nodes ignore this, and return all."""
+    """If there are any, return only the versions in these ascending spans."""
 
 
 class ChangesReply(msgspec.Struct, frozen=True, array_like=True, tag=True):

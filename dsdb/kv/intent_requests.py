@@ -120,9 +120,9 @@ class PrewriteRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """
     read_ts: Timestamp | None = None
     is_checked: bool = False
-    """A key with a version above `read_ts` is a Conflict (rule 37).  Older nodes ignore this."""
+    """A key with a version above `read_ts` is a Conflict (rule 37)."""
     lows: tuple[Timestamp | None, ...] = ()
-    """One for each key, or empty.  A key with a version above its low is a Conflict (rule 36).  Nodes of format 4 ignore this."""
+    """One for each key, or empty.  A key with a version above its low is a Conflict (rule 36)."""
 
 
 class PrewriteReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
@@ -278,7 +278,7 @@ class EndTxnRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     resolve: tuple[bytes, ...] = ()
     """Keys of the anchor's range whose intents the same command resolves, if the record ends as requested."""
     wait_s: float | None = None
-    """Only after a certain commit: another command may carry this, if it comes within this time (rule 52).  Needs cluster version 4."""
+    """Only after a certain commit: another command may carry this, if it comes within this time (rule 52)."""
 
 
 class ResolveItem(msgspec.Struct, frozen=True, array_like=True):

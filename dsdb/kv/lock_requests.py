@@ -173,7 +173,7 @@ class KeepLocksReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """The heartbeat was recorded."""
 
     are_held: bool | None = None
-    """The answer for the request's keys.  None from nodes of dsdb 0.4."""
+    """The answer for the request's keys."""
 
 
 LockRequest: TypeAlias = LockedReadRequest | UnlockRequest | KeepLocksRequest

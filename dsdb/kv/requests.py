@@ -50,7 +50,7 @@ class ReadRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     lookups: Lookups | None = None
     """Which keys the gateway will read next, given these rows."""
     known_ts: Timestamp = MIN_TIMESTAMP
-    """If it is set, and `ts` is None, the reply may be fenced (rule 62).  Any issued timestamp will do; older nodes ignore it."""
+    """If it is set, and `ts` is None, the reply may be fenced (rule 62).  Any issued timestamp will do."""
 
 
 class ReadAhead(msgspec.Struct, frozen=True, array_like=True):
@@ -170,7 +170,7 @@ class CommitRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     holds_locks: bool = False
     """Other transactions may be waiting for this one (rule 30)."""
     lows: tuple[tuple[bytes, Timestamp], ...] = ()
-    """Written keys that must have no version above a timestamp before `read_ts` (rule 36).  Only gateways of dsdb 0.3 send this."""
+    """Not used.  The field keeps its place in the message."""
     last_locked: bytes = b""
     """The highest unwritten key whose lock the commit is to release.  If a split has taken it away, the error is RangeKeyMismatch."""
 
@@ -185,7 +185,7 @@ class GuessedScan(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Guessed(msgspec.Struct, frozen=True, array_like=True):
-    """What an optimistic attempt has assumed of one range (rule 65).  Needs cluster version 5."""
+    """What an optimistic attempt has assumed of one range (rule 65)."""
 
     keys: tuple[bytes, ...]
     """Ascending."""
@@ -224,7 +224,7 @@ class CommitPart(msgspec.Struct, frozen=True, array_like=True):
 
 
 class NodeCommitRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
-    """Commit a transaction in several ranges that one store leads (rule 51); for the range of the anchor.  Needs cluster version 4.
+    """Commit a transaction in several ranges that one store leads (rule 51); for the range of the anchor.
 
     The reply is a CommitReply or a BumpReply.  After AmbiguousResult or a lost reply, send a RefuseRequest, never this one again.
     """
@@ -263,9 +263,9 @@ class RefreshRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     low: Timestamp
     high: Timestamp
     lows: tuple[Timestamp, ...] = ()
-    """For each span its own low, at or above `low`; or empty (rule 36).  Older nodes ignore this, and find more conflicts."""
+    """For each span its own low, at or above `low`; or empty (rule 36)."""
     is_filtered: bool = False
-    """Reply with the rows that have changed, if they are few, in place of a conflict (rule 61).  Older nodes ignore this too."""
+    """Reply with the rows that have changed, if they are few, in place of a conflict (rule 61)."""
 
     def low_of(self, at: int) -> Timestamp:
         """Return the low of the span at a position."""
@@ -400,7 +400,7 @@ class CollectGarbageRequest(msgspec.Struct, frozen=True, array_like=True, tag=Tr
     range_id: RangeId
     threshold: Timestamp
     is_one_step: bool = False
-    """Stop after the first step, which raises the threshold.  All steps may take minutes.  Older nodes ignore it."""
+    """Stop after the first step, which raises the threshold.  All steps may take minutes."""
 
 
 class CollectGarbageReply(msgspec.Struct, frozen=True, array_like=True, tag=True):

@@ -54,8 +54,6 @@ BLOCKER_S = 0.25
 """Time limit for finding the holder of a lock."""
 ANSWER_S = 1.0
 """Time limit for a node's answer."""
-EARLIER_PIDS_OF_NODE = 1_000_000_000
-"""Nodes of earlier versions tell their clients the process id node_id * this + session_id."""
 SILENT_READER_S = 30.0
 """How long garbage collection waits for a node that has lost its connections."""
 ROWS_MAX = 10_000
@@ -83,7 +81,7 @@ class ActivityRequest(msgspec.Struct, frozen=True, kw_only=True):
     counts: CountsRequest | None = None
     open_at: tuple[Timestamp, float] | None = None
     parties: tuple[Party, ...] | None = None
-    """Return only the sessions and transactions of these.  Older nodes return all."""
+    """Return only the sessions and transactions of these."""
 
 
 class ActivityReply(msgspec.Struct, frozen=True, kw_only=True):
@@ -102,9 +100,8 @@ class ActivityReply(msgspec.Struct, frozen=True, kw_only=True):
     waits: tuple[WaitInfo, ...] = ()
     writer: WriterInfo | None = None
     history: tuple[LoadSample, ...] = ()
-    """Empty only if it was not asked for, or from older nodes."""
+    """Empty only if it was not asked for."""
     counts: NodeCounts | None = None
-    """Older nodes keep none."""
     open_ids: tuple[int, ...] | None = None
     """None if the node cannot tell."""
 
@@ -287,13 +284,11 @@ class Activity:
     async def history(self) -> tuple[list[LoadSample], list[str]]:
         """Return the load of all nodes over the last hours, by node and time, and a sentence for each gap."""
         replies, missing = await self._gather(ActivityRequest(history=True))
-        missing += [f"node {node_id} runs an older version, which keeps no history" for node_id in replies if not replies[node_id].history]
         return [row for reply in replies.values() for row in reply.history], missing
 
     async def counts(self, request: CountsRequest) -> tuple[list[NodeCounts], list[str]]:
         """Return the counts of all nodes, and a sentence for each gap."""
         replies, missing = await self._gather(ActivityRequest(counts=request))
-        missing += [f"node {node_id} runs an older version, which keeps no counts" for node_id in replies if not replies[node_id].counts]
         return [reply.counts for reply in replies.values() if reply.counts is not None], missing
 
     async def reset_statements(self) -> list[str]:
@@ -325,9 +320,6 @@ class Activity:
         Raises RangeUnavailableError if the session's node does not answer.
         """
         nodes, session_id = self._nodes_of(pid), pid % PIDS_OF_NODE
-        if not nodes and pid >= EARLIER_PIDS_OF_NODE:
-            node_id, session_id = divmod(pid, EARLIER_PIDS_OF_NODE)
-            nodes = [entry.node_id for entry in self._directory.entries() if entry.node_id == node_id]
         if len(nodes) > 1:
             nodes = [NodeId(info.node_id) for info in (await self.sessions())[0] if info.pid == pid]
         return len(nodes) == 1 and await self._cancel_at(nodes[0], CancelRequest(session_id=session_id, is_ended=is_ended))

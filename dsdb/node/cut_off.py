@@ -2,7 +2,7 @@
 
     no connection to node B for LOST_S ─▶ ask other replicas of B's ranges who leads them ─▶ B does: cut off, until there is a connection
 
-That happens if no node relays: several links are broken, or the other nodes run dsdb 0.4.
+That happens if no node relays, because several links are broken.
 
 Invariants:
 - A dead node or a lost quorum never counts, because clients would find no better node.  A replica names a leader only while that store asks

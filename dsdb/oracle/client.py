@@ -133,7 +133,7 @@ class OracleClient:
         return self._line if self._issuer.newest_nowait() is None else self._issuer.line()
 
     def starts(self) -> tuple[OracleStart, ...]:
-        """Return the known starts of oracles, in ascending order.  An oracle of dsdb 0.4 tells only its own."""
+        """Return the known starts of oracles, in ascending order."""
         present = () if self._line is None else (OracleStart(self._line.begun_ms, self._line.begun_wall_ms),)
         return tuple(sorted({*self._starts, *self._issuer.starts, *present}))
 

@@ -5,7 +5,7 @@
 
 Invariants:
 - A call that waits for no lock has no note.  The note of brief waits leaves together with the reply.
-- A note is a frame with the call id 0, which no call has.  So older nodes ignore it.
+- A note is a frame with the call id 0, which no call has.
 """
 
 from collections.abc import Callable

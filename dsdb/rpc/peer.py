@@ -516,7 +516,6 @@ class _Peer:
         return sorted(nodes, key=lambda node_id: not peers.is_connected(node_id))[:RELAYS_ASKED_MAX]
 
     async def _ask_relay(self, node_id: NodeId, offers: trio.MemorySendChannel[NodeId]) -> None:
-        # Nodes of dsdb 0.4 lack the method, and so do not relay.
         with offers, suppress(RpcError), trio.move_on_after(CONNECT_TIMEOUT_S):
             connection = await self._peers.peer(node_id).connected(searches=False)
             if (await connection.begin_call(REACHES, RelayRequest(self._node_id), math.inf).wait()).is_reached:

@@ -380,17 +380,6 @@ class NodeLease:
 
     # Requests of the nodes that change the catalogue.
 
-    async def renew_to(self, version: int) -> None:
-        """Renew the lease until its row names `version` or a later one.  Nodes of released versions ask for that."""
-        while True:
-            if self._current is None:
-                return
-            if self._row is None or self._row.version < version:
-                await self.renew()
-            if self._row is not None and self._row.version >= version:
-                return
-            await trio.sleep(_RETRY_PAUSE_S)
-
     async def answer(self, notice: VersionNotice) -> LeaseRow | None:
         """Use no version before that of a notice, and make its promise.  Return the stored lease once no statement uses an earlier edition.
 

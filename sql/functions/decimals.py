@@ -85,10 +85,6 @@ ENGINE_MACROS = (
         ELSE TRY_CAST(split_part(a, '.', 1) AS DECIMAL(38,0)) END""",
     f"""numeric_short_fraction(a) AS CASE WHEN numeric_is_long(a) THEN 0
         ELSE CAST((CASE WHEN starts_with(a, '-') THEN '-0.' ELSE '0.' END) || split_part(a, '.', 2) AS DECIMAL(38,{SCALE_MAX})) END""",
-    # Gateways of released versions send these two.
-    "numeric_whole(a) AS CAST(split_part(a, '.', 1) AS DECIMAL(38,0))",
-    f"""numeric_fraction(a) AS CASE WHEN numeric_scale(a) > {SCALE_MAX} THEN error('[22003] too many digits to be summed')
-        ELSE CAST((CASE WHEN starts_with(a, '-') THEN '-0.' ELSE '0.' END) || split_part(a, '.', 2) AS DECIMAL(38,{SCALE_MAX})) END""",
 )
 """Macros for plain DECIMALs, which each engine database defines."""
 _SUMMED_WHOLE_DIGITS, _SUMMED_SCALE = 9, 20

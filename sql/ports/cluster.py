@@ -277,10 +277,10 @@ class SessionInfo(msgspec.Struct, frozen=True, kw_only=True):
     port: int | None = None
     """The client's port; None if unknown."""
     encryption: Encryption | msgspec.UnsetType | None = msgspec.UNSET
-    """None without TLS.  Older nodes do not say."""
+    """None without TLS."""
     sender: SenderInfo | None = None
     times: Times | None = None
-    """Of the running statement so far.  Older nodes do not say."""
+    """Of the running statement so far."""
 
     @property
     def pid(self) -> int:
@@ -304,7 +304,7 @@ class SlowStatementInfo(msgspec.Struct, frozen=True, kw_only=True):
     mean_ms: float
     last_us: int
     times: Times | None = None
-    """Of the slowest run.  Older nodes do not say."""
+    """Of the slowest run."""
 
 
 class StatementInfo(msgspec.Struct, frozen=True, kw_only=True):
@@ -397,7 +397,7 @@ class LockInfo(msgspec.Struct, frozen=True, kw_only=True):
     """Attempt ids of the transactions that wait for it, in the order of its queue."""
     strength: LockStrength = LockStrength.UPDATE
     waiting_strengths: tuple[LockStrength, ...] = ()
-    """One for each of `waiting`; empty from older nodes."""
+    """One for each of `waiting`."""
 
 
 class WaitInfo(msgspec.Struct, frozen=True, kw_only=True):

@@ -114,7 +114,6 @@ def test_a_limit_holds_only_beside_statements_and_a_silent_node_limits_nothing()
         traffic.hear(9, ForegroundReport(True))
         assert await pause_after(0.1) == pytest.approx(0.4, rel=0.01)
         assert await pause_after(100) <= VALID_S
-        # As a node of format 4 reports slow statements.
         traffic.hear(9, ForegroundReport(True, 100, 3))
         assert traffic.share == SHARE_MIN
         await trio.sleep(2 * VALID_S)

@@ -5,7 +5,7 @@
     spread the leases ─▶ break a link ─▶ SERVES_S ─▶ all ranges at each host ─▶ DUTIES at both ends ─▶ heal ─▶ the next link
 
 A seed draws the size of the cluster, the links and how they break (`network.BREAKS`), and whether clients run meanwhile.  Without clients
-no request shows the nodes that the link is broken.  In some seeds no node relays, like those of dsdb 0.4.
+no request shows the nodes that the link is broken.  In some seeds no node relays.
 
 Invariants:
 - SERVES_S after a link has broken, each host takes sessions, is ready, and promptly writes to every range.

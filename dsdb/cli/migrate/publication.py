@@ -14,15 +14,13 @@ Invariants:
 from collections.abc import Collection, Iterable, Sequence
 
 from dsdb.cli.migrate.relations import TABLE, Relation, qualified
-from dsdb.cli.migrate.servers import OWN_NAME, Server, ServerError
+from dsdb.cli.migrate.servers import OWN_NAME, Server
 
 _VERSION_OF_PARTITIONED_TABLES = 13
 _VERSION_OF_GENERATED_COLUMNS = 18
 """From this version on, PostgreSQL refuses UPDATE and DELETE unless it publishes the generated columns of the replica identity."""
 _GENERATED = "publish_generated_columns = stored"
 _VIA_ROOT = "publish_via_partition_root, truncate_as_delete"
-_OF_OLDER_NODES = ("42601", "0A000")
-"""A node of release 0.4 does not know the second option, and a newer one refuses it while such a node runs."""
 
 _NAME = r'(?:"[^"]*")+|[\w$]+'
 _SET_UNLOGGED = rf"ALTER\s+TABLE\s+(?:IF\s+EXISTS\s+)?(?:ONLY[\s(]+)?(?:(?:{_NAME})\s*\.\s*)*({_NAME})[^;]*SET\s+UNLOGGED"
@@ -136,12 +134,7 @@ class Publication:
         publisher.rows("; ".join([f"DROP SCHEMA IF EXISTS {name} CASCADE; CREATE SCHEMA {name}", *triggers]))
 
     def _create(self, *, is_via_root: bool) -> None:
-        try:
-            self._publisher.rows(f"CREATE PUBLICATION {self._name}{f' WITH ({_VIA_ROOT})' if is_via_root else ''}")
-        except ServerError as error:
-            if not is_via_root or error.sqlstate not in _OF_OLDER_NODES:
-                raise
-            self._create(is_via_root=False)
+        self._publisher.rows(f"CREATE PUBLICATION {self._name}{f' WITH ({_VIA_ROOT})' if is_via_root else ''}")
 
     def _to_list(self, wanted: set[str], roots: dict[str, set[str]], listed: Collection[str]) -> set[str]:
         whole = [root for root, leaves in roots.items() if leaves <= wanted]

@@ -86,14 +86,14 @@ class MeetReply(msgspec.Struct, frozen=True, array_like=True):
 
 
 class CatalogRenewRequest(msgspec.Struct, frozen=True, array_like=True):
-    """Renew the catalogue lease until no statement uses a version below this one.  With a notice, an answer replaces the renewal."""
+    """Use no version of the catalogue below this one, and answer once no statement does."""
 
     version: int
     notice: VersionNotice | None = None
 
 
 class CatalogRenewReply(msgspec.Struct, frozen=True, array_like=True):
-    """The lease is renewed, or the node has answered the notice."""
+    """The node's lease; None if it has none, or declines the notice."""
 
     answer: LeaseRow | None = None
 
@@ -393,12 +393,9 @@ def _tried(reasons: dict[Address, str]) -> str:
 async def serve_catalog_renew(leases: CatalogLeases, request: CatalogRenewRequest) -> CatalogRenewReply:
     """Renew this node's lease for another node.  Raises Declined if the cluster cannot serve; the caller waits for the lease to end."""
     try:
-        if request.notice is not None:
-            return CatalogRenewReply(await leases.answer(request.notice))
-        await leases.renew_to(request.version)
+        return CatalogRenewReply(await leases.answer(request.notice or VersionNotice(request.version)))
     except (PortError, SqlError) as error:
         raise Declined(str(error)) from error
-    return CatalogRenewReply()
 
 
 def absent_nodes(peers: Peers, directory: Directory, own: NodeId) -> list[NodeId]:

@@ -53,7 +53,7 @@ from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.blocks.provisional import IntentRows
 from dsdb.storage.columnar.rows import CachedRows, FoldedRows, Rows, cut_after
 from dsdb.storage.columnar.scans.with_intents import WithIntents
-from dsdb.storage.keys import Span, key_after, point_span
+from dsdb.storage.keys import Span, key_after
 from dsdb.storage.mvcc import Intent, IntentsFoundError
 from dsdb.storage.timestamp import COUNTER_BITS, MIN_TIMESTAMP, Timestamp, before
 from dsdb.storage.versions import View
@@ -380,9 +380,6 @@ def evaluate_commit(
     least = max(cache.low, replica.machine.state.threshold)
     if bound or ts <= least:
         return BumpReply(max(bound, least))
-    if request.lows:
-        checks = [(point_span(key), low) for key, low in request.lows]
-        _refresh(replica, (), min([low for _, low in checks]), ts, attempt, searched=checks)
     if request.reads and (low := request.read_ts) is not None and ts > low:
         # Rule 8d.  Most reads are of written keys.  Their newest versions have just been looked up, and the new ones keep writers above.
         spans = [span for span in request.reads if newest.get(span.start, ts) > low or span.end != span.start + b"\x00"]

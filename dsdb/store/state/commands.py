@@ -18,7 +18,7 @@ from dsdb.storage.timestamp import MIN_TIMESTAMP, OracleStart, Timestamp
 
 
 class Cleanup(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """Clean-up after other transactions, which a command applies before its own effects (rule 52).  Needs cluster version 4."""
+    """Clean-up after other transactions, which a command applies before its own effects (rule 52)."""
 
     ended: tuple[ResolveItem, ...]
     """STAGING records that become COMMITTED, and their intents in this range."""

@@ -98,7 +98,7 @@ class ReplicatedState(msgspec.Struct, frozen=True, array_like=True, kw_only=True
     merge: MergeState | None = None
     """The attempt to merge the range with a neighbour that it remembers.  Nodes of the first release do not store this field."""
     oracle_starts: tuple[OracleStart, ...] = ()
-    """The latest ones, in the system range.  Nodes of dsdb 0.4 do not store them, so checksums leave them out."""
+    """The latest ones, in the system range.  Replicas that dsdb 0.4 kept may lack some, so checksums leave them out."""
 
 
 class LogStart(msgspec.Struct, frozen=True, array_like=True, gc=False):

@@ -66,8 +66,7 @@ class QueryLocks:
             lambda desc, some: KeepLocksRequest(desc.range_id, (attempt,), some[-1], some),
             items_max=LOCKED_KEYS_MAX,
         )
-        held = {reply.are_held for _, reply in replies if isinstance(reply, KeepLocksReply)}
-        if held <= {True}:
+        if all(reply.are_held for _, reply in replies if isinstance(reply, KeepLocksReply)):
             return
         try:
             await self._checks(read_ts, weak).refresh(sender, attempt, await sender.fresh())
@@ -76,7 +75,7 @@ class QueryLocks:
                 message = "this transaction lost its lock on the row, and another one changed the row"
                 raise RowTakenError(message, error.detail.key, error.detail.ts) from error
             raise
-        if False in held and weak is not None and weak.isolation is Isolation.READ_COMMITTED and not is_large:
+        if weak is not None and weak.isolation is Isolation.READ_COMMITTED and not is_large:
             raise TransactionRetryError("this transaction lost a lock, and another one may have had it meanwhile")
 
     def _checks(self, read_ts: Timestamp | None, weak: WeakLevel | None) -> Checks:

@@ -44,7 +44,7 @@ class Slot(msgspec.Struct, frozen=True, array_like=True):
     is_lost: bool = False
     """Whether versions that it needs may be gone."""
     user_pid: int = 0
-    """The session that has begun to use it last, and stops if this changes.  Nodes of version 4 neither set nor check it."""
+    """The session that has begun to use it last, and stops if this changes."""
 
     @property
     def restart(self) -> Timestamp:

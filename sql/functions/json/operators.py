@@ -13,7 +13,7 @@ from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
 from dsdb.sql.text.characters import BLANKS
 from dsdb.sql.types.json_text import canonical_numbers, json_typeof, jsonb_text, normalised, value_of
-from dsdb.sql.types.sql_type import JSON, JSONB, TEXT
+from dsdb.sql.types.sql_type import JSON, TEXT
 
 MEMBER_UDF = define_udf("json member", [JSON, TEXT], JSON, access.member, on_columns=columns.members)
 AS_TEXT_UDF = define_udf("json as text", [JSON], TEXT, access.as_text, on_columns=columns.as_texts)
@@ -29,10 +29,6 @@ def _element_text(element: Callable[[str, int], str | None], text: str, index: i
 
 def _path_text(text: str, path: access.Path) -> str | None:
     return access.as_text(access.at_path(text, path))
-
-
-# Gateways of released versions send it.
-define_udf("jsonb member as text", [JSONB, TEXT], TEXT, _member_text)
 
 
 def _define_access() -> None:

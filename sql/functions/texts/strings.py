@@ -22,7 +22,6 @@ from dsdb.sql.functions.texts.patterns.options import Options, read_options
 from dsdb.sql.functions.texts.regex import matches, regexp_like, regexp_replace, regexp_substring
 from dsdb.sql.text.characters import split_at_blanks
 from dsdb.sql.text.names import quoted_text
-from dsdb.sql.types.builtin.bytea import escaped
 from dsdb.sql.types.builtin.strings import lower as lower
 from dsdb.sql.types.builtin.strings import upper
 from dsdb.sql.types.engine_operands import PrintedCall, literal_of
@@ -346,8 +345,6 @@ def _define_digests() -> None:
     define("md5(text) -> text", engine="md5({0})", evaluate=lambda text: hashlib.md5(text.encode(), usedforsecurity=False).hexdigest())
     define("md5(bytea) -> text", engine="md5({0})", evaluate=lambda data: hashlib.md5(data, usedforsecurity=False).hexdigest())
     define("sha256(bytea) -> bytea", engine="unhex(sha256({0}))", evaluate=lambda data: hashlib.sha256(data).digest())
-    # Gateways of version 86c58855 send it.
-    define("ESCAPED(bytea) -> text", engine="{udf}", evaluate=escaped)
     define("encode(bytea, text) -> text", engine="(CASE WHEN {1} = 'hex' THEN lower(hex({0})) ELSE {udf} END)", evaluate=_encode)
     define("decode(text, text) -> bytea", engine="{udf}", evaluate=_decode)
     define("quote_literal(text) -> text", engine="{udf}", evaluate=quote_literal)

@@ -373,5 +373,3 @@ define("to_date(text, text) -> date", engine="{udf}", evaluate=_to_date, since=2
 define("to_timestamp(text, text) -> timestamptz", engine="{udf}", evaluate=_to_timestamp, since=2)
 # The same in the session's time zone.  Users cannot call a function with a name in upper case.
 define("TIMESTAMP_IN_ZONE(text, text, text) -> timestamptz", engine="{udf}", evaluate=_to_timestamp)
-# Gateways of version 86c58855 send this name instead.
-define("LOCAL_TIMESTAMP(text, text) -> timestamp", engine="{udf}", evaluate=_to_timestamp)

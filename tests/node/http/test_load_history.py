@@ -65,10 +65,6 @@ def test_any_node_shows_the_history_of_all_and_names_those_without_one(monkeypat
         assert (await root.ask(query(examples)))[1] == "D SELECT id FROM t WHERE id = 1 FOR UPDATE"
         assert (await ann.ask(query(examples)))[1] == "C SELECT 0"
 
-        # A released node ignores the field of the request that it does not know.
-        monkeypatch.setattr(second.parts.history, "samples", tuple)
-        found, missing = await first.parts.activity.history()
-        assert ({sample.node_id for sample in found}, missing) == ({1}, ["node 2 runs an older version, which keeps no history"])
         hosts.kill(second)
         found, missing = await first.parts.activity.history()
         assert ({sample.node_id for sample in found}, missing) == ({1}, ["node 2 did not answer: its rows are missing"])
