@@ -16,7 +16,7 @@ from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.facts import IS_BUILT_IN, VARIABLE
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.coerce import coerce, is_unknown, largest_common_scale, require_equality, require_order, without_relabelling
-from dsdb.sql.bind.scalars.conditions import row_of
+from dsdb.sql.bind.scalars.conditions import compare, row_of
 from dsdb.sql.bind.scalars.database_order import before_ordering, sorted_value
 from dsdb.sql.bind.scalars.json_building import JSON_AGGREGATES, aggregate_pieces, distinct_aggregate
 from dsdb.sql.bind.scalars.json_constructors import GATHERING_AGGREGATES, gathered_pieces, returned_by_aggregate, standard_aggregate
@@ -41,18 +41,23 @@ from dsdb.sql.functions import FunctionKind, is_aggregate_name, is_window_name
 from dsdb.sql.functions.aggregates.general import OF_ARRAYS, ORDERED_SETS
 from dsdb.sql.functions.aggregates.statistics import SPREADS, is_exact_spread
 from dsdb.sql.functions.casts import CastContext, cast_context
+from dsdb.sql.functions.formats import session_zone
 from dsdb.sql.ir.properties import is_group_aggregate, is_set_call, is_window_call
 from dsdb.sql.ir.relational import SubQuery, own_nodes
 from dsdb.sql.ir.rewriting import with_scalars_rewritten
 from dsdb.sql.ir.scalars import (
     AggregateCall,
+    And,
+    Comparator,
     FrameEnd,
     Over,
     Scalar,
     SortKey,
     WindowFrame,
     as_aggregate,
+    case_of,
     column_of,
+    connected,
     constant,
     constant_of,
     is_constant,
@@ -295,7 +300,8 @@ def _bind_frame(spec: exp.Expr, order: Sequence[SortKey], binder: Binder) -> Win
             offset = _checked_offset(
                 _range_offset(offset, order) if kind == "RANGE" else coerce(offset, BIGINT, CastContext.ASSIGNMENT), side
             )
-        ends.append(FrameEnd(spec.text(f"{side}_side").upper() or "CURRENT ROW", offset))
+        end = FrameEnd(spec.text(f"{side}_side").upper() or "CURRENT ROW", offset)
+        ends.append(_in_session_zone(end, order[0]) if kind == "RANGE" and order else end)
     return WindowFrame(kind, ends[0], ends[1], spec.text("exclude").upper())
 
 
@@ -322,6 +328,21 @@ def _range_offset(offset: Scalar, order: Sequence[SortKey]) -> Scalar:
         types = f"column type {key} and offset type {offset.type.general_name}"
         raise FeatureNotSupportedError(f"RANGE with offset PRECEDING/FOLLOWING is not supported for {types}")
     return coerce(offset, wanted)
+
+
+def _in_session_zone(end: FrameEnd, order: SortKey) -> FrameEnd:
+    """Give an end of RANGE the time that its days and months last from each row.  The engine would count them in UTC."""
+    key, offset = order.value, end.offset
+    if offset is None or key.type.name is not TypeName.TIMESTAMPTZ or session_zone() is None:
+        return end
+    if is_constant(offset) and isinstance(span := constant_of(offset), tuple) and not any(span[:2]):
+        return end
+    is_earlier = (end.side == "PRECEDING") != order.is_descending
+    edge, zero = make_call("-" if is_earlier else "+", [key, offset], None), constant((0, 0, 0), INTERVAL)
+    distance = make_call("greatest", [make_call("-", [key, edge] if is_earlier else [edge, key], None), zero], None)
+    # An invalid offset stays, so that the engine refuses it.
+    is_valid = connected(And, [make_call("isfinite", [key], None), compare(Comparator.GE, offset, zero)])
+    return FrameEnd(end.side, case_of([(is_valid, distance)], offset, INTERVAL))
 
 
 def _checked_offset(offset: Scalar, side: str) -> Scalar:
