@@ -150,7 +150,7 @@ def checked_index(statement: CreateIndexStatement) -> CreateIndex:
     bound = CreateIndex(
         name=statement.name,
         table=statement.table,
-        keys=tuple([msgspec.structs.replace(key, value=bare_key(key.value)) for key in statement.keys]),
+        keys=statement.keys,
         included=statement.included,
         predicate=statement.predicate,
         method=statement.method,
@@ -235,16 +235,11 @@ def _collated_types(node: exp.Collate, table: TableDescriptor, binder: Statement
     return [binder.bind_for(copy_of(each), Use.INDEX_KEY, scope).type for each in (node, node.this)]
 
 
-def bare_key(node: exp.Expr) -> exp.Expr:
-    """Return a key without parentheses around a column or a COLLATE."""
-    return node.unnest() if isinstance(node, exp.Paren) and isinstance(node.unnest(), exp.Column | exp.Collate) else node
-
-
 def _without_own_collation(node: exp.Expr, table: TableDescriptor, binder: StatementBinder) -> exp.Expr:
     """Return a key without a clause COLLATE that does not change its order.  With another, a column is indexed as an expression."""
     if not isinstance(node, exp.Collate):
         return node
-    return bare_key(node.this) if compare_alike(*_collated_types(node, table, binder)) else node
+    return node.this if compare_alike(*_collated_types(node, table, binder)) else node
 
 
 def bound_keys(

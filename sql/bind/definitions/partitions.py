@@ -10,7 +10,7 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.context.binder import StatementBinder
-from dsdb.sql.bind.definitions.indexes import bare_key, bound_keys, redundant_collation
+from dsdb.sql.bind.definitions.indexes import bound_keys, redundant_collation
 from dsdb.sql.bind.definitions.used_columns import columns_in
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.scalars.system_columns import SYSTEM_COLUMNS
@@ -59,7 +59,7 @@ def with_partition_key(table: TableDescriptor, clause: PartitionBy, binder: Stat
         raise InvalidObjectDefinitionError('cannot use "list" partition strategy with more than one column')
     for key in clause.keys:
         _check_columns(key.value, table)
-    keys = [_replace(key, value=bare_key(key.value)) for key in clause.keys]
+    keys = clause.keys
     try:
         columns, computed = bound_keys(keys, table, binder)
     except InvalidObjectDefinitionError:

@@ -9,7 +9,6 @@ from sqlglot import exp
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.default_names import default_name
 from dsdb.sql.bind.definitions.expressions import key_type, stored_expression
-from dsdb.sql.bind.definitions.indexes import bare_key
 from dsdb.sql.bind.definitions.like_clause import LikeSource
 from dsdb.sql.bind.definitions.used_columns import columns_in, with_renamed_columns
 from dsdb.sql.bind.scalars.row_values import has_json
@@ -32,7 +31,7 @@ def bind_statistics(statement: CreateStatisticsStatement, table: TableDescriptor
     """Return a statistics object in the schema of its table, without a name and an id.  Raises SqlErrors."""
     if len(statement.keys) > KEYS_MAX:
         raise condition_error("too_many_columns", f"cannot have more than {KEYS_MAX} columns in statistics")
-    keys = list(map(bare_key, statement.keys))
+    keys = statement.keys
     texts = [stored_expression(key, Use.INDEX_KEY, table, binder) for key in keys]
     columns = tuple([key.name for key in keys if isinstance(key, exp.Column)])
     expressions = tuple([text for key, text in zip(keys, texts) if not isinstance(key, exp.Column)])

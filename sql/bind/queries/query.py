@@ -29,6 +29,7 @@ from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.database_order import database_order, sorted_value
 from dsdb.sql.bind.scalars.overloads import canonical_value, make_call
 from dsdb.sql.bind.scalars.pattern_order import in_using_order
+from dsdb.sql.bind.scalars.records import without_stars
 from dsdb.sql.bind.stored.printer import lock_words
 from dsdb.sql.errors import (
     DatatypeMismatchError,
@@ -301,7 +302,11 @@ def _bind_values(state: QueryState, node: exp.Values, environment: Environment) 
     if cells is not None and (found_query := bind_cells(state, cells, scope)) is not None:
         return found_query
     parsed = parsed_rows(cells) if cells else [row.expressions if isinstance(row, exp.Tuple) else [row] for row in node.expressions]
-    rows = [[state.scalar(value, scope, Clause.VALUES) for value in row] for row in parsed]
+
+    def bind(value: exp.Expr) -> Scalar:
+        return state.scalar(value, scope, Clause.VALUES)
+
+    rows = [list(map(bind, without_stars(row, bind))) for row in parsed]
     if any(len(row) != len(rows[0]) for row in rows):
         raise SqlSyntaxError("VALUES lists must all be the same length", position=position_of(node))
     columns = []

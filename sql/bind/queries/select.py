@@ -294,7 +294,7 @@ def _distinct_on(
         return []
     on = distinct.args["on"]
     nodes: list[Scalar] = []
-    for raw in on.expressions if isinstance(on, exp.Tuple) else [on.this if isinstance(on, exp.Paren) else on]:
+    for raw in on.expressions:
         item = _output_at_position(raw, items, Clause.ORDER_BY) or _named_output(raw, items, Clause.ORDER_BY)
         nodes.append(_output(item) if item is not None else _matched(state.scalar(raw, scope, Clause.SELECT), items))
     for element in [each for each in (select.args["order"].expressions if orders else ()) if each.args.get("using")]:
@@ -323,8 +323,6 @@ def _grouping(state: QueryState, select: exp.Select, scope: QueryScope, items: S
     def element(raw: exp.Expr) -> GroupElement:
         if type(raw) in _GROUPING_KINDS:
             return GroupingList(_GROUPING_KINDS[type(raw)], tuple(map(element, raw.expressions)))
-        if isinstance(raw, exp.Paren):
-            return element(raw.this)
         item = _output_at_position(raw, items, Clause.GROUP_BY)
         if item is None and isinstance(raw, exp.Column) and len(raw.parts) == 1 and not scope.has(raw.name):
             item = _named_output(raw, items, Clause.GROUP_BY)

@@ -23,6 +23,7 @@ from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.dialect.json_nodes import Formatted, IsJson, JsonCall, JsonColumn, JsonMember, NestedColumns, PassedValue
 from dsdb.sql.parse.dialect.nodes import (
     COMPARISONS,
+    HAS_PARENTHESES,
     PREFIX_NODES,
     IsDocument,
     PrefixOperator,
@@ -274,7 +275,7 @@ class ExpressionPrinter:
         """Print NOT (a IN …) and a NOT IN … as they were written, because PostgreSQL shows them differently."""
         inner = without_parentheses(node.this)
         is_plain = self.style is Style.PLAIN
-        is_outside = inner is not node.this or (not is_plain and inner.args.get("query") is not None)
+        is_outside = HAS_PARENTHESES.is_on(inner) or (not is_plain and inner.args.get("query") is not None)
         negative = None if inner.args.get("negate") or is_outside else self._condition(inner, is_negated=True)
         level = Level.CAST if is_plain and is_outside and isinstance(inner, _NEGATABLE) else Level.OPERATOR
         return negative or Printed(f"NOT {self.operand(inner, level)}", Level.NOT)

@@ -25,6 +25,7 @@ from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, Gen
 from dsdb.sql.functions.arrays.subscripts import OMITTED
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.ir.scalars import Scalar, is_literal
+from dsdb.sql.parse.dialect.nodes import HAS_PARENTHESES
 from dsdb.sql.parse.parser import parse_type, position_of
 from dsdb.sql.parse.trees import copy_of, find
 from dsdb.sql.types.array_format import check_dimensions
@@ -59,9 +60,7 @@ def _mismatch(column: ColumnDescriptor | RelationColumn, given: object, node: ex
 
 
 def is_default(node: exp.Expr) -> bool:
-    """Tell whether an expression is the word DEFAULT, perhaps in parentheses."""
-    while isinstance(node, exp.Paren):
-        node = node.this
+    """Tell whether an expression is the word DEFAULT."""
     if isinstance(node, exp.Var):
         return node.name.upper() == "DEFAULT"
     return isinstance(node, exp.Column) and len(node.parts) == 1 and node.name == "default" and not node.this.args.get("quoted")
@@ -103,7 +102,7 @@ def assignments(nodes: Sequence[exp.Expr], target: WrittenRelation, bind: Callab
                 pairs.append((column, value))
     pairs += changed.items()
     for column, value in pairs:
-        if isinstance(value.unnest(), exp.Column | exp.Dot | exp.Star) and value.unnest().is_star and not column.type.is_row:
+        if isinstance(value, exp.Column | exp.Dot | exp.Star) and value.is_star and not column.type.is_row:
             raise _mismatch(column, "record", value)
     return list(zip(target.positions([column for column, _ in pairs]), [value for _, value in pairs]))
 
@@ -119,7 +118,7 @@ def assign_part(old: exp.Expr, column: RelationColumn, steps: Sequence[PathStep]
 def _values_of(row: exp.Expr, count: int, bind: Callable[[exp.Expr], Scalar]) -> list[exp.Expr]:
     if isinstance(row, exp.Tuple) or (isinstance(row, exp.Anonymous) and row.name == "row"):
         return without_stars(row.expressions, bind)
-    return [row.this] if isinstance(row, exp.Paren) else _columns_of(row, count)
+    return [row] if HAS_PARENTHESES.is_on(row) else _columns_of(row, count)
 
 
 def _columns_of(row: exp.Expr, count: int) -> list[exp.Expr]:

@@ -56,6 +56,8 @@ class Spelling(NamedTuple):
 
 IS_NATIONAL = Flag("national")
 """A string was written as N'…', and so is a CHAR."""
+HAS_PARENTHESES = Flag("has parentheses")
+"""An expression was written in parentheses, for which the tree has no node."""
 SPELLING = Fact[Spelling]("spelling")
 """On the operators that may be a user's.  So it is not on those of stored texts, of pg_catalog, or that the binder makes."""
 

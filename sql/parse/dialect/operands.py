@@ -1,11 +1,15 @@
-"""The grammar of operands: constants, parameters, columns, parentheses, arrays and CASE, with their subscripts, fields and casts."""
+"""The grammar of operands: constants, parameters, columns, parentheses, arrays and CASE, with their subscripts, fields and casts.
+
+Invariants:
+- Parentheses that only group leave no node, so they cannot change what the binder makes of an expression.
+"""
 
 from sqlglot import exp
 
 from dsdb.sql.errors import ProgramLimitError, SqlSyntaxError
 from dsdb.sql.parse.cursor import NO_FUNCTION, NO_NAME, NO_OPTIONAL_NAME
 from dsdb.sql.parse.dialect.calls import CallGrammar
-from dsdb.sql.parse.dialect.nodes import IS_NATIONAL
+from dsdb.sql.parse.dialect.nodes import HAS_PARENTHESES, IS_NATIONAL
 from dsdb.sql.parse.tokenizer import TokenKind
 from dsdb.sql.resources.limits import PARAMETERS_MAX
 from dsdb.sql.text.keywords import word_set
@@ -53,7 +57,10 @@ class OperandGrammar(CallGrammar):
             literal = self.located(exp.Literal(this=f"0{token.text}" if word[0] == "." else token.text, is_string=kind is _STRING), at)
             return IS_NATIONAL.put(literal) if self.sql[token.start : token.start + 2] in ("N'", "n'") else literal
         if word == "(":
-            return self._parenthesized()
+            node = self._parenthesized()
+            # (a).b is no column of a table, and (a[1:2])[1] has only one dimension.
+            is_needed = type(node) is not exp.Paren or self.peek() in (".", "[")
+            return node if is_needed else HAS_PARENTHESES.put(node.this.pop())
         if self._is_parameter():
             return self._parameter()
         if kind in (TokenKind.BIT_STRING, TokenKind.HEX_STRING):
@@ -160,8 +167,10 @@ class OperandGrammar(CallGrammar):
             first = self.scalar()
             if self.take(","):
                 node = exp.Tuple(expressions=[first, *self.listed(self.scalar)])
+            elif type(first) is exp.Subquery:
+                node = first if self.peek() == ")" else exp.Subquery(this=self.query(first))
             else:
-                node = exp.Subquery(this=self.query(first)) if type(first) is exp.Subquery else exp.Paren(this=first)
+                node = exp.Paren(this=first)
         self.expect(")")
         return node
 

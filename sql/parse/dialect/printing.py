@@ -8,6 +8,7 @@ from sqlglot.generators.postgres import PostgresGenerator
 
 from dsdb.sql.parse.dialect.json_nodes import Formatted, IsJson, JsonCall, JsonMember
 from dsdb.sql.parse.dialect.nodes import (
+    HAS_PARENTHESES,
     AliasedJoin,
     CatalogCall,
     CurrentOf,
@@ -19,6 +20,7 @@ from dsdb.sql.parse.dialect.nodes import (
     VersionedReturning,
     XmlCall,
 )
+from dsdb.sql.parse.trees import copy_of, walk
 
 
 class _Generator(PostgresGenerator):
@@ -44,4 +46,7 @@ class _Generator(PostgresGenerator):
 
 def sql_of(node: exp.Expr) -> str:
     """Print a parsed node.  The text may lack clauses, or need more parentheses."""
-    return _Generator(dialect=Postgres, unsupported_level=ErrorLevel.IGNORE).generate(node)
+    node = copy_of(node)
+    for part in [each for each in walk(node) if each is not node and HAS_PARENTHESES.is_on(each)]:
+        part.replace(exp.Paren()).set("this", part)
+    return _Generator(dialect=Postgres, unsupported_level=ErrorLevel.IGNORE).generate(node, copy=False)

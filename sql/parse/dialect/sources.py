@@ -138,7 +138,12 @@ class SourceGrammar(ExpressionGrammar):
     def values(self) -> exp.Values:
         """Take VALUES and its rows."""
         self.expect("VALUES")
-        return exp.Values(expressions=self.listed(self._row, may_end_in_comma=True))
+        rows = self.listed(self._row, may_end_in_comma=True)
+        # Released versions took `t.*` for one value.  Newer stored texts list its columns.
+        for cell in [cell for row in rows for cell in row.expressions] if self.is_stored else ():
+            if isinstance(cell, exp.Column | exp.Dot) and cell.is_star:
+                cell.replace(exp.Anonymous(this="coalesce")).set("expressions", [cell])
+        return exp.Values(expressions=rows)
 
     def _row(self) -> exp.Tuple:
         return exp.Tuple(expressions=self.wrapped_list(self._cell))

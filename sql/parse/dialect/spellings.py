@@ -16,7 +16,7 @@ from sqlglot import exp
 
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.parse.dialect.expressions import OTHER_LEVEL, level_of
-from dsdb.sql.parse.dialect.nodes import SPELLING, SYMBOLS, Spelling, symbol_of
+from dsdb.sql.parse.dialect.nodes import HAS_PARENTHESES, SPELLING, SYMBOLS, Spelling, symbol_of
 
 _FORMS = (exp.In, exp.Between, exp.NullSafeEQ, exp.NullSafeNEQ, exp.Case, exp.Anonymous)
 _EQUALITIES = (exp.EQ, exp.NEQ)
@@ -42,14 +42,18 @@ def operation_of(node: exp.Expr) -> Operation:
         elif not (sign == "+" and right.is_number):
             raise _needs_parentheses(spelling)
     if spelling.is_lenient:
-        outer = 0 if node.parent is None or isinstance(node.parent, exp.Paren) else level_of(node.parent, 0)
-        is_inner = (left is None or level_of(left) >= OTHER_LEVEL) and level_of(right) > OTHER_LEVEL
+        outer = 0 if node.parent is None or HAS_PARENTHESES.is_on(node) else level_of(node.parent, 0)
+        is_inner = (left is None or _has_level(left, OTHER_LEVEL)) and _has_level(right, OTHER_LEVEL + 1)
         if not is_inner or outer > OTHER_LEVEL or (outer == OTHER_LEVEL and node.arg_key != "this"):
             raise _needs_parentheses(spelling)
     if isinstance(right, exp.Any | exp.All):
         # The parser has made NOT (a ~ ALL (b)) of a !~ ANY (b).
         return Operation(left, right.this, exp.Any if isinstance(right, exp.Any) is not is_negated else exp.All)
     return Operation(left, right)
+
+
+def _has_level(operand: exp.Expr, level_min: int) -> bool:
+    return HAS_PARENTHESES.is_on(operand) or level_of(operand) >= level_min
 
 
 def _needs_parentheses(spelling: Spelling) -> FeatureNotSupportedError:
@@ -105,7 +109,7 @@ def written_out(node: exp.Expr, copy: Callable[[exp.Expr], exp.Expr]) -> exp.Exp
 
 
 def _joined(kind: type[exp.Expr], conditions: Sequence[exp.Expr]) -> exp.Expr:
-    return exp.Paren(this=reduce(lambda left, right: kind(this=left, expression=right), conditions))
+    return reduce(lambda left, right: kind(this=left, expression=right), conditions)
 
 
 def _fields(node: exp.Expr) -> list[exp.Expr]:

@@ -4,7 +4,6 @@ ALTER TABLE t ADD COLUMN a int DEFAULT 1, DROP b        ─▶ AlterStatement(ac
 """
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.sql.catalog.code.triggers import FIRING_WORDS, Firing
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
@@ -238,7 +237,7 @@ def _parameters(parser: Parser, column: str | None) -> SetParameters | None:
 
 def _alter_column(parser: Parser, column: str) -> AlterAction:
     if parser.take("SET", "DEFAULT"):
-        return SetDefault(column=column, expression=_bare_scalar(parser))
+        return SetDefault(column=column, expression=parser.scalar())
     if parser.take("DROP", "DEFAULT"):
         return SetDefault(column=column, expression=None)
     if (is_required := parser.take("SET", "NOT", "NULL")) or parser.take("DROP", "NOT", "NULL"):
@@ -257,15 +256,9 @@ def _alter_column(parser: Parser, column: str) -> AlterAction:
         return parameters
     if parser.take("TYPE") or parser.take("SET", "DATA", "TYPE"):
         type_, collation = parser.type_name(), take_collation(parser)
-        return SetType(column=column, type=type_, collation=collation, using=_bare_scalar(parser) if parser.take("USING") else None)
+        return SetType(column=column, type=type_, collation=collation, using=parser.scalar() if parser.take("USING") else None)
     if parser.peek() in ("RESTART", "SET"):
         is_always, options = take_identity_changes(parser)
         return SetIdentity(column=column, is_always=is_always, options=options)
     parser.expect("ADD", "GENERATED")
     return AddIdentity(column=column, is_always=take_always(parser), options=take_identity(parser))
-
-
-def _bare_scalar(parser: Parser) -> exp.Expr:
-    """Take an expression, and return it without outer parentheses."""
-    found = parser.scalar()
-    return found.unnest().pop() if isinstance(found, exp.Paren) else found

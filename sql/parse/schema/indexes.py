@@ -15,6 +15,7 @@ from sqlglot import exp
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
 from dsdb.sql.parse.cursor import NO_NAME, TableName
 from dsdb.sql.parse.dialect.grammar import Parser
+from dsdb.sql.parse.dialect.nodes import HAS_PARENTHESES
 from dsdb.sql.parse.phrases import switch_of, take_cascade, take_options, take_relation
 from dsdb.sql.parse.schema.objects import Definition
 from dsdb.sql.parse.schema.storage import StorageParameter, take_parameters, take_tablespace, take_with
@@ -120,7 +121,7 @@ def take_index_key(parser: Parser) -> IndexKey:
     """Take `value [COLLATE name] [class [(options)]] [ASC | DESC] [NULLS FIRST | LAST]`.  Lenient: an expression needs no parentheses."""
     is_one_token = parser.after(1) in (",", ")", "ASC", "DESC") and parser.peek() != "("
     value = exp.Column(this=parser.identifier()) if is_one_token else parser.scalar()
-    if isinstance(value, exp.Collate) and isinstance(value.this, exp.Collate):
+    if isinstance(value, exp.Collate) and isinstance(value.this, exp.Collate) and not any(map(HAS_PARENTHESES.is_on, (value, value.this))):
         raise SqlSyntaxError("multiple COLLATE clauses not allowed", position=parser.position())
     operator_class = parser.name()[-1] if parser.is_name() and parser.after(1) not in ("FIRST", "LAST") else ""
     options = take_parameters(parser) if operator_class and parser.peek() == "(" else ()

@@ -56,11 +56,11 @@ def refuse_own_configuration(value: Scalar, binder: Binder) -> None:
 
 
 def _bind_configuration(node: exp.Expr, binder: Binder) -> Scalar:
-    names, inner = binder.context.names, node.unnest() if isinstance(node, exp.Paren) else node
+    names = binder.context.names
     if names is None:
         return binder.bind(node)
-    is_cast = isinstance(inner, exp.Cast) and type_from(inner.args["to"], binder.context.find_type) == REGCONFIG
-    value = binder.bind(inner.this if is_cast else node)
+    is_cast = isinstance(node, exp.Cast) and type_from(node.args["to"], binder.context.find_type) == REGCONFIG
+    value = binder.bind(node.this if is_cast else node)
     is_name = is_unknown(value) or (is_cast and value.type.is_text)
     if is_constant(value) and (is_name or value.type.is_integer):
         if (found := names.configuration_in_text(text := str(constant_of(value) or ""))) is not None:
