@@ -180,7 +180,7 @@ def is_harmless(condition: Scalar) -> bool:
     """Tell whether a condition cannot raise an error for any row."""
     pending = [condition]
     for node in pending:
-        if is_constant(node) or isinstance(node, Parameter | ColumnRef):
+        if isinstance(node, Parameter | ColumnRef) or is_constant(node):
             continue
         if not (_is_strict_comparison(node) or isinstance(node, _HARMLESS) or call_of(node) in _HARMLESS_CALLS):
             return False

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 
 from dsdb.sql.ir.evaluate import compile_scalar
-from dsdb.sql.ir.properties import has_volatile, is_same
+from dsdb.sql.ir.properties import has_volatile, is_harmless, is_same
 from dsdb.sql.ir.relational import Relational, Select, SubQuery, TableInput
 from dsdb.sql.ir.rewriting import column_names, has_query, rewritten
 from dsdb.sql.ir.scalars import (
@@ -139,6 +139,20 @@ def normal_form(node: Scalar, *, is_negated: bool = False) -> Scalar:
             if comparator in (Comparator.EQ, Comparator.NE) and subject.type == BOOL and not isinstance(subject, Constant):
                 return normal_form(subject, is_negated=other.value is (comparator is Comparator.NE))
     return node if comparator is node.operator else comparison(comparator, left, right)
+
+
+def order_conditions(node: Relational, context: Context) -> Relational:
+    """Test the conditions that cannot fail first.  They are cheap, and in PostgreSQL they guard the others for that reason.
+
+    WHERE v::int > 18 AND k = 'age'     ─▶   WHERE k = 'age' AND v::int > 18
+    """
+
+    def ordered(conditions: list[Scalar]) -> list[Scalar]:
+        if len(conditions) < 2 or any(map(has_volatile, conditions)):
+            return conditions
+        return sorted(conditions, key=is_harmless, reverse=True)
+
+    return context.with_conditions(node, ordered)
 
 
 def derive_from_disjunctions(node: Relational, context: Context) -> Relational:

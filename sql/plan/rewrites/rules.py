@@ -22,9 +22,10 @@ from dsdb.sql.ir.relational import Block, Derived, Query, Relational, Select, Ta
 from dsdb.sql.ir.rewriting import find_relations, relations_in, with_children
 from dsdb.sql.ir.scalars import MIRRORED, ColumnRef, Comparison, Constant, Parameter
 from dsdb.sql.plan.assumptions import Assumptions
-from dsdb.sql.plan.rewrites.conditions import derive_from_disjunctions, fold_known_values, normalise_conditions
+from dsdb.sql.plan.rewrites.conditions import derive_from_disjunctions, fold_known_values, normalise_conditions, order_conditions
 from dsdb.sql.plan.rewrites.context import Context
 from dsdb.sql.plan.rewrites.contradictions import remove_empty_joins, rule_out_contradictions
+from dsdb.sql.plan.rewrites.deferred_outputs import defer_outputs
 from dsdb.sql.plan.rewrites.filters import imply_equalities, imply_not_null, make_joins_inner, push_filters
 from dsdb.sql.plan.rewrites.nesting import inline_common_tables, join_compared_rows, merge_sub_queries
 from dsdb.sql.plan.rewrites.numbering import limit_numbered_rows
@@ -59,6 +60,8 @@ RULES: Sequence[tuple[Rule, int]] = (
     # They use the conditions that had to stay.
     (limit_numbered_rows, _DERIVED),
     (imply_not_null, _JOINS | _CLAUSES),
+    (defer_outputs, _DERIVED),
+    (order_conditions, _CONDITIONS),
     # Last, because a pushed condition no longer uses the columns of its item.
     (remove_unused_joins, _JOINS),
     (remove_unused_columns, _DERIVED),

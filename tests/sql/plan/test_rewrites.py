@@ -30,6 +30,13 @@ LISTS = ("RULES", "RULES_AFTERWARDS")
 NAMES = list(dict.fromkeys(rule.__name__ for order in LISTS for rule, _ in getattr(rules, order)))
 
 EFFECTS = [
+    ("order_conditions", "rows", "SELECT id FROM posts WHERE stars % 2 = 1 AND stars <> 3", "Filter: ((stars <> 3) AND"),
+    (
+        "defer_outputs",
+        "rows",
+        "SELECT id FROM (SELECT id, stars % 2 AS n FROM posts) p ORDER BY CASE WHEN id > 3 THEN n END, id",
+        "THEN (posts.stars % 2)",
+    ),
     ("inline_common_tables", "rows", "WITH w AS (SELECT * FROM posts) SELECT stars FROM w WHERE id = 3", "Index Cond: (id = 3)"),
     (
         "merge_sub_queries",
