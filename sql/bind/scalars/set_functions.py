@@ -20,7 +20,6 @@ from dsdb.sql.bind.scalars.overloads import make_call, no_such_function
 from dsdb.sql.bind.scalars.ranges import as_array_of_ranges
 from dsdb.sql.bind.scalars.record_functions import RECORD_SET_FUNCTIONS, populated
 from dsdb.sql.bind.scalars.row_values import make_row
-from dsdb.sql.bind.scalars.session_formats import to_local, to_moment
 from dsdb.sql.errors import (
     AmbiguousFunctionError,
     DatatypeMismatchError,
@@ -149,9 +148,7 @@ def _series(name: str, arguments: list[Scalar], position: int | None) -> Columns
     # Only months and days have other lengths in the session's zone.
     if element == TIMESTAMP or zone is None or not isinstance(span, tuple) or not any(span[:2]):
         return [("", _set_call(SERIES, [start, stop, step], element))]
-    if span[2] and TypeName.TIMESTAMPTZ in names:
-        return [("", _series_in_zone([start, stop, step, constant(f":{zone.name}", TEXT)]))]
-    return [("", to_moment(_set_call(SERIES, [to_local(start, zone), to_local(stop, zone), step], TIMESTAMP), zone))]
+    return [("", _series_in_zone([start, stop, step, constant(f":{zone.name}", TEXT)]))]
 
 
 def _series_in_zone(arguments: Sequence[Scalar]) -> Scalar:
