@@ -74,7 +74,7 @@ EXPLAIN (COSTS OFF) SELECT * FROM orders WHERE "Note" LIKE 'it''s%' AND id NOT I
 ---
 QUERY PLAN
 Seq Scan on orders
-  Filter: (("Note" ~~ 'it''s%'::text) AND (id <> ALL (ARRAY[1, 2])) AND ((- total) < 3) AND (COALESCE("Note", 'a'::text) IS NOT NULL))
+  Filter: ((id <> ALL (ARRAY[1, 2])) AND ("Note" ~~ 'it''s%'::text) AND ((- total) < 3) AND (COALESCE("Note", 'a'::text) IS NOT NULL))
   Unused Index large: the query's conditions do not imply its own: total > 90
 Executor: rows on the gateway, or the engine if they are many
 EXPLAIN
