@@ -76,6 +76,9 @@ platforms: $(STAMP) ## the types of all code as on macOS, and those of the clien
 	$(BIN)/mypy --platform darwin --cache-dir .mypy_cache/darwin
 	$(BIN)/mypy --platform win32 --cache-dir .mypy_cache/win32 --follow-imports silent $(CLIENTS_CODE)
 
+verify: $(STAMP)-uv $(STAMP)-long ## 45 minutes of all long checks, first those that have run least since the code changed; it resumes
+	$(RUN) tests.verify $(ARGS)
+
 packages: $(STAMP)-uv ## install dsdb into fresh environments, and run the tutorial with each
 	$(RUN) tests.deployment.packages $(ARGS)
 
@@ -89,12 +92,8 @@ sim: $(STAMP) ## one seed each of Raft, the transaction protocol and whole nodes
 	$(RUN) tests.sim.protocol_sim $(ARGS)
 	$(RUN) tests.sim.node_sim $(ARGS)
 
-SIMULATORS := raft_sim protocol_sim "protocol_sim --elastic" "protocol_sim --ingests" "protocol_sim --elastic --ingests" \
-	"protocol_sim --add retiring" "protocol_sim --add retiring,single" "protocol_sim --add lag" \
-	"protocol_sim --elastic --ingests --add wide" "protocol_sim --elastic --ingests --add stall" \
-	node_sim "node_sim --hosts 6" advisory_sim exclusion_sim link_sim migration_sim publication_sim read_sim
-sim-many: $(STAMP) ## seed after seed of every simulator, five minutes each; it goes on after a failure
-	code=0; for simulator in $(SIMULATORS); do echo "== $$simulator"; $(RUN) tests.sim.$$simulator $(SEARCH) || code=1; done; exit $$code
+sim-many: $(STAMP) ## seed after seed of every simulator, for 90 minutes in all
+	$(RUN) tests.verify simulators --minutes 90 $(ARGS)
 
 link-sim: $(STAMP) ## break one link after another, with everything that crosses it
 	$(RUN) tests.sim.link_sim $(SEARCH)
