@@ -1,7 +1,8 @@
 """`python -m bench.contention [--against COMMIT]`: pgbench and sysbench with clients that write the same rows and repeat no transaction.
 
 Eight clients, spread over three nodes, run pgbench's default transaction at scale 1, and then sysbench's `oltp_read_write`.  dsdb runs them
-in both isolation modes, in turns with one PostgreSQL at READ COMMITTED.  Failed transactions are counted by SQLSTATE.
+in both isolation modes, in turns with one PostgreSQL at the same level: READ COMMITTED for `postgres`, and SERIALIZABLE for `strict`.
+Failed transactions are counted by SQLSTATE.
 
 Goals: no 40001 in `postgres` mode, and none in pgbench in `strict` mode.  The exit code is 1 if one is missed.
 All nodes together should need at most 4 times PostgreSQL's processor time for a transaction of pgbench.
@@ -18,6 +19,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 from typing import NamedTuple
+from urllib.parse import urlsplit
 
 import click
 
@@ -33,6 +35,8 @@ WARM_UP_S = 2
 """For each database.  Meanwhile plans are cached, and the watches end that the table locks of the set-up have left."""
 PROGRAMS = {"pgbench": "pgbench", "sysbench": "sysbench oltp_read_write"}
 MODES = {"postgres": "postgres mode", "strict": "strict mode"}
+SERIALIZABLE = "postgres at SERIALIZABLE"
+PEERS = {MODES["postgres"]: "postgres", MODES["strict"]: SERIALIZABLE}
 CONFLICT, DEADLOCK = "40001", "40P01"
 SYSBENCH_SCRIPT = """
 require("oltp_read_write")
@@ -93,19 +97,28 @@ def start(stack: ExitStack, directory: Path, against: str | None) -> tuple[dict[
     for mode in MODES:
         tools.execute(urls(ours, "defaultdb")[0], [f"CREATE DATABASE in_{mode}", f"ALTER DATABASE in_{mode} SET isolation_mode = '{mode}'"])
     found = {name: urls(ours, f"in_{mode}") for mode, name in MODES.items()} | {postgres.name: [postgres.address]}
+    tools.execute(
+        postgres.address, ["CREATE DATABASE in_strict", "ALTER DATABASE in_strict SET default_transaction_isolation = serializable"]
+    )
+    found[SERIALIZABLE] = [urlsplit(postgres.address)._replace(path="/in_strict").geturl()]
     return found | {other.name: urls(other, "defaultdb") for other in others}, clusters, postgres
 
 
+def failures_in(tallies: Sequence[Tally]) -> str:
+    """Return the share of the transactions that failed with each SQLSTATE."""
+    committed, failed = total(tallies)
+    return ", ".join(f"{count / (committed + failed.total()):.1%} {state}" for state, count in sorted(failed.items())) or "none fails"
+
+
 def describe(slices: Mapping[str, Sequence[Tally]], name: str, seconds: int) -> tuple[str, str]:
-    """Return a database's rate and failures, and its median ratio to each peer."""
-    committed, failed = total(slices[name])
-    failures = ", ".join(f"{count / (committed + failed.total()):.1%} {state}" for state, count in sorted(failed.items()))
+    """Return a database's rate and failures, and its median ratio to each peer with the failures there."""
     ratios = [
         f"{statistics.median(own.committed / max(other.committed, 1) for own, other in zip(slices[name], theirs)):.2g}× {peer}"
+        f" ({failures_in(theirs)})"
         for peer, theirs in slices.items()
-        if name in MODES.values() and peer not in MODES.values()
+        if name in PEERS and (peer == PEERS[name] or peer not in (*PEERS, *PEERS.values()))
     ]
-    return f"{statistics.median(each.committed for each in slices[name]) / seconds:,.0f}/s", ", ".join([*ratios, failures or "none fails"])
+    return f"{statistics.median(each.committed for each in slices[name]) / seconds:,.0f}/s ({failures_in(slices[name])})", ", ".join(ratios)
 
 
 @click.command()
@@ -127,6 +140,7 @@ def main(against: str | None, only: str | None, clients: int, seconds: int, turn
             (script := directory / "read_write.lua").write_text(SYSBENCH_SCRIPT)
             databases, clusters, postgres = start(stack, directory, against)
             servers = {side.name: side.servers() for side in (postgres, *clusters)} | dict.fromkeys(MODES.values(), clusters[0].servers())
+            servers[SERIALIZABLE] = postgres.servers()
             for program in programs:
                 for name, urls in databases.items():
                     tools.prepare(program, urls[0], is_other_commit=name == against)

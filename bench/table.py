@@ -24,10 +24,10 @@ README = ROOT / "README.md"
 FIGURES_VARIABLE = "BENCH_FIGURES"
 """Names another file for `keep`."""
 HEADLINES = {
-    "ORM operations with parameters, 1 client": "operations of Django and SQLAlchemy",
-    "pgbench -S, 1 client": "`pgbench -S`, 1 client",
-    "pgbench, 1 client": "`pgbench`, 1 client",
-    "TPC-C, 2 warehouses, 8 clients": "TPC-C, 2 warehouses, 8 clients",
+    "ORM operations with parameters, 1 client": "statements of Django and SQLAlchemy, 1 client at the node that issues timestamps",
+    "pgbench -S, 1 client": "`pgbench -S`, 1 client at that node",
+    "pgbench, 1 client": "`pgbench`, 1 client at that node",
+    "TPC-C, 2 warehouses, 8 clients": "TPC-C in `postgres` mode, 2 warehouses with a tenth of the data, 8 clients",
     "TPC-H scale 1, 22 queries": "TPC-H at scale 1, 22 queries",
     "node killed, writes pause": "pause of writes when a node is killed",
 }
@@ -151,6 +151,14 @@ def page_with(text: str, figures: dict[str, Figure]) -> str:
     return with_table(text, origin(figures) if is_uniform else "The figures are of several commits, which each table names.")
 
 
+def as_speed(figure: Figure) -> Figure:
+    """Return a mean ratio of times, with its worst case, as ratios of speed.  Other figures stay as they are."""
+    if (mean := re.fullmatch(r"([\d.]+)× (\w+)'s time", figure.value)) is None:
+        return figure
+    compared = f"{1 / float(mean[1]):.2f}× {mean[2]}, at worst {1 / number_in(figure.compared.removeprefix('at most ')):.2f}×"
+    return msgspec.structs.replace(figure, value="", compared=compared)
+
+
 def readme_with(text: str, figures: dict[str, Figure]) -> str:
     """Return the README with the headline figures, and the range of the projections."""
     rates: dict[int, list[float]] = {}
@@ -160,7 +168,7 @@ def readme_with(text: str, figures: dict[str, Figure]) -> str:
     spans = {nodes: " to ".join(f"{rate:.1f}" for rate in sorted({min(found), max(found)})) for nodes, found in sorted(rates.items())}
     served = " and ".join(f"{span} times on {nodes} nodes" for nodes, span in spans.items())
     projection = f"With a machine for each node, the rate of one node is [projected](docs/benchmarks.md#more-nodes) to grow {served}."
-    return with_table(text, f"{markdown({label: figures[name] for name, label in HEADLINES.items()})}\n\n{projection}")
+    return with_table(text, f"{markdown({label: as_speed(figures[name]) for name, label in HEADLINES.items()})}\n\n{projection}")
 
 
 def write_pages(figures: dict[str, Figure]) -> None:

@@ -2,7 +2,7 @@
 
 from collections import Counter
 
-from bench.contention import Tally, describe, tally_of
+from bench.contention import SERIALIZABLE, Tally, describe, tally_of
 
 
 def test_failures_are_counted_by_sqlstate():
@@ -14,4 +14,5 @@ def test_failures_are_counted_by_sqlstate():
 
 def test_a_figure_has_the_share_of_failures_and_the_ratio_to_peers():
     slices = {"strict mode": [Tally(30, Counter({"40001": 10}))], "postgres": [Tally(60, Counter())]}
-    assert describe(slices, "strict mode", 10) == ("3/s", "0.5× postgres, 25.0% 40001")
+    slices[SERIALIZABLE] = [Tally(10, Counter({"40001": 40}))]
+    assert describe(slices, "strict mode", 10) == ("3/s (25.0% 40001)", "3× postgres at SERIALIZABLE (80.0% 40001)")
