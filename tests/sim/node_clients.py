@@ -220,7 +220,7 @@ class Clients:
                 txn.put(self._list_keys[key], _encode((*lists[key], record.number)))
                 if txn.is_full:
                     model.events["append flushed"] += 1
-                    await _flush(txn)
+                    await _flush(txn, model.events)
             return await txn.commit()
 
         try:
@@ -347,11 +347,12 @@ def _decode_list(stored: bytes | None) -> tuple[int, ...]:
     return () if stored is None else msgspec.msgpack.decode(stored, type=tuple[int, ...])
 
 
-async def _flush(txn: Transaction) -> None:
+async def _flush(txn: Transaction, events: Counter[str]) -> None:
     """Flush, or else roll back: other writers wait for the intents of a transaction as long as it is open."""
     try:
         await txn.flush()
     except (PortError, SqlError):
+        events["flush failed"] += 1
         txn.give_up()
         raise
 

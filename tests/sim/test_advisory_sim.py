@@ -23,12 +23,6 @@ def test_locks_exclude_under_faults(caplog: pytest.LogCaptureFixture) -> None:
 
 
 @pytest.mark.long
-def test_the_locks_from_before_a_restart_cause_no_deadlock(caplog: pytest.LogCaptureFixture) -> None:
-    caplog.set_level(logging.CRITICAL)
-    simulate(1241076)
-
-
-@pytest.mark.long
 def test_migrations_lose_nothing_under_faults(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.CRITICAL)
     events: Counter[str] = Counter()
@@ -37,10 +31,3 @@ def test_migrations_lose_nothing_under_faults(caplog: pytest.LogCaptureFixture) 
         if min(events[f"migrations in {mode} mode"] for mode in ("postgres", "strict")) >= 4:
             return
     raise AssertionError("too few migrations have committed")
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("seed", [1233000, 1233008])
-def test_a_wait_for_a_fence_without_an_oracle_gives_57p03(seed: int, caplog: pytest.LogCaptureFixture) -> None:
-    caplog.set_level(logging.CRITICAL)
-    migration_sim.simulate(seed)

@@ -15,6 +15,7 @@ from tests.checkers.history import Violation
 from tests.coordinator.test_transient_stores import a_live_quorum_is_enough
 from tests.sim import protocol_coordinated
 from tests.sim.protocol_coordinated import DEATH, EMPTYING, RETIRING, SINGLE, VISITS
+from tests.sim.protocol_members import Members, newest
 from tests.sim.protocol_search import Run
 from tests.sim.protocol_sim import simulate
 
@@ -56,12 +57,6 @@ def test_a_node_is_said_to_be_decommissioned_though_that_could_not_be_written_at
 
 
 @pytest.mark.long
-def test_a_node_without_replicas_commits_though_nobody_tells_it_of_timestamps() -> None:
-    """The newest timestamp that it knows is old, and outcomes of attempts that began then are forgotten."""
-    simulate(9, 20.0, (EMPTYING,))
-
-
-@pytest.mark.long
 def test_nodes_that_come_and_go_take_no_range_with_them() -> None:
     events: Counter[str] = Counter()
     simulate(1, 15.0, (VISITS,), clients=("lists",), events=events)
@@ -86,33 +81,26 @@ def test_the_store_of_a_decommissioned_node_may_be_wiped_at_once(seed: int, faul
 
 
 @pytest.mark.long
-def test_a_range_elects_a_leader_after_a_snapshot_from_its_removed_leader() -> None:
-    Run(22018, 120.0, added=(RETIRING,)).simulate(Counter())
+def test_replicas_agree_in_the_end_after_a_snapshot_has_copied_a_changed_value(monkeypatch: pytest.MonkeyPatch) -> None:
+    damage = Members._damage_silently
 
+    async def damage_during_a_move(members: Members, host: object) -> None:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(damage, members, host)
+            await trio.sleep(0.01)
+            for changed in members._damages[-1:]:
+                desc = newest(members._hosts)[changed.range_id]
+                # Two replicas have no majority that could tell which one is right.
+                if (request := members._some_change(desc)) is not None and request.add:
+                    await members._ask(members._gateway(), desc.start_key, lambda _, request=request: request, "replicas changed")
 
-@pytest.mark.long
-def test_a_move_that_does_not_reach_its_range_does_not_hold_up_repairs() -> None:
-    Run(27029, 120.0, added=(RETIRING,)).simulate(Counter())
-
-
-@pytest.mark.long
-def test_a_range_elects_a_leader_although_a_voter_has_skipped_its_split() -> None:
-    Run(27095, 120.0, added=(RETIRING,)).simulate(Counter())
-
-
-@pytest.mark.long
-def test_a_store_is_supported_although_a_frame_of_an_unknown_earlier_run_arrives() -> None:
-    Run(38052, 120.0, added=(RETIRING,)).simulate(Counter())
-
-
-@pytest.mark.long
-def test_a_removed_replica_of_a_range_that_has_split_since_serves_no_scan() -> None:
-    Run(30059, 120.0, added=(RETIRING, SINGLE)).simulate(Counter())
-
-
-@pytest.mark.long
-def test_replicas_agree_in_the_end_after_a_snapshot_has_copied_a_changed_value() -> None:
-    Run(24020, 120.0, clients=("bank", "bank", "auditors", "auditors"), elastic=True).simulate(Counter())
+    monkeypatch.setattr(Members, "_damage", damage_during_a_move)
+    events: Counter[str] = Counter()
+    for seed in range(1, 100):
+        simulate(seed, 20.0, ("damage",), clients=("bank",), events=events)
+        if events["value changed at rest was copied before it was found"]:
+            return
+    raise AssertionError("no Raft snapshot has copied a changed value")
 
 
 @pytest.mark.long

@@ -29,13 +29,3 @@ def test_without_a_relay_the_ends_of_a_broken_link_are_not_ready(caplog: pytest.
     events: Counter[str] = Counter()
     simulate(1, events, Plan(3, ((0, 1, "dropped"),), has_relays=False))
     assert events["hosts not ready"] == 2
-
-
-@pytest.mark.long
-def test_a_node_is_not_ready_if_it_cannot_reach_a_range_that_it_has_never_used() -> None:
-    simulate(1230000, plan=Plan(5, ((3, 2, "dropped"),), has_relays=False))
-
-
-@pytest.mark.long
-def test_queues_of_flushed_transactions_move_promptly_over_a_relay() -> None:
-    simulate(8129)

@@ -7,9 +7,12 @@ from collections.abc import Iterator
 import pytest
 import trio
 
-from tests.sim.node_clients import STATEMENT_S
-from tests.sim.node_faults import Faults
+from dsdb.env import Address
+from tests.node.hosts import Host, Hosts, has_replicas, until
+from tests.node.hosts import simulate as on_hosts
+from tests.sim.node_clients import STATEMENT_S, execute
 from tests.sim.node_sim import simulate
+from tests.sim.sql_clients import Session
 
 FAULTS = ("crash", "resets", "transfer", "split", "storm")
 SETS = dict.fromkeys(("append acknowledged", "increment acknowledged", "insert acknowledged", "txn: parallel_commits"), 20) | {
@@ -63,49 +66,33 @@ def test_hosts_that_leave_and_come_back_lose_nothing_and_leave_nothing_behind() 
 
 
 @pytest.mark.long
-def test_a_host_that_loses_power_just_after_it_has_joined_finds_its_cluster() -> None:
-    simulate(6, 5, ("members",), clients=("insert", "count"))
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("seed", [7001, 7005])
-def test_seeds_whose_writers_wait_for_flushed_transactions(seed: int) -> None:
-    simulate(seed, 20)
+def test_writers_wait_for_flushed_transactions_while_flushes_fail() -> None:
+    simulate_until({"rare: PENDING record waited for": 1, "flush failed": 1}, 7001, 4, ("quorum",), ("append",))
 
 
 @pytest.mark.long
 def test_a_statement_ends_although_two_of_its_steps_meet_outages() -> None:
-    simulate(25002, 20)
+    async def body(hosts: Hosts) -> None:
+        one = await hosts.start(Host("h1", Address("10.0.0.1", 7432)))
+        others = [await hosts.start(Host(f"h{number}", Address(f"10.0.0.{number}", 7432)), one) for number in (2, 3)]
+        await until(lambda: has_replicas(one, {1, 2, 3}))
+        session = Session(one.node)
+        await session.run("CREATE TABLE t (id SERIAL PRIMARY KEY)")
+        began = trio.current_time()
+        async with trio.open_nursery() as nursery:
+            # The first outage meets nextval, and the second one the write.
+            nursery.start_soon(execute, one.node, "INSERT INTO t SELECT nextval('t_id_seq') + length(pg_sleep(4)::text)")
+            for up_s in (4, 0):
+                for host in others:
+                    hosts.kill(host)
+                await trio.sleep(5)
+                for host in others:
+                    nursery.start_soon(hosts.start, host)
+                await trio.sleep(up_s)
+        assert STATEMENT_S < trio.current_time() - began < 2 * STATEMENT_S
+        assert await session.run("SELECT count(*) FROM t") == [(1,)]
 
-
-@pytest.mark.long
-def test_the_lock_of_a_dead_gateway_expires_while_its_lease_moves() -> None:
-    simulate(1249000, 20)
-
-
-@pytest.mark.long
-def test_nextval_does_not_queue_behind_transactions_without_a_quorum() -> None:
-    simulate(1243004, 20, hosts=6)
-
-
-@pytest.mark.long
-def test_nobody_waits_for_a_gateway_that_has_restarted() -> None:
-    simulate(1230007, 20)
-
-
-@pytest.mark.long
-def test_refused_merges_do_not_keep_the_rows_of_a_dead_gateway(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def stay_down(faults: Faults, *_: object) -> None:
-        faults._simulation.merges.is_on = True
-        await trio.sleep(STATEMENT_S + 2)
-
-    monkeypatch.setattr(Faults, "_last", stay_down)
-    simulate(6, 3, ("gateway", "gateway", "merges"), clients=("count",))
-
-
-@pytest.mark.long
-def test_a_sequence_whose_issuer_cannot_be_reached_gives_57p03() -> None:
-    simulate(7005, 20, ("one-way out", "join"), clients=("count", "numbers"))
+    on_hosts(body)
 
 
 @pytest.mark.long

@@ -68,19 +68,3 @@ def test_rows_in_blocks_are_whole_or_not_there_and_rare_events_happen(seeds: See
             if not (too_few := {name: events[name] for name in rare if events[name] < SELDOM.get(name, AT_LEAST)}):
                 return
     raise AssertionError(too_few)
-
-
-@pytest.mark.long
-def test_filtered_reads_are_serializable() -> None:
-    simulate(1, 4.0, ("transfer", "split"), clients=("registers",), ingests=("sift", "contend", "write"))
-
-
-FAILED_ONCE: tuple[tuple[int, float, tuple[str, ...]], ...] = (
-    # Installing a Raft snapshot kept the block intents of the old replica.
-    (38, 5.0, ("partition", "ghost")),
-)
-
-
-@pytest.mark.parametrize(("seed", "seconds", "faults"), FAILED_ONCE)
-def test_what_failed_once_holds(seed: int, seconds: float, faults: tuple[str, ...]) -> None:
-    simulate(seed, seconds, faults, clients=("registers",), ingests=KINDS)

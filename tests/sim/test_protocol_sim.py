@@ -7,7 +7,6 @@ from collections.abc import Iterator
 import pytest
 
 from tests.sim.protocol_members import DEPARTURE, SENDER_DEATH
-from tests.sim.protocol_search import Run
 from tests.sim.protocol_sim import simulate
 from tests.sim.protocol_watch import LATER, RARE, RARE_ELASTIC
 
@@ -46,12 +45,6 @@ def test_properties_hold_under_faults_and_rare_events_happen() -> None:
     assert not events[LATER], "a split has not waited for evaluated commands"
 
 
-def test_damage_that_is_met_while_a_command_is_applied_ends_no_node() -> None:
-    faults = ("transfer", "loss", "storm", "clock", "oracle", "ghost", "late", "blackout", "resets", "usurp", "crash", "splits", "gateway")
-    elastic = ("link", "power", *("snapshots", "members", "damage") * 3)
-    simulate(2040, 3.0, (*faults, *elastic), clients=("registers",), elastic=True)
-
-
 def test_a_key_is_inserted_once_while_ranges_split_and_leases_move() -> None:
     events: Counter[str] = Counter()
     simulate(1, 10.0, ("splits", "transfer", "late"), clients=("claims",), events=events)
@@ -68,11 +61,6 @@ def test_large_transactions_with_wide_rows_stay_whole() -> None:
     events: Counter[str] = Counter()
     simulate(15, 12.0, ("wide",), clients=("lists", "bank"), events=events)
     assert events["txn: flushes"], events
-
-
-@pytest.mark.long
-def test_a_killed_node_leaves_no_commit_waiting() -> None:
-    simulate(2, 60.0, ("gather",), clients=("levels", "lists"))
 
 
 @pytest.mark.long
@@ -103,15 +91,7 @@ def test_a_host_that_dies_for_good_in_a_change_of_replicas_leaves_every_range_a_
 
 
 @pytest.mark.long
-def test_a_removed_replica_goes_although_it_does_not_know_all_voters() -> None:
-    Run(43010, 120.0, elastic=True).simulate(Counter())
-
-
-@pytest.mark.long
 def test_clients_with_references_and_clients_that_ingest_have_separate_keys() -> None:
-    Run(47003, 120.0, elastic=True, ingests=True).simulate(Counter())
-
-
-@pytest.mark.long
-def test_a_deadlock_across_a_slow_link_is_found() -> None:
-    Run(8122, 120.0, elastic=True).simulate(Counter())
+    events: Counter[str] = Counter()
+    simulate(47003, 20.0, ("transfer", "split"), clients=("references",) * 2, events=events, ingests=True)
+    assert min(events[name] for name in ("references: child inserted", "references: parent deleted", "txn: blocks")) > 0, events

@@ -5,11 +5,12 @@ from dataclasses import dataclass
 
 import pytest
 
-from dsdb.raft.messages import HardState, ReplicaId
+from dsdb.raft.messages import HardState, Message, ReplicaId, VoteReply
 from dsdb.raft.node import RaftNode
+from dsdb.raft.state import Role
 from tests.sim.raft_checker import Violation
-from tests.sim.raft_sim import simulate
-from tests.sim.raft_world import Rules
+from tests.sim.raft_sim import Simulation, simulate
+from tests.sim.raft_world import Host, Rules
 
 SEEDS = range(1, 41)
 SECONDS = 12.0
@@ -56,8 +57,37 @@ def test_properties_hold_under_faults_and_rare_events_happen() -> None:
     assert not too_few, too_few
 
 
+class DelayedVote(Simulation):
+    """Pauses the first candidate that gets a vote, until the leader of a later term has committed.  Then the vote arrives."""
+
+    vote: VoteReply | None = None
+
+    def _is_paused(self, host: Host) -> bool:
+        if self.vote is None or self._is_healed:
+            return False
+        return host.replica == self.vote.to and max(self.checker._commits, default=0) <= self.vote.term
+
+    def _deliver(self, host: Host, message: Message) -> None:
+        if self.vote is None and isinstance(message, VoteReply) and host.node.role is Role.CANDIDATE:
+            self.vote = message
+        if not self._is_paused(host):
+            super()._deliver(host, message)
+        elif isinstance(message, VoteReply):
+            self._after(1, lambda: host.node and self._deliver(host, message))
+
+    def _tick(self, host: Host, incarnation: int) -> None:
+        if self._is_paused(host):
+            self._after(10, lambda: self._tick(host, incarnation))
+        else:
+            super()._tick(host, incarnation)
+
+
 def test_a_delayed_vote_may_elect_the_leader_of_an_old_term() -> None:
-    simulate(1244654, 20)
+    for seed in SEEDS:
+        (simulation := DelayedVote(seed)).run(SECONDS)
+        if (terms := list(simulation.checker._leaders)) != sorted(terms):
+            return
+    pytest.fail("all leaders were elected in the order of their terms")
 
 
 # --- planted faults -----------------------------------------------------------------------------------------------------------------------

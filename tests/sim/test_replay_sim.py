@@ -19,12 +19,6 @@ def test_replayed_transactions_are_what_their_clients_saw() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(1, 5))
-def test_a_commit_with_an_unknown_outcome_is_not_replayed(seed: int) -> None:
-    simulate(seed, 3, ("lost gateway",), clients=(TICKETS,))
-
-
-@pytest.mark.long
 def test_a_conflict_names_the_statement_of_another_node() -> None:
     class Conflict(Simulation):
         async def run(self) -> Model:

@@ -45,7 +45,7 @@ def test_old_samples_are_merged_without_loss_and_then_dropped() -> None:
 
 
 @pytest.mark.long
-def test_any_node_shows_the_history_of_all_and_names_those_without_one(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_any_node_shows_the_history_of_all_and_names_those_that_do_not_answer() -> None:
     async def body(hosts: Hosts) -> None:
         first = await hosts.start(Host("a", Address("10.0.0.1", 7432)))
         second = await hosts.start(Host("b", Address("10.0.0.2", 7432)), first)

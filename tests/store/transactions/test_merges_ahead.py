@@ -1,6 +1,7 @@
 """Beside small statements, the merge of a block intent is computed in a worker thread."""
 
 from collections.abc import Callable
+from unittest.mock import Mock
 
 import pytest
 import trio
@@ -106,5 +107,7 @@ def test_a_result_is_dropped_if_a_fold_was_written_after_it() -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize(("seed", "faults"), [(2, ("block echo", "stalls")), (5, ("torn merge", "crash")), (6, ("transfer", "split"))])
-def test_the_protocol_simulator_finds_no_fault(seed: int, faults: tuple[str, ...]) -> None:
+def test_the_protocol_simulator_finds_no_fault(seed: int, faults: tuple[str, ...], monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(merges_ahead, "in_turn", worker := Mock(wraps=merges_ahead.in_turn))
     simulate(seed, 15.0, faults, clients=("registers",), ingests=True)
+    assert worker.called, "no merge was computed ahead"
