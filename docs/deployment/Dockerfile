@@ -7,7 +7,7 @@ COPY dsdb /src/dsdb
 # dsdb/sql and dsdb/storage are links to these two.
 COPY sql /src/sql
 COPY storage /src/storage
-RUN pip install --no-cache-dir "/src[kafka,postgres]"
+RUN pip install --no-cache-dir "/src[kafka,opentelemetry,postgres]"
 RUN useradd --uid 10001 --user-group --create-home dsdb && install -d -o dsdb -g dsdb -m 700 /var/lib/dsdb
 USER 10001:10001
 WORKDIR /var/lib/dsdb

@@ -5,14 +5,18 @@
 Invariants:
 - A span has no value of a parameter or literal: only the form of its statement, and of an error only its code.
 - The event loop never waits for the receiver.  If the queue is full, the oldest spans are dropped.
-- Without an endpoint nothing of this runs, and OpenTelemetry is not imported.  The SDK's global state is left alone.
+- The queue outlives an outage of any length, for which the log has one line.
+- Without an endpoint nothing of this runs, and OpenTelemetry is not imported.  Of the SDK's global state only its logger changes.
 """
 
 import importlib.util
 import logging
 import math
 import re
+import threading
 import time
+from collections.abc import Sequence
+from typing import Any
 from urllib.parse import urlsplit
 
 import trio
@@ -32,6 +36,8 @@ BATCH_MAX = 128
 """Spans of one request.  Encoding them takes the interpreter for some milliseconds."""
 DELAY_MS = 1_000
 """Longest time that a span waits for others."""
+RETRY_S = 1.0
+"""Pause after the SDK has given up a request."""
 CLOSE_S = 1.0
 """Time that a stopping node gives the last spans."""
 COMPLAINT_S = 60.0
@@ -60,14 +66,41 @@ def checked_endpoint(url: str) -> str:
 
 
 class _Complaints(logging.Handler):
-    """Passes few of the SDK's warnings on to the node's log.  The SDK repeats them for each try."""
+    """Passes the first of the SDK's warnings in an outage on to the node's log.  The SDK repeats them for each try."""
 
     _told_at = -math.inf
+    has_told = False
+    """Whether the log has a line since the last successful request."""
 
     def emit(self, record: logging.LogRecord) -> None:
-        if record.levelno >= logging.WARNING and time.monotonic() - self._told_at >= COMPLAINT_S:
-            self._told_at = time.monotonic()
-            log.warning("spans may be lost: %s", record.getMessage())
+        if record.levelno >= logging.WARNING and not self.has_told and time.monotonic() - self._told_at >= COMPLAINT_S:
+            self._told_at, self.has_told = time.monotonic(), True
+            log.warning("spans may be lost, because only the newest %d wait for the receiver: %s", QUEUED_MAX, record.getMessage())
+
+
+class _RetryingExporter:
+    """Holds the SDK's thread while the receiver is down, so that the queue keeps its spans.  The SDK gives up after some seconds."""
+
+    def __init__(self, exporter: Any, complaints: _Complaints) -> None:
+        self._exporter, self._complaints = exporter, complaints
+        self.closing = threading.Event()
+        """Once it is set, a request gets one more try at most."""
+
+    def export(self, spans: Sequence[object]) -> Any:
+        from opentelemetry.sdk.trace.export import SpanExportResult
+
+        is_up = False
+        while (result := self._exporter.export(spans)) is not SpanExportResult.SUCCESS:
+            if is_up or self.closing.is_set():
+                return result
+            self.closing.wait(RETRY_S)
+            # The SDK does not say why it failed.  An empty request tells an outage from a refusal, which would block the queue forever.
+            is_up = self._exporter.export([]) is SpanExportResult.SUCCESS
+        self._complaints.has_told = False
+        return result
+
+    def shutdown(self) -> None:
+        self._exporter.shutdown()
 
 
 class Spans:
@@ -84,10 +117,11 @@ class Spans:
 
         self._complaints = _Complaints()
         logging.getLogger("opentelemetry").addHandler(self._complaints)
+        logging.getLogger("opentelemetry").propagate = False
         own = Resource.create({"service.name": "dsdb", "service.version": __version__, "dsdb.node_id": node_id})
         # OTEL_SERVICE_NAME and OTEL_RESOURCE_ATTRIBUTES have the last word.
         self._provider = TracerProvider(resource=own.merge(OTELResourceDetector().detect()), shutdown_on_exit=False)
-        self._exporter = OTLPSpanExporter(endpoint)
+        self._exporter = _RetryingExporter(OTLPSpanExporter(endpoint), self._complaints)
         self._provider.add_span_processor(BatchSpanProcessor(self._exporter, QUEUED_MAX, DELAY_MS, BATCH_MAX))
         self._tracer = self._provider.get_tracer("dsdb", __version__)
         self._propagator, self._no_parent = TraceContextTextMapPropagator(), Context()
@@ -116,8 +150,12 @@ class Spans:
 
     async def close(self) -> None:
         """Send the queued spans, for CLOSE_S at most."""
+        self._exporter.closing.set()
         with trio.move_on_after(CLOSE_S, shield=True) as waiting:
             await trio.to_thread.run_sync(self._provider.shutdown, abandon_on_cancel=True)
         if waiting.cancelled_caught:
             self._exporter.shutdown()  # the SDK would keep trying for half a minute
-        logging.getLogger("opentelemetry").removeHandler(self._complaints)
+            self._complaints.setLevel(logging.CRITICAL)
+        else:
+            # An abandoned thread still needs the handler, because it complains of each request that is left.
+            logging.getLogger("opentelemetry").removeHandler(self._complaints)

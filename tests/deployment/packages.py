@@ -50,7 +50,7 @@ def requirements(sources: Sequence[str], scratch: Path) -> dict[str, str]:
     """Build what the sources need, and return what to install for each."""
     found = {"git": f"git+{ROOT.as_uri()}"}
     if "image" in sources:
-        found["image"] = f"{copy_as_docker(scratch / 'image')}[kafka,postgres]"
+        found["image"] = f"{copy_as_docker(scratch / 'image')}[kafka,opentelemetry,postgres]"
     if {"wheel", "sdist"} & set(sources):
         uv("build", "--clear", "--python", sys.executable, "--out-dir", BUILT, check_out("HEAD", scratch / "commit"))
         (wheel,), (sdist,) = BUILT.glob("*.whl"), BUILT.glob("*.tar.gz")

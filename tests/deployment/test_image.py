@@ -43,7 +43,7 @@ def copy_as_docker(image: Path) -> Path:
                 shutil.copytree(source, target, symlinks=True, ignore=ignored_names, dirs_exist_ok=True)
             else:
                 shutil.copy(source, target)
-    (project,) = re.findall(r'^RUN pip install .* "/(\w+)\[kafka,postgres\]"$', DOCKERFILE, re.MULTILINE)
+    (project,) = re.findall(r'^RUN pip install .* "/(\w+)\[kafka,opentelemetry,postgres\]"$', DOCKERFILE, re.MULTILINE)
     return image / project
 
 

@@ -2,9 +2,11 @@
 
 import http.server
 import importlib.util
+import logging
+import queue
 import socket
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -33,13 +35,16 @@ def comment(parent: int, flags: str = "01") -> str:
 
 
 @contextmanager
-def receiver(bodies: list[bytes]) -> Iterator[str]:
+def receiver(bodies: list[bytes], status_of: Callable[[bytes], int | None] = lambda _: 200) -> Iterator[str]:
+    """status_of: None closes the connection without an answer."""
+
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_POST(self) -> None:
             body = self.rfile.read(int(self.headers["Content-Length"]))
             bodies.extend([body] if self.path == "/v1/traces" else [])
-            self.send_response(200)
-            self.end_headers()
+            if (status := status_of(body)) is not None:
+                self.send_response(status)
+                self.end_headers()
 
         def log_message(self, *_: object) -> None:
             pass
@@ -118,6 +123,42 @@ def test_a_receiver_that_never_answers_holds_up_nothing(monkeypatch: pytest.Monk
             thread.join(60)
             assert not thread.is_alive()
     assert len([record for record in caplog.records if "spans may be lost" in record.getMessage()]) == 1
+
+
+def names_in(body: bytes) -> list[str]:
+    resources = ExportTraceServiceRequest.FromString(body).resource_spans
+    return [span.name for resource in resources for scope in resource.scope_spans for span in scope.spans]
+
+
+@pytest.mark.parametrize("failure", [None, 503, 404, "refusal"])
+def test_spans_outlive_an_outage_and_a_refused_request(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, failure: int | str | None
+) -> None:
+    for name, value in {"RETRY_S": 0.001, "COMPLAINT_S": 0, "CLOSE_S": 120, "BATCH_MAX": 100, "DELAY_MS": 120_000}.items():
+        monkeypatch.setattr(spans, name, value)
+    monkeypatch.setenv("OTEL_EXPORTER_OTLP_TIMEOUT", "0.75")  # less than the SDK's first pause, so it gives up without one
+    bodies, accepted = list[bytes](), queue.Queue[list[str]]()
+
+    def status_of(body: bytes) -> int | None:
+        if not isinstance(failure, str) and len(bodies) <= 12:
+            return failure
+        if failure == "refusal" and "SELECT" in names_in(body):
+            return 413
+        accepted.put(names_in(body))
+        return 200
+
+    with receiver(bodies, status_of) as url:
+        exported, state, names = spans.Spans(spans.checked_endpoint(url), 1), SessionState(database="d"), list[str]()
+        try:
+            for text in ["SELECT 1"] * 100 + ["VALUES (1)"] * 100:
+                exported.record(state, split_trace(text), Times(), None)
+            while "VALUES" not in names:
+                names += accepted.get(timeout=60)
+        finally:
+            trio.run(exported.close)
+    assert names.count("SELECT") == 0 if failure == "refusal" else names.count("SELECT") >= 100
+    assert len([record for record in caplog.records if record.name == "dsdb.session"]) == 1
+    assert not logging.getLogger("opentelemetry").propagate
 
 
 def test_a_wrong_endpoint_and_a_missing_extra_are_refused(monkeypatch: pytest.MonkeyPatch) -> None:
