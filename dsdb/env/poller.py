@@ -10,7 +10,7 @@ a small message.  The poller registers a socket once, edge-triggered, reads it, 
 (docs/decisions/cluster.md).  It also continues the tasks that bytes, timers or results have woken (`DirectRuns`).
 
 Trio has no public hook for this, so `install_poller` replaces trio's private epoll object, and looks at its run queue and its deadlines.
-Where these do not exist, and in simulations, there is no poller, and tasks do the same work.
+Where these do not exist, and in simulations, there is no poller, and tasks do the same work.  On Linux the log warns of missing names.
 
 Invariants:
 - Callbacks run in trio's thread between two batches of tasks, and in no task.  They must not wait.
@@ -22,6 +22,7 @@ import contextlib
 import errno
 import heapq
 import itertools
+import logging
 import math
 import os
 import select
@@ -41,6 +42,8 @@ from trio.lowlevel import current_task, reschedule
 from dsdb.env.pending import WAKING, Pending, wait_message
 from dsdb.env.thread_gate import ThreadGate
 from dsdb.scheduler import CURRENT, Scheduler
+
+log = logging.getLogger("dsdb.env")
 
 # The flags of epoll, which `select` has on Linux only.
 _IN, _OUT, _ERROR, _HUNG_UP, _PEER_CLOSED, _EDGES = 0x1, 0x4, 0x8, 0x10, 0x2000, 1 << 31
@@ -82,12 +85,22 @@ _CURRENT = _Current()
 
 def install_poller() -> "Poller | None":
     """Give the current event loop a poller, which sockets use if they are opened afterwards.  Return None if trio does not use epoll."""
+    if sys.platform != "linux":
+        return None
     try:
         attrgetter(*_PRIVATE_NAMES)(_INTERNALS.GLOBAL_RUN_CONTEXT)
         direct = DirectRuns(runner := _INTERNALS.GLOBAL_RUN_CONTEXT.task._runner)
-    except AttributeError:
+        if not isinstance(epoll := runner.io_manager._epoll, select.epoll | Poller):
+            raise TypeError(f"its epoll object is a {type(epoll).__name__}")
+    except (AttributeError, TypeError) as error:
+        log.warning(
+            "the poller and the scheduler do not work with trio %s (%s): statements are slower, and long ones delay short ones; "
+            "install a version of trio that dsdb requires",
+            trio.__version__,
+            error,
+        )
         return None
-    if sys.platform == "linux" and isinstance(epoll := runner.io_manager._epoll, select.epoll):
+    if not isinstance(epoll, Poller):
         runner.io_manager._epoll = _CURRENT.poller = Poller(epoll, runner.runq, runner.deadlines, direct)
         WAKING.wake, CURRENT.scheduler = direct.wake, Scheduler(_CURRENT.poller, trio.lowlevel.current_clock().current_time)
     return _CURRENT.poller

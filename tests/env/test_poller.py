@@ -296,3 +296,14 @@ def test_a_node_may_be_answered_between_two_sessions(answers_nodes_first, place,
     run(body)
     assert len(served) == 4
     assert served.index("node") == place
+
+
+def test_a_private_name_that_trio_lacks_is_logged(monkeypatch, caplog):
+    async def install():
+        return install_poller()
+
+    monkeypatch.setattr("dsdb.env.poller._PRIVATE_NAMES", ("task._renamed",))
+    assert trio.run(install) is None
+    [message] = caplog.messages
+    assert f"do not work with trio {trio.__version__}" in message
+    assert "_renamed" in message
