@@ -9,17 +9,18 @@ Invariants:
 """
 
 from collections.abc import Sequence
+from functools import cache, partial
 
 import msgspec
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import names_of
 from dsdb.sql.bind.definitions.tables import checked_parts, table_for_rows
-from dsdb.sql.bind.definitions.views import ViewDefinition, read_view
+from dsdb.sql.bind.definitions.views import ViewDefinition, present_types, read_view
 from dsdb.sql.bind.writes.updatable_views import check_options
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
-from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.options.storage_parameters import OF_TABLES, OF_VIEWS, with_parameters
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.ddl.core.checks import check_changes
@@ -29,6 +30,7 @@ from dsdb.sql.ddl.core.plan import DdlPlan, draft_editor
 from dsdb.sql.ddl.sequences import add_own_sequences
 from dsdb.sql.ddl.tables.create import fill_table
 from dsdb.sql.ddl.tables.row_copies import with_new_indexes
+from dsdb.sql.ddl.tables.row_types import retype_views
 from dsdb.sql.errors import (
     FeatureNotSupportedError,
     InvalidObjectDefinitionError,
@@ -65,9 +67,8 @@ def plan_create_view(statement: CreateViewStatement, binder: StatementBinder) ->
         old = _replaced(parts, names) if statement.or_replace else None
         if old is not None:
             binder.access.check_owner(old)
-            _check_columns(old, definition)
+            columns = _kept_columns(old, definition, binder.for_catalog(editor.catalog))
             _check_recursion(old, definition, editor)
-            columns = tuple([_replace(column, comment=known.comment) for column, known in zip(definition.columns, old.columns)])
             editor.replace_table(
                 old,
                 _replace(
@@ -80,6 +81,8 @@ def plan_create_view(statement: CreateViewStatement, binder: StatementBinder) ->
                     parameters=parameters,
                 ),
             )
+            if [each.type for each in columns] != [each.type for each in old.columns]:
+                retype_views(old, binder.for_catalog(editor.catalog.changed(editor.changes)), editor)
             return tuple(notices)
         place = new_place(names, editor.catalog, parts, if_not_exists=False)
         assert isinstance(place, int), "there is no IF NOT EXISTS"
@@ -103,18 +106,26 @@ def _replaced(parts: Sequence[str], names: Names) -> TableDescriptor | None:
     return found
 
 
-def _check_columns(old: TableDescriptor, new: ViewDefinition) -> None:
-    """Check that the columns of a replaced view stay, because others may use them.  Raises InvalidTableDefinitionError."""
+def _kept_columns(old: TableDescriptor, new: ViewDefinition, binder: StatementBinder) -> list[ColumnDescriptor]:
+    """Return the columns of a replaced view, which must stay because others may use them.  Raises InvalidTableDefinitionError.
+
+    Views and dumps of released versions declare inferred modifiers.  A column loses such a one, unless a table stores the view's rows.
+    """
     if len(new.columns) < len(old.columns):
         raise InvalidTableDefinitionError("cannot drop columns from view")
-    for before, after in zip(old.columns, new.columns):
+    is_stored, kept = bool(binder.catalog.tables_with_row_type(old.table_id)), []
+    old_types = cache(partial(present_types, old, binder))
+    for at, (before, after, inferred) in enumerate(zip(old.columns, new.columns, new.inferred)):
         if before.name != after.name:
             raise InvalidTableDefinitionError(
                 f'cannot change name of view column "{before.name}" to "{after.name}"',
                 hint="Use ALTER VIEW ... RENAME COLUMN ... to change name of view column instead.",
             )
-        if before.type not in (after.type, plain_type(after.type)):
+        is_same = before.type in (after.type, plain_type(after.type), inferred, plain_type(inferred))
+        if not is_same and (is_stored or old_types()[at] != after.type):
             raise InvalidTableDefinitionError(f'cannot change data type of view column "{before.name}" from {before.type} to {after.type}')
+        kept.append(_replace(after, type=before.type if is_stored else after.type, comment=before.comment))
+    return kept
 
 
 def _check_recursion(old: TableDescriptor, new: ViewDefinition, editor: CatalogEditor) -> None:

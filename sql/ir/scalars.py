@@ -28,6 +28,7 @@ from dsdb.sql.catalog.code.routines import RoutineCall
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.registry import FunctionKind, Overload
 from dsdb.sql.python.vector_functions import VectorFunction
+from dsdb.sql.types.modifiers import exposed_type, is_limited
 from dsdb.sql.types.sql_type import BIGINT, BOOL, INT, UNKNOWN, SqlType, TypeName
 from dsdb.storage.datum import INT64_MAX, INT64_MIN, Datum
 
@@ -47,6 +48,8 @@ class Scalar(msgspec.Struct, frozen=True, kw_only=True, eq=False):
     """Of its own token in the statement, from 1."""
     declared: SqlType | None = None
     """The type that it was made with, if that has a domain or a modifier."""
+    exposed: SqlType | None = None
+    """The type with the modifier or domain that PostgreSQL gives it; None if it has no modifier there."""
     meant_type: SqlType | None = None
     """The type that PostgreSQL has for a value which released versions give as a text (`dsdb.sql.bind.scalars.meant_types`)."""
     named_oid: int | None = None
@@ -62,6 +65,16 @@ class Scalar(msgspec.Struct, frozen=True, kw_only=True, eq=False):
     def declared_type(self) -> SqlType:
         """Its type, with the domain or the modifier that it is known to have."""
         return self.declared if self.declared is not None and self.declared.evaluated == self.type else self.type
+
+    @property
+    def exposed_type(self) -> SqlType:
+        """The type of a column that is made from it (`dsdb.sql.types.modifiers`)."""
+        return exposed_type(self.declared_type, self.exposed)
+
+    def exposing(self, type_: SqlType | None) -> Self:
+        """Return it with an exposed type."""
+        noted = type_ if type_ is not None and (self.declared or is_limited(type_)) else None
+        return self if noted is self.exposed else replace(self, exposed=noted)
 
     def with_operands(self, operands: "Sequence[Scalar]") -> Self:
         """Return it with as many other operands."""

@@ -123,7 +123,8 @@ class SqlBody:
         rows: Sequence[Row] = (result.rows or ())[:wanted]
         if self._call.result == RECORD:
             # Only the statement tells the type of these rows, so each value takes it along.
-            own = row_of([column.name for column in result.columns], types) if form.is_row else types[0]
+            exposed = [column.exposed_type.base for column in result.columns]
+            own = row_of([column.name for column in result.columns], exposed) if form.is_row else exposed[0]
             describe = cast_function(own, RECORD) or (lambda row: row)
             return [None if value is None else describe(value) for value in (rows if form.is_row else [row[0] for row in rows])]
         if types != form.types:

@@ -25,7 +25,7 @@ class ResultColumn(msgspec.Struct, frozen=True, array_like=True):
     """A column of a result, with the name that PostgreSQL would use.
 
     relation, attribute: oid and number of the column of a table or view that it is, as pg_attribute has them; 0 if it is computed.
-    is_generated: that column is GENERATED ALWAYS AS (…).
+    is_generated: that column is GENERATED ALWAYS AS (…).  exposed: its `exposed_type`, if that is not `type`.
     """
 
     name: str
@@ -33,6 +33,12 @@ class ResultColumn(msgspec.Struct, frozen=True, array_like=True):
     relation: int = 0
     attribute: int = 0
     is_generated: bool = False
+    exposed: SqlType | None = None
+
+    @property
+    def exposed_type(self) -> SqlType:
+        """The type of a table's column, or of a record's field, that is made from it (`dsdb.sql.types.modifiers`)."""
+        return self.exposed or self.type
 
 
 class Origin(NamedTuple):

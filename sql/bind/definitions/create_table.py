@@ -115,5 +115,5 @@ def _table_of_query(statement: CreateTableStatement, query: WholeQuery, binder: 
     names += [column.name for column in query.columns[len(names) :]]
     for each, column in zip(names, query.columns):
         check_storable(each, stored_type(column.type))
-    types = [TEXT if column.type.is_unknown else stored_type(column.type) for column in query.columns]
-    return table_for_rows(name, [(each, query.domains.get(at, types[at])) for at, each in enumerate(names)], binder)
+    types = [TEXT if column.type.is_unknown else stored_type(column.exposed_type) for column in query.columns]
+    return table_for_rows(name, list(zip(names, types)), binder)

@@ -38,7 +38,7 @@ from dsdb.sql.table.partitions.hashing import hash_of_type
 from dsdb.sql.table.partitions.levels import NONE, Level, bound_of, levels_in_two
 from dsdb.sql.table.partitions.tree import operands_of
 from dsdb.sql.table.table_rows import out_of_range
-from dsdb.sql.types.sql_type import SqlType
+from dsdb.sql.types.sql_type import NUMERIC, SqlType
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_codec import encode_datum
 from dsdb.storage.errors import ValueRangeError
@@ -64,7 +64,8 @@ def with_partition_key(table: TableDescriptor, clause: PartitionBy, binder: Stat
         columns, computed = bound_keys(keys, table, binder)
     except InvalidObjectDefinitionError:
         raise InvalidObjectDefinitionError("functions in partition key expression must be marked IMMUTABLE") from None
-    expressions = tuple([KeyExpression(each.column_id, each.text, each.type) for each in computed])
+    # An inferred scale would round the bounds.
+    expressions = tuple([KeyExpression(each.column_id, each.text, NUMERIC if each.type.precision else each.type) for each in computed])
     new = PartitionKey(strategy=strategy, columns=tuple([part.column_id for part in columns]), expressions=expressions)
     collations = tuple([redundant_collation(key, table, binder) for key in keys])
     if any(collations):

@@ -39,6 +39,7 @@ from dsdb.sql.parse.parser import parse_part
 from dsdb.sql.parse.schema.routines import CreateRoutineStatement
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.parse.type_names import type_from
+from dsdb.sql.types.modifiers import without_modifiers
 from dsdb.sql.types.sql_type import RowFields, SqlType, TypeName
 
 ARGUMENTS_MAX = 100
@@ -66,7 +67,7 @@ class TooManyArgumentsError(ProgramLimitError):
 def named_type(written: SignatureType, names: Names) -> SqlType:
     """Return the type that a signature names.  Raises SqlErrors."""
     if not isinstance(written, TypeOfColumn):
-        return _without_modifiers(type_from(written, names.type))
+        return without_modifiers(type_from(written, names.type))
     *parts, name = written.parts
     if not 1 <= len(parts) <= 3:
         raise SqlSyntaxError(f"improper %TYPE reference (too {'many' if parts else 'few'} dotted names): {'.'.join(written.parts)}")
@@ -74,15 +75,7 @@ def named_type(written: SignatureType, names: Names) -> SqlType:
     column = table.column(name)
     if column is None or column.hidden:
         raise UndefinedColumnError(f'column "{name}" of relation "{table.name}" does not exist')
-    return _without_modifiers(column.type)
-
-
-def _without_modifiers(type_: SqlType) -> SqlType:
-    if type_.domain is not None:
-        return type_
-    if type_.element is not None:
-        return _replace(type_, element=_without_modifiers(type_.element))
-    return _replace(type_, precision=None, scale=None, length=None, modifier=None)
+    return without_modifiers(column.type)
 
 
 def find_routine(name: ObjectName, names: Names) -> RoutineDescriptor:

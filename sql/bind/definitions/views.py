@@ -19,7 +19,7 @@ from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.errors import DuplicateColumnError, SqlError, SqlSyntaxError
 from dsdb.sql.parse.schema.views import CreateViewStatement
 from dsdb.sql.resources.sized_cache import SizedCache
-from dsdb.sql.types.sql_type import stored_type
+from dsdb.sql.types.sql_type import SqlType, stored_type
 
 
 class ViewDefinition(msgspec.Struct, frozen=True, kw_only=True):
@@ -28,6 +28,8 @@ class ViewDefinition(msgspec.Struct, frozen=True, kw_only=True):
     columns: tuple[ColumnDescriptor, ...]
     query: str
     references: tuple[ViewReference, ...]
+    inferred: tuple[SqlType, ...]
+    """The types in which its columns are computed.  Released versions declared these."""
 
     def view(self, name: str, table_id: int, database_id: int, schema_id: int) -> TableDescriptor:
         """Return the descriptor of a view that is not materialised."""
@@ -63,10 +65,16 @@ def read_view(statement: CreateViewStatement, binder: StatementBinder) -> ViewDe
             raise DuplicateColumnError(f'column "{name}" specified more than once')
         check_storable(name, stored_type(bound.columns[place].type))
     columns = [
-        ColumnDescriptor(column_id=number, name=name, type=binder.database.keyed(stored_type(found.declared_type)))
+        ColumnDescriptor(column_id=number, name=name, type=binder.database.keyed(stored_type(found.exposed_type)))
         for number, (name, found) in enumerate(zip(names, stored.bound.columns), start=1)
     ]
-    return ViewDefinition(columns=tuple(columns), query=stored.text, references=stored.references)
+    inferred = tuple([binder.database.keyed(stored_type(found.declared_type)) for found in stored.bound.columns])
+    return ViewDefinition(columns=tuple(columns), query=stored.text, references=stored.references, inferred=inferred)
+
+
+def present_types(view: TableDescriptor, binder: StatementBinder) -> list[SqlType]:
+    """Return the types that the columns of a view would get if it were created now.  Raises SqlErrors."""
+    return [binder.database.keyed(stored_type(each.exposed_type)) for each in binder.as_root().bind_view(view).columns]
 
 
 _grouped_tables = SizedCache[frozenset[int]](bytes_max=16 << 20, entries_max=10_000)

@@ -131,6 +131,7 @@ def _columns(table: TableDescriptor, positions: dict[str, int], names: Sequence[
             name=names[position] if position < len(names) else table.columns[position].name,
             engine_name=engine_name,
             type=table.columns[position].type,
+            exposed=table.columns[position].type,
             ordinal=position,
         )
         for engine_name, position in positions.items()

@@ -23,7 +23,17 @@ from sqlglot import exp
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.facts import EXACT_COLUMNS, SHOWS_HIDDEN
 from dsdb.sql.bind.queries.change_functions import bind_changes, is_change_function
-from dsdb.sql.bind.queries.scope import BaseSource, FromItem, QueryScope, Relation, RelationColumn, check_aliases, columns_of, table_columns
+from dsdb.sql.bind.queries.scope import (
+    BaseSource,
+    FromItem,
+    QueryScope,
+    Relation,
+    RelationColumn,
+    check_aliases,
+    columns_of,
+    exposed_by_both,
+    table_columns,
+)
 from dsdb.sql.bind.queries.state import Clause, Environment, NamedTable, QueryState, allow_clauses
 from dsdb.sql.bind.queries.views import as_referenced, bind_view
 from dsdb.sql.bind.scalars.calls import catalog_calls
@@ -584,12 +594,12 @@ def _with_visible(
     merged = []
     projections: list[Output] = []
     for pair in pairs:
-        kept = _kept_column(pair, side)
+        kept, exposed = _kept_column(pair, side), exposed_by_both(*pair)
         if kept is not None:
-            merged.append(kept)
+            merged.append(msgspec.structs.replace(kept, exposed=exposed))
             continue
         value = state.merge_using_columns(*pair, side)
-        column = RelationColumn(name=pair[0].name, engine_name=state.engine_name(), type=value.type)
+        column = RelationColumn(name=pair[0].name, engine_name=state.engine_name(), type=value.type, exposed=exposed)
         merged.append(column)
         projections.append(Output(column.engine_name, value))
     if not projections:

@@ -67,6 +67,7 @@ from dsdb.sql.parse.trees import START, copy_of, find, find_all, walk
 from dsdb.sql.parse.values_cells import ValuesCells
 from dsdb.sql.text.fingerprint import joined
 from dsdb.sql.text.scanner import unquoted
+from dsdb.sql.types.modifiers import shared_type
 from dsdb.sql.types.sql_type import INT, SqlType
 from dsdb.storage.datum import INT64_MAX, Datum
 
@@ -432,12 +433,20 @@ def bind_cells(state: QueryState, cells: ValuesCells, scope: QueryScope) -> Boun
         return coerce_exactly(bind(node), type_)
 
     try:
-        types = [_common_type(CellColumn(state, cells, index, bind).bound) for index in range(cells.width)]
+        written = [CellColumn(state, cells, index, bind).bound for index in range(cells.width)]
     except _ComplexCellError:
         return None
+    types, exposed = list(map(_common_type, written)), [shared_type([node.exposed for node in nodes]) for nodes in written]
     bound = [CellColumn(state, cells, index, partial(bind_as, type_)) for index, type_ in enumerate(types)]
     columns = [
-        RelationColumn(name=f"column{index + 1}", engine_name=state.engine_name(), type=type_, nullable=each.is_nullable, ordinal=index)
+        RelationColumn(
+            name=f"column{index + 1}",
+            engine_name=state.engine_name(),
+            type=type_,
+            exposed=exposed[index],
+            nullable=each.is_nullable,
+            ordinal=index,
+        )
         for index, (type_, each) in enumerate(zip(types, bound))
     ]
     name, row = state.query_name(), tuple([each.value(type_) for type_, each in zip(types, bound)])

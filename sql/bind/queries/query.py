@@ -19,7 +19,7 @@ from sqlglot import exp
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.queries.order_and_limit import ordered, with_limits
-from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope, Relation, RelationColumn, outputs_for
+from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope, Relation, RelationColumn, exposed_by_both, outputs_for
 from dsdb.sql.bind.queries.security_barriers import barrier
 from dsdb.sql.bind.queries.select import bind_select
 from dsdb.sql.bind.queries.state import Clause, Cte, Environment, QueryState, UserName, allow_clauses
@@ -72,6 +72,7 @@ from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.parse.values_cells import CELLS
 from dsdb.sql.parse.writes import WRITES
 from dsdb.sql.types.default_order import with_default_order
+from dsdb.sql.types.modifiers import shared_type
 from dsdb.sql.types.sql_type import INT, TEXT, UNKNOWN, SqlType, TypeName
 
 with deferrable_imports():
@@ -179,7 +180,8 @@ def cast_query(state: QueryState, bound: BoundQuery, types: Sequence[SqlType]) -
 def _merged_column(ours: RelationColumn, theirs: RelationColumn) -> RelationColumn:
     """Return the column of a set operation.  It has a domain or a modifier only if both sides have."""
     declared = ours.declared if ours.declared_type == theirs.declared_type else None
-    return msgspec.structs.replace(ours, nullable=ours.nullable or theirs.nullable, declared=declared, origin=None)
+    exposed = exposed_by_both(ours, theirs)
+    return msgspec.structs.replace(ours, nullable=ours.nullable or theirs.nullable, declared=declared, exposed=exposed, origin=None)
 
 
 def _plain(state: QueryState, bound: BoundQuery) -> tuple[Select, tuple[RelationColumn, ...]]:
@@ -311,6 +313,7 @@ def _bind_values(state: QueryState, node: exp.Values, environment: Environment) 
         raise SqlSyntaxError("VALUES lists must all be the same length", position=position_of(node))
     columns = []
     for index in range(len(rows[0])):
+        name, exposed = f"column{index + 1}", shared_type([row[index].exposed for row in rows])
         if len(rows) > 1:
             values, found = unify([row[index] for row in rows], "VALUES")
             for row, value in zip(rows, values):
@@ -319,7 +322,7 @@ def _bind_values(state: QueryState, node: exp.Values, environment: Environment) 
             found = rows[0][index].type
         is_nullable = any(row[index].is_nullable for row in rows)
         columns.append(
-            RelationColumn(name=f"column{index + 1}", engine_name=state.engine_name(), type=found, nullable=is_nullable, ordinal=index)
+            RelationColumn(name=name, engine_name=state.engine_name(), type=found, exposed=exposed, nullable=is_nullable, ordinal=index)
         )
     return BoundQuery(tree=_values_tree(state, rows, columns), columns=tuple(columns))
 
@@ -379,7 +382,8 @@ def _bind_recursive(state: QueryState, node: exp.CTE, engine_name: str, environm
     _refuse_locks(query)
     start = bind_query(state, query.this, environment)
     # The step can return more digits than the start.
-    has_digits = [found.type.name is TypeName.DECIMAL or found.type.has_second_digits for found in start.columns]
+    items = [found.type.element or found.type for found in start.columns]
+    has_digits = [item.name is TypeName.DECIMAL or item.has_second_digits for item in items]
     types = [found.type.plain if has else found.type for found, has in zip(start.columns, has_digits)]
     start = cast_query(state, start, [with_default_order(type_, None) for type_ in types])
     columns = _named_columns(node, start.columns)
@@ -444,8 +448,8 @@ def _set_operation_by_keys(state: QueryState, node: exp.SetOperation, left: Boun
     if node.args.get("distinct"):
         conditions.append(compare(Comparator.EQ, place, constant(1, INT)))
     tree, outputs = _selected(state, values, numbered)
-    pairs = zip(left.columns, outputs)
-    columns = [msgspec.structs.replace(found, engine_name=output.name, nullable=True, origin=None) for found, output in pairs]
+    pairs = zip(map(_merged_column, left.columns, right.columns), outputs)
+    columns = [msgspec.structs.replace(found, engine_name=output.name, nullable=True) for found, output in pairs]
     return BoundQuery(tree=replace(tree, where=conjunction(conditions), limit=barrier()), columns=tuple(columns))
 
 

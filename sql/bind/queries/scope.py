@@ -43,6 +43,7 @@ from dsdb.sql.table.partitions.tree import PartitionTree
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.text.names import hint_of_like
 from dsdb.sql.types.collation import C_COLLATION
+from dsdb.sql.types.modifiers import exposed_type, is_limited, shared_type, without_modifiers
 from dsdb.sql.types.sql_type import SqlType
 
 
@@ -63,6 +64,8 @@ class RelationColumn(msgspec.Struct, frozen=True, kw_only=True):
     """Its name in a whole row of a table or view, which has the current columns whatever an alias or a stored query calls them."""
     declared: SqlType | None = None
     """Its declared type, if that has a domain or a modifier.  `type` then lacks these."""
+    exposed: SqlType | None = None
+    """See `Scalar.exposed`."""
     origin: Origin | None = None
     """The column of a table or view whose values it has.  Clients look up its comment and NOT NULL, and update rows by it."""
 
@@ -77,10 +80,24 @@ class RelationColumn(msgspec.Struct, frozen=True, kw_only=True):
         """Its type with the domain or the modifier, unless it has been converted since."""
         return self.declared if self.declared is not None and self.declared.evaluated == self.type else self.type
 
+    @property
+    def exposed_type(self) -> SqlType:
+        """See `Scalar.exposed_type`."""
+        return exposed_type(self.declared_type, self.exposed)
+
     def scope_column(self) -> ScopeColumn:
         """Return the column in the form that the scalar binder uses."""
         meant = MEANT_COLUMNS.get(self.origin)
-        return ScopeColumn(engine_name=self.engine_name, type=self.declared_type, nullable=self.nullable, meant_type=meant)
+        return ScopeColumn(
+            engine_name=self.engine_name, type=self.declared_type, nullable=self.nullable, meant_type=meant, exposed=self.exposed
+        )
+
+
+def exposed_by_both(one: RelationColumn, other: RelationColumn) -> SqlType | None:
+    """Return `exposed` for the column that a set operation or USING makes of two."""
+    if not (one.exposed or other.exposed or one.declared or other.declared):
+        return None
+    return shared_type([one.exposed_type, other.exposed_type]) or without_modifiers(one.type)
 
 
 def columns_of(table: TableDescriptor, columns: Sequence[RelationColumn]) -> tuple[RelationColumn, ...]:
@@ -97,6 +114,7 @@ def table_columns(table: TableDescriptor, *, is_in_c: bool = False) -> tuple[Rel
             name=each.name,
             engine_name="",
             type=each.type.with_collation(C_COLLATION) if is_in_c and not each.type.is_name else each.type,
+            exposed=each.type.unkeyed if is_limited(each.type) else None,
             nullable=each.nullable,
             ordinal=position,
             hidden=each.hidden and not is_virtual(table),
@@ -147,7 +165,7 @@ class Relation(msgspec.Struct, frozen=True, kw_only=True):
         type_ = self.row_type
         if isinstance(type_, TableDescriptor):
             type_ = None if is_virtual(type_) or is_given(type_) else row_type_of(type_)
-        is_named = type_ is not None and type_.fields is not None and type_.fields.types == tuple([each.declared_type for each in shown])
+        is_named = type_ is not None and type_.fields is not None and _have_types(shown, type_.fields.types)
         return WholeRow(
             names=[each.row_name or each.name for each in shown],
             aliases=[each.name for each in shown],
@@ -162,6 +180,11 @@ class Relation(msgspec.Struct, frozen=True, kw_only=True):
             return False
         prefix = tuple(qualifiers[:-1])
         return not prefix or (bool(self.qualifier) and prefix == self.qualifier[len(self.qualifier) - len(prefix) :])
+
+
+def _have_types(columns: Sequence[RelationColumn], types: Sequence[SqlType]) -> bool:
+    """Tell whether columns are the fields of a row type.  A view of a released version declares the inferred types."""
+    return len(columns) == len(types) and all(own in (each.declared_type, each.exposed_type) for each, own in zip(columns, types))
 
 
 def _with_leaves(row: TableRow, relation: Relation, tree: PartitionTree) -> TableRow:

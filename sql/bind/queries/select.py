@@ -191,7 +191,7 @@ def _items(state: QueryState, nodes: Sequence[exp.Expr], scope: QueryScope, clau
                 raise SqlSyntaxError("SELECT * with no tables specified is not valid", position=position_of(raw))
             for found in scope.expand_star(star, position_of(raw)):
                 node = column(found.engine_name, found.declared_type, nullable=found.nullable, position=position_of(raw))
-                items.append(_item(state, None, node, found.name, found.origin))
+                items.append(_item(state, None, node.exposing(found.exposed), found.name, found.origin))
             continue
         bound = state.scalar(raw.this if isinstance(raw, exp.Alias) else raw, scope, clause)
         origin = origins.get(bound.name) if isinstance(bound, ColumnRef) else None
@@ -200,7 +200,14 @@ def _items(state: QueryState, nodes: Sequence[exp.Expr], scope: QueryScope, clau
 
 
 def _item(state: QueryState, raw: exp.Expr | None, bound: Scalar, name: str, origin: Origin | None) -> _Item:
-    output = RelationColumn(name=name, engine_name=state.engine_name(), type=bound.declared_type, nullable=bound.is_nullable, origin=origin)
+    output = RelationColumn(
+        name=name,
+        engine_name=state.engine_name(),
+        type=bound.declared_type,
+        exposed=bound.exposed,
+        nullable=bound.is_nullable,
+        origin=origin,
+    )
     return _Item(raw=raw, bound=bound, column=output)
 
 

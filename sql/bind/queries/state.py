@@ -285,7 +285,7 @@ class QueryState:
         bound = self.bind_query(node, environment)
         if len(bound.columns) != 1:
             raise SqlSyntaxError("subquery must return only one column", position=position_of(node))
-        return sub_query(SubQueryKind.VALUE, bound.tree, bound.columns[0].type)
+        return sub_query(SubQueryKind.VALUE, bound.tree, bound.columns[0].type).exposing(bound.columns[0].exposed_type)
 
     def condition(self, expr: exp.Expr, scope: QueryScope, clause: Clause) -> Scalar:
         """Bind a condition.  Raises DatatypeMismatchError if it is not a BOOL."""

@@ -117,7 +117,9 @@ def bind_table_function(state: QueryState, node: exp.Expr, environment: Environm
 
 
 def _inlined_item(state: QueryState, relation: Relation, query: BoundQuery) -> FromItem:
-    columns = tuple([msgspec.structs.replace(found, name=named.name) for found, named in zip(query.columns, relation.columns)])
+    columns = tuple(
+        [msgspec.structs.replace(found, name=named.name, exposed=named.exposed) for found, named in zip(query.columns, relation.columns)]
+    )
     tree, relation = state.derived(query.tree), msgspec.structs.replace(relation, columns=columns)
     return FromItem(tree=tree, relations=(relation,), visible=columns, filterable=query.filterable)
 
@@ -156,7 +158,8 @@ def _function(node: exp.Expr, binder: _ArgumentBinder, *, is_alone: bool) -> _Fu
     if function.args.get("columns"):
         if _definitions(node):
             raise _needless_definitions(node, name.upper())
-        return _Function(name, (xml_table_columns if name == "xmltable" else table_columns)(function, binder), is_set=True, is_row=True)
+        columns = (xml_table_columns if name == "xmltable" else table_columns)(function, binder)
+        return _Function(name, [(own, value.exposing(value.declared_type)) for own, value in columns], is_set=True, is_row=True)
     arguments = resolve_function(function, binder, is_built_in) if isinstance(function, exp.Anonymous) else function.expressions
     if name in TABLE_ROUTINES and not isinstance(arguments, ResolvedCall):
         arguments = resolve_table_routine(name, list(map(binder.bind, arguments)), binder.context, position_of(function))
@@ -181,9 +184,9 @@ def _json_function(name: str, arguments: list[Scalar], node: exp.Expr, state: Qu
     """Bind a call that makes rows of JSON, and has a list of their columns."""
     defined = row_of(*zip(*_defined_columns(state, node)))
     if name in _TO_RECORDS:
-        arguments.insert(0, constant(None, defined))
+        arguments.insert(0, constant(None, defined).exposing(defined))
     elif arguments and arguments[0].type.is_row and not arguments[0].type.row_type_id:
-        arguments[0] = coerce(arguments[0], defined, CastContext.ASSIGNMENT)
+        arguments[0] = coerce(arguments[0], defined, CastContext.ASSIGNMENT).exposing(defined)
     found = populated(name, arguments, position_of(node))
     is_set = found.type.is_array
     return _with_fields(_Function(name, SET_FUNCTIONS[UNNEST](UNNEST, [found], None) if is_set else [("", found)], is_set), node, state)
@@ -199,7 +202,8 @@ def _with_fields(function: _Function, node: exp.Expr, state: QueryState) -> _Fun
     if _definitions(node) and (type_.row_type_id or len(values) > 1):
         raise _needless_definitions(node, "a function returning a named composite type")
     if _definitions(node) or any(value.type == RECORD for _, value in values):
-        values = [("", coerce(values[0][1], row_of(*zip(*_defined_columns(state, node))), CastContext.ASSIGNMENT))]
+        defined = row_of(*zip(*_defined_columns(state, node)))
+        values = [("", coerce(values[0][1], defined, CastContext.ASSIGNMENT).exposing(defined))]
     columns: Columns = []
     for name, value in values:
         fields = value.type.fields
@@ -225,6 +229,7 @@ def _user_function(resolved: ResolvedCall, node: exp.Expr, binder: _ArgumentBind
     else:
         value = call_node(resolved, binder.context, position_of(node), is_set=True)
         values = [value] if result.fields is None else [field_of(value, at) for at in range(len(names))]
+    values = [value.exposing(type_) for value, type_ in zip(values, result.fields.types if result.fields else [result])]
     return _Function(
         "", list(zip(names, values)), is_set=True, is_row=result.is_row, row_type=result if result.row_type_id else None, query=query
     )
@@ -262,8 +267,12 @@ def _columns(state: QueryState, values: Columns, names: Sequence[str], relation:
         message = f'table "{relation}" has {len(values)} columns available but {len(names)} columns specified'
         raise InvalidColumnReferenceError(message, position=position)
     names = [*names, *(own or relation for own, _ in values[len(names) :])]
-    types = [value.type for _, value in values]
-    return tuple([RelationColumn(name=name, engine_name=state.engine_name(), type=type_) for name, type_ in zip(names, types)])
+    return tuple(
+        [
+            RelationColumn(name=name, engine_name=state.engine_name(), type=value.type, exposed=value.exposed)
+            for name, (_, value) in zip(names, values)
+        ]
+    )
 
 
 def _item(state: QueryState, relation: Relation, values: Sequence[Scalar]) -> FromItem:

@@ -33,7 +33,7 @@ from dsdb.sql.ir.relational import Modify, Query, Select
 from dsdb.sql.ir.rewriting import column_names, find_relations, nodes_in, with_children
 from dsdb.sql.ir.scalars import Call, Scalar, constant
 from dsdb.sql.rows.result_columns import ResultColumn
-from dsdb.sql.types.sql_type import BIGINT, SqlType
+from dsdb.sql.types.sql_type import BIGINT
 
 
 class Effects(msgspec.Struct, frozen=True, kw_only=True):
@@ -70,8 +70,6 @@ class WholeQuery(msgspec.Struct, frozen=True, kw_only=True):
     effects: Effects = Effects()
     computed: tuple[Scalar, ...] = ()
     """The values that it needs as further parameters (`computed_values`)."""
-    domains: Mapping[int, SqlType] = {}
-    """The types of those columns that have a domain, by position."""
 
     @property
     def only_value(self) -> Scalar | None:
@@ -147,9 +145,7 @@ def whole_query(state: QueryState, bound: BoundQuery) -> WholeQuery:
     outputs = bound.tree.values if isinstance(bound.tree, Select) else []
     is_plain = len(outputs) == len(bound.columns)
     columns = tuple(map(_result_column, bound.columns, outputs if is_plain else itertools.repeat(None)))
-    domains = {at: found.declared_type for at, found in enumerate(bound.columns) if found.declared is not None}
     return WholeQuery(
-        domains=domains,
         tree=bound.tree,
         columns=columns,
         sources=tuple(state.sources),
@@ -181,5 +177,6 @@ def _result_column(found: RelationColumn, value: Scalar | None) -> ResultColumn:
     """Describe a column for the client.  value: its output, if the query has one for it."""
     own = ResultColumn(found.name, found.type) if value is None else result_column(found.name, value)
     own = own if found.origin is None else ResultColumn(own.name, own.type, *found.origin)
-    is_limited = (limited := found.declared_type.base) != found.type
-    return msgspec.structs.replace(own, type=limited) if is_limited else own
+    type_ = limited if (limited := found.declared_type.base) != found.type else own.type
+    exposed = found.exposed_type
+    return msgspec.structs.replace(own, type=type_, exposed=None if exposed == type_ else exposed)

@@ -60,7 +60,8 @@ def array_of_items(items: list[Scalar], position: int | None, convert: Callable[
 def _array_of_query(query: exp.Expr, binder: Binder) -> Scalar:
     bound = binder.bind_subquery(query)
     kind = SubQueryKind.ARRAY_OF_ARRAYS if bound.type.is_array else SubQueryKind.ARRAY
-    return sub_query(kind, bound.query, array_of(bound.type.element or bound.type))
+    exposed = bound.exposed and array_of(bound.exposed.element or bound.exposed)
+    return sub_query(kind, bound.query, array_of(bound.type.element or bound.type)).exposing(exposed)
 
 
 @rule(exp.Bracket)

@@ -13,6 +13,7 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.scalars.coerce import coerce, coerce_condition
+from dsdb.sql.bind.scalars.exposed_types import find_exposed
 from dsdb.sql.bind.stored.notes import annotation_of
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.rights import Access
@@ -42,6 +43,8 @@ class ScopeColumn(msgspec.Struct, frozen=True, kw_only=True):
     nullable: bool
     meant_type: SqlType | None = None
     """See `Scalar.meant_type`."""
+    exposed: SqlType | None = None
+    """See `Scalar.exposed`."""
 
 
 class WholeRow(msgspec.Struct, frozen=True, kw_only=True):
@@ -169,6 +172,8 @@ class Binder:
         self.context = context
         self._ahead: dict[int, tuple[exp.Expr, Scalar]] = {}
         """The nodes of `bind_ahead` with their results, by id."""
+        self._exposing: dict[int, tuple[exp.Expr, SqlType]] = {}
+        """The nodes that expose a modifier or a domain, with that type, by id."""
 
     def bind(self, node: exp.Expr) -> Scalar:
         """Bind a node and all nodes below it."""
@@ -183,11 +188,18 @@ class Binder:
             if (with_casts := self.users.bind_with_casts(node, rule, error, self)) is None:
                 raise
             self._ahead[id(node)] = (node, bound := with_casts)  # the node above may need casts too, and then binds this one again
+        if self._exposing or bound.exposed or "returning" in node.args:
+            bound = bound.exposing(find_exposed(node, bound, self._exposed_of))
+            if bound.exposed is not None:
+                self._exposing[id(node)] = (node, bound.exposed)
         if (annotation := annotation_of(node)) is not None:
             annotation.type = bound.type
             annotation.declared = bound.declared_type
             annotation.engine_name = column_of(bound) or ""
         return bound
+
+    def _exposed_of(self, node: exp.Expr | None) -> SqlType | None:
+        return self._exposing[id(node)][1] if id(node) in self._exposing else None
 
     def within(self, clause: str, *, allow_aggregates: bool = False) -> "Binder":
         """Return a binder for a part of the expression that counts as another clause."""

@@ -179,7 +179,8 @@ def _bind_rounded_now(node: exp.Expr, arguments: list[exp.Expr], binder: Binder)
         raise SqlSyntaxError(f"{str(node.this).upper()} takes the number of digits of its seconds", position=position_of(node))
     type_ = _CLOCKS[str(node.this)]
     now = cast(binder.statement_value("now"), type_, explicit=True) if type_ != TIMESTAMPTZ else binder.statement_value("now")
-    return now if int(digits) >= SECOND_DIGITS_MAX else cast(now, type_.definition.with_arguments([int(digits)]), explicit=True)
+    rounded = type_.definition.with_arguments([int(digits)])
+    return (now if int(digits) >= SECOND_DIGITS_MAX else cast(now, rounded, explicit=True)).exposing(rounded)
 
 
 def _refuse_outside_from(node: exp.Expr, _: list[exp.Expr], __: Binder) -> Scalar:

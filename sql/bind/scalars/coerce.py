@@ -19,6 +19,7 @@ from dsdb.sql.bind.scalars.meant_types import as_meant, beside_meant, is_meant_f
 from dsdb.sql.bind.scalars.row_values import common_row_type, has_json, items_of_row, make_row, with_unknown_fields
 from dsdb.sql.bind.scalars.session_formats import cast_in_formats, clock_reading
 from dsdb.sql.bind.stored.notes import note_type
+from dsdb.sql.catalog.code.named_types import without_domains
 from dsdb.sql.errors import CannotCoerceError, DatatypeMismatchError, SqlError, UndefinedFunctionError
 from dsdb.sql.functions.casts import CastContext, cast_context, cast_function
 from dsdb.sql.functions.decimals import decimal_of, precision_and_scale
@@ -567,6 +568,19 @@ def coerce_exactly(node: Scalar, type_: SqlType) -> Scalar:
     node = coerce(node, type_, CastContext.ASSIGNMENT)
     is_wider = type_ == NUMERIC or (type_.element or type_) == RECORD
     return cast(node, type_, explicit=False) if is_wider and node.type != type_ else node
+
+
+def as_view_column(node: Scalar, declared: SqlType) -> Scalar:
+    """Convert an output of a view's query, whose modifier may be an inferred one, to the type that the view declares for it."""
+    return node if node.type == declared.evaluated else coerce_exactly(node, declared.evaluated)
+
+
+def with_exposed_fields(node: Scalar) -> Scalar:
+    """Remove the inferred modifiers from an unnamed row, for a function that may assign its fields.  Other nodes stay as they are."""
+    item = node.type.element or node.type
+    if item.fields is None or item.row_type_id or (exposed := without_domains(node.exposed_type)) == without_domains(node.type):
+        return node
+    return coerce(node, exposed, CastContext.ASSIGNMENT)
 
 
 def coerce_condition(node: Scalar, clause: str) -> Scalar:

@@ -7,7 +7,7 @@ Not here: their evaluation (`dsdb.sql.functions.rows.documents`).
 
 from collections.abc import Sequence
 
-from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
+from dsdb.sql.bind.scalars.coerce import coerce, is_unknown, with_exposed_fields
 from dsdb.sql.bind.scalars.domains import checked, rules_for
 from dsdb.sql.bind.scalars.overloads import make_call, no_such_function
 from dsdb.sql.bind.scalars.row_values import field_of, make_row
@@ -28,6 +28,7 @@ def populated(name: str, arguments: Sequence[Scalar], position: int | None) -> S
     document = JSONB if name.startswith("jsonb") else JSON
     if len(arguments) != 2 or not (is_unknown(arguments[1]) or arguments[1].type == document):
         raise no_such_function(name, arguments, position, f"It takes a row and {document}.")
+    arguments = list(map(with_exposed_fields, arguments))
     type_ = arguments[0].type
     if not type_.is_row:
         raise DatatypeMismatchError(f"first argument of {name} must be a row type", position=position)

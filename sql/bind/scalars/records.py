@@ -10,7 +10,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.facts import FIELD_PLACE, SELECTION
 from dsdb.sql.bind.scalars.binder import Binder, ScopeColumn, rule
-from dsdb.sql.bind.scalars.coerce import coerce_exactly
+from dsdb.sql.bind.scalars.coerce import as_view_column, coerce_exactly
 from dsdb.sql.bind.scalars.routines.arguments import call_in
 from dsdb.sql.bind.scalars.row_values import field_of, make_row, null_unless_joined
 from dsdb.sql.bind.stored.notes import current_notes
@@ -67,9 +67,11 @@ def whole_row(parts: tuple[str, ...], binder: Binder, position: int | None) -> S
         notes.rows[position] = found.aliases
 
     def bound(each: ScopeColumn) -> Scalar:
-        return column(each.engine_name, each.type, nullable=each.nullable, position=position)
+        return column(each.engine_name, each.type, nullable=each.nullable, position=position).exposing(each.exposed)
 
     items = list(map(bound, found.columns))
+    if found.type is not None and found.type.fields is not None:
+        items = list(map(as_view_column, items, found.type.fields.types))
     row = make_row(items, found.type or row_of(found.names, map(type_of, items)))
     is_absent = conjunction([null_test(bound(each)) for each in found.presence])
     return row if is_absent is None else null_unless_joined(row, is_absent)
@@ -111,7 +113,7 @@ def _column_of_table(node: exp.Expr, binder: Binder) -> Scalar | None:
         return None
     with suppress(UndefinedColumnError):
         found = binder.scope.resolve((row.name, node.name), own_position(node) or position)
-        return column(found.engine_name, found.type, nullable=found.nullable, position=position)
+        return column(found.engine_name, found.type, nullable=found.nullable, position=position).exposing(found.exposed)
     return None
 
 

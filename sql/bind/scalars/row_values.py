@@ -28,6 +28,7 @@ from dsdb.sql.ir.scalars import (
     constant_of,
     type_of,
 )
+from dsdb.sql.types.modifiers import exposed_type
 from dsdb.sql.types.sql_type import BOOL, INT, RECORD, TEXT, RowFields, SqlType, row_of
 
 _ROW = "ROW(each...)"
@@ -38,7 +39,10 @@ def make_row(items: Sequence[Scalar], type_: SqlType | None = None) -> Call:
     if type_ is None:
         types = [TEXT if item.type.is_unknown else item.type for item in items]
         type_ = row_of([f"f{number}" for number in range(1, len(items) + 1)], types)
-    return call_by_key(_ROW, items, type_, nullable=False)
+    row = call_by_key(_ROW, items, type_, nullable=False)
+    if type_.fields is None or type_.row_type_id or not any(item.exposed for item in items):
+        return row
+    return row.exposing(row_of(type_.fields.names, [exposed_type(own, item.exposed) for own, item in zip(type_.fields.types, items)]))
 
 
 def items_of_row(node: Scalar) -> list[Scalar] | None:
@@ -58,6 +62,11 @@ def joined_row(node: Scalar) -> tuple[Scalar, Scalar] | None:
 
 def field_of(row: Scalar, place: int) -> Scalar:
     """Make the field of a bound row whose type has fields.  place: from 0."""
+    exposed = row.exposed_type.fields
+    return _field_value(row, place).exposing(exposed.types[place] if exposed else None)
+
+
+def _field_value(row: Scalar, place: int) -> Scalar:
     fields = row.type.fields
     assert fields is not None, row
     type_ = fields.types[place]

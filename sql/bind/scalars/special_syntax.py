@@ -89,7 +89,7 @@ def _bind_cast(node: exp.Expr, binder: Binder) -> Scalar:
     if binder.context.allows_nan and not binder.context.is_fixed:
         target = with_nan(target)
     if target.element is not None and _is_array_constructor(node.this):
-        return cast_to(_array_as(node.this, target.element.base, binder, is_stored), target)
+        return cast_to(_array_as(node.this, target.element.base, binder, is_stored), target).exposing(target)
     operand = _cast_operand(node.this, target, binder, is_stored)
     if target.fields is not None:
         operand = as_parent_row(operand, target, binder.context.names)
@@ -99,7 +99,7 @@ def _bind_cast(node: exp.Expr, binder: Binder) -> Scalar:
         target = with_nan(target)
     if target == REGCONFIG:
         refuse_own_configuration(operand, binder)
-    return cast_to(with_clock(operand, target, binder), target)
+    return cast_to(with_clock(operand, target, binder), target).exposing(target)
 
 
 def _cast_operand(node: exp.Expr, target: SqlType, binder: Binder, is_stored: bool) -> Scalar:

@@ -91,7 +91,8 @@ def bind_variable(node: exp.Column, binder: Binder) -> Scalar | None:
         if (notes := current_notes()) is not None:
             notes.variables.add(position_of(node))
         return number
-    return parameter_node(number, binder.context.parameters.get(number), binder.context.parameters, is_variable=True)
+    type_ = binder.context.parameters.get(number)
+    return parameter_node(number, type_, binder.context.parameters, is_variable=True).exposing(type_)
 
 
 class Assigned(exp.Expression):

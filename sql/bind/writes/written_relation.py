@@ -24,7 +24,7 @@ from dsdb.sql.bind.queries.scope import BaseSource, FromItem, PushdownSource, Qu
 from dsdb.sql.bind.queries.select import bind_outputs
 from dsdb.sql.bind.queries.state import Clause, NamedTable, QueryState, allow_clauses
 from dsdb.sql.bind.queries.views import as_referenced, bind_view, enter_view
-from dsdb.sql.bind.scalars.coerce import coerce
+from dsdb.sql.bind.scalars.coerce import as_view_column, coerce
 from dsdb.sql.bind.stored.reading import reference_of, view_query
 from dsdb.sql.bind.writes.bound_write import MERGE
 from dsdb.sql.bind.writes.target_table import find_relation
@@ -154,11 +154,11 @@ class WrittenRelation:
         outside, state.row_access = state.row_access, self.source.access
         bound = bind_view(state, self.table)
         state.row_access = outside
-        inner = dict(zip(self.source.positions, bound.columns))
-        rows = Select(tuple(map(Output, inner, bound.values())), state.derived(bound.tree))
+        values = list(map(as_view_column, bound.values(), [each.type for each in self.table.columns]))
+        rows = Select(tuple(map(Output, self.source.positions, values)), state.derived(bound.tree))
+        passed = {name: value.name for name, value in rows.outputs if isinstance(value, ColumnRef)}
         filterable = [
-            PushdownSource(table, {name: each.engine_name for name, each in inner.items() if each.engine_name in table.positions})
-            for table in bound.filterable
+            PushdownSource(table, {name: own for name, own in passed.items() if own in table.positions}) for table in bound.filterable
         ]
         tree = state.derived(rows)
         return FromItem(tree=tree, relations=(self.relation,), visible=self.relation.columns, filterable=tuple(filterable))

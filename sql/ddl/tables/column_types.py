@@ -16,7 +16,6 @@ from functools import partial
 import msgspec
 
 from dsdb.sql.bind.definitions.constraints import check_key_types
-from dsdb.sql.bind.definitions.enum_migration import replace_dependent
 from dsdb.sql.bind.definitions.exclusions import check_operators
 from dsdb.sql.bind.definitions.expressions import check_immutable, is_volatile, key_type, stored_expression
 from dsdb.sql.bind.definitions.sequences import column_sequence, retyped
@@ -26,7 +25,6 @@ from dsdb.sql.bind.definitions.type_changes import WIDER, bind_conversion, colum
 from dsdb.sql.bind.definitions.used_columns import check_uses_column, columns_in, ttl_uses_column, uses_column
 from dsdb.sql.bind.scalars.domains import bind_test
 from dsdb.sql.bind.writes.target_table import RowConstraints, WriteTarget, bind_index, compile_default
-from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.options.access_methods import has_entries
 from dsdb.sql.catalog.options.operator_classes import check_classes
@@ -37,6 +35,7 @@ from dsdb.sql.ddl.core.plan import edit_draft, need_block
 from dsdb.sql.ddl.tables.alteration import Alteration
 from dsdb.sql.ddl.tables.dependents import check_no_view_uses
 from dsdb.sql.ddl.tables.policies import check_policies_fit
+from dsdb.sql.ddl.tables.row_types import retype_views
 from dsdb.sql.ddl.tables.triggers import check_no_trigger_uses
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, InvalidColumnDefinitionError, InvalidParameterError
 from dsdb.sql.parse.schema.alter_actions import AllowNan, SetType
@@ -46,7 +45,7 @@ from dsdb.sql.table.index_table import index_table, is_inverted
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.types.builtin.numeric import with_nan, without_nan
 from dsdb.sql.types.key_forms import compare_alike
-from dsdb.sql.types.sql_type import BIGINT, SqlType, stored_type
+from dsdb.sql.types.sql_type import BIGINT, SqlType
 from dsdb.storage.encoding.row_codec import decode_datum, encode_datum
 
 IMPLIED_REWRITE_ROWS_MAX = 50_000
@@ -122,18 +121,7 @@ async def _check_implied(column: str, alteration: Alteration) -> None:
 
 async def _retype_views(table: TableDescriptor, execution: Execution) -> None:
     """Give the views above a table the types that their queries have since it allows NaN."""
-    binder, read = execution.binder().as_root(), {table.table_id}
-    views = [each for each in execution.catalog.relations(table.database_id) if isinstance(each, TableDescriptor) and each.is_view]
-    while more := {view.table_id for view in views if any(each.table_id in read for each in view.references)} - read:
-        read |= more
-
-    def retype(editor: CatalogEditor) -> None:
-        for view in [each for each in views if each.table_id in read]:
-            pairs = zip(view.columns, binder.bind_view(view).columns, strict=True)
-            columns = [each if with_nan(each.type) == each.type else _replace(each, type=stored_type(now.type)) for each, now in pairs]
-            replace_dependent(editor, view, _replace(view, columns=tuple(columns)))
-
-    await edit_draft(retype, execution)
+    await edit_draft(partial(retype_views, table, execution.binder()), execution)
 
 
 def _check_made_values(action: SetType, column: ColumnDescriptor, new_type: SqlType) -> None:

@@ -13,11 +13,14 @@ Invariants:
 import re
 from collections.abc import Iterator, Mapping, Sequence
 
+from msgspec.structs import replace
+
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import Session
 from dsdb.sql.bind.context.synchronous_calls import never_run
 from dsdb.sql.bind.definitions.enum_migration import replace_dependent
 from dsdb.sql.bind.definitions.field_renames import bindings, may_name, rename_fields
+from dsdb.sql.bind.definitions.views import present_types
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.domains import DomainDescriptor
@@ -36,6 +39,7 @@ from dsdb.sql.errors import (
     StatementTooComplexError,
     UndefinedColumnError,
 )
+from dsdb.sql.types.modifiers import without_modifiers
 from dsdb.sql.types.sql_type import SqlType
 
 _FIELD_OF = r"[)\]]\s*\.\s*"
@@ -100,6 +104,24 @@ def follow_table_change(old: TableDescriptor, new: TableDescriptor, editor: Cata
     follow_row_change(
         row_type_of(old), row_type_of(new), "table", editor, session, keeps_values=keeps_values, renames=renames, dropped=dropped
     )
+
+
+def retype_views(table: TableDescriptor, binder: StatementBinder, editor: CatalogEditor) -> None:
+    """Give the views above a table or view the modifiers that their queries have in the binder's catalogue.
+
+    A view whose rows a table stores keeps its types.
+    """
+    catalog, read = binder.catalog, {table.table_id}
+    views = [each for each in catalog.relations(table.database_id) if isinstance(each, TableDescriptor) and each.is_view]
+    while more := {view.table_id for view in views if any(each.table_id in read for each in view.references)} - read:
+        read |= more
+    read.remove(table.table_id)
+    for view in [each for each in views if each.table_id in read and not catalog.tables_with_row_type(each.table_id)]:
+        columns = [
+            replace(each, type=now) if without_modifiers(now) == without_modifiers(each.type) else each
+            for each, now in zip(view.columns, present_types(view, binder), strict=True)
+        ]
+        replace_dependent(editor, view, replace(view, columns=tuple(columns)))
 
 
 def follow_row_change(

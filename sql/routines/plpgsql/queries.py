@@ -41,7 +41,7 @@ async def in_time(text: str, work: Callable[[], T]) -> T:
 
 def row_type_of_result(result: Result | Cursor) -> SqlType:
     """Return the type of a result's rows."""
-    return row_of([column.name for column in result.columns], [column.type for column in result.columns])
+    return row_of([column.name for column in result.columns], [column.exposed_type for column in result.columns])
 
 
 class Prepared(NamedTuple):
@@ -193,7 +193,7 @@ class Expression(Query):
                 error = SqlSyntaxError(f"{self._what} returned {len(columns)} columns")
             error.add_context(f"query: {self._written}")
             raise error
-        return columns[0].type, rows[0][0] if rows else None
+        return columns[0].exposed_type.base, rows[0][0] if rows else None
 
     async def value_as(self, run: Activation, target: SqlType) -> Any:
         """Return its value, converted as for an assignment."""

@@ -109,7 +109,7 @@ class _Function:
             root = root.source if isinstance(root, Snapshot) else root
             if any(isinstance(each, EngineQuery | EngineStep) for each in walk_plan(root)):
                 raise _cannot_wait(self.call.routine)
-            compute, type_ = compile_single_value(query), query.columns[0].type if query.columns else UNKNOWN
+            compute, type_ = compile_single_value(query), query.columns[0].exposed_type.base if query.columns else UNKNOWN
             scalar = CachedScalar(key, type_, None if compute is None else query.only_value, compute, _values)
             self._plans[key] = _Plan(query.columns, compile_operator(root), scalar)
         return self._plans[key]

@@ -95,7 +95,9 @@ class NestedFrame(Frame, kw_only=True):
             session.inputs = inputs
         plan, known = cached.plan, CachedScalar(key, UNKNOWN, None, None, lambda *_: ())
         if type(plan) is QueryPlan and plan.scalar is not None:
-            known = CachedScalar(key, plan.columns[0].type, None if cached.converts else plan.query.only_value, plan.scalar, cached.values)
+            known = CachedScalar(
+                key, plan.columns[0].exposed_type.base, None if cached.converts else plan.query.only_value, plan.scalar, cached.values
+            )
         statement.last_scalar = known
         return known
 

@@ -28,7 +28,7 @@ from dsdb.sql.catalog.options.operator_classes import class_names, key_types
 from dsdb.sql.catalog.options.storage_parameters import parameter_texts, with_clause
 from dsdb.sql.catalog.search_path import BUILT_IN_TYPE_NAMES, PUBLIC_SCHEMA, schema_name
 from dsdb.sql.text.names import quoted_name
-from dsdb.sql.types.sql_type import SqlType, unambiguous_name
+from dsdb.sql.types.sql_type import BIT, SqlType, unambiguous_name
 
 
 class Constraint(msgspec.Struct, frozen=True, kw_only=True):
@@ -54,7 +54,8 @@ def type_name(type_: SqlType, catalog: Catalog) -> str:
         return f"{type_name(type_.element, catalog)}[]"
     named = named_type(catalog.present_type(type_))
     if named is None:
-        return unambiguous_name(type_)
+        # Without quotes, BIT is BIT(1).
+        return '"bit"' if type_ == BIT else unambiguous_name(type_)
     schema = catalog.schema_by_id(named.schema_id)
     if schema is None and named.name not in BUILT_IN_TYPE_NAMES:
         return quoted_name(named.name)
