@@ -181,7 +181,19 @@ READERS = (
 """Folders that read texts as PostgreSQL does."""
 UNICODE_READERS = ("sql/functions/texts/patterns/", "sql/types/search/trigrams.py")
 """Those among them whose classes of characters are Unicode's."""
-
+WITH_UNICODE_TABLES = {
+    "unicodedata": ("sql/text/unicode.py", "sql/passwords/scram.py"),
+    "regex": ("sql/functions/texts/patterns/",),
+    "re2": ("sql/functions/texts/patterns/",),
+    "icu": ("sql/types/collation.py",),
+}
+"""Libraries with tables of Unicode, and the only modules of `sql` that may import them, because they fix or record the version."""
+KEY_MAKERS = (
+    *("sql/table/", "sql/types/search/trigrams.py", "sql/types/builtin/strings.py", "sql/types/builtin/citext.py"),
+    *("sql/functions/search/tokens.py", "sql/functions/search/dictionaries.py", "sql/functions/extensions/citext.py"),
+    *("sql/functions/texts/strings.py", "sql/functions/texts/letter_cases.py", "sql/functions/texts/collated_patterns.py"),
+)
+"""Modules that change the case of users' texts, or split them into words."""
 
 BLOCKING_ROOMS = ("dsdb.testing", "dsdb.cli", "dsdb.driver")
 """Rooms without an event loop, where waiting may block the thread."""
@@ -621,7 +633,7 @@ def readers_know_only_ascii(tree: Tree) -> Iterator[Fault]:
             if getattr(getattr(node.func, "value", node.func), "id", "") in ("re", "deferrable_pattern"):
                 text = ast.unparse(node)
                 if _UNICODE_CLASS.search(text) and not re.search(r"re\.(ASCII|UNICODE)", text):
-                    yield source.fault(node, "a pattern with Unicode's classes", "add re.ASCII, or re.UNICODE if they are meant")
+                    yield source.fault(node, "a pattern with Unicode's classes", "add re.ASCII, or use dsdb.sql.text.unicode")
             elif isinstance(node.func, ast.Attribute) and node.func.attr in _UNICODE_METHODS and not node.args:
                 is_in_function = any(each.lineno <= node.lineno <= (each.end_lineno or 0) for each in functions)
                 if is_in_function and not _ONLY_ASCII.search(source.lines[node.lineno - 1]):
@@ -632,6 +644,25 @@ _UNICODE_METHODS = {"strip", "lstrip", "rstrip", "split", "splitlines", "isspace
 _ONLY_ASCII = re.compile(r"isascii\(\)|\bdata\.")
 """The line has checked its text, or reads bytes."""
 _UNICODE_CLASS = re.compile(r"(?<!\\)\\\\[sdwSDW]|IGNORECASE")
+
+
+def unicode_has_one_version(tree: Tree) -> Iterator[Fault]:
+    """Nothing that a key may hold depends on the version of Unicode that the interpreter or a library has."""
+    for source in tree.sources:
+        if not source.path.startswith(("sql/", "storage/")) or source.path == "sql/text/unicode.py":
+            continue
+        for statement, module, _ in source.imports:
+            if not source.path.startswith(WITH_UNICODE_TABLES.get(module.partition(".")[0], "")):
+                yield source.fault(statement, f"{module} has its own version of Unicode", "use dsdb.sql.text.unicode")
+        methods = _LETTER_METHODS if source.path.startswith(KEY_MAKERS) else ()
+        for node in source.nodes:
+            is_method = isinstance(node, ast.Call) and getattr(node.func, "attr", "") in methods
+            if is_method or (isinstance(node, ast.Attribute) and _BY_UNICODE_TABLES.fullmatch(node.attr)):
+                yield source.fault(node, f"{ast.unparse(node)} depends on the version of Unicode", "use dsdb.sql.text.unicode")
+
+
+_LETTER_METHODS = ("lower", "upper", "title", "capitalize", "isalpha", "isalnum", "islower", "isupper", "isprintable", "isdigit")
+_BY_UNICODE_TABLES = re.compile(r"casefold|swapcase|UNICODE|utf8_(lower|upper|title|capitalize|swapcase|normalize|is_\w+)")
 
 
 def errors_are_caught_by_name(tree: Tree) -> Iterator[Fault]:
@@ -862,6 +893,7 @@ RULES: tuple[Rule, ...] = (
     errors_are_ascii,
     possessive_groups_are_guarded,
     readers_know_only_ascii,
+    unicode_has_one_version,
     errors_are_caught_by_name,
     no_event_loop_sleeps,
     pauses_read_snapshots,

@@ -46,6 +46,7 @@ from tests.house_rules import (
     text_is_finished,
     the_top_level_is_complete,
     types_are_asked_not_named,
+    unicode_has_one_version,
 )
 
 
@@ -118,6 +119,9 @@ PLANTED: tuple[tuple[Rule, str, str, int], ...] = (
     (imports_are_spelled_in_full, "sql/a.py", "from tests.sql import local_txn", 2),
     (errors_are_ascii, "sql/a.py", 'raise SqlError("no", hint=f"Write {1} …")', 2),
     (possessive_groups_are_guarded, "sql/a.py", 'PATTERN = r"a(?:-a+)*+"', 2),
+    (unicode_has_one_version, "sql/types/a.py", "import unicodedata", 2),
+    (unicode_has_one_version, "sql/table/a.py", "KEY = TEXT.lower()", 2),
+    (unicode_has_one_version, "sql/types/a.py", "KEYS = pc.utf8_lower(TEXTS)", 2),
     (readers_know_only_ascii, "sql/types/a.py", "def f(text):\n    return text.strip()", 3),
     (readers_know_only_ascii, "sql/types/a.py", r'NUMBER = re.compile(r"\d+")', 2),
     (readers_know_only_ascii, "sql/types/a.py", r'NUMBER = deferrable_pattern(r"\d+")', 2),

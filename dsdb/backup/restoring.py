@@ -9,7 +9,7 @@ Invariants:
 - A database appears under its name only when it is complete.  A failed run drops the incomplete database, or else the next run does.
 - Nothing is overwritten: a table, or a database with anything in it, is an error if it exists.
 - Each file is compared with its checksum, and the rows with their number, before they count.
-- Rows are stored as they were.  Only index entries are computed; no default, constraint or policy is evaluated.
+- Rows are stored as they were, but for `unicode_keys`.  Only index entries are computed; no default, constraint or policy is evaluated.
 
 Not here: new ids, roles and names (`descriptor_rewrite`), and backups of version 1 (`old_backups`).
 """
@@ -43,6 +43,7 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
 from dsdb.sql.catalog.placed_objects import placed_objects
+from dsdb.sql.catalog.released.later_characters import FIXED_TABLES_FORMAT, depends_on_letters
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
@@ -51,6 +52,7 @@ from dsdb.sql.ddl.core.checks import check_changes
 from dsdb.sql.ddl.tables.online.chunks import BlockChunks, OnlineChunks
 from dsdb.sql.ddl.tables.online.index_backfill import load_index
 from dsdb.sql.ddl.tables.online.index_correction import correct_index
+from dsdb.sql.ddl.tables.online.unicode_keys import correct_keys
 from dsdb.sql.errors import (
     DataCorruptedError,
     DuplicateDatabaseError,
@@ -231,6 +233,7 @@ class Restore:
                 if load.defers_indexes:
                     async with session.transaction():
                         await session.step(partial(load.write_indexes, is_block=False))
+            await self._correct_keys(contents)
             yield session
         except BaseException:
             with trio.CancelScope(shield=True), contextlib.suppress(SqlError):
@@ -270,9 +273,21 @@ class Restore:
             await session.run("COMMIT")
             self._execution.session.note_commit()
         self.notices += await restore_rules(self._services, self._ruled, self.database)
+        await self._correct_keys(contents)
         await self.refresh(session, contents)
 
     # ---- Steps of both ----
+
+    async def _correct_keys(self, contents: Contents) -> None:
+        """Correct the partitions and generated columns of rows that an older version stored by other tables of Unicode."""
+        if contents.definitions.format >= FIXED_TABLES_FORMAT:
+            return
+        saved = contents.definitions.catalog()
+        for table in contents.definitions.tables:
+            is_computed = table.partition_key is not None or any(column.generated for column in table.columns)
+            is_due = is_computed and table.table_id in self.restored_tables and depends_on_letters(table, saved)
+            if is_due and (problem := await correct_keys(self._new_ids[table.table_id], self._services)):
+                self.notices.append(warning(f'table "{table.name}" may have keys by another version of Unicode: {problem}'))
 
     async def _define(self, contents: Contents, only: Sequence[int] | None, execution: Execution) -> None:
         """Add the descriptors to the transaction's draft of the catalogue, and set the new sequences.  Raises SqlErrors."""

@@ -242,6 +242,8 @@ class Node:
                     self.has_founded = True
                     parts.rpc.on_misplaced = partial(self._stop_misplaced, parts)
                     await parts.found()  # the first session needs its database
+                elif len(parts.members()) == 1:
+                    await parts.released_keys.wait_searched()
                 parts.tasks.start_soon(nursery, "connections accepted", partial(parts.dispatcher.accept, listener, nursery))
                 # Scripts take "serves at" for the address of clients.
                 log.info("node %d %s at %s", self.node_id, "serves" if self._listener is None else "has its own port", self.address)

@@ -28,6 +28,7 @@ from dsdb.env.tasks import BackgroundTasks, Work
 from dsdb.flow import LEADERS, PART, ExchangeBuffers, FragmentRunner, Gatherer, LeaderLookup, LocalReader, PartJoiner
 from dsdb.flow.leaders import ANSWER_S as LEADERS_ANSWER_S
 from dsdb.jobs import BackupSchedules, ChangeFeeds, Cleanup, Imports, RowTtlJobs, SchemaChanges, VersionCollector, VersionHolds
+from dsdb.jobs.released_keys import ReleasedKeys
 from dsdb.jobs.subscriptions import Subscriptions
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId, RangeId, StoreId
@@ -83,6 +84,7 @@ from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.effects import EFFECTS
 from dsdb.sql.statements.executor import StatementExecutor
 from dsdb.sql.statements.planning import StatementPlanner
+from dsdb.storage import formats
 from dsdb.store.store import Store
 from dsdb.store.store_config import StoreConfig
 from dsdb.txn import ConflictResolver, Janitor, LockHeartbeats, TransactionFactory, TxnCleaner, TxnCounters, attempt_ids
@@ -131,6 +133,7 @@ class NodeParts:
         self.directory.merge(opened.nodes)
         known = self.directory.get(node_id)
         self._former_address = None if known is None else known.address
+        self._former_format = formats.CLUSTER if known is None else known.format
         self._own = own = self._own_entry(config, address)
 
         self.tasks = BackgroundTasks(clock)
@@ -470,6 +473,7 @@ class NodeParts:
         self.schedules = BackupSchedules(services, self.executor, self._clock, leads, self.tasks, self.events)
         self.subscriptions = Subscriptions(services, self.executor, publishers, self._clock, leads, self.tasks, self.leases.absent_nodes)
         self.row_ttl = RowTtlJobs(services, self.executor, self._clock, leads, self.tasks)
+        self.released_keys = ReleasedKeys(services, leads, self._former_format)
         version, roles = f"dsdb {__version__}", NodeRoles(self.leases, self.transactions, lambda: self.activity, self._clock)
         self.sessions = SessionServer(
             self.executor, node_id=self.identity.node_id, server_version=version, limits=limits, roles=roles, audit=self.audit
@@ -528,6 +532,7 @@ class NodeParts:
         self.tasks.start_soon(nursery, "history of the load", self.history.run)
         self.tasks.start_soon(nursery, "parts of joins", self.exchange_buffers.drop_old)
         self.tasks.start_soon(nursery, "catalogue lease", partial(keep_catalog_lease, self.leases, self.found, self.membership))
+        self.tasks.start_soon(nursery, "keys of older versions", self.released_keys.run)
         if self._config.http is not None or self._config.processes > 1:
             await self.tasks.start(nursery, "readiness", self.readiness.run)
 

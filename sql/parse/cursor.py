@@ -12,6 +12,7 @@ from dsdb.sql.parse.tokenizer import Token, TokenKind, check_depth
 from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.text.characters import ascii_upper, is_digits
 from dsdb.sql.text.keywords import FUNCTION_NAMES, RESERVED, TOLERATED, word_set
+from dsdb.sql.text.unicode import folded_name
 
 T = TypeVar("T")
 TableName: TypeAlias = tuple[str, ...]
@@ -132,7 +133,7 @@ class Cursor:
             raise self.error()
         token = self.tokens[self.index]
         self.index += 1
-        return token.text if token.kind is _QUOTED else token.text.lower()
+        return token.text if token.kind is _QUOTED else folded_name(token.text)
 
     def name(self, excluded: Container[str] = NO_NAME) -> TableName:
         """Take a name of up to three parts.  Any word may follow a dot."""

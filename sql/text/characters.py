@@ -3,7 +3,7 @@
 Python's `strip()`, `split()`, `isdigit()`, `int()`, `lower()` and regular expressions know all of Unicode's.  With them, a no-break space
 at the end of an array's item would be lost, and the Kelvin sign would be a `k`.  A house rule keeps them out of the readers.
 
-Not here: the letters of users' own texts, as for `lower()` and patterns (`dsdb.sql.types.unicode_letters`).
+Not here: the letters of users' own texts, as for `lower()` and patterns (`dsdb.sql.text.unicode`).
 """
 
 import re

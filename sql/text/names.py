@@ -7,6 +7,7 @@ from itertools import islice
 
 from dsdb.sql.errors import InvalidNameError, SqlSyntaxError
 from dsdb.sql.text.keywords import COLUMN_NAMES, FUNCTION_NAMES, RESERVED, word_set
+from dsdb.sql.text.unicode import folded_name
 
 _ONCE_RESERVED = word_set("ALTER DROP GLOB INSERT QUALIFY REGEXP REVOKE RLIKE ROLLBACK UNCACHE XOR")
 """Nodes of released versions need quotes around these in a stored text."""
@@ -31,7 +32,7 @@ def name_parts(text: str) -> tuple[str, ...]:
     """Split a dotted name in text as `regclass` does: parts are folded to lower case unless they are quoted."""
     parts: list[str] = []
     for quoted, plain in re.findall(r'\s*(?:"((?:[^"]|"")*)"\s*|([^."]+))', text.strip()):
-        parts.append(quoted.replace('""', '"') if quoted else plain.strip().lower())
+        parts.append(quoted.replace('""', '"') if quoted else folded_name(plain.strip()))
     return tuple(parts) or ("",)
 
 

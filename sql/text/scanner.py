@@ -25,6 +25,7 @@ from typing import NamedTuple
 from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.errors import CharacterError, InvalidEscapeError, SqlError, SqlSyntaxError
 from dsdb.sql.text.characters import or_non_ascii
+from dsdb.sql.text.unicode import folded_name
 
 MASKED_STRING = "'#*'"
 """Pattern of a string in a masked text."""
@@ -289,7 +290,7 @@ def value_of(text: str, part: Part) -> str:
 def unquoted(word: str) -> str:
     """Return the value of a text that is one literal or name; a name without quotes in lower case.  Raises as `value_of` does."""
     part = part_at(word, 0)
-    return word.lower() if part is None else value_of(word, part)
+    return folded_name(word) if part is None else value_of(word, part)
 
 
 def _backslash_escaped(found: re.Match[str]) -> str:

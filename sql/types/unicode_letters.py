@@ -1,10 +1,10 @@
-"""The characters that `\\w` and `[[:alpha:]]` match in Postgres's regular expressions, as an RE2 character class.
+"""The letters of text search and trigrams, and of `\\w` and `[[:alpha:]]` in regular expressions.
 
-Postgres uses the C library's isalpha(), which follows Unicode's property Alphabetic: the categories L and Nl, and the ranges below.  RE2
-lacks this property.
+Postgres uses the C library's isalpha(), which follows Unicode's property Alphabetic: the categories L and Nl, and the ranges below.  These
+include the digits of other scripts, but not 0-9.
 """
 
-from dsdb.sql.text.characters import split_at_blanks
+from dsdb.sql.text.unicode import category
 
 _RANGES = """
     345 5b0-5bd 5bf 5c1-5c2 5c4-5c5 5c7 610-61a 64b-657 659-669 670 6d6-6dc 6e1-6e4 6e7-6e8 6ed 6f0-6f9 711 730-73f 7a6-7b0 7c0-7c9
@@ -29,13 +29,11 @@ _RANGES = """
     16b50-16b59 16f4f 16f51-16f87 16f8f-16f92 16ff0-16ff1 1bc9e 1d7ce-1d7ff 1e000-1e006 1e008-1e018 1e01b-1e021 1e023-1e024 1e026-1e02a
     1e140-1e149 1e2f0-1e2f9 1e947 1e950-1e959 1f130-1f149 1f150-1f169 1f170-1f189 1fbf0-1fbf9
 """
-
-
-def _in_brackets(ranges: str) -> str:
-    return "".join("-".join(f"\\x{{{end}}}" for end in part.split("-")) for part in split_at_blanks(ranges))
-
-
-ALPHABETIC = r"\p{L}\p{Nl}" + _in_brackets(_RANGES)
-"""For use inside RE2's brackets.  Includes the digits of other scripts, but not 0-9."""
 OTHER_LETTERS = [range(int(ends[0], 16), int(ends[-1], 16) + 1) for ends in [part.split("-") for part in _RANGES.split()]]
 """The same ranges as numbers."""
+
+
+def is_alphabetic(character: str) -> bool:
+    """Tell whether a character is such a letter."""
+    code = ord(character)
+    return category(character).startswith(("L", "Nl")) or any(code in each for each in OTHER_LETTERS)

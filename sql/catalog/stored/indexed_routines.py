@@ -18,6 +18,7 @@ from dsdb.sql.catalog.port import CatalogSnapshot
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names, parse_search_path
 from dsdb.sql.catalog.stored.texts import ids_in, routine_ids_in
 from dsdb.sql.errors import DependentObjectsError
+from dsdb.sql.text.unicode import folded_name
 
 _NAME = r'(?:[^\W\d][\w$]*|"(?:[^"]|"")+")'
 _CALL = deferrable_pattern(rf"(?:({_NAME})\s*\.\s*)?(?<![\w$])({_NAME})\s*\(")
@@ -93,7 +94,7 @@ def reached(ids: Iterable[int], catalog: CatalogSnapshot) -> dict[int, object]:
 
 
 def _name(part: str) -> str:
-    return part[1:-1].replace('""', '"') if part[0] == '"' else part.lower()
+    return part[1:-1].replace('""', '"') if part[0] == '"' else folded_name(part)
 
 
 def changed_code(changes: Changes) -> set[int]:

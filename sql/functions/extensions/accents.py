@@ -1,11 +1,11 @@
 """unaccent(), which replaces accented letters, ligatures and typographic signs by plain ones.  Its rules follow from Unicode's data."""
 
 import re
-import unicodedata
 from functools import cache
 
 from dsdb.sql.errors import UndefinedObjectError
 from dsdb.sql.functions.registry import define
+from dsdb.sql.text.unicode import category, name_of, normalize
 from dsdb.sql.types.search.dictionaries import dictionary_rules
 
 _NAMED = re.compile(r"LATIN (?:(?P<small>SMALL)|CAPITAL) LETTER (?P<letter>[A-Z]) WITH ")
@@ -23,11 +23,11 @@ _OTHERS = """
 
 
 def _plain(character: str) -> str:
-    first, *marks = list(unicodedata.normalize("NFD", character))
-    is_letter = first.isalpha() and (first.isascii() or unicodedata.name(first).startswith("GREEK"))
+    first, *marks = list(normalize("NFD", character))
+    is_letter = category(first)[0] == "L" and (first.isascii() or name_of(first).startswith("GREEK"))
     if marks and is_letter:
         return first
-    if named := _NAMED.match(unicodedata.name(character, "")):
+    if named := _NAMED.match(name_of(character)):
         return named["letter"].lower() if named["small"] else named["letter"]
     return character
 
@@ -36,12 +36,10 @@ def _plain(character: str) -> str:
 def _rules() -> dict[int, str]:
     rules = {code: _plain(chr(code)) for code in (*range(0xC0, 0x400), *range(0x1D00, 0x2000), *range(0x2C60, 0x2C80))}
     for code in (code for first, last in _COMPATIBLE for code in range(first, last + 1)):
-        form = unicodedata.normalize("NFKD", chr(code))
+        form = normalize("NFKD", chr(code))
         if form.isascii() and not form.isspace():
             rules[code] = form
-    rules |= {
-        code: " " + unicodedata.normalize("NFKD", chr(code)).replace("\u2044", "/") for code in (*b"\xbc\xbd\xbe", *range(0x2150, 0x2160))
-    }
+    rules |= {code: " " + normalize("NFKD", chr(code)).replace("\u2044", "/") for code in (*b"\xbc\xbd\xbe", *range(0x2150, 0x2160))}
     return rules | dict.fromkeys(_MARKS, "") | {ord(word[0]): word[1:] for word in _OTHERS.split()}
 
 

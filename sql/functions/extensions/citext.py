@@ -9,7 +9,7 @@ import msgspec
 from dsdb.sql.functions.arrays.texts import matches_text
 from dsdb.sql.functions.registry import BY_NAME, OVERLOADS, define
 from dsdb.sql.functions.texts.regex import regexp_match, regexp_replace, regexp_split
-from dsdb.sql.types.builtin.strings import lower, upper
+from dsdb.sql.text.unicode import lower, split_ignoring_case, upper
 
 IGNORING_CASE = {"~~": "~~*", "~": "~*"}
 """The operator of texts that an operator of CITEXT equals."""
@@ -35,7 +35,7 @@ def _replace(text: str, old: str, new: str) -> str:
 
 
 def _split_part(text: str, delimiter: str, field: int) -> str | None:
-    parts = re.split(re.escape(delimiter), text, flags=re.IGNORECASE) if delimiter else list(text) or [""]
+    parts = split_ignoring_case(text, delimiter) if delimiter else list(text) or [""]
     return parts[field - 1] if 1 <= field <= len(parts) else None
 
 

@@ -15,13 +15,14 @@ import msgspec
 
 from dsdb.sql.functions.extensions.accents import unaccent
 from dsdb.sql.functions.search.tokens import BLANK, TAG, TOKEN_TYPES, stretches_of, tokens_of
-from dsdb.sql.functions.texts.strings import lower
+from dsdb.sql.text.unicode import initcap, lower
 from dsdb.sql.types.search.configurations import CONFIGURATIONS, SIMPLE
 from dsdb.sql.types.search.dictionaries import UNACCENT, dictionary_rules
 from dsdb.sql.types.search.documents import LEXEME_BYTES_MAX
 
 SPLIT_CHARS = 64 << 10
 """A long text is split into words so much at a time."""
+_OTHER_BLANK = re.compile(r"[^\S \n]")
 _BLANK = re.compile(r"\s")
 CACHED_WORDS_MAX = 65_536
 """Size of the cache of stems, and of each cache of a configuration's words."""
@@ -91,7 +92,7 @@ def _stem(language: str, word: str) -> str:
 @cache
 def _stemmer(language: str) -> Any:
     """Return the class of a language.  The package's own factory would prefer any installed version of PyStemmer."""
-    return getattr(importlib.import_module(f"snowballstemmer.{language}_stemmer"), f"{language.title()}Stemmer")
+    return getattr(importlib.import_module(f"snowballstemmer.{language}_stemmer"), f"{initcap(language)}Stemmer")
 
 
 def is_too_long(token: str) -> bool:
@@ -113,7 +114,7 @@ class Analyzer(dict[str, list[str | None]]):
     def each(self, text: str) -> Iterator[str | None]:
         """Do the same without a list, for a text of any length."""
         # The path `..` ends at a blank.  Python knows more blanks than the parser, and would take a tag for one.
-        if self._needs_all or (".." in text and ("..<" in text or not text.replace("\n", "").isprintable())):
+        if self._needs_all or (".." in text and ("..<" in text or _OTHER_BLANK.search(text))):
             return self._lexemes(text)
         return chain.from_iterable(self._of_runs(text))
 

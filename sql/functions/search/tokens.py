@@ -8,12 +8,12 @@ beyond ASCII, and one for all marks.  The first pattern that matches wins.
 """
 
 import re
-import unicodedata
 from collections.abc import Iterator
 from functools import lru_cache
 
 from dsdb.large_imports import deferrable_pattern
-from dsdb.sql.types.unicode_letters import OTHER_LETTERS
+from dsdb.sql.text.unicode import category
+from dsdb.sql.types.unicode_letters import is_alphabetic
 
 TOKEN_TYPES = {
     "asciiword": "Word, all ASCII",
@@ -92,12 +92,12 @@ _NOT_ASCII = re.compile("[^\0-\x7f]")
 
 @lru_cache(65_536)
 def _outline_of(character: str) -> str:
-    category, code = unicodedata.category(character), ord(character)
-    if category[0] == "L" or category == "Nl" or any(code in letters for letters in OTHER_LETTERS):
+    kind = category(character)
+    if is_alphabetic(character):
         return _LETTER
-    if category[0] == "M" or category == "Cf":
+    if kind[0] == "M" or kind == "Cf":
         return _MARK
-    return " " if category[0] == "Z" and character not in "\xa0\u2007\u202f" else _OTHER
+    return " " if kind[0] == "Z" and character not in "\xa0\u2007\u202f" else _OTHER
 
 
 def _outline(text: str) -> str:

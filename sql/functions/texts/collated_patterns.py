@@ -12,7 +12,7 @@ from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.texts.strings import like
 from dsdb.sql.text.pattern_letters import ASCII, with_letters
-from dsdb.sql.types.builtin.strings import lower
+from dsdb.sql.text.unicode import lower
 from dsdb.sql.types.collation import CODE_POINTS, in_case, is_turkic
 from dsdb.sql.types.engine_operands import PrintedCall, constant_operand, literal_of, once
 from dsdb.sql.types.sql_type import BOOL, TEXT

@@ -3,13 +3,13 @@
 import re
 import string
 import sys
-import unicodedata
 from functools import partial
 from typing import Literal, cast
 
 from dsdb.sql.errors import InvalidParameterError, SqlSyntaxError
 from dsdb.sql.functions.registry import define
 from dsdb.sql.text.characters import ascii_upper
+from dsdb.sql.text.unicode import casefold, initcap, normalize
 from dsdb.sql.types.collation import in_case, is_turkic
 from dsdb.sql.types.engine_operands import once
 
@@ -23,7 +23,7 @@ _TURKIC = str.maketrans({"I": "\u0131", "\u0130": "i"})
 
 
 def _folded(text: str, locale: str) -> str:
-    return (text.translate(_TURKIC) if is_turkic(locale) else text).casefold()
+    return casefold(text.translate(_TURKIC) if is_turkic(locale) else text)
 
 
 define("CASEFOLD_IN(text, text) -> text", engine="{udf}", evaluate=_folded)
@@ -45,7 +45,7 @@ def _define_in_ascii(name: str, old: str, new: str) -> None:
 
 _define_in_ascii("lower", string.ascii_uppercase, string.ascii_lowercase)
 _define_in_ascii("upper", string.ascii_lowercase, string.ascii_uppercase)
-define("INITCAP_ASCII(text) -> text", engine="{udf}", evaluate=partial(re.compile("[A-Za-z0-9]+").sub, lambda word: word[0].capitalize()))
+define("INITCAP_ASCII(text) -> text", engine="{udf}", evaluate=partial(re.compile("[A-Za-z0-9]+").sub, lambda word: initcap(word[0])))
 
 
 # ---- Normal forms and escapes ----
@@ -56,7 +56,7 @@ _ESCAPE = re.compile(r"\\(?:(\\)|u?([0-9a-fA-F]{4})|\+([0-9a-fA-F]{6})|U([0-9a-f
 def _normalize(text: str, form: str = "NFC") -> str:
     if ascii_upper(form) not in ("NFC", "NFD", "NFKC", "NFKD"):
         raise InvalidParameterError(f"invalid normalization form: {form}")
-    return unicodedata.normalize(cast(Literal["NFC"], ascii_upper(form)), text)
+    return normalize(cast(Literal["NFC"], ascii_upper(form)), text)
 
 
 def _unescaped(escape: re.Match[str]) -> str:

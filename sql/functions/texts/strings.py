@@ -22,18 +22,13 @@ from dsdb.sql.functions.texts.patterns.options import Options, read_options
 from dsdb.sql.functions.texts.regex import matches, regexp_like, regexp_replace, regexp_substring
 from dsdb.sql.text.characters import split_at_blanks
 from dsdb.sql.text.names import quoted_text
-from dsdb.sql.types.builtin.strings import lower as lower
-from dsdb.sql.types.builtin.strings import upper
+from dsdb.sql.text.unicode import initcap, lower, upper
 from dsdb.sql.types.engine_operands import PrintedCall, literal_of
 from dsdb.sql.types.sql_type import BOOL, BYTEA, TEXT
 from dsdb.sql.types.text_format import parse_text
 
 with deferrable_imports():
     from dsdb.sql.functions.texts.patterns.translation import translate
-
-
-def _initcap(text: str) -> str:
-    return re.sub(r"[^\W_]+", lambda word: upper(word[0][:1]) + lower(word[0][1:]), text, flags=re.UNICODE)
 
 
 def _pad(text: str, length: int, fill: str, *, left: bool) -> str:
@@ -231,7 +226,7 @@ def _define_changes() -> None:
     define("lower(text) -> text", engine="lower({0})", evaluate=lower)
     define("upper(text) -> text", engine="(CASE WHEN contains({0}, 'ß') THEN {udf} ELSE upper({0}) END)", evaluate=upper)
     define("casefold(text) -> text since=4", engine="lower({0})", evaluate=lower)
-    define("initcap(text) -> text", engine="{udf}", evaluate=_initcap)
+    define("initcap(text) -> text", engine="{udf}", evaluate=initcap)
     # The engine keeps what looks like one character together: a letter and its accent, a flag.
     define(
         "reverse(text) -> text",

@@ -11,6 +11,7 @@ from dsdb.sql.parse.dialect.nodes import SPELLING, Spelling, collation_node
 from dsdb.sql.parse.tokenizer import TokenKind
 from dsdb.sql.parse.trees import at_offsets, at_position
 from dsdb.sql.text.keywords import RESERVED, word_set
+from dsdb.sql.text.unicode import folded_name
 from dsdb.sql.types.styles.interval_fields import ALL_DIGITS, FIELD_MASKS, IntervalFields
 from dsdb.sql.types.times.time_format import format_interval
 
@@ -71,7 +72,9 @@ class TypeGrammar(Cursor):
             raise self.error()
         self.index += 1
         is_quoted = token.kind is _QUOTED
-        return at_offsets(exp.Identifier(this=token.text if is_quoted else token.text.lower(), quoted=is_quoted), token.start, token.end)
+        return at_offsets(
+            exp.Identifier(this=token.text if is_quoted else folded_name(token.text), quoted=is_quoted), token.start, token.end
+        )
 
     def table_name(self) -> exp.Table:
         """Take a name of up to three parts as a node."""

@@ -17,6 +17,7 @@ from dsdb.sql.parse.plpgsql.syntax import Name, Sql
 from dsdb.sql.resources.limits import BODY_CHARS_MAX
 from dsdb.sql.text.characters import or_non_ascii
 from dsdb.sql.text.scanner import check_closed, masked, parts_of, unquoted
+from dsdb.sql.text.unicode import folded_name
 
 _TOKEN = re.compile(
     rf"""(?P<WORD>{or_non_ascii("A-Za-z_")}{or_non_ascii("A-Za-z0-9_$")}*+|\$\d++)|(?P<QUOTED>"\#*+")|(?P<STRING>'\#*+')"""
@@ -64,7 +65,7 @@ def tokens_of(text: str) -> Iterator[Token]:
     for found in _TOKEN.finditer(masked(text)):
         kind, start = Kind[found.lastgroup or ""], found.start()
         line, counted = line + text.count("\n", counted, start), start
-        yield Token(kind, "" if kind in (Kind.QUOTED, Kind.STRING) else found[0].lower(), start, found.end(), line)
+        yield Token(kind, "" if kind in (Kind.QUOTED, Kind.STRING) else folded_name(found[0]), start, found.end(), line)
     yield Token(Kind.END_OF_INPUT, "", len(text), len(text), line)
 
 

@@ -13,7 +13,7 @@ from typing import Any, TypeAlias
 
 import numpy as np
 
-from dsdb.sql.types.builtin.strings import lower
+from dsdb.sql.text.unicode import lower
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.sql.types.times.calendar import DATE_INFINITY, TIMESTAMP_INFINITY
 

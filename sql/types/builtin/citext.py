@@ -8,7 +8,8 @@ Not here: the functions and operators that ignore its case (`dsdb.sql.functions.
 from collections.abc import Callable
 from typing import Any
 
-from dsdb.sql.types.builtin.strings import Text, lower
+from dsdb.sql.text.unicode import lower
+from dsdb.sql.types.builtin.strings import Text
 from dsdb.sql.types.sql_type import Cast, CastContext, Conversion, SqlType, TypeName, define_casts, define_types
 
 

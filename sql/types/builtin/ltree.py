@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 
 from dsdb.sql.errors import NameTooLongError, ProgramLimitError, SqlSyntaxError
 from dsdb.sql.text.characters import WORD_BLANKS
-from dsdb.sql.types.builtin.strings import lower
+from dsdb.sql.text.unicode import UNASSIGNED, category, lower
 from dsdb.sql.types.encodings import decode_value
 from dsdb.sql.types.sql_type import SqlType, TypeDefinition, TypeName, define_types
 from dsdb.sql.types.unicode_letters import OTHER_LETTERS
@@ -160,7 +160,8 @@ def _check_label(label: str, type_name: str, whole: str) -> None:
 
 
 def _is_letter(character: str) -> bool:
-    return character.isalpha() or any(ord(character) in each for each in OTHER_LETTERS)
+    # Released versions stored the letters of later versions of Unicode, if their Python knew them.
+    return category(character).startswith(("L", UNASSIGNED)) or any(ord(character) in each for each in OTHER_LETTERS)
 
 
 def _check_levels(text: str, what: str) -> None:

@@ -137,26 +137,6 @@ class _Byte(_Name):
         return lambda data: _byte_text(*struct.unpack("B", data))
 
 
-def lower(text: str) -> str:
-    """Convert to lower case character by character, as Postgres does: İ becomes i, and Σ becomes σ even at the end of a word."""
-    return text.lower() if text.isascii() else text.replace("İ", "i").replace("Σ", "σ").lower()
-
-
-def upper(text: str) -> str:
-    """Convert to upper case character by character, as Postgres does: ß has no capital of one character, so it stays."""
-    changed = text.upper()
-    # If the length is the same, no letter has a capital of several characters.
-    return changed if len(changed) == len(text) else "".join(map(_capital, text))
-
-
-def _capital(char: str) -> str:
-    changed = char.upper()
-    if len(changed) > 1:
-        # ᾳ has an upper case form of two characters, but a title case form of one.
-        changed = char.title()
-    return changed if len(changed) == 1 else char
-
-
 def with_length(name: TypeName, arguments: Sequence[int], length_max: int = LENGTH_MAX) -> SqlType:
     """Return a type with the length in its parentheses, if it has one.  Raises InvalidParameterError."""
     if len(arguments) > 1 or (arguments and not 1 <= arguments[0] <= length_max):

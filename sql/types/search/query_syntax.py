@@ -7,12 +7,13 @@ A stop word leaves a gap in the tree.  A phrase keeps the width of its gaps: `fa
 
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from functools import lru_cache
+from functools import cache, lru_cache
 from typing import NamedTuple, TypeAlias
 
 from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.errors import ProgramLimitError, SqlSyntaxError
 from dsdb.sql.text.characters import WORD_BLANKS
+from dsdb.sql.text.unicode import members_of
 from dsdb.sql.types.search.documents import LEXEME_BYTES_MAX, QUOTED, WEIGHTS, unescaped
 from dsdb.sql.types.search.queries import AND, NOT, OR, PHRASE, PRECEDENCE, Query, Term, checked_distance, joined, negation
 
@@ -31,7 +32,11 @@ _OPERAND = deferrable_pattern(
 )
 _OPERATOR = deferrable_pattern(f"[{WORD_BLANKS}]*(?:(?P<sign>[&|)])|<(?P<distance>-|[0-9]+)>(?=.))", re.DOTALL)
 _WEB_OPERAND = deferrable_pattern(f'[{_ENDS}]*+(?:(?P<sign>-)|"(?P<phrase>[^"]*)"?|(?P<bare>.[^{_ENDS}":]*))', re.DOTALL)
-_WEB_OPERATOR = deferrable_pattern(rf"[{_ENDS}]*+(?:(?P<or>[oO][rR])(?=[^\w-][{WORD_BLANKS}]*+.)|(?=.))", re.DOTALL | re.UNICODE)
+
+
+@cache
+def _web_operator() -> re.Pattern[str]:
+    return re.compile(f"[{_ENDS}]*+(?:(?P<or>[oO][rR])(?=[^{members_of('L', 'N')}_-][{WORD_BLANKS}]*+.)|(?=.))", re.DOTALL)
 
 
 class _Part(NamedTuple):
@@ -98,7 +103,7 @@ def _web_tokens(text: str) -> Iterator[_Token]:
             yield NOT, 0
             continue
         yield Term(found["bare"] or found["phrase"])
-        if (found := _WEB_OPERATOR.match(text, at)) is None:
+        if (found := _web_operator().match(text, at)) is None:
             return
         at = found.end()
         yield OR if found["or"] else AND, 0

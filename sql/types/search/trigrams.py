@@ -6,12 +6,11 @@ Invariants:
 - A trigram has three bytes.  One with other characters than ASCII is a hash, the same as in PostgreSQL.
 """
 
-import unicodedata
 import zlib
 from functools import lru_cache
 
-from dsdb.sql.types.builtin.strings import lower
-from dsdb.sql.types.unicode_letters import OTHER_LETTERS
+from dsdb.sql.text.unicode import lower
+from dsdb.sql.types.unicode_letters import is_alphabetic
 
 _HASHES_MAX = 1 << 16
 """Trigrams whose hashes are cached."""
@@ -22,8 +21,7 @@ class _Blanks(dict[int, int]):
     """A table for `str.translate` that keeps letters and digits, and replaces other characters by blanks."""
 
     def __missing__(self, code: int) -> int:
-        category = unicodedata.category(chr(code))
-        is_kept = category[0] == "L" or category in ("Nl", "Nd") or any(code in each for each in OTHER_LETTERS)
+        is_kept = is_alphabetic(chr(code)) or "0" <= chr(code) <= "9"
         self[code] = code if is_kept else ord(" ")
         return self[code]
 

@@ -340,7 +340,7 @@ class OnlineChange:
         try:
             whole = table.pending[0].whole
             if whole is None:
-                binder = StatementBinder(catalog, _owners_session(table, database.name, catalog), self._services.compile_call).as_root()
+                binder = StatementBinder(catalog, owners_session(table, database.name, catalog), self._services.compile_call).as_root()
                 runner = OnlineChunks(self._services, is_due, self._note, self._job.began_us)
                 if work.kind is WorkKind.LOAD_INDEX and self._loaded_since is None:
                     self._loaded_since = await runner.reader().read_timestamp()
@@ -468,7 +468,7 @@ def _error_of(job: SchemaJob) -> SqlError:
     return kinds.get(job.sqlstate, SqlError)(job.why)
 
 
-def _owners_session(table: TableDescriptor, database: str, catalog: Catalog) -> SessionState:
+def owners_session(table: TableDescriptor, database: str, catalog: Catalog) -> SessionState:
     """Return the session in which a job calls the functions of a table: one with the role of its owner."""
     session, owner = SessionState(database=database), catalog.role_by_id(table.owner_id) or ROOT
     session.act_as(session.user, owner.name, RoleIds(role=owner.role_id), is_superuser=owner.is_superuser)

@@ -1,21 +1,21 @@
 """Sets of characters, in the syntaxes of RE2 and of the library `regex`: classes such as `[:alpha:]`, and the cases of letters.
 
-The collation decides on both (`Options.letters`).  RE2 can neither subtract classes nor complement one among others.  There it gets the
-ranges that `regex` finds.
+The collation decides on both (`Options.letters`).  Each release of a library has other tables of Unicode.  So RE2 gets classes as
+ranges of Unicode 14.  `regex` is slow with so many ranges, so it gets corrections for the characters of a text that need them.
 """
 
 import sys
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable
 from functools import cache, lru_cache
+from typing import Any, NamedTuple
 
-import numpy as np
 import regex
 
 from dsdb.sql.functions.texts.patterns.nodes import Chars
 from dsdb.sql.text.pattern_letters import ASCII, ICU
-from dsdb.sql.types.builtin.strings import lower, upper
-from dsdb.sql.types.unicode_letters import ALPHABETIC
+from dsdb.sql.text.unicode import UNASSIGNED, category, lower, run_around, spans_of, upper
+from dsdb.sql.types.unicode_letters import OTHER_LETTERS, is_alphabetic
 
 SHORT_NAMES = {"d": "digit", "s": "space", "w": "word", "D": "digit", "S": "space", "W": "word"}
 """The classes of escapes such as `\\d`.  A capital stands for the complement."""
@@ -24,27 +24,25 @@ _LAST_CASED = 0x1E943
 _FOLDED_WIDELY = [{ord(letter.lower()), ord(letter)} for letter in "KS"]
 """RE2 takes the set of such a letter's two cases for a letter whose case is ignored, and may add the Kelvin sign or the long s to it."""
 _COMMON = {
-    "upper": r"\p{Lu}\p{Lt}\x{2160}-\x{216f}\x{24b6}-\x{24cf}",
-    "lower": r"\p{Ll}\p{Lt}\x{2170}-\x{217f}\x{24d0}-\x{24e9}",
-    "space": r"\t-\r \x{1680}\x{2000}-\x{2006}\x{2008}-\x{200a}\x{2028}\x{2029}\x{205f}\x{3000}",
+    "upper": r"\p{Lu}\p{Lt}\u2160-\u216f\u24b6-\u24cf",
+    "lower": r"\p{Ll}\p{Lt}\u2170-\u217f\u24d0-\u24e9",
+    "space": r"\t-\r \u1680\u2000-\u2006\u2008-\u200a\u2028\u2029\u205f\u3000",
     "blank": r" \t",
     "digit": "0-9",
     "xdigit": "0-9A-Fa-f",
     "cntrl": r"\x01-\x1f\x7f-\x9f",
     "ascii": r"\x01-\x7f",
     "print": r"\p{L}\p{M}\p{N}\p{P}\p{S}\p{Cf}\p{Co}\p{Zs}",
-    "graph": r"\p{L}\p{M}\p{N}\p{P}\p{S}\p{Cf}\p{Co}\xa0\x{2007}\x{202f}",
+    "graph": r"\p{L}\p{M}\p{N}\p{P}\p{S}\p{Cf}\p{Co}\xa0\u2007\u202f",
 }
-_LINEAR = _COMMON | {"alpha": ALPHABETIC, "alnum": ALPHABETIC + "0-9", "word": ALPHABETIC + "0-9_"}
 _ALNUM = r"\p{Alphabetic}\p{Nd}"
-_BACKTRACKING = {name: regex.sub(r"\\x\{(\w+)\}", r"\\u\1", items) for name, items in _COMMON.items()}
-_BACKTRACKING |= {
+_CLASSES = _COMMON | {
     "alpha": f"[[{_ALNUM}]--[0-9]]",
     "alnum": _ALNUM,
     "word": f"{_ALNUM}_",
-    "punct": f"[[{_BACKTRACKING['graph']}]--[{_ALNUM}]]",
+    "punct": f"[[{_COMMON['graph']}]--[{_ALNUM}]]",
 }
-NAMES = frozenset(_BACKTRACKING)
+NAMES = frozenset(_CLASSES)
 _IN_ANY_LOCALE = {name: _COMMON[name] for name in ("blank", "xdigit", "cntrl", "ascii")}
 _OF_COLLATIONS = {
     ASCII: {
@@ -57,7 +55,8 @@ _OF_COLLATIONS = {
         "graph": r"\p{L}\p{M}\p{N}\p{P}\p{S}\p{Co}", "punct": r"\p{P}",
     },
 }  # fmt: skip
-"""The classes of other collations, alike in both syntaxes."""
+"""The classes of other collations."""
+_PROPERTY = regex.compile(r"\\p\{(\w+)\}")
 
 
 def set_text(chars: Chars, *, backtracks: bool) -> str:
@@ -78,18 +77,31 @@ def _character(code: int, backtracks: bool) -> str:
     return chr(code) if code < 128 and chr(code).isalnum() else f"\\U{code:08x}" if backtracks else f"\\x{{{code:x}}}"
 
 
+@cache
 def _class_items(name: str, letters: str, backtracks: bool, is_complement: bool) -> str:
     """Return a class, for use inside brackets."""
-    items, linear = (_OF_COLLATIONS[letters][name],) * 2 if letters else (_BACKTRACKING[name], _LINEAR.get(name, ""))
+    items = (_OF_COLLATIONS[letters] if letters else _CLASSES)[name]
     items = f"[^{items}]" if is_complement else items
-    return items if backtracks else linear if linear and not is_complement else _ranges(items)
+    return items if backtracks else _written(_spans(items), backtracks=False)
+
+
+def _written(spans: list[range], *, backtracks: bool) -> str:
+    return "".join(["-".join([_character(code, backtracks) for code in dict.fromkeys((span[0], span[-1]))]) for span in spans])
+
+
+def _spans(items: str) -> list[range]:
+    """Return the code points of a class, which is in the syntax of `regex`."""
+    text = _PROPERTY.sub(lambda found: _written(_property_spans(found[1]), backtracks=True), items)
+    named = [int(digits, 16) for digits in regex.findall(r"(?<=\\u)\w{4}|(?<=\\U)\w{8}", text)]
+    # Between two edges all characters are alike, so one stands for them.
+    edges = sorted({*range(257), *named, *[code + 1 for code in named], sys.maxunicode + 1})
+    found = regex.finditer(f"[{text}]+", "".join(map(chr, edges[:-1])), regex.VERSION1)
+    return [range(edges[each.start()], edges[each.end()]) for each in found]
 
 
 @cache
-def _ranges(items: str) -> str:
-    everything = np.arange(sys.maxunicode + 1, dtype="<u4").tobytes().decode("utf-32-le", "surrogatepass")
-    spans = [found.span() for found in regex.finditer(f"[{items}]+", everything, regex.VERSION1)]
-    return "".join([f"{_character(begin, False)}-{_character(end - 1, False)}" for begin, end in spans])
+def _property_spans(name: str) -> list[range]:
+    return [*spans_of("L", "Nl"), *OTHER_LETTERS] if name == "Alphabetic" else spans_of(name)
 
 
 @lru_cache(maxsize=1_024)
@@ -97,8 +109,57 @@ def tester(chars: Chars) -> Callable[[str], object]:
     """Return the function that tells whether a character is in a set."""
     if not chars.classes:
         return lambda char: any(first <= ord(char) <= last for first, last in chars.ranges) != chars.is_negated
-    test: Callable[[str], object] = regex.compile(set_text(chars, backtracks=True), regex.VERSION1, cache_pattern=False).match
-    return test
+    edges = [edge for span in _spans(set_text(chars, backtracks=True)) for edge in (span.start, span.stop)]
+    return lambda char: bisect_right(edges, ord(char)) % 2
+
+
+# ---- Corrections of the tables of `regex` ----
+
+
+class Correction(NamedTuple):
+    """Code points that have or lack a property in Unicode 14, unlike in `regex`."""
+
+    name: str
+    start: int
+    stop: int
+    has_property: bool
+
+
+def corrections_for(text: str) -> set[Correction]:
+    """Return the corrections that the characters of a text need."""
+    return {each for char in set(text) for each in _corrections(char)}
+
+
+@lru_cache(maxsize=65_536)
+def _corrections(char: str) -> list[Correction]:
+    own = category(char)
+    span = run_around(char) if own == UNASSIGNED else range(ord(char), ord(char) + 1)
+    right = {name: is_alphabetic(char) and own != "Nd" if name == "Alphabetic" else own.startswith(name) for name in _library_tests()}
+    return [Correction(name, span.start, span.stop, has) for name, has in right.items() if has != bool(_library_tests()[name](char))]
+
+
+@cache
+def _library_tests() -> dict[str, Callable[[str], object]]:
+    names = properties_in("".join([*_CLASSES.values(), *_OF_COLLATIONS[ICU].values()]))
+    return {name: regex.compile(rf"\p{{{name}}}").match for name in sorted(names)}
+
+
+def properties_in(pattern: str) -> set[str]:
+    """Return the names of the properties that a pattern for `regex` uses."""
+    return set(_PROPERTY.findall(pattern))
+
+
+def corrected(pattern: str, corrections: set[Correction]) -> str:
+    """Return a pattern for `regex` with corrections of its properties."""
+
+    def of_property(found: Any) -> str:
+        own = [each for each in sorted(corrections) if each.name == found[1]]
+        removed, added = [
+            _written([range(each.start, each.stop) for each in own if each.has_property is has], backtracks=True) for has in (False, True)
+        ]
+        return (f"[{found[0]}--[{removed}]]" if removed else str(found[0])) + added
+
+    return str(_PROPERTY.sub(of_property, pattern))
 
 
 # ---- Cases ----
@@ -125,5 +186,5 @@ def other_cases(first: int, last: int, letters: str) -> list[tuple[int, int]]:
 
 @cache
 def _cased() -> list[int]:
-    everything = np.arange(_LAST_CASED + 1, dtype="<u4").tobytes().decode("utf-32-le", "surrogatepass")
-    return list(map(ord, regex.findall(r"\p{Changes_When_Casemapped}", everything)))
+    """Return the characters that have another case."""
+    return [code for span in spans_of("Lu", "Ll", "Lt", "Mn", "Nl", "So") for code in span if lower(chr(code)) != upper(chr(code))]

@@ -21,6 +21,7 @@ import regex
 import trio
 
 from dsdb.sql.functions.texts.patterns.automata import Automata, Scanner, too_costly
+from dsdb.sql.functions.texts.patterns.classes import Correction, corrected, corrections_for, properties_in
 from dsdb.sql.functions.texts.patterns.groups import Divider, Spans, Split, are_as_in_perl
 from dsdb.sql.functions.texts.patterns.nodes import ANY_TEXT, REFERS, SHORTER, Node, series
 from dsdb.sql.functions.texts.patterns.options import Options
@@ -35,6 +36,8 @@ WASTED_ON_LOOP_S_MAX = 0.1
 """The same on the event loop, where all sessions of the node wait for it."""
 ATOMS_MAX = 40_000
 """Largest `backtracking_size`."""
+CORRECTED_ATOMS_MAX = 10 * ATOMS_MAX
+"""Largest product of that and the number of corrections, which each atom may get."""
 CHOICE_BYTES = 200
 """Memory for each of `backtracking_choices`."""
 
@@ -65,16 +68,35 @@ class _Backtracking(Matcher):
     def __init__(self, pattern: Pattern, compiled: Any) -> None:
         super().__init__(pattern, compiled)
         self._choices = backtracking_choices(pattern.parsed.tree)
+        self._properties = properties_in(pattern.text)
+        self._corrections_max = CORRECTED_ATOMS_MAX // backtracking_size(pattern.parsed.tree)
+        self._corrected = set[Correction](), compiled
+        """The corrections that texts have needed, and the library's pattern with them."""
 
     def search(self, text: str) -> Any:
-        return self._first(text, 0)
+        return self._first(self._compiled_for(text), text, 0)
 
     def matches(self, text: str, start: int = 0) -> Iterator[Any]:
-        while start <= len(text) and (match := self._first(text, start)) is not None:
+        compiled = self._compiled_for(text)
+        while start <= len(text) and (match := self._first(compiled, text, start)) is not None:
             yield match
             start = match.end() + (match.start() == match.end())
 
-    def _first(self, text: str, start: int) -> Any:
+    def _compiled_for(self, text: str) -> Any:
+        """Return the library's pattern, with the classes that Unicode 14 gives the characters of a text."""
+        if text.isascii() or not self._properties:
+            return self._compiled
+        needed = {each for each in corrections_for(text) if each.name in self._properties}
+        known, compiled = self._corrected
+        if not needed <= known:
+            needed |= known if len(needed | known) <= self._corrections_max else set()
+            if len(needed) > self._corrections_max:
+                raise too_complex()
+            compiled = regex.compile(corrected(self._compiled.pattern, needed), self._compiled.flags, cache_pattern=False)
+            self._corrected = needed, compiled
+        return compiled if needed else self._compiled
+
+    def _first(self, compiled: Any, text: str, start: int) -> Any:
         with closing(Holding()) as holding:
             holding.cover_or_fail(CHOICE_BYTES * self._choices * (len(text) - start), "the regular expression needs")
             timeout_s, wasted_s = FIRST_ATTEMPT_S, 0.0
@@ -82,7 +104,7 @@ class _Backtracking(Matcher):
                 # The library's clock also counts the node's other threads.
                 began_s = time.thread_time()
                 try:
-                    return self._compiled.search(text, start, timeout=timeout_s, concurrent=wasted_s > 0)
+                    return compiled.search(text, start, timeout=timeout_s, concurrent=wasted_s > 0)
                 except TimeoutError:
                     timeout_s, wasted_s = 2 * timeout_s, wasted_s + time.thread_time() - began_s
                 except MemoryError:

@@ -1,6 +1,6 @@
 """Translates a regular expression to RE2, or to the library `regex` if it has something that RE2 lacks.
 
-    '^\\w+$'      ─▶  '\\A[\\p{L}…0-9_]+\\z'             RE2, whose time is linear in the length of the text
+    '^\\w+$'      ─▶  '\\A[0-9A-Z_a-z…]+\\z'             RE2, whose time is linear in the length of the text
     '\\mword'     ─▶  '(?=(?<![…])(?=[…]))word'        `regex`: look-around, the edges of words, and back-references
 
 Both libraries try branches and counts in Perl's order.  PostgreSQL instead gives each part in turn its longest or shortest match.  So
