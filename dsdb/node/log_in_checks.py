@@ -10,13 +10,13 @@ from dsdb.node.activity import Activity
 from dsdb.node.cluster.read_settings import ClusterSettings
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.leases import CatalogLeases
-from dsdb.sql.errors import NODES_DOWN_HINT, CannotConnectNowError, SqlError
+from dsdb.sql.errors import NODES_DOWN_HINT, CannotConnectNowError
 from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.keys import system_key
 from dsdb.txn import TransactionFactory
 
 ANSWER_S = 1.0
-"""How long a log-in waits for the catalogue, or for the secret."""
+"""How long a log-in waits for the secret."""
 _SECRET_KEY = system_key("log_in_secret")
 _SECRET_BYTES = 32
 
@@ -41,13 +41,16 @@ class NodeRoles:
         """Return the newest catalogue that this node has read, which may be old; None before the first."""
         return self._leases.newest
 
-    async def renew(self) -> None:
-        """Read the catalogue again if it is old, for ANSWER_S at most."""
-        with trio.move_on_after(ANSWER_S):
-            try:
-                await self._leases.renew_if_old()
-            except (SqlError, PortError):
-                pass  # an outage: what the node has read before still counts
+    @property
+    def is_old(self) -> bool:
+        """Whether that catalogue may have missed a change."""
+        return self._leases.is_old
+
+    async def confirm(self, *, is_required: bool) -> bool:
+        """Make sure that it has missed none, and return whether that has succeeded.  Raises CannotConnectNowError if it is required."""
+        if is_required:
+            await self._leases.confirm()
+        return is_required or await self._leases.try_to_confirm()
 
     async def secret(self) -> bytes:
         """Return a random secret that all nodes share.  The first log-in with a password makes it.  Raises CannotConnectNowError."""

@@ -81,6 +81,8 @@ class Client(msgspec.Struct, frozen=True, kw_only=True):
     requires_quorum: bool = False
     encryption: Encryption | None = None
     is_replication: bool = False
+    token_role: RoleDescriptor | None = None
+    """The role against which the console has checked its token."""
 
 
 ANYBODY = Client()
@@ -93,8 +95,15 @@ class RoleSource(Protocol):
     def roles(self) -> CatalogSnapshot | None:
         """Return the newest catalogue that this node has read, which may be old; None before the first."""
 
-    async def renew(self) -> None:
-        """Read the catalogue again if it is old.  Gives up after a second, so that an outage keeps nobody with a certificate out."""
+    @property
+    def is_old(self) -> bool:
+        """Whether that catalogue may have missed a change."""
+
+    async def confirm(self, *, is_required: bool) -> bool:
+        """Make sure that it has missed none, and return whether that has succeeded.  Raises CannotConnectNowError if it is required.
+
+        Otherwise it gives up after a second, so that an outage keeps no operator out.
+        """
 
     async def secret(self) -> bytes:
         """Return a random secret that all nodes share.  Raises CannotConnectNowError."""
@@ -128,13 +137,15 @@ class LogIns:
         return bool(token) and hmac.compare_digest(token.encode(), self.owner_token.encode())
 
     async def check(self, user: str, client: Client, prove: Prove | None) -> RoleDescriptor:
-        """Return the role of a user who may log in.  Raises InvalidAuthorizationError, InvalidPasswordError, CannotConnectNowError."""
+        """Return the role of a user who may log in.  The caller has confirmed the catalogue, or checks the role again later.
+
+        Raises InvalidAuthorizationError, InvalidPasswordError, CannotConnectNowError.
+        """
         if client.user is not None and client.user != user:
             raise InvalidAuthorizationError(
                 f"the certificate is of user {client.user}, and the session asks for user {user}",
                 hint="Name the user of the certificate, as in dsdb://USER@host:7432/database.",
             )
-        await self.source.renew()
         catalog = self.source.roles()
         if client.needs_password:
             role = await self._check_password(catalog, user, client, prove)
@@ -142,6 +153,8 @@ class LogIns:
             return ROOT
         else:
             role = acting_role(catalog, user)
+        if (proved := client.token_role) is not None and _credentials(proved) != _credentials(role):
+            raise InvalidAuthorizationError("the log-in has expired", hint="Log in again.")
         if not role.can_login:
             raise InvalidAuthorizationError(f'role "{user}" is not permitted to log in', hint=f"ALTER ROLE {user} LOGIN permits it.")
         return role
@@ -215,6 +228,10 @@ class LogIns:
         found.count = min(found.count, _DOUBLINGS_MAX) + 1 if now - found.last_s <= KEPT_S else 1
         found.last_s = now
         found.next_s = max(found.next_s, now + min(DELAY_S * 2 ** (found.count - 1), DELAY_S_MAX))
+
+
+def _credentials(role: RoleDescriptor) -> object:
+    return role.role_id, role.password, role.valid_until
 
 
 def _mock_verifier(secret: bytes, user: str) -> Verifier:

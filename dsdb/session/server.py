@@ -7,6 +7,7 @@
 
 Invariants:
 - There are at most `sessions_max` sessions.  Another client receives 53300 after its Hello, and is disconnected.
+- A session that a cut-off node has admitted runs nothing once the node learns that its role had changed.
 - A statement that follows another within one sweep costs the server nothing.
 """
 
@@ -14,6 +15,7 @@ from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from functools import partial
 
 import trio
+from msgspec.structs import replace
 
 from dsdb import __version__
 from dsdb.env import beats
@@ -22,8 +24,9 @@ from dsdb.session.log_ins import ANYBODY, Client, LogIns, Prove, RoleSource
 from dsdb.session.session import NEVER, RunningStatements, Session, SessionStatistics
 from dsdb.session.web_client import APPLICATION
 from dsdb.sql.catalog.port import CatalogSnapshot
+from dsdb.sql.catalog.rights import acting_role
 from dsdb.sql.catalog.roles import RoleDescriptor
-from dsdb.sql.errors import CannotConnectNowError, SqlError, TooManyConnectionsError
+from dsdb.sql.errors import CannotConnectNowError, InvalidAuthorizationError, SqlError, TooManyConnectionsError
 from dsdb.sql.locks.session_locks import SessionLocks
 from dsdb.sql.ports.audit import AuditSink
 from dsdb.sql.ports.cluster import PIDS_OF_NODE, OpenTransactionInfo, SessionInfo, process_id
@@ -200,6 +203,7 @@ class SessionServer:
         self._check_accepting()
         has_defaults = self.check_quorum is None or await self.check_quorum(client.requires_quorum)
         try:
+            is_confirmed = await self.log_ins.source.confirm(is_required=client.requires_quorum or client.is_replication)
             role = await self.log_ins.check(user, client, prove)
             if client.is_replication:
                 check_may_replicate(role)
@@ -210,6 +214,8 @@ class SessionServer:
             found = None if catalog is None else catalog.database(database)
             if not has_defaults:
                 session.state.finish_log_in = partial(self._finish_log_in, session.state, role, client, settings)
+            elif not is_confirmed:
+                session.state.finish_log_in = partial(self._check_again, session.state, role, settings)
             try:
                 await self.log_ins.check_limit(role, found)
             except BaseException:
@@ -234,10 +240,28 @@ class SessionServer:
         """
         assert self.check_quorum is not None, "it has found the session early"
         await self.check_quorum(True)
+        await self.log_ins.source.confirm(is_required=True)
         role = role if client.needs_password else await self.log_ins.check(state.login_user, client, None)
-        catalog = await self.log_ins.check_database(state.database, role)
-        begin_settings(state, role, catalog, of_cluster=self.default_settings, of_client=settings)
+        begin_settings(state, role, await self._check_unchanged(state, role), of_cluster=self.default_settings, of_client=settings)
         state.finish_log_in = None
+
+    async def _check_again(self, state: SessionState, role: RoleDescriptor, settings: Mapping[str, str]) -> None:
+        """Check a session that an old catalogue has admitted against the newest one, until that is confirmed.  Raises as `open` does."""
+        catalog = await self._check_unchanged(state, role)
+        # The settings of a log-in may take a role.
+        again = SessionState(database=state.database, user=state.login_user)
+        begin_settings(again, role, catalog, of_cluster={}, of_client=settings)
+        if again.defaults["role"] != state.defaults["role"]:
+            raise _changed_role(role)
+        if not self.log_ins.source.is_old:
+            state.finish_log_in = None
+
+    async def _check_unchanged(self, state: SessionState, role: RoleDescriptor) -> CatalogSnapshot | None:
+        """Return the newest catalogue, if a session's role is the same there, and may use its database.  Raises as `open` does."""
+        catalog = await self.log_ins.check_database(state.database, role)
+        if catalog is not None and replace(acting_role(catalog, state.login_user), has_outlived_role=role.has_outlived_role) != role:
+            raise _changed_role(role)
+        return catalog
 
     def _check_accepting(self) -> None:
         """Raise CannotConnectNowError if the node stops or drains.  It is the only error after which libpq tries the next host."""
@@ -293,3 +317,7 @@ class SessionServer:
         while self._sessions:
             self._session_ended = trio.Event()
             await self._session_ended.wait()
+
+
+def _changed_role(role: RoleDescriptor) -> InvalidAuthorizationError:
+    return InvalidAuthorizationError(f'role "{role.name}" was changed while this node could not reach the cluster', hint="Connect again.")

@@ -50,6 +50,8 @@ LEASE_DURATION_MS = 10_000
 LEASES = prefix_span(system_key("catalog_lease"))
 PROMISE_S = 2.0
 """How long a node waits for the change that it has made a promise to.  Then it renews its lease again, and ends the promise."""
+CONFIRM_S = 1.0
+"""How long a caller that can do with an old catalogue waits for the present one."""
 ATTEMPTS_MAX = 20
 """Attempts at a transaction on the catalogue that conflicts with others."""
 UNKNOWN_LEASE = "the catalogue cannot be reached: it is not known whether this node's lease was renewed"
@@ -154,10 +156,12 @@ class NodeLease:
         """Edition → end of its lease, of the earlier editions that may be in use under an unexpired lease."""
         self._row: LeaseRow | None = None
         """The lease row as last written."""
-        self._renewed_at = -math.inf
-        """When the last successful renewal began, on this node's clock."""
-        self._now: Callable[[], float] = trio.current_time
-        """That clock.  The first renewal replaces it by the event loop's own function, because each statement in a block reads it."""
+        self.now: Callable[[], float] = trio.current_time if trust is None else trust.now
+        """The node's clock."""
+        self.old_at = -math.inf
+        """Half a lease after the last successful renewal began, by that clock.  No change can have passed the node before."""
+        self.unanswered_s = 0.0
+        """The longest time limit at which `try_to_confirm` has given up since the cluster last answered."""
         self._renewing = trio.Lock()
         self._renewals = 0
         """Number of renewals begun."""
@@ -191,7 +195,7 @@ class NodeLease:
     def present_nowait(self) -> Catalog | None:
         """Return the current catalogue without holding it, and keep the lease alive; None if the lease `is_old`."""
         self._is_used = True
-        return None if self.is_old else self._current
+        return None if self.now() > self.old_at else self._current
 
     async def acquire(self) -> Catalog:
         """Take the current catalogue for a statement, until `release`; wait for the first lease if there is none."""
@@ -230,7 +234,7 @@ class NodeLease:
     @property
     def is_old(self) -> bool:
         """Whether the lease may expire soon, after a quiet time."""
-        return self._now() - self._renewed_at > self._duration_s / 2
+        return self.now() > self.old_at
 
     def covers_long_commit(self, latest: Timestamp) -> bool:
         """Tell whether two thirds of the lease are left, as they are between the renewals of a busy node.
@@ -238,12 +242,31 @@ class NodeLease:
         latest: the newest timestamp that this node knows.  A new oracle skips timestamps, so the clock alone does not tell.
         """
         left = 0 if self._current is None else self._current.lease_expiration - latest
-        return left >= self._duration * 2 // 3 and self._now() - self._renewed_at <= self._duration_s / 3
+        return left >= self._duration * 2 // 3 and self.now() <= self.old_at - self._duration_s / 6
 
     async def renew_if_old(self) -> None:
         """Renew the lease if it `is_old`.  Raises what `renew` raises."""
         if self.is_old:
             await self.renew()
+
+    async def confirm(self) -> None:
+        """Wait until the catalogue has all changes that were acknowledged before the call.  Raises what `renew` raises."""
+        self._is_used = True
+        if self.is_old and self._renewing.locked() and self._row is not None:
+            # On a busy node a renewal may be late.  A timestamp is quicker than the next one.
+            expiration = self._row.expiration
+            if await retried(self._fresh_timestamp) <= expiration:
+                self.unanswered_s = 0.0
+                return
+        await self.renew_if_old()
+
+    async def try_to_confirm(self, limit_s: float = CONFIRM_S) -> bool:
+        """Do the same within a time limit, and return whether that has succeeded.  If not, the node keeps trying."""
+        with trio.move_on_after(limit_s), suppress(PortError, SqlError):
+            await self.confirm()
+            return True
+        self.unanswered_s = max(self.unanswered_s, limit_s) if self.is_old else 0.0
+        return not self.unanswered_s
 
     async def renew_after(self, catalog: Catalog) -> None:
         """Get a newer catalogue or lease for a statement that has failed with one.  Raises what `renew` raises."""
@@ -299,8 +322,9 @@ class NodeLease:
         self._has_renewed = True
 
     async def _renew(self, spent_s: float) -> None:
-        self._now = trio.lowlevel.current_clock().current_time
-        began, trusted_until = self._now(), 0.0 if self._trust is None else self._trust.now() + self._duration_s / 2
+        if self._trust is None:
+            self.now = trio.lowlevel.current_clock().current_time
+        old_at = self.now() + self._duration_s / 2
         txn = self._begin(spent_s=spent_s)
         now = await txn.read_timestamp()
         # Reading the version makes this transaction conflict with a change of the catalogue: one of them commits first.
@@ -315,8 +339,8 @@ class NodeLease:
         txn.put(lease_key(self.node_id), encode_lease(row))
         await txn.commit(deadline=row.expiration)
         self._row = row
-        self._renewed_at = began
-        self.trusted_until = trusted_until
+        self.old_at, self.unanswered_s = old_at, 0.0
+        self.trusted_until = 0.0 if self._trust is None else old_at
         catalog.lease_expiration = row.expiration
         self._is_used = False
 
@@ -351,7 +375,7 @@ class NodeLease:
                 self._trust.issued_before(self._duration_s / 2)
             await trio.sleep(pause_s)
             lags = self._row is not None and self._current is not None and self._row.version < self._current.version
-            if not self._is_used and not self._users and not lags and not (self.users and self.users.has_writers()):
+            if not (self._is_used or self._users or lags or self.unanswered_s) and not (self.users and self.users.has_writers()):
                 continue
             try:
                 await self.renew()

@@ -1,6 +1,7 @@
 """Redacts the tables about the cluster: it hides other users' statements, and values from tables that the user may not read.
 
-Superusers see everything.  As in PostgreSQL, others see that a session exists, but not what it does.
+Superusers see everything.  As in PostgreSQL, others see that a session exists, but not what it does.  While the node cannot
+confirm its catalogue, all users but root count as having no privileges, because they may have lost them.
 """
 
 from functools import cached_property
@@ -11,6 +12,7 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.predefined_roles import READ_ALL_STATS
 from dsdb.sql.catalog.rights import Access
+from dsdb.sql.catalog.roles import ROOT_ID
 from dsdb.sql.ports.cluster import JobInfo
 from dsdb.sql.session.context.execution import Execution
 from dsdb.timeline import Times
@@ -30,6 +32,10 @@ class Viewer:
     def __init__(self, execution: Execution) -> None:
         self.catalog: Catalog = execution.catalog
         self.access = execution.access
+        self._is_in_doubt = execution.services.catalogs.unanswered_s > 0 and self.access.role.role_id != ROOT_ID
+        if self._is_in_doubt:
+            role = replace(self.access.role, is_superuser=False, member_of=())
+            self.access = Access(self.catalog, role.name, role)
 
     @cached_property
     def sees_all(self) -> bool:
@@ -50,7 +56,7 @@ class Viewer:
 
     def may_read(self, table: TableDescriptor | None) -> bool:
         """Tell whether the user may see values of a table.  None: one that was dropped."""
-        return self.sees_all or (table is not None and self.access.may_read(table))
+        return self.sees_all or (table is not None and not self._is_in_doubt and self.access.may_read(table))
 
     def job_texts(self, job: JobInfo) -> tuple[str, str | None]:
         """Return what a job does, and the reason for its state.  Both may contain values of rows."""

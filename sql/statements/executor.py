@@ -12,6 +12,7 @@
 Invariants:
 - A statement outside a transaction block is a transaction of its own, which `run` commits before it returns.
 - A statement is retried only before any of its rows were sent to the client.
+- A statement begins with all changes of the catalogue that were acknowledged before, except as `old_catalog` lists.
 - The lease of the catalogue that a statement holds covers its commit timestamp; for a query, its read timestamp.
 
 Not here: time limits and cancellation, which the session handles.
@@ -71,6 +72,7 @@ from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.attempt import Scope, run_attempt
 from dsdb.sql.statements.discard import drop_temporary
 from dsdb.sql.statements.executemany import may_run_together
+from dsdb.sql.statements.old_catalog import confirm_catalog
 from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.statements.prepared import CALLS, check_columns, resolve_execute
 from dsdb.sql.statements.transactions.block_catalog import client_error, newest_catalog
@@ -181,8 +183,8 @@ class StatementExecutor:
         *Cancellation*: before the commit is sent, it only fails an open transaction.  Afterwards it waits for the outcome, which
         `session.has_committed` tells.
         """
-        if session.finish_log_in is not None:
-            await session.finish_log_in()
+        if (catalogs := self._services.catalogs).now() > catalogs.old_at or session.finish_log_in is not None:
+            await self._catch_up(session, statement, parameters)
         transaction, slots, result = session.transaction, session.slots, None
         if slots.running >= slots.limit and is_counted and transaction is None and not session.locks.claims:
             await slots.wait(statement.text)
@@ -233,6 +235,21 @@ class StatementExecutor:
                 self._services.end_ids(session)
             if locks.is_unsettled:
                 await locks.settle()
+
+    async def _catch_up(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter]) -> None:
+        """Confirm an old catalogue, and check a log-in that lacked the present one.  Raises SqlErrors, which fail an open transaction."""
+        catalogs = self._services.catalogs
+        try:
+            # A session that has begun before the first catalogue waits for that in its log-in.
+            if catalogs.newest is not None or session.finish_log_in is None:
+                await confirm_catalog(catalogs, self._planner, session, statement, parameters)
+            if session.finish_log_in is not None:
+                await session.finish_log_in()
+        except BaseException as error:
+            if isinstance(error, CannotConnectNowError):
+                self._name_full_disks(error)
+            session.fail_transaction()
+            raise
 
     def _name_full_disks(self, error: SqlError) -> None:
         if error.detail is None:
@@ -319,8 +336,9 @@ class StatementExecutor:
 
         types: of the first parameters, UNKNOWN for those that the context decides.  Raises SqlErrors about the statement.
         """
-        if session.finish_log_in is not None:
-            await session.finish_log_in()
+        if (catalogs := self._services.catalogs).now() > catalogs.old_at or session.finish_log_in is not None:
+            declared = [*types, *[UNKNOWN] * (statement.parameters - len(types))]
+            await self._catch_up(session, statement, [Parameter(type_, None) for type_ in declared])
         if type(statement.tree) is TransactionStatement:
             return PreparedStatement(statement=statement, types=(), columns=None)
         if _SHOWS.match(masked(statement.text[:SYNCHRONOUS_CHARS_MAX])) and not statement.parameters:
@@ -335,7 +353,6 @@ class StatementExecutor:
                 # The transaction's next statement will have the present rights.
                 if transaction.draft is not None:
                     raise
-        catalogs = self._services.catalogs
         held = catalogs.acquire_nowait() or await catalogs.acquire()
         try:
             return await self._described(session, statement, types, session.temporary.shown_in(held))

@@ -270,12 +270,13 @@ def _keyed_plan(
     session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog
 ) -> tuple[object, CachedPlan]:
     """Plan a statement.  Return the statement's part of the key in the cache, and the plan."""
-    plan = partial(_make_plan, session, parameters=parameters, catalog=catalog)
+    plan = partial(make_plan, session, parameters=parameters, catalog=catalog)
     key, made = (None, plan(statement)) if statement.literals is None else make_shared_plan(statement, statement.literals, plan)
     return key or statement.key or statement.text, made
 
 
-def _make_plan(session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog) -> CachedPlan:
+def make_plan(session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog) -> CachedPlan:
+    """Plan a statement without the cache.  Raises SqlErrors about the statement."""
     if len(parameters) != statement.parameters:
         raise UndefinedParameterError(f"the statement takes {counted(statement.parameters, 'parameter')}, but got {len(parameters)}")
     types = tuple([parameter.type for parameter in parameters])

@@ -34,8 +34,8 @@ class NoRoles:
     def roles(self) -> None:
         return None
 
-    async def renew(self) -> None:
-        pass
+    async def confirm(self, *, is_required: bool) -> bool:
+        return True
 
 
 class ScriptedExecutor:

@@ -23,7 +23,6 @@ from dsdb.sql.errors import (
     SqlError,
 )
 from dsdb.sql.parse.session.settings import SetStatement
-from dsdb.sql.ports.transactions import DeadlineExceededError
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.settings.kinds import OWN_SETTING, SETTINGS
 from dsdb.sql.session.settings.values import SUPERUSER_SETTINGS, RoleIds, memory_limits
@@ -53,11 +52,6 @@ class SetPlan:
         name, value = statement.name, session.setting(statement.name) if statement.is_current else statement.value
         if statement.is_local and not execution.is_in_block:
             return Result("SET", notices=(_LOCAL_OUTSIDE,))
-        if name.lower() in ("role", "session_authorization") and execution.holds_catalog:
-            # The catalogue of an idle node may have a role or a membership that is gone.
-            catalogs = execution.services.catalogs
-            if catalogs.is_old and await catalogs.has_expired(execution.catalog):
-                raise DeadlineExceededError("the catalogue's lease has run out")
         if name == "all" and value is None:
             session.reset_settings()
         else:

@@ -243,7 +243,7 @@ async def _commit_late(one: Client, two: Client) -> None:
     await one.run("BEGIN; UPDATE t SET n = 5 WHERE id = 1")
     assert leases._current is not None
     leases._current.lease_expiration = from_milliseconds(1)
-    leases._renewed_at = -math.inf
+    leases.old_at = -math.inf
     await one.run("COMMIT")
     assert await one.run("SELECT n FROM t WHERE id = 1") == [(5,)]
 
