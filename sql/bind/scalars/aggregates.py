@@ -339,7 +339,8 @@ def _in_session_zone(end: FrameEnd, order: SortKey) -> FrameEnd:
         return end
     is_earlier = (end.side == "PRECEDING") != order.is_descending
     edge, zero = make_call("-" if is_earlier else "+", [key, offset], None), constant((0, 0, 0), INTERVAL)
-    distance = make_call("greatest", [make_call("-", [key, edge] if is_earlier else [edge, key], None), zero], None)
+    edge = make_call("least" if is_earlier else "greatest", [edge, key], None)  # '1 day -24 hours' may point the other way
+    distance = make_call("-", [key, edge] if is_earlier else [edge, key], None)
     # An invalid offset stays, so that the engine refuses it.
     is_valid = connected(And, [make_call("isfinite", [key], None), compare(Comparator.GE, offset, zero)])
     return FrameEnd(end.side, case_of([(is_valid, distance)], offset, INTERVAL))
