@@ -13,11 +13,13 @@ Invariants:
 Not here: registering UDFs with the engine, and converting arrays (`dsdb.sql.duckdb.engine.python_functions`).
 """
 
+import json
 from collections.abc import Callable, Sequence
 from typing import Any, TypeAlias
 
 import msgspec
 
+from dsdb.sql.errors import SqlError
 from dsdb.sql.types.sql_type import UUID, SqlType
 
 ColumnFunction: TypeAlias = Callable[..., Any]
@@ -37,6 +39,11 @@ class PythonUdf(msgspec.Struct, frozen=True):
 
 PYTHON_UDFS: dict[str, PythonUdf] = {}
 """All UDFs by their name in the engine.  Nodes send each other SQL with these names, so a name never changes its meaning."""
+
+
+def engine_message(error: SqlError) -> str:
+    """Return the text in which an error passes through the engine (`dsdb.sql.duckdb.engine.engine_errors`)."""
+    return f"[{error.sqlstate}]{json.dumps([error.message, error.detail, error.hint])}"
 
 
 def define_udf(

@@ -11,7 +11,6 @@ Invariants:
 """
 
 import itertools
-import json
 import re
 import threading
 from collections.abc import Callable, Iterator, Sequence
@@ -29,7 +28,7 @@ from dsdb.sql.duckdb.jsonb import JSON_MACROS
 from dsdb.sql.errors import ProgramLimitError, SqlError
 from dsdb.sql.functions.arrays.engine import ARRAY_MACROS
 from dsdb.sql.functions.decimals import ENGINE_MACROS
-from dsdb.sql.functions.python_udfs import PYTHON_UDFS, PythonUdf
+from dsdb.sql.functions.python_udfs import PYTHON_UDFS, PythonUdf, engine_message
 from dsdb.sql.resources.memory_budget import ACCOUNT, Account, Holding
 from dsdb.sql.resources.stoppable_work import StoppableWork, WorkStopped
 from dsdb.sql.types.builtin.times import TIME_MACROS
@@ -168,7 +167,7 @@ def _on_arrays(function: PythonUdf, columns: Sequence[pa.ChunkedArray]) -> pa.Ar
     try:
         return _long_array(values, function.result) if _has_length(function.result) else _array(list(values), function.result)
     except SqlError as error:
-        raise UdfError(f"[{error.sqlstate}]{json.dumps([error.message, error.detail, error.hint])}") from None
+        raise UdfError(engine_message(error)) from None
     except ValueRangeError as error:
         raise UdfError(f"[{'22003' if function.result.is_numeric else '22008'}] {error}") from None
 
