@@ -64,7 +64,7 @@ QUERIES = (
     "SELECT ARRAY[{a}, {b}] AS x FROM t",
     "SELECT array_agg(x) AS x FROM (SELECT {a} AS x FROM t WHERE id = 1) q",
 )
-SUMS = ("SELECT sum({a}) AS x FROM t", "SELECT sum({a}) OVER () AS x FROM t", "SELECT {a} AS x FROM t WHERE {a} >= {b}")
+SUMS = ("SELECT sum({a}) AS x FROM t", "SELECT sum({a}) OVER () AS x FROM t", "SELECT {a} AS x FROM t WHERE {a} >= {b} OR id = 1")
 ASSIGNMENTS = (
     "SELECT * INTO r FROM ({query}) q",
     "FOR r IN {query} LOOP END LOOP",

@@ -19,6 +19,7 @@ from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.errors import DuplicateColumnError, SqlError, SqlSyntaxError
 from dsdb.sql.parse.schema.views import CreateViewStatement
 from dsdb.sql.resources.sized_cache import SizedCache
+from dsdb.sql.types.modifiers import exposed_type
 from dsdb.sql.types.sql_type import SqlType, stored_type
 
 
@@ -64,9 +65,11 @@ def read_view(statement: CreateViewStatement, binder: StatementBinder) -> ViewDe
         if name in names[:place]:
             raise DuplicateColumnError(f'column "{name}" specified more than once')
         check_storable(name, stored_type(bound.columns[place].type))
+    # The stored text may name one side of a USING column, and so expose a modifier that the other side lacks.
+    types = [exposed_type(found.declared_type, written.exposed) for found, written in zip(stored.bound.columns, bound.columns)]
     columns = [
-        ColumnDescriptor(column_id=number, name=name, type=binder.database.keyed(stored_type(found.exposed_type)))
-        for number, (name, found) in enumerate(zip(names, stored.bound.columns), start=1)
+        ColumnDescriptor(column_id=number, name=name, type=binder.database.keyed(stored_type(type_)))
+        for number, (name, type_) in enumerate(zip(names, types), start=1)
     ]
     inferred = tuple([binder.database.keyed(stored_type(found.declared_type)) for found in stored.bound.columns])
     return ViewDefinition(columns=tuple(columns), query=stored.text, references=stored.references, inferred=inferred)

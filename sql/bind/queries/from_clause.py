@@ -83,6 +83,7 @@ from dsdb.sql.table.partitions.tree import PartitionTree, partition_tree
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.builtin.tid import TID
+from dsdb.sql.types.modifiers import is_limited
 from dsdb.sql.types.sql_type import DOUBLE
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS, Formats
 
@@ -367,11 +368,16 @@ def _referenced(state: QueryState, reference: ViewReference) -> TableDescriptor:
 
 def _bind_view(state: QueryState, node: exp.Table, view: TableDescriptor, reference: ViewReference | None) -> FromItem:
     bound = bind_view(state, view)
-    columns = tuple(
-        [msgspec.structs.replace(each, is_system=True) if own.hidden else each for each, own in zip(bound.columns, view.columns)]
-    )
+    columns = list(map(_view_column, bound.columns, view.columns))
     relation = _named_relation(state, node, view, columns_of(view, columns), reference)
     return FromItem(tree=state.derived(bound.tree), relations=(relation,), visible=relation.columns, filterable=bound.filterable)
+
+
+def _view_column(found: RelationColumn, own: ColumnDescriptor) -> RelationColumn:
+    """Return an output of a view's query as the view's column, which exposes a modifier only if both have one."""
+    if found.exposed is not None and not is_limited(own.type):
+        found = msgspec.structs.replace(found, exposed=own.type)
+    return msgspec.structs.replace(found, is_system=True) if own.hidden else found
 
 
 def _named_relation(
