@@ -1,8 +1,8 @@
-"""`python -m bench.scans`: scans of `numeric` without precision, `jsonb` and local times on three nodes, beside one PostgreSQL.
+"""`python -m bench.scans`: scans of `numeric` without precision, `jsonb`, local times and texts on three nodes, beside one PostgreSQL.
 
 Both databases get the same rows, and must give the same answers.  They take turns, and the shortest time of each counts.
 
-Goal: at most PostgreSQL's time, with 300,000 and 3,000,000 rows.
+Goal: at most PostgreSQL's time, with 300,000 and 3,000,000 rows.  Nested replace(): at most three times, with 20,000 rows.
 """
 
 import statistics
@@ -10,6 +10,7 @@ import time
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from functools import reduce
 from typing import Any
 
 import click
@@ -24,6 +25,10 @@ TABLE = "CREATE TABLE sales (id bigint PRIMARY KEY, shop int, units int, amount 
 ZONE = "SET TIME ZONE 'Europe/Berlin'"
 LOADED_ROWS = 250_000
 """Rows of one INSERT."""
+ACCENTS = dict(
+    zip("àáâãäåçèéêëìíîïñòóôõöùúûüýÿÀÁÂÃÄÅÇÈÉÊËÌÍÎÏÑ", "aaaaaaceeeeiiiinooooouuuuyyAAAAAACEEEEIIIIN", strict=True), ß="ss", æ="ae"
+)
+UNACCENTED = reduce(lambda text, pair: f"replace({text}, '{pair[0]}', '{pair[1]}')", ACCENTS.items(), "'Café an der Straße ' || id")
 QUERIES = {
     "numeric: sum": "SELECT sum(amount) FROM sales",
     "numeric: avg by shop": "SELECT shop, avg(amount) FROM sales GROUP BY 1 ORDER BY 1",
@@ -52,6 +57,7 @@ QUERIES = {
     "time: AT TIME ZONE": "SELECT date_trunc('day', at AT TIME ZONE 'America/New_York'), count(*) FROM sales GROUP BY 1 ORDER BY 1",
     "time: to_char": "SELECT to_char(at, 'YYYY-MM'), count(*) FROM sales GROUP BY 1 ORDER BY 1",
     "time: + interval": "SELECT count(*) FROM sales WHERE at + interval '1 day' > '2024-06-01'",
+    f"text: {len(ACCENTS)} nested replace": f"SELECT sum(length({UNACCENTED})) FROM sales",
 }
 
 
@@ -86,7 +92,8 @@ def _measure(query: str, connections: Mapping[str, psycopg.Connection[Any]], run
 @click.option("--rows", type=click.IntRange(min=1), default=300_000, show_default=True)
 @click.option("--runs", type=click.IntRange(min=1), default=3, show_default=True, help="Runs of each query in each database.")
 @click.option("--only", metavar="NAME", default="", help="Only the queries whose names contain this.")
-def main(rows: int, runs: int, only: str) -> None:
+@click.option("--executor", type=click.Choice(["auto", "rows", "engine"]), default="auto", show_default=True, help="dsdb's setting.")
+def main(rows: int, runs: int, only: str, executor: str) -> None:
     """Load the table, and print the times and the ratio of each query."""
     queries = {name: query for name, query in QUERIES.items() if only in name}
     if not queries:
@@ -99,6 +106,7 @@ def main(rows: int, runs: int, only: str) -> None:
         connections = {side: stack.enter_context(psycopg.connect(url, autocommit=True)) for side, url in databases.urls().items()}
         for connection in connections.values():
             connection.execute(ZONE)
+        connections[OURS].execute(f"SET executor = '{executor}'")
         click.echo(f"{'ms':<26}{REFERENCE:>12}{OURS:>9}{'ratio':>8}")
         ratios = []
         for name, query in queries.items():

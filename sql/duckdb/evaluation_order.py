@@ -16,7 +16,7 @@ A *draw* is a volatile call without an effect.  A lambda makes the engine evalua
 Not here: draws in the arguments of aggregates and in sort keys (`rewrites`).
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from dsdb.sql.duckdb.large_values import large_values_in_text
 from dsdb.sql.functions import FunctionKind
@@ -42,9 +42,13 @@ from dsdb.sql.ir.scalars import (
     flattened,
     with_sorted_values,
 )
+from dsdb.sql.ir.sharing import is_evaluated_apart
+from dsdb.sql.types.engine_operands import invoked
 
+COPIED_GUARD_CHARS_MAX = 500
+"""A lambda names a longer guard, if the operands after it can stand in the lambda's body."""
 GUARD_CHARS_MAX = 20_000
-"""Longest guard, in characters of SQL.  A guard is printed twice, so nested ones would grow exponentially."""
+"""Longest of the other guards, in characters of SQL.  They are printed twice, so nested ones would grow exponentially."""
 
 
 def has_guard(condition: Scalar) -> bool:
@@ -68,20 +72,37 @@ def _is_lazy(node: Scalar) -> bool:
 
 def engine_connector(node: And | Or, render: Render) -> str:
     """Print AND or OR as a value."""
-    operands = flattened(node, type(node))
-    texts = list(map(render, operands))
-    joined, guards = f"({f' {type(node).__name__.upper()} '.join(texts)})", _guards(operands, texts)
-    branches = [f"WHEN {text} THEN TRUE" if isinstance(node, Or) else f"WHEN NOT {text} THEN FALSE" for text in guards]
-    return f"(CASE {' '.join(branches)} ELSE {joined} END)" if guards else joined
+
+    def printed(texts: Sequence[str], guards: Sequence[str]) -> str:
+        joined = f"({f' {type(node).__name__.upper()} '.join(texts)})"
+        branches = [f"WHEN {text} THEN TRUE" if isinstance(node, Or) else f"WHEN NOT {text} THEN FALSE" for text in guards]
+        return f"(CASE {' '.join(branches)} ELSE {joined} END)" if guards else joined
+
+    return _with_guards(flattened(node, type(node)), render, printed)
 
 
 def engine_coalesce(node: Scalar, render: Render) -> str:
     """Print COALESCE.  The engine's own is lazy too, but it computes an operand for all rows if the query has it twice."""
-    operands = node.operands
+
+    def printed(texts: Sequence[str], guards: Sequence[str]) -> str:
+        rest = f"coalesce({', '.join(texts[len(guards) :])})"
+        return f"(CASE {' '.join([f'WHEN {text} IS NOT NULL THEN {text}' for text in guards])} ELSE {rest} END)" if guards else rest
+
+    return _with_guards(node.operands, render, printed)
+
+
+def _with_guards(operands: Sequence[Scalar], render: Render, printed: Callable[[Sequence[str], Sequence[str]], str]) -> str:
+    """Print a lazy, associative operation.  printed: takes the texts of its operands, and those of the guards among them."""
     texts = list(map(render, operands))
-    guards = _guards(operands, texts)
-    rest = f"coalesce({', '.join(texts[len(guards) :])})"
-    return f"(CASE {' '.join([f'WHEN {text} IS NOT NULL THEN {text}' for text in guards])} ELSE {rest} END)" if guards else rest
+    at = texts.index(longest := max(texts, key=len))
+    later = operands[at + 1 :]
+    is_long = len(longest) > max(COPIED_GUARD_CHARS_MAX, sum(map(len, texts[at + 1 :])))
+    if not is_long or all(map(is_harmless, later)) or any(map(is_evaluated_apart, own_nodes(*later))):
+        return printed(texts, _guards(operands, texts))
+    with large_values_in_text():
+        rest = ["guard", *map(render, later)]
+    texts[at:] = [invoked(printed(rest, _guards(operands[at:], rest)), {"guard": longest})]
+    return printed(texts, _guards([*operands[:at], engine_text(texts[at], operands[at].type)], texts)) if at else texts[0]
 
 
 def _guards(operands: Sequence[Scalar], texts: Sequence[str]) -> Sequence[str]:

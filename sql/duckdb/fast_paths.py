@@ -10,7 +10,7 @@ from functools import partial
 
 from dsdb.sql.duckdb.jsonb import JSON_FAST_PATHS, FastPath
 from dsdb.sql.types.builtin.times import ISO_MOMENT
-from dsdb.sql.types.engine_operands import once
+from dsdb.sql.types.engine_operands import Operand, literal_of, once
 from dsdb.sql.types.times.calendar import SECOND_MICROSECONDS
 
 _COMMON_YEARS = "BETWEEN '0001-01-01' AND '9999-12-31'"
@@ -65,8 +65,15 @@ def _scaled(span: str, by: str) -> str:
     return f"CASE WHEN {is_common} THEN {span} * CAST({by} AS BIGINT) WHEN {span} IS NOT NULL AND {by} IS NOT NULL THEN {python} END"
 
 
+def _replaced(text: str, old: Operand, new: Operand) -> str | None:
+    """Print a replace() of constants that cannot lengthen its text, and so needs no check of the length."""
+    found, put = literal_of(old), literal_of(new)
+    return f"replace({text}, {old}, {new})" if found and put is not None and len(put) <= len(found) else None
+
+
 FAST_PATHS: Mapping[str, FastPath] = {
     **JSON_FAST_PATHS,
+    "replace(text,text,text)": _replaced,
     "make_date(int4,int4,int4)": partial(once, _date),
     f"make_interval({'int4,' * 6}float8)": partial(once, _interval),
     **{f"date_bin(interval,{code},{code})": partial(once, partial(_bin_start, code)) for code in ("timestamp", "timestamptz")},

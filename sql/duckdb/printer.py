@@ -7,6 +7,7 @@ Invariants:
 - In the engine a printed expression has the type that `engine_type` returns for its bound type (of a DECIMAL, only the scale).
 - A DECIMAL without precision ("plain") is text in the engine.  Comparisons, ORDER BY and DISTINCT use its `numeric_key`,
   except a comparison with a column of fixed scale (`engine_compared`).
+- The text grows linearly with the tree, however often templates use their operands (`shared_operands`).
 - Printing refuses nothing: the planner gives the engine only what it `supports`.
 """
 
@@ -15,6 +16,7 @@ from collections.abc import Callable, Sequence
 from contextlib import nullcontext
 from dataclasses import replace
 from decimal import Decimal
+from functools import partial
 from typing import Any
 
 from dsdb.sql.duckdb.casts import engine_cast, engine_type
@@ -23,6 +25,7 @@ from dsdb.sql.duckdb.fast_paths import FAST_PATHS
 from dsdb.sql.duckdb.jsonb import by_integer, needed_text
 from dsdb.sql.duckdb.large_values import large_values_in_text, move_to_table
 from dsdb.sql.duckdb.query_printer import QueryPrinter
+from dsdb.sql.duckdb.shared_operands import with_shared_operands
 from dsdb.sql.functions import FunctionKind
 from dsdb.sql.functions.aggregates.ordered_sets import (
     ENGINE_NAMES,
@@ -71,6 +74,8 @@ from dsdb.sql.ir.scalars import (
     FrameEnd,
     InList,
     IsNull,
+    Let,
+    LetValue,
     Not,
     Or,
     Over,
@@ -88,9 +93,11 @@ from dsdb.sql.ir.scalars import (
     engine_text,
     in_list,
     is_constant,
+    let_name,
 )
+from dsdb.sql.ir.sharing import is_evaluated_apart
 from dsdb.sql.text.characters import is_digits
-from dsdb.sql.types.engine_operands import Operand, PrintedCall, constant_operand, once, render_constant, typed
+from dsdb.sql.types.engine_operands import Operand, PrintedCall, constant_operand, invoked, once, render_constant, typed
 from dsdb.sql.types.sql_type import BYTEA, DOUBLE, INTERVAL, NUMERIC, TEXT, UNKNOWN, SqlType, TypeName
 from dsdb.storage.arrays import ShapedArray
 from dsdb.storage.datum import Datum
@@ -113,6 +120,11 @@ ENGINE = QueryPrinter(engine_sql, lambda condition: _render_condition(condition,
 """Prints bound queries and their clauses."""
 
 
+def _render_with(template: Callable[[str, SqlType], str], node: Scalar) -> str:
+    """Print a function of one value.  template: takes its SQL and its type."""
+    return with_shared_operands(lambda given: template(given[0], node.type), [typed(render(node), node.type)])
+
+
 def _sort_key(node: Scalar, text: str) -> str:
     """Print the key by which ORDER BY, GROUP BY and DISTINCT compare a value."""
     return engine_sort_key(text, node.type)
@@ -129,10 +141,10 @@ def _comparable(*nodes: Scalar, key: Callable[[str, SqlType], str] = engine_equa
     if key is engine_equality_key and all(map(_has_one_spelling, nodes[1:])):
         return [render(node) for node in nodes]
     if _has_own_key(nodes[0].type) or nodes[0].type.is_array:
-        return [key(render(node), node.type) for node in nodes]
+        return [_render_with(key, node) for node in nodes]
     if all(node.type != NUMERIC for node in narrow):
         return [render(node) for node in narrow]
-    return _compared_as_numbers(narrow) or [_comparison_key(render(node), node.type) for node in narrow]
+    return _compared_as_numbers(narrow) or [_render_with(_comparison_key, node) for node in narrow]
 
 
 def _has_one_spelling(node: Scalar) -> bool:
@@ -147,7 +159,7 @@ def _compared_as_numbers(nodes: Sequence[Scalar]) -> list[str] | None:
     fixed = [node for node in bare if node.type != NUMERIC]
     if len(bare) != 2 or len(fixed) != 1 or is_constant(fixed[0]) or not _has_spare_digit(fixed[0].type):
         return None
-    return [render(node) if node is fixed[0] else engine_compared(render(node), fixed[0].type) for node in bare]
+    return [render(node) if node is fixed[0] else _render_with(lambda sql, _: engine_compared(sql, fixed[0].type), node) for node in bare]
 
 
 def _uncast(node: Scalar) -> Scalar:
@@ -223,7 +235,7 @@ def _render_tested(node: Scalar, test: Scalar) -> str:
 
 def _render_items(array: Scalar) -> str:
     """Print the list of an array's items."""
-    return render(array) if is_flat(array) else engine_items(render(array))
+    return render(array) if is_flat(array) else _render_with(lambda sql, _: engine_items(sql), array)
 
 
 def _render_call(node: Call) -> str:
@@ -235,16 +247,28 @@ def _render_call(node: Call) -> str:
     overload, nodes = node.overload, node.operands
     if overload.key in _LISTS and (listed := _render_in_array(nodes[0], nodes[1], is_negated=overload.name == "<>ALL")) is not None:
         return listed
-    types = [argument.type for argument in nodes]
-    if (vector := node.vector_function) is not None:
-        return f'"{vector.engine_name}"({", ".join(map(engine_cast, map(render, nodes), types, vector.arguments))})'
-    if overload.plain_function is not None and (overload.engine is None or NUMERIC in (*types, node.type)):
-        return _render_folded(node) if all(map(is_constant, nodes)) else _render_plain_call(node, overload.plain_function)
-    if overload.reads_catalog and is_constant(nodes[-1]) and is_fixed(node):
+    if all(map(is_constant, nodes)) if _is_plain_call(node) else overload.reads_catalog and is_constant(nodes[-1]) and is_fixed(node):
         return _render_folded(node)
+    if overload.kind is FunctionKind.SET:
+        return _call_sql(node, _render_operands(node, engine_sql))
+    return with_shared_operands(partial(_call_sql, node), _render_operands(node, render))
+
+
+def _is_plain_call(node: Call) -> bool:
+    """Tell whether a call takes or gives a plain DECIMAL."""
+    overload = node.overload
+    return overload.plain_function is not None and (overload.engine is None or NUMERIC in [each.type for each in (node, *node.operands)])
+
+
+def _call_sql(node: Call, operands: Sequence[Operand]) -> str:
+    """Print a call, given the SQL of its operands."""
+    overload, nodes, call = node.overload, node.operands, PrintedCall(operands, node.type)
+    if (vector := node.vector_function) is not None:
+        return f'"{vector.engine_name}"({", ".join(map(engine_cast, operands, call.types, vector.arguments))})'
+    if overload.plain_function is not None and _is_plain_call(node):
+        return _plain_call_sql(node, overload.plain_function, operands)
     engine, any_shape = overload.engine, overload.any_shape
     assert engine is not None, f"the engine does not support {overload.key}"
-    call = PrintedCall(_render_operands(node, engine_sql if overload.kind is FunctionKind.SET else render), node.type)
     if (fast_path := FAST_PATHS.get(overload.key)) is not None and (faster := fast_path(*call.operands)) is not None:
         return faster
     if any_shape is None:
@@ -260,13 +284,9 @@ def _render_folded(node: Call) -> str:
     return constant_operand(compile_scalar(node, {})((), ()), node.type)
 
 
-def _render_plain_call(node: Call, function: str) -> str:
-    """Print a call that takes or gives a plain DECIMAL."""
+def _plain_call_sql(node: Call, function: str, operands: Sequence[Operand]) -> str:
     overload = node.overload
-    values = [
-        engine_cast(render(each), each.type, NUMERIC) if overload.argument(at) == "numeric" else render(each)
-        for at, each in enumerate(node.operands)
-    ]
+    values = [engine_cast(each, each.type, NUMERIC) if overload.argument(at) == "numeric" else each for at, each in enumerate(operands)]
     return engine_plain_call(function, overload.short_rule, values) if overload.result == "numeric" else f"{function}({', '.join(values)})"
 
 
@@ -537,16 +557,28 @@ def _render_case(node: Case) -> str:
 
 def _render_cast(node: Cast) -> str:
     [operand] = node.operands
-    return engine_cast(render(operand), operand.type, node.type, explicit=node.is_explicit, is_flat=is_flat(operand))
+    return _render_with(partial(engine_cast, target=node.type, explicit=node.is_explicit, is_flat=is_flat(operand)), operand)
+
+
+def _render_let(node: Let) -> str:
+    """Print a lambda.  It cannot have sub-queries or windows, so these are passed in too."""
+    values = {let_name(at): render(value) for at, value in enumerate(node.values)}
+
+    def passed(part: Scalar) -> Scalar | None:
+        if not is_evaluated_apart(part):
+            return None
+        values[name := f"passed_{len(values)}"] = render(part)
+        return engine_text(name, part.type)
+
+    body = rewritten(node.body, passed)
+    with large_values_in_text():
+        return invoked(render(body), values)
 
 
 # ---- Checks of float arithmetic, which gives infinity in the engine where PostgreSQL reports an overflow ----
 
 _OVERFLOWING = frozenset({"+", "-", "*", "/", "exp", "degrees", "power", "pow", "^"})
 """Operations on floats that can return infinity for finite operands."""
-CHECKED_CHARS_MAX = 1_000
-"""Longest float expression, in characters of SQL, that is checked for overflow.  The check contains the expression a second time, so
-nested checks would grow exponentially."""
 
 
 def _may_overflow(node: Scalar) -> bool:
@@ -554,38 +586,35 @@ def _may_overflow(node: Scalar) -> bool:
     return isinstance(node, Call) and node.name in _OVERFLOWING and node.type.is_float and node.operands[0].type.is_numeric
 
 
-def _render_checked(node: Scalar) -> str:
+def _render_checked(node: Call) -> str:
     """Print float arithmetic that fails if finite operands result in infinity or NaN, as in the evaluator.
 
     One check suffices for a whole tree of sums and products, because an overflow inside it makes the result infinite or NaN.
     """
-    operands: dict[str, None] = {}
-    text = _render_unchecked(node, operands)
-    if len(text) > CHECKED_CHARS_MAX:
-        return text
-    infinite = " AND ".join([f"NOT isfinite({text})", *(f"isfinite({operand})" for operand in operands)])
-    return f"(CASE WHEN {infinite} THEN error('[22003] value out of range: overflow') ELSE {text} END)"
+    leaves: list[Scalar] = []
+    template = _unchecked_template(node, leaves)
+
+    def checked(operands: Sequence[Operand]) -> str:
+        text, tested = template.format(*operands), [each for each in operands if each.value is None or not _is_finite(each.value)]
+        infinite = " AND ".join([f"NOT isfinite({text})", *(f"isfinite({operand})" for operand in dict.fromkeys(tested))])
+        return f"(CASE WHEN {infinite} THEN error('[22003] value out of range: overflow') ELSE {text} END)"
+
+    return with_shared_operands(checked, [typed(render(leaf), leaf.type) for leaf in leaves])
 
 
-def _render_unchecked(node: Scalar, operands: dict[str, None]) -> str:
-    """Print float arithmetic without a check.  Add the operands that are not arithmetic themselves to `operands`."""
-    if not isinstance(node, Call) or not _may_overflow(node):
-        text = render(node)
-        if not is_constant(node) or not _is_finite(constant_of(node)):
-            operands[text] = None
-        return text
-    overload, arguments = node.overload, node.operands
-    assert isinstance(overload.engine, str), overload
-    printed = []
-    for position, argument in enumerate(arguments):
-        if overload.name in ("+", "-", "*") or (overload.name == "/" and position == 0):
-            printed.append(_render_unchecked(argument, operands))
-            continue
-        # These operations can turn infinity into a finite result (1 / infinity is 0), so the operand has its own check.
-        printed.append(render(argument))
-        if not is_constant(argument) or not _is_finite(constant_of(argument)):
-            operands[printed[-1]] = None
-    return overload.engine.format(*printed)
+def _unchecked_template(node: Call, leaves: list[Scalar]) -> str:
+    """Return the format string of float arithmetic without a check.  Add the scalars that fill its places to `leaves`."""
+    assert isinstance(node.overload.engine, str), node.overload
+    parts = []
+    for position, operand in enumerate(node.operands):
+        # The other operations can turn infinity into a finite result (1 / infinity is 0), so their operands have their own checks.
+        keeps_infinity = node.name in ("+", "-", "*") or (node.name == "/" and position == 0)
+        if keeps_infinity and isinstance(operand, Call) and _may_overflow(operand) and node.overload.engine.count(f"{{{position}}}") == 1:
+            parts.append(_unchecked_template(operand, leaves))
+        else:
+            parts.append(f"{{{len(leaves)}}}")
+            leaves.append(operand)
+    return node.overload.engine.format(*parts)
 
 
 def _is_finite(value: Datum) -> bool:
@@ -635,7 +664,7 @@ def _is_shared(node: Scalar) -> bool:
 
 _RENDERERS: dict[type[Scalar], Callable[[Any], str]] = {
     Constant: _render_constant,
-    **dict.fromkeys((ColumnRef, CellValue), lambda node: node.name),
+    **dict.fromkeys((ColumnRef, CellValue, LetValue), lambda node: node.name),
     EngineText: lambda node: node.text,
     Call: _render_call,
     Parameter: _render_parameter,
@@ -647,6 +676,7 @@ _RENDERERS: dict[type[Scalar], Callable[[Any], str]] = {
     InList: _render_in,
     Case: _render_case,
     Coalesce: lambda node: engine_coalesce(node, render),
+    Let: _render_let,
     Cast: _render_cast,
     AggregateCall: _render_aggregate,
     SubQuery: _render_sub_query,

@@ -42,6 +42,8 @@ from dsdb.sql.ir.scalars import (
     EngineText,
     InList,
     IsNull,
+    Let,
+    LetValue,
     Not,
     Or,
     Parameter,
@@ -50,8 +52,10 @@ from dsdb.sql.ir.scalars import (
     comparator_of,
     constant_of,
     flattened,
+    let_name,
     type_of,
 )
+from dsdb.sql.ir.sharing import free_let_values
 from dsdb.storage.datum import Datum
 from dsdb.storage.python_source import Source, tuple_of
 
@@ -127,9 +131,10 @@ def is_evaluable(bound: Scalar) -> bool:
 
 def is_fixed(bound: Scalar) -> bool:
     """Return whether an expression can be evaluated once for all rows: it has no column, and no call such as random()."""
-    return is_evaluable(bound) and not any(
-        isinstance(node, ColumnRef | CellValue | EngineText) or is_volatile(node) for node in own_nodes(bound)
-    )
+    nodes = own_nodes(bound)
+    if not is_evaluable(bound) or any(isinstance(node, ColumnRef | CellValue | EngineText) or is_volatile(node) for node in nodes):
+        return False
+    return LetValue not in map(type, nodes) or not free_let_values(bound)
 
 
 class Written(Scalar, frozen=True, eq=False):
@@ -195,7 +200,7 @@ class ScalarWriter:
 
     def write(self, node: Scalar) -> str:
         """Write a part of a scalar."""
-        if isinstance(node, ColumnRef | CellValue):
+        if isinstance(node, ColumnRef | CellValue | LetValue):
             return self.column(node.name)
         if isinstance(node, Parameter):
             return self.arguments.get(node.number) or f"{self.parameters}[{self.source.bind(node.number - 1, 'at')}]"
@@ -368,6 +373,9 @@ class ScalarWriter:
     def _cast(self, node: Cast) -> str:
         return self._converted(node.operands[0], cast_function(node.operands[0].type, node.type, explicit=node.is_explicit))
 
+    def _let(self, node: Let) -> str:
+        return self.with_columns(node.body, {let_name(at): self.write(value) for at, value in enumerate(node.values)})
+
     def _not(self, node: Not) -> str:
         term = self.write(node.operands[0])
         return self._strict(node.operands, [term], f"not {term}")
@@ -383,6 +391,7 @@ _WRITERS: dict[type[Scalar], Callable[[ScalarWriter, Any], str]] = {
     Case: ScalarWriter._case,
     Coalesce: ScalarWriter._coalesce,
     IsNull: lambda writer, node: writer.source.assign(f"{writer.write(node.operands[0])} is None"),
+    Let: ScalarWriter._let,
     Cast: ScalarWriter._cast,
     ChosenParameter: lambda writer, node: writer.source.assign(f"{writer.parameters}[{writer.write(node.operands[0])} - 1]"),
 }

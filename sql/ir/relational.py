@@ -316,6 +316,11 @@ class Compound(_Node):
         """The engine names of its columns, which are those of the left side."""
         return self.left.columns
 
+    @cached_property
+    def height(self) -> int:
+        """The number of set operations on the longest path to a SELECT."""
+        return 1 + max([side.height for side in (self.left, self.right) if isinstance(side, Compound)], default=0)
+
     def inputs(self) -> "Sequence[Relational]":
         """Return its queries of WITH, and its sides."""
         return (*self.ctes, self.left, self.right)

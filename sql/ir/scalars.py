@@ -1,9 +1,9 @@
 """The nodes of bound scalar expressions, and the functions that make them.
 
-    leaves        Constant, ColumnRef, Parameter; CellValue and EngineText
+    leaves        Constant, ColumnRef, Parameter; CellValue, LetValue and EngineText
     calls         Call, also for operators such as `+`; AggregateCall, with its ORDER BY, FILTER and OVER
     conditions    Comparison, InList, IsNull, Not, And, Or
-    others        Cast, Case, Coalesce, ChosenParameter, EngineSpelling; SubQuery and Quantified (`dsdb.sql.ir.relational`)
+    others        Cast, Case, Coalesce, Let, ChosenParameter, EngineSpelling; SubQuery and Quantified (`dsdb.sql.ir.relational`)
 
 Invariants:
 - A node never changes.  So trees share their parts, and one node may stand in several places.
@@ -743,6 +743,35 @@ class Case(Scalar, frozen=True, eq=False):
 
 class Coalesce(Scalar, frozen=True, eq=False):
     """The first of its operands that is not NULL."""
+
+
+class Let(Scalar, frozen=True, eq=False):
+    """Evaluates some values once, and then a body that refers to them (`dsdb.sql.ir.sharing`)."""
+
+    @property
+    def values(self) -> tuple[Scalar, ...]:
+        """All operands but the last.  Each has the `let_name` of its place."""
+        return self.operands[:-1]
+
+    @property
+    def body(self) -> Scalar:
+        """The last operand."""
+        return self.operands[-1]
+
+
+class LetValue(Scalar, frozen=True, eq=False):
+    """A value of the innermost `Let` in whose body it stands."""
+
+    name: str
+
+    def signature(self) -> object:
+        """Return its name."""
+        return self.name
+
+
+def let_name(place: int) -> str:
+    """Return the engine name of a value of a `Let`."""
+    return f"let_{place}"
 
 
 class ChosenParameter(Scalar, frozen=True, eq=False):

@@ -6,8 +6,8 @@ and end the process.  So `check_depth` bounds the depth before any of them runs.
 Invariants:
 - Each word without quotes is one WORD token, keyword or not: the parser decides.  Comments leave no trace.
 - `?` is always a token by itself, because only the parser can tell the parameter from the operators that contain it.
-- The tree of an accepted token list is at most about CHAIN_MAX + NESTING_MAX nodes deep.  Chains of AND and OR can be longer, because
-  the binder balances them.
+- The tree of an accepted token list is deep only along chains of operators.  Loops walk the flat ones (`dialect.chains`); others end at
+  Python's limit of recursion, with the same error.
 - Clients use this module to parse COPY, so it loads neither sqlglot nor trio.
 
 Not here: the forms of quotes and comments (`dsdb.sql.text.scanner`), and the values of most limits (`dsdb.sql.resources.limits`).
@@ -226,20 +226,20 @@ def check_depth(tokens: Sequence[Token]) -> None:
     """
     if len(tokens) <= NESTING_MAX:
         return
-    # One frame per open parenthesis: [operators in the current item, ANDs and ORs in the current condition, set operations in the frame].
-    frames: list[list[int]] = [[0, 0, 0]]
-    path_weight = 0
+    # One frame per open parenthesis: [operators in the current item, ANDs and ORs in the current condition, set operations, its level].
+    frames: list[list[int]] = [[0, 0, 0, 0]]
+    path_weight, word = 0, ""
     for token in tokens:
-        frame, word = frames[-1], token.word
+        frame, previous, word = frames[-1], word, token.word
         if word in _OPENERS:
-            frames.append([0, 0, 0])
-            if len(frames) > NESTING_MAX + 1:
+            frames.append([0, 0, 0, level := frame[3] if previous == word == "(" else frame[3] + 1])
+            if level > NESTING_MAX or len(frames) > CHAIN_MAX:
                 raise _too_complex(f"nested deeper than {NESTING_MAX} levels", token)
         elif word in _CLOSERS:
             if len(frames) > 1:
                 path_weight -= frames.pop()[0]
         elif word == ";":
-            frames, path_weight = [[0, 0, 0]], 0
+            frames, path_weight = [[0, 0, 0, 0]], 0
         elif word in _OPERATORS or token.kind is _OPERATOR:
             frame[0] += 1
             path_weight += 1

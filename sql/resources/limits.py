@@ -17,12 +17,12 @@ BODY_CHARS_MAX = 512 << 10
 PARAMETERS_MAX = 65_535
 """Parameters of one statement, as in PostgreSQL."""
 NESTING_MAX = 100
-"""Open parentheses, brackets and CASEs at any point."""
-CHAIN_MAX = 200
+"""Open parentheses, brackets and CASEs at any point.  Parentheses that open in a row, as in `((a OR b) OR c)`, count as one."""
+CHAIN_MAX = 4_000
 """Binary and prefix operators of one expression, with those of the parentheses around it, but without AND and OR."""
 CONNECTOR_MAX = 2_000
 """ANDs and ORs of one condition, without those in its parentheses."""
-SET_OPERATION_MAX = 100
+SET_OPERATION_MAX = 2_500
 """UNIONs, INTERSECTs and EXCEPTs in one query."""
 COLUMNS_MAX = 1_600
 """Columns of one table, as in PostgreSQL."""

@@ -9,7 +9,7 @@ Invariants:
 - SQL that has lost its facts is still right.  It only misses the fast paths for constants.
 """
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import NamedTuple, Self, TypeAlias
 
 from dsdb.sql.types.sql_type import DEFINITIONS, SqlType
@@ -108,4 +108,9 @@ def once(body: Callable[..., str], *operands: str) -> str:
     if all(operand.isidentifier() for operand in operands):
         return body(*operands)
     names = [f"operand_{place}" for place in range(len(operands))]
-    return f"invoke(lambda {', '.join(names)}: {body(*names)}, {', '.join(operands)})"
+    return invoked(body(*names), dict(zip(names, operands)))
+
+
+def invoked(body: str, values: Mapping[str, str]) -> str:
+    """Print an expression that has names for some values."""
+    return f"invoke(lambda {', '.join(values)}: {body}, {', '.join(values.values())})"

@@ -30,6 +30,7 @@ from dsdb.sql.bind.scalars.database_order import database_order, sorted_value
 from dsdb.sql.bind.scalars.overloads import canonical_value, make_call
 from dsdb.sql.bind.scalars.pattern_order import in_using_order
 from dsdb.sql.bind.scalars.records import without_stars
+from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.bind.stored.printer import lock_words
 from dsdb.sql.errors import (
     DatatypeMismatchError,
@@ -67,6 +68,7 @@ from dsdb.sql.ir.scalars import (
     type_of,
     with_sorted_values,
 )
+from dsdb.sql.parse.dialect.chains import set_operation_chain
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.parse.values_cells import CELLS
@@ -87,6 +89,11 @@ with deferrable_imports():
         with_added_columns,
         with_carried_columns,
     )
+
+UNBALANCED_HEIGHT_MAX = 8
+"""A longer chain of set operations gets a balanced tree."""
+FORMAT_5_SET_OPERATIONS_MAX = 100
+"""Longest chain that nodes of format 5 can parse."""
 
 
 def bind_query(state: QueryState, node: exp.Expr, environment: Environment) -> BoundQuery:
@@ -231,9 +238,31 @@ def _order_key(state: QueryState, raw: exp.Expr, columns: Sequence[RelationColum
 
 
 def _bind_set_operation(state: QueryState, node: exp.SetOperation, environment: Environment) -> BoundQuery:
-    _refuse_locks(node)
-    left, right = (_bind_with_unknowns(state, side, environment) for side in (node.this, node.expression))
-    return _combined(state, node, left, right)
+    chain = set_operation_chain(node)
+    if len(chain) > FORMAT_5_SET_OPERATIONS_MAX:
+        note_since(6)
+    for link in chain:
+        _refuse_locks(link)
+    bound = _bind_with_unknowns(state, chain[0].this, environment)
+    for link in chain:
+        bound = _combined(state, link, bound, _bind_with_unknowns(state, link.expression, environment))
+    return bound
+
+
+def _balanced(tree: Compound) -> Compound:
+    """Regroup a long chain that has got a further operand, so that its height grows logarithmically.  The operands keep their order.
+
+    (a UNION b) UNION c   ─▶   a UNION (b UNION ALL c)          (a EXCEPT b) EXCEPT c   ─▶   a EXCEPT (b UNION ALL c)
+    """
+    while isinstance(left := tree.left, Compound) and left.height > UNBALANCED_HEIGHT_MAX and left.operator is tree.operator:
+        earlier, later = [side.height if isinstance(side, Compound) else 0 for side in (left.right, tree.right)]
+        is_alike = left.is_distinct == tree.is_distinct or (tree.is_distinct and tree.operator is SetOperator.UNION)
+        if earlier > later or left.ctes or not is_alike:
+            break
+        operator = SetOperator.UNION if tree.operator is SetOperator.EXCEPT else tree.operator
+        right = Compound(operator, left.right, tree.right, tree.is_distinct and operator is SetOperator.INTERSECT)
+        tree = replace(tree, left=left.left, right=right)
+    return tree
 
 
 def _refuse_locks(node: exp.SetOperation) -> None:
@@ -265,7 +294,7 @@ def _combined(state: QueryState, node: exp.SetOperation, left: BoundQuery, right
         return _set_operation_by_keys(state, node, left, right)
     tree = Compound(SetOperator[word], left.tree, right.tree, is_distinct=bool(node.args.get("distinct")) and not is_spelled)
     columns = tuple(map(_merged_column, left.columns, right.columns))
-    bound = BoundQuery(tree=tree, columns=columns)
+    bound = BoundQuery(tree=_balanced(tree), columns=columns)
     if is_spelled:
         # Equal DECIMALs can have different digits (1.5 and 1.50).  DISTINCT ON keeps the digits of one of them.
         select, columns = _wrap(state, bound)

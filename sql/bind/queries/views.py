@@ -31,7 +31,7 @@ from dsdb.sql.ir.relational import Output, Select
 from dsdb.sql.resources.planning_work import TOKEN_CHARS, expect_tokens
 from dsdb.sql.types.sql_type import TIMESTAMP, TIMESTAMPTZ
 
-DEPTH_MAX = 32
+DEPTH_MAX = 50
 """Views within views.  Each level takes some of the interpreter's stack."""
 VIEWS_MAX = 1_000
 """Views in a statement, each counted as often as it is used."""

@@ -2,6 +2,7 @@
 
 Invariants:
 - A node without a rule is rejected (0A000).
+- A rule may use a bound operand several times, but binds it only once.  The binder keeps such copies from multiplying (`ir.sharing`).
 
 Not here: the rules (`leaves`, `conditions`, `operators`, `special_syntax`, `calls`).
 """
@@ -14,13 +15,15 @@ from sqlglot import exp
 
 from dsdb.sql.bind.scalars.coerce import coerce, coerce_condition
 from dsdb.sql.bind.scalars.exposed_types import find_exposed
-from dsdb.sql.bind.stored.notes import annotation_of
+from dsdb.sql.bind.stored.notes import annotation_of, note_since
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, SqlError, UndefinedFunctionError
 from dsdb.sql.ir.relational import SubQuery
 from dsdb.sql.ir.scalars import Parameter, ParameterTypes, Scalar, column_of, split_type
+from dsdb.sql.ir.sharing import with_let, without_nested_copies
+from dsdb.sql.parse.dialect.chains import operator_chain
 from dsdb.sql.parse.dialect.nodes import SPELLING
 from dsdb.sql.parse.dialect.printing import sql_of
 from dsdb.sql.parse.parser import position_of
@@ -33,6 +36,13 @@ STATEMENT_VALUES: tuple[tuple[str, SqlType], ...] = (("statement_timestamp", TIM
 statement_timestamp, now: the times at which the client's statement and its transaction began; session: the session's number, for
 functions that read the catalogue.
 """
+
+SMALL_NODES_MAX = 5
+"""An expression with more parsed nodes, or with a sub-query, may be too large to copy."""
+SEGMENT_OPERATORS = 32
+"""A chain of more than twice as many operators is cut into segments of this length."""
+FORMAT_5_OPERATORS_MAX = 200
+"""Longest chain that nodes of format 5 can parse."""
 
 
 class ScopeColumn(msgspec.Struct, frozen=True, kw_only=True):
@@ -172,13 +182,21 @@ class Binder:
         self.context = context
         self._ahead: dict[int, tuple[exp.Expr, Scalar]] = {}
         """The nodes of `bind_ahead` with their results, by id."""
+        self._count = 0
+        """Parsed nodes that it has bound."""
+        self._large: tuple[Scalar, ...] = ()
+        """The operands that the running rule has bound, except for small ones."""
         self._exposing: dict[int, tuple[exp.Expr, SqlType]] = {}
         """The nodes that expose a modifier or a domain, with that type, by id."""
 
     def bind(self, node: exp.Expr) -> Scalar:
         """Bind a node and all nodes below it."""
         if self._ahead and id(node) in self._ahead:
-            return self._ahead.pop(id(node))[1]
+            self._large += (bound := self._ahead.pop(id(node))[1],)
+            return bound
+        if isinstance(node, exp.Binary) and id(node.this) not in self._ahead and len(chain := operator_chain(node)) > 2 * SEGMENT_OPERATORS:
+            return self._bind_chain(chain)
+        siblings, count, self._large = self._large, self._count, ()
         rule = _RULES.get(type(node))
         if rule is None:
             raise FeatureNotSupportedError(f"the expression {_sql_excerpt(node)} is not supported", position=position_of(node))
@@ -192,6 +210,10 @@ class Binder:
             bound = bound.exposing(find_exposed(node, bound, self._exposed_of))
             if bound.exposed is not None:
                 self._exposing[id(node)] = (node, bound.exposed)
+        if self._large:
+            bound = without_nested_copies(bound, self._large)
+        self._count += 1
+        self._large = (*siblings, bound) if self._count - count > SMALL_NODES_MAX else siblings
         if (annotation := annotation_of(node)) is not None:
             annotation.type = bound.type
             annotation.declared = bound.declared_type
@@ -200,6 +222,20 @@ class Binder:
 
     def _exposed_of(self, node: exp.Expr | None) -> SqlType | None:
         return self._exposing[id(node)][1] if id(node) in self._exposing else None
+
+    def _bind_chain(self, chain: Sequence[exp.Expr]) -> Scalar:
+        """Bind a long chain of operators in a loop, and give it a shallow tree."""
+        if len(chain) > FORMAT_5_OPERATORS_MAX:
+            note_since(6)
+        siblings = self._large
+        bound = start = self.bind(chain[0])
+        for at, link in enumerate(chain[1:], start=1):
+            self._ahead[id(link.this)], self._large = (link.this, bound), ()
+            bound = self.bind(link)
+            if at % SEGMENT_OPERATORS == 0:
+                bound = start = with_let(bound, [start])
+        self._large = (*siblings, bound)
+        return bound
 
     def within(self, clause: str, *, allow_aggregates: bool = False) -> "Binder":
         """Return a binder for a part of the expression that counts as another clause."""
@@ -222,6 +258,7 @@ class Binder:
         """Bind a sub-query.  Its type is the type of its single column."""
         if self.context.bind_subquery is None:
             raise FeatureNotSupportedError(f"cannot use a sub-query in {self.context.clause}", position=position_of(node))
+        self._count += SMALL_NODES_MAX
         return self.context.bind_subquery(node, self.scope)
 
     def statement_value(self, name: str) -> Scalar:

@@ -14,6 +14,7 @@ from dsdb.sql.bind.scalars.coerce import (
     adapted_parameters,
     cast,
     coerce,
+    coerce_condition,
     in_collation,
     is_text_list,
     is_text_parameter,
@@ -387,7 +388,7 @@ def _bind_is(node: exp.Expr, binder: Binder) -> Scalar:
             return row_is_null(operand, is_negated=bool(node.args.get("negate")))
         result = _is_null(operand)
     else:
-        operand = binder.bind_condition(node.this, "IS TRUE" if what.this else "IS FALSE")
+        operand = coerce_condition(operand, "IS TRUE" if what.this else "IS FALSE")
         result = compare(Comparator.NOT_DISTINCT, operand, constant(bool(what.this), BOOL))
     return negated(result) if node.args.get("negate") else result
 

@@ -20,6 +20,7 @@ from sqlglot import exp
 from dsdb.sql.bind.facts import IS_DOMAIN_VALUE, IS_JSON_PATH, OF_EXTENSION, QUALIFIERS
 from dsdb.sql.catalog.code.named_types import id_of_type
 from dsdb.sql.errors import SqlError
+from dsdb.sql.parse.dialect.chains import operator_chain
 from dsdb.sql.parse.dialect.json_nodes import Formatted, IsJson, JsonCall, JsonColumn, JsonMember, NestedColumns, PassedValue
 from dsdb.sql.parse.dialect.nodes import (
     COMPARISONS,
@@ -129,6 +130,8 @@ class ExpressionPrinter:
         """Whether CASE takes several lines."""
         self.indent = 0
         """Of the lines that begin within an expression."""
+        self._links: dict[int, Printed] = {}
+        """The text of a chain so far, by the id of its last link, until the next link takes it."""
 
     def query(self, node: exp.Expr) -> str:
         """Print a sub-query without its parentheses."""
@@ -172,6 +175,10 @@ class ExpressionPrinter:
 
     def _printed(self, node: exp.Expr) -> Printed:
         node = without_parentheses(node)
+        if id(node) in self._links:
+            return self._links.pop(id(node))
+        for link in () if id(node.this) in self._links else operator_chain(node)[:-1]:
+            self._links[id(link)] = self._printed(link)
         printed = self._operation(node) or self._condition(node) or self._value(node) or Printed(self._special(node))
         return self._closed(printed)
 

@@ -16,6 +16,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.stored.expression_printer import BREAK, ExpressionPrinter, Level, Style
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
+from dsdb.sql.parse.dialect.chains import set_operation_chain
 from dsdb.sql.parse.dialect.nodes import CYCLE, ROW_VERSIONS, OverridingInsert, without_parentheses
 from dsdb.sql.parse.parser import parse_expression, parse_stored
 from dsdb.sql.parse.trees import copy_of, find_all
@@ -126,13 +127,7 @@ class _Printer(ExpressionPrinter):
             case exp.Select():
                 text += self._select(node)
             case exp.SetOperation():
-                word = node.key.upper() + ("" if node.args.get("distinct") else " ALL")
-                left, right = self._branch(node.this, node), self._branch(node.expression, node)
-                text = f"{text}{left.lstrip(' ')}" if left[0] != "(" or self.style is Style.PLAIN else text[:-1] + left
-                is_nested = left.endswith(f"{self._line(0)})") and self.style is not Style.PLAIN
-                text += (
-                    f"{' ' if is_nested else self._line(0)}{word}{self._line(0)}{right.lstrip() if self.style is Style.PLAIN else right}"
-                )
+                text = self._set_operations(node, text)
             case exp.Values():
                 text += f"VALUES {self._rows(node)}"
             case exp.Insert() | exp.Update() | exp.Delete() | exp.Merge():
@@ -141,16 +136,29 @@ class _Printer(ExpressionPrinter):
                 text += f"({self.query(node.this)})"
         return text + self._ending(node)
 
-    def _branch(self, node: exp.Expr, parent: exp.Expr) -> str:
-        """Print one side of a set operation.  PostgreSQL puts another one into parentheses, unless it is the same and on the left."""
+    def _set_operations(self, node: exp.SetOperation, start: str) -> str:
+        """Print a chain of set operations after its WITH, or after white space."""
+        chain, is_plain = set_operation_chain(node), self.style is Style.PLAIN
+        kinds = [link.key.upper() + ("" if link.args.get("distinct") else " ALL") for link in chain]
+        first = 0 if is_plain else max([at + 1 for at, kind in enumerate(kinds) if kind != kinds[-1]], default=0)
+        text = self._branch(chain[first].this)
+        for link, kind in zip(chain[first:], kinds[first:]):
+            left = link.this
+            while is_plain and link is not chain[0] and isinstance(left, exp.Subquery):
+                text, left = f"({text})", left.this
+            is_nested, right = text.endswith(f"{self._line(0)})") and not is_plain, self._branch(link.expression)
+            text += f"{' ' if is_nested else self._line(0)}{kind}{self._line(0)}{right.lstrip() if is_plain else right}"
+        return f"{start}{text.lstrip(' ')}" if text[0] != "(" or is_plain else start[:-1] + text
+
+    def _branch(self, node: exp.Expr) -> str:
+        """Print one side of a set operation.  PostgreSQL puts another one into parentheses."""
         if self.style is Style.PLAIN:
             return self.body(node)
         while isinstance(node, exp.Subquery) and not _has_clauses(node):
             node = node.this
         if _has_clauses(node):
             return f"({self.body(node)})"
-        is_same = node is parent.this and type(node) is type(parent) and node.args.get("distinct") == parent.args.get("distinct")
-        if is_same or not isinstance(node, exp.SetOperation):
+        if not isinstance(node, exp.SetOperation):
             return self.body(node)
         return f"({self._line(_NESTED_BLANKS)}{self.query(node)}{self._line(0)})"
 

@@ -83,6 +83,7 @@ _RULES: tuple[tuple[re.Pattern[str], _Make], ...] = tuple(
     for pattern, make in (
         # Errors that the binder makes the engine raise: error('[22003] …').  A UDF gives a JSON list of message, detail and hint.
         (_FROM_PYTHON + r"\[(?P<sqlstate>[0-9A-Z]{5})\](?: (?P<message>.*)|(?P<fields>\[[^\n]*\]))", _of_own),
+        (r"^Max expression depth limit", lambda _: errors.StatementTooComplexError("the statement is nested too deeply")),
         (r"Division by zero", lambda _: errors.DivisionByZeroError("division by zero")),
         (
             r"More than one row returned by a subquery",

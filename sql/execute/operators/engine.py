@@ -20,7 +20,7 @@ from functools import cached_property
 import pyarrow as pa
 
 from dsdb.large_imports import deferrable_imports
-from dsdb.sql.errors import FeatureNotSupportedError, NumericOutOfRangeError, OutOfMemoryError, SqlError
+from dsdb.sql.errors import FeatureNotSupportedError, NumericOutOfRangeError, OutOfMemoryError, SqlError, StatementTooComplexError
 from dsdb.sql.execute.operators.engine_runs import gathered, row_parts, run_strategy, stages_of, table_of
 from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.run import ALL, Consumer, OverBudgetError, Producer, Run, give
@@ -43,8 +43,9 @@ RECHECK_COST = 1_000_000
 """The work that the row executor spends on a query in which the engine has met a bad value.  Most such errors are right."""
 EXPLAINING = "explaining"
 """Under EXPLAIN ANALYZE, the key in `Run.shared` of a function that runs the stages of a query and notes what they did."""
-_VALUE_ERROR_CLASSES = ("21", "22", "23", "0A")
-"""Classes of SQLSTATEs: a sub-query with several rows, a bad value, a violated domain, and something that the engine refuses."""
+_VALUE_ERROR_CLASSES = ("21", "22", "23", "0A", "54001")
+"""Classes of SQLSTATEs: a sub-query with several rows, a bad value, a violated domain, and something that the engine refuses or
+finds too deep."""
 
 
 class Trials:
@@ -116,7 +117,7 @@ async def _streamed(
 
 async def _by_rows_instead(error: SqlError, query: EngineQuery, run: Run, compile_: Compiler) -> Result:
     """Run a query by rows after an error of the engine.  Raise that error if the row executor cannot do better."""
-    is_doubtful = query.is_guarded or isinstance(error, FeatureNotSupportedError)
+    is_doubtful = query.is_guarded or isinstance(error, FeatureNotSupportedError | StatementTooComplexError)
     is_forced = run.execution.session.settings["executor"] == Executor.ENGINE.value
     if query.by_rows is None or not error.sqlstate.startswith(_VALUE_ERROR_CLASSES) or (is_forced and not is_doubtful):
         raise error

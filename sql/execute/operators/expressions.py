@@ -30,7 +30,8 @@ from dsdb.sql.ir.evaluate import Evaluator, ScalarWriter, compile_scalar, is_eva
 from dsdb.sql.ir.properties import is_awaited, is_effect
 from dsdb.sql.ir.relational import SubQueryKind, own_nodes
 from dsdb.sql.ir.rewriting import nodes_in
-from dsdb.sql.ir.scalars import And, Call, Case, CellValue, Coalesce, ColumnRef, Comparator, Or, Scalar, column, comparator_of
+from dsdb.sql.ir.scalars import And, Call, Case, CellValue, Coalesce, ColumnRef, Comparator, Let, Or, Scalar, column, comparator_of
+from dsdb.sql.ir.sharing import free_let_values
 from dsdb.sql.plan.operators import PlannedQuery, Subplan, subplans_in
 from dsdb.sql.plan.tree.scalars import RUN_COST, is_immediate
 from dsdb.sql.python.vector_functions import VectorFunction
@@ -114,7 +115,7 @@ class AwaitingWriter(ScalarWriter):
             return self.source.assign(f"{result}({compared[0]})") if compared else result
         if isinstance(node, Call) and is_awaited(node):
             return self._once(node.origin, partial(self._awaited_call, node))
-        if isinstance(node, And | Or | Case | Coalesce):
+        if isinstance(node, And | Or | Case | Coalesce | Let):
             return super()._operation(node)
         # The node needs all its operands.  The awaited ones come first, and become columns.
         places = [at for at, operand in enumerate(node.operands) if not is_immediate(operand)]
@@ -130,6 +131,7 @@ class AwaitingWriter(ScalarWriter):
         """Write a scalar that waits only for a thread, if its values are long."""
         source = self.source
         names = list(dict.fromkeys([each.name for each in own_nodes(node) if isinstance(each, ColumnRef | CellValue)]))
+        names += sorted({each.name for each in free_let_values(node)}) if self.columns else ()
         if (is_long := long_values_test([node], positions_of(names))) is None:
             plain = ScalarWriter(source, self.rows, self.parameters)
             plain.columns = self.columns

@@ -17,11 +17,15 @@ from dsdb.sql.execute.operators.pulling import PulledRows
 from dsdb.sql.execute.operators.read_ahead import is_plain
 from dsdb.sql.execute.operators.run import ALL, READ_ROWS, Consumer, Producer, RowsFrom, Run, collect, give
 from dsdb.sql.execute.operators.steps import SeenRows, equality_key
+from dsdb.sql.execute.operators.trampoline import Trampoline
 from dsdb.sql.ir.scalars import ColumnRef, Scalar, SortKey
 from dsdb.sql.plan.operators import Append, CteScan, Filter, Limit, Operator, Project, RecursiveUnion, Scan, SetOperation, With
 from dsdb.sql.plan.tree.scalars import RUN_COST, is_immediate
 from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.table.table_rows import Row
+
+STACKED_QUERIES_MAX = 3
+"""If a WITH has more queries, they run on a `Trampoline`, because each may read the one before it."""
 
 
 def compile_append(append: Append, compile_: Compiler) -> Producer:
@@ -146,17 +150,21 @@ def compile_with(with_: With, compile_: Compiler) -> Producer:
     source = compile_(with_.source)
     queries = [(name, compile_(query), isinstance(query, RecursiveUnion)) for name, query in with_.queries]
 
-    async def produce(run: Run, consume: Consumer, wanted: int) -> int:
+    async def produce(run: Run, consume: Consumer, wanted: int, trampoline: Trampoline | None = None) -> int:
         async with AsyncExitStack() as begun:
             for name, query, is_recursive in queries:
                 is_lazy = is_recursive or name in with_.lazy
-                run = _with_rows(run, name, _on_demand(query, run, begun, is_recursive) if is_lazy else _once(query, run))
+                run = _with_rows(run, name, _on_demand(query, run, begun, is_recursive) if is_lazy else _once(query, run, trampoline))
             wanted = await source(run, consume, wanted)
             for name in reversed(with_.writes):
                 await run.ctes[name](run, 0, ALL)
         return wanted
 
-    return produce
+    async def produce_on_trampoline(run: Run, consume: Consumer, wanted: int) -> int:
+        trampoline = Trampoline()
+        return await trampoline.drive(produce(run, consume, wanted, trampoline))
+
+    return produce if len(queries) <= STACKED_QUERIES_MAX else produce_on_trampoline
 
 
 def _with_rows(run: Run, name: str, rows: RowsFrom) -> Run:
@@ -172,12 +180,20 @@ def _as_defined(reading: Run, defining: Run) -> Run:
     return run
 
 
-def _once(query: Producer, defining: Run) -> RowsFrom:
+def _once(query: Producer, defining: Run, trampoline: Trampoline | None) -> RowsFrom:
     """Return the function that runs a query of WITH to its end, for its first reader."""
+
+    def collected(reading: Run) -> Awaitable[Sequence[Row]]:
+        run = _as_defined(reading, defining)
+        if trampoline is None:
+            return collect(query, run)
+        if type(run.reader) is Lockstep:
+            run.reader = defining.reader
+        return trampoline.call(collect(query, run))
 
     async def rows(reading: Run, had: int, wanted: int) -> Sequence[Row]:
         if rows not in reading.shared:
-            await fill_once(reading.shared, rows, reading, lambda: collect(query, _as_defined(reading, defining)))
+            await fill_once(reading.shared, rows, reading, partial(collected, reading))
         return () if had else reading.shared[rows]
 
     return rows

@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from typing import TypeAlias
 
 from dsdb.sql.functions.python_udfs import define_udf
-from dsdb.sql.types.engine_operands import EngineRule, PrintedCall, once
+from dsdb.sql.types.engine_operands import EngineRule, PrintedCall
 from dsdb.sql.types.sql_type import BIGINT, TEXT
 from dsdb.storage.arrays import Numbers
 from dsdb.storage.encoding.array_header import HEADER_ITEMS_MAX, MARK, Header, header_of_bits
@@ -18,8 +18,6 @@ from dsdb.storage.encoding.array_header import HEADER_ITEMS_MAX, MARK, Header, h
 Printer: TypeAlias = Callable[[Sequence[str]], str]
 """Printed arguments → the SQL of a call."""
 
-REPEATED_CHARS_MAX = 600
-"""Longest argument that a guard repeats.  A lambda names longer ones, because nested guards would grow exponentially."""
 ARRAY_MACROS = (
     "array_bits(a, n) AS array_to_string(list_transform(list_slice(a, 1, n), lambda place: CAST(place IS NOT NULL AS TINYINT)), '')",
     f"has_array_header(a) AS CASE WHEN len(a) > {len(MARK)} AND list_extract(a, 1) IS NULL THEN array_bits(a, {len(MARK)}) = '{MARK}' END",
@@ -33,11 +31,7 @@ def guarded(arguments: Sequence[str], places: Sequence[int], flat: Printer, any_
         has_header = " OR ".join([f"has_array_header({given[place]})" for place in places])
         return f"(CASE WHEN {has_header} THEN {any_shape(given)} ELSE {flat(given)} END)"
 
-    if not places:
-        return flat(arguments)
-    if all(len(arguments[place]) <= REPEATED_CHARS_MAX for place in places):
-        return either(arguments)
-    return once(lambda *names: either(names), *arguments)
+    return either(arguments) if places else flat(arguments)
 
 
 def guarded_call(call: PrintedCall, places: Sequence[int], flat: str | EngineRule, any_shape: EngineRule) -> str:

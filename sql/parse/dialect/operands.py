@@ -4,6 +4,8 @@ Invariants:
 - Parentheses that only group leave no node, so they cannot change what the binder makes of an expression.
 """
 
+from collections.abc import Callable
+
 from sqlglot import exp
 
 from dsdb.sql.errors import ProgramLimitError, SqlSyntaxError
@@ -42,6 +44,8 @@ class OperandGrammar(CallGrammar):
     """The highest number of a parameter so far."""
     _marks: dict[int, int] | None = None
     """The number of each parameter that is written `?`, by the index of its token."""
+    _inner: tuple[int, int, exp.Expr] | None = None
+    """Parentheses that were parsed before those around them: the indexes of their first token and after their last, and their node."""
 
     def primary(self) -> exp.Expr:
         """Take an operand without subscripts and casts."""
@@ -155,10 +159,29 @@ class OperandGrammar(CallGrammar):
             return self.is_name(NO_NAME - {"ONLY"} | {"IS", "IN"}, ahead + 1) or self.after(ahead + 1) == "("
         return word in ("SELECT", "WITH")
 
+    def _from_inside(self, production: Callable[[], exp.Expr]) -> exp.Expr | None:
+        """Parse parentheses that open in a row from the inside out, so that `((a OR b) OR c)` needs no recursion.
+
+        A production of parentheses calls this first.  It gets its node if that is parsed already, and else None.
+        """
+        begin = end = self.index
+        if self._inner is not None and self._inner[0] == begin:
+            (_, self.index, node), self._inner = self._inner, None
+            return node
+        if self._inner is None or self._inner[0] != begin + 1:
+            while self.words[end] == "(":
+                end += 1
+            for at in range(end - 1, begin, -1):
+                self.index = at
+                node = production()
+                self._inner, self.index = (at, self.index, node), begin
+        return None
+
     def _parenthesized(self, *, may_be_empty: bool = False) -> exp.Expr:
         """Take parentheses with a query (a Subquery), one expression (a Paren) or a list (a Tuple)."""
+        if (node := self._from_inside(self._parenthesized)) is not None:
+            return node
         self.expect("(")
-        node: exp.Expr
         if self.is_query():
             node = exp.Subquery(this=self.query())
         elif self.peek() == ")" and (may_be_empty or self.is_stored):

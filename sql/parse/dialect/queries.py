@@ -63,7 +63,7 @@ class QueryGrammar(SourceGrammar):
     def _simple_query(self) -> exp.Expr:
         word = self.peek()
         if word == "(":
-            return exp.Subquery(this=self.wrapped(self.query))
+            return self._from_inside(self._simple_query) or exp.Subquery(this=self.wrapped(self.query))
         if word == "VALUES":
             rows = self.values()
             return self._with_alias(rows) if self.peek() == "AS" or self.is_stored else rows  # Lenient: the alias

@@ -123,6 +123,8 @@ class SourceGrammar(ExpressionGrammar):
         return node
 
     def _parenthesized_source(self) -> exp.Subquery:
+        if isinstance(parsed := self._from_inside(self._parenthesized_source), exp.Subquery):
+            return parsed
         self.expect("(")
         open_joins, self._open_joins = self._open_joins, 0
         if self.is_query():

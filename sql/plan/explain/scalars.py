@@ -24,6 +24,8 @@ from dsdb.sql.ir.scalars import (
     EngineText,
     InList,
     IsNull,
+    Let,
+    LetValue,
     Not,
     Or,
     Parameter,
@@ -32,6 +34,7 @@ from dsdb.sql.ir.scalars import (
     comparator_of,
     constant_of,
     is_constant,
+    let_name,
 )
 from dsdb.sql.plan.operators import PlannedQuery, Subplan, subplans_in
 from dsdb.sql.text.names import quoted_name, quoted_text
@@ -76,8 +79,11 @@ class ScalarPrinter:
         if is_constant(node):
             return _value(constant_of(node), node.type)
         match node:
-            case ColumnRef() | CellValue():
+            case ColumnRef() | CellValue() | LetValue():
                 return self._columns.get(node.name, node.name)
+            case Let():
+                values = ", ".join([f"{let_name(at)} = {self.text(value)}" for at, value in enumerate(node.values)])
+                return f"(LET {values} IN {self.text(node.body)})"
             case Parameter():
                 return self._parameter(node)
             case PlannedQuery():

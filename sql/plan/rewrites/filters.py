@@ -21,7 +21,19 @@ from dsdb.sql.ir.properties import (
     is_same,
     window_calls,
 )
-from dsdb.sql.ir.relational import Compound, Derived, Item, Join, JoinSide, Quantified, Query, Relational, Select, SetOperator, TableInput
+from dsdb.sql.ir.relational import (
+    Compound,
+    Derived,
+    Item,
+    Join,
+    JoinSide,
+    Quantified,
+    Query,
+    Relational,
+    Select,
+    SetOperator,
+    TableInput,
+)
 from dsdb.sql.ir.rewriting import column_names, columns_in, has_query, with_columns
 from dsdb.sql.ir.scalars import (
     ColumnRef,
@@ -39,6 +51,7 @@ from dsdb.sql.ir.scalars import (
     negated,
     null_test,
 )
+from dsdb.sql.ir.sharing import stays_small
 from dsdb.sql.plan.rewrites.conditions import weakened
 from dsdb.sql.plan.rewrites.context import Context, changed, group_columns, preserved_items
 from dsdb.sql.types.sql_type import BOOL, SqlType
@@ -224,6 +237,8 @@ def condition_below(select: Select, condition: Scalar) -> Scalar | None:
     own = set(select.columns)
     values = [outputs.get(name, node) for name, node in columns_in([condition]).items() if name in own]
     if any(group_aggregates(value) or has_query(value) or window_calls(value) or has_volatile(value) for value in values):
+        return None
+    if not stays_small([condition], outputs):
         return None
     below = with_columns(condition, outputs)
     if (select.limit and not (is_barrier(select.limit) and is_harmless(below))) or (is_grouped(select) and not group_columns(select)):

@@ -20,14 +20,17 @@ from dsdb.sql.ir.relational import (
     filler,
     sub_query,
 )
-from dsdb.sql.ir.rewriting import column_names, find_relations, has_query, relations_in, transformed, with_scalars_rewritten
+from dsdb.sql.ir.rewriting import column_names, find_relations, has_query, relations_in, scalars_in, transformed, with_scalars_rewritten
 from dsdb.sql.ir.scalars import ColumnRef, Scalar, column, column_of, conjunction, conjuncts_of
+from dsdb.sql.ir.sharing import stays_small
 from dsdb.sql.plan.rewrites.context import Context
 from dsdb.sql.plan.rewrites.copies import copied, may_copy
 from dsdb.sql.types.sql_type import BOOL
 
 COPIED_NODES_MAX = 500
 """Relational nodes in all copies of one query of WITH.  A chain of queries that each use the last twice would grow exponentially."""
+INLINED_HEIGHT_MAX = 100
+"""Levels of relational nodes in a query of WITH that is inlined.  A chain adds four with each query, and planning recurses through them."""
 
 
 def inline_common_tables(node: Relational, context: Context) -> Relational:
@@ -40,6 +43,7 @@ def inline_common_tables(node: Relational, context: Context) -> Relational:
     references = find_relations(node, CteReference)
     inlined: dict[str, Query] = {}
     uses = Counter(each.target for each in references)
+    too_large: set[str] = set()
 
     def expanded(each: Relational) -> Relational:
         if not isinstance(each, CteReference) or each.target not in inlined:
@@ -55,14 +59,25 @@ def inline_common_tables(node: Relational, context: Context) -> Relational:
             context.materialised.add(cte.name)
         elif not (cte.recursion or cte.is_materialized) and context.types.keys() >= set(cte.query.columns):
             # The binder repeats some scalars with their sub-queries.  Such a use stands in several places under one name.
-            are_apart = len({each.name for each in references if each.target == cte.name}) == uses[cte.name]
-            if uses[cte.name] == 1:
-                inlined[cte.name] = transformed(cte.query, expanded)
-            elif cte.is_materialized is False and are_apart and may_copy(query := transformed(cte.query, expanded), context):
-                inlined |= {cte.name: query} if uses[cte.name] * len(relations_in(query)) <= COPIED_NODES_MAX else {}
-    # The engine would obey NOT MATERIALIZED, and draw for each use.
-    kept = tuple([_materialised(cte) if cte.name in context.materialised else cte for cte in node.ctes if cte.name not in inlined])
+            are_apart = uses[cte.name] == 1 or len({each.name for each in references if each.target == cte.name}) == uses[cte.name]
+            if uses[cte.name] != 1 and not (cte.is_materialized is False and are_apart):
+                continue
+            query, count = transformed(cte.query, expanded), uses[cte.name]
+            if _height(query) > INLINED_HEIGHT_MAX or (count > 1 and count * len(relations_in(query)) > COPIED_NODES_MAX):
+                too_large.add(cte.name)
+            elif count == 1 or may_copy(query, context):
+                inlined[cte.name] = query
+    # The engine would inline them itself, and draw for each use of one that is NOT MATERIALIZED.
+    apart = context.materialised | too_large
+    kept = tuple([_materialised(cte) if cte.name in apart else cte for cte in node.ctes if cte.name not in inlined])
     return node if kept == node.ctes else transformed(replace(node, ctes=kept), expanded)
+
+
+def _height(query: Query) -> int:
+    height, level = 0, set[Relational]([query])
+    while level:
+        height, level = height + 1, {child for node in level for child in node.children}
+    return height
 
 
 def _materialised(cte: CommonTable) -> CommonTable:
@@ -127,6 +142,8 @@ def _merged(select: Select, at: int) -> Select | None:
     names = [*map(column_of, renamed.values()), *(inner.item_columns if inner.is_star else ())]
     are_columns = len(set(names)) == len(names) and set(inner.item_columns).issuperset(names)
     if not are_columns and not _may_substitute(select, inner, renamed.values()):
+        return None
+    if not are_columns and not stays_small(scalars_in(select), renamed):
         return None
     own, where = [Join(inner.first), *inner.joins], select.where
     if at:

@@ -92,7 +92,7 @@ def test_stored_texts_mean_what_they_meant_to_released_versions(line: str) -> No
     assert query_text(parse_query(text)) == printed(meaning)
 
 
-@pytest.mark.parametrize("form", ["(@)", "abs(@)", "CAST(@ AS int)", "CASE WHEN a THEN @ END", "ARRAY[@]", "(SELECT @)"])
+@pytest.mark.parametrize("form", ["(1 + @)", "abs(@)", "CAST(@ AS int)", "CASE WHEN a THEN @ END", "ARRAY[@]", "(SELECT @)"])
 def test_nesting_works_up_to_its_limit(form: str) -> None:
     opening, closing = form.split("@")
     parse_statements(f"SELECT {opening * NESTING_MAX}1{closing * NESTING_MAX}")

@@ -60,7 +60,7 @@ TRIED: dict[int, Callable[[int], object]] = {
     limits.TOKENS_MAX: check_token_count,
     limits.BODY_CHARS_MAX: lambda size: list(tokens_of("'" + "x" * (size - 2) + "'")),
     limits.PARAMETERS_MAX: lambda count: parse_statements(f"SELECT ${count}"),
-    limits.NESTING_MAX: lambda count: parse_statements("SELECT " + "(" * count + "1" + ")" * count),
+    limits.NESTING_MAX: lambda count: parse_statements("SELECT " + "abs(" * count + "1" + ")" * count),
     limits.CHAIN_MAX: lambda count: parse_statements("SELECT 1" + " + 1" * count),
     limits.CONNECTOR_MAX: lambda count: parse_statements("SELECT true" + " AND true" * count),
     limits.COLUMNS_MAX: lambda count: plan(f"CREATE TABLE t ({', '.join([f'c{n} INT' for n in range(count)])}, PRIMARY KEY (c0))"),

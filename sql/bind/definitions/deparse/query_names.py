@@ -46,11 +46,14 @@ def shows_names(query: exp.Expr) -> bool:
 
 def branches_of(query: exp.Expr) -> Iterator[exp.Expr]:
     """Yield the queries that set operations combine."""
-    if isinstance(query, exp.SetOperation | exp.Subquery):
-        yield from branches_of(query.this)
-        yield from branches_of(query.expression) if isinstance(query, exp.SetOperation) else ()
-    else:
-        yield query
+    pending = [query]
+    while pending:
+        if isinstance(node := pending.pop(), exp.SetOperation):
+            pending += [node.expression, node.this]
+        elif isinstance(node, exp.Subquery):
+            pending.append(node.this)
+        else:
+            yield node
 
 
 def put_sort_keys(root: exp.Expr) -> None:

@@ -1,0 +1,38 @@
+"""A seeded part of the search, and the forms that once grew exponentially."""
+
+from collections.abc import Iterator
+from contextlib import closing
+
+import pytest
+
+from tests.growth.__main__ import case_of
+from tests.growth.forms import Form
+from tests.growth.measure import Checker
+from tests.seeds import seeds
+
+
+@pytest.fixture(scope="module")
+def checker() -> Iterator[Checker]:
+    with closing(Checker()) as opened:
+        yield opened
+
+
+@pytest.mark.parametrize(
+    ("sql", "code", "way"),
+    [
+        ("replace(□, 'ß', 'ss')", "text", "output"),
+        ("nullif(□, 0)", "int4", "condition"),
+        ("(□ BETWEEN false AND bool_0)", "bool", "group"),
+        ("(□ IS TRUE)", "bool", "output"),
+        ("CASE □ WHEN 1 THEN k WHEN 2 THEN 1 / (k - k) END", "int4", "output"),
+        ("(□ * int4_0)", "int4", "views"),
+        ("(□ * int4_0)", "int4", "lateral"),
+    ],
+)
+def test_a_form_that_repeats_its_operand_grows_linearly(checker: Checker, sql: str, code: str, way: str) -> None:
+    assert checker.fault(Form(sql, code), way) is None
+
+
+@pytest.mark.parametrize("seed", seeds(quick=2, long=16))
+def test_nested_forms_grow_linearly(checker: Checker, seed: int) -> None:
+    assert checker.fault(*case_of(seed)) is None
