@@ -26,7 +26,7 @@ _READ_BYTES = 256 << 10
 _UNDERWAY_MAX = 256
 """Pieces of data on their way in one direction of a connection.  Then its sender must wait."""
 UNKNOWN = 0
-"""Stands for the ID of a node that has none yet."""
+"""Stands for the ID of a node that has none yet, and for a client."""
 
 
 class CutNetwork:
@@ -193,6 +193,8 @@ def _read_hello(peer: socket.socket) -> tuple[bytes, int]:
     data = b""
     while more := peer.recv(_READ_BYTES):
         data += more
+        if not RPC_MAGIC.startswith(data[: len(RPC_MAGIC)]):
+            break  # a client, which has learned the advertised address
         if len(data) >= len(RPC_MAGIC):
             frames = FrameReader().feed(data[len(RPC_MAGIC) :])
             if frames:

@@ -16,6 +16,10 @@ def test_another_node_takes_over_from_one_that_is_isolated_or_frozen(tmp_path: P
     with Cluster(tmp_path, settings={"isolation_mode": "postgres"}) as cluster:
         with dsdb.connect(cluster.dsdb_url, autocommit=True) as connection:
             connection.execute("CREATE TABLE t (id INT PRIMARY KEY)")
+        for door in cluster.network.doors:
+            # With a tenant, a client goes to an advertised address.
+            with dsdb.connect(door.address, tenant="t") as connection:
+                assert connection.execute("SELECT count(*) FROM t").fetchall() == [(0,)]
         for node in cluster.nodes:
             assert ask(node.database.dsdb_url, "SHOW transaction_isolation") == [("read committed",)]
         for count, (begin, end) in enumerate([(cluster.isolate, lambda _: cluster.heal()), (Node.freeze, Node.thaw)], 1):
