@@ -4,6 +4,7 @@ dsdb://user:password@h1:7432,h2:7432/db?autocommit=true&load_balance=random     
 dsdb://…?sslmode=verify-full&sslrootcert=ca.crt&sslcert=client.user.crt&sslkey=client.user.key      or certs_dir=DIR
 dsdb://…?sslrootcert=ca.crt      with a password (`passwords`) instead of a certificate
 h1:7432      user@h1/db      127.0.0.1       a URL without dsdb://, unless a directory has that name
+host=h1 port=7432 dbname=db                  a connection string of libpq, unless a directory has that name
 path/                                        an embedded database in this directory
 None                                         an embedded database in memory
 
@@ -18,6 +19,7 @@ from urllib.parse import parse_qsl, unquote
 
 import msgspec
 
+from dsdb.driver.connection_strings import is_like_pairs, url_of_pairs
 from dsdb.driver.passwords import Password
 from dsdb.errors import InterfaceError
 from dsdb.large_imports import deferrable_pattern
@@ -38,10 +40,12 @@ TLS_OPTIONS = ("sslmode", "sslrootcert", "sslcert", "sslkey", "certs_dir")
 
 _SCHEME = "dsdb://"
 _HOST = r"(?:\[[0-9a-fA-F:.]+\]|[\w-]+(?:\.[\w-]+)*)"
-_SURE_HOST = rf"(?:{_HOST}:\d+|[^/@?,\s]+@{_HOST}|localhost|\d+\.\d+\.\d+\.\d+|\[[0-9a-fA-F:.]+\])"
-_LIKE_URL = deferrable_pattern(rf"{_SURE_HOST}(?:,{_HOST}(?::\d+)?)*(?:/[^/?]*)?(?:\?.*)?")
-"""A URL without dsdb://.  Its first host must have a port or a user, or be an IP address or localhost."""
-_MISTYPED_URL = deferrable_pattern(rf"(?:\w\w+:/|dsdb:|dsdb//).*|(?:dsdb)?/+{_SURE_HOST}(?:[,/?].*)?", re.DOTALL)
+_SURE_HOST = rf"(?:{_HOST}:\d+|[^/@?,\s]+@{_HOST}(?::\d+)?|localhost|\d+\.\d+\.\d+\.\d+|\[[0-9a-fA-F:.]+\])"
+_LIKE_URL = deferrable_pattern(rf"(?:{_HOST},)*{_SURE_HOST}(?:,{_HOST}(?::\d+)?)*(?:/[^/?]*)?(?:\?.*)?")
+"""A URL without dsdb://.  One of its hosts must have a port or a user, or be an IP address or localhost."""
+_MISTYPED_URL = deferrable_pattern(
+    rf"(?:\w\w+:/|(?:dsdb|jdbc|postgres(?:ql)?)(?::|//)|localhost:|\d+(?:\.\d+){{3}}:|:\d).*|(?:dsdb)?/+{_SURE_HOST}(?:[,/?].*)?", re.DOTALL
+)
 """Mistyped URLs, which must not create a directory: dsdb:/h1, dsdb//h1, dsdb:h1, //h1:7432, postgresql://h1."""
 _SETTINGS = (
     *("application_name", "statement_timeout", "lock_timeout", "idle_in_transaction_session_timeout"),
@@ -87,8 +91,11 @@ def parse_target(target: str | os.PathLike[str] | None) -> Target:
     if target is None or target == ":memory:":
         return Target()
     text = os.fspath(target)
-    if _LIKE_URL.fullmatch(text) and not os.path.isdir(text):
-        text = _SCHEME + text
+    if not (text.startswith(_SCHEME) or os.path.isdir(text)):
+        if _LIKE_URL.fullmatch(text.strip()):
+            text = _SCHEME + text.strip()
+        elif isinstance(target, str) and "://" not in text.partition("=")[0] and is_like_pairs(text):
+            text = url_of_pairs(text)
     if not text.startswith(_SCHEME):
         if "://" in text or (_MISTYPED_URL.fullmatch(text) and not os.path.isdir(text)):
             shown = without_passwords(text)
