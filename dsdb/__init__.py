@@ -40,6 +40,7 @@ from dsdb.errors import (
     OperationalError,
     ProgrammingError,
     SerializationFailure,
+    SessionStateLost,
     UnknownOutcome,
     Warning,
 )
@@ -149,6 +150,7 @@ __all__ = [
     "Pool",
     "ProgrammingError",
     "SerializationFailure",
+    "SessionStateLost",
     "Time",
     "TimeFromTicks",
     "Timestamp",

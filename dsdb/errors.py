@@ -5,6 +5,7 @@ Exception ─┬─ Warning
                      └─ DatabaseError ─┬─ DataError            a value does not fit
                                        ├─ OperationalError     the connection, a node or a limit
                                        │    ├─ SerializationFailure      40001, 40P01: run the transaction again
+                                       │    ├─ SessionStateLost          a fail-over lost temporary tables, locks or the like
                                        │    └─ UnknownOutcome            40003: check whether it took effect
                                        ├─ IntegrityError       a violated constraint
                                        ├─ InternalError        a bug or damaged data
@@ -101,6 +102,10 @@ class SerializationFailure(OperationalError):
 
 class UnknownOutcome(OperationalError):
     """It is not known whether the statement took effect.  Check that before you run it again."""
+
+
+class SessionStateLost(OperationalError):
+    """The statement was not run, because the session broke and a new one lacks some of its state.  The message names that state."""
 
 
 class IdleTransactionEnded(OperationalError, ProgrammingError):

@@ -9,7 +9,8 @@
 Invariants:
 - A statement that may have run is never sent twice.
 - A statement above the node's size limit is refused here (54000), before anything is sent.
-- After a reconnect the driver runs the session's SET statements again, but not LISTEN (`notifications`).
+- After a reconnect the session has the same state, or the next statement fails and names what was lost (`failover`).
+- An interruption, such as Ctrl-C, cancels the running statement and keeps the session.
 - The lock is held for a whole exchange.  Only `cancel` ignores it, so that another thread can call it.
 - The state of the transaction is the one in the node's last answer (`Wire.transaction`), so it costs no request.
 
@@ -32,11 +33,11 @@ from dsdb import errors
 from dsdb.driver import results
 from dsdb.driver.cursor import Cursor
 from dsdb.driver.embedded import EmbeddedNode, open_node
+from dsdb.driver.failover.restoring import held_by, restore, setting_statements, state_lost
 from dsdb.driver.frames.adbc import AdbcConnection
 from dsdb.driver.giving import Given, dump_given, first_answer
 from dsdb.driver.hosts import open_wire
 from dsdb.driver.io import BLOCKING, Io
-from dsdb.driver.kept_settings import FAIL_TRANSACTION, KeptSettings
 from dsdb.driver.named_tables import with_files
 from dsdb.driver.notifications.waiting import Notifications
 from dsdb.driver.outcomes import (
@@ -51,12 +52,12 @@ from dsdb.driver.outcomes import (
 from dsdb.driver.parameters.names import Parameters
 from dsdb.driver.parameters.pipelines import Runs, encode_pipeline, packed
 from dsdb.driver.results import INLINE_ROWS_MAX, Answer, Streamed
-from dsdb.driver.statement_text import may_commit
+from dsdb.driver.statement_text import has_several, may_commit
 from dsdb.driver.target import Target, target_of
 from dsdb.driver.transaction_blocks import RUN_ATTEMPTS_MAX, TransactionBlock, run_with_retries
 from dsdb.driver.typeobjects import ConnectionExtensions
-from dsdb.driver.wire import NoticeText, Wire, WireClosedError
-from dsdb.errors import InterfaceError, OperationalError, error_of
+from dsdb.driver.wire import FAIL_TRANSACTION, NoticeText, Wire, WireClosedError
+from dsdb.errors import InterfaceError, OperationalError, SessionStateLost, error_of
 from dsdb.protocol.messages import Cancel, Complete, Credit, ErrorMessage, Execute, Ping, Pong, Rows, Schema, ServerMessage, encode_message
 from dsdb.sql.ports.transaction_status import Begin, TransactionStatus
 
@@ -65,6 +66,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 IDLE_IN_TRANSACTION = "25P03"
 """SQLSTATE of a session that the node ended because its transaction was idle for too long."""
+_CHANNELS = "the channels of LISTEN"
 
 
 class Connection(ConnectionExtensions, Notifications):
@@ -81,7 +83,9 @@ class Connection(ConnectionExtensions, Notifications):
         # The answer that still streams, and its current result.  The references are weak: if both objects are gone, the rest is not needed.
         self._answer: weakref.ref[Answer] | None = None
         self._streaming: weakref.ref[Streamed] | None = None
-        self._settings = KeptSettings()
+        # The state that fail-overs have lost, until a statement has reported it; None if there was no fail-over since.
+        self._lost_state: list[str] | None = None
+        self._has_failed_over = False
         self._autocommit = target.autocommit
         # Number of open `with transaction()` blocks, and whether the outermost one began the transaction.
         self._blocks = 0
@@ -164,6 +168,13 @@ class Connection(ConnectionExtensions, Notifications):
         return self._wire.notices
 
     @property
+    def session_state(self) -> list[str]:
+        """The state that this connection has and a new one would lack, in words: settings, temporary objects, locks and so on."""
+        wire = self._wire
+        channels = [_CHANNELS] * (wire.backlog.is_listening or wire.backlog.is_lost)
+        return [*[each.what for each in setting_statements(wire)], *held_by(wire), *(self._lost_state or ()), *channels]
+
+    @property
     def adbc(self) -> AdbcConnection:
         """This connection in ADBC's form, with which pandas' `read_sql` and `to_sql` exchange Arrow tables."""
         return AdbcConnection(self)
@@ -232,6 +243,9 @@ class Connection(ConnectionExtensions, Notifications):
             except WireClosedError as error:
                 hint = "Roll back an open transaction, then try again: the connection reconnects when it is used next."
                 raise OperationalError(str(error), sqlstate="08006", hint=hint) from None
+            except BaseException as error:
+                self._abandon_after(error)
+                raise
             assert type(answer) is Pong, answer
 
     def run(self, work: Callable[["Connection"], T], *, attempts_max: int = RUN_ATTEMPTS_MAX) -> T:
@@ -281,18 +295,17 @@ class Connection(ConnectionExtensions, Notifications):
             if self._streaming is not None:
                 self._check_open()
                 self._drain()
-            stream, first = self._exchange(sql, types, values, (*tables, *files, *given))
-            self._current_stream = stream
-            assert type(first) is Rows or type(first) is Schema, first
-            if self._settings.uncommitted and type(first) is Rows and first.tag in ("COMMIT", "ROLLBACK"):
-                self._settings.note_end(first.tag, in_transaction=self.in_transaction)
-            answer = Answer(self, stream, first)
-            if answer.streaming is not None:
-                self._answer, self._streaming = weakref.ref(answer), weakref.ref(answer.streaming)
-            else:
-                self._current_stream = 0
-            if type(first) is Rows and first.tag == "SET":
-                self._settings.keep(sql, types, values, in_transaction=self.in_transaction)
+            try:
+                stream, first = self._exchange(sql, types, values, (*tables, *files, *given))
+                assert type(first) is Rows or type(first) is Schema, first
+                answer = Answer(self, stream, first)
+                if answer.streaming is not None:
+                    self._answer, self._streaming = weakref.ref(answer), weakref.ref(answer.streaming)
+                else:
+                    self._current_stream = 0
+            except BaseException as error:
+                self._abandon_after(error)
+                raise
             return answer
 
     def run_packed(self, sql: str, pipeline: Sequence[Runs]) -> int:
@@ -300,16 +313,21 @@ class Connection(ConnectionExtensions, Notifications):
         with self._lock:
             self._check_open()
             self._drain()
-            wire, begin = self._usable_wire(), self._begins()
-            streams, data = encode_pipeline(wire, sql, pipeline, begin)
-            self._current_stream = streams[0]
+            wire, begin = self._usable_wire(sql), self._begins()
+            if wire.report is None:
+                wire.unreported.note(sql, b"", [], "", in_transaction=True)
             try:
+                streams, data = encode_pipeline(wire, sql, pipeline, begin)
+                self._current_stream = streams[0]
                 wire.send(data)
+                return self._pipeline_answers(sql, streams, begin)
             except WireClosedError as error:
                 # All statements but the last may have arrived.
                 self._current_stream = 0
                 raise self._lost(sql, error, begin) from None
-            return self._pipeline_answers(sql, streams, begin)
+            except BaseException as error:
+                self._abandon_after(error)
+                raise
 
     def run_pipeline(self, sql: str, rows: Sequence[Sequence[Any]]) -> int:
         """Do what `run_packed` does, for lists of parameters.  Released versions have this method."""
@@ -352,10 +370,15 @@ class Connection(ConnectionExtensions, Notifications):
         """Return the next message of a statement.  Raises the statement's error, or OperationalError if the connection broke."""
         self._check_process()
         with self._lock:
+            if stream != self._current_stream:
+                raise results.interrupted()
             try:
                 return self._receive(stream)
             except WireClosedError as error:
                 raise lost_reading(error, in_transaction=self.in_transaction) from None
+            except BaseException as error:
+                self._abandon_after(error)
+                raise
 
     def give_credit(self, stream: int, credit_bytes: int) -> None:
         """Allow the node to send more bytes of batches."""
@@ -367,7 +390,21 @@ class Connection(ConnectionExtensions, Notifications):
         with self._lock, contextlib.suppress(WireClosedError):
             self._wire.send(encode_message(Cancel(stream=stream, rows_only=True)))
 
+    def abandon(self, stream: int) -> None:
+        """Cancel a statement after an interruption, if it still runs."""
+        with self._lock:
+            if stream == self._current_stream and not self._wire.is_forked:
+                if self._streaming is not None and (streamed := self._streaming()) is not None:
+                    streamed.fail(results.interrupted())
+                self._end_statement(stream)
+                self._wire.abandon()
+
     # Internal.
+
+    def _abandon_after(self, error: BaseException) -> None:
+        """Free the wire for the next statement, if an exception has interrupted an exchange."""
+        if not isinstance(error, errors.Error) or self._wire.side.unanswered:
+            self.abandon(self._current_stream)
 
     def _check_open(self) -> None:
         if self._is_closed:
@@ -384,7 +421,7 @@ class Connection(ConnectionExtensions, Notifications):
         last_chance = False
         begin = self._begins()
         while True:
-            wire = self._usable_wire()
+            wire = self._usable_wire(sql)
             stream = wire.side.open_stream()
             try:
                 data = encode_execute(
@@ -426,9 +463,13 @@ class Connection(ConnectionExtensions, Notifications):
                 last_chance = True
                 continue
             except BaseException:
-                # A table could not be read.  The statement was ended, or the wire is closed.
                 self._current_stream = 0
+                if wire.report is None:
+                    wire.unreported.note(sql, types, values, None, in_transaction=True)
                 raise
+            if wire.report is None:
+                tag = message.tag if type(message) is Rows else ""
+                wire.unreported.note(sql, types, values, tag, in_transaction=bool(wire.transaction))
             if type(message) is ErrorMessage:
                 self._current_stream = 0
                 raise self._failed(error_of_message(message, sql, has_parameters=bool(values)))
@@ -450,45 +491,59 @@ class Connection(ConnectionExtensions, Notifications):
             self._end_statement(stream)
         return message
 
-    def _usable_wire(self) -> Wire:
-        """Return the open wire, or reconnect if it broke.  Raises OperationalError if a transaction was lost with it."""
+    def _usable_wire(self, sql: str = "") -> Wire:
+        """Return the wire for a text, after a reconnect if it broke.  Raises OperationalError if a transaction or other state was lost."""
         self._check_open()
+        if self._wire.side.unanswered:
+            self._wire.abandon()  # a second interruption has prevented that
+        if not self._wire.is_usable():
+            self._reconnect()
         wire = self._wire
-        if wire.is_usable():
-            return wire
+        # A single statement can only end a failed transaction.  Programs ignore the errors of such clean-up, so the next one reports.
+        if self._lost_state is not None and (wire.transaction is not TransactionStatus.FAILED or has_several(sql)):
+            names, self._lost_state = self._lost_state, None
+            if names:
+                raise state_lost(names + [_CHANNELS] * wire.backlog.take_loss())
+            wire.backlog.check(once=True)
+        return wire
+
+    def _reconnect(self) -> None:
+        wire = self._wire
         if wire.transaction:
             if wire.final_error is not None and wire.final_error.sqlstate == IDLE_IN_TRANSACTION:
                 self._lose_transaction()
                 raise error_of_message(wire.final_error)
             why = wire.final_error.message if wire.final_error is not None else "it was closed"
             raise self._lost("", WireClosedError(why), Begin.NO)
-        return self._reconnect()
-
-    def _reconnect(self) -> Wire:
-        lost = self._wire
-        lost.close()
-        lost.backlog.check(once=True)
-        wire = self._wire = open_wire(self._target, self._io)
-        wire.notices, wire.backlog = lost.notices, lost.backlog
-        self._settings.restore(wire, has_lost_transaction=self._is_lost)
-        self._is_lost = False
-        return wire
+        new = open_wire(self._target, self._io)
+        try:
+            names = restore(wire, new, has_lost_transaction=self._is_lost)
+        except SessionStateLost:
+            self.close()
+            raise
+        new.notices, new.backlog = wire.notices, wire.backlog
+        self._wire, self._lost_state = new, [*(self._lost_state or ()), *names]
+        self._is_lost, self._has_failed_over = False, True
 
     def _drain(self) -> None:
         """Read or cancel the rest of the previous answer, so that the wire is free for the next statement."""
         answer = self._answer() if self._answer is not None else None
         streamed = self._streaming() if self._streaming is not None else None
-        if answer is not None:
-            answer.drain(keep=True)
-        elif streamed is not None:
-            # The cursor was deleted, but the reader of its batches is still in use.
-            streamed.drain(keep=True)
-        stream = self._current_stream
-        if stream and not self._wire.is_closed:
-            self.cancel_stream(stream)
-            with contextlib.suppress(errors.DatabaseError):
-                while self._current_stream:
-                    self.next_message(stream)
+        try:
+            if answer is not None:
+                answer.drain(keep=True)
+            elif streamed is not None:
+                # The cursor was deleted, but the reader of its batches is still in use.
+                streamed.drain(keep=True)
+            stream = self._current_stream
+            if stream and not self._wire.is_closed and self._wire.side.unanswered:
+                self.cancel_stream(stream)
+                with contextlib.suppress(errors.DatabaseError):
+                    while self._current_stream:
+                        self.next_message(stream)
+        except BaseException as error:
+            self._abandon_after(error)
+            raise
         self._current_stream = 0
         self._answer = self._streaming = None
 
@@ -535,11 +590,13 @@ class Connection(ConnectionExtensions, Notifications):
                     raise
                 self._lose_transaction()  # the end of the session has rolled it back
                 return
+            except BaseException as error:
+                self._abandon_after(error)
+                raise
             finally:
                 self._is_lost = False
             assert type(answer) is Rows, answer
             self._current_stream = 0
-            self._settings.note_end(answer.tag, in_transaction=self.in_transaction)
             if commit and answer.tag != "COMMIT":
                 reason = "" if self._failure is None else self._failure.message
                 raise error_of("25P02", f"the transaction was rolled back, as a statement had failed: {reason}") from self._failure
@@ -553,6 +610,8 @@ class Connection(ConnectionExtensions, Notifications):
 
     def _failed(self, error: errors.DatabaseError) -> errors.DatabaseError:
         """Keep an error for `commit`, unless it only says that the transaction had failed before."""
+        if self._has_failed_over and error.sqlstate == "55000" and error.message.startswith(("currval", "lastval")):
+            error.detail = "An earlier session of this connection was lost, and with it the values of currval and lastval."
         self._failure = self._failure if error.sqlstate == "25P02" else copy.copy(error)
         return error
 
@@ -568,7 +627,7 @@ class Connection(ConnectionExtensions, Notifications):
 
     def _lose_transaction(self) -> bool:
         """Record that the connection broke.  Returns whether a transaction was open."""
-        was_open, self._settings.uncommitted = self.in_transaction, {}
+        was_open = self.in_transaction
         self._is_lost = was_open or self._is_block_transaction
         self._wire.transaction, self._failure = TransactionStatus.NONE, errors.Error("the connection was lost")
         return was_open
@@ -576,10 +635,14 @@ class Connection(ConnectionExtensions, Notifications):
     def _lost(self, sql: str, error: WireClosedError, begin: Begin) -> errors.DatabaseError:
         """Return the error for a statement whose connection broke.  sql: empty if the node did not start the statement."""
         if not self._lose_transaction() and begin is Begin.NO:
-            return lost_in_autocommit(sql, error)
-        # A COMMIT has ended the transaction in one way or the other.
-        self._is_lost = self._is_lost and not (sql and may_commit(sql))
-        return lost_in_transaction(sql, error)
+            lost = lost_in_autocommit(sql, error)
+        else:
+            # A COMMIT has ended the transaction in one way or the other.
+            self._is_lost = self._is_lost and not (sql and may_commit(sql))
+            lost = lost_in_transaction(sql, error)
+        if held := held_by(self._wire):
+            lost.detail = f"{lost.detail or ''}  Lost with the session: {', '.join(held)}.".lstrip()
+        return lost
 
 
 def connect(

@@ -474,6 +474,11 @@ class Cursor:
             self._rows, self._at = rows, 0
             self._rows_before -= len(rows)
             raise
+        except KeyboardInterrupt as interrupt:
+            if type(self._result) is Streamed:
+                self._rows, self._unread = [], None
+                self._result.fail(interrupt)
+            raise
 
     def _batches_left(self, result: Streamed) -> "Iterator[pa.RecordBatch]":
         if self._unread is not None:

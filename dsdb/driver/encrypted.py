@@ -1,10 +1,11 @@
-"""TLS for the driver: a socket with the methods that `Wire` uses, and the certificates of a target.
+"""TLS for the driver: the encryption of a socket, and the certificates of a target.
 
 Python's `ssl.SSLSocket` is not enough.  One thread may send a Cancel while another waits for an answer, but only one thread at a time may
 call OpenSSL.  So a lock is held while bytes are encrypted or decrypted, but not while waiting for the network.
 
 Invariants:
-- Bytes are sent in the order of their encryption, because only `sendall` encrypts, and `Wire` calls it from one thread at a time.
+- Bytes are sent in the order of their encryption, because only `send` encrypts, and `Wire` calls it from one thread at a time.
+- An interruption during a wait loses no bytes.  One during decryption may, and so closes the socket.
 """
 
 import socket
@@ -13,6 +14,7 @@ import threading
 from pathlib import Path
 
 from dsdb.driver.passwords import NoPasswordError
+from dsdb.driver.socket_buffers import SendBuffer
 from dsdb.driver.target import Target
 from dsdb.errors import InterfaceError
 from dsdb.tls.channel import TlsChannel
@@ -31,6 +33,9 @@ class EncryptedSocket:
     def __init__(self, sock: socket.socket, context: ssl.SSLContext, host: str) -> None:
         """Run the TLS handshake.  Raises OSError.  The caller must then close the socket."""
         self._socket = sock
+        self._sent = SendBuffer(sock)
+        self._received: list[bytes] = []
+        """Bytes that have left the socket, and are not decrypted yet."""
         self._lock = threading.Lock()
         self._read_bytes = _READ_BYTES
         self._channel = TlsChannel(context, is_server=False, host=host)
@@ -45,9 +50,9 @@ class EncryptedSocket:
 
     def _send_outgoing(self) -> None:
         if data := self._channel.outgoing():
-            self._socket.sendall(data)
+            self._sent.send(data)
 
-    def sendall(self, data: bytes) -> None:
+    def send(self, data: bytes) -> None:
         """Encrypt and send all bytes.  Raises OSError."""
         try:
             with self._lock:
@@ -55,47 +60,31 @@ class EncryptedSocket:
                 encrypted = self._channel.outgoing()
         except HandshakeError as error:
             raise ConnectionError(str(error)) from None
-        self._socket.sendall(encrypted)
+        self._sent.send(encrypted)
 
-    def recv(self, bytes_max: int, flags: int = 0) -> bytes:
-        """Receive at least one byte, or b"" at the end.  Raises OSError.
-
-        With flags, which are used for peeking, this returns encrypted bytes.  They only show that there is something to read.
-        """
-        if flags:
-            return self._socket.recv(bytes_max, flags)
-        try:
-            while True:
+    def receive_into(self, chunks: list[bytes | memoryview]) -> None:
+        """Append at least one decrypted byte to a list, or b"" at the end.  Raises OSError."""
+        while True:
+            if not self.has_unread:
+                self._received.extend(map(self._socket.recv, (self._read_bytes,)))
+                self._read_bytes = _READ_BYTES_MORE if len(self._received[0]) == self._read_bytes else _READ_BYTES
+            try:
                 with self._lock:
-                    data = None if self._channel.is_drained else self._channel.read(bytes_max)
-                if data is not None:
-                    return data
-                received = self._socket.recv(self._read_bytes)
-                self._read_bytes = _READ_BYTES_MORE if len(received) == self._read_bytes else _READ_BYTES
-                with self._lock:
-                    self._channel.feed(received)
-                    data = self._channel.read(bytes_max)
-                if data is not None:
-                    return data
-        except HandshakeError as error:
-            raise ConnectionError(str(error)) from None
+                    if self._received:
+                        self._channel.feed(self._received.pop())
+                    if (data := self._channel.read(2 * _READ_BYTES_MORE)) is not None:
+                        chunks.append(data)
+                        return
+            except HandshakeError as error:
+                raise ConnectionError(str(error)) from None
+            except BaseException:
+                self._socket.close()
+                raise
 
     @property
     def has_unread(self) -> bool:
-        """Whether bytes have left the socket that `recv` has not returned."""
-        return not self._channel.is_drained
-
-    def fileno(self) -> int:
-        """Return the socket's number, for `select`."""
-        return self._socket.fileno()
-
-    def settimeout(self, seconds: float | None) -> None:
-        """Set the time after which blocking calls raise TimeoutError."""
-        self._socket.settimeout(seconds)
-
-    def close(self) -> None:
-        """Close the socket without a TLS shutdown."""
-        self._socket.close()
+        """Whether bytes have left the socket that `receive_into` has not passed on."""
+        return bool(self._received) or not self._channel.is_drained
 
 
 def context_of(target: Target, *, has_password: bool) -> ssl.SSLContext | None:

@@ -2,7 +2,7 @@
 
 Invariants:
 - Each announced table is ended by a TableEnd, also after an error, so that the connection stays usable.  If rows are missing, the TableEnd
-  says so, and the node fails the statement.
+  says so, and the node fails the statement.  After an interruption, `Wire.abandon` ends them instead.
 - The statement cannot take effect before the last TableEnd is sent.
 - Sending stops when the node answers early.
 """

@@ -17,7 +17,7 @@ from collections.abc import Callable
 
 from dsdb.driver.connection import Connection
 from dsdb.driver.tenants import Leaseholder, NodeDialer, Tenant, find_leaseholder
-from dsdb.errors import Error, InterfaceError, OperationalError
+from dsdb.errors import Error, InterfaceError, OperationalError, SessionStateLost
 
 SIZE_MAX = 10
 WAIT_S = 30.0
@@ -55,6 +55,8 @@ class Lender:
         connection, node = self._take_at(None), None
         try:
             node = find_leaseholder(connection, tenant)
+        except SessionStateLost:
+            raise
         except OperationalError:
             connection.close()  # its node may be cut off
         finally:

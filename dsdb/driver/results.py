@@ -16,7 +16,7 @@ from datetime import UTC
 from typing import TYPE_CHECKING, Any, Protocol
 
 from dsdb.driver.values import Loader, Shape, python_error, shape_of
-from dsdb.errors import DatabaseError
+from dsdb.errors import DatabaseError, error_of
 from dsdb.protocol.messages import Batch, Column, Complete, Rows, Schema, ServerMessage
 from dsdb.sql.errors import SqlError
 
@@ -39,6 +39,9 @@ class Source(Protocol):
 
     def cancel_stream(self, stream: int) -> None:
         """Stop a result whose remaining rows are not needed.  This does not fail the transaction."""
+
+    def abandon(self, stream: int) -> None:
+        """Cancel a statement after an interruption, if it still runs."""
 
 
 class Inline:
@@ -74,6 +77,13 @@ class Streamed:
 
     def next_batch(self) -> "pa.RecordBatch | None":
         """Return the next batch, or None at the end.  Raises the error that ended the result."""
+        try:
+            return self._next_batch()
+        except BaseException as error:
+            self.fail(error)
+            raise
+
+    def _next_batch(self) -> "pa.RecordBatch | None":
         if self._kept:
             return self._read(self._kept.popleft())
         if self._error is not None:
@@ -100,7 +110,17 @@ class Streamed:
                 self._source.give_credit(self._stream, len(message.arrow))
         except DatabaseError as error:
             # Later fetches of this result raise the error, not the next statement.
+            self.fail(error)
+
+    def fail(self, error: BaseException) -> None:
+        """End the result after an error or an interruption.  Rows may be missing, so later fetches fail."""
+        self.is_ended = True
+        if isinstance(error, DatabaseError):
             self._error = error
+        else:
+            self._error = interrupted()
+            self._kept.clear()
+            self._source.abandon(self._stream)
 
     def _read(self, message: Batch) -> "pa.RecordBatch":
         import pyarrow as pa
@@ -108,11 +128,7 @@ class Streamed:
         return pa.ipc.read_record_batch(pa.py_buffer(message.arrow), self.schema)
 
     def _receive(self) -> Batch | None:
-        try:
-            message = self._source.next_message(self._stream)
-        except BaseException:
-            self.is_ended = True
-            raise
+        message = self._source.next_message(self._stream)
         if isinstance(message, Batch):
             return message
         assert isinstance(message, Complete), message
@@ -164,6 +180,11 @@ class Answer:
             more, self.streaming = self.streaming.has_more_results, None
             if more:
                 self._read_ahead(self._source.next_message(self._stream))
+
+
+def interrupted() -> DatabaseError:
+    """Return the error for a fetch from a result whose statement was interrupted."""
+    return error_of("57014", "the statement was interrupted, and the rest of its result is gone")
 
 
 def loaded_rows(shape: Shape, batch: "pa.RecordBatch") -> list[tuple[Any, ...]]:

@@ -15,12 +15,12 @@ import json
 import random
 import time
 from collections.abc import Callable, Generator, Iterator, Sequence
-from contextlib import AbstractContextManager, closing, nullcontext, suppress
+from contextlib import AbstractContextManager, closing, nullcontext
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from dsdb.driver.giving import Given, Source
 from dsdb.driver.results import Answer, Inline
-from dsdb.errors import DatabaseError, DataError, OperationalError, ProgrammingError
+from dsdb.errors import DatabaseError, DataError, OperationalError, ProgrammingError, SessionStateLost
 from dsdb.files.options import FileOptions
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.text.plurals import counted
@@ -126,8 +126,13 @@ class ResumableImport:
     def end(self) -> int:
         """Make the node forget a finished import.  Returns the number of rows."""
         # If this fails, the node lists the finished import for a day, which does no harm.
-        with suppress(DatabaseError):
+        try:
             self._retry(lambda _: self._ran(f"IMPORT INTO {self._table} FORGET {self.job_id}"))
+        except SessionStateLost as error:
+            error.detail = "The import is complete."
+            raise
+        except DatabaseError:
+            pass
         return self.rows
 
     def _found(self) -> tuple[int, int, bool]:
@@ -162,6 +167,8 @@ class ResumableImport:
         while True:
             try:
                 return step(failed_at is not None)
+            except SessionStateLost:
+                raise
             except DatabaseError as error:
                 failed_at = failed_at or time.monotonic()
                 if not (error.sqlstate or "").startswith(_PASSING) or time.monotonic() - failed_at > RETRY_S:

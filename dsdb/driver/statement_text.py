@@ -70,11 +70,6 @@ def is_read_only(sql: str) -> bool:
     return first_word(sql) in _READING and not has_several(sql)
 
 
-def is_setting(sql: str) -> bool:
-    """Return whether a text is a single SET, RESET or DISCARD statement."""
-    return first_word(sql) in ("set", "reset", "discard") and not has_several(sql)
-
-
 _COMMITTING = frozenset({"commit", "end", "alter", ""})
 
 

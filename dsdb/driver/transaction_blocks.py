@@ -56,11 +56,14 @@ class TransactionBlock:
                 host.end_transaction(commit=True)
             return
         # Raise only the block's own exception.  If the rollback fails, the connection broke, and the transaction is lost anyway.
-        with contextlib.suppress(Error):
+        try:
             if savepoint is not None:
                 host.run_statement(f"ROLLBACK TO SAVEPOINT {savepoint}", ())
                 host.run_statement(f"RELEASE SAVEPOINT {savepoint}", ())
-        host.leave_block()
+        except Error:
+            pass
+        finally:
+            host.leave_block()
         if savepoint is None:
             with contextlib.suppress(Error):
                 host.end_transaction(commit=False)

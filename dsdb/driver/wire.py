@@ -1,7 +1,7 @@
 """A socket to one node, which sends and receives messages.
 
 Invariants:
-- After an error, or an interruption within a message, a Wire is closed and stays closed.
+- After an error a Wire is closed and stays closed.  After an interruption, such as Ctrl-C, `abandon` makes it usable again.
 - If `send` raises an error, the node has not received the last frame, so it cannot have acted on it.
 - On Linux, an operation on a failed node or network ends with an error after about SILENCE_MAX_S.
 """
@@ -11,34 +11,37 @@ import os
 import secrets
 import select
 import socket
-import sys
 import threading
 import time
-from collections import deque
 from typing import TYPE_CHECKING
 
+from dsdb.driver.failover.unreported import UnreportedState
 from dsdb.driver.io import Io
 from dsdb.driver.notifications.backlog import Backlog
 from dsdb.driver.passwords import password_for
+from dsdb.driver.socket_buffers import ReceiveBuffer, SendBuffer
 from dsdb.driver.target import Target
 from dsdb.errors import DatabaseError, OperationalError, error_of
 from dsdb.protocol.errors import ProtocolError
-from dsdb.protocol.frames import LENGTH_BYTES, RESPONSE_BYTES_MAX, SQL_MAGIC, FrameReader
+from dsdb.protocol.frames import SQL_MAGIC
 from dsdb.protocol.messages import (
-    BATCH_HEAD_BYTES,
     SESSION_STREAM,
     Bye,
+    Cancel,
     Challenge,
     Complete,
     ErrorMessage,
+    Execute,
     Hello,
     Listening,
     Notice,
     Notification,
+    Ping,
     Pong,
     Proof,
     Rows,
     ServerMessage,
+    SessionReport,
     Welcome,
     decode_server_message,
     encode_message,
@@ -53,11 +56,10 @@ if TYPE_CHECKING:
     from dsdb.driver.encrypted import EncryptedSocket
     from dsdb.sql.passwords.scram import ClientExchange
 
-_READ_BYTES = 64 << 10
-_READ_BYTES_INSIDE_FRAME = 1 << 20
-_LARGE_BYTES = 64 << 10
-"""If at least this many bytes of a frame are missing, they are read directly into its final buffer, without a copy."""
-_ALIGNMENT = 64
+ABANDON_S = 5.0
+"""Time in which a node must end an interrupted statement.  Then the driver gives up the session."""
+FAIL_TRANSACTION = 'ROLLBACK TO SAVEPOINT "of a lost transaction"'
+"""No savepoint has this name, so the statement fails its transaction."""
 _NOTICES_KEPT_MAX = 100
 _ENDED = "the session has ended, for instance because the node stopped, an operator ended it, or the client took no rows for too long"
 SILENCE_MAX_S = 15
@@ -69,19 +71,8 @@ _JUST_NOW_S = 0.000_2
 _DONT_WAIT = int(getattr(socket, "MSG_DONTWAIT", 0))
 """0 on Windows, which lacks the flag."""
 _PEEK = int(socket.MSG_PEEK) | _DONT_WAIT
-_WAIT_ALL = int(socket.MSG_WAITALL)
 _NOTHING = Pong()
 """The sentinel for no message."""
-
-
-def _aligned(frame_bytes: int) -> memoryview:
-    """Return a buffer for a frame.  The columns of a record batch in it are aligned as Arrow prefers."""
-    arrow = sys.modules.get("pyarrow")
-    if arrow is None:
-        # Loading pyarrow takes 0.2 s.  Programs that read record batches have loaded it already.
-        return memoryview(bytearray(frame_bytes))
-    before = -BATCH_HEAD_BYTES % _ALIGNMENT
-    return memoryview(arrow.allocate_buffer(before + frame_bytes)).cast("B")[before:]
 
 
 class WireClosedError(Exception):
@@ -145,12 +136,13 @@ if hasattr(os, "register_at_fork"):
 class Wire:
     """A socket that speaks the protocol."""
 
-    def __init__(self, sock: "socket.socket | EncryptedSocket") -> None:
+    def __init__(self, sock: socket.socket) -> None:
         self._forks = _forks
         self._socket = sock
-        self._reader = FrameReader(frame_bytes_max=RESPONSE_BYTES_MAX)
+        self._encrypted: EncryptedSocket | None = None
+        self._received = ReceiveBuffer(sock)
+        self._send_all = SendBuffer(sock).send
         self._send_lock = threading.Lock()
-        self._waiting: deque[ServerMessage] = deque()
         self._read_at = -math.inf
         self.side = ClientSide()
         self.notices: list[NoticeText] = []
@@ -160,6 +152,9 @@ class Wire:
         self.transaction = TransactionStatus.NONE
         self.final_error: ErrorMessage | None = None
         self.welcome = Welcome(session_id=0, node_id=0, server_version="")
+        self.report: SessionReport | None = None
+        """The session's state.  None at a node that does not report it; `unreported` then stands in."""
+        self.unreported = UnreportedState()
 
     @classmethod
     def open(cls, host: str, port: int, target: Target, io: Io) -> "Wire":
@@ -209,7 +204,8 @@ class Wire:
     def _encrypt(self, sock: socket.socket, context: "ssl.SSLContext", host: str) -> None:
         from dsdb.driver.encrypted import EncryptedSocket
 
-        self._socket = EncryptedSocket(sock, context, host)
+        self._encrypted = EncryptedSocket(sock, context, host)
+        self._send_all, self._received.decrypt_into = self._encrypted.send, self._encrypted.receive_into
 
     def _handshake(self, target: Target, exchange: "ClientExchange | None") -> None:
         first = "" if exchange is None else exchange.first()
@@ -222,62 +218,61 @@ class Wire:
             last_type=int(max(TypeName)),
             owner_token=str(target.owner_token),
             requires_quorum=target.requires_quorum,
+            takes_reports=True,
         )
-        self._socket.sendall(SQL_MAGIC + encode_message(hello))
+        self._send_all(SQL_MAGIC + encode_message(hello))
         message = self.receive()
         if isinstance(message, Challenge) and exchange is not None:
             from dsdb.sql.passwords.scram import ScramError, WrongProofError
 
             try:
-                self._socket.sendall(encode_message(Proof(scram=exchange.final(message.scram))))
+                self._send_all(encode_message(Proof(scram=exchange.final(message.scram))))
                 message = self.receive()
                 exchange.check(message.scram if isinstance(message, Welcome) else "")
             except (ScramError, WrongProofError):
                 raise WireClosedError("the node does not know the user's password") from None
         if not isinstance(message, Welcome):
             raise WireClosedError(f"the node answered {type(message).__name__} to a Hello")
-        self.welcome = message
+        self.welcome, self.report = message, message.report
 
     def send(self, data: bytes) -> None:
         """Send whole frames.  If this raises WireClosedError, the last frame did not arrive."""
         try:
             # Another thread may send a Cancel, which must not land within a frame.
             with self._send_lock:
-                self._socket.sendall(data)
+                self._send_all(data)
         except OSError as error:
             self.close()
             raise WireClosedError(f"the connection broke while sending: {error}") from None
-        except BaseException:
-            # The send was interrupted, perhaps within a frame.
-            self.close()
-            raise
 
-    def receive(self, may_wait: bool = True) -> ServerMessage:
-        """Return the next message.  Notices and notifications are kept in `notices` and `backlog` instead.  Raises WireClosedError."""
+    def receive(self, may_wait: bool = True, *, is_checked: bool = True) -> ServerMessage:
+        """Return the next message, but keep notices, notifications and reports in their attributes.  Raises WireClosedError.
+
+        is_checked: the message must fit the state of its stream.
+        """
+        received = self._received
         try:
             while True:
-                while not self._waiting:
+                while (frame := received.peek()) is None:
                     if not (may_wait or self._has_input()):
                         return _NOTHING
-                    self._read()
-                message = self._waiting.popleft()
-                self.side.receive(message)
-                if type(message) is Rows or type(message) is Complete:
-                    self.transaction = message.transaction
-                    return message
-                if type(message) is Notice:
-                    self.keep_notice(message.message, message.sqlstate, message.severity, message.detail, message.hint)
-                    continue
-                if type(message) is Notification or type(message) is Listening:
-                    self.backlog.add(message)
-                    continue
-                if type(message) is ErrorMessage:
-                    if message.stream == SESSION_STREAM:
-                        self.final_error = message
+                    if self.is_closed:
+                        raise WireClosedError(_ENDED)
+                    if not received.fill():
                         self.close()
-                        raise WireClosedError(message.message, message)
-                    self.transaction = message.transaction
-                return message
+                        raise WireClosedError("the node closed the connection")
+                    self._read_at = time.monotonic()
+                # A frame is dropped only after it has taken effect, so that an interruption cannot lose it.
+                message = decode_server_message(frame)
+                if type(message) is Rows or type(message) is Complete:
+                    self.transaction, is_kept = message.transaction, False
+                    received.drop(frame)
+                else:
+                    is_kept = self._handle(message, frame)
+                if is_checked:
+                    self.side.receive(message)
+                if not is_kept:
+                    return message
         except ProtocolError as error:
             self.close()
             raise WireClosedError(f"the peer does not speak dsdb's protocol: {error}") from None
@@ -285,41 +280,56 @@ class Wire:
             self.close()
             has_ended = isinstance(error, ConnectionResetError) and self.side.unanswered
             raise WireClosedError(_ENDED if has_ended else f"the connection broke: {error}") from None
-        except WireClosedError:
-            raise
-        except BaseException:
-            # After an interrupt (Ctrl-C), bytes may be lost between the socket and the reader.  The node cancels the running statement.
-            self.close()
-            raise
 
-    def _read(self) -> None:
-        if self.is_closed:
-            raise WireClosedError(_ENDED)
-        if self._reader.missing_bytes >= _LARGE_BYTES and isinstance(self._socket, socket.socket):
-            self._waiting.append(decode_server_message(self._read_large(self._socket)))
-            return
-        data = self._socket.recv(_READ_BYTES_INSIDE_FRAME if self._reader.is_inside_frame else _READ_BYTES)
-        if not data:
-            self.close()
-            raise WireClosedError("the node closed the connection")
-        self._read_at = time.monotonic()
-        for frame in self._reader.receive(data):
-            self._waiting.append(decode_server_message(frame))
-
-    def _read_large(self, sock: socket.socket) -> memoryview:
-        """Read the rest of a large frame directly into its final buffer."""
-        missing = self._reader.missing_bytes
-        begun = self._reader.take_partial()
-        frame = _aligned(len(begun) + missing)
-        frame[: len(begun)] = begun
-        rest = frame[len(begun) :]
-        while rest:
-            count = sock.recv_into(rest, 0, _WAIT_ALL)
-            if not count:
+    def _handle(self, message: ServerMessage, frame: memoryview) -> bool:
+        """Record what a message says about the session, and drop its frame.  Return whether the caller has no use for it."""
+        if type(message) is Notification or type(message) is Listening:
+            try:
+                self.backlog.add(message)
+                self._received.drop(frame)
+            except BaseException:
+                self.close()  # otherwise the notification might come twice
+                raise
+            return True
+        if type(message) is Notice:
+            self.keep_notice(message.message, message.sqlstate, message.severity, message.detail, message.hint)
+        elif type(message) is SessionReport:
+            self.report = message
+        elif type(message) is ErrorMessage:
+            if message.stream == SESSION_STREAM:
+                self.final_error = message
                 self.close()
-                raise WireClosedError("the node closed the connection")
-            rest = rest[count:]
-        return frame[LENGTH_BYTES:]
+                raise WireClosedError(message.message, message)
+            self.transaction = message.transaction
+        self._received.drop(frame)
+        return type(message) is Notice or type(message) is SessionReport
+
+    def abandon(self) -> None:
+        """After an interruption, cancel the unanswered statements, drop their answers and fail their transaction.
+
+        If that takes too long, or is interrupted too, close the wire.
+        """
+        if self.is_closed:
+            return
+        try:
+            self._socket.settimeout(ABANDON_S)
+            if streams := self.side.abandon_streams():
+                self.send(encode_message(Cancel(stream=streams[0], ends_tables=True)))
+            # The statement may not have left, so wait for a Pong and not for its answer.
+            token, deadline = secrets.randbits(62), time.monotonic() + ABANDON_S
+            self.send(encode_message(Ping(token=token)))
+            while self.receive(is_checked=False) != Pong(token=token):
+                if time.monotonic() > deadline:
+                    raise TimeoutError
+            if streams and self.transaction is TransactionStatus.ACTIVE:
+                # The Cancel came too late.  The program does not know that, and must not commit the statement.
+                self.send(encode_message(Execute(stream=self.side.open_stream(), sql=FAIL_TRANSACTION)))
+                self.receive()
+            self._socket.settimeout(None)
+        except BaseException as error:
+            self.close()
+            if not isinstance(error, WireClosedError | OSError):
+                raise
 
     def keep_notice(self, message: str, sqlstate: str, severity: str, detail: str | None = None, hint: str | None = None) -> None:
         """Add a notice to `notices`.  The oldest one is dropped if there are too many."""
@@ -331,7 +341,7 @@ class Wire:
 
     def is_usable(self) -> bool:
         """Return whether the connection is open, as far as the client can tell without a request.  Call this only between statements."""
-        if self._waiting or time.monotonic() - self._read_at >= _JUST_NOW_S:
+        if self._received.chunks or time.monotonic() - self._read_at >= _JUST_NOW_S:
             self.poll()
         return not self.is_closed
 
@@ -348,7 +358,7 @@ class Wire:
         """Tell whether a read would find bytes, or the end of the connection.  Raises OSError."""
         if self.backlog.is_full:
             return False
-        if not isinstance(self._socket, socket.socket) and self._socket.has_unread:
+        if self._encrypted is not None and self._encrypted.has_unread:
             return True
         if not _DONT_WAIT:
             return bool(select.select([self._socket], [], [], 0)[0])
@@ -374,12 +384,14 @@ class Wire:
         self.is_closed = True
         self.backlog.end_session("it broke" if self.final_error is None else self.final_error.message)
         # After a fork the parent process still uses the session.
-        if politely and not self.is_forked:
+        if politely and not self.is_forked and self._send_lock.acquire(blocking=False):
             try:
                 self._socket.settimeout(1.0)
-                self._socket.sendall(encode_message(Bye()))
+                self._send_all(encode_message(Bye()))
             except OSError:
                 pass
+            finally:
+                self._send_lock.release()
         self._socket.close()
 
 

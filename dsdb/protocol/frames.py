@@ -29,6 +29,14 @@ def frame(message: bytes) -> bytes:
     return len(message).to_bytes(LENGTH_BYTES, "little") + message
 
 
+def checked_length(prefix: bytes | memoryview, bytes_max: int) -> int:
+    """Return the length in a frame's prefix.  Raises ProtocolError if it is too large."""
+    length = int.from_bytes(prefix, "little")
+    if length > bytes_max:
+        raise ProtocolError(f"a frame of {length} bytes is announced, at most {bytes_max} are allowed")
+    return length
+
+
 class FrameReader:
     """Splits a byte stream into frames."""
 
@@ -46,19 +54,9 @@ class FrameReader:
         """Return whether part of a frame has been received."""
         return bool(self._partial)
 
-    @property
-    def missing_bytes(self) -> int:
-        """Return the number of missing bytes of the incomplete frame; 0 if there is none, or its length is unknown."""
-        return self.announced_bytes - len(self._partial) if self.announced_bytes else 0
-
     def begins_with(self, begin: bytes) -> bool:
         """Tell whether the message of the incomplete frame begins with these bytes."""
         return self._partial.startswith(begin, LENGTH_BYTES)
-
-    def take_partial(self) -> bytearray:
-        """Return the incomplete frame with its prefix, and forget it.  The caller reads the rest."""
-        partial, self._partial, self.announced_bytes = self._partial, bytearray(), 0
-        return partial
 
     def receive(self, data: bytes) -> list[memoryview]:
         """Return the frames that these bytes complete.  Raises ProtocolError if a frame is too large."""
@@ -68,7 +66,7 @@ class FrameReader:
         frames: list[memoryview] = []
         at = self._continue_partial(view, frames) if self._partial else 0
         while size - at >= LENGTH_BYTES:
-            end = at + LENGTH_BYTES + self._checked_length(data[at : at + LENGTH_BYTES])
+            end = at + LENGTH_BYTES + checked_length(data[at : at + LENGTH_BYTES], self._frame_bytes_max)
             if end > size:
                 self.announced_bytes = end - at
                 break
@@ -86,7 +84,7 @@ class FrameReader:
             partial += view[:at]
             if len(partial) < LENGTH_BYTES:
                 return at
-            self.announced_bytes = LENGTH_BYTES + self._checked_length(bytes(partial))
+            self.announced_bytes = LENGTH_BYTES + checked_length(bytes(partial), self._frame_bytes_max)
         taken = min(self.announced_bytes - len(partial), len(view) - at)
         partial += view[at : at + taken]
         if len(partial) == self.announced_bytes:
@@ -94,9 +92,3 @@ class FrameReader:
             # A new buffer, because the message may refer to the bytes of the old one.
             self._partial, self.announced_bytes = bytearray(), 0
         return at + taken
-
-    def _checked_length(self, prefix: bytes) -> int:
-        length = int.from_bytes(prefix, "little")
-        if length > self._frame_bytes_max:
-            raise ProtocolError(f"a frame of {length} bytes is announced, at most {self._frame_bytes_max} are allowed")
-        return length

@@ -19,7 +19,7 @@
                      ◀──────────────────   Rows 3
     Execute 4        ──────────────────▶                                              a statement with many lists of parameters
                      ◀──────────────────   Rows 4 …                                    each for one or more runs
-                     ◀──────────────────   Listening | Notification                    at any time, if the Hello allows it
+                     ◀──────────────────   Listening | Notification | SessionReport    at any time, if the Hello allows it
     Bye              ──────────────────▶
 
 The statements of a session run one after another, in the order of their Execute.  A client may send more of them before the first answer.
@@ -30,7 +30,7 @@ result and each statement's error contains the transaction status after it.
 Invariants:
 - Every Execute is answered, in order, by exactly one ErrorMessage or one result without `more`.
 - The tables of a statement follow its Execute, before any other statement.  Each table has its batches and a TableEnd.  The client sends
-  them even if the statement has failed; the node then drops them.
+  them even if the statement has failed, unless a Cancel ends them; the node then drops them.
 - Messages are arrays that begin with their tag.  New fields are added only at the end, with defaults.  Tags are never reused.
 """
 
@@ -83,6 +83,7 @@ class Hello(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=1):
     last_type: the greatest number of a type that the client knows.  It gets values of later types as text.  Released drivers send none,
     and also get rows as text.  owner_token: proves to an embedded node that the client is its own process.
     requires_quorum: a node that is cut off from the cluster shall refuse with 57P03, because the client has other hosts to try.
+    takes_reports: the client knows the message SessionReport.
     """
 
     user: str
@@ -93,6 +94,7 @@ class Hello(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=1):
     last_type: int = RELEASED_LAST_TYPE
     owner_token: str = ""
     requires_quorum: bool = False
+    takes_reports: bool = False
 
 
 class Execute(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=2):
@@ -133,10 +135,12 @@ class Cancel(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=4):
     In a pipeline it also cancels the statements that follow, because the client cannot know which of them runs.
 
     rows_only: the client wants no more rows of a streaming result.  The statement then ends with success, so its transaction does not fail.
+    ends_tables: the rest of the statement's tables will not come.  An interrupted client does not know how much it has sent.
     """
 
     stream: int
     rows_only: bool = False
+    ends_tables: bool = False
 
 
 class Ping(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=5):
@@ -179,12 +183,25 @@ class Proof(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=9):
     scram: str
 
 
+class SessionReport(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=76):
+    """The session's state outside its open transaction.  It precedes the last message of a result or error that has changed it.
+
+    settings: those that differ from the session's defaults, as set_config() takes them; defaults: those that differ from dsdb's own, None
+    while the node does not know them; held: the state that no other session can take over, in words for an error.
+    """
+
+    settings: dict[str, str]
+    defaults: dict[str, str] | None
+    held: tuple[str, ...]
+
+
 class Welcome(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=64):
     """The session is open.
 
     sessions: the number of sessions that the node serves, including this one; request_bytes_max: the size of the largest message that the
     node accepts (a larger one ends the session); scram: the node's final message of SCRAM-SHA-256, empty without a password;
     runs_max: the limit for `Execute.runs`.  Older nodes ignore that field and do not send this one.
+    report: the first one; None if the node sends none.
     """
 
     session_id: int
@@ -194,6 +211,7 @@ class Welcome(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=64
     request_bytes_max: int = REQUEST_BYTES_MAX
     scram: str = ""
     runs_max: int = 1
+    report: SessionReport | None = None
 
 
 class Rows(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=65):
@@ -311,7 +329,19 @@ class Notification(msgspec.Struct, frozen=True, kw_only=True, array_like=True, t
 
 ClientMessage: TypeAlias = Hello | Execute | Credit | Cancel | Ping | Bye | TableBatch | TableEnd | Proof
 ServerMessage: TypeAlias = (
-    Welcome | Rows | Schema | Batch | Complete | ErrorMessage | Notice | Pong | TableCredit | Challenge | Listening | Notification
+    Welcome
+    | Rows
+    | Schema
+    | Batch
+    | Complete
+    | ErrorMessage
+    | Notice
+    | Pong
+    | TableCredit
+    | Challenge
+    | Listening
+    | Notification
+    | SessionReport
 )
 
 BATCH_HEAD_BYTES = 16

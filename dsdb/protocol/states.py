@@ -37,6 +37,7 @@ from dsdb.protocol.messages import (
     Rows,
     Schema,
     ServerMessage,
+    SessionReport,
     TableBatch,
     TableCredit,
     TableEnd,
@@ -80,7 +81,7 @@ CLIENT_TRANSITIONS: dict[tuple[SessionPhase, type], SessionPhase] = {
     (_RECEIVING_TABLES, Cancel): _RECEIVING_TABLES,
     (_RECEIVING_TABLES, Bye): _CLOSED,
 }
-"""Messages that a node accepts, and the next state.  An Execute with tables and the last TableEnd are special cases."""
+"""Messages that a node accepts, and the next state.  An Execute with tables, and the message that ends them, are special cases."""
 
 NODE_TRANSITIONS: dict[tuple[SessionPhase, type], SessionPhase] = {
     (_OPENING, Challenge): _OPENING,
@@ -91,6 +92,7 @@ NODE_TRANSITIONS: dict[tuple[SessionPhase, type], SessionPhase] = {
     (_READY, Notice): _READY,
     (_READY, Listening): _READY,
     (_READY, Notification): _READY,
+    (_READY, SessionReport): _READY,
 }
 """Messages that a client accepts on stream 0."""
 
@@ -143,6 +145,8 @@ class NodeSide:
             self._tables, self._table = len(message.tables), 0  # type: ignore[union-attr]
             if self._tables:
                 self.phase = SessionPhase.RECEIVING_TABLES
+        elif type(message) is Cancel and message.ends_tables and not message.rows_only and message.stream == self.last_stream:
+            self.phase = SessionPhase.READY
         elif kind is TableBatch or kind is TableEnd:
             stream, table = message.stream, message.table  # type: ignore[union-attr]
             if stream != self.last_stream or table != self._table:
@@ -175,6 +179,11 @@ class ClientSide:
         self._next_stream += 1
         self._streams[stream] = StreamPhase.RUNNING
         return stream
+
+    def abandon_streams(self) -> list[int]:
+        """Forget the statements without a complete answer, and return their streams."""
+        streams, self._streams = list(self._streams), {}
+        return streams
 
     def drop_stream(self, stream: int) -> None:
         """Forget a stream whose Execute was never sent."""

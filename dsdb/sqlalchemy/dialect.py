@@ -14,12 +14,12 @@ from typing import Any
 from urllib.parse import quote, urlencode
 from weakref import WeakKeyDictionary, finalize
 
-from sqlalchemy import types
+from sqlalchemy import event, types
 from sqlalchemy.dialects.postgresql import INTERVAL, ranges
 from sqlalchemy.dialects.postgresql.base import PGDialect, PGExecutionContext
 from sqlalchemy.dialects.postgresql.ranges import AbstractMultiRange, AbstractSingleRange
 from sqlalchemy.engine import URL, Engine
-from sqlalchemy.engine.interfaces import IsolationLevel
+from sqlalchemy.engine.interfaces import ExceptionContext, IsolationLevel
 from sqlalchemy.engine.processors import to_decimal_processor_factory, to_float
 from sqlalchemy.exc import ArgumentError
 
@@ -217,6 +217,7 @@ class DsdbDialect(PGDialect):
     def engine_created(cls, engine: Engine) -> None:
         """Release a database in memory with its engine.  The dialect may live much longer, in SQLAlchemy's caches."""
         super().engine_created(engine)
+        event.listen(engine, "handle_error", _keep_session)
         finalize(engine, setattr, engine.dialect, "_memory", None).atexit = False
 
     def create_connect_args(self, url: URL) -> tuple[Sequence[Any], dict[str, Any]]:
@@ -293,6 +294,18 @@ class DsdbDialect(PGDialect):
     def is_disconnect(self, e: Exception, connection: Any, cursor: object) -> bool:
         """Return whether an error means that the connection is lost, so that the pool replaces its connections."""
         return isinstance(e, dsdb.Error) and (e.sqlstate or "").startswith(("08", "57P"))
+
+
+def _keep_session(context: ExceptionContext) -> None:
+    """Keep the connection after Ctrl-C.  If SQLAlchemy replaces it after an error, name the state that is lost with it."""
+    owner = context.connection
+    if not context.is_disconnect or owner is None or owner.invalidated or owner.closed:
+        return
+    connection: Any = owner.connection.dbapi_connection
+    if isinstance(context.original_exception, KeyboardInterrupt):
+        context.is_disconnect = connection.closed
+    elif context.sqlalchemy_exception is not None and (names := connection.session_state):
+        context.sqlalchemy_exception.add_detail(f"SQLAlchemy replaces the connection, which loses: {', '.join(names)}")
 
 
 def target_of(url: URL) -> str | None:

@@ -17,6 +17,7 @@ Not here: removing what dead nodes leave (`dsdb.jobs.cleanup`).
 
 import itertools
 from collections.abc import Iterable, Mapping
+from functools import cached_property
 from typing import Any
 
 import msgspec
@@ -96,6 +97,15 @@ class TemporaryObjects:
         """Id of the session's schema for them; None before the first."""
         self.empties_at_commit = any(isinstance(each, TableDescriptor) and each.on_commit for each in objects.values())
         """Whether a commit may change a table: it was created with ON COMMIT DELETE ROWS."""
+
+    @cached_property
+    def names(self) -> dict[str, list[str]]:
+        """The names of the objects in the schema, by their kind."""
+        found: dict[str, list[str]] = {}
+        for (kind, _), each in self._objects.items():
+            if kind != "schema":
+                found.setdefault("view" if isinstance(each, TableDescriptor) and each.is_view else kind, []).append(each.name)
+        return found
 
     def shown_in(self, catalog: Catalog) -> Catalog:
         """Return a version of the catalogue with these objects."""

@@ -174,6 +174,11 @@ class SessionLocks:
         """Tell whether a lock is pinned."""
         return lock in self._pinned
 
+    @property
+    def has_session_locks(self) -> bool:
+        """Whether it has an advisory lock that outlasts transactions."""
+        return bool(self._counts)
+
     def unlock(self, lock: Lock) -> bool:
         """Release a session lock once.  Return whether the session had it."""
         if lock not in self._counts:

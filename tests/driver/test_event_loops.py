@@ -61,7 +61,7 @@ def test_a_cancelled_task_ends_its_statement_and_rolls_back(run: Runner, directo
             with anyio.move_on_after(0.05) as scope:
                 await connection.execute("SELECT sum(a.g * b.g % 7) FROM generate_series(1, 300000) a(g), generate_series(1, 300000) b(g)")
             assert scope.cancelled_caught
-            assert connection.transaction_status is TransactionStatus.ACTIVE
+            assert connection.transaction_status is TransactionStatus.FAILED
             await connection.rollback()
             assert await (await connection.execute("SELECT count(*) FROM t")).fetchall() == [(2_000,)]
 

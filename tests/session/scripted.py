@@ -66,6 +66,9 @@ class ScriptedExecutor:
         match verb.lower():
             case "point":
                 return Result("SELECT 1", columns=NUMBER, rows=[(parameters[0].value,)], row_count=1)
+            case "select" if "set_config" in statement.text:
+                session.change_setting(parameters[0].value, parameters[1].value)
+                return Result("SELECT 1")
             case "echo" | "select":
                 types = tuple(SqlType(TypeName.TEXT) if p.type.name is TypeName.UNKNOWN else p.type for p in parameters)
                 columns = self._columns.setdefault(types, tuple(ResultColumn(f"c{at}", t) for at, t in enumerate(types)))

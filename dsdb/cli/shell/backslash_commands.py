@@ -269,7 +269,8 @@ class MetaCommands:
         """Return the first column of a query about the catalogue; nothing if it fails."""
         try:
             return [str(row[0]) for row in self._shell.rows(query)]
-        except Error:
+        except Error as error:
+            self._shell.ignore(error)
             return []
 
     def _describe_more(self, argument: str) -> bool:

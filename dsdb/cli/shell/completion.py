@@ -86,7 +86,8 @@ class CatalogNames:
         if sql not in self._known:
             try:
                 self._known[sql] = self._shell.column(sql, name)
-            except Error:
+            except Error as error:
+                self._shell.ignore(error)
                 return []
         return self._known[sql]
 

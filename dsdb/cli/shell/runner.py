@@ -22,7 +22,7 @@ from dsdb.driver.connection import Connection
 from dsdb.driver.copying import is_copy, read_copy, run_copy
 from dsdb.driver.results import Inline, Streamed
 from dsdb.driver.target import Target
-from dsdb.errors import Error
+from dsdb.errors import Error, SessionStateLost
 from dsdb.protocol.datums import row_datums
 from dsdb.protocol.messages import Column
 from dsdb.sql.text.scanner import MASKED_STRING, substituted, written
@@ -129,6 +129,8 @@ class Shell:
         self.lines: Iterator[str] = iter(())
         """The rest of the script that runs."""
         self.view = TableView()
+        self._unreported: SessionStateLost | None = None
+        """The error of a query whose failure the user does not see.  The next statement fails with it."""
 
     def close(self) -> None:
         """End the session."""
@@ -160,6 +162,9 @@ class Shell:
         """Run a statement and write its results; return whether it succeeded.  lines: the rest of the script, for COPY … FROM STDIN."""
         began = time.perf_counter()
         try:
+            lost, self._unreported = self._unreported, None
+            if lost is not None:
+                raise lost
             with self._cancelling():
                 if is_copy(sql):
                     self._copy(sql, lines or iter(()))
@@ -256,6 +261,11 @@ class Shell:
         cursor = self.connection.execute(sql)
         at = [each[0] for each in cursor.description or ()].index(name)
         return [str(row[at]) for row in cursor]
+
+    def ignore(self, error: Error) -> None:
+        """Pass over the error of a statement that the shell can do without, but keep a loss of the session for the user."""
+        if isinstance(error, SessionStateLost):
+            self._unreported = error
 
     def _write(self, result: Inline | Streamed) -> None:
         chunks = ResultChunks(result)

@@ -5,7 +5,7 @@
 
 Invariants:
 - Tasks may share a connection; their calls wait for each other.
-- A cancelled call ends the session: an open transaction is rolled back, and the next statement opens a new session.
+- A cancelled call cancels its statement, which fails an open transaction.  The session stays.
 """
 
 import contextlib
@@ -116,11 +116,16 @@ class AsyncConnection:
         await self.call(block.__enter__)
         try:
             yield
+            # A cancellation during this wait must also end the block.
+            await self._lock.acquire()
         except BaseException as error:
             with anyio.move_on_after(END_S, shield=True):
                 await self.call(block.__exit__, type(error), error, error.__traceback__)
             raise
-        await self.call(block.__exit__, None, None, None)
+        try:
+            await in_greenlet(block.__exit__, None, None, None)
+        finally:
+            self._lock.release()
 
     async def run(self, work: Callable[["AsyncConnection"], Awaitable[T]], *, attempts_max: int = RUN_ATTEMPTS_MAX) -> T:
         """Await `work(connection)` in a transaction, and again after SQLSTATE 40001, so `work` may run several times."""

@@ -6,7 +6,7 @@
 
 Invariants:
 - If the task is cancelled, the driver's function receives the exception where it waits, as it receives a KeyboardInterrupt.  It then
-  closes the socket, so that the node cancels the statement and rolls back its transaction.
+  cancels the statement.  Its further waits are shielded, and have a time limit.
 """
 
 import errno
@@ -18,6 +18,8 @@ from typing import Any, TypeAlias, TypeVar
 import anyio
 from greenlet import getcurrent, greenlet
 
+from dsdb.driver.wire import ABANDON_S
+
 T = TypeVar("T")
 Wait: TypeAlias = Callable[[], Awaitable[Any]]
 
@@ -26,15 +28,25 @@ async def in_greenlet(work: Callable[..., T], *arguments: Any, **options: Any) -
     """Call a function of the blocking driver, and await whatever it waits for."""
     worker = greenlet(work)
     found = worker.switch(*arguments, **options)
+    interruption: BaseException | None = None
     while not worker.dead:
         try:
-            result = await found()
+            result = await (found() if interruption is None else _wait_after(interruption, found))
         except BaseException as error:  # the greenlet is a task, and this is its root: it raises the error, or handles it
+            interruption = interruption if isinstance(error, Exception) else error
             found = worker.throw(error)
         else:
             found = worker.switch(result)
     answer: T = found
     return answer
+
+
+async def _wait_after(interruption: BaseException, wait: Wait) -> Any:
+    """Wait for the clean-up after an interruption.  Raises TimeoutError."""
+    if isinstance(interruption, GeneratorExit):
+        raise TimeoutError("a coroutine that is being closed cannot wait")
+    with anyio.fail_after(ABANDON_S, shield=True):
+        return await wait()
 
 
 def _awaited(wait: Wait) -> Any:
@@ -54,36 +66,32 @@ class AsyncSocket(socket.socket):
 
         _awaited(wait)
 
+    def _when_ready(self, condition: Callable[[socket.socket], Awaitable[None]], call: Callable[..., T], *arguments: Any) -> T:
+        while True:
+            try:
+                return call(*arguments)
+            except BlockingIOError:
+                pass
+            except KeyboardInterrupt:
+                self.close()  # the result of the call may be lost
+                raise
+            self._wait(condition)
+
     def settimeout(self, value: float | None) -> None:
         """Set the time after which waiting raises TimeoutError."""
         self.timeout_s = value
 
-    def sendall(self, data: Any, flags: int = 0) -> None:
-        """Send all bytes."""
-        rest = memoryview(data)
-        while rest:
-            try:
-                rest = rest[super().send(rest, flags) :]
-            except BlockingIOError:
-                self._wait(anyio.wait_writable)
+    def send(self, data: Any, flags: int = 0) -> int:
+        """Send at least one byte, and return their number."""
+        return self._when_ready(anyio.wait_writable, super().send, data, flags)
 
     def recv(self, bufsize: int, flags: int = 0) -> bytes:
         """Receive at least one byte, or b"" at the end.  With flags, which are used for peeking, this does not wait."""
-        while True:
-            try:
-                return super().recv(bufsize, flags)
-            except BlockingIOError:
-                if flags:
-                    raise
-                self._wait(anyio.wait_readable)
+        return super().recv(bufsize, flags) if flags else self._when_ready(anyio.wait_readable, super().recv, bufsize)
 
     def recv_into(self, buffer: Any, nbytes: int = 0, flags: int = 0) -> int:
         """Receive at least one byte into a buffer, or return 0 at the end."""
-        while True:
-            try:
-                return super().recv_into(buffer, nbytes)
-            except BlockingIOError:
-                self._wait(anyio.wait_readable)
+        return self._when_ready(anyio.wait_readable, super().recv_into, buffer, nbytes)
 
     def finish_connecting(self, address: Any) -> None:
         """Connect.  Raises OSError."""

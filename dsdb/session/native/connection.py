@@ -44,6 +44,7 @@ from dsdb.protocol.messages import Notification as NotificationMessage
 from dsdb.protocol.states import NodeSide, SessionPhase
 from dsdb.session.connection import WAITING_ROWS, ClientConnection, ClientGoneError
 from dsdb.session.native.answer import LAST_TYPE, ArrowMessages, chain, error_message, rows_frame, schema_message, with_known_types
+from dsdb.session.native.reports import Reporter
 from dsdb.session.native.runs import Runs
 from dsdb.session.session import Session
 from dsdb.sql.errors import FeatureNotSupportedError, ProgramLimitError, QueryCanceledError, SqlError
@@ -66,13 +67,21 @@ class NativeConnection(ClientConnection[ClientMessage]):
     """A connection that speaks the native protocol, after its Hello."""
 
     def __init__(
-        self, stream: trio.abc.Stream, session: Session, reader: FrameReader, side: NodeSide, inbox: deque[ClientMessage], last_type: int
+        self,
+        stream: trio.abc.Stream,
+        session: Session,
+        reader: FrameReader,
+        side: NodeSide,
+        inbox: deque[ClientMessage],
+        last_type: int,
+        reporter: Reporter | None,
     ) -> None:
         super().__init__(stream, session, inbox=inbox)
         self._state = session.state
         self._reader = reader
         self._side = side
         self._last_type = last_type
+        self._reporter = reporter
         # Streams in the inbox that were cancelled before their turn.
         self._cancelled: set[int] = set()
         # Bytes of batches that the client still accepts, and an event that wakes a stream waiting for more.
@@ -204,6 +213,7 @@ class NativeConnection(ClientConnection[ClientMessage]):
     def _error(self, stream: int, error: SqlError) -> ErrorMessage:
         # A statement may fail after a commit.
         self._tell_listening()
+        self._report_state()
         self._queue_notices(stream, error.notices)
         return error_message(stream, error, self._state.status)
 
@@ -236,6 +246,7 @@ class NativeConnection(ClientConnection[ClientMessage]):
         if self._listener.node is not None:
             self._tell_listening()
             await self._queue_due_notifications()
+        self._report_state()
         if result.notices:
             self._queue_notices(stream, result.notices)
         if self._last_type < LAST_TYPE:
@@ -263,6 +274,7 @@ class NativeConnection(ClientConnection[ClientMessage]):
         rows: list[Row] = []
         for batch in first:
             rows += rows_of_batch(batch, result.columns)
+        self._report_state()
         whole = Result(f"{result.tag} {held}", result.columns, rows, row_count=held)
         self.queue_rows(rows_frame(message.stream, whole, self._state.transaction, more=more))
 
@@ -280,6 +292,7 @@ class NativeConnection(ClientConnection[ClientMessage]):
                     for parts in arrow.of(batch, size if self._answers.cover(size) else FREE_BYTES // 2):
                         await self._send_batch(stream, parts)
         tag = result.tag if result.batches is None else f"{result.tag} {rows}"
+        self._report_state()
         self._queue(Complete(stream=stream, tag=tag, row_count=rows, more=more, transaction=self._state.status))
 
     async def _send_batch(self, stream: int, parts: list[bytes | pa.Buffer]) -> None:
@@ -310,6 +323,11 @@ class NativeConnection(ClientConnection[ClientMessage]):
             self._queue(
                 Notice(stream=stream, message=message, sqlstate=sqlstate, severity=severity, detail=notice.detail, hint=notice.hint)
             )
+
+    def _report_state(self) -> None:
+        """Tell the client if the session's state has changed.  Reading the batches of a result may change it too."""
+        if self._reporter is not None and (report := self._reporter.next_report()) is not None:
+            self._queue(report)
 
     def _tell_listening(self) -> None:
         """Tell the client if the session has begun or ceased to listen.  One that is disconnected must count as a listener to the end."""

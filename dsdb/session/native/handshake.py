@@ -12,6 +12,7 @@ from dsdb.protocol.states import NodeSide
 from dsdb.session.link import read_some
 from dsdb.session.log_ins import Client
 from dsdb.session.native.connection import NativeConnection
+from dsdb.session.native.reports import Reporter
 from dsdb.session.native.runs import RUNS_MAX
 from dsdb.session.server import SessionServer
 from dsdb.sql.errors import InvalidPasswordError
@@ -42,6 +43,7 @@ class NativeHandshake:
         session.state.is_of_owner = server.log_ins.is_owner(hello.owner_token)
         if hello.takes_notifications:
             session.allow_listening()
+        reporter = Reporter(session.state) if hello.takes_reports else None
         welcome = Welcome(
             session_id=session.session_id,
             node_id=server.node_id,
@@ -50,13 +52,14 @@ class NativeHandshake:
             request_bytes_max=server.limits.request_bytes_max,
             scram=self._last,
             runs_max=RUNS_MAX,
+            report=None if reporter is None else reporter.next_report(),
         )
         try:
             await self._stream.send_all(encode_message(welcome))
         except BaseException:
             server.remove(session)
             raise
-        return NativeConnection(self._stream, session, self._reader, self._side, self._inbox, hello.last_type)
+        return NativeConnection(self._stream, session, self._reader, self._side, self._inbox, hello.last_type, reporter)
 
     async def _prove(self, exchange: ServerExchange) -> None:
         if not self._first:

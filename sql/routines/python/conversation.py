@@ -106,6 +106,7 @@ async def call_in_worker(call: Call, frame: Frame, take_rows: Callable[[list[Any
         finally:
             if conversation.has_state is not None:
                 pool.note_state(session, worker, conversation.has_state)
+                frame.execution.session.has_python_state = conversation.has_state
             if is_outermost:
                 pool.give_back(pool.running.pop(session))
     if isinstance(end, Failure):

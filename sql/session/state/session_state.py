@@ -78,6 +78,8 @@ class SessionState:
     """For `version()`."""
     random_values: Iterator[float] | None = None
     """The next values of random(); None before setseed()."""
+    has_python_state = False
+    """Whether its Python functions have left something in SD or GD."""
     transaction_id: int | None = None
     """Value of txid_current() in the running statement outside a block; None until it asks."""
     id_snapshot: tuple[int, str] | None = None

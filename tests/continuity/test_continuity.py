@@ -1,0 +1,177 @@
+"""Seeds of the search, and the cases of interruptions and fail-overs that it does not generate."""
+
+from collections.abc import Iterator
+from functools import partial
+
+import psycopg
+import pytest
+
+import dsdb
+from dsdb.driver import wire
+from dsdb.driver.connection import Connection
+from dsdb.protocol.messages import Hello
+from dsdb.testing import Node
+from tests.continuity.interruptions import WORK, interrupt_at
+from tests.continuity.search import Trial, running_node
+from tests.seeds import counts, seeds
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
+    with running_node(tmp_path_factory.mktemp("store")) as running:
+        yield running
+
+
+@pytest.fixture
+def connection(node: Node) -> Iterator[Connection]:
+    with node.database.connect() as opened:
+        yield opened
+
+
+def value(connection: Connection, query: str) -> object:
+    return connection.execute(query).fetchall()[0][0]
+
+
+def end_session(connection: Connection, meanwhile: str = "") -> None:
+    with connection.clone() as operator:
+        operator.execute(f"SELECT pg_terminate_backend({value(connection, 'SELECT pg_backend_pid()')}, 60000); {meanwhile}")
+
+
+@pytest.mark.parametrize("seed", seeds(quick=15, long=80))
+def test_a_session_stays_the_same_or_names_its_loss(node: Node, seed: int) -> None:
+    Trial(seed, node).run()
+
+
+@pytest.mark.long
+def test_a_restart_keeps_settings_and_names_the_rest(node: Node, connection: Connection) -> None:
+    connection.execute("CREATE TEMP TABLE t (v TEXT); SET ROLE ann; SET search_path = shop, public")
+    node.restart()
+    with pytest.raises(dsdb.SessionStateLost, match='temporary table "t"'):
+        connection.execute("DELETE FROM t")
+    assert connection.execute("SELECT v, current_user, current_schema FROM t").fetchall() == [("real", "ann", "shop")]
+
+
+@pytest.mark.parametrize("count", counts(quick=5, long=100))
+@pytest.mark.parametrize("name", WORK)
+def test_ctrl_c_keeps_the_session_wherever_it_arrives(connection: Connection, name: str, count: int) -> None:
+    pid, work = value(connection, "SELECT pg_backend_pid()"), partial(WORK[name], connection)
+    work()
+    points = interrupt_at(0, work)
+    for point in range(1, points, points // count + 1):
+        interrupt_at(point, work)
+        assert value(connection, "SELECT pg_backend_pid()") == pid, point
+
+
+def test_an_interrupted_result_does_not_look_complete(connection: Connection) -> None:
+    cursor = connection.execute("SELECT generate_series(1, 1000)")
+    interrupt_at(12, cursor.fetchall)
+    with pytest.raises(dsdb.OperationalError, match="interrupted"):
+        cursor.fetchall()
+
+
+def test_ctrl_c_gives_up_a_session_that_does_not_answer(node: Node, connection: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(wire, "ABANDON_S", 0.05)
+    cursor = connection.execute("SELECT generate_series(1, 1000)")
+    pid = connection._wire.welcome.session_id
+    node.freeze()
+    try:
+        interrupt_at(8, cursor.fetchall)
+    finally:
+        node.thaw()
+    connection.ping()
+    assert connection._wire.welcome.session_id != pid
+
+
+@pytest.mark.parametrize(
+    ("statement", "name"),
+    [("SELECT setseed(0.5)", "seed of random"), ("SELECT length(set_config('a.b', repeat('x', 2000000), false))", 'large setting "a.b"')],
+)
+def test_rare_state_is_named(connection: Connection, statement: str, name: str) -> None:
+    connection.execute(statement)
+    end_session(connection)
+    with pytest.raises(dsdb.SessionStateLost, match=name):
+        connection.execute("SELECT 1")
+
+
+def test_the_clean_up_of_blocks_does_not_hide_a_loss(connection: Connection) -> None:
+    def work(connection: Connection) -> None:
+        with connection.transaction():
+            end_session(connection)
+            connection.execute("DELETE FROM t")
+
+    connection.execute("CREATE TEMP TABLE t (v TEXT)")
+    for kind in (dsdb.OperationalError, dsdb.SessionStateLost):
+        with pytest.raises(kind, match='temporary table "t"'):
+            connection.run(work)
+
+
+def test_a_pool_that_looks_for_a_tenant_does_not_hide_a_loss(node: Node) -> None:
+    with dsdb.Pool(node.address, size_max=1, autocommit=True) as pool:
+        with pool.connection() as connection:
+            connection.execute("SELECT pg_advisory_lock(1)")
+            end_session(connection)
+        with pytest.raises(dsdb.SessionStateLost, match="advisory locks"):
+            pool.run(Connection.ping, tenant="t")
+
+
+def test_nothing_runs_without_the_role(connection: Connection) -> None:
+    connection.execute("CREATE ROLE gone; SET ROLE gone")
+    end_session(connection, "DROP ROLE gone")
+    with pytest.raises(dsdb.SessionStateLost, match='role "gone" does not exist'):
+        connection.execute("SELECT 1")
+    assert connection.closed
+
+
+def test_a_changed_default_is_named_and_not_undone(connection: Connection) -> None:
+    connection.execute("CREATE DATABASE moved")
+    with connection.clone("moved") as client:
+        end_session(client, "ALTER DATABASE moved SET search_path = other")
+        with pytest.raises(dsdb.SessionStateLost, match='default of "search_path"'):
+            client.execute("SELECT 1")
+        assert value(client, "SHOW search_path") == "other"
+
+
+def test_statements_that_change_nothing_get_no_report(connection: Connection) -> None:
+    first = connection._wire.report
+    connection.execute("SELECT nextval('s'); BEGIN; SET LOCAL ROLE ann; SELECT pg_advisory_xact_lock(1); COMMIT")
+    assert connection._wire.report is first
+
+
+def test_without_reports_only_plain_settings_fail_over_silently(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+    with node.database.connect() as connection:
+        connection.execute("SELECT set_config('a.b', 'kept', false)")
+        monkeypatch.setattr(wire, "Hello", lambda takes_reports, **fields: Hello(**fields))
+        end_session(connection)
+        for text in ("SET search_path = shop", "SET ROLE ann", "RESET ROLE", "BEGIN", "SET ROLE bob", "ROLLBACK"):
+            connection.execute(text)
+        for text in (
+            "CREATE TEMP TABLE t ()",
+            "SELECT pg_advisory_lock(1)",
+            "SELECT 1; SET ROLE ann",
+            "SELECT set_config('c.d', '', false)",
+        ):
+            connection.execute(text)
+            end_session(connection)
+            with pytest.raises(dsdb.SessionStateLost, match="perhaps"):
+                connection.execute("SELECT 1")
+        monkeypatch.undo()
+        end_session(connection)
+        assert connection.execute("SELECT current_setting('a.b'), current_user, current_schema").fetchall() == [("kept", "root", "shop")]
+
+
+def test_discard_temp_is_part_of_its_transaction(node: Node) -> None:
+    reset = (
+        "SET SESSION AUTHORIZATION DEFAULT;RESET ALL;CLOSE ALL;UNLISTEN *;SELECT pg_advisory_unlock_all();DISCARD SEQUENCES;DISCARD TEMP"
+    )
+    create = """CREATE TEMP TABLE t (id SERIAL PRIMARY KEY, v TEXT); INSERT INTO t (v) VALUES ('own'); CREATE TEMP VIEW w AS TABLE t;
+        CREATE TEMP TABLE child (id INT REFERENCES t); CREATE TEMP SEQUENCE q; CREATE FUNCTION pg_temp.f() RETURNS INT RETURN 1"""
+    with psycopg.connect(node.database.url, autocommit=True) as client:
+        client.execute(reset)
+        for text in (reset, "BEGIN READ ONLY; DISCARD TEMP; COMMIT", "SET ROLE ann; DISCARD TEMP; RESET ROLE"):
+            client.execute(create)
+            client.execute("BEGIN; DISCARD TEMP; ROLLBACK")
+            assert value(client, "SELECT v FROM w") == "own"
+            client.execute(text)
+            assert value(client, "SELECT v FROM t") == "real"
+        client.execute(f"{create}; DISCARD TEMP")
+        assert value(client, "SELECT count(*) FROM pg_class WHERE relpersistence = 't'") == 0
