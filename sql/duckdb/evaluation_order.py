@@ -32,11 +32,13 @@ from dsdb.sql.ir.scalars import (
     CellValue,
     Coalesce,
     ColumnRef,
+    Comparator,
     EngineText,
     Or,
     Render,
     Scalar,
     case_of,
+    comparator_of,
     constant,
     engine_text,
     flattened,
@@ -68,6 +70,26 @@ def has_guarded_query(query: Query) -> bool:
 
 def _is_lazy(node: Scalar) -> bool:
     return isinstance(node, Case | Coalesce | And | Or) or (isinstance(node, AggregateCall) and node.condition is not None)
+
+
+def engine_condition(node: And | Or, render: Render) -> str:
+    """Print AND or OR as a condition, in which NULL counts as false."""
+    texts = [_engine_branch(each, render) if isinstance(each, And) else render(each) for each in flattened(node, type(node))]
+    return f"({f' {type(node).__name__.upper()} '.join(texts)})"
+
+
+def _engine_branch(branch: And, render: Render) -> str:
+    """Print a branch of OR.  The engine derives conditions from the operands that it sees there, and tests them without their guards."""
+    if not has_guard(branch):
+        return render(branch)
+    seen = [render(each) for each in flattened(branch, And) if is_harmless(each) or _may_join(each)]
+    return f"({' AND '.join([*seen, f'CASE WHEN {render(branch)} THEN TRUE ELSE FALSE END'])})"
+
+
+def _may_join(condition: Scalar) -> bool:
+    """Tell whether a condition may be the key of a hash join, and can be printed twice."""
+    is_key = comparator_of(condition) is Comparator.EQ and all(has_node(side, ColumnRef) for side in condition.operands)
+    return is_key and not any(isinstance(node, Or) or _may_differ(node) for node in own_nodes(condition))
 
 
 def engine_connector(node: And | Or, render: Render) -> str:

@@ -20,12 +20,20 @@ from functools import partial
 from typing import Any
 
 from dsdb.sql.duckdb.casts import engine_cast, engine_type
-from dsdb.sql.duckdb.evaluation_order import engine_coalesce, engine_connector, engine_with_draws, filtered_call, has_guard
+from dsdb.sql.duckdb.evaluation_order import (
+    engine_coalesce,
+    engine_condition,
+    engine_connector,
+    engine_with_draws,
+    filtered_call,
+    has_guard,
+)
 from dsdb.sql.duckdb.fast_paths import FAST_PATHS
 from dsdb.sql.duckdb.jsonb import by_integer, needed_text
 from dsdb.sql.duckdb.large_values import large_values_in_text, move_to_table
 from dsdb.sql.duckdb.query_printer import QueryPrinter
 from dsdb.sql.duckdb.shared_operands import with_shared_operands
+from dsdb.sql.errors import SqlError
 from dsdb.sql.functions import FunctionKind
 from dsdb.sql.functions.aggregates.ordered_sets import (
     ENGINE_NAMES,
@@ -49,6 +57,7 @@ from dsdb.sql.functions.decimals import (
     sum_aggregate_type,
 )
 from dsdb.sql.functions.domains import TESTED_ITEMS
+from dsdb.sql.functions.python_udfs import engine_message
 from dsdb.sql.functions.short_decimals import engine_plain_call
 from dsdb.sql.functions.sort_keys import engine_equality_key, engine_first_of_keys, engine_sort_key
 from dsdb.sql.ir.evaluate import compile_scalar, is_fixed
@@ -201,7 +210,7 @@ def _render_condition(node: Scalar, operand: Render = render) -> str:
     if not isinstance(node, And | Or) or (operand is not render and with_draws_as_columns(node)[1]):
         search = _render_search(node)
         return operand(node) if search is None else f"({search} AND {operand(node)})"
-    return "(" + f" {type(node).__name__.upper()} ".join([_render_condition(each, operand) for each in node.operands]) + ")"
+    return engine_condition(node, lambda each: _render_condition(each, operand))
 
 
 _JSON_PARTS = frozenset(
@@ -281,7 +290,11 @@ def _call_sql(node: Call, operands: Sequence[Operand]) -> str:
 
 
 def _render_folded(node: Call) -> str:
-    return constant_operand(compile_scalar(node, {})((), ()), node.type)
+    """Print the value of a call, or an error that the engine raises if a row needs the value."""
+    try:
+        return constant_operand(compile_scalar(node, {})((), ()), node.type)
+    except SqlError as error:
+        return engine_output(f"error({render_constant(engine_message(error), TEXT)})", node.type)
 
 
 def _plain_call_sql(node: Call, function: str, operands: Sequence[Operand]) -> str:
