@@ -109,7 +109,7 @@ def _bind_with_unknowns(state: QueryState, node: exp.Expr, environment: Environm
         ctes, environment = _bind_with(state, with_, environment)
     match node:
         case exp.Subquery():
-            allow_clauses(node, "this", "with_", "order", "limit", "offset", "alias")
+            allow_clauses(node, "this", "with_", "order", "limit", "offset", "alias", "locks")
             bound = _bind_with_unknowns(state, _with_outer_clauses(node), environment)
         case exp.Select():
             bound = bind_select(state, node, environment)
@@ -142,12 +142,15 @@ def _with_ctes(query: Query, ctes: tuple[CommonTable, ...]) -> Query:
 
 
 def _with_outer_clauses(node: exp.Subquery) -> exp.Expr:
-    """Return the query in parentheses with the ORDER BY and LIMIT after them, which Postgres treats as the query's own."""
+    """Return the query in parentheses with the ORDER BY, LIMIT and locks after them, which Postgres treats as the query's own."""
     clauses = {name: node.args[name] for name in ("order", "limit", "offset") if node.args.get(name)}
     query: exp.Expr = node.this
-    if not clauses:
+    if not clauses and not node.args.get("locks"):
         return query
     query = copy_of(query)
+    for lock in node.args.get("locks") or ():
+        note_since(6)
+        query.append("locks", copy_of(lock))
     for name, clause in clauses.items():
         if query.args.get(name):
             words = "ORDER BY" if name == "order" else name.upper()

@@ -32,6 +32,7 @@ from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.records import without_stars
 from dsdb.sql.bind.scalars.row_values import check_comparable, is_never_compared, row_is_null
 from dsdb.sql.bind.scalars.system_columns import compared_version, with_block_bounds
+from dsdb.sql.bind.stored.notes import note_since
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, SqlSyntaxError, UndefinedFunctionError
 from dsdb.sql.functions import OVERLOADS
 from dsdb.sql.functions.casts import CastContext
@@ -444,7 +445,15 @@ def make_in(operand: Scalar, items: list[Scalar], position: int | None) -> Scala
 
 @rule(exp.Between)
 def _bind_between(node: exp.Expr, binder: Binder) -> Scalar:
-    position = position_of(node)
+    position, ends = position_of(node), [node.args["low"], node.args["high"]]
+    if all(row_of(each) is not None for each in (node.this, *ends)):
+        note_since(6)
+
+        def compared(kind: type[exp.Expr], end: exp.Expr) -> Scalar:
+            return _bind_row_comparison(kind(this=copy_of(node.this), expression=copy_of(end)), binder)
+
+        ways = [ends, ends[::-1]] if node.args.get("symmetric") else [ends]
+        return connected(Or, [connected(And, [compared(exp.GTE, first), compared(exp.LTE, last)]) for first, last in ways])
     operand = binder.bind(node.this)
     low, high = binder.bind(node.args["low"]), binder.bind(node.args["high"])
     if is_unknown(operand) and not is_constant(operand):

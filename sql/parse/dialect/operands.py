@@ -191,7 +191,9 @@ class OperandGrammar(CallGrammar):
             if self.take(","):
                 node = exp.Tuple(expressions=[first, *self.listed(self.scalar)])
             elif type(first) is exp.Subquery:
-                node = first if self.peek() == ")" else exp.Subquery(this=self.query(first))
+                # In the stored texts of released versions, a second pair leaves an output without a name.
+                is_redundant = self.peek() == ")" and (not self.is_stored or self.after(1) == ".")
+                node = first if is_redundant else exp.Subquery(this=self.query(first))
             else:
                 node = exp.Paren(this=first)
         self.expect(")")

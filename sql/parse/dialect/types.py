@@ -171,6 +171,8 @@ class TypeGrammar(Cursor):
 
     def _modifier(self) -> exp.Expr:
         at = self.index
+        if self.peek() == "(":
+            return self.wrapped(self._modifier)
         if self.is_name():
             return exp.DataTypeParam(this=exp.Var(this=self.word().upper()))
         text = self.string() if self.kind() is TokenKind.STRING else self.take_one("-") + str(self._digits())
