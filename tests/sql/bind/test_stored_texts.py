@@ -1,5 +1,6 @@
-"""The ids in stored texts are found and replaced, and nothing that only looks like one."""
+"""The ids in stored texts are found and replaced, and nothing that only looks like one.  Older texts keep their meaning."""
 
+from dsdb.sql.bind.stored.printer import parse_query, query_text
 from dsdb.sql.catalog.descriptors import CheckDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.stored.texts import ids_in, with_new_ids
 
@@ -9,6 +10,10 @@ LOOKALIKES = """s <> 'it''s pg_type."59"' AND "'16391'::regclass" = '16392'::tex
 
 def test_ids_are_found_outside_literals_and_names() -> None:
     assert ids_in(TEXT + LOOKALIKES) == {57, 58, 6}
+
+
+def test_a_stored_star_in_values_stays_one_value() -> None:
+    assert query_text(parse_query("VALUES (t.*, (t).*)")) == "VALUES (COALESCE(t.*), COALESCE((t).*))"
 
 
 def test_ids_are_replaced() -> None:

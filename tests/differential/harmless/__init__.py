@@ -1,0 +1,1 @@
+"""Changes of a statement that must change its answer only as they do in PostgreSQL."""
