@@ -12,8 +12,9 @@ import copy
 import json
 import re
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from functools import lru_cache, partial
+from itertools import count
 from typing import Any
 
 import trio
@@ -71,30 +72,53 @@ class _Search:
         if None in namespaces:
             raise NullNotAllowedError("neither namespace name nor URI may be null")
         self._namespaces, self._root = dict(zip(namespaces[::2], namespaces[1::2])), parse_document(document)
-        self._compiled: dict[str, Any] = {}
+        self._compiled: dict[tuple[str, bool], Any] = {}
         self._chars = 0
         """Of all texts that it has returned."""
         self._deadline_s = time.thread_time() + (SEARCH_ON_LOOP_S_MAX if trio.lowlevel.in_trio_run() else SEARCH_S_MAX)
 
-    def find(self, path: str, start: str = "/", element: Any = None) -> Any:
-        """Return a list of nodes, a text, a float or a bool.  Raises SqlErrors."""
+    def find(self, path: str, start: str = "/", element: Any = None, *, with_parents: bool = False) -> Any:
+        """Return a list of nodes, a text, a float or a bool.  with_parents: for `starts`.  Raises SqlErrors."""
         if not path:
             raise condition_error("data_exception", "empty XPath expression")
         text, may_find_document = _rewritten(path, start)
-        found = self._evaluate(text, element)
+        found = self._evaluate(text, element, with_parents=with_parents)
         # lxml leaves the document out of its results.
         if may_find_document and isinstance(found, list) and self._evaluate(f"boolean(({text})[not(..)])", element):
             return [self._root.getroottree(), *found]
         return found
 
-    def _evaluate(self, text: str, element: Any) -> Any:
-        etree = xml_library()
+    def starts(self, path: str) -> Iterator[tuple[str, Any]]:
+        """Yield `start` and `element` of `find` for each node of a path.  lxml has no objects for some, so a neighbour leads to them."""
+        nodes, places = self.find(path, with_parents=True), dict[tuple[Any, str], int]()
+        for number, node in enumerate(nodes if isinstance(nodes, list) else (), start=1):
+            if hasattr(node, "tag"):
+                yield "" if _is_element(node) else "$start/", node
+            elif not hasattr(node, "is_attribute"):  # the document, or a namespace
+                yield f"({_rewritten(path, '/')[0]})[in-time()][{number}]/", None
+            elif node.is_attribute:
+                yield f"@*[{node.getparent().keys().index(node.attrname) + 1}]/", node.getparent()
+            else:
+                # Several texts follow each other where there are CDATA sections.
+                anchor, axis = key = node.getparent(), "$start/following-sibling::node()" if node.is_tail else "$start/node()"
+                places[key] = next(at for at in count(places.get(key, 0) + 1) if self._evaluate(f"{axis}[{at}]", anchor) in ([node], []))
+                yield f"{axis}[{places[key]}]/", anchor
+
+    def number_text(self, number: float) -> str:
+        """Return a number as XPath's string() does, with 15 digits."""
+        return self._counted(self._evaluate("string($start)", number))
+
+    def _evaluate(self, text: str, start: Any, *, with_parents: bool = False) -> Any:
+        etree, key = xml_library(), (text, with_parents)
         try:
-            if text not in self._compiled:
+            if key not in self._compiled:
                 # The function must not refer to this object: a cycle would keep the document until the next collection of garbage.
                 own = {(None, "in-time"): partial(_is_in_time, self._deadline_s)}
-                self._compiled[text] = etree.XPath(text, namespaces=self._namespaces, extensions=own, regexp=False, smart_strings=False)
-            return self._compiled[text](self._root if element is None else element)
+                self._compiled[key] = etree.XPath(
+                    text, namespaces=self._namespaces, extensions=own, regexp=False, smart_strings=with_parents
+                )
+            variables = {"start": start} if start is not None and "$start" in text else {}
+            return self._compiled[key](start if _is_element(start) else self._root, **variables)
         except (etree.XPathError, TypeError, ValueError) as error:
             raise condition_error("data_exception", "invalid XPath expression", detail=str(error)) from None
 
@@ -126,6 +150,10 @@ class _Search:
         return text
 
 
+def _is_element(node: Any) -> bool:
+    return isinstance(getattr(node, "tag", None), str)
+
+
 def _is_in_time(deadline_s: float, _: object) -> bool:
     if time.thread_time() > deadline_s:
         raise ProgramLimitError("the XPath expression takes too much time", hint="Avoid // within predicates.")
@@ -155,10 +183,7 @@ def _table_rows(path: str | None, document: str | None, namespaces: Array, paths
     if path is None or None in paths:
         raise NullNotAllowedError(f"{'row' if path is None else 'column'} filter expression must not be null")
     search, rows = _Search(document, list(namespaces)), []
-    nodes = search.find(path)
-    for number, node in enumerate(nodes if isinstance(nodes, list) else (), start=1):
-        # lxml has no objects for other nodes than elements, so the path finds them again.
-        place = ("", node) if isinstance(getattr(node, "tag", None), str) else (f"({_rewritten(path, '/')[0]})[in-time()][{number}]/", None)
+    for number, place in enumerate(search.starts(path), start=1):
         rows.append(
             [str(number) if form == AS_ORDINAL else _cell(search, search.find(own, *place), form) for own, form in zip(paths, forms)]
         )
@@ -168,6 +193,9 @@ def _table_rows(path: str | None, document: str | None, namespaces: Array, paths
 def _cell(search: _Search, found: Any, form: str) -> str | None:
     if not (nodes := found if isinstance(found, list) else [found]):
         return None
+    # XPath writes an exponent from 2**31 on, which a BIGINT could not read.
+    if isinstance(found, float) and not (form == AS_NUMBER and found.is_integer() and 0 < abs(found) < 1e15):
+        return search.number_text(found)
     if form == AS_XML:
         return "".join(map(search.as_xml, nodes))
     if len(nodes) > 1:
