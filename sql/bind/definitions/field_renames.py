@@ -1,6 +1,7 @@
-"""Rewrites the stored texts that take a field of a row, when the field gets another name.
+"""Rewrites the stored texts that use the fields of a row type, when a field gets another name or place.
 
     SELECT (t.v).a FROM public.t        ─▶        SELECT (t.v).b AS a FROM public.t
+    FROM f() WITH ORDINALITY x (a, n)   ─▶        FROM f() WITH ORDINALITY x (a, added, n)
 
 Only the binder knows the type of the row before a dot, so each text that has the name is bound in the catalogue before the change.
 
@@ -8,21 +9,23 @@ Not here: columns of the tables that a query names, which it follows by their id
 """
 
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
+from itertools import count, islice
 
 from sqlglot import exp
 
+from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.enum_migration import bind_stored, replace_dependent
 from dsdb.sql.bind.definitions.standard_bodies import bind_stored_body, with_changed_body
 from dsdb.sql.bind.definitions.stored_texts import identifier
 from dsdb.sql.bind.queries.output_names import output_name
 from dsdb.sql.bind.queries.scope import QueryScope
-from dsdb.sql.bind.stored.notes import noting
+from dsdb.sql.bind.stored.notes import FunctionColumns, noting
 from dsdb.sql.bind.stored.printer import exact_text, parse_query
-from dsdb.sql.bind.stored.reading import default_tree, field_selections
+from dsdb.sql.bind.stored.reading import default_tree, field_selections, function_items
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.code.member import Member
@@ -35,6 +38,8 @@ from dsdb.sql.parse.trees import find_all
 
 Binding = tuple[str, Callable[[], object]]
 """A stored text, and the function that binds it."""
+_CALL_IN_FROM = deferrable_pattern(r'(?:pg_proc\."\d+"|\bunnest\(|populate_record)', re.IGNORECASE)
+"""The functions that may give rows of a named type."""
 
 
 def bindings(held: TableDescriptor | Member, binder: StatementBinder) -> Iterator[Binding]:
@@ -62,28 +67,57 @@ def may_name(text: str, name: str) -> bool:
     return re.search(rf'\.\s*"?{spelt}(?![\w$])', text, re.IGNORECASE) is not None
 
 
-def rename_fields(type_id: int, renames: Mapping[str, str], editor: CatalogEditor, before: StatementBinder) -> None:
-    """Let all texts of a database follow the new names of a type's fields.  before: binds with the old names.  Raises ObjectInUseError."""
-    database_id = before.database.database_id
+def may_expand_rows(text: str) -> bool:
+    """Tell whether a text may have a function in FROM whose columns are the fields of a row type."""
+    return _CALL_IN_FROM.search(text.partition("FROM ")[2]) is not None
+
+
+def follow_fields(type_id: int, fields: Mapping[str, str | None], editor: CatalogEditor, before: StatementBinder) -> None:
+    """Let all texts of a database follow the changed fields of a type.  Raises ObjectInUseError.
+
+    fields: the old name of each present one, in their order; None for a new one.  before: binds with the old fields.
+    """
+    database_id, renames = before.database.database_id, {old: new for new, old in fields.items() if old is not None and old != new}
     for old in (*before.catalog.relations(database_id), *before.catalog.members(database_id)):
         if not isinstance(old, TableDescriptor | Member):
             continue
         with noting() as notes:
             for text, bind in bindings(old, before):
-                if any(may_name(text, name) for name in renames):
+                if may_expand_rows(text) or any(may_name(text, name) for name in renames):
                     with suppress(SqlError):  # it fails already, and the caller checks it again
                         bind()
         taken = {place for place, number in notes.selections.items() if number == type_id}
-        if taken and (held := editor.current(old)) is not None:
-            _Renaming(taken, renames).change(held, editor)
+        aliases = {place: alias for place, each in notes.function_columns.items() if (alias := _alias(each, type_id, fields))}
+        if ((taken and renames) or aliases) and (held := editor.current(old)) is not None:
+            _Renaming(taken, renames, aliases).change(held, editor)
+
+
+def _alias(item: FunctionColumns, type_id: int, fields: Mapping[str, str | None]) -> list[str]:
+    """Return the name of a function in FROM, and the names that keep the meaning of its columns; [] if it does not have the type."""
+    old_names, names = iter(item.names), list[str]()
+
+    def unused(name: str) -> str:
+        return next(each for number in count() if (each := f"{name}_{number}" if number else name) not in (*item.names, *names))
+
+    for number, own in item.parts:
+        seen = list(islice(old_names, len(own)))
+        if number != type_id:
+            names += seen
+            continue
+        for new, old in fields.items():
+            names.append(seen[own.index(old)] if old is not None and old in own else unused(new))
+    return [item.relation, *names, *old_names] if type_id in dict(item.parts) else []
 
 
 class _Renaming:
-    """Rewrites the texts of one object.  taken: the selections from rows of the type, as in `Notes.selections`."""
+    """Rewrites the texts of one object.  taken: the selections from rows of the type, as in `Notes.selections`.
 
-    def __init__(self, taken: set[tuple[str, int]], renames: Mapping[str, str]) -> None:
-        self._taken, self._renames = taken, renames
-        self._texts = {text for text, _ in taken}
+    aliases: the `_alias` of functions in FROM, as in `Notes.function_columns`.
+    """
+
+    def __init__(self, taken: set[tuple[str, int]], renames: Mapping[str, str], aliases: Mapping[tuple[str, int], Sequence[str]]) -> None:
+        self._taken, self._renames, self._aliases = taken, renames, aliases
+        self._texts = {text for text, _ in (*taken, *aliases)}
 
     def change(self, held: TableDescriptor | Member, editor: CatalogEditor) -> None:
         if isinstance(held, TableDescriptor):
@@ -106,6 +140,7 @@ class _Renaming:
 
     def _rename(self, text: str, trees: list[exp.Expr]) -> bool:
         """Rename the fields in the trees of a text.  Outputs of queries keep their names.  Return whether there were any."""
+        aliased = [(node, alias) for number, node in enumerate(function_items(trees)) if (alias := self._aliases.get((text, number)))]
         selections = enumerate(field_selections(trees))
         found = [node for number, node in selections if (text, number) in self._taken and node.name in self._renames]
         items = [item for tree in trees for query in find_all(tree, exp.Select, exp.Returning) for item in query.expressions]
@@ -115,4 +150,6 @@ class _Renaming:
         for item, name in reversed(list(zip(items, names))):
             if output_name(item, None) != name:
                 item.replace(exp.Alias(alias=identifier(name))).set("this", item)
-        return bool(found)
+        for function, (relation, *columns) in aliased:
+            function.set("alias", exp.TableAlias(this=identifier(relation), columns=list(map(identifier, columns))))
+        return bool(found or aliased)

@@ -15,6 +15,7 @@ from typing import NamedTuple
 import msgspec
 from sqlglot import exp
 
+from dsdb.sql.bind.facts import SELECTION
 from dsdb.sql.bind.queries.expansion import Expansions
 from dsdb.sql.bind.queries.scope import (
     BoundQuery,
@@ -43,6 +44,7 @@ from dsdb.sql.bind.scalars.row_values import field_of
 from dsdb.sql.bind.scalars.scalar import USER_RULES
 from dsdb.sql.bind.scalars.set_functions import SET_FUNCTIONS, UNNEST, Columns, ordinality, set_columns
 from dsdb.sql.bind.scalars.xml import xml_table_columns
+from dsdb.sql.bind.stored.notes import FunctionColumns, current_notes
 from dsdb.sql.catalog.virtual.pg_catalog import CALLABLE_TABLES, PG_CATALOG
 from dsdb.sql.errors import DuplicateColumnError, FeatureNotSupportedError, InvalidColumnReferenceError, SqlError, SqlSyntaxError
 from dsdb.sql.functions.casts import CastContext
@@ -108,6 +110,9 @@ def bind_table_function(state: QueryState, node: exp.Expr, environment: Environm
     if node.args.get("ordinality"):
         values.append(("ordinality", ordinality() if first.is_set else constant(1, BIGINT)))
     columns = _columns(state, values, names, relation_name, position)
+    if (notes := current_notes()) is not None and SELECTION.is_on(node):
+        parts = [(each.row_type.row_type_id if each.row_type else 0, [own for own, _ in each.values]) for each in functions]
+        notes.function_columns[SELECTION.of(node)] = FunctionColumns(relation_name, [each.name for each in columns], parts)
     relation = function_relation(relation_name, columns)
     if first.is_row:
         relation = Relation(alias=relation_name, columns=columns, row_type=first.row_type)

@@ -41,6 +41,17 @@ class CastUse(NamedTuple):
     is_explicit: bool = False
 
 
+class FunctionColumns(NamedTuple):
+    """The columns of a function in FROM, or of ROWS FROM.
+
+    names: as the query sees them.  parts: for each function, the id of its row type or 0, and its own names of its columns.
+    """
+
+    relation: str
+    names: list[str]
+    parts: list[tuple[int, list[str]]]
+
+
 class Annotation:
     """The type and the column that the binder has found for a parsed node.  All copies of the node share it."""
 
@@ -89,6 +100,8 @@ class Notes:
         """The fields that `(row).*` stands for."""
         self.selections: dict[tuple[str, int], int] = {}
         """The id of the row's type in each `(row).field` of stored texts, by the text and the place among its `field_selections`."""
+        self.function_columns: dict[tuple[str, int], FunctionColumns] = {}
+        """By the stored text, and the place among its `function_items`."""
         self.grouped_tables: set[int] = set()
         """Ids of the tables whose columns are used ungrouped, because their primary key is grouped."""
         self.since = 1

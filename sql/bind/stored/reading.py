@@ -131,8 +131,14 @@ def field_selections(trees: Sequence[exp.Expr]) -> list[exp.Dot]:
     return [node for node in dots if isinstance(node.expression, exp.Identifier) and not isinstance(node.this, exp.Identifier)]
 
 
+def function_items(trees: Sequence[exp.Expr]) -> list[exp.Expr]:
+    """Return the functions in FROM in the parsed statements of a text."""
+    items = [node for tree in trees for node in find_all(tree, exp.Table, exp.Lateral)]
+    return [node for node in items if not isinstance(node.this, exp.Identifier | exp.Subquery)]
+
+
 def _mark_selections(text: str, trees: Sequence[exp.Expr]) -> None:
-    for number, node in enumerate(field_selections(trees)):
+    for number, node in (*enumerate(field_selections(trees)), *enumerate(function_items(trees))):
         SELECTION.set(node, (text, number))
 
 

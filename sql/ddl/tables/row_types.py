@@ -19,13 +19,14 @@ from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import Session
 from dsdb.sql.bind.context.synchronous_calls import never_run
 from dsdb.sql.bind.definitions.enum_migration import replace_dependent
-from dsdb.sql.bind.definitions.field_renames import bindings, may_name, rename_fields
+from dsdb.sql.bind.definitions.field_renames import bindings, follow_fields, may_expand_rows, may_name
 from dsdb.sql.bind.definitions.views import present_types
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.code.domains import DomainDescriptor
 from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.code.named_types import contains_type, with_each_type
+from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.stored.row_types import row_type_of
 from dsdb.sql.catalog.stored.texts import ids_in, texts_of
@@ -43,8 +44,12 @@ from dsdb.sql.types.modifiers import without_modifiers
 from dsdb.sql.types.sql_type import SqlType
 
 _FIELD_OF = r"[)\]]\s*\.\s*"
+_ROW_ARRAY = r'(?:array_agg\(|ARRAY\[|ARRAY\( ?SELECT )(?:\w+|"[^"]+")(?:\.\*)?[ ,)\]]'
+"""An array of whole rows, which names no type."""
 _FIELD_TAKERS = RelationIndex()
 """Under the key True: the tables and views whose texts may take a field from a row."""
+_ROW_EXPANDERS = RelationIndex()
+"""The tables and views whose texts `may_expand_rows`, by the ids that may give them a row type."""
 
 
 def is_row_type_used(old: TableDescriptor, new: TableDescriptor, catalog: Catalog) -> bool:
@@ -57,6 +62,8 @@ def is_row_type_used(old: TableDescriptor, new: TableDescriptor, catalog: Catalo
     if _has_type(new, old.table_id) or catalog.tables_with_row_type(old.table_id):
         return True
     lost = _lost_fields(before, after)
+    if any(lost or _may_shift(text, _lost_fields(after, before)) for text in _expanding_texts(old, catalog)):
+        return True
     if not lost:
         return False
     others = [each for each in _FIELD_TAKERS.finder(catalog, old.database_id, _takes_fields)(True) if isinstance(each, TableDescriptor)]
@@ -64,6 +71,28 @@ def is_row_type_used(old: TableDescriptor, new: TableDescriptor, catalog: Catalo
     for member in catalog.members(old.database_id):
         member.with_texts(lambda text: _noted(text, texts))
     return any(_may_take(text, name) for name in lost for text in texts)
+
+
+def _expanding_texts(table: TableDescriptor, catalog: Catalog) -> list[str]:
+    """Return the stored texts in which a function in FROM may give rows of a table."""
+    routines = [each for each in catalog.members(table.database_id) if isinstance(each, RoutineDescriptor)]
+    ids = {table.table_id, *[each.routine_id for each in routines if contains_type(each.result, table.table_id)]}
+    find = _ROW_EXPANDERS.finder(catalog, table.database_id, _expanded_ids)
+    texts = [stored.text for number in ids for each in find(number) if isinstance(each, TableDescriptor) for stored in texts_of(each)]
+    texts += [each.body for each in routines if each.is_standard_body and not ids.isdisjoint(ids_in(each.body))]
+    return list(filter(may_expand_rows, texts))
+
+
+def _expanded_ids(desc: RelationDescriptor) -> Iterator[int]:
+    if isinstance(desc, TableDescriptor):
+        for text in filter(may_expand_rows, [stored.text for stored in texts_of(desc)]):
+            yield from ids_in(text)
+            yield from [each.table_id for each in desc.references if "unnest(" in text and re.search(_ROW_ARRAY, text)]
+
+
+def _may_shift(text: str, added: Sequence[str]) -> bool:
+    """Tell whether new fields may take the place or the name of another column of a function in FROM."""
+    return any(word in text for word in ("WITH ORDINALITY", "ROWS FROM") if added) or any(may_name(text, name) for name in added)
 
 
 def _takes_fields(desc: RelationDescriptor) -> list[bool]:
@@ -144,8 +173,14 @@ def follow_row_change(
     type_id, what = old.row_type_id, f'cannot alter {noun} "{old.fields.name}"'
     if any(contains_type(field, type_id) for field in new.fields.types):
         raise InvalidTableDefinitionError(f"composite type {old} cannot be made a member of itself")
-    if renames:
-        rename_fields(type_id, renames, editor, StatementBinder(editor.catalog, session, never_run).as_root())
+    if old.fields.names != new.fields.names or dropped:
+        kept = {(renames or {}).get(name, name): name for name in old.fields.names if name not in dropped}
+        follow_fields(
+            type_id,
+            {name: kept.get(name) for name in new.fields.names},
+            editor,
+            StatementBinder(editor.catalog, session, never_run).as_root(),
+        )
     binder = StatementBinder(editor.catalog.changed(editor.changes), session, never_run).as_root()
     tables = _tables(binder.database.database_id, binder.catalog)
     for table in tables:
@@ -173,7 +208,7 @@ def _check_users(type_id: int, lost: Sequence[str], what: str, binder: Statement
     for desc in users:
         for text, bind in bindings(desc, binder):
             try:
-                if isinstance(desc, TableDescriptor) or any(may_name(text, name) for name in lost):
+                if isinstance(desc, TableDescriptor) or (lost and may_expand_rows(text)) or any(may_name(text, name) for name in lost):
                     bind()
             except SqlError as error:
                 hint = "Drop the view, default, constraint or index first, and create it again afterwards."
