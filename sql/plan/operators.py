@@ -431,7 +431,7 @@ class Mutate(Unary, frozen=True, kw_only=True, eq=False):
     shares_table: bool
     """Whether one of these writes to the same table."""
     calls_volatile: bool = False
-    """Whether it calls a user's volatile function, which must see the rows that it has written so far."""
+    """Whether it calls a user's volatile function, which must see the rows that it has written so far, or `Write.is_ordered`."""
     is_listed: bool = False
     """Whether it is an INSERT of VALUES."""
     is_streamed: bool = False

@@ -10,14 +10,14 @@ import trio
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.admin.leaseholders import find_leaseholder
 from dsdb.sql.errors import NullNotAllowedError, NumericOutOfRangeError
-from dsdb.sql.functions.sessions.effects import LARGE_OBJECT_FUNCTIONS, OF_SNAPSHOTS
+from dsdb.sql.functions.sessions.effects import AWAITED_READS, COLUMN_NUMBER, LARGE_OBJECT_FUNCTIONS, OF_SNAPSHOTS
 from dsdb.sql.functions.sessions.seeded_random import seeded_values
 from dsdb.sql.replication.slots import SLOT_FUNCTIONS
 from dsdb.sql.session.commands.administration import cancel_session, reset_counts, reset_statements
 from dsdb.sql.session.commands.exported_snapshots import export_snapshot
 from dsdb.sql.session.commands.notifications import notify
 from dsdb.sql.session.commands.row_versions import new_row_version, old_row_version, row_version, version_age
-from dsdb.sql.session.commands.sequences import next_value, set_value, stored_value
+from dsdb.sql.session.commands.sequences import column_number, current_value, last_value, next_value, set_value, stored_value
 from dsdb.sql.session.commands.settings import change_setting
 from dsdb.sql.session.commands.transaction_ids import current_snapshot
 from dsdb.sql.session.context.execution import Execution
@@ -77,6 +77,17 @@ async def _cursor_key(execution: Execution, name: str | None, table_id: int, tab
     return execution.session.cursors.find(name).current_key(name, table_id, table)[place]
 
 
+async def _read_sequence(execution: Execution, named: int | str | None = None) -> int:
+    return last_value(execution) if named is None else current_value(execution, named)
+
+
+_OF_SEQUENCES: dict[str, Callable[..., Awaitable[int | None]]] = {
+    "nextval": next_value,
+    "setval": set_value,
+    "pg_sequence_last_value": stored_value,
+    COLUMN_NUMBER: column_number,
+    **dict.fromkeys(AWAITED_READS.values(), _read_sequence),
+}
 _OF_VERSIONS: dict[str, Callable[..., Awaitable[int]]] = {
     "ROW_VERSION": row_version,
     "NEW_ROW_VERSION": new_row_version,
@@ -84,9 +95,7 @@ _OF_VERSIONS: dict[str, Callable[..., Awaitable[int]]] = {
     "VERSION_AGE": version_age,
 }
 _FUNCTIONS: dict[str, Callable[..., Awaitable[Any]]] = {
-    "nextval": next_value,
-    "setval": set_value,
-    "pg_sequence_last_value": stored_value,
+    **_OF_SEQUENCES,
     "set_config": _set_config,
     "setseed": _set_seed,
     "SEEDED_RANDOM": _seeded_random,
@@ -108,11 +117,7 @@ _FUNCTIONS: dict[str, Callable[..., Awaitable[Any]]] = {
     **SLOT_FUNCTIONS,
     **{name: partial(call_function, name) for name in LARGE_OBJECT_FUNCTIONS},
 }
-_REPEATED = frozenset(
-    {"nextval", "setval", "set_config", "pg_notify", "pg_sequence_last_value", "CURSOR_KEY", *_OF_VERSIONS}
-    | OF_SNAPSHOTS
-    | LARGE_OBJECT_FUNCTIONS
-)
+_REPEATED = frozenset({"set_config", "pg_notify", "CURSOR_KEY", *_OF_SEQUENCES, *_OF_VERSIONS} | OF_SNAPSHOTS | LARGE_OBJECT_FUNCTIONS)
 """Functions that run again with their statement, because they record their effects themselves, or have none outside the attempt."""
 
 

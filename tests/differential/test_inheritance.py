@@ -1,4 +1,4 @@
-"""Parents, children and rules answer as PostgreSQL's do, look the same to pg_dump, and survive copies, backups and dumps."""
+"""Parents, children, rules and sequences answer as PostgreSQL's do, look the same to pg_dump, and survive copies, backups and dumps."""
 
 import contextlib
 from collections.abc import Iterator
@@ -31,7 +31,7 @@ def contents(target: str) -> object:
     return dumped(target), sorted(sorted(block.partition("\\.")[0].splitlines()) for block in blocks)
 
 
-@pytest.mark.parametrize("name", ["inheritance", "rules"])
+@pytest.mark.parametrize("name", ["inheritance", "rules", "sequences"])
 def test_the_script_and_all_copies_of_its_database_equal_those_of_postgresql(server: Server, tmp_path: Path, name: str) -> None:
     with contextlib.ExitStack() as exits:
         try:

@@ -158,22 +158,24 @@ class StatementBinder:
         node = without_parentheses(node)
         if not isinstance(node, exp.Anonymous) or node.name != "nextval" or len(node.expressions) != 1:
             return None
-        found = self.sequence_of(node.expressions[0])
-        self.access.check(found, Right.USAGE | Right.UPDATE)
+        if (found := self._sequence_of(node.expressions[0])) is not None:
+            self.access.check(found, Right.USAGE | Right.UPDATE)
         return found
 
-    def sequence_of(self, node: exp.Expr) -> SequenceDescriptor:
-        """Return the sequence that an argument of nextval, currval or setval names.  Raises UndefinedTableError, WrongObjectTypeError."""
+    def _sequence_of(self, node: exp.Expr) -> SequenceDescriptor | None:
+        """Return the sequence that the argument of nextval names; None if each call looks it up.  Raises SqlErrors."""
+        node, is_text = without_parentheses(node), False
         if isinstance(node, exp.Cast):
-            node = node.this
+            node, is_text = without_parentheses(node.this), self.type_named(node.to).is_text
         if isinstance(node, exp.Anonymous) and node.name == SERIAL_SEQUENCE:
             found = self.serial_sequence(node)
             if found is None:
                 raise UndefinedTableError("the column has no sequence of its own", position=position_of(node))
             return found
         if not isinstance(node, exp.Literal) or not node.is_string:
-            raise FeatureNotSupportedError("a sequence is named by text in quotes", position=position_of(node))
-        return self.sequence_named(checked_name_parts(node.this))
+            return None
+        parts = checked_name_parts(node.this)
+        return None if is_text and self.names.relation(parts) is None else self.sequence_named(parts)
 
     def serial_sequence(self, call: exp.Anonymous) -> SequenceDescriptor | None:
         """Return the sequence that pg_get_serial_sequence('table', 'column') names: of an identity, or owned by the column."""

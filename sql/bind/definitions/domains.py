@@ -8,7 +8,7 @@ from sqlglot import exp
 from dsdb.sql.bind.context.binder import StatementBinder, value_scope
 from dsdb.sql.bind.definitions.default_names import default_name
 from dsdb.sql.bind.definitions.deparse.display import Display
-from dsdb.sql.bind.definitions.expressions import text_to_store
+from dsdb.sql.bind.definitions.expressions import SESSION_CALLS, text_to_store
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.stored.expression_printer import Level
 from dsdb.sql.catalog.code.domains import DomainCheck, DomainDescriptor
@@ -18,6 +18,7 @@ from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.domain_defaults import domains_of, next_value_text
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import DatatypeMismatchError, DuplicateObjectError, UndefinedObjectError
+from dsdb.sql.ir.properties import has_effects
 from dsdb.sql.parse.parser import parse_type
 from dsdb.sql.parse.schema.domains import AddCheck, ChangeCheck, DomainAction, DomainStatement, SetDefault, SetRequired
 from dsdb.sql.text.names import quoted_name
@@ -78,12 +79,13 @@ def _default(tree: exp.Expr, domain: DomainDescriptor, binder: StatementBinder) 
     column = ColumnDescriptor(column_id=0, name=domain.name, type=domain.base)
 
     def bind(copy: exp.Expr) -> None:
-        binder.compile(binder.bind_for(copy, Use.DEFAULT, QueryScope((), ()), column), {})
+        if not has_effects(bound := binder.bind_for(copy, Use.DEFAULT, QueryScope((), ()), column)):
+            binder.compile(bound, {})
 
     if isinstance(tree, exp.Null):
         return None
     if (sequence := binder.sequence_call(tree)) is None:
-        return text_to_store(tree, bind, binder)
+        return text_to_store(tree, bind, binder, allowed=SESSION_CALLS)
     bind(exp.Cast(this=exp.Null(), to=parse_type("bigint")))
     return next_value_text(sequence.sequence_id)
 

@@ -9,6 +9,8 @@ stable because of settings which dsdb lacks, such as concat(a, b) and the cast o
 Not here: how a text is made (`dsdb.sql.bind.definitions.stored_texts`), and views and policies (`dsdb.sql.bind.definitions.queries`).
 """
 
+from collections.abc import Container
+
 from sqlglot import exp
 
 from dsdb.sql.bind.context.binder import StatementBinder
@@ -20,13 +22,14 @@ from dsdb.sql.catalog.descriptors import CheckDescriptor, ColumnDescriptor, Tabl
 from dsdb.sql.catalog.stored.texts import StoredText, Use, texts_of
 from dsdb.sql.errors import FeatureNotSupportedError, InvalidObjectDefinitionError, UndefinedParameterError
 from dsdb.sql.functions.registry import BY_NAME, Volatility
-from dsdb.sql.functions.sessions.effects import NEXT_VALUE
-from dsdb.sql.ir.properties import is_same
+from dsdb.sql.functions.sessions.effects import SEQUENCE_CALLS
+from dsdb.sql.ir.properties import has_effects, is_same
 from dsdb.sql.ir.rewriting import find_nodes, has_node
 from dsdb.sql.ir.scalars import Call, Cast, Parameter, Scalar
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.parse.trees import find, find_all
-from dsdb.sql.types.sql_type import TEXT, SqlType
+from dsdb.sql.parse.trees import copy_of, find, find_all
+from dsdb.sql.parse.type_names import type_node
+from dsdb.sql.types.sql_type import REGCLASS, TEXT, SqlType
 
 _NOT_IMMUTABLE = {
     Use.GENERATED: "generation expression is not immutable",
@@ -34,7 +37,12 @@ _NOT_IMMUTABLE = {
     Use.INDEX_PREDICATE: "functions in index predicate must be marked IMMUTABLE",
 }
 _OF_STATEMENTS = frozenset({"currval", "lastval", "pg_backend_pid", "system_timestamp"})
-"""Functions without effects that only a client's own statement may call."""
+"""Functions without effects that need the session of a statement."""
+SESSION_CALLS = SEQUENCE_CALLS | {
+    *("pg_backend_pid", "pg_current_snapshot", "txid_current_snapshot"),
+    *("pg_current_wal_lsn", "pg_current_wal_flush_lsn", "pg_current_wal_insert_lsn"),
+}
+"""Those of them, and of the functions with effects, that defaults and views may call, since format 6."""
 _OTHER_ZONE = "Pacific/Kiritimati"
 """A zone far from UTC.  An expression depends on the time zone if it binds differently there."""
 
@@ -45,25 +53,33 @@ def text_to_store(
     binder: StatementBinder,
     *,
     is_query: bool = False,
-    has_effects: bool = False,
+    allowed: Container[str] = (),
     keeps_qualifiers: bool = False,
 ) -> str:
     """Return the stored text of an expression or query.  Raises SqlErrors.
 
-    has_effects: it may call nextval().  keeps_qualifiers: as for `resolved`.
+    allowed: the functions that it may call although they have effects or need a session.  keeps_qualifiers: as for `resolved`.
     """
     if (parameter := find(tree, exp.Parameter)) is not None:
         raise UndefinedParameterError(f"there is no parameter ${parameter.name}", position=position_of(parameter))
-    for call in () if has_effects else find_all(tree, exp.Anonymous):
+    for call in [each for each in find_all(tree, exp.Anonymous) if each.name not in allowed]:
         if call.name in _OF_STATEMENTS or any(overload.has_effect for overload in BY_NAME.get(call.name, ())):
-            hint = "A whole DEFAULT can be nextval(...)." if call.name == NEXT_VALUE else None
             message = f"{call.name}() is not supported in a stored expression or query"
-            raise FeatureNotSupportedError(message, hint=hint, position=position_of(call))
+            raise FeatureNotSupportedError(message, position=position_of(call))
+    tree = with_sequence_ids(copy_of(tree))
     # Released versions computed 'now' at each run, and so do their dumps.
     now = binder.session.now if binder.session.settings["check_immutability"] == "on" else None
     with binder.formats():
         tree = resolved(tree, bind, binder.names, now, is_query=is_query, keeps_qualifiers=keeps_qualifiers)
     return stored_text(tree, is_query=is_query)
+
+
+def with_sequence_ids(tree: exp.Expr) -> exp.Expr:
+    """Make the names in nextval(), setval() and currval() constants of type regclass, in place, so that they are stored as ids."""
+    for call in find_all(tree, exp.Anonymous):
+        if call.name in SEQUENCE_CALLS and call.expressions and (name := call.expressions[0]).is_string:
+            name.replace(exp.Cast(this=copy_of(name), to=type_node(REGCLASS)))
+    return tree
 
 
 def stored_expression(
@@ -81,11 +97,11 @@ def stored_expression(
             raise InvalidObjectDefinitionError(f"functions in {use.value} must not be volatile")
         if use is not Use.DEFAULT:
             binder.check_calls(known)  # later writes evaluate it without a check of rights
-        # Writes await the users' functions of a default.
-        if use is not Use.DEFAULT or len(binder.context.called) == known:
+        # Writes await the effects and the users' functions of a default.
+        if use is not Use.DEFAULT or (len(binder.context.called) == known and not has_effects(bound)):
             binder.compile(bound, target.columns)
 
-    text = text_to_store(node, bind, binder)
+    text = text_to_store(node, bind, binder, allowed=SESSION_CALLS if use is Use.DEFAULT else ())
     check_immutable(StoredText(use, text, column or table), table, binder)
     return text
 

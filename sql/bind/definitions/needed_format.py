@@ -14,9 +14,10 @@ from sqlglot import exp
 from dsdb.sql.bind.context.binder import StatementBinder, value_scope
 from dsdb.sql.bind.context.session import Session
 from dsdb.sql.bind.context.synchronous_calls import never_run
+from dsdb.sql.bind.definitions.expressions import SESSION_CALLS
 from dsdb.sql.bind.definitions.queries import bind_definition, row_scope
 from dsdb.sql.bind.queries.scope import QueryScope
-from dsdb.sql.bind.stored.notes import noting
+from dsdb.sql.bind.stored.notes import note_since, noting
 from dsdb.sql.bind.stored.object_names import type_of_name
 from dsdb.sql.bind.stored.reading import policy_condition, rule_tree, stored_tree, trigger_condition, view_query
 from dsdb.sql.bind.writes.triggers import condition_scope
@@ -27,6 +28,7 @@ from dsdb.sql.catalog.code.triggers import TriggerDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import PolicyDescriptor
 from dsdb.sql.catalog.released.catalog_format import new_descriptors
+from dsdb.sql.catalog.stored.domain_defaults import is_next_value_text
 from dsdb.sql.catalog.stored.texts import Use, texts_of
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions import TYPE_CODES
@@ -57,7 +59,7 @@ def _of_table(table: TableDescriptor, known: set[str], binder: StatementBinder) 
         if text in known:
             continue
         if use is Use.QUERY:
-            yield view_query(table, binder.names), None
+            yield _with_noted_calls(view_query(table, binder.names)), None
         elif isinstance(holder, TriggerDescriptor):
             yield trigger_condition(table, holder, binder.names), condition_scope(table)
         elif isinstance(holder, RuleDescriptor):
@@ -65,12 +67,20 @@ def _of_table(table: TableDescriptor, known: set[str], binder: StatementBinder) 
         elif isinstance(holder, PolicyDescriptor):
             yield policy_condition(table, holder, binder.names, of_new_rows=text == holder.check), row_scope(table, binder)
         else:
-            yield stored_tree(text, use, table, binder.names), row_scope(table, binder)
+            yield _with_noted_calls(stored_tree(text, use, table, binder.names)), row_scope(table, binder)
 
 
 def _of_domain(domain: DomainDescriptor, binder: StatementBinder) -> Iterator[tuple[exp.Expr, QueryScope | None]]:
     for text in filter(None, [domain.default, *[check.expression for check in domain.checks]]):
-        yield stored_tree(text, Use.CHECK, None, binder.names), value_scope(domain.base)
+        tree = stored_tree(text, Use.CHECK, None, binder.names)
+        yield tree if is_next_value_text(text) else _with_noted_calls(tree), value_scope(domain.base)
+
+
+def _with_noted_calls(tree: exp.Expr) -> exp.Expr:
+    """Note the functions that older nodes have, but do not expect in a default or a view."""
+    if any(isinstance(node, exp.Anonymous) and node.name in SESSION_CALLS for node in walk(tree)):
+        note_since(6)
+    return tree
 
 
 def _since(node: exp.Expr) -> int:

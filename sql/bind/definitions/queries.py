@@ -10,7 +10,7 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.context.binder import StatementBinder
-from dsdb.sql.bind.definitions.expressions import text_to_store
+from dsdb.sql.bind.definitions.expressions import SESSION_CALLS, text_to_store
 from dsdb.sql.bind.queries.change_functions import ChangesSource
 from dsdb.sql.bind.queries.query import bind_query
 from dsdb.sql.bind.queries.scope import BoundQuery, QueryScope, policy_scope
@@ -77,7 +77,7 @@ def stored_query(tree: exp.Expr, scope: QueryScope | None, binder: StatementBind
         return state.named
 
     with binder.formats():
-        text = text_to_store(tree, bind, binder, is_query=scope is None)
+        text = text_to_store(tree, bind, binder, is_query=scope is None, allowed=SESSION_CALLS if scope is None else ())
         # Only the stored text has the final order of the tables.
         stored = parse_query(text) if scope is None else parse_expression(text)
         resolve_types(stored, stored_types(None, binder.names))

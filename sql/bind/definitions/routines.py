@@ -13,7 +13,6 @@ from sqlglot import exp
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.expressions import text_to_store
-from dsdb.sql.bind.definitions.standard_bodies import with_sequence_ids
 from dsdb.sql.bind.queries.scope import QueryScope
 from dsdb.sql.bind.scalars.coerce import coerce
 from dsdb.sql.bind.scalars.routines.polymorphism import COMPATIBLE_RANGES, SIMPLE_RANGES, is_polymorphic
@@ -37,7 +36,6 @@ from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.parse.object_names import Argument, ObjectName, SignatureType, TypeOfColumn, take_object_name
 from dsdb.sql.parse.parser import parse_part
 from dsdb.sql.parse.schema.routines import CreateRoutineStatement
-from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.parse.type_names import type_from
 from dsdb.sql.types.modifiers import without_modifiers
 from dsdb.sql.types.sql_type import RowFields, SqlType, TypeName
@@ -186,7 +184,7 @@ def _default(node: exp.Expr, argument: RoutineArgument, binder: StatementBinder)
         except DatatypeMismatchError:
             raise DatatypeMismatchError(f"argument of DEFAULT must be type {argument.type}, not type {bound.type}") from None
 
-    return text_to_store(with_sequence_ids(copy_of(node)), bind, binder, has_effects=True)
+    return text_to_store(node, bind, binder, allowed=BY_NAME)
 
 
 def _result(statement: CreateRoutineStatement, outputs: Sequence[RoutineArgument], names: Names) -> SqlType:

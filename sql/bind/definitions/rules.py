@@ -5,7 +5,6 @@ from sqlglot import exp
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.deparse.table_names import qualified_column
 from dsdb.sql.bind.definitions.expressions import text_to_store
-from dsdb.sql.bind.definitions.standard_bodies import with_sequence_ids
 from dsdb.sql.bind.definitions.stored_texts import identifier
 from dsdb.sql.bind.stored.reading import own_columns
 from dsdb.sql.bind.writes.assignments import is_default
@@ -18,6 +17,7 @@ from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import DELETE, INSERT, SELECT
 from dsdb.sql.catalog.references import ViewReference
 from dsdb.sql.errors import InvalidObjectDefinitionError, SqlSyntaxError, UndefinedColumnError, UndefinedTableError
+from dsdb.sql.functions import BY_NAME
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.schema.rules import CreateRuleStatement, unsupported_rule
 from dsdb.sql.parse.trees import copy_of, find
@@ -64,7 +64,7 @@ class _RuleTexts:
         """Return the text of the value for a column, or with None that of the condition."""
         if find(tree, exp.Query) is not None:
             raise unsupported_rule("with a sub-query")
-        binder, scope, tree = self._binder, condition_scope(self._table), with_sequence_ids(copy_of(tree))
+        binder, scope, tree = self._binder, condition_scope(self._table), copy_of(tree)
         for node in own_columns(tree):
             if target is None and self._lacking and not node.table and self._table.column(node.name):
                 node.set("table", identifier(NEW if self._lacking == OLD else OLD))
@@ -76,7 +76,7 @@ class _RuleTexts:
         def bind(each: exp.Expr) -> None:
             bind_rule_expression(each, scope, target, binder)
 
-        return text_to_store(tree, bind, binder, has_effects=target is not None, keeps_qualifiers=True)
+        return text_to_store(tree, bind, binder, allowed=() if target is None else BY_NAME, keeps_qualifiers=True)
 
     def _note(self, node: exp.Column, *, is_condition: bool) -> None:
         row, column = node.table or node.name, self._table.column(node.name) if node.table else None

@@ -13,6 +13,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.effects import catalog_change
+from dsdb.sql.bind.definitions.expressions import with_sequence_ids
 from dsdb.sql.bind.definitions.queries import check_sources, references_in
 from dsdb.sql.bind.definitions.stored_texts import identifier, resolved, stored_text
 from dsdb.sql.bind.queries.query import bind_query
@@ -36,11 +37,7 @@ from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.parse.parser import ParsedStatement, parse_general, position_of
 from dsdb.sql.parse.stored_escapes import with_stored_escapes
 from dsdb.sql.parse.trees import copy_of, find_all
-from dsdb.sql.parse.type_names import type_node
 from dsdb.sql.parse.writes import WRITES, target_of, writes_in
-from dsdb.sql.types.sql_type import REGCLASS
-
-_SEQUENCE_CALLS = ("nextval", "setval", "currval")
 
 
 def with_stored_body(routine: RoutineDescriptor, binder: StatementBinder) -> RoutineDescriptor:
@@ -74,14 +71,6 @@ def with_changed_body(routine: RoutineDescriptor, change: Callable[[list[exp.Exp
     trees = [each.tree for each in parse_general(with_stored_escapes(routine.body), is_stored=True) if isinstance(each.tree, exp.Expr)]
     change(trees)
     return msgspec.structs.replace(routine, body=";\n".join([exact_text(tree, is_query=True) for tree in trees]))
-
-
-def with_sequence_ids(tree: exp.Expr) -> exp.Expr:
-    """Make the names in nextval(), setval() and currval() constants of type regclass, in place, so that they are stored as ids."""
-    for call in find_all(tree, exp.Anonymous):
-        if call.name in _SEQUENCE_CALLS and call.expressions and (name := call.expressions[0]).is_string:
-            name.replace(exp.Cast(this=copy_of(name), to=type_node(REGCLASS)))
-    return tree
 
 
 def bind_body_statement(tree: exp.Expr, routine: RoutineDescriptor, binder: StatementBinder) -> None:

@@ -8,6 +8,7 @@ Not here: UNIQUE, CHECK and foreign keys (`constraints`), which are added to the
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import Any
 
 import msgspec
@@ -42,6 +43,7 @@ from dsdb.sql.errors import (
     ProgramLimitError,
     SqlSyntaxError,
     UndefinedColumnError,
+    UndefinedTableError,
 )
 from dsdb.sql.notice import Notice
 from dsdb.sql.parse.schema.constraints import Constraint, ForeignKey, Timing, Unique
@@ -87,6 +89,17 @@ class TableDefinition(msgspec.Struct, frozen=True, kw_only=True):
     inherited_checks: tuple[CheckDescriptor, ...] = ()
     notices: tuple[Notice, ...] = ()
     """About merged columns."""
+    late_defaults: tuple[tuple[str, exp.Expr], ...] = ()
+    """The columns whose defaults name a missing relation, which may be one of `sequences`."""
+
+    def with_late_defaults(self, table: TableDescriptor, binder: StatementBinder) -> TableDescriptor:
+        """Return the table, from `descriptor`, with these defaults.  binder: knows the new sequences.  Raises SqlErrors."""
+        nodes, columns = dict(self.late_defaults), list(table.columns)
+        for at, column in enumerate(columns):
+            if column.name in nodes:
+                default, identity = bind_default(nodes[column.name], table, column, binder)
+                columns[at] = _replace(column, default=default, identity=identity)
+        return _replace(table, columns=tuple(columns))
 
     def constrained(self, table: TableDescriptor, catalog: Catalog, binder: StatementBinder) -> TableDescriptor:
         """Return the table, from `descriptor`, with its constraints.  Raises SqlErrors."""
@@ -261,10 +274,10 @@ class _Reader:
     def _default(self, column: _Column, node: exp.Expr) -> None:
         if column.descriptor.identity is not None:
             raise SqlSyntaxError(f'both default and identity specified for column "{column.descriptor.name}" of table "{self._name}"')
-        sequence = self._binder.sequence_call(node)
-        if sequence is not None:
-            column.change(identity=IdentityKind(sequence.sequence_id, is_default=True))
-            return
+        with suppress(UndefinedTableError):  # `_store_expressions` meets it again
+            if (sequence := self._binder.sequence_call(node)) is not None:
+                column.change(identity=IdentityKind(sequence.sequence_id, is_default=True))
+                return
         if not _is_no_default(node, column.descriptor.type):
             column.descriptor, column.expression = _replace(column.descriptor, default=""), node
 
@@ -334,11 +347,15 @@ class _Reader:
             described = column.descriptor
             if column.expression is None:
                 continue
-            if described.generated is None:
-                default = stored_expression(column.expression, Use.DEFAULT, table, self._binder, described)
-                column.change(default=default)
-            else:
+            if described.generated is not None:
                 column.change(generated=generation_text(column.expression, described, table, self._binder))
+                continue
+            try:
+                column.change(default=stored_expression(column.expression, Use.DEFAULT, table, self._binder, described))
+            except UndefinedTableError:
+                if self._base is not None or all(each.sequence is None or each.descriptor.hidden for each in self._columns):
+                    raise
+                self._table = _replace(self._table, late_defaults=(*self._table.late_defaults, (described.name, column.expression)))
 
 
 def _is_no_default(node: exp.Expr, type_: SqlType) -> bool:

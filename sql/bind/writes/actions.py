@@ -23,6 +23,7 @@ from dsdb.sql.bind.writes.assignments import assigned, assignments, generated_al
 from dsdb.sql.bind.writes.bound_write import Action, Check, SequenceDefault, Write
 from dsdb.sql.bind.writes.partition_keys import bind_bounds, bind_partitions
 from dsdb.sql.bind.writes.replica_identity import check_replica_identity
+from dsdb.sql.bind.writes.sequence_order import in_sequence_order
 from dsdb.sql.bind.writes.target_table import RowConstraints, TableBinder, WriteTarget, bind_writer, check_default, policy_violation
 from dsdb.sql.bind.writes.triggers import bind_triggers
 from dsdb.sql.bind.writes.written_relation import WrittenRelation
@@ -144,6 +145,8 @@ class WriteBinder:
             else:
                 values[position] = self.add(self.default(column))
         self.relation.check(Right.UPDATE, [position for position, _ in pairs])
+        # Volatile calls run in the order of the table's columns, as in PostgreSQL.
+        values = dict(sorted(values.items()))
         return Action(command=UPDATE, positions=tuple(values), values=tuple(values.values()), numbered=tuple(numbered))
 
     # ---- Checks ----
@@ -193,7 +196,9 @@ class WriteBinder:
         if self.table.rules and not self.state.is_definition:
             write = with_rules(write, self.binder)
         outputs = tuple([Output(column.engine_name, value) for column, value in self.outputs])
-        tree = Select(outputs, Modify(write, source, tuple(self.scalars), (*names, *others, *self._versions)), is_star=not outputs)
+        modify = Modify(write, source, tuple(self.scalars), (*names, *others, *self._versions))
+        modify, outputs = in_sequence_order(modify, outputs, self.binder.names)
+        tree = Select(outputs, modify, is_star=not outputs)
         if self.relation.computed:
             tree = with_scalars_rewritten(tree, self.relation.expanded)
         return BoundQuery(tree=tree, columns=tuple([column for column, _ in self.outputs]))

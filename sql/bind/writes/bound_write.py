@@ -128,6 +128,12 @@ class Write(msgspec.Struct, frozen=True, kw_only=True):
     """Of a partition: they check its partition constraint."""
     table_rules: tuple[BoundRule, ...] = ()
     """Those of CREATE RULE."""
+    is_ordered: bool = False
+    """Whether each row must take all steps before the next one begins, because of its uses of sequences (`sequence_order`)."""
+    orders_source: bool = False
+    """Whether its source has such uses too."""
+    row_outputs: tuple[int, ...] = ()
+    """The scalars of RETURNING with such uses.  Their values are the last columns of `Modify`."""
 
     @property
     def table(self) -> TableDescriptor:

@@ -8,6 +8,7 @@ from dsdb.sql.bind.facts import CHECKS_INSERTED_ONLY
 from dsdb.sql.bind.writes.assignments import assigned
 from dsdb.sql.bind.writes.bound_write import Action, Check, ImpliedWrite, SequenceDefault, Write
 from dsdb.sql.bind.writes.partition_keys import bind_bounds, bind_partitions
+from dsdb.sql.bind.writes.sequence_order import load_in_sequence_order
 from dsdb.sql.bind.writes.target_table import RowConstraints, TableBinder, WriteTarget, bind_default, bind_writer, policy_violation
 from dsdb.sql.bind.writes.triggers import BoundTriggers, as_owner, bind_triggers
 from dsdb.sql.catalog.descriptors import ForeignKeyAction
@@ -49,7 +50,8 @@ def bind_load(
     every, checks = tuple(range(len(columns))), (Check(len(scalars), policy_violation(target.table)),) if policy_names else ()
     action = Action(command=INSERT, positions=every, values=every, numbered=tuple(numbered), new_checks=checks)
     triggers = bind_triggers(target.table, binder, (INSERT,)) if changed is None else None
-    return ImpliedWrite(_write(target, binder, names, action, changed, triggers), scalars, list(given.values()))
+    write, scalars = load_in_sequence_order(_write(target, binder, names, action, changed, triggers), scalars, binder.names)
+    return ImpliedWrite(write, scalars, list(given.values()))
 
 
 def bind_key_action(target: WriteTarget, binder: TableBinder, reference: Reference, *, is_deleted: bool) -> ImpliedWrite:

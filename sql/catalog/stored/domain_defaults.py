@@ -31,6 +31,11 @@ def next_value_text(sequence_id: int) -> str:
     return f"nextval('{object_oid(sequence_id)}'::regclass)"
 
 
+def is_next_value_text(text: str) -> bool:
+    """Tell whether a stored text is such a default."""
+    return _NEXT_VALUE.fullmatch(text) is not None
+
+
 def with_domain_default(column: ColumnDescriptor, catalog: CatalogSnapshot) -> ColumnDescriptor:
     """Return a column with the default of its domain, unless it has its own."""
     if column.type.domain is None or (column.default, column.identity, column.generated, column.conversion) != (None,) * 4:

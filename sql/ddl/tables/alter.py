@@ -267,7 +267,7 @@ async def _apply(action: AlterAction, alteration: Alteration) -> None:
         case SetExpression():
             set_expression(action, alteration)
         case DropGenerated():
-            drop_generated(action, alteration)
+            await drop_generated(action, alteration)
         case SetSchema():
             set_schema(action, alteration)
         case AlterConstraint():

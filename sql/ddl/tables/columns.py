@@ -11,7 +11,7 @@ import msgspec
 
 from dsdb.sql.bind.definitions.constraints import repeats_key
 from dsdb.sql.bind.definitions.default_names import free_sequence_name
-from dsdb.sql.bind.definitions.expressions import is_volatile
+from dsdb.sql.bind.definitions.expressions import SESSION_CALLS, is_volatile
 from dsdb.sql.bind.definitions.inheritance import check_same_type
 from dsdb.sql.bind.definitions.inherited_parts import inherited_column
 from dsdb.sql.bind.definitions.sequences import column_sequence, with_options
@@ -45,7 +45,8 @@ from dsdb.sql.errors import (
     SqlError,
     SqlSyntaxError,
 )
-from dsdb.sql.ir.scalars import TESTED
+from dsdb.sql.ir.rewriting import find_nodes
+from dsdb.sql.ir.scalars import TESTED, Call
 from dsdb.sql.parse.schema.alter_actions import (
     AddColumn,
     AddIdentity,
@@ -109,6 +110,10 @@ def _with_initial(column: ColumnDescriptor, alteration: Alteration) -> ColumnDes
     bound = (
         None if filled.default is None else binder.bind_stored(filled.default, Use.DEFAULT, alteration.table, QueryScope((), ()), column)
     )
+    if bound is not None and any(call.name in SESSION_CALLS for call in find_nodes(bound, Call)):
+        # The job that fills a column has no session.
+        alteration.is_rewritten = True
+        return _replace(column, is_filling=True)
     compute = None if bound is None else binder.compile(bound, {})
     if filled.identity is not None or column.generated is not None or (bound is not None and is_volatile(bound)):
         alteration.is_rewritten |= test is not None or filled != column
@@ -139,7 +144,7 @@ async def drop_column(action: DropColumn, alteration: Alteration) -> None:
         _drop_ttl(alteration, each, cascade=action.cascade)
         drop_triggers(alteration, each, cascade=action.cascade)
         await drop_views(alteration, each, cascade=action.cascade)
-        drop_sequence_users(alteration, each, cascade=action.cascade)
+        await drop_sequence_users(alteration, each, cascade=action.cascade)
         for statistics in statistics_on(table, alteration.editor.catalog, each.column_id):
             alteration.editor.remove(statistics)
             alteration.editor.excused.add(key_of(statistics))
@@ -279,13 +284,13 @@ def set_expression(action: SetExpression, alteration: Alteration) -> None:
             alteration.values[column.column_id] = column_value(column.name)
 
 
-def drop_generated(action: DropGenerated, alteration: Alteration) -> None:
+async def drop_generated(action: DropGenerated, alteration: Alteration) -> None:
     """Make an identity column or a generated one an ordinary column.  Rows keep their values."""
     column = alteration.column(action.column)
     is_identity = action.kind == "identity"
     sequence = None if column.identity is None else _owned(column.identity, alteration)
     if is_identity and sequence is not None:
-        drop_sequence_users(alteration, column, cascade=False)
+        await drop_sequence_users(alteration, column, cascade=False)
         alteration.replace_column(column, identity=None)
         alteration.editor.remove_sequence(sequence)
         return

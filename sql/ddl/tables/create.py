@@ -72,6 +72,8 @@ async def new_table(create: CreateTable, schema_id: int, editor: CatalogEditor, 
         parameters=create.parameters,
         is_unlogged=create.is_unlogged,
     )
+    if create.definition.late_defaults:
+        table = create.definition.with_late_defaults(table, binder.for_catalog(editor.catalog.changed(editor.changes)))
     table = table if create.partition_by is None else with_partition_key(table, create.partition_by, binder.for_catalog(editor.catalog))
     table = with_copies(create.definition.constrained(table, editor.catalog, binder), create.like, editor.catalog)
     for source in create.like:

@@ -8,6 +8,7 @@ from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.definitions.standard_bodies import conflict_targets
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, ForeignKeyDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.sequence_owners import owning_column
+from dsdb.sql.catalog.stored.texts import ids_in
 from dsdb.sql.ddl.core.objects import CatalogObject
 from dsdb.sql.ddl.core.removal import dependents_error, remove_objects
 from dsdb.sql.ddl.routines.functions import Routine
@@ -92,24 +93,29 @@ def _reads(policy: Policy, table: TableDescriptor, column: ColumnDescriptor) -> 
     return any(each.table_id == table.table_id and column.column_id in dict(each.columns) for each in policy.references)
 
 
-def drop_sequence_users(alteration: Alteration, column: ColumnDescriptor, *, cascade: bool) -> None:
-    """Drop the defaults of other columns that use a sequence of this one.  Raises DependentObjectsError without `cascade`."""
+async def drop_sequence_users(alteration: Alteration, column: ColumnDescriptor, *, cascade: bool) -> None:
+    """Drop the views and other columns' defaults that use a sequence of this one.  Raises DependentObjectsError without `cascade`."""
     table, catalog = alteration.table, alteration.editor.catalog
     own = {each.sequence_id: each.name for each in catalog.owned_sequences(table.table_id) if owning_column(table, each) == column}
     for known in catalog.tables(table.database_id) if own else ():
         for user in alteration.other(known.table_id).columns:
-            if user.identity is None or user.identity.sequence_id not in own or (known.table_id, user) == (table.table_id, column):
+            used = sorted(own.keys() & (ids_in(user.default or "") if user.identity is None else {user.identity.sequence_id}))
+            if not used or (known.table_id, user) == (table.table_id, column):
                 continue
             what = f"default value for column {user.name} of table {known.name}"
             is_inherited = not user.is_local and user.name == column.name and table.table_id in catalog.ids_above(known.table_id)
             if not cascade and not is_inherited:
-                raise dependents_error(alteration.describe(column), f"{what} depends on sequence {own[user.identity.sequence_id]}")
+                raise dependents_error(alteration.describe(column), f"{what} depends on sequence {own[used[0]]}")
             alteration.notices += [] if is_inherited else [Notice(f"drop cascades to {what}")]
             holder = alteration.other(known.table_id)
-            columns = [_replace(each, identity=None) if each == user else each for each in holder.columns]
+            columns = [_replace(each, identity=None, default=None) if each == user else each for each in holder.columns]
             alteration.replace_other(_replace(holder, columns=tuple(columns)))
             if holder.table_id != table.table_id:
                 alteration.editor.excused.add(("table", holder.table_id))
+    relations = catalog.relations(table.database_id) if own else ()
+    views = [each for each in relations if isinstance(each, TableDescriptor) and not own.keys().isdisjoint(ids_in(each.query or ""))]
+    found = [Table(alteration.graph().place, each) for each in views if alteration.editor.current(each)]
+    await _drop_dependents(alteration, found, alteration.describe(column), cascade=cascade)
 
 
 async def drop_grouping_views(alteration: Alteration, what: str, *, cascade: bool) -> None:

@@ -27,7 +27,7 @@ from dsdb.sql.execute.operators.row_loops import positions_of
 from dsdb.sql.execute.operators.run import ALL, Run
 from dsdb.sql.functions.arrays.building import accumulated
 from dsdb.sql.ir.evaluate import Evaluator, ScalarWriter, compile_scalar, is_evaluable, pair_key
-from dsdb.sql.ir.properties import is_awaited, is_effect
+from dsdb.sql.ir.properties import is_awaited, is_effect, reads_session
 from dsdb.sql.ir.relational import SubQueryKind, own_nodes
 from dsdb.sql.ir.rewriting import nodes_in
 from dsdb.sql.ir.scalars import And, Call, Case, CellValue, Coalesce, ColumnRef, Comparator, Let, Or, Scalar, column, comparator_of
@@ -117,8 +117,8 @@ class AwaitingWriter(ScalarWriter):
             return self._once(node.origin, partial(self._awaited_call, node))
         if isinstance(node, And | Or | Case | Coalesce | Let):
             return super()._operation(node)
-        # The node needs all its operands.  The awaited ones come first, and become columns.
-        places = [at for at, operand in enumerate(node.operands) if not is_immediate(operand)]
+        # The node needs all its operands.  The awaited ones come first, with those that an effect may change, and become columns.
+        places = [at for at, each in enumerate(node.operands) if not is_immediate(each) or any(map(reads_session, own_nodes(each)))]
         row, operands = self.source.assign(self._tuple([node.operands[at] for at in places], type(self).write)), list(node.operands)
         for at in places:
             operands[at] = column(f"operand {at}", operands[at].type, nullable=True)

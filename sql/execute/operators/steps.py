@@ -21,6 +21,7 @@ from dsdb.sql.execute.operators.read_ahead import write_read_ahead
 from dsdb.sql.execute.operators.row_loops import Compute, Convert, Keep, is_quick, positions_of, simplified, write_conditions, write_steps
 from dsdb.sql.execute.operators.run import ALL, Run
 from dsdb.sql.functions.casts import comparison_key
+from dsdb.sql.ir.properties import is_effect
 from dsdb.sql.ir.rewriting import column_names, nodes_in
 from dsdb.sql.ir.scalars import Call, ColumnRef, Constant, Scalar, routine_of, type_of
 from dsdb.sql.plan.operators import Distinct, Filter, Limit, Operator, Project, Values, subplans_in
@@ -213,7 +214,7 @@ def write_values(values: Values, pipeline: Pipeline, flow: Flow) -> None:
         flow.take(Batch("((),)", (), (Compute(values.rows[0], columns),) if columns else ()))
         return
     step, steps = source.local("step"), source.bind([projecting(row, (), pipeline.compile) for row in values.rows], "steps")
-    if not any(routine_of(node) is not None for row in values.rows for value in row for node in nodes_in(value)):
+    if not any(routine_of(node) is not None or is_effect(node) for row in values.rows for value in row for node in nodes_in(value)):
         pipeline.give(Batch(source.assign(f"[(await {step}([()], run))[0] for {step} in {steps}]", "rows"), columns), flow, is_short=False)
         return
     with source.block(f"for {step} in {steps}"):

@@ -118,6 +118,8 @@ class Loading:
         self._writing = compiled.beginning()(begin_run(execution))
         self._writing.is_counted = are_new
         self._condition = load.condition
+        self._is_row_by_row = compiled.write.is_ordered and steps.is_row_by_row
+        """Whether a row gets its defaults only after the triggers of the row before it."""
         self._kept: pa.Array | None = None
         """Whether each row of the latest batch has met that condition."""
         self._propose, self._rest = steps.cut(Phase.COMPLETE)
@@ -162,8 +164,10 @@ class Loading:
 
     async def _proposed(self, batches: Batches) -> Batches:
         async with aclosing(batches):
-            async for batch in batches:
-                if batch.num_rows:
+            async for whole in batches:
+                step = 1 if self._is_row_by_row else max(whole.num_rows, 1)
+                for begin in range(0, whole.num_rows, step):
+                    batch = whole.slice(begin, step)
                     rows = await self._propose.columns(None, batch, self._writing)
                     if self._condition is not None:
                         self._kept = (await self._condition.of(rows, self._writing.run))[0].fill_null(False)

@@ -36,6 +36,7 @@ from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.operators.engine_runs import row_parts, table_of
 from dsdb.sql.execute.operators.pipeline import Batch, Compiler, Flow, Pipeline
 from dsdb.sql.execute.operators.run import ALL, Run, with_counted
+from dsdb.sql.execute.operators.steps import projecting
 from dsdb.sql.execute.writes.bulk_changes import batches_of
 from dsdb.sql.execute.writes.key_groups import KeySorter, keys_in_pieces
 from dsdb.sql.execute.writes.many_upserts import ManyUpserts, MovedKeyError
@@ -102,7 +103,9 @@ class _Mutation:
         parts: list[WriteSteps | OnConflict | RoutedConflict] = [action.steps for action in self._actions]
         parts += [] if self._conflict is None else [self._conflict]
         self._has_columns = bool(given) and not (write.returns_versions or is_in_memory(mutate)) and all(part.has_columns for part in parts)
-        self._is_row_by_row = any(part.is_row_by_row for part in parts)
+        self._is_row_by_row = write.is_ordered or any(part.is_row_by_row for part in parts)
+        outputs = [mutate.scalars[number] for number in write.row_outputs]
+        self._row_outputs = projecting(outputs, mutate.columns[: -len(outputs)], compile_) if outputs else None
         self._is_at_once = any(action.command == UPDATE for action in write.actions) and write.writer.moves_keys(compiled.positions)
         self._only_inserts = write.command == INSERT and write.conflict is None
         self._width = len(write.names)
@@ -210,11 +213,14 @@ class _Mutation:
             writing.held = with_counted(writing.held, rows, "the rows to change need")
         part: Sequence[Row]
         for part in zip(rows) if self._is_row_by_row or len(rows) < 2 else slices(rows, self._width):
+            returned_count = len(writing.returned)
             await write(part, writing.run, writing)
             writing.source_rows += len(part)
             if self._is_row_by_row:
                 if writing.proposed:
                     await self._store(writing)
+                if self._row_outputs is not None and len(writing.returned) > returned_count:
+                    writing.returned[-1] += (await self._row_outputs(writing.returned[-1:], writing.run))[0]
                 if writing.run.meter.spend(ROW_BY_ROW_COST):
                     await writing.run.pause()
 

@@ -9,6 +9,11 @@ from dsdb.sql.functions.registry import Volatility, define
 from dsdb.sql.types.sql_type import INT, TEXT
 
 NEXT_VALUE = "nextval"
+SEQUENCE_CALLS = frozenset({NEXT_VALUE, "setval", "currval", "lastval", "pg_sequence_last_value"})
+COLUMN_NUMBER = "COLUMN_NUMBER"
+"""The default of a serial or identity column, by the id of its sequence.  The binder has checked the privileges."""
+AWAITED_READS = {"currval": "CURRENT_VALUE", "lastval": "LATEST_VALUE"}
+"""The forms of these functions that keep their place among the calls with effects."""
 SLEEP = "pg_sleep"
 EXPORT_SNAPSHOT = "pg_export_snapshot"
 OF_SNAPSHOTS = frozenset({EXPORT_SNAPSHOT, "pg_current_snapshot", "txid_current_snapshot"})
@@ -24,6 +29,10 @@ _SIGNATURES = """
     setval(regclass, int8, bool) -> int8
     setval(text, int8) -> int8
     setval(text, int8, bool) -> int8
+    COLUMN_NUMBER(int8) -> int8 since=6
+    CURRENT_VALUE(regclass) -> int8 since=6
+    CURRENT_VALUE(text) -> int8 since=6
+    LATEST_VALUE() -> int8 since=6
     set_config(text, text, bool) -> text since=3
     pg_sleep(float8) -> void
     pg_sequence_last_value(regclass) -> int8 since=4

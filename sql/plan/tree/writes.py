@@ -33,7 +33,7 @@ def plan_write(node: Modify, source: Operator, scope: Scope) -> Operator:
         if keyed is None:
             locking = Locking.AFTER_EFFECTS if scope.has_effects(node.source) else Locking.BEFORE_RECORDING
         source = keyed or source
-    known = {*write.names, *source.columns, *(write.conflict.excluded if write.conflict else ())}
+    known = {*node.columns, *source.columns, *(write.conflict.excluded if write.conflict else ())}
     scalars = tuple([plan_scalar(scalar, known, scope) for scalar in node.values])
     return Mutate(
         columns=node.columns,
@@ -45,9 +45,9 @@ def plan_write(node: Modify, source: Operator, scope: Scope) -> Operator:
         locking=locking,
         has_siblings=scope.planning.write_count > 1,
         shares_table=scope.planning.written_tables.count(rows_id_of(write.table)) > 1,
-        calls_volatile=_calls_volatile(node),
+        calls_volatile=write.is_ordered or _calls_volatile(node),
         is_listed=isinstance(node.source, ValuesList),
-        is_streamed=write.command == INSERT and _calls_volatile(node.source),
+        is_streamed=write.command == INSERT and (write.orders_source or _calls_volatile(node.source)),
         tables=(*scope.planning.sources.values(),) if scope.planning.only_numbers and scope.planning.write_count == 1 else (),
     )
 
@@ -109,6 +109,8 @@ def with_snapshot(root: Operator, query: WholeQuery) -> Operator:
     def is_safe(node: Modify) -> bool:
         write = write_of(node)
         early = [each.descriptor for each in write.triggers.triggers if each.descriptor.timing != AFTER] if write.triggers else []
+        if write.orders_source and all_reads(query.tree):
+            return False
         if early or write.table_rules:
             # They may write to any table: those for the statement before the source is read, the others after it.
             return all_reads(query.tree) == (all_reads(node.source) if all(each.is_row for each in early) else 0)

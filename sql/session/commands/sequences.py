@@ -15,7 +15,7 @@ from dsdb.sql.catalog.object_ids import descriptor_id
 from dsdb.sql.catalog.roles import Right
 from dsdb.sql.catalog.sequence_rows import Position
 from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_BY_OID
-from dsdb.sql.errors import ObjectNotInStateError, UndefinedTableError, WrongObjectTypeError
+from dsdb.sql.errors import ObjectNotInStateError, ReadOnlyTransactionError, UndefinedTableError, WrongObjectTypeError
 from dsdb.sql.locks.lock_rows import sequence_lock
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.sql.sequences.own_sequences import OwnSequences
@@ -45,6 +45,15 @@ def usable_sequence(execution: Execution, named: int | str, rights: Right) -> Se
     return found
 
 
+def _changed_sequence(execution: Execution, named: int | str, function: str) -> SequenceDescriptor:
+    """Return the sequence of nextval or setval.  The text of a read-only statement does not show the calls in its views."""
+    sequence = usable_sequence(execution, named, Right.UPDATE if function == "setval" else Right.USAGE | Right.UPDATE)
+    session = execution.session
+    if session.reads_past or (session.read_only if session.transaction is None else session.transaction.read_only):
+        raise ReadOnlyTransactionError(f"cannot execute {function}() in a read-only transaction")
+    return sequence
+
+
 async def _lock(sequence: SequenceDescriptor, execution: Execution) -> None:
     """Take the implicit lock by which a transaction and ALTER SEQUENCE wait for each other."""
     execution.session.locks.of_transaction[sequence_lock(sequence, LockMode.ROW_EXCLUSIVE, is_implicit=True)] = None
@@ -68,7 +77,7 @@ async def next_values(execution: Execution, calls: Sequence[int | str | None], r
 
     calls: their arguments.
     """
-    sequences = [None if named is None or not rows else usable_sequence(execution, named, Right.USAGE | Right.UPDATE) for named in calls]
+    sequences = [None if named is None or not rows else _changed_sequence(execution, named, "nextval") for named in calls]
     columns: list[Sequence[int | None]] = [[None] * rows] * len(calls)
     for last, sequence in enumerate(sequences):
         # Each sequence is taken at its last call, which lastval must know.
@@ -82,12 +91,19 @@ async def next_values(execution: Execution, calls: Sequence[int | str | None], r
 
 async def next_value(execution: Execution, named: int | str) -> int:
     """Run nextval."""
-    return (await take_values(usable_sequence(execution, named, Right.USAGE | Right.UPDATE), 1, execution))[0]
+    return (await take_values(_changed_sequence(execution, named, "nextval"), 1, execution))[0]
+
+
+async def column_number(execution: Execution, sequence_id: int) -> int:
+    """Take the next value of a serial or identity column."""
+    if (sequence := execution.catalog.sequence_by_id(sequence_id)) is None:
+        raise UndefinedTableError(f"sequence {sequence_id} does not exist")
+    return (await take_values(sequence, 1, execution))[0]
 
 
 async def set_value(execution: Execution, named: int | str, value: int, is_called: bool = True) -> int:
     """Run setval."""
-    sequence = usable_sequence(execution, named, Right.UPDATE)
+    sequence = _changed_sequence(execution, named, "setval")
     await _lock(sequence, execution)
     await set_sequence(execution, sequence, value, is_called=is_called)
     if is_called:
