@@ -28,7 +28,7 @@ from dsdb.sql.parse.schema.databases import (
     ExtensionStatement,
 )
 from dsdb.sql.parse.schema.domains import DomainStatement
-from dsdb.sql.parse.schema.indexes import ClusterTableStatement, DropIndexStatement, ReindexStatement
+from dsdb.sql.parse.schema.indexes import ClusterTableStatement, DropIndexStatement, ReindexAllStatement, ReindexStatement
 from dsdb.sql.parse.schema.objects import AlterObject, CommentOnObject, CommentStatement, Definition, DropObjects
 from dsdb.sql.parse.schema.publications import PublicationStatement
 from dsdb.sql.parse.schema.routines import AlterRoutineStatement, CreateRoutineStatement
@@ -59,7 +59,7 @@ with deferrable_imports():
     from dsdb.sql.ddl.statistics_objects import plan_alter_statistics, plan_create_statistics
     from dsdb.sql.ddl.tables.alter import AlterTablePlan
     from dsdb.sql.ddl.tables.comments import plan_comment
-    from dsdb.sql.ddl.tables.indexes import DropIndexPlan, ReindexPlan, plan_alter_index, plan_cluster, plan_create_index
+    from dsdb.sql.ddl.tables.indexes import DropIndexPlan, ReindexAllPlan, ReindexPlan, plan_alter_index, plan_cluster, plan_create_index
     from dsdb.sql.ddl.tables.inheritance import ParentChangePlan
     from dsdb.sql.ddl.tables.parents import CreateChildPlan, reaches_children
     from dsdb.sql.ddl.tables.partition_changes import PartitionedChangePlan
@@ -96,6 +96,7 @@ _PLANNERS: Mapping[type[Definition], Callable[[Any, StatementBinder], Plan]] = {
     DropObjects: plan_drop,
     AlterObject: plan_alter_object,
     CommentOnObject: plan_comment_on_object,
+    ReindexAllStatement: ReindexAllPlan,
     ClusterTableStatement: plan_cluster,
     CreateSchemaWithElements: lambda statement, _: SchemaElementsPlan(statement),
     CreateStatisticsStatement: plan_create_statistics,

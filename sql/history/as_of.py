@@ -23,6 +23,7 @@ from dsdb.sql.errors import InvalidParameterError, ObjectNotInStateError, SqlErr
 from dsdb.sql.ports.transactions import PortError
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.context.services import Services
+from dsdb.sql.text.characters import capped_int
 from dsdb.sql.types.sql_type import INTERVAL, TIMESTAMPTZ
 from dsdb.sql.types.text_format import parse_text
 from dsdb.storage.timestamp import MIN_TIMESTAMP, TimeOfDay, Timestamp, timestamp_at, wall_us_of
@@ -117,7 +118,7 @@ async def check_rows_stayed(table_ids: Iterable[int], execution: Execution, read
 def moment_of(text: str, now_us: int) -> Timestamp | TimeOfDay:
     """Return the timestamp or the time of day that a text names.  Raises InvalidParameterError."""
     if number := _NUMBER.fullmatch(text):
-        return Timestamp(int(number[1]))
+        return Timestamp(capped_int(number[1]))
     try:
         if _is_interval(text):
             interval = parse_text(text, INTERVAL)

@@ -11,6 +11,7 @@ from dsdb.sql.errors import FeatureNotSupportedError, InvalidParameterError, Sql
 from dsdb.sql.parse.dialect.nodes import name_parts_of
 from dsdb.sql.parse.parser import parse_type, position_of
 from dsdb.sql.parse.trees import Fact, copy_of
+from dsdb.sql.text.characters import capped_int
 from dsdb.sql.types.sql_type import BIT, DEFINITIONS, DOUBLE, REAL, TEXT, SqlType, TypeDefinition, TypeName, array_of, unambiguous_name
 
 KNOWN_TYPE = Fact[SqlType]("known type")
@@ -53,7 +54,7 @@ def type_from(node: exp.Expr, find_type: Callable[[Sequence[str]], SqlType | Non
             raise FeatureNotSupportedError(f"arrays of {element}, which is an array itself, are not supported", position=position)
         # PostgreSQL ignores the declared dimensions too.
         return element if element.is_array else array_of(element)
-    arguments = [int(argument.name) for argument in node.expressions if _is_number(argument)]
+    arguments = [capped_int(argument.name) for argument in node.expressions if _is_number(argument)]
     if len(arguments) != len(node.expressions) or node.args.get("nested"):
         raise FeatureNotSupportedError(f"the type {_shown(node)} is not supported", position=position)
     kind = node.this

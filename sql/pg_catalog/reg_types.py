@@ -48,10 +48,10 @@ from dsdb.sql.types.collation import DEFAULT_NAME, DEFAULT_OID, built_in_collati
 from dsdb.sql.types.search.dictionaries import DICTIONARIES, dictionary_named
 from dsdb.sql.types.sql_type import OID, TEXT
 from dsdb.sql.types.text_format import parse_text
-from dsdb.sql.types.type_ids import TYPE_ENTRIES, type_text
+from dsdb.sql.types.type_ids import JSON_PATH_ENTRY, TYPE_ENTRIES, type_text
 
-_ENTRIES = {each.name: each for each in TYPE_ENTRIES if each.category in "PX"}
-"""The pseudo-types by name.  No expression can name some of them, such as cstring."""
+_ENTRIES = {each.name: each for each in TYPE_ENTRIES if each.category in "PX" or each is JSON_PATH_ENTRY}
+"""The pseudo-types and jsonpath by name.  No expression can name some of them, such as cstring."""
 _SIGNATURE = re.compile(r'(?P<name>(?:"[^"]*"|[^"(])+)\((?P<types>.*)\)\s*', re.DOTALL)
 _TYPE = re.compile(r'(?:"[^"]*"|\([^)]*\)|[^,])+')
 """An item in a list of types."""
@@ -102,6 +102,7 @@ def read_arguments(view: CatalogView, text: str, *, takes_none: bool = False) ->
     if found is None:
         raise InvalidTextError(f"expected a {'right' if '(' in text else 'left'} parenthesis")
     types = [each.strip() for each in _TYPE.findall(found["types"].strip())]
+    types = [re.sub("^jsonpath\\b", "text", each, flags=re.IGNORECASE | re.ASCII) for each in types]  # as routines declare it
     return checked_name_parts(found["name"]), tuple(
         [0 if takes_none and each.lower() == "none" else read_type(view, each) for each in types]
     )

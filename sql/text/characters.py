@@ -28,6 +28,12 @@ def is_digits(text: str) -> bool:
     return text.isascii() and text.isdigit()
 
 
+def capped_int(text: str) -> int:
+    """Read any number of digits, perhaps after a sign; `int()` refuses thousands.  Numbers beyond 10**40 are cut, and stay beyond it."""
+    number = int(text.lstrip("+-").lstrip("0")[:42] or "0")
+    return -number if text.startswith("-") else number
+
+
 def ascii_lower(text: str) -> str:
     """Change A to Z to lower case."""
     return text.lower() if text.isascii() else text.encode(errors="surrogatepass").lower().decode(errors="surrogatepass")

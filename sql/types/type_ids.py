@@ -11,9 +11,10 @@ _WITHOUT_VALUES = (
     "event_trigger 3838 0 4 P f i p 0 3594 3595 0 0",
 )
 """Entries that pg_proc refers to, of types that dsdb lacks."""
+JSON_PATH_ENTRY = read_entry("jsonpath 4072 4073 -1 U f i x 0 4001 4003 4002 4004")
+"""Clients look it up, and declare parameters with it.  Its values are TEXT."""
 
-
-_ALL = {entry.oid: entry for entry in (*[each.entry for each in DEFINITIONS.values()], *map(read_entry, _WITHOUT_VALUES))}
+_ALL = {entry.oid: entry for entry in (*[each.entry for each in DEFINITIONS.values()], *map(read_entry, _WITHOUT_VALUES), JSON_PATH_ENTRY)}
 TYPE_ENTRIES = tuple([_ALL[oid] for oid in sorted(_ALL)])
 """In the order of their oids."""
 

@@ -103,3 +103,29 @@ def test_a_collation_or_index_is_visible_only_if_its_name_finds_it(client):
     for path, is_visible in (("public", False), ("far, near", True), ("near, far", False)):
         client.execute(f"SET search_path = {path}")
         assert client.execute(text).fetchone() == (is_visible, is_visible)
+
+
+def test_the_output_of_a_procedure_may_be_declared_void(client: psycopg.Connection) -> None:
+    client.execute("CREATE PROCEDURE doubled(a int, OUT b int) LANGUAGE sql AS 'SELECT a * 2'")
+    for text in (b"CALL doubled($1, $2)", b"CALL public.doubled(b => $2, a => $1)"):
+        for output in (None, b"null"):
+            result = client.pgconn.exec_params(text, [b"4", output], [INT_OID, VOID_OID])
+            assert (result.error_message, result.get_value(0, 0)) == (b"", b"8")
+
+
+def test_a_parameter_may_be_declared_jsonpath(client: psycopg.Connection) -> None:
+    [[oid]] = client.execute("SELECT oid FROM pg_type WHERE typname = 'jsonpath'")
+    for is_binary, path in enumerate([b"$[1]", b"\x01$[1]"]):
+        result = client.pgconn.exec_params(b"SELECT jsonb_path_query_first('[4, 5]', $1)", [path], [oid], [is_binary])
+        assert (result.error_message, result.get_value(0, 0)) == (b"", b"5")
+
+
+@pytest.mark.parametrize("by_trigger", [False, True])
+def test_each_copied_row_sees_its_own_number(client: psycopg.Connection, *, by_trigger: bool) -> None:
+    client.execute("DROP TABLE IF EXISTS o; CREATE TABLE o (id serial, no int DEFAULT currval('o_id_seq'), v int)")
+    if by_trigger:
+        client.execute("CREATE FUNCTION noted() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.no = lastval(); RETURN NEW; END'")
+        client.execute("ALTER TABLE o ALTER no DROP DEFAULT; CREATE TRIGGER t BEFORE INSERT ON o FOR EACH ROW EXECUTE FUNCTION noted()")
+    with client.cursor().copy("COPY o (v) FROM STDIN") as copy:
+        copy.write("1\n2\n3\n")
+    assert client.execute("SELECT * FROM o ORDER BY v").fetchall() == [(1, 1, 1), (2, 2, 2), (3, 3, 3)]

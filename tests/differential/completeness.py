@@ -142,7 +142,7 @@ catalogue writes this page (`python -m tests.differential.completeness`), and a 
 [Limits](../limits.md#not-supported) names the missing statements and clauses that applications use most.
 
 A call of an absent function gives `0A000` with the reason. *Calls* are the absent overloads of functions that exist. The functions behind
-operators, casts, indexes, aggregates and the forms of types, such as `int4pl` and `textin`, are absent too, and not listed.
+operators, casts, indexes, aggregates and the binary forms of types, such as `btint4cmp` and `textrecv`, are absent too, and not listed.
 """
 
 

@@ -59,16 +59,17 @@ def test_the_script_and_its_dump_equal_those_of_postgresql(server: Server) -> No
         assert dumped(targets[1]) == dumped(targets[0]) == dumped(loaded)
 
 
-def test_foreign_keys_and_copied_tables_act_as_in_postgresql(server: Server) -> None:
+@pytest.mark.parametrize("name", ["foreign_keys", "rare_forms"])
+def test_a_script_has_the_answers_of_postgresql(server: Server, name: str) -> None:
     with contextlib.ExitStack() as exits:
         try:
             postgres = exits.enter_context(run_postgres())
         except NoPostgresError as error:
             pytest.skip(str(error))
         connections = [
-            exits.enter_context(psycopg.connect(new_database(each, "keys", ""), autocommit=True)) for each in (postgres, server.url)
+            exits.enter_context(psycopg.connect(new_database(each, name, ""), autocommit=True)) for each in (postgres, server.url)
         ]
-        answers = [(code, *[answer(each, code) for each in connections]) for code in statements_of("foreign_keys.sql")]
+        answers = [(code, *[answer(each, code) for each in connections]) for code in statements_of(f"{name}.sql")]
         assert [each for each in answers if each[1] != each[2]] == []
 
 

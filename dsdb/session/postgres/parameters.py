@@ -23,6 +23,7 @@ from dsdb.sql.types.builtin.integers import SAFE_DIGITS
 from dsdb.sql.types.builtin.strings import PLAIN_TEXTS
 from dsdb.sql.types.sql_type import BIGINT, INT, SMALLINT, UNKNOWN
 from dsdb.sql.types.times.clock import read_by_clock
+from dsdb.sql.types.type_ids import JSON_PATH_ENTRY
 from dsdb.storage.python_source import Source
 
 FORMS_MAX = 16
@@ -71,7 +72,10 @@ def _parameter(data: bytes | None, at: int, is_binary: bool, prepared: Prepared,
     if is_binary and type_ == UNKNOWN and prepared.described is not None:
         type_ = prepared.described.types[at]
         if data is not None and at < len(prepared.type_ids):
-            check_binary_type(prepared.type_ids[at], type_, number=at + 1)
+            if prepared.type_ids[at] == JSON_PATH_ENTRY.oid:
+                data, is_binary = data.removeprefix(b"\x01"), False  # its binary form is a version, and the text
+            else:
+                check_binary_type(prepared.type_ids[at], type_, number=at + 1)
     elif prepared.needs_catalog and needs_conversion(type_):
         type_ = sent_type(type_, is_binary=is_binary)
     if data is None:

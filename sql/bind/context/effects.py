@@ -109,6 +109,8 @@ def is_refused_in_block(change: str) -> bool:
         " CHANGEFEED",
         " SCHEDULE",
         " SUBSCRIPTION",
+        "REINDEX SCHEMA",
+        "REINDEX SYSTEM",
         "BACKUP",
         "RESTORE",
     )

@@ -33,6 +33,7 @@ from dsdb.sql.bind.scalars.row_values import field_of
 from dsdb.sql.bind.scalars.session_formats import zone_field
 from dsdb.sql.bind.scalars.set_functions import SET_FUNCTIONS, bind_set_call, check_set_place
 from dsdb.sql.bind.scalars.special_syntax import cast_to, setting, with_clock
+from dsdb.sql.bind.scalars.type_functions import TYPE_CALLS
 from dsdb.sql.bind.stored.routine_names import dotted_name
 from dsdb.sql.catalog.code.extensions import EXTENSIONS
 from dsdb.sql.catalog.object_ids import type_oid
@@ -53,7 +54,7 @@ from dsdb.sql.parse.dialect.nodes import CatalogCall, IsDocument, XmlCall
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of, find, with_facts_of
 from dsdb.sql.parse.type_names import type_of_function
-from dsdb.sql.text.characters import ascii_lower, is_digits
+from dsdb.sql.text.characters import ascii_lower, capped_int, is_digits
 from dsdb.sql.types.builtin.geometry import GEOMETRIC_TYPES
 from dsdb.sql.types.builtin.times import SECOND_DIGITS_MAX
 from dsdb.sql.types.builtin.timetz import TIMETZ
@@ -179,8 +180,8 @@ def _bind_rounded_now(node: exp.Expr, arguments: list[exp.Expr], binder: Binder)
         raise SqlSyntaxError(f"{str(node.this).upper()} takes the number of digits of its seconds", position=position_of(node))
     type_ = _CLOCKS[str(node.this)]
     now = cast(binder.statement_value("now"), type_, explicit=True) if type_ != TIMESTAMPTZ else binder.statement_value("now")
-    rounded = type_.definition.with_arguments([int(digits)])
-    return (now if int(digits) >= SECOND_DIGITS_MAX else cast(now, rounded, explicit=True)).exposing(rounded)
+    rounded = type_.definition.with_arguments([capped_int(digits)])
+    return (now if capped_int(digits) >= SECOND_DIGITS_MAX else cast(now, rounded, explicit=True)).exposing(rounded)
 
 
 def _refuse_outside_from(node: exp.Expr, _: list[exp.Expr], __: Binder) -> Scalar:
@@ -291,6 +292,7 @@ _SPECIAL: dict[str, Callable[[exp.Expr, list[exp.Expr], Binder], Scalar]] = {
     "hstore": lambda node, arguments, binder: constructed_hstore(list(map(binder.bind, arguments)), position_of(node)),
     "populate_record": lambda node, arguments, binder: populated_row(list(map(binder.bind, arguments)), position_of(node)),
     **dict.fromkeys(OPERATOR_FUNCTIONS, bind_operator_function),
+    **TYPE_CALLS,
     **REWRITTEN_CALLS,
     **OBJECT_CALLS,
     **SEARCH_CALLS,

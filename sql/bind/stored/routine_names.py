@@ -17,12 +17,13 @@ from dsdb.sql.catalog.stored.texts import OPERATOR_SCHEMA, ROUTINE_SCHEMA
 from dsdb.sql.parse.dialect.nodes import UserOperator, name_parts_of
 from dsdb.sql.parse.dialect.spellings import operation_of
 from dsdb.sql.parse.trees import find_all
+from dsdb.sql.text.characters import capped_int
 
 
 def routine_id_of(call: exp.Expr) -> int | None:
     """Return the id that a parsed call has in place of its schema; None if it has none."""
     parts = dotted_name(call)
-    return int(parts[1]) if len(parts) == 3 and parts[0] == ROUTINE_SCHEMA and parts[1].isdecimal() else None
+    return capped_int(parts[1]) if len(parts) == 3 and parts[0] == ROUTINE_SCHEMA and parts[1].isdecimal() else None
 
 
 def mark_stored_calls(tree: exp.Expr) -> None:

@@ -14,6 +14,7 @@ from typing import ClassVar
 import msgspec
 
 from dsdb.sql.catalog.code.member import Member
+from dsdb.sql.text.characters import capped_int
 from dsdb.sql.types.collation import Collation
 
 COLLATION_SCHEMA = "pg_collation"
@@ -48,7 +49,7 @@ def of_stored_name(parts: Sequence[str]) -> Collation | None:
     """Undo `stored_name` for a user's collation; None for other names."""
     if len(parts) != 3 or parts[0] != COLLATION_SCHEMA or not parts[1].isdecimal():
         return None
-    return Collation(parts[2][2:], parts[2].startswith("d:"), collation_id=int(parts[1]))
+    return Collation(parts[2][2:], parts[2].startswith("d:"), collation_id=capped_int(parts[1]))
 
 
 def collation_ids_of(value: object) -> Iterator[int]:

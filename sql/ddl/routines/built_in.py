@@ -22,6 +22,7 @@ from dsdb.sql.catalog.virtual.pg_catalog import CALLABLE_TABLES
 from dsdb.sql.functions import BY_NAME, OVERLOADS, FunctionKind, Overload, Volatility
 from dsdb.sql.functions.operator_functions import ESTIMATORS, OPERATOR_FUNCTIONS
 from dsdb.sql.types.builtin.ranges import RANGE_FAMILIES
+from dsdb.sql.types.function_names import WITH_MODIFIER, function_prefix
 from dsdb.sql.types.sql_type import BOOL, DEFINITIONS
 from dsdb.sql.types.type_ids import (
     ARRAY_READER,
@@ -87,15 +88,6 @@ _SINCE |= dict.fromkeys(EXTENSIONS["tablefunc"].functions.split(), 5)
 _SIGNATURE = re.compile(r"(\w+)\((.*?)(\.\.\.)?\):(\*?)(.+)")
 _TAKES_NULL = re.compile(r".*(_build_|populate_|_to_record).*|\w+(?<!multi)range|string_to_table|pg_collation_for|dsdb_leaseholder")
 _FIRST_OID = 8_000
-_WITH_UNDERSCORE = (
-    "date", "time", "timetz", "timestamp", "timestamptz", "interval", "bit", "varbit", "numeric", "uuid", "json", "jsonb", "macaddr",
-    "hstore", "ltree", "lquery", "txid_snapshot", "xml", "money",
-)  # fmt: skip
-"""Types whose functions are named like `date_in`, as are those of all pseudo-types and network addresses."""
-_SHORT_NAMES = {"money": "cash", "polygon": "poly"}
-"""Types whose functions are named after another word."""
-_WITH_MODIFIER = re.compile(r"any\w*range|array|bit|bpchar|domain|halfvec|interval|(multi)?range|numeric|record|time\w*|var\w+|vector")
-"""The types whose values are read for the oid of a type and a modifier."""
 _TYPE_OIDS = {each.name: each.oid for each in TYPE_ENTRIES} | {f"{each.name}[]": each.array for each in TYPE_ENTRIES}
 _TYPE_OIDS |= {"any": _TYPE_OIDS["anyelement"], "subtype": _TYPE_OIDS["anyelement"], "each": _TYPE_OIDS["any"]}
 """By the code in a signature."""
@@ -152,24 +144,23 @@ def _entry(oid: int, overload: Overload) -> FunctionEntry:
     return FunctionEntry(oid, overload.name, tuple(arguments), result, overload)
 
 
-def _forms_of(name: str, code: str, oids: tuple[int, ...], between: str = "_") -> Iterator[FunctionEntry]:
-    """Yield the functions that read and write the text and binary forms of a type.  name: the beginning of theirs."""
-    more = ("oid", "int4") if _WITH_MODIFIER.fullmatch(name) else ("oid",) if name == "enum" else ()
+def _forms_of(prefix: str, code: str, oids: tuple[int, ...]) -> Iterator[FunctionEntry]:
+    """Yield the functions that read and write the text and binary forms of a type.  prefix: of their names."""
+    more = ("oid", "int4") if WITH_MODIFIER.fullmatch(prefix.rstrip("_")) else ("oid",) if prefix == "enum_" else ()
     signatures = {"in": ("cstring", *more, code), "out": (code, "cstring"), "recv": ("internal", *more, code), "send": (code, "bytea")}
     for oid, (verb, (*arguments, result)) in zip(oids, signatures.items()):
         if oid:
-            yield _entry(oid, Overload(name=name + between + verb, arguments=tuple(arguments), result=result, volatility=Volatility.STABLE))
+            yield _entry(oid, Overload(name=prefix + verb, arguments=tuple(arguments), result=result, volatility=Volatility.STABLE))
 
 
 def _of_types() -> Iterator[FunctionEntry]:
     for each in [each for each in TYPE_ENTRIES if each.name != "refcursor"]:  # it has those of text
         name = each.name if each.category != "R" else "multirange" if "multirange" in each.name else "range"
         code = f"any{name}" if each.category == "R" else "each" if name == "any" else name
-        between = "_" if name.removesuffix("8") in _WITH_UNDERSCORE or each.category in "PIRG" else ""
-        yield from _forms_of(_SHORT_NAMES.get(name, name), code, (each.reader, each.writer, each.receiver, each.sender), between)
-    yield from _forms_of("array", "anyarray", (ARRAY_READER, ARRAY_WRITER, ARRAY_RECEIVER, ARRAY_SENDER))
-    yield from _forms_of("domain", "each", (2_597, 0, 2_598, 0))
-    yield from _forms_of("enum", "anyenum", ENUM_FUNCTIONS)
+        yield from _forms_of(function_prefix(each), code, (each.reader, each.writer, each.receiver, each.sender))
+    yield from _forms_of("array_", "anyarray", (ARRAY_READER, ARRAY_WRITER, ARRAY_RECEIVER, ARRAY_SENDER))
+    yield from _forms_of("domain_", "each", (2_597, 0, 2_598, 0))
+    yield from _forms_of("enum_", "anyenum", ENUM_FUNCTIONS)
 
 
 def _entries() -> Iterator[FunctionEntry]:

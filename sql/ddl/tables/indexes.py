@@ -1,6 +1,7 @@
 """CREATE INDEX, DROP INDEX, REINDEX, CLUSTER, and ALTER INDEX."""
 
 from collections.abc import Sequence
+from contextlib import suppress
 from functools import partial
 
 import msgspec
@@ -13,10 +14,12 @@ from dsdb.sql.bind.definitions.standard_bodies import follow_constraint
 from dsdb.sql.catalog.catalog import Catalog, schema_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import IndexDescriptor, TableDescriptor
+from dsdb.sql.catalog.large_objects import users_own
 from dsdb.sql.catalog.released.corrected_functions import newly_filled
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.catalog.stored.collation_versions import has_other_version, other_version_error
+from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS
 from dsdb.sql.ddl.core.objects import GraphOf
 from dsdb.sql.ddl.tables.alteration import Alteration
 from dsdb.sql.ddl.tables.dependents import drop_key_users
@@ -27,6 +30,9 @@ from dsdb.sql.errors import (
     DependentObjectsError,
     DuplicateObjectError,
     DuplicateTableError,
+    FeatureNotSupportedError,
+    InsufficientPrivilegeError,
+    InvalidSchemaNameError,
     UndefinedObjectError,
     UndefinedTableError,
     WrongObjectTypeError,
@@ -34,7 +40,7 @@ from dsdb.sql.errors import (
 from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.schema.alter_actions import KeepAsItIs, Rename, SetIndexStatistics, SetParameters, SetTablespace
 from dsdb.sql.parse.schema.alter_table import AlterStatement
-from dsdb.sql.parse.schema.indexes import ClusterTableStatement, DropIndexStatement, ReindexStatement
+from dsdb.sql.parse.schema.indexes import ClusterTableStatement, DropIndexStatement, ReindexAllStatement, ReindexStatement
 from dsdb.sql.session.context.execution import BlockNeededError, Execution
 from dsdb.sql.session.state.result import Notice, Result
 
@@ -232,3 +238,42 @@ class ReindexPlan:
             if index.index_id not in self._replaced
         ]
         return TableChange(table, _replace(table, indexes=tuple(left)))
+
+
+class ReindexAllPlan:
+    """A planned REINDEX of a schema or a database: that of each table, one after the other.  The catalogue has no indexes."""
+
+    is_reading = False
+
+    def __init__(self, statement: ReindexAllStatement, binder: StatementBinder) -> None:
+        self.is_writing = False
+        self._statement = statement
+        self._binder = binder
+
+    async def run(self, execution: Execution) -> Result:
+        """Write the indexes of the tables that the user owns again."""
+        catalog = execution.catalog
+        for table in self._tables(catalog, execution.access):
+            if table.indexes and table.partition_key is None and execution.access.owns(table.owner_id):
+                plan = ReindexPlan(ReindexStatement(name=(schema_name(catalog, table), table.name), is_index=False), self._binder)
+                with suppress(UndefinedTableError):  # it was dropped meanwhile
+                    await plan.run(execution)
+                self.is_writing |= plan.is_writing
+        return Result("REINDEX")
+
+    def _tables(self, catalog: Catalog, access: Access) -> list[TableDescriptor]:
+        kind, name, database = self._statement.kind, self._statement.name, self._binder.database
+        tables = users_own(catalog, database.database_id, catalog.tables(database.database_id))
+        tables = [each for each in tables if each.schema_id != catalog.temporary_schema_id]
+        if kind != "SCHEMA" or name is None:
+            if name not in (None, database.name):
+                raise FeatureNotSupportedError("can only reindex the currently open database")
+            access.check_owner(database)
+            return tables if kind == "DATABASE" else []
+        if name in VIRTUAL_SCHEMAS:
+            return []
+        if (schema_id := self._binder.names.schema_id(name)) is None:
+            raise InvalidSchemaNameError(f'schema "{name}" does not exist')
+        if not (access.owns(database.owner_id) or access.owns_schema(database.database_id, schema_id)):
+            raise InsufficientPrivilegeError(f"must be owner of schema {name}")
+        return [each for each in tables if schema_name(catalog, each) == name]

@@ -185,6 +185,8 @@ def _number_to_char(value: Decimal, pattern: str, decimals_max: int | None = Non
         shown = "NaN" if value.is_nan() else "Infinity"
     else:
         places = found.decimals if decimals_max is None else min(found.decimals, decimals_max)
+        if value.adjusted() + found.shift + places >= EXACT.prec - 1:
+            raise NumericOutOfRangeError("value overflows numeric format")
         value = EXACT.scaleb(value, found.shift).quantize(Decimal((0, (1,), -places)), ROUND_HALF_UP, EXACT)
         shown = f"{abs(value):f}"
     if len(shown.partition(".")[0]) > found.whole + found.shift:

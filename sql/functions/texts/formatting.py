@@ -12,7 +12,7 @@ from dsdb.sql.functions.memory_limits import check_length
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.texts.strings import quote_literal
-from dsdb.sql.text.characters import ascii_lower, or_non_ascii
+from dsdb.sql.text.characters import ascii_lower, capped_int, or_non_ascii
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.builtin.numeric import EXACT
 from dsdb.sql.types.engine_operands import PrintedCall
@@ -31,7 +31,7 @@ def _format(template: str | None, *values: str | None) -> str | None:
 
     def value(position: str | None) -> str | None:
         nonlocal used
-        used = int(position) if position else used + 1
+        used = _number(position) if position else used + 1
         if not used:
             raise InvalidParameterError("format specifies argument 0, but arguments are numbered from 1")
         if used > len(values):
@@ -49,7 +49,7 @@ def _format(template: str | None, *values: str | None) -> str | None:
             continue
         if not kind:
             raise InvalidParameterError("unterminated format() type specifier", hint=_HINT)
-        width = _width(value(star_position)) if star else int(width_text or 0)
+        width = _width(value(star_position)) if star else _number(width_text or "0")
         if kind not in "sIL":
             raise InvalidParameterError(f'unrecognized format() type specifier "{kind}"', hint=_HINT)
         shown = _shown(kind, value(position))
@@ -58,6 +58,12 @@ def _format(template: str | None, *values: str | None) -> str | None:
     text = "".join([*parts, template[at:]])
     check_length(len(text))
     return text
+
+
+def _number(digits: str) -> int:
+    if (number := capped_int(digits)) >= 2**31:
+        raise NumericOutOfRangeError("number is out of range")
+    return number
 
 
 def _width(text: str | None) -> int:

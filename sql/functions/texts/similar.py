@@ -76,7 +76,12 @@ def _substring(text: str, pattern: str, escape: str) -> str | None:
     return next(text[begin:end] for end in range(len(text), begin - 1, -1) if third.search(text[end:]) and second.search(text[begin:end]))
 
 
-# PostgreSQL prints SIMILAR TO with this function.
+def _similar_escape(pattern: str | None, escape: str | None) -> str | None:
+    return None if pattern is None else similar_pattern(pattern, "\\" if escape is None else escape)
+
+
+# PostgreSQL prints SIMILAR TO with the first function, and before version 13 with the second.
 for _more in ("", ", text"):
     define(f"similar_to_escape(text{_more}) -> text", engine="{udf}", evaluate=similar_pattern, since=3)
+define("similar_escape(text, text) -> text", engine="{udf}", evaluate=_similar_escape, strict=False, since=6)
 define("SUBSTRING_SIMILAR(text, text, text) -> text", engine="{udf}", evaluate=_substring)

@@ -22,6 +22,7 @@ from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.dialect.grammar import Parser
 from dsdb.sql.parse.phrases import is_string, take_value
 from dsdb.sql.ports.placement_constraints import PLACEMENT_RULES, REPLICAS_MAX, Constraints, read_constraints
+from dsdb.sql.text.characters import capped_int
 
 _BYTES = deferrable_pattern(r"\s*(\d+)\s*([a-z]*)\s*", re.IGNORECASE)
 _UNITS = {"": 1, "b": 1, "kb": 1000, "kib": 1 << 10, "mb": 1000**2, "mib": 1 << 20, "gb": 1000**3, "gib": 1 << 30}
@@ -126,10 +127,10 @@ def _value(parser: Parser, name: str) -> int | Constraints:
     if name == "replicas":
         if found is None or found[2]:
             raise SqlSyntaxError("replicas takes a whole number, or DEFAULT", position=position)
-        return _checked_replicas(int(found[1]))
+        return _checked_replicas(capped_int(found[1]))
     if found is None or found[2].lower() not in _UNITS:
         raise SqlSyntaxError(f"{name} takes a whole number, a text like '64 MiB', or DEFAULT", position=position)
-    value = int(found[1]) * _UNITS[found[2].lower()]
+    value = capped_int(found[1]) * _UNITS[found[2].lower()]
     if value and not VALUE_MIN[name] <= value <= VALUE_MAX:
         raise InvalidParameterError(f"{name} must be 0, for never, or from {VALUE_MIN[name]} to {VALUE_MAX}, not {value}")
     return value

@@ -3,7 +3,8 @@
 CREATE [UNIQUE] INDEX [CONCURRENTLY] [[IF NOT EXISTS] name] ON table [USING method] (key, …)
     [INCLUDE (column, …)] [NULLS [NOT] DISTINCT] [WITH (…)] [TABLESPACE name] [WHERE predicate]
 DROP INDEX [CONCURRENTLY] [IF EXISTS] name [, …] [CASCADE]
-REINDEX [(options)] TABLE | INDEX [CONCURRENTLY] name
+REINDEX [(options)] TABLE | INDEX | SCHEMA [CONCURRENTLY] name
+REINDEX [(options)] DATABASE | SYSTEM [CONCURRENTLY] [name]
 CLUSTER [(options) | VERBOSE] [table [USING index] | index ON table]
 """
 
@@ -72,6 +73,18 @@ class ReindexStatement(msgspec.Struct, frozen=True, kw_only=True):
 
     name: TableName
     is_index: bool
+
+
+class ReindexAllStatement(Definition, frozen=True, kw_only=True):
+    """REINDEX of a `kind`: SCHEMA, DATABASE or SYSTEM.  name: None for the current database."""
+
+    kind: str
+    name: str | None
+
+    @property
+    def tag(self) -> str:
+        """Its name in errors."""
+        return f"REINDEX {self.kind}"
 
 
 class ClusterTableStatement(Definition, frozen=True, kw_only=True):
@@ -163,13 +176,15 @@ def parse_drop_index(parser: Parser) -> DropIndexStatement:
     return DropIndexStatement(if_exists=parser.take("IF", "EXISTS"), names=tuple(parser.listed(parser.name)), cascade=take_cascade(parser))
 
 
-def parse_reindex(parser: Parser) -> ReindexStatement:
+def parse_reindex(parser: Parser) -> ReindexStatement | ReindexAllStatement:
     """Parse REINDEX.  Its options change nothing."""
     if parser.peek() == "(":
         for option, value in take_options(parser, "REINDEX", ("verbose", "concurrently")).items():
             switch_of(option, value)
     if kind := parser.take_one("DATABASE", "SCHEMA", "SYSTEM"):
-        raise FeatureNotSupportedError(f"REINDEX {kind} is not supported", hint="REINDEX TABLE writes the indexes of one table again.")
+        if parser.take("CONCURRENTLY") and kind == "SYSTEM":
+            raise FeatureNotSupportedError("cannot reindex system catalogs concurrently")
+        return ReindexAllStatement(kind=kind, name=parser.word(NO_NAME) if parser.peek() or kind == "SCHEMA" else None)
     is_index = parser.expect_one("INDEX", "TABLE") == "INDEX"
     parser.take("CONCURRENTLY")
     return ReindexStatement(name=parser.name(), is_index=is_index)

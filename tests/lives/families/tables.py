@@ -165,4 +165,6 @@ def search(draw: Draw) -> str:
 
 @kind()
 def maintain(draw: Draw) -> str:
+    if draw.chance(0.1):
+        return "REINDEX SCHEMA public"
     return f"{draw.one('ANALYZE', 'ANALYZE', 'REINDEX TABLE')} {draw.name(draw.relation())}"

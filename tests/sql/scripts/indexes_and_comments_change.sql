@@ -68,8 +68,7 @@ REINDEX TABLE nothing;
 
 REINDEX DATABASE defaultdb;
 ---
-0A000 REINDEX DATABASE is not supported
-hint: REINDEX TABLE writes the indexes of one table again.
+REINDEX
 
 SHOW CREATE TABLE t;
 ---

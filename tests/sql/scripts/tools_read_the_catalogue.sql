@@ -258,7 +258,7 @@ SELECT typname, typreceive::text FROM pg_type WHERE typname IN ('text', 'citext'
 typname | typreceive
 text | textrecv
 timetz | timetz_recv
-vector | vectorrecv
-halfvec | halfvecrecv
+vector | vector_recv
+halfvec | halfvec_recv
 citext | citextrecv
 SELECT 5

@@ -66,6 +66,8 @@ class ResolvedCall(NamedTuple):
 def resolve_call(node: exp.Expr, binder: Binder, *, is_procedure: bool = False) -> ResolvedCall:
     """Resolve a parsed call, with or without a schema, that only a user's routine can match.  Raises SqlErrors."""
     written = parsed_call(call_in(node) or node)
+    # A procedure has arguments for its outputs too, and JDBC declares these VOID.
+    written = written._replace(arguments=tuple([exp.Null() if _is_void(each, binder) else each for each in written.arguments]))
     resolved = _resolve(written, routines_for(written.node, binder.context), binder, has_built_in=False, is_procedure=is_procedure)
     assert isinstance(resolved, ResolvedCall), "no built-in function was among the candidates"
     return resolved
@@ -124,16 +126,16 @@ def resolve_function(node: exp.Expr, binder: Binder, is_built_in: Callable[[str]
     raise WrongObjectTypeError(f"{words} specified, but {parts[-1]} is not an aggregate function", position=position_of(node))
 
 
+def _is_void(argument: exp.Expr, binder: Binder) -> bool:
+    if isinstance(argument, exp.Cast) and isinstance(argument.this, exp.Parameter):
+        name = argument.to.args.get("kind")
+        return isinstance(name, exp.Identifier) and name.name == str(VOID) and binder.bind(argument).type == VOID
+    return isinstance(argument, exp.Parameter) and binder.context.parameters.get(int(argument.this.this)) == VOID
+
+
 def _without_void_parameters(node: exp.Expr, binder: Binder) -> exp.Expr:
     """Drop the arguments that are parameters of type VOID.  JDBC sends one for the result of `{? = call f(?)}`, and for each output."""
-
-    def is_void(argument: exp.Expr) -> bool:
-        if isinstance(argument, exp.Cast) and isinstance(argument.this, exp.Parameter):
-            name = argument.to.args.get("kind")
-            return isinstance(name, exp.Identifier) and name.name == str(VOID) and binder.bind(argument).type == VOID
-        return isinstance(argument, exp.Parameter) and binder.context.parameters.get(int(argument.this.this)) == VOID
-
-    if not any(are_void := list(map(is_void, node.expressions))):
+    if not any(are_void := [_is_void(each, binder) for each in node.expressions]):
         return node
     shorter = copy_of(node)
     shorter.set("expressions", [each for each, is_dropped in zip(shorter.expressions, are_void) if not is_dropped])

@@ -19,9 +19,10 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.sql.bind.facts import IS_BUILT_IN
+from dsdb.sql.bind.scalars.arrays import array_of_items, as_query
 from dsdb.sql.bind.scalars.binder import Binder, Rule
 from dsdb.sql.bind.scalars.routines.arguments import as_parsed
-from dsdb.sql.bind.scalars.routines.references import referenced_routine
+from dsdb.sql.bind.scalars.routines.references import for_items, referenced_routine
 from dsdb.sql.bind.stored.notes import CastUse, current_notes
 from dsdb.sql.bind.stored.routine_names import put_routine_id
 from dsdb.sql.catalog.code.casts import CastDescriptor
@@ -29,8 +30,8 @@ from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import AmbiguousFunctionError, DatatypeMismatchError, FeatureNotSupportedError, SqlError, UndefinedFunctionError
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.ir.scalars import Scalar
-from dsdb.sql.parse.dialect.nodes import SPELLING, CatalogCall
-from dsdb.sql.parse.trees import own_position
+from dsdb.sql.parse.dialect.nodes import SPELLING, CatalogCall, without_parentheses
+from dsdb.sql.parse.trees import copy_of, own_position
 from dsdb.sql.parse.type_names import type_node
 from dsdb.sql.types.sql_type import BOOL, TEXT, SqlType, array_of
 from dsdb.sql.types.type_ids import type_modifier
@@ -48,11 +49,20 @@ def user_cast(source: SqlType, target: SqlType, context: CastContext, names: Nam
         if each.converts(source.base, target.base):
             return each if each.context <= context else None
     of_items = user_cast(source.element, target.element, context, names) if casts and source.element and target.element else None
-    if of_items is not None and (of_items.function is not None or of_items.source == BOOL):
+    if of_items is not None and not _converts_arrays(of_items):
         raise FeatureNotSupportedError(
             f"cannot cast type {source} to {target} by the cast of its items", hint="Create a cast of the arrays."
         )
-    return of_items and msgspec.structs.replace(of_items, source=array_of(of_items.source), target=array_of(of_items.target))
+    return of_items and _of_arrays(of_items)
+
+
+def _converts_arrays(cast: CastDescriptor) -> bool:
+    """Tell whether a cast through the text of an array applies a cast to each item."""
+    return cast.function is None and cast.source != BOOL
+
+
+def _of_arrays(cast: CastDescriptor) -> CastDescriptor:
+    return msgspec.structs.replace(cast, source=array_of(cast.source), target=array_of(cast.target))
 
 
 def cast_tree(use: CastUse, operand: exp.Expr, names: Names | None) -> exp.Expr:
@@ -108,6 +118,8 @@ class _TrialBinder(Binder):
         self._plain, self._operands, self._choice = plain, operands, choice
 
     def bind(self, node: exp.Expr) -> Scalar:
+        if _is_listed(node):
+            return array_of_items(list(map(self.bind, node.expressions)), own_position(node), lambda item: item)
         if id(node) not in self._operands:
             self._operands[id(node)] = node, self._plain.bind(node)
         value = self._operands[id(node)][1]
@@ -115,6 +127,19 @@ class _TrialBinder(Binder):
 
     def within(self, clause: str, *, allow_aggregates: bool = False) -> Binder:
         return _TrialBinder(self._plain.within(clause, allow_aggregates=allow_aggregates), self._operands, self._choice)
+
+
+def _is_listed(node: exp.Expr) -> bool:
+    """Tell whether a node is the ARRAY[…] of ANY or ALL, whose items count as operands.  A quoted one needs the type of the others."""
+    holder = node.parent
+    while isinstance(holder, exp.Paren):
+        holder = holder.parent
+    is_list = (
+        isinstance(node, exp.Array)
+        and bool(node.expressions)
+        and not any(each.is_string or isinstance(each, exp.Query) for each in node.expressions)
+    )
+    return is_list and isinstance(holder, exp.Any | exp.All)
 
 
 def bind_with_casts(node: exp.Expr, rule: Rule, error: SqlError, binder: Binder) -> Scalar | None:
@@ -127,6 +152,8 @@ def bind_with_casts(node: exp.Expr, rule: Rule, error: SqlError, binder: Binder)
     if not casts or error in context.mismatches:
         return None
     context.mismatches.append(error)
+    if isinstance(node.expression, exp.Any | exp.All):
+        casts += [_of_arrays(each) for each in casts if _converts_arrays(each) and not (each.source.is_array or each.target.is_array)]
 
     def tried(choice: _Choice) -> Scalar | None:
         trial = _TrialBinder(binder, operands, choice)
@@ -138,7 +165,7 @@ def bind_with_casts(node: exp.Expr, rule: Rule, error: SqlError, binder: Binder)
     for choices in _choices(operands, casts):
         found = [(choice, bound) for choice in choices if (bound := tried(choice)) is not None]
         # As in PostgreSQL, text is preferred.
-        found = [pair for pair in found if all(each.target == TEXT for each in pair[0].values())] or found
+        found = [pair for pair in found if all((each.target.element or each.target) == TEXT for each in pair[0].values())] or found
         if len(found) > 1:
             message = "the implicit casts of the database give this expression several meanings"
             raise AmbiguousFunctionError(message, hint="You might need to add explicit type casts.", position=error.position)
@@ -146,7 +173,26 @@ def bind_with_casts(node: exp.Expr, rule: Rule, error: SqlError, binder: Binder)
             for key, cast in choice.items():
                 _note(CastUse(cast), operands[key][0])
             return bound
-    return None
+    return _bind_for_items(node, casts, _TrialBinder(binder, operands, {}), binder)
+
+
+def _bind_for_items(node: exp.Expr, casts: Sequence[CastDescriptor], known: Binder, binder: Binder) -> Scalar | None:
+    """Bind ANY, ALL or IN (query) item by item, if the items have one of some casts.  known: has the operands that are bound already."""
+    right = node.args.get("query") if isinstance(node, exp.In) else node.expression
+    if right is None or not (isinstance(node, exp.In) or isinstance(right, exp.Any | exp.All)):
+        return None
+    items = as_query(right if isinstance(node, exp.In) else without_parentheses(right.this))
+    array = binder.bind(exp.Array(expressions=[copy_of(items)])) if isinstance(items, exp.Query) else known.bind(items)
+    if (item := array.type.element) is None or not any(each.converts(item.base, each.target) for each in casts):
+        return None
+
+    def test(pair: Sequence[Scalar]) -> Scalar:
+        single = exp.EQ() if isinstance(node, exp.In) else copy_of(node)
+        single.set("this", as_parsed(pair[0]))
+        single.set("expression", as_parsed(pair[1]))
+        return binder.bind(single)
+
+    return for_items(known.bind(node.this), exp.All if isinstance(right, exp.All) else exp.Any, array, test, node.key, 0)
 
 
 def _choices(operands: Mapping[int, tuple[exp.Expr, Scalar]], casts: Sequence[CastDescriptor]) -> Iterator[list[_Choice]]:

@@ -11,16 +11,17 @@ Invariants:
 """
 
 from collections.abc import Sequence
+from functools import partial
 
 from sqlglot import exp
 
-from dsdb.sql.bind.scalars.arrays import as_array, as_query, items_of
+from dsdb.sql.bind.scalars.arrays import as_array, as_query
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.coerce import coerce, is_text_list, is_unknown
 from dsdb.sql.bind.scalars.routines.arguments import as_parsed
 from dsdb.sql.bind.scalars.routines.calls import as_argument
 from dsdb.sql.bind.scalars.routines.polymorphism import actual_types
-from dsdb.sql.bind.scalars.routines.references import bind_reference, reduction_node
+from dsdb.sql.bind.scalars.routines.references import bind_reference, for_items
 from dsdb.sql.bind.scalars.routines.resolution import accepts, choose_operator
 from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.catalog.code.operators import OperatorDescriptor, operation_text
@@ -32,15 +33,12 @@ from dsdb.sql.errors import (
     UndefinedObjectError,
     WrongObjectTypeError,
 )
-from dsdb.sql.ir.scalars import STATE, And, Or, Reduction, Scalar, column, connected, constant, type_of
+from dsdb.sql.ir.scalars import Scalar, type_of
 from dsdb.sql.parse.dialect.nodes import SPELLING, UserOperator, without_parentheses
 from dsdb.sql.parse.dialect.spellings import Operation, compared_pairs, compares_rows, implied_symbols, operation_of, written_out
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of, own_position
 from dsdb.sql.types.sql_type import BOOL, UNKNOWN, SqlType, array_of
-
-LISTED_ITEMS_MAX = 100
-"""ANY and ALL of a longer array become a reduction, even if its items are known."""
 
 
 def bind_user_operator(node: exp.Expr, binder: Binder) -> Scalar | None:
@@ -128,13 +126,8 @@ def _bind_operation(operator: OperatorDescriptor, operation: Operation, binder: 
     if right_type.is_array:
         raise FeatureNotSupportedError(f"{operator.name} of arrays does not take ANY or ALL")
     value, array = as_argument(left[0], left_type), coerce(array, array_of(right_type.base)) if is_open else array
-    connective = Or if operation.quantifier is exp.Any else And
-    if (listed := items_of(array)) and len(listed) <= LISTED_ITEMS_MAX:
-        return connected(connective, [_applied(operator, [value, item], binder) for item in listed])
-    item, other = column("item", array.type.element or UNKNOWN, nullable=True), column("operand", value.declared_type, nullable=True)
-    step = connected(connective, [column(STATE, BOOL, nullable=True), _applied(operator, [other, item], binder)])
-    name, initial = f"{operator.name} {operation.quantifier.__name__.upper()}", constant(connective is And, BOOL)
-    return reduction_node(Reduction(name, operator.operator_id, initial, step, (item, other), is_quantified=True), [array, value])
+    test = partial(_applied, operator, binder=binder)
+    return for_items(value, operation.quantifier, array, test, operator.name, operator.operator_id)
 
 
 def _operand_types(operator: OperatorDescriptor, given: Sequence[SqlType]) -> list[SqlType]:

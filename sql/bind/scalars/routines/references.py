@@ -4,7 +4,7 @@ Invariants:
 - A function is found only if it takes the values as they are, without a conversion.  A user's function comes before a built-in one.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import cache
 from typing import NamedTuple
 
@@ -12,6 +12,7 @@ import msgspec
 from sqlglot import exp
 
 from dsdb.large_imports import deferrable_imports
+from dsdb.sql.bind.scalars.arrays import items_of
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import coerce, is_unknown
 from dsdb.sql.bind.scalars.routines.arguments import as_parsed
@@ -33,14 +34,31 @@ from dsdb.sql.functions.operator_functions import OPERATOR_FUNCTIONS
 from dsdb.sql.functions.sessions.routines import VOLATILITIES, reduction_key
 from dsdb.sql.ir.properties import is_null_with
 from dsdb.sql.ir.relational import own_nodes
-from dsdb.sql.ir.scalars import Call, Or, Reduction, Scalar, call_by_key, case_of, connected, constant, null_test, type_of
+from dsdb.sql.ir.scalars import (
+    STATE,
+    And,
+    Call,
+    Or,
+    Reduction,
+    Scalar,
+    call_by_key,
+    case_of,
+    column,
+    connected,
+    constant,
+    null_test,
+    type_of,
+)
 from dsdb.sql.parse.dialect.nodes import CatalogCall
 from dsdb.sql.parse.parser import parse_expression, position_of
 from dsdb.sql.parse.trees import copy_of, find_all, without_positions
-from dsdb.sql.types.sql_type import RECORD, TEXT, TRIGGER, UNKNOWN, VARCHAR, SqlType
+from dsdb.sql.types.sql_type import BOOL, RECORD, TEXT, TRIGGER, UNKNOWN, VARCHAR, SqlType
 
 with deferrable_imports():
     from dsdb.sql.bind.scalars.routines.inlining import bind_routine_call
+
+LISTED_ITEMS_MAX = 100
+"""ANY and ALL of a longer array become a reduction, even if its items are known."""
 
 
 class FoundFunction(NamedTuple):
@@ -165,3 +183,16 @@ def reduction_node(reduction: Reduction, operands: Sequence[Scalar], *, is_aggre
     letter = next((each for each in "vs" if VOLATILITIES[each] in found), "i")
     made = call_by_key(reduction_key(letter, is_aggregate=is_aggregate), operands, (reduction.final or reduction.step).type, nullable=True)
     return msgspec.structs.replace(made, reduction=reduction, origin=object())
+
+
+def for_items(
+    value: Scalar, quantifier: type[exp.Expr], array: Scalar, test: Callable[[Sequence[Scalar]], Scalar], symbol: str, object_id: int
+) -> Scalar:
+    """Bind ANY or ALL of an array.  test: binds the operator for the value and an item.  symbol, object_id: see `Reduction`."""
+    connective = Or if quantifier is exp.Any else And
+    if (listed := items_of(array)) and len(listed) <= LISTED_ITEMS_MAX:
+        return connected(connective, [test([value, item]) for item in listed])
+    item, other = column("item", array.type.element or UNKNOWN, nullable=True), column("operand", value.declared_type, nullable=True)
+    step = connected(connective, [column(STATE, BOOL, nullable=True), test([other, item])])
+    name, initial = f"{symbol} {quantifier.__name__.upper()}", constant(connective is And, BOOL)
+    return reduction_node(Reduction(name, object_id, initial, step, (item, other), is_quantified=True), [array, value])
