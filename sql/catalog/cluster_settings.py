@@ -74,8 +74,8 @@ class ClusterSetting(msgspec.Struct, frozen=True, kw_only=True):
         unit = 1.0 if match is None or not match[2] else units.get(match[2].lower())
         if match is None or unit is None:
             raise InvalidParameterError(f'invalid value for cluster setting "{self.name}": "{text}"', hint=_HINTS[self.kind])
-        value = float(match[1]) * unit
-        if self.kind is not SettingKind.DURATION and value % 1 > 0:
+        value = max(-1e30, min(float(match[1]) * unit, 1e30))  # int() refuses infinity
+        if self.kind is not SettingKind.DURATION and value != int(value):
             raise InvalidParameterError(f'cluster setting "{self.name}" takes no fractions: "{text}"', hint=_HINTS[self.kind])
         if not self.least <= value <= self.most and not (self.is_off_at_zero and not value):
             bounds = f"{self.spelled(self.least)} .. {self.spelled(self.most)}{', or 0' if self.is_off_at_zero else ''}"

@@ -274,6 +274,6 @@ class ReindexAllPlan:
             return []
         if (schema_id := self._binder.names.schema_id(name)) is None:
             raise InvalidSchemaNameError(f'schema "{name}" does not exist')
-        if not (access.owns(database.owner_id) or access.owns_schema(database.database_id, schema_id)):
+        if not access.owns_schema(database.database_id, 0 if schema_id == database.database_id else schema_id):
             raise InsufficientPrivilegeError(f"must be owner of schema {name}")
         return [each for each in tables if schema_name(catalog, each) == name]
