@@ -28,7 +28,7 @@ from dsdb.sql.parse.session.cursors import CursorOptions, take_cursor_options
 from dsdb.sql.parse.session.explain_options import ExplainOptions, take_explain_options
 from dsdb.sql.parse.stored_escapes import with_stored_escapes
 from dsdb.sql.parse.tokenizer import check_text, split_statements, tokenize
-from dsdb.sql.parse.trees import START, least_position, own_position
+from dsdb.sql.parse.trees import CHAIN_POSITION, START, least_position, own_position
 from dsdb.sql.parse.values_cells import attach_cells, read_cells, without_rows
 from dsdb.sql.text.fingerprint import Literals
 from dsdb.sql.text.keywords import word_set
@@ -102,6 +102,8 @@ def position_of(node: exp.Expr | None) -> int | None:
         return None
     first = node
     while isinstance(first, exp.Binary) and isinstance(first.this, exp.Expr):
+        if CHAIN_POSITION.is_on(first):
+            return CHAIN_POSITION.get(first)
         # The leftmost operand comes first.  Walking the whole of a long chain, for each of its operators, would take seconds.
         first = first.this
     names = first.parts if isinstance(first, exp.Column) and not START.is_on(first) else None

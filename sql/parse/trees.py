@@ -80,6 +80,8 @@ HAS_COMMAS = Flag("has commas")
 """A SUBSTRING is written as a call, without keywords."""
 START = Fact[int]("start")
 """The offset of a node's token in its text, from 0."""
+CHAIN_POSITION = Fact[int | None]("chain position")
+"""On the links of a long chain: the position of its first operand, which is far below them."""
 END = Fact[int]("end")
 """The offset of the token's last character."""
 
@@ -111,6 +113,7 @@ def without_positions(tree: Node) -> Node:
     """Remove the positions from a tree that is used in another text than its own.  Return the tree."""
     for node in walk(tree):
         START.remove(node)
+        CHAIN_POSITION.remove(node)
     return tree
 
 

@@ -27,6 +27,7 @@ from dsdb.sql.parse.dialect.chains import operator_chain
 from dsdb.sql.parse.dialect.nodes import SPELLING
 from dsdb.sql.parse.dialect.printing import sql_of
 from dsdb.sql.parse.parser import position_of
+from dsdb.sql.parse.trees import CHAIN_POSITION
 from dsdb.sql.rows.client_tables import NO_TABLES, GivenTables
 from dsdb.sql.types.sql_type import BIGINT, TIMESTAMPTZ, SqlType
 
@@ -227,11 +228,11 @@ class Binder:
         """Bind a long chain of operators in a loop, and give it a shallow tree."""
         if len(chain) > FORMAT_5_OPERATORS_MAX:
             note_since(6)
-        siblings = self._large
+        siblings, position = self._large, position_of(chain[0])
         bound = start = self.bind(chain[0])
         for at, link in enumerate(chain[1:], start=1):
             self._ahead[id(link.this)], self._large = (link.this, bound), ()
-            bound = self.bind(link)
+            bound = self.bind(CHAIN_POSITION.set(link, position))
             if at % SEGMENT_OPERATORS == 0:
                 bound = start = with_let(bound, [start])
         self._large = (*siblings, bound)

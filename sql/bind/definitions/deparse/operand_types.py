@@ -13,6 +13,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.stored.notes import ANNOTATION, Annotation, annotation_of, noting
 from dsdb.sql.errors import SqlError
+from dsdb.sql.parse.dialect.chains import set_operation_chain
 from dsdb.sql.parse.dialect.nodes import without_parentheses
 from dsdb.sql.parse.trees import copy_of, walk
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType
@@ -52,7 +53,8 @@ def column_types(query: exp.Expr) -> list[SqlType]:
     if isinstance(query, exp.Subquery | exp.Paren):
         return column_types(query.this)
     if isinstance(query, exp.SetOperation):
-        rows = [column_types(query.this), column_types(query.expression)]
+        chain = set_operation_chain(query)
+        rows = [column_types(chain[0].this), *[column_types(link.expression) for link in chain]]
     elif isinstance(query, exp.Values):
         rows = [list(map(annotated_type, row.expressions if isinstance(row, exp.Tuple) else [row])) for row in query.expressions]
     else:

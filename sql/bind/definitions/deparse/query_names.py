@@ -59,6 +59,8 @@ def branches_of(query: exp.Expr) -> Iterator[exp.Expr]:
 def put_sort_keys(root: exp.Expr) -> None:
     """Put expressions in place of the positions and names of outputs in GROUP BY and ORDER BY; positions after a set operation."""
     for query in reversed(list(find_all(root, exp.Select, exp.SetOperation))):
+        if isinstance(query, exp.SetOperation) and not query.args.get("order"):
+            continue
         outputs, args = next(branches_of(query)).expressions, query.args
         keys = [each.this for each in args["order"].expressions] if args.get("order") else []
         keys += args["group"].expressions if args.get("group") else []
@@ -113,8 +115,9 @@ def _rename(node: exp.Expr, visible: Mapping[str, str], taken: Set[str], bare: S
         node.set("table", identifier(visible[node.table]))
         node.set("db", None)
     if not isinstance(node, exp.Select):
-        for child in node.iter_expressions():
-            _rename(child, visible, taken, bare)
+        for part in node.walk(prune=lambda each: isinstance(each, exp.Select)):
+            if part is not node and isinstance(part, exp.Select | exp.Column):
+                _rename(part, visible, taken, bare)
         return
     own, taken, hidden = dict(visible), set(taken), [each.this for each in node.ctes]
     items = list(_items(node))
@@ -130,8 +133,9 @@ def _rename(node: exp.Expr, visible: Mapping[str, str], taken: Set[str], bare: S
         hidden += [item.this] if isinstance(item, exp.Subquery) else []
     for query in hidden:
         _rename(query, visible, taken, bare)
-    for part in node.walk(prune=lambda each: each is not node and (isinstance(each, exp.Select) or any(each is one for one in hidden))):
-        if part is not node and isinstance(part, exp.Select | exp.Column) and not any(part is one for one in hidden):
+    done = set(map(id, hidden))
+    for part in node.walk(prune=lambda each: each is not node and (isinstance(each, exp.Select) or id(each) in done)):
+        if part is not node and isinstance(part, exp.Select | exp.Column) and id(part) not in done:
             _rename(part, own, taken, bare)
 
 

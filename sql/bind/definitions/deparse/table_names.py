@@ -9,6 +9,7 @@ stored            UPDATE public.t SET a = t.a + 1
 both renamed      UPDATE u AS t SET b = t.b + 1
 """
 
+from collections import Counter
 from collections.abc import Iterator
 
 from sqlglot import exp
@@ -35,7 +36,7 @@ class TableRenamer:
         self._columns = [node for node in find_all(tree, exp.Column) if id(node) not in self._own]
         self._bare = self._bare_names(tree)
         self._ctes = {cte.alias for cte in find_all(tree, exp.CTE)}
-        self._aliases = {alias.name for alias in find_all(tree, exp.TableAlias)}
+        self._aliases = Counter(alias.name for alias in find_all(tree, exp.TableAlias))
 
     def put_names(self) -> None:
         """Change the tree in place."""
@@ -45,7 +46,9 @@ class TableRenamer:
         taken = {*by_name, *self._aliases, *self._bare}
         for name, nodes in by_name.items():
             references = [reference_of(node) for node in nodes]
-            others = sum(alias.name == name for alias in find_all(self._tree, exp.TableAlias)) - sum(bool(node.alias) for node in nodes)
+            if not any(references):
+                continue
+            others = self._aliases[name] - sum(bool(node.alias) for node in nodes)
             # Then `name.column` certainly is a column of this table.
             is_sure = not others and len({each and each.table_id for each in references}) == 1
             qualified = [column for column in self._columns if column.table == name and not column.is_star] if is_sure else None
