@@ -189,7 +189,7 @@ class Draw:
     def any_expression(self, columns: Sequence[Column]) -> str:
         sorts = {column.sort for column in columns}
         sort = self.pick(sort for sort, forms in _EXPRESSIONS.items() if sorts & {each for each, _ in forms})
-        return self.expression(sort, columns) + ("::numeric(20,4)" if sort == "numeric" else "")
+        return self.expression(sort, columns)
 
     def condition(self, columns: Sequence[Column], prefix: str = "") -> str:
         """Return a condition that cannot fail."""
