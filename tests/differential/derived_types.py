@@ -9,7 +9,7 @@ large that their sums and products need more than 38 digits.
 Three differences are left out:
 - Except in views, PostgreSQL takes the modifier from the plan, in which `coalesce(a, NULL)` has become `a`.
 - A polymorphic function returns the base type of a domain.
-- The name of a type of texts may differ, as for NULLIF of two lengths of CHAR.  Neither side may then have a length.
+- The name of a type of texts may differ, as for an item of VARCHAR[], which is TEXT.  Neither side may then have a length.
 """
 
 import argparse
@@ -70,7 +70,7 @@ ASSIGNMENTS = (
     "FOR r IN {query} LOOP END LOOP",
     "EXECUTE $q${query}$q$ INTO r",
     "OPEN c FOR {query}; FETCH c INTO r; CLOSE c",
-    "r := (SELECT q FROM ({query}) q LIMIT 1)",
+    "r := (SELECT q FROM ({query} OFFSET 0) q LIMIT 1)",
 )
 _TYPE_OF = "SELECT format_type(atttypid, atttypmod) FROM pg_attribute WHERE attrelid = '{}'::regclass AND attname = 'x'"
 _CLEAR = ("DROP TABLE IF EXISTS made", "DROP VIEW IF EXISTS shown", "DROP MATERIALIZED VIEW IF EXISTS kept")
