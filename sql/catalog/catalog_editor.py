@@ -113,10 +113,6 @@ class CatalogEditor:
         first = self.changes.get(("role", new.role_id), (old, new))[0]
         self.changes["role", new.role_id] = (first, new)
 
-    def remove_role(self, role: RoleDescriptor) -> None:
-        """Remove a role.  The caller has checked that nothing names it."""
-        self.changes["role", role.role_id] = (role, None)
-
     def add_database(self, database: DatabaseDescriptor) -> None:
         """Add a database whose name is free."""
         assert self.catalog.database(database.name) in (None, self.catalog.implicit_database), database

@@ -19,7 +19,7 @@ from dsdb.sql.parse.rights.grants import GrantStatement
 from dsdb.sql.parse.schema.indexes import CreateIndexStatement
 from dsdb.sql.parse.schema.schema_elements import CreateSchemaWithElements, ElementTree
 from dsdb.sql.parse.schema.triggers import CreateTriggerStatement
-from dsdb.sql.routines.security import own_settings
+from dsdb.sql.session.commands.definers import own_settings
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.attempt import Nesting
 from dsdb.sql.session.state.result import Result

@@ -23,7 +23,7 @@ from dsdb.sql.ddl.core.locks import add_to_draft
 from dsdb.sql.errors import InsufficientPrivilegeError, ReadOnlyTransactionError, UndefinedObjectError, UniqueViolationError
 from dsdb.sql.ports.transactions import DeadlineExceededError, Transaction
 from dsdb.sql.routines.frame import Frame
-from dsdb.sql.routines.security import own_settings
+from dsdb.sql.session.commands.definers import own_settings
 from dsdb.sql.session.context.execution import BlockNeededError, Execution
 from dsdb.sql.session.locks.advisory import ADVISORY_FUNCTIONS
 from dsdb.sql.session.locks.tables import present_catalog

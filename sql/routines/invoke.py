@@ -15,9 +15,9 @@ from dsdb.sql.errors import StatementTooComplexError, UndefinedObjectError
 from dsdb.sql.routines.frame import Frame
 from dsdb.sql.routines.plpgsql import body as plpgsql
 from dsdb.sql.routines.python import language as python
-from dsdb.sql.routines.security import own_settings
 from dsdb.sql.routines.sql_bodies import SqlBody, check_sql
 from dsdb.sql.routines.tablefunc import TableFunctionBody
+from dsdb.sql.session.commands.definers import own_settings
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.attempt import PAUSE_COST, Nesting
 from dsdb.sql.session.state.client_inputs import NO_INPUTS

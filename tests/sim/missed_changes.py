@@ -190,7 +190,9 @@ class MissedChanges(Simulation):
         self.model.events[f"outcome: {outcome if isinstance(outcome, str) else 'rows'}"] += 1
         # A dropped role still sees as much of the cluster as anybody, until the node has an answer.
         is_hidden = "system.sessions" in name and outcome in ([[(0,)]], [[["0"]]])
-        if outcome != expected and not is_hidden and (outcome != UNREACHABLE or self.outage != "cut off"):
+        # A log-in that the cluster has not confirmed in time is void if its role has changed.
+        is_void = outcome == "28000" and ("in a new session" in name or "at the console" in name)
+        if outcome != expected and not (is_hidden or is_void) and (outcome != UNREACHABLE or self.outage != "cut off"):
             self.findings.append(f"{name} gives {outcome}, not {expected}")
 
     async def look_as_operator(self) -> None:

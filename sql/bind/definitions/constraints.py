@@ -318,7 +318,7 @@ def check_key_types(name: str, columns: Sequence[ColumnDescriptor], parent_colum
 
 def _base_of(type_: SqlType) -> tuple[TypeName, int]:
     """Return the name of a type, or of its elements, and the id if that is an enum or a type of rows."""
-    base = type_.element or type_
+    base = (type_.element or type_).base
     return base.name, 0 if base.is_array else id_of_type(base)
 
 

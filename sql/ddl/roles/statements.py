@@ -218,19 +218,19 @@ class _RoleChange:
         """Drop roles, and end their memberships."""
         catalog, notices = self._editor.catalog, list[Notice]()
         for name in statement.names:
-            if catalog.role(name) is None and name not in PRESENT_USER and statement.if_exists:
+            if self._find(name) is None and name not in PRESENT_USER and statement.if_exists:
                 notices.append(Notice(f'role "{name}" does not exist, skipping'))
                 continue
             role = self._role(name)
             if role.role_id in PREDEFINED_BY_ID:
                 raise DependentObjectsError(f"cannot drop role {role.name} because it is required by the database system")
-            if role == self._present or role.role_id == ROOT_ID:
+            if role.role_id in (self._present.role_id, ROOT_ID):
                 raise ObjectInUseError("current user cannot be dropped" if role.role_id else 'role "root" cannot be dropped')
             self._check_may_change(role)
-            for member in catalog.roles():
+            for member in filter(None, map(self._editor.current, catalog.roles())):
                 left = tuple([each for each in member.member_of if each.role_id != role.role_id])
                 if left != member.member_of:
-                    self._editor.replace_role(self._latest(member), msgspec.structs.replace(self._latest(member), member_of=left))
+                    self._editor.replace_role(member, msgspec.structs.replace(member, member_of=left))
             holding = named_by(catalog, role.role_id, self._session)
             holding += [f"owner of subscription {each.name}" for each in self.subscriptions if each.owner_id == role.role_id]
             scheduled = [each.name for each in self.schedules if each.owner_id == role.role_id]
@@ -245,7 +245,7 @@ class _RoleChange:
                     detail="\n".join(holding[:SHOWN_MAX]),
                     hint=f'REASSIGN OWNED BY and DROP OWNED BY "{role.name}" remove the dependencies, in each database.',
                 )
-            self._editor.remove_role(role)
+            self._editor.remove(role)
             root = self._latest(next(each for each in catalog.roles() if each.role_id == ROOT_ID))
             if not root.has_outlived_role:
                 self._editor.replace_role(root, msgspec.structs.replace(root, has_outlived_role=True))
@@ -299,10 +299,15 @@ class _RoleChange:
         """Find a role.  Raises UndefinedObjectError."""
         if name in PRESENT_USER:
             return self._present
-        found = self._editor.catalog.role(name)
+        found = self._find(name)
         if found is None:
             raise UndefinedObjectError(f'role "{name}" does not exist')
-        return self._latest(found)
+        return found
+
+    def _find(self, name: str) -> RoleDescriptor | None:
+        """Find a role as the change has it so far."""
+        found = self._editor.catalog.role(name)
+        return None if found is None else self._editor.current(found)
 
     def _latest(self, role: RoleDescriptor) -> RoleDescriptor:
         """Return a role as the change has it so far."""

@@ -10,6 +10,7 @@ their turns in the order of their creation, so NO ACTION may refuse what a later
 notes its keys as columns, and many removed ones are joined with the child (`many_references`).
 
 Invariants:
+- An action is bound and runs as the owner of its child.  Only its AFTER triggers run as the statement's user.
 - The checks read the rows as the statement leaves them, so rows may refer to each other in any order.
 - A deferred foreign key is checked at COMMIT, against the rows as they then are.
 - The commit checks these reads at every level.  A transaction that removes a key, and one that refers to it, cannot both commit.
@@ -49,6 +50,7 @@ from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.locks.lock_rows import table_lock
 from dsdb.sql.ports.transactions import DeadlineExceededError, LockStrength, Transaction
 from dsdb.sql.resources.slices import slices
+from dsdb.sql.session.commands.definers import as_owner
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.trigger_queue import Constraint
 from dsdb.sql.table.column_changes import table_batch
@@ -116,7 +118,12 @@ async def _enforce_removed(
         removed |= await single_keys(reference, await _after_join(reference, many, first, execution) if is_joined else many)
     for is_deleted, action, keys in _by_action(reference, removed):
         if action not in (ForeignKeyAction.NO_ACTION, ForeignKeyAction.RESTRICT):
-            await _action(reference, first, execution, is_deleted=is_deleted).run(reference, keys, execution)
+            compiled = _action(reference, first, execution, is_deleted=is_deleted)
+            if compiled.may_call_functions:
+                with as_owner(execution, reference.child.owner_id):
+                    await compiled.run(reference, keys, execution)
+            else:
+                await compiled.run(reference, keys, execution)
         if action is ForeignKeyAction.RESTRICT:
             await _check_unreferenced(reference, keys, execution)
         elif action in (ForeignKeyAction.NO_ACTION, ForeignKeyAction.SET_DEFAULT):
@@ -159,7 +166,8 @@ async def _act_through_root(
                     del lost[each][done]
     for is_deleted, by_leaf in found.items():
         whole = Reference(*root, reference.parent, reference.tree)
-        await _action(whole, first, execution, is_deleted=is_deleted).run_in_leaves(by_leaf, execution)
+        with as_owner(execution, whole.child.owner_id):
+            await _action(whole, first, execution, is_deleted=is_deleted).run_in_leaves(by_leaf, execution)
 
 
 def _has_partition_key(reference: Reference, catalog: Catalog) -> bool:
@@ -189,7 +197,8 @@ async def _after_join(
         return removed  # each key is checked after the action
     if join.action not in (ForeignKeyAction.NO_ACTION, ForeignKeyAction.RESTRICT):
         action = _action(reference, first, execution, is_deleted=join.is_deleted)
-        return () if not execution.is_weak and await action.run_joined(join, execution) else removed
+        with as_owner(execution, reference.child.owner_id):
+            return () if not execution.is_weak and await action.run_joined(join, execution) else removed
     if not execution.is_weak:
         return await join.referenced()
     mark = txn.savepoint()
@@ -347,7 +356,7 @@ def _action(reference: Reference, first: Reference, execution: Execution, *, is_
     known: LateWrites[_Action] = referring_rows(first).actions
     # The parameters of an action are those of its statement, whose last ones have the time.
     key = (reference.child.table_id, reference.foreign_key.name, reference.parent.table_id, is_deleted, len(execution.parameters))
-    return known.get(key, execution, partial(_Action, reference, is_deleted=is_deleted))
+    return known.get(key, execution, partial(_Action, reference, is_deleted=is_deleted), reference.child.owner_id)
 
 
 class _Action:
@@ -366,6 +375,8 @@ class _Action:
         self._steps = self._compiled.steps(write.actions[0], given)
         self._beginning = self._compiled.beginning(reads_first=True)
         self._lock = table_lock(reference.child, LockMode.ROW_EXCLUSIVE, is_implicit=True)
+        self.may_call_functions = not self._deletes or write.triggers is not None or bool(write.table_rules)
+        """If not, a run need not change the session's role."""
 
     async def run(self, reference: Reference, keys: Mapping[bytes, RemovedKey], execution: Execution) -> None:
         """Change the rows that refer to removed keys."""

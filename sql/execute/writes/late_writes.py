@@ -13,6 +13,7 @@ from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.dependencies import RecordingCatalog
+from dsdb.sql.session.commands.definers import as_owner
 from dsdb.sql.session.context.execution import Execution
 
 WRITES_MAX = 2_048
@@ -28,8 +29,8 @@ class LateWrites(Generic[T]):
         self._known: dict[Hashable, tuple[T, RecordingCatalog, weakref.ref[Catalog]]] = {}
         """Each write with its dependencies, and the latest version of the catalogue that it is known to serve."""
 
-    def get(self, key: Hashable, execution: Execution, compile_: Callable[[StatementBinder], T]) -> T:
-        """Return a write, and compile it if need be.  Raises SqlErrors."""
+    def get(self, key: Hashable, execution: Execution, compile_: Callable[[StatementBinder], T], owner_id: int | None = None) -> T:
+        """Return a write, and compile it if need be.  owner_id: the role that it runs as, if not the current one.  Raises SqlErrors."""
         known, catalog = self._known.get(key), execution.catalog
         if known is not None and known[2]() is catalog:
             return known[0]
@@ -40,6 +41,10 @@ class LateWrites(Generic[T]):
                 self._known.clear()
             # Other sessions will use the write, so it keeps a copy of this one, as a plan does.
             lookups, session, count = RecordingCatalog(catalog), copy(execution.session), len(execution.parameters) - len(STATEMENT_VALUES)
+            if owner_id is not None:
+                lookups.role_by_id(owner_id)  # the write depends on its name
+                with as_owner(execution, owner_id):
+                    session = copy(execution.session)
             binder = StatementBinder(lookups, session, execution.services.compile_call, (), count)
             with binder.formats():
                 write = compile_(binder)
