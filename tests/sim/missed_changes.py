@@ -126,7 +126,10 @@ class MissedChanges(Simulation):
         await super().live(host, task_status=task_status)
 
     async def check_outage(self) -> None:
-        log_ins, statements = await self.prepare_log_ins(), await self.prepare_statements()
+        log_ins: list[Probe] = []
+        for number, withdrawal in enumerate(withdrawals.OF_LOG_INS):
+            log_ins += await self.prepare_log_ins(f"guest_{number}", withdrawal)
+        statements = await self.prepare_statements()
         before = await run(self.root, withdrawals.EFFECTS)
         await trio.sleep(self.chance.choice((0, 4, 14)))
         await self.miss_changes()
@@ -201,10 +204,10 @@ class MissedChanges(Simulation):
             if isinstance(outcome := await outcome_of(partial(run, session, text)), str):
                 self.findings.append(f"an operator's {text} gives {outcome}")
 
-    async def prepare_log_ins(self) -> list[Probe]:
-        withdrawal, web = self.chance.choice(withdrawals.OF_LOG_INS), WebClient(user="guest", password=withdrawals.PASSWORD)
-        await run(self.root, f"CREATE ROLE guest LOGIN PASSWORD '{web.password}'")
-        self.changes.append(withdrawal.replace("@", "guest"))
+    async def prepare_log_ins(self, user: str, withdrawal: str) -> list[Probe]:
+        web = WebClient(user=user, password=withdrawals.PASSWORD)
+        await run(self.root, f"CREATE ROLE {user} LOGIN PASSWORD '{web.password}'")
+        self.changes.append(withdrawal.replace("@", user))
         log_ins, text = self.absent.node.parts.sessions.log_ins, "SELECT * FROM other"
         earlier = await log_in(log_ins, web)
 
@@ -214,8 +217,9 @@ class MissedChanges(Simulation):
                 act = partial(run_at_console, self.absent, WebClient(token=token), text)
             else:
                 client = Client(needs_password=True, requires_quorum="application" in way)
-                act = partial(run, await connect(self.absent, "guest", client=client, prove=proof_of(web.password)), text)
+                act = partial(run, await connect(self.absent, user, client=client, prove=proof_of(web.password)), text)
             await self.is_back.wait()
+            await trio.sleep(self.chance.choice((0, node_sim.BACK_S)))
             return await act()
 
         async def check(way: str) -> None:
