@@ -30,6 +30,7 @@ from dsdb.errors import DataError, ProgrammingError
 from dsdb.protocol.datums import ARRAY_BIT
 from dsdb.sql.errors import SqlError
 from dsdb.sql.types.builtin.networks import CIDR, INET
+from dsdb.sql.types.json_nesting import encoded
 from dsdb.sql.types.ranges.values import Multirange, Range
 from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.storage.arrays import from_nested, nested, shaped_like
@@ -121,7 +122,7 @@ def _dump_decimal(value: decimal.Decimal) -> tuple[int, Any]:
 def json_text(value: dict[Any, Any]) -> str:
     """Return a dictionary as JSON.  Raises DataError."""
     try:
-        return json.dumps(value, ensure_ascii=False, allow_nan=False)
+        return encoded(json.JSONEncoder(ensure_ascii=False, allow_nan=False).encode, value)
     except (TypeError, ValueError) as error:
         raise DataError(f"the dict has no JSON: {error}", hint="Give values of str, int, float, bool, None, list and dict.") from None
 

@@ -15,12 +15,13 @@ import msgspec
 
 from dsdb.files.encodings import Utf8Stream
 from dsdb.files.text_pieces import Buffer, Fault, Piece, Record
+from dsdb.sql.types.json_nesting import decoded, split_parts
 
 _decode = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 _decode_text = msgspec.json.Decoder(str).decode
 _scan = json.JSONDecoder(strict=False).raw_decode
 _CONSTANT = re.compile(rb'"[^"\\]*+(?:\\.[^"\\]*+)*"|-?Infinity|NaN', re.DOTALL)
-_INVALID = (msgspec.MsgspecError, UnicodeError, RecursionError)
+_INVALID = (msgspec.MsgspecError, ValueError, RecursionError)
 _SURROGATE = re.compile("[\\ud800-\\udfff]")
 _NOT_FINITE = frozenset({b'"NaN"', b'"Infinity"', b'"-Infinity"'})
 """Numbers that JSON can only write as strings."""
@@ -82,8 +83,8 @@ def _is_by_line(data: bytes) -> bool:
     if first[:1] not in (b"[", b"{"):
         return True
     try:
-        return isinstance(json.loads(first), dict)
-    except (ValueError, RecursionError):
+        return isinstance(decoded(json.loads, first.decode()), dict)
+    except ValueError:
         # The first line may be a damaged object.  In a file with indentation no other line begins with a brace and ends with one.
         is_cut = first.startswith(b'{"') and not first.endswith((b"[", b"{")) and _OBJECT_LINE.search(data) is not None
         return not first.startswith(b"[") and (first.endswith(b"}") or is_cut)
@@ -111,8 +112,8 @@ def _values(data: bytes, is_at_eof: bool) -> tuple[list[_Object], int]:
         if begin == len(text):
             return found, begin if is_at_eof else at
         try:
-            _, end = _scan(text, begin)
-        except (ValueError, RecursionError):
+            end = _end_of(text, begin)
+        except ValueError:
             if is_at_eof:
                 found.append(_Object(begin, len(text)))
                 return found, len(text)
@@ -121,6 +122,23 @@ def _values(data: bytes, is_at_eof: bool) -> tuple[list[_Object], int]:
             return found, at
         found.append(_Object(begin, end))
         at = end
+
+
+def _end_of(text: str, begin: int) -> int:
+    try:
+        return _scan(text, begin)[1]
+    except RecursionError:
+        return split_parts(text, begin)[1]
+
+
+def _members(data: bytes) -> dict[str, msgspec.Raw]:
+    """Decode an object of any depth.  Raises one of _INVALID."""
+    try:
+        return _decode(data)
+    except RecursionError:
+        decoded(msgspec.json.decode, text := data.decode())
+        parts, _ = split_parts(text)
+        return dict(zip(map(_decode_text, parts[::2]), map(msgspec.Raw, parts[1::2])))
 
 
 def _quoted_constants(data: bytes) -> bytes:
@@ -184,7 +202,7 @@ def _characters(name: str, quoted: bytes) -> tuple[bytes | None, Fault | None]:
 def _unusual(data: bytes) -> tuple[dict[str, msgspec.Raw], Fault | None]:
     """Decode an object with NaN or Infinity, or return the fault of an invalid one."""
     try:
-        return _decode(_quoted_constants(data)), None
+        return _members(_quoted_constants(data)), None
     except _INVALID:
         pass
     try:

@@ -47,6 +47,7 @@ from dsdb.sql.errors import (
 )
 from dsdb.sql.text.characters import is_digits
 from dsdb.sql.text.names import NAME_BYTES_MAX, hint_of_like, name_parts, quoted_name
+from dsdb.sql.text.unicode import folded_name
 from dsdb.sql.types.collation import DEFAULT_NAME, Collation, built_in_collation
 from dsdb.sql.types.search.configurations import built_in_configuration
 from dsdb.sql.types.search.dictionaries import DICTIONARIES, UNACCENT
@@ -71,7 +72,7 @@ def parse_search_path(text: str) -> tuple[str, ...]:
         match = _PATH.match(text, at)
         if match is None or (match.end() == len(text) and text.rstrip().endswith(",")):
             raise InvalidParameterError(f'invalid value for parameter "search_path": "{text}"', detail="List syntax is invalid.")
-        found.append(match[1].replace('""', '"') if match[1] is not None else match[2].lower())
+        found.append(match[1].replace('""', '"') if match[1] is not None else folded_name(match[2]))
         at = match.end()
     return tuple(found)
 

@@ -9,6 +9,7 @@ So equal JSONB values have equal texts, except for numbers: 1.0 equals 1.  `sort
 
 Invariants:
 - `normalised(normalised(x)) == normalised(x)`.
+- Only the limits below decide whether a value is too deep, never the interpreter's stack (`json_nesting`).
 - SQL's NULL is None, and JSON's null is the text 'null'.  No function here takes or returns None for JSON's null.
 
 Not here: functions and operators (`dsdb.sql.functions.json`).
@@ -18,13 +19,16 @@ import json
 import re
 from collections.abc import Callable
 from decimal import Decimal
+from functools import partial
 from typing import Any, NoReturn
 
 import msgspec
 
 from dsdb.sql.errors import InvalidTextError, NumericOutOfRangeError, StatementTooComplexError, UnsupportedEscapeError
+from dsdb.sql.types.json_nesting import containers_in, decoded, is_deeper, printed
 
-_BLANKS = " \t\n\r"
+JSONB_DEPTH_MAX, JSON_DEPTH_MAX = 1_000, 10_000
+"""Most arrays and objects within each other.  Released versions read up to about so many, depending on their Python."""
 _DIGITS_MAX = 1_000
 """Most digits of a number in JSONB on each side of its point, as of a DECIMAL."""
 _INTEGER_END = 10**_DIGITS_MAX
@@ -47,30 +51,33 @@ _read_numbers = msgspec.json.Decoder(float_hook=Decimal).decode
 _read_raw = msgspec.json.Decoder(msgspec.Raw).decode
 
 
+def within_depth(text: str, depth_max: int = JSON_DEPTH_MAX) -> str:
+    """Return a text that is not nested too deeply.  Raises StatementTooComplexError."""
+    if len(text) > depth_max and is_deeper(text, depth_max):
+        raise StatementTooComplexError(f"the JSON value is nested more than {depth_max} levels deep")
+    return text
+
+
 def parse_json(text: str) -> str:
     """Check the text of a JSON value, and return it.
 
     Raises: InvalidTextError, StatementTooComplexError.
     """
     try:
-        _read_raw(text)
-    except msgspec.DecodeError:
+        _read_raw(within_depth(text))
+    except (msgspec.DecodeError, RecursionError):
         _check_slowly(text)
-    except RecursionError:
-        raise _too_deep() from None
     return text
 
 
 def _check_slowly(text: str) -> None:
     """Check a text again, because JSON accepts escapes of half a surrogate pair, as PostgreSQL does, until something reads them."""
     try:
-        json.loads(text, parse_constant=_refuse_constant, parse_int=len, parse_float=len)
+        decoded(json.JSONDecoder(parse_constant=_refuse_constant, parse_int=len, parse_float=len).decode, text)
     except json.JSONDecodeError as error:
-        raise _invalid(text, error.pos) from None
+        raise _invalid(error.doc, error.pos) from None
     except ValueError:
         raise _invalid(text, 0) from None
-    except RecursionError:
-        raise _too_deep() from None
 
 
 def _refuse_constant(name: str) -> NoReturn:
@@ -83,48 +90,48 @@ def _invalid(text: str, place: int) -> InvalidTextError:
     return InvalidTextError("invalid input syntax for type json", detail=detail)
 
 
-def _too_deep() -> StatementTooComplexError:
-    return StatementTooComplexError("the JSON value is nested too deeply")
-
-
 def normalised(text: str) -> str:
     """Return a JSON text as JSONB prints it.
 
     Raises: InvalidTextError, UnsupportedEscapeError, NumericOutOfRangeError, StatementTooComplexError.
     """
     try:
-        value = _read_texts(text)
+        value = decoded(_read_texts, within_depth(text, JSONB_DEPTH_MAX))
         if "\\u0000" in text and _any_scalar(value, lambda scalar: isinstance(scalar, str) and "\0" in scalar):
             raise UnsupportedEscapeError("unsupported Unicode escape sequence", detail="\\u0000 cannot be converted to text.")
         if len(text) > _DIGITS_MAX and _any_scalar(value, lambda scalar: type(scalar) is int and abs(scalar) >= _INTEGER_END):
             raise NumericOutOfRangeError("value overflows numeric format")
-        return jsonb_text(value)
-    except msgspec.DecodeError:
+        return _printed(value)
+    except (msgspec.DecodeError, json.JSONDecodeError):
         _check_slowly(text)
         raise InvalidTextError(
             "invalid input syntax for type json", detail="Unicode high surrogate and low surrogate must be a pair."
         ) from None
-    except RecursionError:
-        raise _too_deep() from None
 
 
 def _any_scalar(value: Any, has_property: Callable[[Any], bool]) -> bool:
     """Return whether a scalar or a key in a value has a property."""
-    if isinstance(value, dict):
-        return any(map(has_property, value)) or any(_any_scalar(item, has_property) for item in value.values())
-    return any(_any_scalar(item, has_property) for item in value) if isinstance(value, list) else has_property(value)
+    return any(any(map(has_property, [*each, *each.values()] if isinstance(each, dict) else each)) for each in containers_in([value]))
 
 
 def jsonb_text(value: Any) -> str:
     """Print a Python value as JSONB.
 
     It consists of dict, list, str, int, bool, None and finite Decimals, and of Raw for parts that are JSONB texts.
+
+    Raises: StatementTooComplexError.
     """
+    return within_depth(_printed(value), JSONB_DEPTH_MAX)
+
+
+def _printed(value: Any) -> str:
     kind = type(value)
-    if kind is dict or kind is list:
-        value = _sorted(value)
-    encoded = msgspec.json.encode(value) if kind is not Decimal else format(value, "f").encode()
-    return (msgspec.json.format(encoded, indent=0) if kind is dict or kind is list else encoded).decode()
+    if kind is not dict and kind is not list:
+        return format(value, "f") if kind is Decimal else msgspec.json.encode(value).decode()
+    try:
+        return msgspec.json.format(msgspec.json.encode(_sorted(value)), indent=0).decode()
+    except RecursionError:
+        return printed(value, _printed, keys_of=partial(sorted, key=key_order))
 
 
 def _sorted(value: Any) -> Any:
@@ -159,7 +166,7 @@ def value_of(text: str) -> Any:
     Raises: InvalidTextError, for a JSON with half a surrogate pair.
     """
     try:
-        return _read_numbers(text)
+        return decoded(_read_numbers, text)
     except msgspec.DecodeError:
         normalised(text)
         raise
@@ -185,19 +192,28 @@ _END = "\0"
 
 
 def _key(value: Any, string_key: Callable[[str], str]) -> str:
-    kind = type(value)
-    if value is None:
-        return "1"
-    if kind is str:
-        return f"2{string_key(value)}{_END}"
-    if kind is bool:
-        return "5" if value else "4"
-    if kind is list:
-        return f"6{len(value):08x}{''.join([_key(item, string_key) for item in value])}"
-    if kind is dict:
-        keys = sorted(value, key=key_order)
-        return f"7{len(value):08x}{''.join([f'{string_key(key)}{_END}{_key(value[key], string_key)}' for key in keys])}"
-    return f"3{_number_key(Decimal(value))}"
+    pieces: list[str] = []
+    waiting = [value]
+    while waiting:
+        value = waiting.pop()
+        kind = type(value)
+        if kind is tuple:
+            key, value = value
+            pieces.append(f"{string_key(key)}{_END}")
+            kind = type(value)
+        if kind is str:
+            pieces.append(f"2{string_key(value)}{_END}")
+        elif kind is list:
+            pieces.append(f"6{len(value):08x}")
+            waiting += reversed(value)
+        elif kind is dict:
+            pieces.append(f"7{len(value):08x}")
+            waiting += [(key, value[key]) for key in sorted(value, key=key_order, reverse=True)]
+        elif kind is bool:
+            pieces.append("5" if value else "4")
+        else:
+            pieces.append("1" if value is None else f"3{_number_key(Decimal(value))}")
+    return "".join(pieces)
 
 
 _COMPLEMENT = str.maketrans("0123456789", "9876543210")
@@ -214,15 +230,15 @@ def _number_key(value: Decimal) -> str:
 
 def canonical_numbers(text: str) -> str:
     """Return a JSONB without the zeros at the end of its numbers, so that equal values have equal texts."""
-    return jsonb_text(_without_zeros(_read_numbers(text))) if _HAS_FRACTION.search(text) else text
+    return _printed(decoded(_read_without_zeros, text)) if _HAS_FRACTION.search(text) else text
 
 
 _HAS_FRACTION = re.compile(r"\.[0-9]*0(?![0-9])")
 
 
-def _without_zeros(value: Any) -> Any:
-    if isinstance(value, Decimal):
-        return int(value) if value == value.to_integral_value() else Decimal(format(value, "f").rstrip("0"))
-    if isinstance(value, list):
-        return [_without_zeros(item) for item in value]
-    return {key: _without_zeros(item) for key, item in value.items()} if isinstance(value, dict) else value
+def _without_zeros(text: str) -> int | Decimal:
+    value = Decimal(text)
+    return int(value) if value == value.to_integral_value() else Decimal(format(value, "f").rstrip("0"))
+
+
+_read_without_zeros = msgspec.json.Decoder(float_hook=_without_zeros).decode

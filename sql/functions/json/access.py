@@ -16,13 +16,29 @@ from typing import TypeAlias
 import msgspec
 
 from dsdb.sql.errors import InvalidTextError, UnsupportedEscapeError
+from dsdb.sql.types.json_nesting import containers_in, printed, read_nested, split_parts
 
-_members = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
-_elements = msgspec.json.Decoder(list[msgspec.Raw]).decode
+_read_members = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
+_read_elements = msgspec.json.Decoder(list[msgspec.Raw]).decode
 _string = msgspec.json.Decoder(str).decode
 _BLANKS = " \t\n\r"
 Path: TypeAlias = Sequence[str | None]
 """The items of a text[]: keys, or the steps of a path."""
+
+
+def _members(text: str) -> dict[str, msgspec.Raw]:
+    try:
+        return _read_members(text)
+    except RecursionError:
+        parts, _ = split_parts(text)
+        return dict(zip(map(_string, parts[::2]), map(msgspec.Raw, parts[1::2])))
+
+
+def _elements(text: str) -> list[msgspec.Raw]:
+    try:
+        return _read_elements(text)
+    except RecursionError:
+        return list(map(msgspec.Raw, split_parts(text)[0]))
 
 
 def members(text: str) -> dict[str, str] | None:
@@ -66,14 +82,19 @@ def jsonb_element(text: str, index: int) -> str | None:
 
 def strip_nulls(text: str, in_arrays: bool = False) -> str:
     """Remove the members of objects that are null, perhaps such elements too, and all blanks between values."""
-    found = members(text)
-    if found is not None:
-        kept = [f"{json.dumps(key, ensure_ascii=False)}:{strip_nulls(part, in_arrays)}" for key, part in found.items() if part != "null"]
-        return f"{{{','.join(kept)}}}"
-    items = elements(text)
-    if items is None:
-        return text.strip(_BLANKS)
-    return f"[{','.join([strip_nulls(item, in_arrays) for item in items if not in_arrays or item != 'null'])}]"
+
+    def make_object(pairs: list[tuple[str, object]]) -> dict[str, object]:
+        found = {json.dumps(_string(key), ensure_ascii=False): part for key, part in pairs}
+        return {key: part for key, part in found.items() if part != "null"}
+
+    try:
+        value = read_nested(text, str, make_object)
+    except msgspec.DecodeError:
+        raise _half_pair() from None
+    for each in containers_in(value) if in_arrays else ():
+        if isinstance(each, list):
+            each[:] = [item for item in each if item != "null"]
+    return printed(value, str, separators=(",", ":"))
 
 
 def _half_pair() -> InvalidTextError:

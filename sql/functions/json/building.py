@@ -16,8 +16,8 @@ from dsdb.sql.functions.registry import Fold, FoldMaker, FunctionKind, define, t
 from dsdb.sql.functions.sort_keys import engine_first_of_keys, engine_sort_key
 from dsdb.sql.text.characters import is_digits
 from dsdb.sql.types.builtin.hstore import as_json
-from dsdb.sql.types.engine_operands import PrintedCall, literal_of
-from dsdb.sql.types.json_text import normalised, quoted
+from dsdb.sql.types.engine_operands import PrintedCall, literal_of, once
+from dsdb.sql.types.json_text import JSON_DEPTH_MAX, normalised, quoted, within_depth
 from dsdb.sql.types.sql_type import TEXT, SqlType, TypeName
 from dsdb.storage.arrays import Array, lengths_of, nested, shaped_like
 
@@ -27,6 +27,8 @@ OTHER_NULLS = " OTHER NULLS"
 _ZONE = re.compile(r"([+-][0-9]{2})$")
 _STRUCTURE = re.compile(r'"[^"\\]*(?:\\.[^"\\]*)*"|[][{},]')
 _QUOTED = define_udf("json string", [TEXT], TEXT, quoted)
+_WITHIN_DEPTH = define_udf("json within depth", [TEXT], TEXT, within_depth)
+_ENGINE_WITHIN_DEPTH = f"(CASE WHEN strlen({{0}}) > {2 * JSON_DEPTH_MAX} THEN {_WITHIN_DEPTH}({{0}}) ELSE {{0}} END)"
 _ENGINE_STRING = f"(CASE WHEN regexp_matches({{0}}, '[\\x00-\\x1F\"\\\\]') THEN {_QUOTED}({{0}}) ELSE '\"' || {{0}} || '\"' END)"
 
 
@@ -117,14 +119,16 @@ def _distinct_aggregate(call: PrintedCall) -> str:
 
 def _of_type(text: str, result: SqlType) -> str:
     """Print a JSON text as a value of the result's type."""
-    return text if result.name is TypeName.JSON else f"{CAST_UDFS[TypeName.TEXT, TypeName.JSONB]}({text})"
+    return (
+        once(_ENGINE_WITHIN_DEPTH.format, text) if result.name is TypeName.JSON else f"{CAST_UDFS[TypeName.TEXT, TypeName.JSONB]}({text})"
+    )
 
 
 def _enclosing(pattern: str, join: Fold) -> FoldMaker:
     """Return the maker of the fold that joins pieces, and puts them into the brackets of a pattern."""
 
     def make(_: Sequence[SqlType], result: SqlType) -> Fold:
-        finish: Callable[[str], str] = str if result.name is TypeName.JSON else normalised
+        finish: Callable[[str], str] = within_depth if result.name is TypeName.JSON else normalised
         return lambda rows: finish(pattern % join(rows)) if rows else None
 
     return make
@@ -137,7 +141,7 @@ def _define_pieces() -> None:
     define("JSON_TIME(text) -> text", engine="{udf}", evaluate=_time)
     define("JSON_PAIRS(text) -> text", engine="{udf}", evaluate=as_json)
     define("JSON_KEY(text, int4) -> text", engine="{udf}", evaluate=_key, strict=False, never_null=True)
-    define("AS_JSON(text) -> json", engine="{0}", evaluate=lambda text: text)
+    define("AS_JSON(text) -> json", engine=lambda call: _of_type(call.operands[0], call.result), evaluate=within_depth)
     define("JSON_ITEMS(text[], text) -> text", engine="{udf}", evaluate=_items)
     define("JSON_LINES(text, bool) -> text", engine="{udf}", evaluate=_in_lines)
     for more in ("", ", text[]"):

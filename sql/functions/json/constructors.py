@@ -18,7 +18,8 @@ from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import FunctionKind, define, type_of_code
 from dsdb.sql.text.characters import BLANKS
 from dsdb.sql.types.engine_operands import PrintedCall
-from dsdb.sql.types.json_text import normalised, parse_json
+from dsdb.sql.types.json_nesting import decoded
+from dsdb.sql.types.json_text import normalised, parse_json, within_depth
 from dsdb.sql.types.sql_type import TEXT
 
 ITEM, VALUE = "\x01", "\x02"
@@ -46,7 +47,11 @@ def _members(text: str, is_unique: bool) -> str:
 
 def _with_unique_keys(text: str) -> str:
     """Return a valid JSON text.  Raises DuplicateJsonKeyError if an object in it has a key twice."""
-    json.loads(text, object_pairs_hook=lambda pairs: _check_keys([json.dumps(key) for key, _ in pairs]), parse_int=len, parse_float=len)
+
+    def check(pairs: list[tuple[str, Any]]) -> None:
+        _check_keys([json.dumps(key) for key, _ in pairs])
+
+    decoded(json.JSONDecoder(object_pairs_hook=check, parse_int=len, parse_float=len).decode, text, check)
     return text
 
 
@@ -64,7 +69,7 @@ def _define_aggregate(name: str, code: str, enclose: Callable[[str], str]) -> No
     """Register an aggregate that joins its pieces, none of which is NULL, and makes JSON of the whole."""
 
     def finish(text: str) -> str:
-        return enclose(text) if code == "json" else normalised(enclose(text))
+        return within_depth(enclose(text)) if code == "json" else normalised(enclose(text))
 
     def fold(rows: Sequence[Sequence[Any]]) -> str | None:
         return finish("".join([row[0] for row in rows])) if rows else None

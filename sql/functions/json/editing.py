@@ -4,11 +4,12 @@ Invariants:
 - Every function takes and returns JSONB texts, and changes nothing but what its name says.
 """
 
-from collections.abc import Sequence
+from collections.abc import Generator, Sequence
 from typing import Any
 
 from dsdb.sql.errors import InvalidParameterError, InvalidTextError, NullNotAllowedError, ProgramLimitError
 from dsdb.sql.functions.json.access import INDEX, Path
+from dsdb.sql.types.json_nesting import containers_in, printed
 from dsdb.sql.types.json_text import json_typeof, jsonb_text, value_of
 
 FILLED_NULLS_MAX = 1_000_000
@@ -23,11 +24,36 @@ def contains(left: str, right: str) -> bool:
 
 
 def _contains(whole: Any, part: Any) -> bool:
-    if isinstance(part, dict):
-        return isinstance(whole, dict) and all(key in whole and _contains(whole[key], value) for key, value in part.items())
-    if isinstance(part, list):
-        return isinstance(whole, list) and all(any(_contains(item, value) for item in whole) for value in part)
-    return json_typeof(whole) == json_typeof(part) and bool(whole == part)
+    if not isinstance(part, dict | list):
+        return _is_same(whole, part)
+    tests = [_containment(whole, part)]
+    answer: bool | None = None
+    while tests:
+        try:
+            tests.append(_containment(*tests[-1].send(answer)))
+            answer = None
+        except StopIteration as end:
+            tests.pop()
+            answer = end.value
+    return bool(answer)
+
+
+def _containment(whole: Any, part: Any) -> Generator[tuple[Any, Any], bool | None, bool]:
+    """Test whether a value contains an array or object.  In place of recursion, it yields each inner pair and gets the answer."""
+    if type(whole) is not type(part):
+        return False
+    for key, wanted in part.items() if isinstance(part, dict) else enumerate(part):
+        is_nested = isinstance(wanted, dict | list)
+        for item in whole if isinstance(whole, list) else [whole[key]] if key in whole else ():
+            if (yield item, wanted) if is_nested else _is_same(item, wanted):
+                break
+        else:
+            return False
+    return True
+
+
+def _is_same(value: Any, scalar: Any) -> bool:
+    return bool(value == scalar) and json_typeof(value) == json_typeof(scalar)
 
 
 def has_key(text: str, key: str) -> bool:
@@ -217,19 +243,13 @@ def _changed(text: str, path: Path, change: Any, what: str) -> str:
 
 
 def without_nulls(value: Any) -> Any:
-    """Remove the members of objects that are null."""
-    if isinstance(value, dict):
-        return {key: without_nulls(item) for key, item in value.items() if item is not None}
-    return [without_nulls(item) for item in value] if isinstance(value, list) else value
+    """Remove the members of objects that are null from a value, and return it."""
+    for each in containers_in(value):
+        for key in [key for key, item in each.items() if item is None] if isinstance(each, dict) else ():
+            del each[key]
+    return value
 
 
-def pretty(value: Any, indent: str = "\n") -> str:
+def pretty(value: Any) -> str:
     """Print a value with a member or element on each line."""
-    if not isinstance(value, dict | list):
-        return jsonb_text(value)
-    inner = indent + "    "
-    if isinstance(value, list):
-        parts = [pretty(item, inner) for item in value]
-        return f"[{inner}{(',' + inner).join(parts)}{indent}]" if parts else f"[{indent}]"
-    parts = [f"{jsonb_text(key)}: {pretty(item, inner)}" for key, item in value.items()]
-    return f"{{{inner}{(',' + inner).join(parts)}{indent}}}" if parts else f"{{{indent}}}"
+    return printed(value, jsonb_text, separators=(",", ": "), indent="    ")

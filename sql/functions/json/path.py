@@ -164,15 +164,17 @@ def _index(found: list[Any]) -> int:
 def descendants(least: int | None, most: int | None) -> Step:
     """Return the values at some levels below one.  None stands for `last`, which alone means the scalars at any level."""
 
-    def walk(item: Any, level: int) -> Iterator[Any]:
-        is_scalar = not isinstance(item, dict | list)
-        if level >= least if least is not None else (most is None and is_scalar and level > 0):
-            yield item
-        if not is_scalar and (most is None or level < most):
-            for part in item.values() if isinstance(item, dict) else item:
-                yield from walk(part, level + 1)
+    def walk(_: Run, value: Any) -> Iterator[Any]:
+        waiting = [(value, 0)]
+        while waiting:
+            item, level = waiting.pop()
+            is_scalar = not isinstance(item, dict | list)
+            if level >= least if least is not None else (most is None and is_scalar and level > 0):
+                yield item
+            if not is_scalar and (most is None or level < most):
+                waiting += [(part, level + 1) for part in reversed(item.values() if isinstance(item, dict) else item)]
 
-    return lambda _, item: walk(item, 0)
+    return walk
 
 
 def filtered(test: Predicate) -> Step:

@@ -11,12 +11,12 @@ from typing import Any
 
 from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.condition_names import condition_error
-from dsdb.sql.errors import DatetimeOverflowError, InvalidXmlContentError, InvalidXmlDocumentError
+from dsdb.sql.errors import DatetimeOverflowError, InvalidXmlContentError, InvalidXmlDocumentError, StatementTooComplexError
 from dsdb.sql.functions import folds
 from dsdb.sql.functions.formats import current_formats, define_formatted, in_iso_style, text_printer
 from dsdb.sql.functions.memory_limits import check_length
 from dsdb.sql.functions.registry import FunctionKind, Volatility, define
-from dsdb.sql.types.builtin.xml import XML, XmlParts, checked_content, checked_document, xml_output, xml_parts
+from dsdb.sql.types.builtin.xml import XML, XmlParts, checked_content, checked_document, within_depth, xml_output, xml_parts
 from dsdb.sql.types.sql_type import BOOL, BYTEA, SqlType
 from dsdb.storage.arrays import Array, map_items
 
@@ -78,7 +78,7 @@ def _attribute(name: str, value: str) -> str:
 
 def _element(name: str, attributes: Array, contents: Array) -> str:
     start, parts = [f"<{name}", *filter(None, attributes)], [each for each in contents if each is not None]
-    return _joined([*start, ">", *parts, f"</{name}>"] if parts else [*start, "/>"])
+    return within_depth(_joined([*start, ">", *parts, f"</{name}>"] if parts else [*start, "/>"]))
 
 
 def _concatenated(values: Iterable[str | None]) -> str | None:
@@ -112,7 +112,7 @@ def _with_root(value: str | None, version: str | None, standalone: str | None) -
 def _is_well_formed(text: str, option: str = "document") -> bool:
     try:
         (checked_document if option == "document" else checked_content)(text)
-    except (InvalidXmlContentError, InvalidXmlDocumentError):
+    except (InvalidXmlContentError, InvalidXmlDocumentError, StatementTooComplexError):
         return False
     return True
 

@@ -15,6 +15,7 @@ from dsdb.sql.types.builtin.integers import NUMBERS
 from dsdb.sql.types.collation import collation_key
 from dsdb.sql.types.encodings import decode_value
 from dsdb.sql.types.engine_operands import once, value_of_operand
+from dsdb.sql.types.json_nesting import decoded
 from dsdb.sql.types.json_text import json_typeof, normalised, parse_json, sort_key, value_of
 from dsdb.sql.types.sql_type import (
     CASTS,
@@ -49,7 +50,7 @@ class _Json(TypeDefinition):
         return parse_json(text)
 
     def loader(self, type_: SqlType) -> Conversion | None:
-        return json.loads
+        return partial(decoded, json.loads)
 
 
 class _Jsonb(_Json):

@@ -2,7 +2,8 @@
 
 Invariants:
 - No text makes the parser open a file or a connection.  References to external entities stay references, and count as empty.
-- libxml2's limits hold: on the expansion of entities, on the depth of elements (256), and on one text (10 MB).
+- libxml2's limits hold: on the expansion of entities, on one text (10 MB), and on depth (256).  The last two are lifted for a deeper value
+  without a DOCTYPE, because constructors can build one.  DEPTH_MAX holds for that, and for the constructors.
 
 Not here: paths and constructors (`dsdb.sql.functions.xml`).
 """
@@ -13,7 +14,7 @@ from functools import cache
 from typing import Any, NamedTuple
 
 from dsdb.large_imports import deferrable_pattern
-from dsdb.sql.errors import InvalidXmlContentError, InvalidXmlDocumentError
+from dsdb.sql.errors import InvalidXmlContentError, InvalidXmlDocumentError, StatementTooComplexError
 from dsdb.sql.text.names import quoted_text
 from dsdb.sql.types.array_format import repeated
 from dsdb.sql.types.encodings import decode_value, python_encoding
@@ -28,6 +29,13 @@ _DECLARATION = deferrable_pattern(
     re.ASCII,
 )
 _DECLARATION_BYTES_MAX = 256
+DEPTH_MAX = 2_000
+"""Most elements within each other.  libxml2 never reads more than 2,048."""
+_USUAL_DEPTH_MAX = 255
+_AROUND_CONTENT = "<content>"
+_MARKUP = deferrable_pattern(
+    r"<!--.*?(?:-->|\Z)|<!\[CDATA\[.*?(?:]]>|\Z)|<\?.*?(?:\?>|\Z)|<(/?)[^<>\"']*(?:(?:\"[^<\"]*\"|'[^<']*')[^<>\"']*)*>", re.DOTALL
+)
 _BEFORE_TYPE = repeated(r"\s|<!--.*?-->|<\?.*?\?>")
 _DOCUMENT_TYPE = deferrable_pattern(f"{_BEFORE_TYPE}<!DOCTYPE", re.ASCII | re.DOTALL)
 
@@ -67,13 +75,35 @@ def xml_library() -> Any:
     return etree
 
 
-def _parsed(text: str, *, checks_namespaces: bool) -> Any:
+def _is_deeper(text: str, depth_max: int) -> bool:
+    depth = 0
+    for tag in _MARKUP.finditer(text) if text.count("</") > depth_max else ():
+        if tag[1] is not None and not tag[0].endswith("/>"):
+            depth += -1 if tag[1] else 1
+            if depth > depth_max:
+                return True
+    return False
+
+
+def within_depth(text: str) -> str:
+    """Return a text that is not nested too deeply.  Raises StatementTooComplexError."""
+    if _is_deeper(text, DEPTH_MAX):
+        raise StatementTooComplexError(f"the XML value is nested more than {DEPTH_MAX} levels deep")
+    return text
+
+
+def _parsed(text: str, *, checks_namespaces: bool, is_deep: bool = False) -> Any:
     """Return the root of a document without its declaration; None if it has an error that is tolerated.  Raises InvalidXmlDocumentError."""
     etree = xml_library()
-    parser = etree.XMLParser(encoding="utf-8", resolve_entities=False, load_dtd=False, no_network=True, huge_tree=False, strip_cdata=False)
+    parser = etree.XMLParser(
+        encoding="utf-8", resolve_entities=False, load_dtd=False, no_network=True, huge_tree=is_deep, strip_cdata=False
+    )
     try:
         return etree.fromstring(text.encode(), parser)
     except etree.XMLSyntaxError as error:
+        if not is_deep and "<!DOCTYPE" not in text and _is_deeper(text, _USUAL_DEPTH_MAX):
+            within_depth(text.removeprefix(_AROUND_CONTENT))
+            return _parsed(text, checks_namespaces=checks_namespaces, is_deep=True)
         if checks_namespaces or {each.domain_name for each in parser.error_log.filter_from_errors()} != {"NAMESPACE"}:
             raise InvalidXmlDocumentError("invalid XML document", detail=error.msg) from None
     return None
@@ -96,7 +126,7 @@ def checked_content(text: str) -> str:
     """Return a text that is well-formed content, as each document is.  Raises InvalidXmlContentError."""
     body = xml_parts(text).body
     try:
-        checked_document(text if _DOCUMENT_TYPE.match(body) else f"<content>{body}</content>")
+        checked_document(text if _DOCUMENT_TYPE.match(body) else f"{_AROUND_CONTENT}{body}</content>")
     except InvalidXmlDocumentError as error:
         # The library counts the columns of the enclosing tag too.
         raise InvalidXmlContentError("invalid XML content", detail=(error.detail or "").partition(", column ")[0]) from None
