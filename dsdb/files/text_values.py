@@ -3,6 +3,7 @@
 texts ─▶ local formats to SQL's (`local_formats`) ─▶ Arrow's cast if it has the same result, else `parse_text`
 """
 
+import re
 from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -17,6 +18,8 @@ if TYPE_CHECKING:
 
 NOT_NULL = "NULL in a column that is NOT NULL"
 ENCODING_HINT = "Give the file's ENCODING (--encoding): windows-1252 is what Windows uses in western Europe and America."
+_JSON_OBJECT, _JSON_LIST = re.compile(r"\{"), re.compile(r"\[(?!-?[0-9]+:)")
+"""Match the beginning of a value.  The text of an array may begin with its bounds, as in `[0:0]={1}`."""
 
 
 class WantedColumn(NamedTuple):
@@ -84,7 +87,8 @@ def _object_parser(column: WantedColumn) -> Callable[[str], Any]:
     from dsdb.sql.types.json_text import parse_json
 
     read, parse = json_reader(column.type, lambda type_: _parser(column._replace(type=type_)), has_json_texts=True), _parser(column)
-    return lambda text: read(str(parse_json(text)), None) if text.startswith("[" if column.type.is_array else "{") else parse(text)
+    is_json = (_JSON_LIST if column.type.is_array else _JSON_OBJECT).match
+    return lambda text: read(str(parse_json(text)), None) if is_json(text) else parse(text)
 
 
 def _with_value(reason: str, text: str) -> str:

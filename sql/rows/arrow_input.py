@@ -31,7 +31,7 @@ from dsdb.large_imports import deferrable_imports
 from dsdb.sql.errors import DuplicateColumnError, FeatureNotSupportedError, InvalidDataError
 from dsdb.sql.resources.limits import COLUMNS_MAX
 from dsdb.sql.rows.client_tables import Columns
-from dsdb.sql.rows.nested_values import JSON_TEXTS, jsonb_of
+from dsdb.sql.rows.nested_values import JSON_TEXTS, json_of
 from dsdb.sql.types.array_format import text_of_items
 from dsdb.sql.types.builtin.numeric import declared_digits, fitted_pattern
 from dsdb.sql.types.builtin.vectors import vector_type
@@ -162,7 +162,8 @@ def convert_batch(batch: pa.RecordBatch, columns: Columns, schema: pa.Schema, *,
 
 
 def _converted(array: pa.Array, *, wanted: pa.DataType, sql_type: SqlType) -> pa.Array:
-    return jsonb_of(array) if sql_type == JSONB else checked(_plain(array, wanted), sql_type)
+    is_json = sql_type == JSONB or (sql_type.is_json and pa.types.is_nested(array.type))
+    return json_of(array, sql_type) if is_json else checked(_plain(array, wanted), sql_type)
 
 
 def _first_line(error: Exception) -> str:

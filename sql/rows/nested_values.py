@@ -16,24 +16,48 @@ import numpy as np
 import pyarrow as pa
 
 from dsdb.sql.errors import SqlError
-from dsdb.sql.types.sql_type import JSONB
-from dsdb.sql.types.text_format import parse_text
+from dsdb.sql.rows.nested_leaves import with_leaves
+from dsdb.sql.types.sql_type import DATE, TIME, TIMESTAMP, TIMESTAMPTZ, SqlType
+from dsdb.sql.types.text_format import format_text, parse_text
+from dsdb.storage.datum import DAY_MICROSECONDS
 
 JSON_TEXTS = {b"dsdb.type": b"jsonb"}
 """The metadata of an Arrow field whose strings are JSON texts."""
+_DAYS = range(-719_162, 2_932_897)
+"""The years 1 to 9999, from 1970."""
+_MOMENTS = range(_DAYS.start * DAY_MICROSECONDS, _DAYS.stop * DAY_MICROSECONDS)
+_PYTHON_TIMES = {
+    pa.date32(): (DATE, _DAYS),
+    pa.time64("us"): (TIME, range(DAY_MICROSECONDS)),
+    pa.timestamp("us"): (TIMESTAMP, _MOMENTS),
+    pa.timestamp("us", "UTC"): (TIMESTAMPTZ, _MOMENTS),
+}
+"""By the Arrow type of results: the SQL type, and the numbers that Python's type holds."""
 
 
-def jsonb_of(array: pa.Array) -> pa.Array:
-    """Return a nested array, or one of JSON texts, as JSONB.  Raises ValueError."""
+def json_of(array: pa.Array, type_: SqlType) -> pa.Array:
+    """Return a nested array, or one of JSON texts, as JSON or JSONB.  Raises ValueError."""
     try:
-        texts = array.to_pylist(maps_as_pydicts="strict")
+        texts = with_leaves(array, _spelled_times).to_pylist(maps_as_pydicts="strict")
         if not pa.types.is_string(array.type):
             texts = [None if value is None else json_text(value) for value in texts]
-        return pa.array([None if text is None else parse_text(text, JSONB) for text in texts], pa.string())
+        return pa.array([None if text is None else parse_text(text, type_) for text in texts], pa.string())
     except SqlError as error:
         raise ValueError(error.message) from None
     except (KeyError, TypeError, OverflowError) as error:
         raise ValueError(f"no JSON value: {error}") from None
+
+
+def _spelled_times(values: pa.Array) -> pa.Array:
+    """Return dates and times as texts, because Python has no infinity, no years before Christ, and takes 24:00 for 00:00."""
+    if not pa.types.is_temporal(values.type) or values.type not in _PYTHON_TIMES:
+        return values
+    type_, held = _PYTHON_TIMES[values.type]
+
+    def text(value: pa.Scalar) -> str:
+        return _scalar_text(value.as_py()) if value.value in held else format_text(value.value, type_)
+
+    return pa.array([text(value) if value.is_valid else None for value in values], pa.string())
 
 
 def json_text(value: Any) -> str:
