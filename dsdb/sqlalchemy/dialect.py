@@ -7,6 +7,7 @@ libraries such as Alembic do for PostgreSQL also works here.
 import datetime
 import decimal
 import json
+import warnings
 from collections.abc import Callable, Mapping, Sequence
 from operator import itemgetter
 from types import ModuleType
@@ -195,6 +196,8 @@ class DsdbDialect(PGDialect):
     }
 
     def __init__(self, **options: Any) -> None:
+        if not hasattr(PGExecutionContext, "_init_compiled"):
+            warnings.warn("dsdb's fast path for inserts of many rows does not work with this version of SQLAlchemy", stacklevel=2)
         super().__init__(**options)  # type: ignore[no-untyped-call]
         loads = self._json_deserializer
         if loads is not None:
