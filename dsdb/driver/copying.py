@@ -36,7 +36,7 @@ from dsdb.storage.errors import full_disk_reason
 
 with deferrable_imports():
     from dsdb.driver.resumable_import import ResumableImport, committing
-    from dsdb.files.client_columns import for_clients, given_type
+    from dsdb.files.client_columns import for_clients, given_type, spooled_for_scales
     from dsdb.files.containers import content_of, files_in, format_in, unpacked
     from dsdb.files.locations import Location, located, unreachable
     from dsdb.files.pipes import sink_of, spool, stdin_options
@@ -416,7 +416,8 @@ def copy_out(
         schema = result.schema if isinstance(result, Streamed) else inline_batch(result).schema
         batches = _batches(result)
         if options.format in ("parquet", "arrow"):
-            schema, batches = for_clients(result.shape.columns, schema, batches, has_nested_lists=has_nested_lists)
+            source = stack.enter_context(spooled_for_scales(result.shape.columns, schema, batches))
+            schema, batches = for_clients(result.shape.columns, schema, source, has_nested_lists=has_nested_lists)
         writer = writer_of(out, options, result.shape.columns, schema)
         if isinstance(writer, ParquetFileWriter):
             stack.callback(writer.close)

@@ -1,8 +1,9 @@
 """A cursor runs statements of its connection, and returns their rows as tuples, Arrow tables or data frames."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from types import TracebackType
-from typing import IO, TYPE_CHECKING, Any, NoReturn, Protocol
+from typing import IO, TYPE_CHECKING, Any, NoReturn, Protocol, TypeVar
 
 from dsdb.driver.copying import is_copy, run_copy
 from dsdb.driver.frames.data_frames import pandas_frame, polars_frame
@@ -29,6 +30,8 @@ if TYPE_CHECKING:
     import pandas as pd
     import polars as pl
     import pyarrow as pa
+
+T = TypeVar("T")
 
 ROWS_SHOWN = 20
 _CHARACTERS_MAX = 200
@@ -88,8 +91,8 @@ class Cursor:
         self._rows_before = 0
         self._is_unloaded = False
         """Whether the rows of an inline result could not be converted to Python values."""
-        self._unread: pa.RecordBatch | None = None
-        """A batch that was taken from the stream but could not be converted."""
+        self._unread: deque[pa.RecordBatch] | None = None
+        """Batches that were taken from the stream but could not be converted."""
         self._row_count = -1
         self._cancels: int | None = None
         """During `executemany`: the connection's `cancels` at its start."""
@@ -255,9 +258,9 @@ class Cursor:
         if self._result is None or self.description is None:
             return f"<pre>{html.escape(self.statusmessage or repr(self))}</pre>"
         rows = self._rows[self._at :]
-        if not rows and type(self._result) is Streamed:
-            self._unread = next(self._batches_left(self._result), None)
-            rows = [] if self._unread is None else loaded_rows(self._result.shape, self._unread.slice(0, ROWS_SHOWN + 1))
+        if not rows and type(self._result) is Streamed and (batch := next(self._batches_left(self._result), None)) is not None:
+            self._put_back([batch])
+            rows = loaded_rows(self._result.shape, batch.slice(0, ROWS_SHOWN + 1))
         return html_table([column[0] for column in self.description], rows[:ROWS_SHOWN], has_more=len(rows) > ROWS_SHOWN)
 
     def __iter__(self) -> Iterator[tuple[Any, ...]]:
@@ -286,31 +289,20 @@ class Cursor:
 
     def record_batches(self) -> "tuple[pa.Schema, Iterator[pa.RecordBatch]]":
         """Return the schema of the remaining rows, and an iterator that receives them.  Unlike Arrow's reader, it works in event loops."""
-        result = self._check_has_rows()
-        if type(result) is Streamed:
-            if self._at < len(self._rows):
-                raise InterfaceError(
-                    "rows of this result were fetched as tuples already", hint="Fetch a result either as rows or as Arrow."
-                )
-            return for_clients(result.shape.columns, result.schema, self._batches_left(result))
-        assert type(result) is Inline
-        batch = inline_batch(result, self._at)
-        self._at = len(self._rows)
-        self._is_unloaded = False
-        return for_clients(result.shape.columns, batch.schema, iter([batch]))
+        return for_clients(self._check_has_rows().shape.columns, *self._take_batches())
 
     def fetch_arrow_table(self) -> "pa.Table":
         """Return the remaining rows as an Arrow table."""
-        return self.fetch_record_batch().read_all()
+        return self._fetch_whole(lambda table: table)
 
     def fetch_df(self) -> "pd.DataFrame":
         """Return the remaining rows as a pandas data frame.  `help(dsdb.driver.frames.data_frames)` lists the column types."""
         shape = self._check_has_rows().shape
-        return pandas_frame(self.fetch_arrow_table(), shape)
+        return self._fetch_whole(lambda table: pandas_frame(table, shape), keeps_texts=True)
 
     def fetch_polars(self) -> "pl.DataFrame":
         """Return the remaining rows as a Polars data frame."""
-        return polars_frame(self.fetch_arrow_table())
+        return self._fetch_whole(polars_frame)
 
     def adbc_ingest(
         self,
@@ -322,6 +314,7 @@ class Cursor:
         db_schema_name: str | None = None,
         temporary: bool = False,
         primary_key: Sequence[str] = (),
+        index: bool | None = None,
     ) -> int:
         """Insert many rows into a table, all or none.  Returns their number.
 
@@ -330,6 +323,7 @@ class Cursor:
         it does not exist.  "upsert" is like "append", but a row whose primary key exists gets the values of the data's columns.
         primary_key: one or several column names for a new table.  Without it the table gets a hidden key.
         db_schema_name: the table's schema, if it is not the first of the search path.  temporary: the table ends with the session.
+        index: whether the index of a pandas frame becomes columns.  By default it does not, with a warning unless it only numbers rows.
 
         Columns are matched by name.  Without autocommit, call `commit` afterwards.  Raises IntegrityError, DataError and others.
         """
@@ -343,6 +337,7 @@ class Cursor:
             db_schema_name=db_schema_name,
             temporary=temporary,
             primary_key=primary_key,
+            index=index,
         )
         return self._row_count
 
@@ -460,9 +455,11 @@ class Cursor:
         self._at = 0
         for batch in self._batches_left(result):
             if batch.num_rows:
-                self._unread = batch
-                self._rows = loaded_rows(result.shape, batch)
-                self._unread = None
+                try:
+                    self._rows = loaded_rows(result.shape, batch)
+                except BaseException:
+                    self._put_back([batch])
+                    raise
                 return True
         return False
 
@@ -480,10 +477,42 @@ class Cursor:
                 self._result.fail(interrupt)
             raise
 
+    def _fetch_whole(self, convert: "Callable[[pa.Table], T]", *, keeps_texts: bool = False) -> T:
+        """Convert the remaining rows, with types that hold them all.  If that fails, they can still be fetched in another way."""
+        import pyarrow as pa
+
+        columns, position = self._check_has_rows().shape.columns, (self._at, self._is_unloaded)
+        schema, stream = self._take_batches()
+        received = list(stream)
+        try:
+            schema, batches = for_clients(columns, schema, received, keeps_texts=keeps_texts)
+            return convert(pa.Table.from_batches(batches, schema))
+        except BaseException:
+            self._at, self._is_unloaded = position
+            self._put_back(received)
+            raise
+
+    def _take_batches(self) -> "tuple[pa.Schema, Iterator[pa.RecordBatch]]":
+        """Return the remaining rows with the types of the wire."""
+        result = self._check_has_rows()
+        if type(result) is Streamed:
+            if self._at < len(self._rows):
+                raise InterfaceError(
+                    "rows of this result were fetched as tuples already", hint="Fetch a result either as rows or as Arrow."
+                )
+            return result.schema, self._batches_left(result)
+        assert type(result) is Inline
+        batch = inline_batch(result, self._at)
+        self._at = len(result.rows)
+        self._is_unloaded = False
+        return batch.schema, iter([batch])
+
+    def _put_back(self, batches: "Sequence[pa.RecordBatch]") -> None:
+        self._unread = deque([*batches, *(self._unread or ())])
+
     def _batches_left(self, result: Streamed) -> "Iterator[pa.RecordBatch]":
-        if self._unread is not None:
-            batch, self._unread = self._unread, None
-            yield batch
+        while self._unread:
+            yield self._unread.popleft()
         yield from _batches(result)
 
 

@@ -71,6 +71,7 @@ def ingest(
     db_schema_name: str | None = None,
     temporary: bool = False,
     primary_key: Sequence[str] = (),
+    index: bool | None = None,
     progress: Callable[[int], None] | None = None,
 ) -> int:
     """Insert rows into a table, as `Cursor.adbc_ingest` describes.  progress: called with the number of rows sent so far."""
@@ -87,7 +88,7 @@ def ingest(
     key = (primary_key,) if isinstance(primary_key, str) else tuple(primary_key)
     schema = "pg_temp" if temporary else db_schema_name
     table = quoted(table_name) if schema is None else f"{quoted(schema)}.{quoted(table_name)}"
-    source = data if isinstance(data, text_rows.GuessedSource) else TableSource(data, what="what is ingested")
+    source = data if isinstance(data, text_rows.GuessedSource) else TableSource(data, what="what is ingested", index=index)
     attempt = 0
     while True:
         attempt += 1

@@ -1,7 +1,7 @@
 """Tables of a Python program that are sent to a node: Arrow tables and readers, data frames and data sets.
 
     objects with __arrow_c_stream__ or __arrow_c_array__      pyarrow, Polars, DuckDB, …
-    pandas.DataFrame                                          without its index; dicts become JSONB
+    pandas.DataFrame                                          its index only if wanted; dicts become JSONB
     pyarrow.dataset.Dataset, Scanner                          read while it is sent
     pyarrow.RecordBatchReader                                 read while it is sent, only once
 
@@ -11,7 +11,10 @@ Invariants:
 """
 
 import re
+import sys
+import warnings
 from collections.abc import Iterator
+from types import FrameType
 from typing import TYPE_CHECKING, Any
 
 from dsdb.errors import DataError, ProgrammingError, translating_sql_errors
@@ -53,8 +56,8 @@ class TableSource:
     columns: names and SQL types.  rows_sent: number of rows that `pieces` has returned.  what: name of the table in error messages.
     """
 
-    def __init__(self, value: Any, *, what: str = "the table") -> None:
-        """Open a table and read its schema, but no rows of a streaming source.  Raises DatabaseError."""
+    def __init__(self, value: Any, *, what: str = "the table", index: bool | None = None) -> None:
+        """Open a table and read its schema, but no rows of a streaming source.  index: as in `adbc_ingest`.  Raises DatabaseError."""
         import pyarrow as pa
 
         from dsdb.sql.rows.arrow_input import columns_of
@@ -62,7 +65,7 @@ class TableSource:
         self.what = what
         self.warnings: list[str] = []
         self.rows_sent = 0
-        self._table, self._reader = _opened(value, pa)
+        self._table, self._reader = _opened(value, pa, index)
         schema = self._reader.schema if self._table is None else self._table.schema
         with translating_sql_errors():
             self.send_as(columns_of(schema, what=what))
@@ -131,7 +134,7 @@ def check_zone(name: str, zone: str | None, column_type: str) -> None:
         )
 
 
-def _opened(value: Any, pa: Any) -> "tuple[pa.Table | None, Any]":
+def _opened(value: Any, pa: Any, index: bool | None) -> "tuple[pa.Table | None, Any]":
     """Return a table, or a reader for a streaming source; the other is None.  Raises DatabaseError."""
     module = type(value).__module__.split(".")[0]
     try:
@@ -141,8 +144,9 @@ def _opened(value: Any, pa: Any) -> "tuple[pa.Table | None, Any]":
             return pa.Table.from_batches([value]), None
         if isinstance(value, pa.RecordBatchReader):
             return None, value
-        if module == "pandas":
-            return _pandas_table(value), None
+        # A subclass exports itself, with its index, unless the caller decides.
+        if module == "pandas" or (index is not None and any(base.__module__.split(".")[0] == "pandas" for base in type(value).__mro__)):
+            return _pandas_table(_with_index(value, index)), None
         if module == "polars" and type(value).__name__ == "LazyFrame":
             raise ProgrammingError("a LazyFrame has no rows yet", hint="Call .collect() on it.")
         if _is_dataset(value):
@@ -160,6 +164,44 @@ def _opened(value: Any, pa: Any) -> "tuple[pa.Table | None, Any]":
     raise ProgrammingError(
         f"a value of type {kind} is no table", hint="Give an Arrow table or reader, a data frame of pandas or Polars, or a data set."
     )
+
+
+def _with_index(frame: Any, index: bool | None) -> Any:
+    """Return a frame with its index as the first columns if that is wanted.  Warn if data is lost and the caller has not decided."""
+    if index is False:
+        return frame
+    if frame.ndim != 2:
+        raise TypeError("call .reset_index() or .to_frame() on it")
+    levels = dict(enumerate(map(frame.index.get_level_values, range(frame.index.nlevels))))
+    levels = {place: level for place, level in levels.items() if not _is_column(level, frame)}
+    if index:
+        # Numbers could be taken for the names of levels.
+        named = frame.rename_axis([None if name is None else str(name) for name in frame.index.names])
+        return named.reset_index(list(levels)) if levels else frame
+    # Integers without a name are the numbers of rows, as a filter or a sort leaves them.
+    if lost := [level.name for level in levels.values() if level.name is not None or (len(level) and level.dtype.kind not in "iu")]:
+        names = ", ".join("unnamed" if name is None else f'"{name}"' for name in lost)
+        _warn_caller(
+            f"the index of the data frame ({names}) is not sent: keep it with frame.reset_index() or adbc_ingest(…, index=True), "
+            "or drop it with frame.reset_index(drop=True) or index=False"
+        )
+    return frame
+
+
+def _is_column(level: Any, frame: Any) -> bool:
+    """Return whether a level of the index repeats a column, as after `set_index(…, drop=False)`."""
+    import pandas as pd
+
+    return any(name == level.name and level.equals(pd.Index(frame.iloc[:, place])) for place, name in enumerate(frame.columns))
+
+
+def _warn_caller(message: str) -> None:
+    """Warn at the user's line, because Python shows a warning only once for each line."""
+    frame: FrameType | None = sys._getframe()
+    level = 1
+    while frame is not None and str(frame.f_globals.get("__name__", "")).startswith("dsdb."):
+        frame, level = frame.f_back, level + 1
+    warnings.warn(message, stacklevel=level)
 
 
 def _pandas_table(frame: Any) -> "pa.Table":

@@ -1,34 +1,39 @@
 """Gives columns of Arrow results the types that clients use, where the node sends others.
 
 an enum              int64, the numbers of its labels   ─▶  dictionary of its labels, in their order; pandas: an ordered categorical
-    an array of an enum  lists of int64                     ─▶  lists of strings
-a computed DECIMAL   text                               ─▶  decimal128 (`with_decimals`)
+an array of an enum  lists of int64                     ─▶  lists of strings
+a computed DECIMAL   text                               ─▶  decimal128 or decimal256 (`decimal_columns`)
 a wide DECIMAL(p,s)  text                               ─▶  decimal256, from 39 to 76 digits
 a row                binary                             ─▶  struct (`dsdb.sql.rows.row_structs`)
-several dimensions   lists with headers                 ─▶  nested lists, as deep as the arrays of the first batch
+several dimensions   lists with headers                 ─▶  nested lists
 a vector             binary                             ─▶  fixed-size list of floats (`dsdb.sql.types.vector_arrays`)
+
+The values decide the scale of a computed DECIMAL and the depth of lists: all values of a whole result, but only the first batch of a
+stream.  A later value that does not fit is an error.
 """
 
-from collections.abc import Callable, Iterator, Sequence
-from decimal import ROUND_HALF_UP, Context, Decimal
+import contextlib
+import tempfile
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
-from itertools import chain
-from typing import TYPE_CHECKING
+from itertools import chain, islice
+from typing import IO, TYPE_CHECKING
 
 from dsdb.errors import DataError
+from dsdb.files.locations import unreachable
 from dsdb.protocol.messages import Column
 from dsdb.sql.text.plurals import counted
 from dsdb.sql.types.builtin.arrays import has_list_items
 from dsdb.sql.types.builtin.numeric import declared_digits
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.enum_labels import EnumLabels
-from dsdb.sql.types.sql_type import COMPUTED_NUMERIC, UNKNOWN, SqlType
+from dsdb.sql.types.sql_type import COMPUTED_NUMERIC, JSON, JSONB, UNKNOWN, SqlType
 
 if TYPE_CHECKING:
     import pyarrow as pa
 
-DIGITS_MAX, WIDE_DIGITS_MAX = 38, 76
-_EXACT = Context(prec=2_100, rounding=ROUND_HALF_UP)
+SPOOLED_BYTES_MAX = 16 << 20
+"""A larger result that is read twice waits in a temporary file."""
 
 
 class ArrayShapeError(DataError):
@@ -40,39 +45,88 @@ class ArrayShapeError(DataError):
 def for_clients(
     columns: Sequence[Column],
     schema: "pa.Schema",
-    batches: "Iterator[pa.RecordBatch]",
+    batches: "Iterable[pa.RecordBatch]",
     *,
     has_structs: bool = True,
     has_nested_lists: bool = True,
+    keeps_texts: bool = False,
 ) -> "tuple[pa.Schema, Iterator[pa.RecordBatch]]":
-    """Return a result's schema and batches with the types for clients.  May read the first batch.  Raises ArrayShapeError, also later.
+    """Return a result's schema and batches with the types for clients.  May read the first batch.  Raises DataError, also later.
 
+    batches: an iterator is a stream; anything else is a whole result, which is read several times.
     has_structs: False keeps every value exactly: rows and wide decimals as their texts, and arrays as lists with their headers.
     has_nested_lists: False refuses all arrays that are not flat.
+    keeps_texts: a computed DECIMAL that no decimal of Arrow holds stays text, instead of an error.
     """
     import pyarrow as pa
 
-    schema, batches = with_decimals(columns, schema, batches)
+    from dsdb.files.decimal_columns import as_decimals, decimal_type
+
+    known = batches
+    if isinstance(batches, Iterator) and any(column.type == COMPUTED_NUMERIC or column.type.is_array for column in columns):
+        known = list(islice(batches, 1))
+        batches = chain(known, batches)
     converters: dict[int, Callable[[pa.Array], pa.Array]] = {}
     for place, column in enumerate(columns):
         convert = _converter(column.type, has_structs)
+        if column.type == COMPUTED_NUMERIC:
+            wanted = decimal_type(batch.column(place) for batch in known)
+            convert = None if wanted is None and keeps_texts else partial(as_decimals, wanted=wanted, name=column.name)
         if has_structs and (wide := _wide_decimal(column.type)) is not None:
             convert = partial(_as_wide, wide=wide, name=column.name, place=place)
         if has_structs and (column.type.is_array or column.type.is_row):
-            convert = _Shapes(column, place, convert, None if has_nested_lists and not has_list_items(column.type) else 1).convert
+            may_nest = has_nested_lists and column.type.is_array and not has_list_items(column.type)
+            convert = _Shapes(column, place, convert, _dimensions(known, place) if may_nest else 1).convert
         if convert is not None:
             converters[place] = convert
     if not converters:
-        return schema, batches
+        return schema, iter(batches)
 
     def converted(batch: "pa.RecordBatch") -> "list[pa.Array]":
         return [converters[place](column) if place in converters else column for place, column in enumerate(batch.columns)]
 
-    first = next(batches, None) if any(column.type.is_array for column in columns) else None
-    arrays = converted(pa.RecordBatch.from_pylist([], schema=schema) if first is None else first)
+    arrays = converted(pa.RecordBatch.from_pylist([], schema=schema))
     schema = pa.schema([field.with_type(array.type) for field, array in zip(schema, arrays)], schema.metadata)
-    parts = chain([] if first is None else [arrays], map(converted, batches))
-    return schema, (pa.RecordBatch.from_arrays(part, schema=schema) for part in parts)
+    return schema, (pa.RecordBatch.from_arrays(converted(batch), schema=schema) for batch in batches)
+
+
+@contextlib.contextmanager
+def spooled_for_scales(
+    columns: Sequence[Column], schema: "pa.Schema", batches: "Iterator[pa.RecordBatch]"
+) -> "Iterator[Iterable[pa.RecordBatch]]":
+    """Make a whole result of a stream, in bounded memory, if it has a computed DECIMAL.  Raises DatabaseError."""
+    import pyarrow as pa
+
+    if all(column.type != COMPUTED_NUMERIC for column in columns):
+        yield batches
+        return
+    with tempfile.SpooledTemporaryFile(SPOOLED_BYTES_MAX, prefix="dsdb-rows-") as file:
+        try:
+            with pa.ipc.new_stream(file, schema, options=pa.ipc.IpcWriteOptions(compression="lz4")) as writer:
+                for batch in batches:
+                    writer.write_batch(batch)
+        except OSError as error:
+            raise unreachable(f"a copy of the result in {tempfile.gettempdir()}", error) from None
+        yield _SpooledBatches(file)
+
+
+class _SpooledBatches:
+    """The batches of a file, for one reader after another."""
+
+    def __init__(self, file: IO[bytes]) -> None:
+        self._file = file
+
+    def __iter__(self) -> "Iterator[pa.RecordBatch]":
+        import pyarrow as pa
+
+        self._file.seek(0)
+        yield from pa.ipc.open_stream(pa.PythonFile(self._file, mode="r"))
+
+
+def _dimensions(batches: "Iterable[pa.RecordBatch]", place: int) -> int:
+    from dsdb.storage.encoding.array_lists import headers_in
+
+    return next((len(header.lengths) for batch in batches for header in headers_in(batch.column(place)).values()), 1)
 
 
 def _converter(type_: SqlType, has_structs: bool) -> "Callable[[pa.Array], pa.Array] | None":
@@ -103,9 +157,9 @@ def _as_wide(texts: "pa.Array", wide: "pa.DataType", name: str, place: int) -> "
 
 
 class _Shapes:
-    """Nests the lists of one column.  convert_items: converts flat lists, or rows.  dimensions: None if the first batch decides."""
+    """Nests the lists of one column.  convert_items: converts flat lists, or rows."""
 
-    def __init__(self, column: Column, place: int, convert_items: "Callable[[pa.Array], pa.Array] | None", dimensions: int | None) -> None:
+    def __init__(self, column: Column, place: int, convert_items: "Callable[[pa.Array], pa.Array] | None", dimensions: int) -> None:
         self._column = column
         self._place = place
         self._convert_items = convert_items or (lambda values: values)
@@ -128,7 +182,6 @@ class _Shapes:
         if any(set(header.firsts) != {1} for header in headers.values()):
             raise self._error("an array that does not begin at subscript 1")
         found = {len(header.lengths) for header in headers.values()}
-        self._dimensions = self._dimensions or max(found, default=1)
         if self._dimensions > 1 and (lengths_of_lists(lists) > 0).sum() > len(headers):
             found.add(1)
         if others := found - {self._dimensions}:
@@ -147,6 +200,8 @@ def given_type(found: SqlType, wanted: SqlType) -> SqlType:
 
     UNKNOWN for texts, and arrays of texts, that are parsed as the type of the table's column.
     """
+    if found == JSONB and (wanted.is_row or wanted.is_array):
+        return JSON  # JSONB has no negative zero
     if found.element is not None and wanted.element is not None:
         return UNKNOWN if given_type(found.element, wanted.element) == UNKNOWN else found
     return UNKNOWN if found.is_text and not wanted.is_text else found
@@ -155,6 +210,8 @@ def given_type(found: SqlType, wanted: SqlType) -> SqlType:
 def _wide_decimal(type_: SqlType) -> "pa.DataType | None":
     """Return the Arrow type for a DECIMAL(p,s) that the node sends as text, or for its arrays, if there is one."""
     import pyarrow as pa
+
+    from dsdb.files.decimal_columns import DIGITS_MAX, WIDE_DIGITS_MAX
 
     item = type_.element or type_
     digits = None if item.modifier is None else declared_digits(item)
@@ -172,55 +229,3 @@ def _labelled(numbers: "pa.Array", labels: EnumLabels) -> "pa.Array":
         return pa.array([None if each is None else [names[item] for item in each] for each in numbers.to_pylist()], pa.list_(pa.string()))
     places = pc.index_in(numbers, value_set=pa.array([number for number, _ in labels.values], pa.int64()))
     return pa.DictionaryArray.from_arrays(places, pa.array([label for _, label in labels.values], pa.string()), ordered=True)
-
-
-def with_decimals(
-    columns: Sequence[Column], schema: "pa.Schema", batches: "Iterator[pa.RecordBatch]"
-) -> "tuple[pa.Schema, Iterator[pa.RecordBatch]]":
-    """Return a result's schema and batches with computed DECIMALs as numbers.  Reads the first batch if there are such columns.
-
-        avg(price)        on the wire, and as tuples    2.5000000000000000   3.33333333333333333333     the digits of PostgreSQL
-                          in Arrow                      decimal128(38, 20)                              one scale for all values
-
-    If the first batch has a number with more than 38 digits before the point, as a sum of DECIMAL(78,0) may, the type is decimal256.
-
-    A stored column of type DECIMAL without a scale stays text, so that its values keep their digits.
-
-    The first batch determines the scale, so that a stream has one schema.  Later values with more digits are rounded.
-    """
-    import pyarrow as pa
-
-    places = [place for place, column in enumerate(columns) if column.type == COMPUTED_NUMERIC]
-    first = next(batches, None) if places else None
-    for place in places:
-        digits, scale = _digits([] if first is None else first.column(place).to_pylist())
-        schema = schema.set(place, schema.field(place).with_type((pa.decimal128 if digits == DIGITS_MAX else pa.decimal256)(digits, scale)))
-    rest = batches if first is None else chain([first], batches)
-    return schema, (_as_numbers(batch, places, schema) for batch in rest) if places else rest
-
-
-def _digits(texts: Sequence[str | None]) -> tuple[int, int]:
-    """Return a precision, and a scale that fits all numbers, and leaves room for their digits before the decimal point."""
-    parts = [text.lstrip("-").partition(".") for text in texts if text is not None and text[-1].isdigit()]
-    before = max((len(whole) for whole, _, _ in parts), default=1)
-    digits = DIGITS_MAX if before <= DIGITS_MAX else WIDE_DIGITS_MAX
-    return digits, max(min(max((len(fraction) for _, _, fraction in parts), default=COMPUTED_NUMERIC.scale or 0), digits - before), 0)
-
-
-def _as_numbers(batch: "pa.RecordBatch", places: Sequence[int], schema: "pa.Schema") -> "pa.RecordBatch":
-    import pyarrow as pa
-
-    arrays = list(batch.columns)
-    for place in places:
-        wanted = schema.field(place).type
-        unit = Decimal((0, (1,), -wanted.scale))
-        try:
-            values = [None if text is None else _EXACT.quantize(Decimal(text), unit) for text in arrays[place].to_pylist()]
-            arrays[place] = pa.array(values, wanted)
-        except (pa.ArrowException, ArithmeticError):
-            raise DataError(
-                f'the column "{schema.field(place).name}" has a number that Arrow\'s {wanted} does not hold',
-                sqlstate="22003",
-                hint="Cast it to text or to DECIMAL(p,s), or fetch rows.",
-            ) from None
-    return pa.RecordBatch.from_arrays(arrays, schema=schema)

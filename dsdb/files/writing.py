@@ -18,6 +18,7 @@ from dsdb.files.locations import Location, unreachable
 from dsdb.files.object_stores import uploaded
 from dsdb.files.options import FileOptions
 from dsdb.files.sheets import SheetWriter
+from dsdb.files.unique_names import unique_names
 from dsdb.protocol.messages import Column
 from dsdb.sql.types.builtin.arrays import has_list_items
 from dsdb.sql.types.builtin.vectors import vector_type
@@ -180,7 +181,7 @@ class JsonLinesWriter(_TextWriter):
 
     def __init__(self, out: Sink, columns: Sequence[Column]) -> None:
         super().__init__(out, columns)
-        self._names = [json.dumps(column.name, ensure_ascii=False) for column in columns]
+        self._names = [json.dumps(name, ensure_ascii=False) for name in unique_names([column.name for column in columns])]
 
     def _line(self, row: tuple[Any, ...]) -> str:
         fields = [f"{name}: {json_value(v, c.type)}" for name, v, c in zip(self._names, row, self._columns)]
@@ -204,7 +205,7 @@ def json_value(value: Any, sql_type: Any, *, is_read_back: bool = True) -> str:
         pieces = shaped_like(value, [json_value(item, sql_type.element, is_read_back=is_read_back) for item in value])
         return str(nested(pieces, lambda parts: f"[{', '.join(parts)}]"))
     if sql_type.fields is not None:
-        pairs = zip(sql_type.fields.names, value, sql_type.fields.types)
+        pairs = zip(unique_names(sql_type.fields.names), value, sql_type.fields.types)
         members = [f"{json.dumps(name, ensure_ascii=False)}: {json_value(*field, is_read_back=is_read_back)}" for name, *field in pairs]
         return "{" + ", ".join(members) + "}"
     text: str = format_text(value, sql_type)
@@ -256,7 +257,9 @@ class ParquetFileWriter:
         self._intervals = [at for at, field in enumerate(schema) if field.type in spelled]
         for at in self._intervals:
             schema = schema.set(at, schema.field(at).with_type(spelled[schema.field(at).type]))
-        self._schema = schema
+        self._schema = schema = pa.schema(
+            [field.with_name(name) for field, name in zip(schema, unique_names(schema.names))], schema.metadata
+        )
         self._writer = pq.ParquetWriter(out, schema, compression="zstd", encryption_properties=encryption)
         self._encode = encode
         self._waiting: list[pa.RecordBatch] = []
@@ -264,9 +267,8 @@ class ParquetFileWriter:
 
     def write(self, batch: "pa.RecordBatch") -> None:
         """Collect rows, and write them when there are enough for a row group."""
-        if self._intervals:
-            arrays = [_spelled(array) if at in self._intervals else array for at, array in enumerate(batch.columns)]
-            batch = type(batch).from_arrays(arrays, schema=self._schema)
+        arrays = [_spelled(array) if at in self._intervals else array for at, array in enumerate(batch.columns)]
+        batch = type(batch).from_arrays(arrays, schema=self._schema)
         self._waiting.append(batch)
         self._rows += batch.num_rows
         self._bytes += batch.nbytes

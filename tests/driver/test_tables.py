@@ -153,7 +153,8 @@ def test_a_parquet_file_is_read_while_it_is_sent(connection: Connection, tmp_pat
 
 def test_the_index_of_a_pandas_data_frame_is_not_sent(connection: Connection) -> None:
     frame = pd.DataFrame({"id": [1, 2]}, index=["x", "y"])
-    cursor = connection.execute("SELECT * FROM $1", [frame])
+    with pytest.warns(UserWarning, match="index of the data frame"):
+        cursor = connection.execute("SELECT * FROM $1", [frame])
     assert [name for name, *_ in cursor.description or ()] == ["id"]
     assert cursor.fetch_df().equals(pd.DataFrame({"id": [1, 2]}))
 

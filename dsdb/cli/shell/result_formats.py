@@ -4,6 +4,7 @@ Each format writes a chunk of rows as it arrives, so a result of any size takes 
 Text formats write values as PostgreSQL does.  json has numbers, booleans, arrays and JSON as such, and other values as that text.
 """
 
+import contextlib
 import csv
 import io
 import itertools
@@ -20,9 +21,11 @@ from typing import IO, TYPE_CHECKING, Any, NamedTuple, Protocol
 
 import msgspec
 
-from dsdb.files.writing import json_value
+from dsdb.files.client_columns import for_clients
+from dsdb.files.unique_names import unique_names
+from dsdb.files.writing import ArrowWriter, ParquetFileWriter, RowWriter, json_value
 from dsdb.protocol.messages import Column
-from dsdb.sql.types.sql_type import TEXT
+from dsdb.sql.types.sql_type import TEXT, TypeName
 from dsdb.sql.types.text_format import format_text
 
 if TYPE_CHECKING:
@@ -206,7 +209,7 @@ def write_csv(result: Chunks, out: IO[str]) -> int:
 
 def write_json(result: Chunks, out: IO[str]) -> int:
     """Write an array of objects, one a line."""
-    names = [json.dumps(column.name, ensure_ascii=False) for column in result.columns]
+    names = [json.dumps(name, ensure_ascii=False) for name in unique_names([column.name for column in result.columns])]
     total = 0
     out.write("[")
     for chunk in result.rows():
@@ -232,30 +235,30 @@ def write_markdown(result: Chunks, out: IO[str]) -> int:
 
 
 def write_arrow(result: Chunks, out: IO[bytes], schema: "pa.Schema") -> int:
-    """Write an Arrow IPC stream."""
-    import pyarrow as pa
-
-    total = 0
-    with pa.ipc.new_stream(_Sink(out), schema) as writer:
-        for batch in result.batches():
-            writer.write_batch(batch)
-            total += batch.num_rows
-    return total
+    """Write an Arrow IPC stream.  Raises DataError."""
+    schema, batches = _typed_batches(result, schema)
+    return _write_batches(ArrowWriter(_Sink(out), schema), batches)
 
 
 def write_parquet(result: Chunks, out: IO[bytes], schema: "pa.Schema") -> int:
-    """Write a Parquet file.  Raises FormatError for columns of intervals, which Parquet has not."""
-    import pyarrow as pa
-    import pyarrow.parquet as pq
+    """Write a Parquet file.  Raises DataError."""
+    schema, batches = _typed_batches(result, schema)
+    with contextlib.closing(ParquetFileWriter(_Sink(out), schema)) as writer:
+        return _write_batches(writer, batches)
 
-    for field in schema:
-        if field.type == pa.month_day_nano_interval():
-            raise FormatError(f'column "{field.name}" is an interval, which Parquet has not: cast it to text')
+
+def _typed_batches(result: Chunks, schema: "pa.Schema") -> "tuple[pa.Schema, Iterator[pa.RecordBatch]]":
+    """Convert to the types for clients.  DECIMALs stay as the node sends them, because a text holds any later value of the stream."""
+    columns = [Column(column.name, TEXT) if column.type.name is TypeName.DECIMAL else column for column in result.columns]
+    return for_clients(columns, schema, result.batches())
+
+
+def _write_batches(writer: RowWriter, batches: "Iterator[pa.RecordBatch]") -> int:
     total = 0
-    with pq.ParquetWriter(_Sink(out), schema) as writer:
-        for batch in result.batches():
-            writer.write_batch(batch)
-            total += batch.num_rows
+    for batch in batches:
+        writer.write(batch)
+        total += batch.num_rows
+    writer.finish()
     return total
 
 

@@ -86,9 +86,11 @@ class AsyncCursor:
         """Return the remaining rows as a Polars data frame."""
         return await self._whole(self._blocking.fetch_polars)
 
-    async def adbc_ingest(self, table_name: str, data: Any, mode: str = "create", *, primary_key: Sequence[str] = ()) -> int:
+    async def adbc_ingest(
+        self, table_name: str, data: Any, mode: str = "create", *, primary_key: Sequence[str] = (), index: bool | None = None
+    ) -> int:
         """Insert many rows into a table, all or none.  Returns their number."""
-        return await self._connection.call(self._blocking.adbc_ingest, table_name, data, mode, primary_key=primary_key)
+        return await self._connection.call(self._blocking.adbc_ingest, table_name, data, mode, primary_key=primary_key, index=index)
 
     async def close(self) -> None:
         """Close the cursor."""

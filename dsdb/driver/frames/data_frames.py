@@ -9,20 +9,24 @@ used:
     DECIMAL(p, s)                         Arrow decimals, which are exact, and some twenty times as fast as objects
     DECIMAL, UUID                         objects: Decimal, uuid.UUID
     vectors                               objects: NumPy arrays, which are views of Arrow's memory
+    arrays, rows                          objects: NumPy arrays, dicts; with None for NULL wherever the above has a nullable type
     all others                            the types that pyarrow chooses
 
-Polars has no type for INTERVAL.  Intervals without months become Durations.
+Polars has no type for INTERVAL.  Intervals without months become Durations.  Its decimals have 38 digits, and its columns distinct names.
 """
 
 import importlib
 import uuid
+from collections.abc import Callable
 from decimal import Decimal
+from functools import partial
 from types import ModuleType
 from typing import TYPE_CHECKING, Any
 
 from dsdb.driver.values import Shape
 from dsdb.errors import DataError
-from dsdb.sql.types.sql_type import TypeName
+from dsdb.files.unique_names import unique_names
+from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.storage.datum import DAY_MICROSECONDS
 
 if TYPE_CHECKING:
@@ -48,11 +52,19 @@ def library(name: str, method: str) -> ModuleType:
 def pandas_frame(table: "pa.Table", shape: Shape) -> "pd.DataFrame":
     """Convert a result to a pandas data frame.  Raises DataError."""
     pandas = library("pandas", "fetch_df")
+    try:
+        return _pandas_frame(pandas, table, shape)
+    except (ValueError, OverflowError) as error:
+        raise DataError(f"a date or time is outside what pandas holds: {error}", sqlstate="22008", hint=_AS_TEXT) from error
+
+
+def _pandas_frame(pandas: ModuleType, table: "pa.Table", shape: Shape) -> "pd.DataFrame":
     import pyarrow as pa
 
     special = {}
     for at, (column, described) in enumerate(zip(table.columns, shape.columns)):
-        made = _column(pandas, column, described.type.name)
+        _check_times(column, described.name, "pandas")
+        made = _column(pandas, column, described.type)
         if made is not None:
             special[at] = made
     names = table.schema.names
@@ -60,10 +72,7 @@ def pandas_frame(table: "pa.Table", shape: Shape) -> "pd.DataFrame":
     others = table.select([at for at in range(len(names)) if at not in special])
     others = others.rename_columns([str(at) for at in range(len(names)) if at not in special])
     decimals = {field.type: pandas.ArrowDtype(field.type) for field in table.schema if pa.types.is_decimal(field.type)}
-    try:
-        frame: pd.DataFrame = others.to_pandas(types_mapper=decimals.get)
-    except (ValueError, OverflowError) as error:
-        raise DataError(f"a date or time is outside what pandas holds: {error}", sqlstate="22008", hint=_AS_TEXT) from error
+    frame: pd.DataFrame = others.to_pandas(types_mapper=decimals.get, integer_object_nulls=True)
     if special:
         added = pandas.DataFrame({str(at): made for at, made in special.items()}, index=pandas.RangeIndex(table.num_rows))
         frame = pandas.concat([frame, added], axis=1)[[str(at) for at in range(len(names))]]
@@ -71,24 +80,27 @@ def pandas_frame(table: "pa.Table", shape: Shape) -> "pd.DataFrame":
     return frame
 
 
-def _column(pandas: ModuleType, column: "pa.ChunkedArray", name: TypeName) -> Any:
+def _column(pandas: ModuleType, column: "pa.ChunkedArray", type_: SqlType) -> Any:
     """Convert a column whose values `to_pandas` would change.  Returns None for other columns."""
     import pyarrow as pa
-    import pyarrow.compute as pc
+
+    from dsdb.sql.rows.nested_leaves import leaves_of
 
     kind = column.type
     empty: float
-    if name is TypeName.UUID:
-        return pandas.Series([None if value is None else uuid.UUID(bytes=value) for value in column.to_pylist()], dtype=object)
-    if name is TypeName.DECIMAL and not pa.types.is_decimal(kind):
+    if (type_.element or type_).name is TypeName.UUID:
+        return pandas.Series([_objects(value, lambda item: uuid.UUID(bytes=item)) for value in column.to_pylist()], dtype=object)
+    if type_.name is TypeName.DECIMAL and not pa.types.is_decimal(kind):
         return pandas.Series([None if value is None else Decimal(value) for value in column.to_pylist()], dtype=object)
+    if pa.types.is_nested(kind) and any(map(_has_null_and_nan, leaves_of(column))):
+        return pandas.Series([_objects(value, lambda item: item) for value in column.to_pylist()], dtype=object)
     if not column.null_count:
         return None
     if pa.types.is_integer(kind):
         made, empty = pandas.arrays.IntegerArray, 0
     elif pa.types.is_boolean(kind):
         made, empty = pandas.arrays.BooleanArray, False
-    elif pa.types.is_floating(kind) and pc.any(pc.is_nan(column)).as_py():
+    elif _has_null_and_nan(column):
         made, empty = pandas.arrays.FloatingArray, 0.0
     else:
         return None
@@ -96,22 +108,70 @@ def _column(pandas: ModuleType, column: "pa.ChunkedArray", name: TypeName) -> An
     return made(column.fill_null(empty).to_numpy().copy(), column.is_null().to_numpy().copy())
 
 
+def _has_null_and_nan(values: "pa.ChunkedArray") -> bool:
+    import pyarrow as pa
+    import pyarrow.compute as pc
+
+    return bool(pa.types.is_floating(values.type) and values.null_count and pc.any(pc.is_nan(values)).as_py())
+
+
+def _objects(value: Any, convert: Callable[[Any], Any]) -> Any:
+    """Return a value with NumPy's arrays of objects for its lists, and with converted items."""
+    if isinstance(value, list):
+        import numpy as np
+
+        return np.fromiter([_objects(item, convert) for item in value], object, len(value))
+    if isinstance(value, dict):
+        return {name: _objects(field, convert) for name, field in value.items()}
+    return None if value is None else convert(value)
+
+
+def _check_times(column: "pa.ChunkedArray", name: str, library_name: str) -> None:
+    """Raise DataError for the time 24:00, which would become 00:00 or NULL."""
+    import pyarrow as pa
+    import pyarrow.compute as pc
+
+    from dsdb.sql.rows.nested_leaves import leaves_of
+
+    if any(pa.types.is_time(leaf.type) and pc.max(leaf.cast(pa.int64())).as_py() == DAY_MICROSECONDS for leaf in leaves_of(column)):
+        raise DataError(f'column "{name}" has the time 24:00, which {library_name} does not hold', sqlstate="22008", hint=_AS_TEXT)
+
+
 def polars_frame(table: "pa.Table") -> "pl.DataFrame":
     """Convert a result to a Polars data frame.  Raises DataError."""
     polars = library("polars", "fetch_polars")
     import pyarrow as pa
-    import pyarrow.compute as pc
 
-    for at, field in enumerate(table.schema):
-        if field.type == pa.month_day_nano_interval():
-            table = table.set_column(at, field.name, _durations(table.column(at), field.name))
-        elif pa.types.is_time(field.type) and pc.max(table.column(at).cast(pa.int64())).as_py() == DAY_MICROSECONDS:
-            raise DataError(f'column "{field.name}" has the time 24:00, which Polars does not hold', sqlstate="22008", hint=_AS_TEXT)
+    from dsdb.sql.rows.nested_leaves import leaves_of, with_leaves
+
+    for at, (name, column) in enumerate(zip(unique_names(table.schema.names), table.columns)):
+        _check_times(column, name, "Polars")
+        if any(pa.types.is_interval(leaf.type) or pa.types.is_decimal256(leaf.type) for leaf in leaves_of(column)):
+            column = with_leaves(column.combine_chunks(), partial(_for_polars, name=name))
+        table = table.set_column(at, name, column)
     frame: pl.DataFrame = polars.from_arrow(table)
     return frame
 
 
-def _durations(column: "pa.ChunkedArray", name: str) -> "pa.Array":
+def _for_polars(values: "pa.Array", name: str) -> "pa.Array":
+    """Convert values of the types that Polars lacks.  Raises DataError."""
+    import pyarrow as pa
+
+    from dsdb.files.decimal_columns import DIGITS_MAX
+
+    if not pa.types.is_decimal256(values.type):
+        return _durations(values, name) if pa.types.is_interval(values.type) else values
+    try:
+        return values.cast(pa.decimal128(DIGITS_MAX, min(values.type.scale, DIGITS_MAX)))
+    except pa.ArrowInvalid:
+        raise DataError(
+            f'column "{name}" needs more than {DIGITS_MAX} digits, which Polars does not hold',
+            sqlstate="22003",
+            hint="Round it, cast it to text or to DOUBLE PRECISION, or fetch it as Arrow.",
+        ) from None
+
+
+def _durations(column: "pa.Array", name: str) -> "pa.Array":
     """Convert intervals to durations, where a day has 24 hours.  Raises DataError for months, which have no fixed length."""
     import pyarrow as pa
 
