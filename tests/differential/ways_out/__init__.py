@@ -1,0 +1,1 @@
+"""Compares all the ways in which a result leaves dsdb."""
