@@ -15,6 +15,7 @@ from dsdb.sql.session.context.port_failures import translate_errors
 from dsdb.sql.session.state.cursors import Cursor
 from dsdb.sql.session.state.holdable_batches import HoldableBatches
 from dsdb.sql.session.state.result import Notice, Result, as_batches
+from dsdb.sql.types.builtin.numeric import WIDE_NUMERICS, remedying_setting
 
 DECLARE_TAG = "DECLARE CURSOR"
 _ROW_ERROR_CLASSES = ("21", "22")
@@ -66,6 +67,8 @@ class DeclarePlan:
         except SqlError as error:
             if not isinstance(query, QueryPlan) or query.has_effects or error.sqlstate[:2] not in _ROW_ERROR_CLASSES:
                 raise
+            if remedying_setting(error) == WIDE_NUMERICS and execution.session.settings[WIDE_NUMERICS] == "off":
+                raise  # DECLARE can run again, but FETCH cannot
             found = Result("SELECT", columns=query.columns, batches=_failing(error))
         batches = as_batches(found) if found.batches is None else translate_errors(found.batches, execution.catalog, execution.access)
         return found.columns, execution.services.holdable(batches, found.columns), found.notices

@@ -10,10 +10,11 @@ values have the scale s:
     a · b              s = s₁ + s₂                  p = p₁ + p₂
     sum                s = s₁                       p = 38
 
-p is at most 38, and a value that does not fit is an error (22003), never rounded.  All other expressions are DECIMAL without precision,
-"plain" DECIMAL for short: quotients, averages, roots, and expressions with a plain DECIMAL column.  In the engine a plain DECIMAL is text
-in Postgres's output format.  Macros (`short_decimals`) and Python functions compute with it, and its `numeric_key` serves to compare and
-sort it, so that 1.5 equals 1.50.  Only a plain DECIMAL can be NaN, Infinity or -Infinity.
+p is at most 38.  A value that does not fit is never rounded: it is an error, after which the statement runs again without that limit
+(`dsdb.sql.bind.scalars.wide_numerics`).  All other expressions are DECIMAL without precision, "plain" DECIMAL for short: quotients,
+averages, roots, and expressions with a plain DECIMAL column.  In the engine a plain DECIMAL is text in Postgres's output format.  Macros
+(`short_decimals`) and Python functions compute with it, and its `numeric_key` serves to compare and sort it, so that 1.5 equals 1.50.  Only
+a plain DECIMAL can be NaN, Infinity or -Infinity.
 
 Invariants:
 - The SQL of a DECIMAL(p, s) expression has the scale s in the engine too.
@@ -35,7 +36,7 @@ from dsdb.sql.functions.decimal_columns import GROUP, SIGNIFICANT_MIN
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import NOT_CONSTANT
 from dsdb.sql.functions.short_decimals import scale_of
-from dsdb.sql.types.builtin.numeric import DIGITS_MAX, EXACT
+from dsdb.sql.types.builtin.numeric import DIGITS_MAX, EXACT, too_many_digits
 from dsdb.sql.types.engine_operands import PrintedCall, once, value_of_operand
 from dsdb.sql.types.sql_type import INT, NUMERIC, TEXT, SqlType, TypeName
 from dsdb.sql.types.text_format import format_text
@@ -302,7 +303,7 @@ def check_digits(value: Decimal) -> Decimal:
 def _check_precision(value: Decimal, result: SqlType) -> Decimal:
     """Check that a value fits the precision of its type, as the engine does.  Raises NumericOutOfRangeError."""
     if result.precision is not None and value.is_finite() and value.adjusted() >= result.precision - (result.scale or 0) and value:
-        raise NumericOutOfRangeError(f"value out of range: more than {result.precision} digits")
+        raise too_many_digits(f"value out of range: more than {result.precision} digits")
     return check_digits(value)
 
 

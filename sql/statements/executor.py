@@ -39,6 +39,7 @@ from dsdb.sql.errors import (
     CannotConnectNowError,
     DiskFullError,
     InsufficientPrivilegeError,
+    NumericOutOfRangeError,
     SerializationError,
     SqlError,
     UnknownOutcomeError,
@@ -80,7 +81,7 @@ from dsdb.sql.statements.transactions.replay import RETRY_SECONDS_MAX
 from dsdb.sql.statements.transactions.session_transaction import SessionTransactions, fail_block
 from dsdb.sql.text.backslash_strings import STANDARD_STRINGS, to_standard
 from dsdb.sql.text.scanner import masked
-from dsdb.sql.types.builtin.numeric import NanError, is_nan_error
+from dsdb.sql.types.builtin.numeric import WIDE_NUMERICS, NanError, is_nan_error
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.timestamp import Timestamp
@@ -91,7 +92,7 @@ with deferrable_imports():
     from dsdb.sql.history.as_of import past_timestamp
     from dsdb.sql.statements.explain import with_whole_time
     from dsdb.sql.statements.nested.procedure_run import ProcedureRun
-    from dsdb.sql.statements.transactions.nan_reruns import allowing_nan
+    from dsdb.sql.statements.transactions.numeric_reruns import needs_wide_numerics, turned_on
 
 ATTEMPTS_MAX = 20
 """Attempts at a statement.  After the last one the client gets 40001."""
@@ -305,6 +306,10 @@ class StatementExecutor:
             except BaseException as error:
                 session.restore_settings(retries.before[0])
                 session.added_rows.take()
+                if isinstance(error, NumericOutOfRangeError) and needs_wide_numerics(error, session) and not session.inputs.is_spent:
+                    session.undo_attempt(retries.before)
+                    with turned_on(WIDE_NUMERICS, session):
+                        return await self._attempts(session, statement, parameters)
                 if not isinstance(error, _REPEATED) and (not is_nan_error(error) or past is not None or session.inputs.is_spent):
                     if isinstance(error, PortError | CorruptionError):
                         raise to_sql_error(error, catalog, execution.access) from error
@@ -373,7 +378,7 @@ class StatementExecutor:
         except NanError:
             if session.settings["allow_nan"] == "on":
                 raise
-        with allowing_nan(session):
+        with turned_on("allow_nan", session):
             return await self._planner.describe(session, statement, types, catalog)
 
     async def find_types(self, session: SessionState, oids: Sequence[int]) -> list[SqlType]:

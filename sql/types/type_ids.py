@@ -65,8 +65,8 @@ def type_text(oid: int, modifier: int | None) -> str:
         entry = next((entry for entry in TYPE_ENTRIES if entry.oid == oid), None)
         return "-" if not oid else "???" if entry is None else f'"{entry.name}"' if entry.name == "any" else entry.name
     if modifier is None or modifier < 0:
-        # CHAR without a length is CHAR(1) to PostgreSQL.
-        return SqlType(name).general_name if modifier is None else str(SqlType(name))
+        # Without a length, CHAR and BIT would be read as CHAR(1) and BIT(1).
+        return SqlType(name).general_name if modifier is None else '"bit"' if name is TypeName.BIT else str(SqlType(name))
     return str(DEFINITIONS[name].with_modifier(modifier))
 
 

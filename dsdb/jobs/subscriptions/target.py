@@ -30,7 +30,7 @@ from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.state.client_inputs import NO_INPUTS, InputStream, inputs_of
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.executor import StatementExecutor
-from dsdb.sql.statements.transactions.nan_reruns import allowing_statement
+from dsdb.sql.statements.transactions.numeric_reruns import allowing_statement
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.builtin.numeric import NanError
 

@@ -89,6 +89,7 @@ class StatementBinder:
             find_type=partial(_find_type, self.names, self.access),
             access=self.access,
             allows_nan=session.settings["allow_nan"] == "on",
+            has_wide_numerics=session.settings["wide_numerics"] == "on",
             is_seeded=session.random_values is not None,
             is_xmin_xid=session.settings.is_xmin_xid,
             names=self.names,

@@ -8,10 +8,12 @@ Invariants:
 import itertools
 from collections.abc import Mapping
 from dataclasses import replace
+from operator import attrgetter
 
 import msgspec
 from sqlglot import exp
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.facts import KEEPS_OIDS
 from dsdb.sql.bind.queries.output_names import result_column
 from dsdb.sql.bind.queries.query import bind_query, cast_query
@@ -35,6 +37,11 @@ from dsdb.sql.ir.scalars import Call, Scalar, constant
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.types.sql_type import BIGINT
 
+with deferrable_imports():
+    from dsdb.sql.bind.scalars.wide_numerics import may_overflow
+
+_precision_of = attrgetter("type.precision")
+
 
 class Effects(msgspec.Struct, frozen=True, kw_only=True):
     """The effects of a bound query.  reads: its tables; writes, locks: whether it writes or locks rows; calls: names of its functions."""
@@ -53,6 +60,8 @@ class Effects(msgspec.Struct, frozen=True, kw_only=True):
     """Whether it calls a user's function, inlined or not."""
     has_domains: bool = False
     """Whether it converts a value to a domain."""
+    may_overflow: bool = False
+    """Whether it may have to run again, because a number needs more than 38 digits."""
 
     @property
     def is_repeatable(self) -> bool:
@@ -170,6 +179,7 @@ def _effects(state: QueryState, bound: BoundQuery) -> Effects:
         routines=(*[node.routine for node in nodes if isinstance(node, Call) and node.routine is not None], *built_in),
         has_routines=bool(state.context.called or built_in),
         has_domains=True in [node.is_checked for node in nodes],
+        may_overflow=any(map(_precision_of, nodes)) and any(map(may_overflow, nodes)),
     )
 
 

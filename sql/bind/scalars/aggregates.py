@@ -113,7 +113,7 @@ def bind_aggregate_call(node: exp.Expr, name: str, arguments: list[exp.Expr], bi
         return distinct_aggregate(name, arguments, order, aggregate_pieces(name, arguments, inner), inner)
     if distinct and name in GATHERING_AGGREGATES:
         return distinct_aggregate(name, arguments, order, [*gathered_pieces(name, arguments, inner), constant("", TEXT)], inner)
-    with largest_common_scale() if name in ("sum", "avg") else nullcontext():
+    with largest_common_scale() if name in ("sum", "avg") and not binder.context.has_wide_numerics else nullcontext():
         name, bound = _aggregated_values(node, name, arguments, inner)
     within = node.parent
     if isinstance(within, exp.WithinGroup):

@@ -13,13 +13,15 @@ from typing import Any, NamedTuple, Protocol, TypeAlias
 import msgspec
 from sqlglot import exp
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.scalars.coerce import coerce, coerce_condition
-from dsdb.sql.bind.scalars.exposed_types import find_exposed
 from dsdb.sql.bind.stored.notes import annotation_of, note_since
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.search_path import Names
+from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, SqlError, UndefinedFunctionError
+from dsdb.sql.functions.decimals import PRECISION_MAX
 from dsdb.sql.ir.relational import SubQuery
 from dsdb.sql.ir.scalars import Parameter, ParameterTypes, Scalar, column_of, split_type
 from dsdb.sql.ir.sharing import with_let, without_nested_copies
@@ -30,6 +32,10 @@ from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import CHAIN_POSITION
 from dsdb.sql.rows.client_tables import NO_TABLES, GivenTables
 from dsdb.sql.types.sql_type import BIGINT, TIMESTAMPTZ, SqlType
+
+with deferrable_imports():
+    from dsdb.sql.bind.scalars.exposed_types import find_exposed
+    from dsdb.sql.bind.scalars.wide_numerics import is_of_variables, widened
 
 STATEMENT_VALUES: tuple[tuple[str, SqlType], ...] = (("statement_timestamp", TIMESTAMPTZ), ("now", TIMESTAMPTZ), ("session", BIGINT))
 """Values that each execution appends to the client's parameters, in this order.
@@ -142,6 +148,8 @@ class BindContext(msgspec.Struct, kw_only=True, eq=False):
     names: Names | None = None
     allows_nan: bool = False
     """The setting allow_nan."""
+    has_wide_numerics: bool = False
+    """The setting wide_numerics."""
     is_validating: bool = False
     """Whether the statement is only validated, as a part of a new routine's body.  Its indexes may be created later."""
     called: list[RoutineDescriptor] = []
@@ -207,6 +215,8 @@ class Binder:
             if (with_casts := self.users.bind_with_casts(node, rule, error, self)) is None:
                 raise
             self._ahead[id(node)] = (node, bound := with_casts)  # the node above may need casts too, and then binds this one again
+        if (bound.type.precision == PRECISION_MAX or self.context.has_wide_numerics) and self._needs_widening(bound):
+            bound = widened(bound)
         if self._exposing or bound.exposed or "returning" in node.args:
             bound = bound.exposing(find_exposed(node, bound, self._exposed_of))
             if bound.exposed is not None:
@@ -220,6 +230,12 @@ class Binder:
             annotation.declared = bound.declared_type
             annotation.engine_name = column_of(bound) or ""
         return bound
+
+    def _needs_widening(self, bound: Scalar) -> bool:
+        context = self.context
+        if context.clause in (Use.GENERATED.value, Use.CHECK.value, Use.CONVERSION.value):
+            return True
+        return not context.is_fixed and (context.has_wide_numerics or is_of_variables(bound))
 
     def _exposed_of(self, node: exp.Expr | None) -> SqlType | None:
         return self._exposing[id(node)][1] if id(node) in self._exposing else None

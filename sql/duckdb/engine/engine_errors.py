@@ -15,7 +15,7 @@ from dsdb.sql import errors
 from dsdb.sql.errors import FrameOffsetError, NtileError
 from dsdb.sql.resources.memory_budget import MORE_MEMORY
 from dsdb.sql.resources.temporary_files import temporary_file_error
-from dsdb.sql.types.builtin.numeric import NanError
+from dsdb.sql.types.builtin.numeric import NanError, too_many_digits
 
 
 class EngineFaultError(Exception):
@@ -94,6 +94,7 @@ _RULES: tuple[tuple[re.Pattern[str], _Make], ...] = tuple(
             r"Type \w+(\(.*\))? with value \S+ can't be cast .* out of range for the destination type (?P<type>\w+)",
             lambda found: errors.NumericOutOfRangeError(f"{_type_name(found['type'])} out of range"),
         ),
+        (r"^(Overflow in|Could not cast value|Casting value) .*(DECIMAL ?\(38|HUGEINT|INT128)", lambda _: too_many_digits()),
         (r"Could not cast value \S+ to DECIMAL", lambda _: errors.NumericOutOfRangeError("numeric field overflow")),
         (
             r"(Overflow|Underflow) in \w+ of (?P<type>\w+)",

@@ -238,7 +238,11 @@ class QueryPlan:
         if is_statement and self.is_reading:
             await execution.check_and_release_catalog()
         assert tree.in_engine is not None, "one of the executors runs it"
-        return await engine_result(tree.in_engine, run, execution, compile_operator)
+        result = await engine_result(tree.in_engine, run, execution, compile_operator)
+        if self.query.effects.may_overflow and result.row_count is None:
+            # The statement cannot run again once its client has got rows.
+            return self._of_table(await table_of(result, execution))
+        return result
 
     async def first_rows(self, execution: Execution, count: int) -> Result:
         """Run it for its first rows only: later ones are not locked, and make no calls.  The result may have more."""

@@ -206,6 +206,7 @@ SETTINGS: Mapping[str, Setting] = {
     **CONSTANTS,
     **dict(_listed(HINTS, _WITHOUT_EFFECT)),
     "allow_nan": _bool("off", "on: casts to DECIMAL(p,s), and new columns of it, take the slower form that holds NaN from the start."),
+    "wide_numerics": _bool("off", "on: arithmetic that may need more than 38 digits takes the slower form from the start."),
     "application_name": Setting("", "Free text: what the client calls itself."),
     "array_nulls": _only("on", "NULL in the text of an array is no value.", "bool"),
     "bytea_output": Setting("hex", "How BYTEA is written as text: hex or escape.", "enum", words=("escape", "hex")),

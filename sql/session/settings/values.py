@@ -75,7 +75,7 @@ class Settings(dict[str, str]):
     def of_plans(self) -> tuple[str, ...]:
         """The settings on which the plan of a statement depends."""
         names = ("search_path", *FORMAT_SETTINGS, "row_security", "role", REPLICATION_ROLE, STANDARD_STRINGS, "xmin_type", "allow_nan")
-        return tuple([self[name] for name in names])
+        return tuple([self[name] for name in (*names, "wide_numerics")])
 
     @cached_property
     def is_xmin_xid(self) -> bool:

@@ -205,6 +205,8 @@ class OpenCursors:
         """Results that are no cursors.  Their rest waits as soon as another statement runs, unless their readers have dropped them."""
         self.opened = 0
         """Number of cursors that were ever opened."""
+        self.lookups = 0
+        """Number of calls of `find`, after each of which a cursor may have moved."""
 
     def __bool__(self) -> bool:
         return bool(self.by_name or self.results)
@@ -238,6 +240,7 @@ class OpenCursors:
 
     def find(self, name: str) -> Cursor:
         """Return a cursor.  Raises UndefinedCursorError."""
+        self.lookups += 1
         cursor = self.by_name.get(name)
         if cursor is None:
             raise UndefinedCursorError(f'cursor "{name}" does not exist')

@@ -14,7 +14,7 @@ from collections.abc import Sequence
 
 import trio
 
-from dsdb.sql.errors import SerializationError, SqlError
+from dsdb.sql.errors import NumericOutOfRangeError, SerializationError, SqlError
 from dsdb.sql.functions.call_record import CallRecord
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.calls import CallStatement
@@ -34,8 +34,10 @@ from dsdb.sql.statements.optimistic import guess_in_block
 from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.statements.transactions.block_catalog import newest_catalog, note_use
 from dsdb.sql.statements.transactions.conflict_errors import error_of_block
+from dsdb.sql.statements.transactions.numeric_reruns import turned_on
 from dsdb.sql.statements.transactions.replay import PAUSE_SECONDS
 from dsdb.sql.statements.transactions.session_transaction import ALONE_ATTEMPTS_MAX, SessionTransactions
+from dsdb.sql.types.builtin.numeric import WIDE_NUMERICS, remedying_setting
 from dsdb.storage.errors import CorruptionError
 from dsdb.timeline import Purpose, spending
 
@@ -73,6 +75,14 @@ class ProcedureRun:
                 if attempt == ALONE_ATTEMPTS_MAX or self._has_committed:
                     raise
                 session.retry_start_ts = self._execution.txn.start_ts
+            except NumericOutOfRangeError as error:
+                if self._has_committed or remedying_setting(error) != WIDE_NUMERICS or before[0][WIDE_NUMERICS] == "on":
+                    raise
+                await self._transactions.end(session)
+                session.undo_attempt(before)
+                self._calls.restart_transaction()
+                with turned_on(WIDE_NUMERICS, session):
+                    return await self.run(statement, parameters)
             finally:
                 await self._transactions.end(session)
             may_guess = False

@@ -19,6 +19,7 @@ from typing import Any
 
 import pyarrow as pa
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.context.effects import ROW_STATEMENTS, catalog_change, check_read_only, is_refused_in_block, may_use_rows
 from dsdb.sql.bind.statements.nested import CachedScalar, NestedStatement, nested_statements
 from dsdb.sql.catalog.catalog import Catalog
@@ -60,7 +61,11 @@ from dsdb.sql.statements.prepared import CALLS, resolve_execute
 from dsdb.sql.statements.table_use import checked_reads, enter_tables, finish_statement
 from dsdb.sql.statements.transactions.block_attempts import RUNS_MAX
 from dsdb.sql.table.table_rows import Row
+from dsdb.sql.types.builtin.numeric import WIDE_NUMERICS
 from dsdb.sql.types.sql_type import UNKNOWN
+
+with deferrable_imports():
+    from dsdb.sql.statements.transactions.numeric_reruns import needs_wide_numerics, turned_on
 
 STATEMENT_WORK = 60
 """The work of a statement, as `Pace` counts it."""
@@ -203,7 +208,7 @@ class NestedFrame(Frame, kw_only=True):
         if attempt.work >= PAUSE_COST:
             await attempt.pause()
         of_caller = session.inputs, session.next_runs, is_statement_heavy()
-        session.inputs, session.next_runs = self.inputs, ()
+        session.inputs, session.next_runs, cached = self.inputs, (), None
         try:
             if isinstance(statement.tree, (CALLS, TransactionStatement)):
                 nesting.check_alone()
@@ -233,6 +238,10 @@ class NestedFrame(Frame, kw_only=True):
         except RowLockedError as error:
             raise to_sql_error(error, root.catalog, caller.access) from error
         except SqlError as error:
+            if cached is not None and cached.is_plain_read and cached.tables and needs_wide_numerics(error, session):
+                nesting.check_alone()
+                with turned_on(WIDE_NUMERICS, session):
+                    return await self._run(statement, parameters, run)
             error.position = None
             finish_error(error, root.catalog, caller.access)
             if root.services.audit is not None and root.services.audit.is_on and not root.attempt.is_replay and error.context is None:

@@ -66,7 +66,7 @@ from dsdb.sql.statements.transactions.notifications import changing_channels, no
 from dsdb.sql.statements.transactions.recording import record_failure
 from dsdb.sql.statements.transactions.replay import CONFLICTS, PAUSE_SECONDS, Replayer
 from dsdb.sql.statements.transactions.temporary_commit import TemporaryCommit
-from dsdb.sql.types.builtin.numeric import is_nan_error
+from dsdb.sql.types.builtin.numeric import remedying_setting
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.timestamp import Timestamp
 from dsdb.timeline import BEGINS, COMMIT, ENDS, TIMELINE, Purpose, spending
@@ -74,7 +74,7 @@ from dsdb.timeline import BEGINS, COMMIT, ENDS, TIMELINE, Purpose, spending
 with deferrable_imports():
     from dsdb.sql.history.as_of import past_timestamp
     from dsdb.sql.statements.transactions.conflict_errors import error_of_block
-    from dsdb.sql.statements.transactions.nan_reruns import rerun_with_nan
+    from dsdb.sql.statements.transactions.numeric_reruns import rerun_widened
     from dsdb.sql.statements.transactions.table_fences import fencing_tables
 
 ALONE_ATTEMPTS_MAX = 20
@@ -230,7 +230,7 @@ class SessionTransactions:
             if present.version != transaction.rights_version:
                 transaction.use_rights_of(present)
         calls = transaction.calls = transaction.calls if transaction.is_alone and not transaction.has_queried else CallRecord()
-        renewals = 0
+        renewals, lookups = 0, cursors.lookups
         while True:
             began, draft = self._services.clock(), transaction.draft
             catalog = transaction.catalog if draft is None else draft.catalog
@@ -259,10 +259,12 @@ class SessionTransactions:
                 raise await error_of_block(error, session.settings, transaction, catalog, self._services) from error
             except SqlError as error:
                 # Flushed writes of a statement cannot be undone.  A COPY that can run again has written nothing.
-                if is_nan_error(error) and (not transaction.txn.has_flushed or session.inputs.stream is not None):
+                # Nor can the moves of an older cursor.
+                has_moved = cursors.lookups != lookups and any(each.number <= step.cursors for each in cursors.by_name.values())
+                if remedying_setting(error) and not has_moved and (not transaction.txn.has_flushed or session.inputs.stream is not None):
                     session.undo_attempt(before)
                     await cursors.close_after(step.cursors)
-                    if (again := await rerun_with_nan(error, self.run_within, session, statement, parameters, catalog)) is not None:
+                    if (again := await rerun_widened(error, self.run_within, session, statement, parameters, catalog)) is not None:
                         return again
                 record_failure(session, transaction, step, error)
                 if not await self.attempts.find_newer_names(session, transaction, error):

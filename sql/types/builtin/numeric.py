@@ -47,10 +47,13 @@ DECIMAL_PRECISION_MAX = 38
 """Largest `SqlType.precision`: Arrow and the engine hold no more digits."""
 _SCALE_BITS = 0x7FF
 """Of a modifier, in two's complement."""
+WIDE_NUMERICS = "wide_numerics"
+_WIDENING_HINT = f"To compute with more than {DECIMAL_PRECISION_MAX} digits, set {WIDE_NUMERICS}, or cast an operand to numeric(100, s)."
+_LARGEST_FIELD = f"A field with precision {DECIMAL_PRECISION_MAX},"
 
 
 class NanError(FeatureNotSupportedError):
-    """A NaN has met a NUMERIC(p, s) that is stored as an integer.  `dsdb.sql.statements.transactions.nan_reruns` handles it."""
+    """A NaN has met a NUMERIC(p, s) that is stored as an integer.  `dsdb.sql.statements.transactions.numeric_reruns` handles it."""
 
     MESSAGE = "NaN is not allowed in this numeric with a precision"
     table_id = 0
@@ -64,6 +67,18 @@ class NanError(FeatureNotSupportedError):
 def is_nan_error(error: BaseException) -> TypeGuard[FeatureNotSupportedError]:
     """Tell whether an error is a NanError, or was one in the engine or at another node."""
     return isinstance(error, NanError) or (isinstance(error, FeatureNotSupportedError) and error.message == NanError.MESSAGE)
+
+
+def too_many_digits(message: str = "numeric field overflow") -> NumericOutOfRangeError:
+    """Return the error for a computed value that does not fit the largest precision."""
+    return NumericOutOfRangeError(message, hint=_WIDENING_HINT)
+
+
+def remedying_setting(error: BaseException) -> str | None:
+    """Return the setting that may prevent an error of a NUMERIC(p, s), also of the engine or another node; None for other errors."""
+    if isinstance(error, NumericOutOfRangeError):
+        return WIDE_NUMERICS if error.hint == _WIDENING_HINT or (error.detail or "").startswith(_LARGEST_FIELD) else None
+    return "allow_nan" if is_nan_error(error) else None
 
 
 class _Numeric(TypeDefinition):

@@ -17,7 +17,7 @@ from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.facts import IS_BUILT_IN
 from dsdb.sql.bind.scalars.arrays import array_of_items
 from dsdb.sql.bind.scalars.binder import BindContext, Binder
-from dsdb.sql.bind.scalars.coerce import coerce, in_collation, is_text_list
+from dsdb.sql.bind.scalars.coerce import coerce, in_collation, is_text_list, with_exposed_fields
 from dsdb.sql.bind.scalars.collations import common_collation, has_collation
 from dsdb.sql.bind.scalars.routines.arguments import ARGUMENT_NAMES, ParsedCall, as_parsed, by_position, call_in, parsed_call
 from dsdb.sql.bind.scalars.routines.polymorphism import actual_types, is_polymorphic, item_type
@@ -149,7 +149,7 @@ def _resolve(
     names, kind = binder.context.names, "procedure" if is_procedure else "function"
     if has_built_in and not routines and (arguments := by_position(written)) is not None:
         return arguments
-    bound = list(map(binder.bind, written.arguments))
+    bound = [with_exposed_fields(binder.bind(each)) for each in written.arguments]
     given = [each.declared_type for each in bound]
     if names is None:
         raise no_such_routine(written, given, kind)

@@ -1,7 +1,8 @@
-"""Runs a statement again that has failed because a NaN met a NUMERIC(p, s), which is stored and computed as an integer.
+"""Runs a statement again that has failed because NUMERIC(p, s) is stored and computed as an integer of 38 digits.
 
     NanError ─┬─ for a column ─▶ ALTER TABLE … ALLOW NAN, in the same transaction ─▶ run again
               └─ else ─▶ run again with allow_nan: casts pass NaN, and a column that gets one is named
+    a result of more than 38 digits ─▶ run again with wide_numerics
 
 Invariants:
 - Each rerun follows a change of the setting or of a column, so they end.
@@ -28,25 +29,27 @@ from dsdb.sql.session.state.client_inputs import NO_INPUTS, ResumedStream
 from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.text.names import quoted_name
-from dsdb.sql.types.builtin.numeric import NanError, with_nan
+from dsdb.sql.types.builtin.numeric import WIDE_NUMERICS, NanError, remedying_setting, with_nan
 
 Run = Callable[[SessionState, ParsedStatement, Sequence[Parameter]], Awaitable[Result]]
 
 
-async def rerun_with_nan(
+async def rerun_widened(
     error: SqlError, run: Run, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog
 ) -> Result | None:
     """Run a statement of the open transaction again; None if that is not possible, or would not help.  Raises SqlErrors."""
     transaction, inputs, found = session.transaction, session.inputs, allowing_statement(error, catalog)
     assert transaction is not None, "the statement has failed in it"
+    setting = remedying_setting(error)
+    assert setting is not None, error
     try:
         # The callers of these run the statement again in another way.
         is_repeated = transaction.exclusion is not None or not transaction.may_wait or isinstance(statement.tree, ReplicationStep)
-        if is_repeated or inputs.is_spent or (found is None and session.settings["allow_nan"] == "on"):
+        if is_repeated or inputs.is_spent or (found is None and session.settings[setting] == "on"):
             return None
         transaction.journal.close()
         if found is None:
-            with allowing_nan(session):
+            with turned_on(setting, session):
                 return await run(session, statement, parameters)
         transaction.is_alone = False
         [alter] = parse_statements(found[1])
@@ -86,11 +89,16 @@ def allowing_statement(error: SqlError, catalog: Catalog) -> tuple[TableDescript
     return table, f"ALTER TABLE {name} ALTER {quoted_name(column.name)} ALLOW NAN"
 
 
+def needs_wide_numerics(error: BaseException, session: SessionState) -> bool:
+    """Tell whether a statement that has failed may succeed with the setting wide_numerics."""
+    return remedying_setting(error) == WIDE_NUMERICS and session.settings[WIDE_NUMERICS] == "off"
+
+
 @contextmanager
-def allowing_nan(session: SessionState) -> Iterator[None]:
-    """Set allow_nan, which is off, for a while."""
-    session.change_setting("allow_nan", "on")
+def turned_on(setting: str, session: SessionState) -> Iterator[None]:
+    """Turn on a setting, which is off, for a while."""
+    session.change_setting(setting, "on")
     try:
         yield
     finally:
-        session.change_setting("allow_nan", "off")
+        session.change_setting(setting, "off")
