@@ -82,7 +82,17 @@ def _class_items(name: str, letters: str, backtracks: bool, is_complement: bool)
     """Return a class, for use inside brackets."""
     items = (_OF_COLLATIONS[letters] if letters else _CLASSES)[name]
     items = f"[^{items}]" if is_complement else items
-    return items if backtracks else _written(_spans(items), backtracks=False)
+    if backtracks:
+        return items
+    # RE2 can neither subtract classes nor complement one among others.
+    if "[" in items:
+        return _written(_spans(items), backtracks=False)
+    return _with_ranges(regex.sub(r"\\u(\w{4})", r"\\x{\1}", items), backtracks=False)
+
+
+def _with_ranges(items: str, *, backtracks: bool) -> str:
+    """Replace the properties in a class by their ranges."""
+    return str(_PROPERTY.sub(lambda found: _written(_property_spans(found[1]), backtracks=backtracks), items))
 
 
 def _written(spans: list[range], *, backtracks: bool) -> str:
@@ -91,7 +101,7 @@ def _written(spans: list[range], *, backtracks: bool) -> str:
 
 def _spans(items: str) -> list[range]:
     """Return the code points of a class, which is in the syntax of `regex`."""
-    text = _PROPERTY.sub(lambda found: _written(_property_spans(found[1]), backtracks=True), items)
+    text = _with_ranges(items, backtracks=True)
     named = [int(digits, 16) for digits in regex.findall(r"(?<=\\u)\w{4}|(?<=\\U)\w{8}", text)]
     # Between two edges all characters are alike, so one stands for them.
     edges = sorted({*range(257), *named, *[code + 1 for code in named], sys.maxunicode + 1})
