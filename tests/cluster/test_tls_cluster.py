@@ -33,6 +33,7 @@ from dsdb.tls.contexts import client_context
 from dsdb.tls.files import KeyPair, client_files, node_files
 from tests.cluster.cut_cluster import SLEEP, wait_until
 from tests.cluster.test_processes import run_start
+from tests.continuity.clients import ctrl_c
 
 YEAR = Validity(365)
 PATIENCE_S = 60.0
@@ -183,6 +184,14 @@ def test_a_cancel_overtakes_its_statement(secure: ProcessCluster) -> None:
         with pytest.raises(dsdb.OperationalError, match="user request"):
             connection.execute(SLEEP)
         assert connection.execute("SELECT 1").fetchone() == (1,)
+
+
+def test_ctrl_c_keeps_an_encrypted_session(secure: ProcessCluster) -> None:
+    with dsdb.connect(secure.url, autocommit=True) as connection:
+        connection.execute("CREATE TEMP TABLE mine AS SELECT repeat('x', 1000000) AS v")
+        with ctrl_c(lambda: connection.pause(0.5)):
+            connection.execute(SLEEP)
+        assert connection.execute("TABLE mine").fetchall() == [("x" * 1_000_000,)]
 
 
 def test_a_listener_hears_another_node(secure: ProcessCluster) -> None:

@@ -148,6 +148,7 @@ def test_without_reports_only_plain_settings_fail_over_silently(node: Node, monk
             "CREATE TEMP TABLE t ()",
             "SELECT pg_advisory_lock(1)",
             "SELECT 1; SET ROLE ann",
+            "SELECT public.run('SET ROLE ann')",
             "SELECT set_config('c.d', '', false)",
         ):
             connection.execute(text)

@@ -7,12 +7,14 @@ from dsdb.driver.failover.unreported import SettingStatement
 from dsdb.driver.outcomes import encode_execute, error_of_message
 from dsdb.driver.wire import FAIL_TRANSACTION, Wire, WireClosedError
 from dsdb.errors import OperationalError, SessionStateLost
-from dsdb.protocol.messages import ErrorMessage, Execute
+from dsdb.protocol.messages import ErrorMessage, Execute, Rows, ServerMessage
 
 RESTORE_MS = 30_000
 """Time limit of a statement that restores a setting, in place of a statement_timeout that was just restored."""
 _STATE_LOST = "08003"
 _TRANSIENT = ("08", "40", "53", "57", "58")
+_VOLATILE = """SELECT min(proname::text) FROM pg_catalog.pg_proc
+    WHERE provolatile = 'v' AND pronamespace <> 'pg_catalog'::regnamespace AND lower(proname) = ANY (string_to_array($1, ' '))"""
 _IDENTITY = {"session_authorization": 1, "role": 2}
 """These come last, because they may give up the right to set others.  The first resets the second."""
 
@@ -27,9 +29,10 @@ def restore(lost: Wire, wire: Wire, *, has_lost_transaction: bool) -> list[str]:
     try:
         if wire.report is not None and wire.report.defaults is None and lost.report is not None and lost.report.defaults is not None:
             _run(wire, "SELECT 1")  # a node that has just started reads the defaults at the first statement
+        of_functions = _state_of_functions(lost, wire)
         # A setting for superusers may need the role, so a refused one gets a second attempt.
-        for statement in [each for each in statements if _run(wire, each.sql, each.types, each.values) is not None]:
-            if (refusal := _run(wire, statement.sql, statement.types, statement.values)) is not None:
+        for statement in [each for each in statements if type(_run(wire, each.sql, each.types, each.values)) is ErrorMessage]:
+            if isinstance(refusal := _run(wire, statement.sql, statement.types, statement.values), ErrorMessage):
                 message = f"the session was lost, and a new one refuses {statement.what}: {refusal.message}"
                 raise SessionStateLost(message, sqlstate=_STATE_LOST, hint="The statement was not run, and the connection is closed.")
         for sql in ("BEGIN", FAIL_TRANSACTION) if has_lost_transaction else ():
@@ -40,7 +43,7 @@ def restore(lost: Wire, wire: Wire, *, has_lost_transaction: bool) -> list[str]:
             raise OperationalError(f"the new connection broke too: {error}", sqlstate="08006", hint="Try again.") from None
         raise
     wire.unreported.committed = statements
-    return [*held_by(lost), *_changed_defaults(lost, wire)]
+    return [*held_by(lost), *of_functions, *_changed_defaults(lost, wire)]
 
 
 def setting_statements(wire: Wire) -> list[SettingStatement]:
@@ -67,6 +70,16 @@ def state_lost(names: Sequence[str]) -> SessionStateLost:
     )
 
 
+def _state_of_functions(lost: Wire, wire: Wire) -> list[str]:
+    """Name a user's volatile function that a session without reports has called."""
+    if not lost.unreported.called:
+        return []
+    answer = _run(wire, _VOLATILE, *dump_parameters([" ".join(sorted(lost.unreported.called))]))
+    if not isinstance(answer, Rows):
+        return ["perhaps state of functions"]
+    return [f'perhaps state of function "{name}"' for (name,) in answer.rows if name is not None]
+
+
 def _changed_defaults(lost: Wire, wire: Wire) -> list[str]:
     """Name the defaults that an operator has changed meanwhile.  Restoring them would undo that change for good."""
     if lost.report is None or wire.report is None or (old := lost.report.defaults) is None or (new := wire.report.defaults) is None:
@@ -75,13 +88,13 @@ def _changed_defaults(lost: Wire, wire: Wire) -> list[str]:
     return [f'the earlier default of "{name}"' for name in names if old.get(name) != new.get(name)]
 
 
-def _run(wire: Wire, sql: str, types: bytes = b"", values: Sequence[object] = ()) -> ErrorMessage | None:
-    """Run a statement, and return the node's refusal.  Raises a transient error instead."""
+def _run(wire: Wire, sql: str, types: bytes = b"", values: Sequence[object] = ()) -> ServerMessage:
+    """Run a statement, and return the last message of its answer.  Raises a transient error instead."""
     execute = Execute(stream=wire.side.open_stream(), sql=sql, types=types, values=list(values), timeout_ms=RESTORE_MS)
     wire.send(encode_execute(wire, execute))
+    message = wire.receive()
     while wire.side.unanswered:
-        if type(message := wire.receive()) is ErrorMessage:
-            if message.sqlstate.startswith(_TRANSIENT):
-                raise error_of_message(message)
-            return message
-    return None
+        message = wire.receive()
+    if type(message) is ErrorMessage and message.sqlstate.startswith(_TRANSIENT):
+        raise error_of_message(message)
+    return message

@@ -11,6 +11,8 @@ from dsdb.large_imports import deferrable_pattern
 from dsdb.sql.text.scanner import masked
 
 SETTINGS_MAX = 100
+CALLED_MAX = 10_000
+_CALL = deferrable_pattern(r'\b(\w+)"?\s*\(')
 _SETTINGS = "settings or the role"
 _START = r"(?:\A|;)\s*"
 _SET = r"(?:set(?!\s+(?:local|transaction|constraints|cluster)\b)|reset|discard\s+all)\b"
@@ -43,18 +45,24 @@ class UnreportedState:
         self._uncommitted: list[SettingStatement] = []
         self.doubts: dict[str, None] = {}
         """The kinds of state that it may have besides."""
+        self.called: set[str] = set()
+        """The words before brackets, in lower case.  Some may be users' functions."""
 
     def note(self, sql: str, types: bytes, values: list[Any], tag: str | None, *, in_transaction: bool) -> None:
         """Follow a text that was sent.  tag: of its first result; empty after an error, None if the outcome is unknown."""
         text, is_known = masked(sql), tag is not None and not has_several(sql)
         kinds = [kind for kind, pattern in _PATTERNS.items() if pattern.search(text)]
         if is_known and tag == "DISCARD ALL":
-            self.committed, self.doubts, kinds = [], {}, []
+            self.committed, self.doubts, self.called, kinds = [], {}, set(), []
         elif is_known and kinds and first_word(sql) in ("set", "reset") and len(self.committed + self._uncommitted) < SETTINGS_MAX:
             self._uncommitted += [SettingStatement(repr(sql), sql, types, values)] if tag else []
             kinds = []
         elif self._uncommitted and (not is_known or (tag == "ROLLBACK" and in_transaction)):
             kinds.append(_SETTINGS)  # a savepoint or a COMMIT may have kept some of them
+        if len(self.called) < CALLED_MAX:
+            self.called.update(_CALL.findall(sql.lower()))
+        else:
+            kinds.append("state of functions")
         self.doubts |= dict.fromkeys(kinds)
         if self._uncommitted and (tag == "COMMIT" or not in_transaction):
             for statement in self._uncommitted if tag in ("COMMIT", "SET", "RESET") else ():

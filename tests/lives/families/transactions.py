@@ -31,6 +31,11 @@ def set_constraints(draw: Draw) -> Iterator[str]:
         yield f"SET CONSTRAINTS ALL {draw.one('IMMEDIATE', 'DEFERRED')}"
 
 
+@kind()
+def discard_temporary(draw: Draw) -> str:
+    return "DISCARD TEMP"
+
+
 def _has_savepoint(draw: Draw) -> bool:
     words = (getattr(step, "sql", "").partition(" ")[0] for step in reversed(draw.life.script))
     return next((word for word in words if word in ("BEGIN", "SAVEPOINT", "RELEASE")), "") == "SAVEPOINT"
