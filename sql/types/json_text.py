@@ -25,6 +25,7 @@ from typing import Any, NoReturn
 import msgspec
 
 from dsdb.sql.errors import InvalidTextError, NumericOutOfRangeError, StatementTooComplexError, UnsupportedEscapeError
+from dsdb.sql.text.characters import capped_int
 from dsdb.sql.types.json_nesting import containers_in, decoded, is_deeper, printed
 
 JSONB_DEPTH_MAX, JSON_DEPTH_MAX = 1_000, 10_000
@@ -37,7 +38,9 @@ _INTEGER_END = 10**_DIGITS_MAX
 def _number_text(text: str) -> msgspec.Raw:
     """Return a number with a fraction or an exponent as NUMERIC prints it."""
     if "e" in text or "E" in text or text.startswith("-0"):
-        number = Decimal(text)
+        # Decimal refuses an exponent of 19 digits.
+        digits, _, power = text.replace("E", "e").partition("e")
+        number = Decimal(f"{digits}e{max(-(10**12), min(capped_int(power), 10**12))}" if len(power) > 12 else text)
         exponent = number.as_tuple().exponent
         assert isinstance(exponent, int), "JSON has neither NaN nor infinity"
         if (number and number.adjusted() >= _DIGITS_MAX) or -exponent > _DIGITS_MAX:

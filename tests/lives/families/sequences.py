@@ -33,10 +33,10 @@ def number_rows(draw: Draw) -> str:
 @kind()
 def observe_numbers(draw: Draw) -> Iterator[str]:
     """Use a sequence in the defaults, the values and the RETURNING of one write."""
-    sequence = literal(draw.name(draw.relation("S")))
+    sequence = literal("observed_a_seq")
     uses = (f"nextval({sequence})", f"currval({sequence})", f"nextval({sequence}) * 2")
     rows = [f"(DEFAULT, {draw.one('DEFAULT', '0', *uses)})" for _ in range(draw.one(1, 3))]
-    yield f"CREATE TABLE observed (a bigint DEFAULT {uses[0]}, b bigint DEFAULT {draw.pick(uses)}, c bigint DEFAULT {draw.pick(uses)})"
+    yield f"CREATE TABLE observed (a serial, b bigint DEFAULT {draw.pick(uses)}, c bigint DEFAULT {draw.pick(uses)})"
     yield f"INSERT INTO observed VALUES {', '.join(rows)} RETURNING *{draw.maybe(', lastval()')}"
     yield "DROP TABLE observed"
 

@@ -14,7 +14,7 @@ from tests.sql.conformance import LocalDatabase
 VALUES = r"""
     format('%1$2s %*1$s', 1, 2); '[1]'::jsonb #> '{0}'; '[1]'::json #>> '{0}'; jsonb_set('[1]', '{0}', '2'); '[1]'::jsonb #- '{0}'
     jsonb_path_query('[1]', '$[0 to 0x1].**{1 to 2}'); jsonb_path_query('1', '$.decimal(3, 1) + 1e1'); jsonb_path_query('"1"', '$.bigint()')
-    jsonb_pretty('{"a": 1.5}'); jsonb_array_elements('[1]'); json_each('{"a": 1}'); '1'::jsonb::int; '[1]'::jsonb @> '1'
+    jsonb_pretty('{"a": 1e1}'); jsonb_array_elements('[1]'); json_each('{"a": 1}'); '1'::jsonb::int; '[1]'::jsonb @> '1'
     'a' ~ '(a){1,2}\1\x1'; 'a' SIMILAR TO 'a{1}'; regexp_replace('a', '(a)', '\1'); to_date('2020-1-2', 'YYYY-MM-DD')
     to_date('2,020', 'Y,YYY'); to_timestamp('1.5 +1:30', 'SS.MS OF'); to_date('1', 'J'); to_number('1', '9'); to_char(1, '9V9')
     '2020-1-2 3:4:5.6+1:30'::timestamptz; 'J1'::date; '1:2:3+4'::timetz; '1-2 3 4:5:6.7'::interval; 'P1Y2.5DT3H'::interval
