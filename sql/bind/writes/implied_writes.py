@@ -10,7 +10,7 @@ from dsdb.sql.bind.writes.bound_write import Action, Check, ImpliedWrite, Sequen
 from dsdb.sql.bind.writes.partition_keys import bind_bounds, bind_partitions
 from dsdb.sql.bind.writes.sequence_order import load_in_sequence_order
 from dsdb.sql.bind.writes.target_table import RowConstraints, TableBinder, WriteTarget, bind_default, bind_writer, policy_violation
-from dsdb.sql.bind.writes.triggers import BoundTriggers, as_owner, bind_triggers
+from dsdb.sql.bind.writes.triggers import BoundTriggers, bind_triggers
 from dsdb.sql.catalog.descriptors import ForeignKeyAction
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.catalog.stored.domain_defaults import with_domain_defaults
@@ -62,16 +62,18 @@ def bind_key_action(target: WriteTarget, binder: TableBinder, reference: Referen
     child, key, names = reference.child, reference.foreign_key, list(target.columns)
     kind, named = (key.on_delete, key.delete_columns) if is_deleted else (key.on_update, ())
     new_key = [] if is_deleted else [ResultColumn(f"new_{at}", reference.parent.columns[at].type) for at in reference.parent_positions]
+    numbered: list[SequenceDefault] = []
     if kind is ForeignKeyAction.CASCADE:
         values = {at: assigned(_value_of(new), None, child.columns[at]) for at, new in zip(reference.child_positions, new_key)}
     else:
         chosen = {at: child.columns[at] for at in reference.child_positions if not named or child.columns[at].column_id in named}
         defaults = {at: bind_default(target, each, binder) for at, each in chosen.items() if kind is ForeignKeyAction.SET_DEFAULT}
         values = {at: defaults.get(at) or constant(None, each.type) for at, each in chosen.items()}
-    action = Action(command=UPDATE if values else DELETE, positions=tuple(values), values=tuple(range(len(values))))
+        numbered = [SequenceDefault(at, binder.sequence(own.sequence_id)) for at in defaults if (own := chosen[at].identity) is not None]
+    action = Action(
+        command=UPDATE if values else DELETE, positions=tuple(values), values=tuple(range(len(values))), numbered=tuple(numbered)
+    )
     triggers = bind_triggers(child, binder, (action.command,), reference.child_positions)
-    if triggers is not None and binder.access.role.role_id != child.owner_id:
-        triggers = as_owner(triggers)
     given = [ResultColumn(name, each.type) for name, each in zip(names, child.columns)]
     return ImpliedWrite(_write(target, binder, names, action, values, triggers), list(values.values()), given + new_key)
 

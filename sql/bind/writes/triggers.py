@@ -15,7 +15,7 @@ from dsdb.sql.bind.queries.virtual_columns import with_virtual_values
 from dsdb.sql.bind.stored.reading import own_columns, stored_tree, trigger_condition
 from dsdb.sql.bind.writes.target_table import TableBinder, WriteTarget
 from dsdb.sql.catalog.code.routines import RoutineCall
-from dsdb.sql.catalog.code.triggers import BEFORE, NEW, OLD, SEARCH_UPDATE, TriggerDescriptor
+from dsdb.sql.catalog.code.triggers import NEW, OLD, SEARCH_UPDATE, TriggerDescriptor
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import UPDATE
 from dsdb.sql.catalog.port import CatalogSnapshot
@@ -76,19 +76,6 @@ def _fires_on_update(trigger: TriggerDescriptor, table: TableDescriptor, updated
     if sources and all(column is not None and column.column_id not in updated for column in sources):
         return False
     return not trigger.update_columns or not updated.isdisjoint(trigger.update_columns)
-
-
-def as_owner(bound: BoundTriggers) -> BoundTriggers:
-    """Make the BEFORE triggers run as the owner of their table, as they do for the action of a foreign key."""
-
-    def changed(trigger: BoundTrigger) -> BoundTrigger:
-        call = trigger.call
-        if call is None or trigger.descriptor.timing != BEFORE or call.routine.is_security_definer:
-            return trigger
-        routine = msgspec.structs.replace(call.routine, is_security_definer=True, owner_id=bound.table.owner_id)
-        return trigger._replace(call=msgspec.structs.replace(call, routine=routine))
-
-    return bound._replace(triggers=tuple(map(changed, bound.triggers)))
 
 
 def condition_scope(table: TableDescriptor) -> QueryScope:

@@ -76,13 +76,29 @@ class DropIndexPlan:
 
     async def run(self, execution: Execution) -> Result:
         """Drop the indexes.  Raises BlockNeededError for several outside a transaction block, so that all are dropped or none."""
-        names = dict.fromkeys(self._statement.names)
+        names = self._distinct_names(execution.catalog)
         if len(names) > 1 and not execution.is_in_block:
             raise BlockNeededError
         notices: list[Notice] = []
         for name in names:
             notices += (await TableChangePlan("DROP INDEX", partial(self._edit, execution, name), self._binder).run(execution)).notices
         return Result("DROP INDEX", notices=tuple(notices))
+
+    def _distinct_names(self, catalog: Catalog) -> list[TableName]:
+        """Return one name of each index, except for those of partitions that go with another one."""
+        names = names_of(catalog, self._binder.session)
+        found = {name: names.index(name) for name in self._statement.names}
+        chosen = {name if each is None else (each[0].table_id, each[1].index_id): name for name, each in found.items()}
+
+        def goes_with_parent(table: TableDescriptor, index: IndexDescriptor) -> bool:
+            return any(
+                (parent.table_id, above.index_id) in chosen or goes_with_parent(parent, above)
+                for parent in catalog.ancestors(table.table_id)[:1]
+                for above in parent.indexes
+                if above.name == index.parent_index
+            )
+
+        return [name for name in chosen.values() if (each := found[name]) is None or not goes_with_parent(*each)]
 
     async def _edit(self, execution: Execution, parts: TableName, editor: CatalogEditor) -> TableChange | tuple[Notice, ...]:
         found = named_index(parts, editor.catalog, self._binder, is_dropped=True)

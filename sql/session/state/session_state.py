@@ -88,7 +88,7 @@ class SessionState:
     epoch = NO_EPOCH
     """That of its last statement."""
     finish_log_in: Callable[[], Awaitable[None]] | None = None
-    """Must succeed before its first statement, if it has opened before a restarted node had read the settings and the catalogue."""
+    """Must succeed before each statement until it removes itself, if the session has opened without the present catalogue."""
     slots = StatementSlots(sys.maxsize)
     """Limits the statements that run at once.  Sessions without a client have no limit."""
     _settings_bytes = 0
