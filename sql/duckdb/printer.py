@@ -32,7 +32,7 @@ from dsdb.sql.duckdb.fast_paths import FAST_PATHS
 from dsdb.sql.duckdb.jsonb import by_integer, needed_text
 from dsdb.sql.duckdb.large_values import large_values_in_text, move_to_table
 from dsdb.sql.duckdb.query_printer import QueryPrinter
-from dsdb.sql.duckdb.shared_operands import with_shared_operands
+from dsdb.sql.duckdb.shared_operands import COPIED_CHARS_MAX, UNCUT_CHARS_MAX, in_segments, with_shared_operands
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions import FunctionKind
 from dsdb.sql.functions.aggregates.ordered_sets import (
@@ -122,7 +122,10 @@ def engine_output(column_sql: str, type_: SqlType) -> str:
 
 def engine_sql(bound: Scalar) -> str:
     """Print a bound scalar for the engine."""
-    return engine_with_draws(bound, render) or render(bound)
+    text = engine_with_draws(bound, render) or render(bound)
+    if len(text) <= UNCUT_CHARS_MAX or (cut := in_segments(bound)) is bound:
+        return text
+    return engine_with_draws(cut, render) or render(cut)
 
 
 ENGINE = QueryPrinter(engine_sql, lambda condition: _render_condition(condition, engine_sql))
@@ -518,6 +521,8 @@ def _render_sub_query(node: SubQuery) -> str:
     return f"(EXISTS{text})" if node.kind is SubQueryKind.EXISTS else text
 
 
+_COMPARED_ITEMS_MAX = 6
+"""DuckDB turns IN into comparisons, each with a copy of the value, unless the list is longer and constant."""
 _CAST_ITEMS_MAX = 16
 """Longest IN list of integers in which each has a cast.  DuckDB takes 40 µs to parse such an item, holding the GIL.
 A longer list is printed as one string, at 3 µs an item, which DuckDB's optimiser turns into IN again."""
@@ -532,6 +537,8 @@ def _render_in(node: InList) -> str:
     if len(listed) > _CAST_ITEMS_MAX and tested.type.is_integer and all(map(_is_integer_constant, listed)):
         return f"list_contains(CAST('{[constant_of(item) for item in listed]}' AS BIGINT[]), {render(tested)})"
     value, *items = _comparable(*node.operands)
+    if len(value) > COPIED_CHARS_MAX and (len(items) <= _COMPARED_ITEMS_MAX or not all(map(is_fixed, listed))):
+        return once(lambda name, *others: f"({name} IN ({', '.join(others)}))", value, *items)
     return f"({value} IN ({', '.join(items)}))"
 
 

@@ -6,7 +6,7 @@ A template may therefore use an operand as often as it likes.  The engine makes 
 lambda more than once.
 
 Invariants:
-- The new lambda's body has only constants and its own parameters.  So it has no sub-query, which the engine would refuse there.
+- The body of a lambda around a template has only constants and its own parameters.  The engine would refuse a sub-query there.
 
 Not here: the copies that the binder makes (`dsdb.sql.ir.sharing`).
 """
@@ -14,12 +14,19 @@ Not here: the copies that the binder makes (`dsdb.sql.ir.sharing`).
 import re
 from collections.abc import Callable, Sequence
 
+from dsdb.sql.ir.relational import own_nodes
+from dsdb.sql.ir.scalars import Call, Comparison, Let, Scalar
+from dsdb.sql.ir.sharing import is_evaluated_apart, with_let
 from dsdb.sql.types.engine_operands import Operand, invoked, typed
 
 COPIED_CHARS_MAX = 120
 """Longest operand that may be copied.  The engine's optimiser does not look into lambdas, so short operands do without."""
-FUSED_CHARS_MAX = 4_000
+FUSED_CHARS_MAX = 3_000
 """The same where a template builds on the parts of an operand, as for paths in JSONB and for plain DECIMALs.  A name has no parts."""
+SEGMENT_LEVELS = 8
+"""Levels of a deep scalar that share a lambda."""
+UNCUT_CHARS_MAX = 3_000
+"""A scalar with no more SQL is not cut into segments."""
 
 _MAY_HIDE_COPIES = re.compile(r"lambda |_[a-z]+\(|nullif\(")
 """Matches the beginning of a lambda or of a macro call.  All macros that dsdb calls have an underscore, except `nullif`."""
@@ -47,3 +54,26 @@ def _is_copied(operand: Operand, text: str) -> bool:
 
 def _has_parts(text: str) -> bool:
     return type(text) not in (str, Operand)
+
+
+def in_segments(node: Scalar) -> Scalar:
+    """Cut the long paths of a scalar into lambdas; return the scalar itself if it has none.
+
+    The engine's search for common subexpressions takes cubic time in the depth, but does not enter the bodies of lambdas.
+    """
+    path, places = [node], list[int]()
+    while (last := path[-1]).operands and not is_evaluated_apart(last):
+        # A lambda evaluates its argument for all rows, so the path takes no operand that may be skipped.
+        sizes = [len(own_nodes(each)) for each in (last.operands if isinstance(last, Call | Comparison) else last.operands[:1])]
+        places.append(sizes.index(max(sizes)))
+        path.append(last.operands[places[-1]])
+    if len(path) <= 2 * SEGMENT_LEVELS:
+        operands = list(node.operands if isinstance(node, Let) else map(in_segments, node.operands))
+        return node if all(new is old for new, old in zip(operands, node.operands)) else node.with_operands(operands)
+    result = start = in_segments(path.pop())
+    for level, (part, at) in enumerate(zip(reversed(path), reversed(places)), start=1):
+        result = part.with_operands([*part.operands[:at], result, *part.operands[at + 1 :]])
+        # The engine must see the outermost operator, which may be the condition of a join.
+        if level % SEGMENT_LEVELS == 0 and part is not node:
+            result = start = with_let(result, [start])
+    return result

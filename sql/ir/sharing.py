@@ -19,7 +19,7 @@ from dsdb.sql.ir.relational import Quantified, SubQuery, own_nodes
 from dsdb.sql.ir.rewriting import nodes_in, rewritten
 from dsdb.sql.ir.scalars import Call, Cast, ColumnRef, Let, LetValue, Scalar, let_name
 
-COPIED_NODES_MAX = 32
+COPIED_NODES_MAX = 20
 """Largest operand that is copied although it has copies inside it."""
 SUBSTITUTED_NODES_MAX = 200
 """Nodes that a rewrite may add by copying outputs.  Through a chain of sub-queries the copies would multiply."""
@@ -93,4 +93,4 @@ def _uncast(node: Scalar) -> Scalar:
 def _has_copies(node: Scalar) -> bool:
     nodes = nodes_in(node)
     inner = [_identity(each) for each in nodes if each.operands]
-    return len(nodes) > COPIED_NODES_MAX and len(set(inner)) < len(inner)
+    return len(nodes) > COPIED_NODES_MAX and (len(set(inner)) < len(inner) or Let in map(type, nodes))

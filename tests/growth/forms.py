@@ -12,6 +12,7 @@ from dsdb.sql.functions import OVERLOADS, FunctionKind, Volatility
 from tests.differential import every_call
 
 HOLE = "□"
+DEPTH = 40
 _VALUES = {
     "1": "few int2 int4 int8 float4 float8 numeric dec text bpchar varchar name bytea bool varbit money oid citext ltree tsvector tsquery",
     "1010": "bit",
@@ -45,7 +46,13 @@ _SPECIAL = (
 _OF_TYPES = {
     "bool": (
         *("(□ IS TRUE)", "(□ IS NOT FALSE)", "(□ IS UNKNOWN)", "(NOT □)", "(□ AND 1 / k > 0 OR □)", "((□ OR k = 1) AND □)"),
-        *("((□, □) < (true, □))", "((□, k) IN ((true, 1), (□, 2)))", "((□, k) = (true, 1))", "(ROW(□, 1) IS NULL)"),
+        *(
+            "((□, □) < (true, □))",
+            "((□, k) IN ((true, 1), (□, 2)))",
+            "((□, k) = (true, 1))",
+            "(ROW(□, 1) IS NULL)",
+            "((□, k) BETWEEN (false, 0) AND (□, 3))",
+        ),
         *("(□ IN (SELECT true))", "((□, 1) IN (SELECT true, 1))", "(□ = ANY ('{t,f}'))", "((SELECT □) BETWEEN false AND true)"),
     ),
     "int4": (
@@ -101,6 +108,13 @@ class Form(NamedTuple):
 
     def nested(self, depth: int) -> str:
         return reduce(lambda inner, _: self.around(inner), range(depth), column_of(self.code))
+
+    @property
+    def depth(self) -> int:
+        """How often it is nested.  A statement has at most 100 levels, and a sub-query takes as much of the stack as several."""
+        before = self.sql.partition(HOLE)[0]
+        levels = sum(map(before.count, ("(", "[", "CASE"))) - sum(map(before.count, (")", "]", "END")))
+        return min(DEPTH, 96 // max(levels + 4 * ("SELECT" in self.sql), 1))
 
     def with_own_type(self) -> "Form":
         """Return a form that evaluates this one, and has the type of its hole."""

@@ -5,6 +5,7 @@ limit, also where nothing can count it, as inside DuckDB.
 """
 
 import multiprocessing
+import os
 import resource
 import signal
 from concurrent.futures import ProcessPoolExecutor
@@ -17,7 +18,6 @@ from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.storage.python_source import Source
 from tests.growth.forms import SCHEMA, WAYS, Form, column_of
 
-DEPTH = 40
 GROWTH_MAX = 3
 """Twice the depth may give so many times the text, and SLACK_CHARS more."""
 SLACK_CHARS = 10_000
@@ -92,9 +92,14 @@ def _answer(query: str) -> object:
 def _fault(given: Form, way: str) -> str | None:
     _connection()
     signal.setitimer(signal.ITIMER_PROF, PROCESSOR_SECONDS_MAX)  # the signal ends the process
-    if (form := _nestable(given, way)) is None:
-        return None
-    half, whole = [_runs(WAYS[way](form, depth)) for depth in (DEPTH // 2, DEPTH)]
+    fault = None if (form := _nestable(given, way)) is None else _growth_fault(form, way)
+    if _answer("SELECT 1") != [(1,)]:
+        os._exit(1)
+    return fault
+
+
+def _growth_fault(form: Form, way: str) -> str | None:
+    half, whole = [_runs(WAYS[way](form, depth)) for depth in (form.depth // 2, form.depth)]
     for executor, (answer, chars) in whole.items():
         if chars > GROWTH_MAX * half[executor].chars + SLACK_CHARS:
             return f"{executor}: the text grows from {half[executor].chars} to {chars} characters"
@@ -120,7 +125,7 @@ class Checker:
         except (BrokenProcessPool, MemoryError):
             self._pool.shutdown()
             self._pool = None
-            return "the node reached its limit of processor time or memory"
+            return "the node stopped, or reached its limit of processor time or memory"
 
     def close(self) -> None:
         if self._pool is not None:

@@ -1,7 +1,7 @@
 """Rewrites comparisons of a row with a sub-query to sub-queries that compare single values.
 
-    (a, b) IN (SELECT x, y …)   ─▶   (SELECT CASE WHEN bool_or(a = x AND b = y) THEN TRUE
-                                                  WHEN bool_or((a = x AND b = y) IS NULL) THEN NULL ELSE FALSE END FROM (SELECT x, y …))
+    (a, b) IN (SELECT x, y …)   ─▶   (SELECT CASE max(CASE a = x AND b = y WHEN FALSE THEN 0 WHEN TRUE THEN 2 ELSE 1 END)
+                                             WHEN 2 THEN TRUE WHEN 1 THEN NULL ELSE FALSE END FROM (SELECT x, y …))
                                   or, where NULL counts as false, EXISTS (SELECT FROM (SELECT x, y …) WHERE a = x AND b = y)
     (a, b) = (SELECT x, y …)    ─▶   (SELECT a = x AND b = y FROM (SELECT x, y …))
 
@@ -88,15 +88,12 @@ def _quantified(class_: type[exp.Expr], row: Sequence[exp.Expr], query: exp.Expr
         rows = _over(exp.true(), query, _names(row)).this
         rows.set("where", exp.Where(this=comparison))
         return exp.Exists(this=rows)
-    unknown = exp.Is(this=copy_of(comparison), expression=exp.Null())
-    decisive = copy_of(comparison) if is_any else exp.Not(this=copy_of(comparison))
-    answer = exp.Case(
-        ifs=[
-            exp.If(this=exp.Anonymous(this="bool_or", expressions=[decisive]), true=exp.Boolean(this=is_any)),
-            exp.If(this=exp.Anonymous(this="bool_or", expressions=[unknown]), true=exp.Null()),
-        ],
-        default=exp.Boolean(this=not is_any),
-    )
+    # The outcomes are ranked, so that the row stands only once: 0 is false, 1 unknown, and 2 true.
+    number = exp.Literal.number
+    ranks = [exp.If(this=exp.false(), true=number(0)), exp.If(this=exp.true(), true=number(2))]
+    best = exp.Anonymous(this="max" if is_any else "min", expressions=[exp.Case(this=comparison, ifs=ranks, default=number(1))])
+    outcomes = [exp.If(this=number(2 if is_any else 0), true=exp.Boolean(this=is_any)), exp.If(this=number(1), true=exp.Null())]
+    answer = exp.Case(this=best, ifs=outcomes, default=exp.Boolean(this=not is_any))
     return _over(answer, query, _names(row))
 
 

@@ -62,7 +62,6 @@ from dsdb.sql.ir.scalars import (
 )
 from dsdb.sql.parse.dialect.nodes import COMPARISONS, SYMBOLS, without_parentheses
 from dsdb.sql.parse.parser import position_of
-from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.sql_type import BIGINT, BOOL, DATE, DOUBLE, INT, REAL, TEXT, VARBIT, SqlType, TypeName, array_of
 from dsdb.storage.datum import DAY_MICROSECONDS
@@ -251,7 +250,7 @@ def _bind_comparison(node: exp.Expr, binder: Binder) -> Scalar:
     if isinstance(right, exp.Any | exp.All):
         return _bind_quantified(node, binder)
     if row_of(left) is not None and row_of(right) is not None:
-        return _bind_row_comparison(node, binder)
+        return _compare_rows(_COMPARATORS[type(node)], _bind_fields(left, binder), _bind_fields(right, binder), position_of(node))
     return compare(_COMPARATORS[type(node)], binder.bind(left), binder.bind(right), position_of(node))
 
 
@@ -298,24 +297,23 @@ def row_of(node: exp.Expr) -> list[exp.Expr] | None:
     return None
 
 
-def _bind_row_comparison(node: exp.Expr, binder: Binder) -> Scalar:
-    left, right = row_of(node.this), row_of(node.expression)
-    position = position_of(node)
-    if left is None or right is None:
-        raise FeatureNotSupportedError("a row can only be compared with a row", position=position)
-    left, right = without_stars(left, binder.bind), without_stars(right, binder.bind)
+def _bind_fields(row: exp.Expr, binder: Binder) -> list[Scalar]:
+    return [binder.bind(each) for each in without_stars(row_of(row) or [], binder.bind)]
+
+
+def _compare_rows(operator: Comparator, left: list[Scalar], right: list[Scalar], position: int | None) -> Scalar:
     if len(left) != len(right):
         raise SqlSyntaxError("unequal number of entries in row expressions", position=position)
-    if not left and not isinstance(node, exp.NullSafeEQ | exp.NullSafeNEQ):
+    if not left and operator not in NULL_SAFE_COMPARATORS:
         raise FeatureNotSupportedError("cannot compare rows of zero length", position=position)
-    pairs = [(binder.bind(one), binder.bind(other)) for one, other in zip(left, right)]
-    if not isinstance(node, exp.LT | exp.LTE | exp.GT | exp.GTE):
-        same = Comparator.EQ if isinstance(node, exp.EQ | exp.NEQ) else Comparator.NOT_DISTINCT
+    pairs = list(zip(left, right))
+    if operator not in ORDER_COMPARATORS:
+        same = Comparator.EQ if operator not in NULL_SAFE_COMPARATORS else Comparator.NOT_DISTINCT
         equal = conjunction([compare(same, one, other, position) for one, other in pairs]) or constant(True, BOOL)
-        return equal if _COMPARATORS[type(node)] is same else negated(equal)
-    strict = Comparator.LT if isinstance(node, exp.LT | exp.LTE) else Comparator.GT
+        return equal if operator is same else negated(equal)
+    strict = Comparator.LT if operator in (Comparator.LT, Comparator.LE) else Comparator.GT
     # (a, b) < (c, d) is a < c OR (a = c AND b < d).  Build it from the last pair to the first.
-    result = compare(_COMPARATORS[type(node)], *pairs[-1], position)
+    result = compare(operator, *pairs[-1], position)
     for one, other in reversed(pairs[:-1]):
         equal = compare(Comparator.EQ, one, other, position)
         result = connected(Or, [compare(strict, one, other, position), connected(And, [equal, result])])
@@ -404,16 +402,12 @@ def _bind_in(node: exp.Expr, binder: Binder) -> Scalar:
     if query is not None:
         return _compare_with_query(Comparator.EQ, binder.bind(node.this), SubQueryKind.ANY, binder.bind_subquery(query), position_of(node))
     if all(row_of(each) is not None for each in (node.this, *node.expressions)):
-        rows = [compare_rows(node.this, item, binder) for item in node.expressions]
+        fields = _bind_fields(node.this, binder)
+        rows = [_compare_rows(Comparator.EQ, fields, _bind_fields(item, binder), position_of(node)) for item in node.expressions]
         return connected(Or, rows)
     operand = binder.bind(node.this)
     items = [binder.bind(item) for item in node.expressions]
     return make_in(operand, items, position_of(node))
-
-
-def compare_rows(left: exp.Expr, right: exp.Expr, binder: Binder) -> Scalar:
-    """Bind the equality of two row expressions."""
-    return _bind_row_comparison(exp.EQ(this=copy_of(left), expression=copy_of(right)), binder)
 
 
 def make_in(operand: Scalar, items: list[Scalar], position: int | None) -> Scalar:
@@ -448,12 +442,10 @@ def _bind_between(node: exp.Expr, binder: Binder) -> Scalar:
     position, ends = position_of(node), [node.args["low"], node.args["high"]]
     if all(row_of(each) is not None for each in (node.this, *ends)):
         note_since(6)
-
-        def compared(kind: type[exp.Expr], end: exp.Expr) -> Scalar:
-            return _bind_row_comparison(kind(this=copy_of(node.this), expression=copy_of(end)), binder)
-
-        ways = [ends, ends[::-1]] if node.args.get("symmetric") else [ends]
-        return connected(Or, [connected(And, [compared(exp.GTE, first), compared(exp.LTE, last)]) for first, last in ways])
+        fields, *bounds = [_bind_fields(each, binder) for each in (node.this, *ends)]
+        ways = [bounds, bounds[::-1]] if node.args.get("symmetric") else [bounds]
+        tests = [[_compare_rows(each, fields, end, position) for each, end in zip((Comparator.GE, Comparator.LE), way)] for way in ways]
+        return connected(Or, [connected(And, pair) for pair in tests])
     operand = binder.bind(node.this)
     low, high = binder.bind(node.args["low"]), binder.bind(node.args["high"])
     if is_unknown(operand) and not is_constant(operand):

@@ -37,7 +37,7 @@ from dsdb.sql.parse.dialect.nodes import (
 )
 from dsdb.sql.parse.dialect.operands import VALUE_WORDS
 from dsdb.sql.parse.dialect.printing import sql_of
-from dsdb.sql.parse.trees import HAS_COMMAS, walk
+from dsdb.sql.parse.trees import HAS_COMMAS, find, walk
 from dsdb.sql.parse.type_names import type_from
 from dsdb.sql.text.names import quoted_name, quoted_text
 from dsdb.sql.types.sql_type import BIT, unambiguous_name
@@ -305,12 +305,13 @@ class ExpressionPrinter:
             return Printed(f"{left} {word}IN ({self.query(items[0]) if is_values else self.listed(items)})", Level.OPERATOR)
         symbol = _with_schema("<>" if word else "=", node)
         if len(items) == 1:
-            return self._infix(node.this, symbol, items[0])
+            return Printed(f"{left} {symbol} {self.operand(items[0])}", Level.OPERATOR)
         return Printed(f"{left} {symbol} {'ALL' if word else 'ANY'} (ARRAY[{self.listed(items)}])", self._level_of_any())
 
     def _between(self, node: exp.Between, word: str) -> Printed:
         low, high, symmetric = node.args["low"], node.args["high"], "SYMMETRIC " if node.args.get("symmetric") else ""
-        if self.style is Style.PLAIN or symmetric:
+        # Two comparisons copy the operand, and nested copies would multiply.
+        if self.style is Style.PLAIN or symmetric or find(node.this, exp.Between):
             bounds = f"{self.operand(low)} AND {self.operand(high)}"
             return Printed(f"{self.operand(node.this)} {word}BETWEEN {symmetric}{bounds}", Level.OPERATOR)
         level, symbols = (Level.OR, ("<", ">")) if word else (Level.AND, (">=", "<="))
