@@ -8,6 +8,8 @@ import multiprocessing
 import os
 import resource
 import signal
+import threading
+import time
 from concurrent.futures import ProcessPoolExecutor
 from concurrent.futures.process import BrokenProcessPool
 from functools import cache
@@ -20,9 +22,13 @@ from tests.growth.forms import SCHEMA, WAYS, Form, column_of
 
 GROWTH_MAX = 3
 """Twice the depth may give so many times the text, and SLACK_CHARS more."""
+CASES_PER_PROCESS = 200
+"""Then a new node begins, before its caches reach the limit of memory."""
 SLACK_CHARS = 10_000
 PROCESSOR_SECONDS_MAX = 20
-MEMORY_BYTES_MAX = 2 << 30
+WAITING_SECONDS_MAX = 300
+MEMORY_KIB_MAX = 1 << 20
+"""Growth of the resident memory.  A limit on the address space would also count what allocators only reserve."""
 _printed: list[int] = []
 """The length of each text for DuckDB, and of each generated function."""
 
@@ -34,9 +40,16 @@ class Run(NamedTuple):
     chars: int
 
 
+def _watch_memory() -> None:
+    limit = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss + MEMORY_KIB_MAX
+    while resource.getrusage(resource.RUSAGE_SELF).ru_maxrss < limit:
+        time.sleep(0.05)
+    os._exit(1)
+
+
 @cache
 def _connection() -> Any:
-    resource.setrlimit(resource.RLIMIT_DATA, (MEMORY_BYTES_MAX, MEMORY_BYTES_MAX))
+    threading.Thread(target=_watch_memory, daemon=True).start()
     run, function = QueryEngine.run, Source.function
     QueryEngine.run = lambda engine, sql, *rest, **options: _printed.append(len(sql)) or run(engine, sql, *rest, **options)
     Source.function = lambda source: _printed.append(sum(len(line.strip()) for line in source._lines)) or function(source)
@@ -92,9 +105,11 @@ def _answer(query: str) -> object:
 def _fault(given: Form, way: str) -> str | None:
     _connection()
     signal.setitimer(signal.ITIMER_PROF, PROCESSOR_SECONDS_MAX)  # the signal ends the process
+    signal.alarm(WAITING_SECONDS_MAX)
     fault = None if (form := _nestable(given, way)) is None else _growth_fault(form, way)
     if _answer("SELECT 1") != [(1,)]:
         os._exit(1)
+    signal.alarm(0)
     return fault
 
 
@@ -116,13 +131,17 @@ class Checker:
 
     def __init__(self) -> None:
         self._pool: ProcessPoolExecutor | None = None
+        self._count = 0
 
     def fault(self, form: Form, way: str) -> str | None:
         """Return what is wrong with a form that is nested in one of the WAYS; None if nothing is."""
+        if self._count % CASES_PER_PROCESS == 0:
+            self.close()
         self._pool = self._pool or ProcessPoolExecutor(1, multiprocessing.get_context("spawn"))
+        self._count += 1
         try:
             return self._pool.submit(_fault, form, way).result()
-        except (BrokenProcessPool, MemoryError):
+        except BrokenProcessPool:
             self._pool.shutdown()
             self._pool = None
             return "the node stopped, or reached its limit of processor time or memory"
@@ -131,6 +150,7 @@ class Checker:
         if self._pool is not None:
             self._pool.submit(_close).result()
             self._pool.shutdown()
+            self._pool = None
 
 
 def _close() -> None:

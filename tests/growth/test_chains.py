@@ -42,3 +42,44 @@ def connection() -> Iterator[Any]:
         opened.execute("CREATE TABLE t (k int PRIMARY KEY, s text)")
         opened.execute("INSERT INTO t VALUES (7, 'a')")
         yield opened
+
+
+def _cases() -> list[object]:
+    """The first four kinds are the common ones."""
+    kinds = list(chains(0))
+    return [
+        *[(kind, 210) for kind in kinds[:4]],
+        *[pytest.param(kind, 1_000 if at < 4 else 340, marks=pytest.mark.long) for at, kind in enumerate(kinds)],
+    ]
+
+
+@pytest.mark.parametrize(("kind", "count"), _cases())
+def test_a_flat_chain_runs_on_both_executors(connection: Any, kind: str, count: int) -> None:
+    query, value = chains(count)[kind]
+    for executor in ("engine", "rows"):
+        connection.execute(f"SET executor = '{executor}'")
+        assert connection.execute(query).fetchall() == [(value,)]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("kind", "count"), [("union in parentheses", 1_000), ("texts", 1_000), ("with", 200)])
+def test_a_view_with_a_chain_is_shown_as_sql_that_runs(connection: Any, kind: str, count: int) -> None:
+    query, value = chains(count)[kind]
+    connection.execute("RESET executor")
+    connection.execute(f'CREATE VIEW "{kind}" AS {query}')
+    [(shown,)] = connection.execute(f"""SELECT pg_get_viewdef('"{kind}"')""").fetchall()
+    assert connection.execute(f'TABLE "{kind}"').fetchall() == connection.execute(shown).fetchall() == [(value,)]
+
+
+def test_an_error_deep_in_a_chain_of_with_queries_reaches_the_client(connection: Any) -> None:
+    connection.execute("SET executor = 'rows'")
+    with pytest.raises(dsdb.DataError, match="division by zero"):
+        connection.execute(chains(20)["materialized"][0].replace("SELECT k FROM t", "SELECT 1 / (k - 7) AS k FROM t"))
+
+
+@pytest.mark.parametrize("value", ["NOT " * 3_000 + "true", "k" + "::text::int" * 1_000, "k" + " + 1" * 5_000], ids=["not", "casts", "sum"])
+def test_a_statement_that_is_too_deep_fails_alone(connection: Any, value: str) -> None:
+    with pytest.raises(dsdb.Error) as caught:
+        connection.execute(f"SELECT {value} FROM t")
+    assert caught.value.sqlstate == "54001"
+    assert connection.execute("SELECT k FROM t").fetchall() == [(7,)]
