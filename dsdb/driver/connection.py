@@ -355,11 +355,6 @@ class Connection(ConnectionExtensions, Notifications):
             raise self._failed(failure)  # not the errors of the statements that were then not run
         return affected
 
-    def receive_rest(self) -> None:
-        """Receive the rest of the current result, and keep it in memory."""
-        with self._lock:
-            self._drain()
-
     def pause(self, seconds: float) -> None:
         """Wait before another attempt."""
         self._io.sleep(seconds)

@@ -56,10 +56,6 @@ class AsyncConnection:
         async with self._lock:
             return await in_greenlet(work, *arguments, **options)
 
-    def receive_rest(self) -> None:
-        """Receive the rest of the current result, and keep it in memory."""
-        self._blocking.receive_rest()
-
     @property
     def transaction_status(self) -> TransactionStatus:
         """ACTIVE in a transaction, FAILED in one that must be rolled back after an error, otherwise NONE."""

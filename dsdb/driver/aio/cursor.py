@@ -22,9 +22,6 @@ class Caller(Protocol):
     def call(self, work: Callable[..., T], *arguments: Any, **options: Any) -> Awaitable[T]:
         """Call a blocking function of the driver while no other task uses the connection."""
 
-    def receive_rest(self) -> None:
-        """Receive the rest of the current result, and keep it in memory."""
-
 
 class AsyncCursor:
     """A cursor of an AsyncConnection."""
@@ -76,15 +73,15 @@ class AsyncCursor:
 
     async def fetch_arrow_table(self) -> "pa.Table":
         """Return the remaining rows as an Arrow table."""
-        return await self._whole(self._blocking.fetch_arrow_table)
+        return await self._connection.call(self._blocking.fetch_arrow_table)
 
     async def fetch_df(self) -> "pd.DataFrame":
         """Return the remaining rows as a pandas data frame."""
-        return await self._whole(self._blocking.fetch_df)
+        return await self._connection.call(self._blocking.fetch_df)
 
     async def fetch_polars(self) -> "pl.DataFrame":
         """Return the remaining rows as a Polars data frame."""
-        return await self._whole(self._blocking.fetch_polars)
+        return await self._connection.call(self._blocking.fetch_polars)
 
     async def adbc_ingest(
         self, table_name: str, data: Any, mode: str = "create", *, primary_key: Sequence[str] = (), index: bool | None = None
@@ -105,11 +102,3 @@ class AsyncCursor:
 
     async def __aexit__(self, kind: type[BaseException] | None, value: BaseException | None, traceback: TracebackType | None) -> None:
         await self.close()
-
-    async def _whole(self, fetch: Callable[[], T]) -> T:
-        def receive_and_fetch() -> T:
-            # Arrow reads the batches in C++, where a greenlet must not pause.
-            self._connection.receive_rest()
-            return fetch()
-
-        return await self._connection.call(receive_and_fetch)

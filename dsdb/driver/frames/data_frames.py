@@ -63,7 +63,6 @@ def _pandas_frame(pandas: ModuleType, table: "pa.Table", shape: Shape) -> "pd.Da
 
     special = {}
     for at, (column, described) in enumerate(zip(table.columns, shape.columns)):
-        _check_times(column, described.name, "pandas")
         made = _column(pandas, column, described.type)
         if made is not None:
             special[at] = made
@@ -126,15 +125,15 @@ def _objects(value: Any, convert: Callable[[Any], Any]) -> Any:
     return None if value is None else convert(value)
 
 
-def _check_times(column: "pa.ChunkedArray", name: str, library_name: str) -> None:
-    """Raise DataError for the time 24:00, which would become 00:00 or NULL."""
+def _check_times(column: "pa.ChunkedArray", name: str) -> None:
+    """Raise DataError for the time 24:00."""
     import pyarrow as pa
     import pyarrow.compute as pc
 
     from dsdb.sql.rows.nested_leaves import leaves_of
 
     if any(pa.types.is_time(leaf.type) and pc.max(leaf.cast(pa.int64())).as_py() == DAY_MICROSECONDS for leaf in leaves_of(column)):
-        raise DataError(f'column "{name}" has the time 24:00, which {library_name} does not hold', sqlstate="22008", hint=_AS_TEXT)
+        raise DataError(f'column "{name}" has the time 24:00, which Polars does not hold', sqlstate="22008", hint=_AS_TEXT)
 
 
 def polars_frame(table: "pa.Table") -> "pl.DataFrame":
@@ -145,7 +144,7 @@ def polars_frame(table: "pa.Table") -> "pl.DataFrame":
     from dsdb.sql.rows.nested_leaves import leaves_of, with_leaves
 
     for at, (name, column) in enumerate(zip(unique_names(table.schema.names), table.columns)):
-        _check_times(column, name, "Polars")
+        _check_times(column, name)
         if any(pa.types.is_interval(leaf.type) or pa.types.is_decimal256(leaf.type) for leaf in leaves_of(column)):
             column = with_leaves(column.combine_chunks(), partial(_for_polars, name=name))
         table = table.set_column(at, name, column)
