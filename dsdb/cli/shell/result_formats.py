@@ -5,7 +5,6 @@ Text formats write values as PostgreSQL does.  json has numbers, booleans, array
 """
 
 import contextlib
-import csv
 import io
 import itertools
 import json
@@ -40,6 +39,7 @@ FOLDED_ROWS_MAX = 100
 """Larger tables are not folded to the width of the terminal, which takes a millisecond a row."""
 _MARKUP = re.compile(r"[\\|<>*`~\[\]$]|&(?=#?\w+;)|(?<![^\W_])_|_(?![^\W_])")
 """Characters that Markdown could take for markup or HTML.  An underscore within a word is none."""
+_CSV_SPECIAL = re.compile(r'[",\r\n]')
 _LINE_END = re.compile(r"\r\n?|\n")
 
 FIRST_ROWS = 20
@@ -198,12 +198,11 @@ def _is_foldable(columns: Sequence[Column], rows: Sequence[Sequence[str]], width
 
 def write_csv(result: Chunks, out: IO[str]) -> int:
     """Write CSV with a header; NULL is an empty field."""
-    writer = csv.writer(out, lineterminator="\n")
-    writer.writerow([column.name for column in result.columns])
+    out.write(_csv_row([column.name for column in result.columns]))
     total = 0
     for chunk in result.rows():
         total += len(chunk)
-        writer.writerows(_texts(row, result.columns, null="") for row in chunk)
+        out.writelines(_csv_row(_texts(row, result.columns, null="")) for row in chunk)
     return total
 
 
@@ -302,6 +301,12 @@ def _pages(chunks: Iterable[list[tuple[Any, ...]]]) -> Iterator[list[tuple[Any, 
 
 def _texts(row: tuple[Any, ...], columns: Sequence[Column], *, null: str) -> list[str]:
     return [null if value is None else format_text(value, column.type) for value, column in zip(row, columns)]
+
+
+def _csv_row(cells: Sequence[str]) -> str:
+    """Python 3.11's writer leaves a carriage return without quotes.  A single empty cell has them, because readers skip empty lines."""
+    fields = ['"' + cell.replace('"', '""') + '"' if _CSV_SPECIAL.search(cell) else cell for cell in cells]
+    return (",".join(fields) or '""') + "\n"
 
 
 def _markdown_row(cells: Sequence[str]) -> str:

@@ -87,9 +87,9 @@ def _is_right(way: str, value: Any, text: str | None, type_: SqlType, *, nan_is_
     if way.endswith("xlsx") and text == "":
         return value is None  # an empty cell
     datum = None if text is None else parse_text(text, type_)
-    if way == "round trip xlsx" and type_.is_numeric and None not in (value, datum):
+    if way.endswith("xlsx") and type_.is_numeric and None not in (value, datum):
         # A cell keeps neither zeros at the end, nor the sign of zero.
-        return bool(parse_text(value, type_) == datum)
+        return bool(parse_text(str(value), type_) == datum)
     if way == "fetchall":
         load = type_.definition.loader(type_)
         return repr(value) == repr(datum if datum is None or load is None else load(datum))

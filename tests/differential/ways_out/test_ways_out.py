@@ -15,6 +15,8 @@ ODD = {
     "interval[]": ["{1 day,NULL}"],
     "time[]": ["{24:00}"],
     "numeric(50,10)": ["1.5"],
+    "text": ["\r", ""],
+    "float4": ["-0", "0.1"],
     "size": ["large"],
     "item[]": ["[0:0]={NULL}"],
     "own.edges": ["(infinity,24:00,0044-03-15 BC,-0)"],
