@@ -5,11 +5,13 @@ from dataclasses import replace
 
 from dsdb.sql.ir.evaluate import compile_scalar
 from dsdb.sql.ir.properties import has_volatile, is_harmless, is_same
-from dsdb.sql.ir.relational import Relational, Select, SubQuery, TableInput
+from dsdb.sql.ir.relational import Relational, Select, SubQuery, TableInput, own_nodes
 from dsdb.sql.ir.rewriting import column_names, has_query, rewritten
 from dsdb.sql.ir.scalars import (
     And,
+    Call,
     Case,
+    Cast,
     Coalesce,
     ColumnRef,
     Comparator,
@@ -175,7 +177,10 @@ def _derived(condition: Scalar, items: Sequence[frozenset[str]]) -> Iterator[Sca
     yield from map(with_new_parts, common)
     count = sum(len(conjuncts_of(branch)) for branch in branches)
     for names in items:
-        own = [[part for part in branch if column_names([part]) <= names] for branch in parts]
+        own = [
+            _without_unguarded([part if _is_plain(part) and column_names([part]) <= names else None for part in conjuncts_of(branch)])
+            for branch in branches
+        ]
         # An OR of one item alone would only be repeated.
         if sum(map(len, own)) < count and all(own) and not all(any(part is known for known in common) for part in own[0]):
             yield connected(Or, [side for branch in own if (side := conjunction(branch)) is not None])
@@ -193,10 +198,22 @@ def weakened(condition: Scalar, is_usable: Callable[[Scalar], bool]) -> Scalar |
     kept = []
     for branch in branches:
         parts = [part if _is_plain(part) and is_usable(part) else weakened(part, is_usable) for part in conjuncts_of(branch)]
-        if (side := conjunction([part for part in parts if part is not None])) is None:
+        if (side := conjunction(_without_unguarded(parts))) is None:
             return None
         kept.append(side)
     return connected(Or, kept)
+
+
+def _without_unguarded(parts: Sequence[Scalar | None]) -> list[Scalar]:
+    """Return the conjuncts that can be tested alone.  None stands for one that is left out, and may be the guard of later ones."""
+    gap = next((at for at, part in enumerate(parts) if part is None), len(parts))
+    return [part for at, part in enumerate(parts) if part is not None and (at < gap or not any(map(_needs_guard, own_nodes(part))))]
+
+
+def _needs_guard(node: Scalar) -> bool:
+    """Tell whether a node parses a column or divides by one.  Other calls seldom fail, and an index may depend on them."""
+    is_parsed = isinstance(node, Cast) and not node.type.is_text and (node.operands[0].type.is_text or node.operands[0].type.is_json)
+    return (is_parsed or (isinstance(node, Call) and node.name in ("/", "%"))) and bool(column_names(node.operands[-1:]))
 
 
 def _is_plain(part: Scalar) -> bool:

@@ -44,6 +44,12 @@ count
 2
 SELECT 1
 
+SELECT count(*) FROM facts a JOIN facts b USING (k) WHERE (a.k = 'age' AND b.v::int > 18) OR (a.k = 'kg' AND b.v::float8 > 1);
+---
+count
+2
+SELECT 1
+
 SELECT count(*) FROM facts WHERE v::int > 18 AND k = 'age';
 ---
 count
