@@ -90,10 +90,10 @@ class Parser(QueryGrammar):
 
     def _inserted_rows(self) -> exp.Expr:
         if not self.take_one("VALUES", "VALUE"):  # Lenient: VALUE
-            rows = inner = self.query()
-            while isinstance(inner, exp.Subquery) and len(inner.args) == 1:
-                inner = inner.this
-            return inner if isinstance(inner, exp.Values) else rows
+            rows = self.query()
+            while isinstance(rows, exp.Subquery) and len(rows.args) == 1:
+                rows = rows.this
+            return rows
         if self.peek() != "(":  # Lenient: rows of one value without parentheses
             return exp.Values(expressions=[exp.Tuple(expressions=[each]) for each in self.listed(self.scalar)])
         # An empty row is valid only among others of its kind.
