@@ -85,9 +85,9 @@ SELECT 2
 EXPLAIN (COSTS OFF) SELECT id FROM t WHERE doc @> '{"c": 1.5}' AND n < 3 AND id <> 2;
 ---
 QUERY PLAN
-Index Scan using t_doc_idx, t_tags_n_idx on t
-  Index Cond: ((doc @> '{"c": 1.5}'::jsonb) AND (n < 3))
-  Filter: ((doc @> '{"c": 1.5}'::jsonb) AND (n < 3) AND (id <> 2))
+Index Scan using t_tags_n_idx, t_doc_idx on t
+  Index Cond: ((n < 3) AND (doc @> '{"c": 1.5}'::jsonb))
+  Filter: ((n < 3) AND (id <> 2) AND (doc @> '{"c": 1.5}'::jsonb))
 Executor: rows on the gateway, or the engine if they are many
 EXPLAIN
 
@@ -111,9 +111,9 @@ Seq Scan on t
 Executor: rows on the gateway, or the engine if they are many
 EXPLAIN
 QUERY PLAN
-Index Scan using inner_doc, t_tags_n_idx on t
-  Index Cond: (((doc -> 'a'::text) @> '{"b": [1]}'::jsonb) AND (n > 0))
-  Filter: (((doc -> 'a'::text) @> '{"b": [1]}'::jsonb) AND (n > 0))
+Index Scan using t_tags_n_idx, inner_doc on t
+  Index Cond: ((n > 0) AND ((doc -> 'a'::text) @> '{"b": [1]}'::jsonb))
+  Filter: ((n > 0) AND ((doc -> 'a'::text) @> '{"b": [1]}'::jsonb))
 Executor: rows on the gateway, or the engine if they are many
 EXPLAIN
 
