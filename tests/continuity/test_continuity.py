@@ -160,6 +160,22 @@ def test_without_reports_only_plain_settings_fail_over_silently(node: Node, monk
         assert connection.execute("SELECT current_setting('a.b'), current_user, current_schema").fetchall() == [("kept", "root", "shop")]
 
 
+@pytest.mark.parametrize(
+    "definition",
+    [
+        *("TYPE pg_temp.x AS (a INT)", "TYPE pg_temp.x AS RANGE (subtype = INT)"),
+        *("DOMAIN pg_temp.x AS INT", 'COLLATION pg_temp.x FROM "C"', "SEQUENCE pg_temp.x", "VIEW pg_temp.x AS SELECT 1"),
+    ],
+)
+def test_the_first_temporary_object_belongs_to_its_session(connection: Connection, definition: str) -> None:
+    with connection.clone() as other:
+        for each in (connection, other):
+            each.execute(f"CREATE {definition}")
+            assert any('"x"' in name for name in each.session_state)
+        other.execute("BEGIN; DISCARD TEMP; COMMIT")
+        assert other.session_state == []
+
+
 def test_discard_temp_is_part_of_its_transaction(node: Node) -> None:
     reset = (
         "SET SESSION AUTHORIZATION DEFAULT;RESET ALL;CLOSE ALL;UNLISTEN *;SELECT pg_advisory_unlock_all();DISCARD SEQUENCES;DISCARD TEMP"

@@ -136,7 +136,7 @@ async def commit_change(edit: Callable[[CatalogEditor], Awaitable[T]], execution
 
     async def locked_edit(editor: CatalogEditor) -> T:
         result = await checked_edit(editor)
-        if changes_partitions(editor.changes):
+        if changes_partitions(editor.changes) or has_temporary(editor.changes, editor.catalog):
             raise BlockNeededError
         await check_locked({**editor.missing_listings(), **editor.changes}, execution)
         return result
