@@ -53,7 +53,7 @@ class TransactionBlock:
             finally:
                 host.leave_block()
             if savepoint is None:
-                host.end_transaction(commit=True)
+                self._commit()
             return
         # Raise only the block's own exception.  If the rollback fails, the connection broke, and the transaction is lost anyway.
         try:
@@ -67,6 +67,15 @@ class TransactionBlock:
         if savepoint is None:
             with contextlib.suppress(Error):
                 host.end_transaction(commit=False)
+
+    def _commit(self) -> None:
+        try:
+            self._host.end_transaction(commit=True)
+        except BaseException:
+            # Ctrl-C may cancel the COMMIT before it begins, and the transaction must not outlast its block.
+            with contextlib.suppress(Error):
+                self._host.end_transaction(commit=False)
+            raise
 
 
 class Transactional(Protocol):

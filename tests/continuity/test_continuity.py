@@ -62,6 +62,13 @@ def test_ctrl_c_keeps_the_session_wherever_it_arrives(connection: Connection, na
         assert value(connection, "SELECT pg_backend_pid()") == pid, point
 
 
+def test_an_interrupted_commit_ends_its_block(connection: Connection) -> None:
+    block = connection.transaction().__enter__()
+    connection.execute("SELECT 1")
+    interrupt_at(12, partial(block.__exit__, None, None, None))
+    assert not connection.in_transaction
+
+
 def test_an_interrupted_result_does_not_look_complete(connection: Connection) -> None:
     cursor = connection.execute("SELECT generate_series(1, 1000)")
     interrupt_at(12, cursor.fetchall)
