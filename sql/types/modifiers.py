@@ -16,7 +16,7 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from dsdb.sql.types.sql_type import SqlType, TypeName, row_of
+from dsdb.sql.types.sql_type import TEXT, VARCHAR, SqlType, row_of
 
 
 def without_modifiers(type_: SqlType) -> SqlType:
@@ -47,7 +47,7 @@ def exposed_type(type_: SqlType, noted: SqlType | None) -> SqlType:
 
 def _has_same_datums(one: SqlType, other: SqlType) -> bool:
     if one.name is not other.name:
-        return (one.name, other.name) == (TypeName.VARCHAR, TypeName.TEXT)  # an item of an array of VARCHAR is computed as TEXT
+        return (one.plain, other.plain) == (VARCHAR, TEXT)  # an item of an array of VARCHAR is computed as TEXT
     if one.element is not None and other.element is not None:
         return _has_same_datums(one.element, other.element)
     if one.fields is None or other.fields is None:

@@ -15,7 +15,7 @@ from sqlglot import exp
 
 from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.types.modifiers import shared_type
-from dsdb.sql.types.sql_type import SqlType, TypeName, array_of
+from dsdb.sql.types.sql_type import SqlType, array_of
 
 _NOTED_BY_RULES = (exp.Column, exp.Dot, exp.Query, exp.Cast, exp.Tuple, exp.Paren)
 _CHOICES = frozenset({"coalesce", "greatest", "least"})
@@ -55,5 +55,5 @@ def _of_call(node: exp.Anonymous, bound: Scalar, of_operand: ExposedOf) -> SqlTy
         return shared_type(map(of_operand, node.expressions))
     if name == "nullif":
         first = of_operand(node.expressions[0])
-        return None if first is None or first.domain or first.name is TypeName.VARCHAR else first
+        return None if first is None or first.domain or first.name is not bound.type.name else first
     return bound.exposed if name in _NOTED_CALLS else None
