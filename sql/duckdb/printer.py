@@ -134,7 +134,7 @@ ENGINE = QueryPrinter(engine_sql, lambda condition: _render_condition(condition,
 
 def _render_with(template: Callable[[str, SqlType], str], node: Scalar) -> str:
     """Print a function of one value.  template: takes its SQL and its type."""
-    return with_shared_operands(lambda given: template(given[0], node.type), [typed(render(node), node.type)])
+    return with_shared_operands(lambda given: template(given[0], node.type), [node], [typed(render(node), node.type)])
 
 
 def _sort_key(node: Scalar, text: str) -> str:
@@ -263,7 +263,7 @@ def _render_call(node: Call) -> str:
         return _render_folded(node)
     if overload.kind is FunctionKind.SET:
         return _call_sql(node, _render_operands(node, engine_sql))
-    return with_shared_operands(partial(_call_sql, node), _render_operands(node, render))
+    return with_shared_operands(partial(_call_sql, node), nodes, _render_operands(node, render))
 
 
 def _is_plain_call(node: Call) -> bool:
@@ -619,7 +619,7 @@ def _render_checked(node: Call) -> str:
         infinite = " AND ".join([f"NOT isfinite({text})", *(f"isfinite({operand})" for operand in dict.fromkeys(tested))])
         return f"(CASE WHEN {infinite} THEN error('[22003] value out of range: overflow') ELSE {text} END)"
 
-    return with_shared_operands(checked, [typed(render(leaf), leaf.type) for leaf in leaves])
+    return with_shared_operands(checked, leaves, [typed(render(leaf), leaf.type) for leaf in leaves])
 
 
 def _unchecked_template(node: Call, leaves: list[Scalar]) -> str:

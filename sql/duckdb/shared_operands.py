@@ -11,7 +11,6 @@ Invariants:
 Not here: the copies that the binder makes (`dsdb.sql.ir.sharing`).
 """
 
-import re
 from collections.abc import Callable, Sequence
 
 from dsdb.sql.ir.relational import own_nodes
@@ -21,35 +20,39 @@ from dsdb.sql.types.engine_operands import Operand, invoked, typed
 
 COPIED_CHARS_MAX = 120
 """Longest operand that may be copied.  The engine's optimiser does not look into lambdas, so short operands do without."""
+INLINE_CHARS_MAX = 600
+INLINE_LEVELS_MAX = 5
+"""A longer or deeper operand is passed even if the template uses it once, because that may be in a macro or in a lambda's body."""
 FUSED_CHARS_MAX = 3_000
-"""The same where a template builds on the parts of an operand, as for paths in JSONB and for plain DECIMALs.  A name has no parts."""
+"""Longest operand that stays in place where a template builds on the parts of an operand, as for paths in JSONB and plain DECIMALs."""
 SEGMENT_LEVELS = 8
 """Levels of a deep scalar that share a lambda."""
-UNCUT_CHARS_MAX = 3_000
+UNCUT_CHARS_MAX = 1_000
 """A scalar with no more SQL is not cut into segments."""
 
-_MAY_HIDE_COPIES = re.compile(r"lambda |_[a-z]+\(|nullif\(")
-"""Matches the beginning of a lambda or of a macro call.  All macros that dsdb calls have an underscore, except `nullif`."""
 
-
-def with_shared_operands(template: Callable[[Sequence[Operand]], str], operands: Sequence[Operand]) -> str:
-    """Print an operation that needs all its operands, so that the engine evaluates the long ones once."""
+def with_shared_operands(template: Callable[[Sequence[Operand]], str], nodes: Sequence[Scalar], operands: Sequence[Operand]) -> str:
+    """Print an operation that needs all its operands, so that the engine evaluates the long ones once.  operands: the printed nodes."""
     text = template(operands)
-    if len(text) <= COPIED_CHARS_MAX or not any(_is_copied(operand, text) for operand in operands):
+    if len(text) <= COPIED_CHARS_MAX or not any(_is_copied(node, operand, text) for node, operand in zip(nodes, operands)):
         return text
     passed = {f"shared_{at}": operand for at, operand in enumerate(operands) if operand.value is None}
     names = [typed(f"shared_{at}", operand.type) if operand.value is None else operand for at, operand in enumerate(operands)]
     return invoked(template(names), passed)
 
 
-def _is_copied(operand: Operand, text: str) -> bool:
+def _is_copied(node: Scalar, operand: Operand, text: str) -> bool:
     """Tell whether an operand is long, and the engine may get several copies of it from the SQL of an operation."""
     if len(operand) <= COPIED_CHARS_MAX or operand.value is not None or text == operand:
         return False
     count = text.count(operand)
     if _has_parts(text) or (_has_parts(operand) and count <= 1):
         return len(operand) > FUSED_CHARS_MAX
-    return count > 1 or _MAY_HIDE_COPIES.search(text.partition(operand)[0]) is not None
+    return count > 1 or len(operand) > INLINE_CHARS_MAX or _is_deeper(node, INLINE_LEVELS_MAX)
+
+
+def _is_deeper(node: Scalar, levels: int) -> bool:
+    return any(levels == 0 or _is_deeper(operand, levels - 1) for operand in node.operands)
 
 
 def _has_parts(text: str) -> bool:

@@ -45,7 +45,7 @@ functions that read the catalogue.
 """
 
 SMALL_NODES_MAX = 5
-"""An expression with more parsed nodes, or with a sub-query, may be too large to copy."""
+"""An expression with more parsed nodes, a sub-query or an aggregate may be too large to copy."""
 SEGMENT_OPERATORS = 32
 """A chain of more than twice as many operators is cut into segments of this length."""
 FORMAT_5_OPERATORS_MAX = 200
@@ -256,6 +256,7 @@ class Binder:
 
     def within(self, clause: str, *, allow_aggregates: bool = False) -> "Binder":
         """Return a binder for a part of the expression that counts as another clause."""
+        self._count += SMALL_NODES_MAX
         return Binder(self.scope, self.context.within(clause, allow_aggregates=allow_aggregates), self.users)
 
     def bind_ahead(self, node: exp.Expr) -> Scalar:
