@@ -76,6 +76,7 @@ from dsdb.sql.ir.relational import CteReference, Derived, Item, Join, JoinSide, 
 from dsdb.sql.ir.rewriting import column_names, running_for
 from dsdb.sql.ir.scalars import Comparator, Scalar, call_by_key, conjunction, conjuncts_of, constant, constant_of, is_constant
 from dsdb.sql.ir.scalars import column as column_node
+from dsdb.sql.parse.dialect.nodes import is_from_item
 from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import copy_of
 from dsdb.sql.rows.client_tables import is_given
@@ -190,7 +191,7 @@ def _bind_operand(state: QueryState, node: exp.Expr, before: FromItem, environme
             item = _bind_lateral(state, node, before, environment)
         case exp.Table():
             item = _bind_table(state, node, environment)
-        case exp.Subquery() if _is_join(node.this):
+        case exp.Subquery() if is_from_item(node.this):
             allow_clauses(node, "this", "alias", "joins")
             item = _with_alias(bind_from(state, node.this, [], environment), node)
         case exp.Subquery():
@@ -202,13 +203,6 @@ def _bind_operand(state: QueryState, node: exp.Expr, before: FromItem, environme
     for join in nested:
         item = _join(state, NO_FROM, item, join, environment)
     return item
-
-
-def _is_join(node: exp.Expr) -> bool:
-    """Return whether parentheses in FROM hold an item or a join, not a query."""
-    if isinstance(node, exp.Subquery):
-        return bool(node.args.get("alias") or node.args.get("joins")) or _is_join(node.this)
-    return isinstance(node, exp.Table)
 
 
 def _bind_table(state: QueryState, node: exp.Table, environment: Environment) -> FromItem:

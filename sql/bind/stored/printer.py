@@ -17,7 +17,7 @@ from sqlglot import exp
 from dsdb.sql.bind.stored.expression_printer import BREAK, ExpressionPrinter, Level, Style
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError
 from dsdb.sql.parse.dialect.chains import set_operation_chain
-from dsdb.sql.parse.dialect.nodes import CYCLE, ROW_VERSIONS, OverridingInsert, without_parentheses
+from dsdb.sql.parse.dialect.nodes import CYCLE, ROW_VERSIONS, OverridingInsert, is_from_item, without_parentheses
 from dsdb.sql.parse.parser import parse_expression, parse_stored
 from dsdb.sql.parse.trees import copy_of, find_all
 from dsdb.sql.parse.writes import target_of
@@ -337,7 +337,7 @@ class _Printer(ExpressionPrinter):
                 return f"ONLY {name}" if node.args.get("only") else name
             case exp.Lateral():
                 return f"LATERAL {self._item(node.this)}"
-            case exp.Subquery() if isinstance(node.this, exp.Table) or node.this.args.get("alias") or _has_joins(node.this):
+            case exp.Subquery() if is_from_item(node.this) or node.this.args.get("alias") or _has_joins(node.this):
                 inner = self._item(node.this)
                 return inner if self.style is Style.POSTGRES and node.this.args.get("joins") else f"({inner})"
             case exp.Subquery():

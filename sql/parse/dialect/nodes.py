@@ -139,6 +139,13 @@ def symbol_of(node: exp.Expr) -> str:
     return node.text("operator") or SYMBOLS.get(type(node), "")
 
 
+def is_from_item(node: exp.Expr) -> bool:
+    """Return whether parentheses in FROM hold an item or a join, not a query."""
+    if isinstance(node, exp.Subquery):
+        return bool(node.args.get("alias") or node.args.get("joins")) or is_from_item(node.this)
+    return isinstance(node, exp.Table)
+
+
 def without_parentheses(node: exp.Expr) -> exp.Expr:
     """Return an expression without the parentheses around it.  Those of a sub-query stay."""
     while isinstance(node, exp.Paren):

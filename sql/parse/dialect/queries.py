@@ -32,6 +32,19 @@ def _as_select(query: exp.Expr) -> exp.Expr:
     return query
 
 
+def _with_own_endings(query: exp.Expr) -> exp.Expr:
+    """Turn `(SELECT …) ORDER BY …` into `SELECT … ORDER BY …`.  The binder sees to a WITH, and to a clause that is there twice."""
+    inner = query
+    while type(inner) is exp.Subquery and (inner is query or not any(map(inner.args.get, ("with_", *_ENDINGS)))):
+        inner = inner.this
+    names = [] if inner is query else list(filter(query.args.get, _ENDINGS))
+    if not names or any(map(inner.args.get, ("with_", *names))):
+        return query
+    for name in names:
+        inner.set(name, query.args[name])
+    return inner.pop()
+
+
 class QueryGrammar(SourceGrammar):
     """Adds queries to the parser."""
 
@@ -58,7 +71,7 @@ class QueryGrammar(SourceGrammar):
         self._take_endings(node)
         if node is not last and node.args.get("locks"):
             raise FeatureNotSupportedError("FOR UPDATE is not allowed with UNION/INTERSECT/EXCEPT")
-        return node
+        return node if self.is_stored else _with_own_endings(node)
 
     def _simple_query(self) -> exp.Expr:
         word = self.peek()

@@ -19,6 +19,13 @@ id | p
 -1 | 5.0
 SELECT 2
 
+CREATE VIEW nested AS SELECT ARRAY((SELECT id FROM (((t a JOIN t b USING (id))))) ORDER BY 1 DESC); TABLE nested;
+---
+CREATE VIEW
+array
+{3,1}
+SELECT 1
+
 # VALUES expands a star, and a view keeps the columns that it found.
 
 CREATE VIEW listed AS SELECT v.* FROM t, LATERAL (VALUES (t.*)) v; ALTER TABLE t ADD more int; SELECT * FROM listed ORDER BY 1;
