@@ -113,6 +113,7 @@ DEFERRED_FACTORIES = {
         "CreateRoutinePlan",
         "DoPlan",
         "DomainPlan",
+        "ReindexAllPlan",
         "ShowPlan",
         "UpsertPlan",
     ),

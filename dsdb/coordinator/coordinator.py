@@ -23,7 +23,6 @@ from dsdb.coordinator.load.balancer import LoadBalancer
 from dsdb.coordinator.moves import ChangeReplicas, Move, SplitRange, TransferLease, kind_of
 from dsdb.coordinator.plan import steps
 from dsdb.coordinator.plan_context import PlanContext, Settings
-from dsdb.coordinator.scatter import scatter
 from dsdb.coordinator.status import MoveStatuses, NodeStatus, node_statuses, refusal_of, too_few_machines, why_scatter_waits
 from dsdb.coordinator.store_reports import AskForReport, Member, ReportCollector
 from dsdb.coordinator.view import ClusterView, NodeState, RangeView, StoreState, StoreView
@@ -33,6 +32,7 @@ from dsdb.kv.descriptor import ReplicaDescriptor
 from dsdb.kv.errors import InvalidRequest, KvError, Unavailable
 from dsdb.kv.ids import NodeId, RangeId, StoreId
 from dsdb.kv.requests import ChangeReplicasRequest, TransferLeaseRequest
+from dsdb.large_imports import deferrable_imports
 from dsdb.raft.messages import ReplicaId
 from dsdb.ranges import Router
 from dsdb.scheduler import turn
@@ -43,6 +43,9 @@ from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.store.load.range_settings import SplitLimits
 from dsdb.txn import TransactionFactory
+
+with deferrable_imports():
+    from dsdb.coordinator.scatter import scatter
 
 log = logging.getLogger("dsdb.coordinator")
 

@@ -15,16 +15,19 @@ from dsdb.coordinator.placement import Placements
 from dsdb.coordinator.view import NodeState
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId
 from dsdb.kv.requests import ScanReply, ScanRequest
+from dsdb.large_imports import deferrable_imports
 from dsdb.ranges import Router
 from dsdb.scheduler import turn
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.placed_objects import parents_of
 from dsdb.sql.ports.placement_constraints import PlacedKind, PlacedObject, Rules, public_schema_id
 from dsdb.storage.keys import KEY_MIN, decode_id, prefix_span, system_key
 from dsdb.store.load.range_settings import CLUSTER_TABLE, StoredSettings
 from dsdb.txn import TransactionFactory
+
+with deferrable_imports():
+    from dsdb.sql.catalog.placed_objects import parents_of
 
 T = TypeVar("T")
 

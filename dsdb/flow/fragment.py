@@ -22,13 +22,16 @@ from dsdb.flow.exchange import Cut, ExchangeBuffers, bounded_batches
 from dsdb.flow.failures import FailureDetail, FragmentError, failure
 from dsdb.flow.scanning import Piece, Scanner, ScanSource, input_table
 from dsdb.kv.ids import AttemptId, RangeId
+from dsdb.large_imports import deferrable_imports
 from dsdb.rpc import Method, MethodKind
-from dsdb.sql.duckdb.engine.column_calls import with_calls
 from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.stages import FragmentCounts, LeafStage
 from dsdb.storage.timestamp import Timestamp
 from dsdb.txn import Overlay
+
+with deferrable_imports():
+    from dsdb.sql.duckdb.engine.column_calls import with_calls
 
 FIRST_QUERY_ROWS = 16_384
 """Rows collected before a row-wise query runs for the first time."""

@@ -29,6 +29,7 @@ from dsdb.coordinator.view import NodeState
 from dsdb.env import Address, Clock, Network
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import NodeId
+from dsdb.large_imports import deferrable_imports
 from dsdb.node.cluster.administration import Administration, SetNodeStateRequest
 from dsdb.node.cluster.joining import JoinReply, ask_to_join
 from dsdb.node.cluster.lost_quorums import RecoveryClient, has_sound_quorums
@@ -42,7 +43,9 @@ from dsdb.storage.engine import Engine, Family
 from dsdb.storage.engine.readable_rows import END
 from dsdb.storage.errors import CorruptionError, DamagedFileError, DiskFullError, StorageError
 from dsdb.store.identity import StoreIdentity
-from dsdb.store.maintenance.salvage import salvage
+
+with deferrable_imports():
+    from dsdb.store.maintenance.salvage import salvage
 
 log = logging.getLogger("dsdb.node")
 

@@ -25,6 +25,7 @@ from dsdb.env import Clock, Network
 from dsdb.env.open_files import store_files_max
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import NodeId, StoreId
+from dsdb.large_imports import deferrable_imports
 from dsdb.node.cluster.founding import peers_of_stranger
 from dsdb.node.cluster.joining import JoinReply, ask_to_join
 from dsdb.node.cluster.node_directory import Directory, NodeEntry
@@ -33,11 +34,13 @@ from dsdb.node.node_config import NodeConfig, StartError
 from dsdb.node.store_directory import ENGINE, SPILL, count_processes, exchange_engine, full_disk_at_start, make_engine, open_engine
 from dsdb.storage import formats
 from dsdb.storage.engine import Engine
-from dsdb.storage.engine.log_replay import replay_command
 from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.errors import DamagedFileError, EncryptionError, StorageError, StoreLockedError
 from dsdb.store.identity import StoreIdentity, read_identity
 from dsdb.store.store import Store
+
+with deferrable_imports():
+    from dsdb.storage.engine.log_replay import replay_command
 
 log = logging.getLogger("dsdb.node")
 

@@ -8,12 +8,9 @@ from typing import Any
 import trio
 
 from dsdb.large_imports import deferrable_imports
-from dsdb.sql.admin.leaseholders import find_leaseholder
 from dsdb.sql.errors import NullNotAllowedError, NumericOutOfRangeError
 from dsdb.sql.functions.sessions.effects import AWAITED_READS, COLUMN_NUMBER, LARGE_OBJECT_FUNCTIONS, OF_SNAPSHOTS
-from dsdb.sql.functions.sessions.seeded_random import seeded_values
 from dsdb.sql.replication.slots import SLOT_FUNCTIONS
-from dsdb.sql.session.commands.administration import cancel_session, reset_counts, reset_statements
 from dsdb.sql.session.commands.exported_snapshots import export_snapshot
 from dsdb.sql.session.commands.notifications import notify
 from dsdb.sql.session.commands.row_versions import new_row_version, old_row_version, row_version, version_age
@@ -25,7 +22,10 @@ from dsdb.sql.session.locks.advisory import ADVISORY_FUNCTIONS
 from dsdb.storage.datum import Datum
 
 with deferrable_imports():
+    from dsdb.sql.admin.leaseholders import find_leaseholder
+    from dsdb.sql.functions.sessions.seeded_random import seeded_values
     from dsdb.sql.large_objects.functions import call_function
+    from dsdb.sql.session.commands.administration import cancel_session, reset_counts, reset_statements
 
 _END_POLL_S = 0.05
 """Time between two checks whether a session has ended."""

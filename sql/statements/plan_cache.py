@@ -10,6 +10,7 @@ from typing import Any, TypeAlias, cast
 
 import msgspec
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.statements.shared_plans import SharedPlan
 from dsdb.sql.errors import IndeterminateTypeError
@@ -21,13 +22,15 @@ from dsdb.sql.session.context.execution import Plan
 from dsdb.sql.session.state.result import Parameter, value_of_parameter
 from dsdb.sql.types.builtin.integers import SAFE_DIGITS
 from dsdb.sql.types.builtin.strings import PLAIN_TEXTS
-from dsdb.sql.types.bulk_parsing import parse_long_array
 from dsdb.sql.types.sql_type import TEXT, SqlType
 from dsdb.sql.types.styles.formats import Formats
 from dsdb.sql.types.times.clock import ClockWordError, read_by_clock
 from dsdb.sql.types.times.time_zone import TimeZone
 from dsdb.storage.datum import Datum
 from dsdb.storage.python_source import Source
+
+with deferrable_imports():
+    from dsdb.sql.types.bulk_parsing import parse_long_array
 
 Converter: TypeAlias = Callable[[Iterable[Datum]], Sequence[Datum]]
 """Converts the values of a run's parameters.  Raises SqlErrors, ClockWordError."""

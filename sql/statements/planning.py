@@ -74,7 +74,6 @@ from dsdb.sql.session.context.execution import Plan
 from dsdb.sql.session.locks.tables import LockPlan
 from dsdb.sql.session.state.result import Parameter, type_of_parameter
 from dsdb.sql.session.state.session_state import SessionState
-from dsdb.sql.statements.describe import describe_statement
 from dsdb.sql.statements.discard import DiscardPlan
 from dsdb.sql.statements.plan_cache import CachedPlan, parameter_converter
 from dsdb.sql.statements.prepared import DeallocatePlan, PreparePlan
@@ -98,6 +97,7 @@ with deferrable_imports():
     from dsdb.sql.large_objects.statements import DropRolePlan, LargeObjectPlan, OwnedPlan
     from dsdb.sql.replication.apply import ReplicationStepPlan
     from dsdb.sql.routines.call_plans import CallPlan, DoPlan
+    from dsdb.sql.statements.describe import describe_statement
     from dsdb.sql.statements.explain import ExplainPlan
     from dsdb.sql.statements.nested.computed import compile_call
     from dsdb.sql.statements.scripts import parse_script

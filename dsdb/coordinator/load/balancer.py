@@ -29,7 +29,6 @@ from dsdb.coordinator.load.families import UsedIndexes, bounds_of_groups, cuts_b
 from dsdb.coordinator.load.following import Patience, has_affinity, plan_following
 from dsdb.coordinator.load.homes import Homes, named_region
 from dsdb.coordinator.load.layout import Layout, current_layout
-from dsdb.coordinator.load.routed import as_routed, local_groups
 from dsdb.coordinator.load.spreading import SPLITS_MAX, Spread, SpreadInput, heavy_groups, plan_spread, present_sites
 from dsdb.coordinator.load.usage import NodeLoad, SampledTxn, is_one_session
 from dsdb.coordinator.plan_context import PlanContext, Settings
@@ -37,6 +36,7 @@ from dsdb.coordinator.store_reports import ReportCollector
 from dsdb.coordinator.view import RangeView, Site, site_of
 from dsdb.env import Clock
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId, StoreId
+from dsdb.large_imports import deferrable_imports
 from dsdb.scheduler import turn
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.errors import SqlError
@@ -44,6 +44,9 @@ from dsdb.sql.ports.cluster import NO_NOTE, RangeNote
 from dsdb.sql.ports.transactions import PortError
 from dsdb.sql.text.plurals import counted
 from dsdb.store.load.range_settings import SplitLimits
+
+with deferrable_imports():
+    from dsdb.coordinator.load.routed import as_routed, local_groups
 
 log = logging.getLogger("dsdb.coordinator")
 

@@ -27,9 +27,9 @@ from dsdb.flow import Gatherer
 from dsdb.kv.descriptor import RangeDescriptor, ReplicaKind
 from dsdb.kv.errors import KvError, sentence
 from dsdb.kv.requests import DescribeReply, DescribeRequest
+from dsdb.large_imports import deferrable_imports
 from dsdb.node.activity import Activity
 from dsdb.node.cluster.administration import Administration
-from dsdb.node.cluster.leaseholders import main_leaseholder
 from dsdb.node.cluster.node_directory import Directory, NodeEntry
 from dsdb.node.cluster.range_checks import RangeChecks
 from dsdb.node.cluster.range_descriptions import FEW, PAUSE_RANGES, RangeDescriptions
@@ -43,6 +43,9 @@ from dsdb.sql.ports.transactions import RangeUnavailableError
 from dsdb.storage.keys import EVERYTHING, Span
 from dsdb.store.load.range_settings import CLUSTER_TABLE, RangeSettings, StoredSettings
 from dsdb.txn import TransactionFactory
+
+with deferrable_imports():
+    from dsdb.node.cluster.leaseholders import main_leaseholder
 
 log = logging.getLogger("dsdb.node")
 

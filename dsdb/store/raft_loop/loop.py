@@ -34,6 +34,7 @@ from dsdb.kv.descriptor import ReplicaDescriptor, ReplicaKind
 from dsdb.kv.errors import AmbiguousResult
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId, StoreId
 from dsdb.kv.merge_requests import MergeStep
+from dsdb.large_imports import deferrable_imports
 from dsdb.raft.messages import Entry, EntryKind, InstallSnapshot, Message
 from dsdb.raft.ready import Ready, RoleChange, StableMark
 from dsdb.storage.engine.port import WriteBatch
@@ -42,7 +43,6 @@ from dsdb.store.raft_loop.append_batching import AppendBatching
 from dsdb.store.raft_loop.large_commands import apply_part
 from dsdb.store.raft_loop.log_truncation import truncation_index
 from dsdb.store.raft_loop.peer_outbox import Addressed, Outbox
-from dsdb.store.replica.config_entries import apply_config_entry
 from dsdb.store.replica.replica import Proposal, Replica
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.shared.disk_health import PROBE_KEY
@@ -51,6 +51,9 @@ from dsdb.store.state.commands import ChecksumCommand, Command, MergeCommand, Me
 from dsdb.store.state.merging import may_absorb
 from dsdb.store.state.state_machine import Result, is_error
 from dsdb.store.state.stored_state import META, encode, put_departing
+
+with deferrable_imports():
+    from dsdb.store.replica.config_entries import apply_config_entry
 
 log = logging.getLogger("dsdb.store")
 

@@ -167,7 +167,8 @@ class StatementBinder:
         """Return the sequence that the argument of nextval names; None if each call looks it up.  Raises SqlErrors."""
         node, is_text = without_parentheses(node), False
         if isinstance(node, exp.Cast):
-            node, is_text = without_parentheses(node.this), self.type_named(node.to).is_text
+            is_text = self.type_named(node.to).is_text
+            node = without_parentheses(node.this)
         if isinstance(node, exp.Anonymous) and node.name == SERIAL_SEQUENCE:
             found = self.serial_sequence(node)
             if found is None:

@@ -18,10 +18,10 @@ from typing import assert_never
 import msgspec
 from sqlglot import exp
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import find_table, names_of
 from dsdb.sql.bind.definitions.default_names import default_name, index_words
-from dsdb.sql.bind.definitions.exclusions import with_exclusion
 from dsdb.sql.bind.definitions.expressions import stored_expression
 from dsdb.sql.catalog.catalog import Catalog, schema_of
 from dsdb.sql.catalog.code.named_types import id_of_type
@@ -61,6 +61,9 @@ from dsdb.sql.parse.schema.constraints import Check, Constraint, Exclusion, Fore
 from dsdb.sql.parse.schema.indexes import ColumnName
 from dsdb.sql.parse.trees import find_all
 from dsdb.sql.types.sql_type import SqlType, TypeName
+
+with deferrable_imports():
+    from dsdb.sql.bind.definitions.exclusions import with_exclusion
 
 
 def add_constraint(table: TableDescriptor, new: Constraint, catalog: Catalog, binder: StatementBinder) -> TableDescriptor:

@@ -2,16 +2,19 @@
 
 from sqlglot import exp
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.queries.query import bind_query, cast_query
 from dsdb.sql.bind.queries.scope import BoundQuery
 from dsdb.sql.bind.queries.state import Environment, QueryState
 from dsdb.sql.bind.queries.whole_query import WholeQuery, check_reads, whole_query
-from dsdb.sql.bind.writes.changes import bind_change, bind_merge
 from dsdb.sql.bind.writes.insert import bind_insert
 from dsdb.sql.bind.writes.target_table import TableBinder
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.parse.parser import ParsedStatement, position_of
 from dsdb.sql.parse.writes import writes_in
+
+with deferrable_imports():
+    from dsdb.sql.bind.writes.changes import bind_change, bind_merge
 
 
 def bind_writing(statement: ParsedStatement, state: QueryState, binder: TableBinder) -> WholeQuery:

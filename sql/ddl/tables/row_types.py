@@ -76,10 +76,10 @@ def is_row_type_used(old: TableDescriptor, new: TableDescriptor, catalog: Catalo
 def _expanding_texts(table: TableDescriptor, catalog: Catalog) -> list[str]:
     """Return the stored texts in which a function in FROM may give rows of a table."""
     routines = [each for each in catalog.members(table.database_id) if isinstance(each, RoutineDescriptor)]
-    ids = {table.table_id, *[each.routine_id for each in routines if contains_type(each.result, table.table_id)]}
+    ids = [table.table_id, *[each.routine_id for each in routines if contains_type(each.result, table.table_id)]]
     find = _ROW_EXPANDERS.finder(catalog, table.database_id, _expanded_ids)
     texts = [stored.text for number in ids for each in find(number) if isinstance(each, TableDescriptor) for stored in texts_of(each)]
-    texts += [each.body for each in routines if each.is_standard_body and not ids.isdisjoint(ids_in(each.body))]
+    texts += [each.body for each in routines if each.is_standard_body and not set(ids).isdisjoint(ids_in(each.body))]
     return list(filter(may_expand_rows, texts))
 
 

@@ -3,14 +3,17 @@
 from collections.abc import Callable
 from typing import Any
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.execute.operators import candidates, engine, groups, joins, locks, next_values, project_set, scans, sets, steps, windows
-from dsdb.sql.execute.operators.partition_scans import compile_partition_scan
 from dsdb.sql.execute.operators.pipeline import Compiler, Flow, Pipeline
 from dsdb.sql.execute.operators.run import Producer
-from dsdb.sql.execute.operators.virtual_scans import compile_virtual_scan
 from dsdb.sql.execute.writes.mutate import write_mutate
 from dsdb.sql.execute.writes.writing import compile_snapshot
 from dsdb.sql.plan import operators
+
+with deferrable_imports():
+    from dsdb.sql.execute.operators.partition_scans import compile_partition_scan
+    from dsdb.sql.execute.operators.virtual_scans import compile_virtual_scan
 
 WRITERS: dict[type[operators.Operator], Callable[[Any, Pipeline, Flow], None]] = {
     operators.Values: steps.write_values,

@@ -13,7 +13,6 @@ from dsdb.scheduler import turn
 from dsdb.sql.bind.context.session import current_database
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.errors import NoActiveTransactionError, UndefinedObjectError, WrongObjectTypeError
-from dsdb.sql.execute.writes.unique_keys import check_unique_keys
 from dsdb.sql.parse.session.transactions import SetConstraints
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Notice, Result
@@ -22,6 +21,7 @@ from dsdb.sql.session.state.trigger_queue import Constraint, DeferredQueue, Even
 with deferrable_imports():
     from dsdb.sql.execute.writes.exclusions import check_deferred_exclusions, check_exclusions
     from dsdb.sql.execute.writes.foreign_keys import check_deferred_keys, enforce_foreign_keys
+    from dsdb.sql.execute.writes.unique_keys import check_unique_keys
 
 PAUSE_EVENTS = 32
 """Other tasks run after this many events."""

@@ -17,10 +17,10 @@ from typing import NamedTuple, Protocol
 
 import msgspec
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.draft import CatalogDraft, Exclusion
-from dsdb.sql.catalog.grants.present_rights import with_rights_of
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import ActiveTransactionError, UndefinedSavepointError
 from dsdb.sql.functions.call_record import CallRecord
@@ -36,6 +36,9 @@ from dsdb.sql.session.state.journal import Journal
 from dsdb.sql.session.state.result import Notice
 from dsdb.sql.session.state.trigger_queue import DeferredQueue
 from dsdb.storage.timestamp import Timestamp
+
+with deferrable_imports():
+    from dsdb.sql.catalog.grants.present_rights import with_rights_of
 
 STATEMENTS_KEPT_MAX = 32
 
