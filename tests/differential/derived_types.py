@@ -6,7 +6,8 @@ A seed makes a query with one column, and another that differs in its numbers.  
 view and of a view that is replaced, and the field of a record.  Each then gets a value with more digits or letters.  Some numbers are so
 large that their sums and products need more than 38 digits.
 
-Three differences are left out:
+Four differences are left out:
+- For speed, a CASE or COALESCE within sum() has the largest scale of its alternatives, so the sum may end with more zeros.
 - Except in views, PostgreSQL takes the modifier from the plan, in which `coalesce(a, NULL)` has become `a`.
 - A polymorphic function returns the base type of a domain.
 - The name of a type of texts may differ, as for an item of VARCHAR[], which is TEXT.  Neither side may then have a length.
@@ -64,13 +65,17 @@ QUERIES = (
     "SELECT ARRAY[{a}, {b}] AS x FROM t",
     "SELECT array_agg(x) AS x FROM (SELECT {a} AS x FROM t WHERE id = 1) q",
 )
-SUMS = ("SELECT sum({a}) AS x FROM t", "SELECT sum({a}) OVER () AS x FROM t", "SELECT {a} AS x FROM t WHERE {a} >= {b} OR id = 1")
+SUMS = (
+    "SELECT sum(y) AS x FROM (SELECT {a} AS y FROM t) q",
+    "SELECT sum(y) OVER () AS x FROM (SELECT {a} AS y FROM t) q",
+    "SELECT {a} AS x FROM t WHERE {a} >= {b} OR id = 1",
+)
 ASSIGNMENTS = (
     "SELECT * INTO r FROM ({query}) q",
     "FOR r IN {query} LOOP END LOOP",
     "EXECUTE $q${query}$q$ INTO r",
     "OPEN c FOR {query}; FETCH c INTO r; CLOSE c",
-    "r := (SELECT q FROM ({query} OFFSET 0) q LIMIT 1)",
+    "r := (WITH m AS MATERIALIZED ({query}) SELECT m FROM m LIMIT 1)",
 )
 _TYPE_OF = "SELECT format_type(atttypid, atttypmod) FROM pg_attribute WHERE attrelid = '{}'::regclass AND attname = 'x'"
 _CLEAR = ("DROP TABLE IF EXISTS made", "DROP VIEW IF EXISTS shown", "DROP MATERIALIZED VIEW IF EXISTS kept")
