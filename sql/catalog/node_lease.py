@@ -162,6 +162,8 @@ class NodeLease:
         """Half a lease after the last successful renewal began, by that clock.  No change can have passed the node before."""
         self.unanswered_s = 0.0
         """The longest time limit at which `try_to_confirm` has given up since the cluster last answered."""
+        self.doubted_version: int | None = None
+        """The version that the node had then, unless a renewal has confirmed it.  Statements may still run with it after an answer."""
         self._renewing = trio.Lock()
         self._renewals = 0
         """Number of renewals begun."""
@@ -266,6 +268,8 @@ class NodeLease:
             await self.confirm()
             return True
         self.unanswered_s = max(self.unanswered_s, limit_s) if self.is_old else 0.0
+        if self.unanswered_s and self._stored is not None:
+            self.doubted_version = self._stored.version
         return not self.unanswered_s
 
     async def renew_after(self, catalog: Catalog) -> None:
@@ -340,6 +344,8 @@ class NodeLease:
         await txn.commit(deadline=row.expiration)
         self._row = row
         self.old_at, self.unanswered_s = old_at, 0.0
+        if self.doubted_version == catalog.version:
+            self.doubted_version = None
         self.trusted_until = 0.0 if self._trust is None else old_at
         catalog.lease_expiration = row.expiration
         self._is_used = False

@@ -32,7 +32,9 @@ class Viewer:
     def __init__(self, execution: Execution) -> None:
         self.catalog: Catalog = execution.catalog
         self.access = execution.access
-        self._is_in_doubt = execution.services.catalogs.unanswered_s > 0 and self.access.role.role_id != ROOT_ID
+        lease, block = execution.services.catalogs, execution.session.transaction
+        version = execution.attempt.held.version if block is None or block.catalog is None else block.rights_version
+        self._is_in_doubt = (lease.unanswered_s > 0 or version == lease.doubted_version) and self.access.role.role_id != ROOT_ID
         if self._is_in_doubt:
             role = replace(self.access.role, is_superuser=False, member_of=())
             self.access = Access(self.catalog, role.name, role)
