@@ -60,7 +60,7 @@ class Effects(msgspec.Struct, frozen=True, kw_only=True):
     """Whether it calls a user's function, inlined or not."""
     has_domains: bool = False
     """Whether it converts a value to a domain."""
-    may_overflow: bool = False
+    has_capped_numerics: bool = False
     """Whether it may have to run again, because a number needs more than 38 digits."""
 
     @property
@@ -179,7 +179,7 @@ def _effects(state: QueryState, bound: BoundQuery) -> Effects:
         routines=(*[node.routine for node in nodes if isinstance(node, Call) and node.routine is not None], *built_in),
         has_routines=bool(state.context.called or built_in),
         has_domains=True in [node.is_checked for node in nodes],
-        may_overflow=any(map(_precision_of, nodes)) and any(map(may_overflow, nodes)),
+        has_capped_numerics=any(map(_precision_of, nodes)) and any(map(may_overflow, nodes)),
     )
 
 

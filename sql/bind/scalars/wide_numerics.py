@@ -12,7 +12,7 @@ Invariants:
 from dsdb.sql.bind.scalars.coerce import coerce_exactly
 from dsdb.sql.functions.decimals import PRECISION_MAX, precision_and_scale
 from dsdb.sql.ir.rewriting import nodes_in
-from dsdb.sql.ir.scalars import And, Call, ColumnRef, Comparison, InList, Not, Or, Parameter, Scalar
+from dsdb.sql.ir.scalars import And, Call, ColumnRef, Comparison, InList, Not, Or, Parameter, Scalar, type_of
 from dsdb.sql.types.sql_type import NUMERIC
 
 _GROWING = frozenset({"+", "-", "*", "%", "mod", "round", "trunc", "ceil", "ceiling", "floor", "sum"})
@@ -28,7 +28,7 @@ def may_overflow(node: Scalar) -> bool:
     if not isinstance(node, Comparison | InList) or not any(each.type.scale for each in node.operands):
         return False
     # The engine compares in a type that has the largest scale.
-    digits = [precision_and_scale(type_) for type_ in {each.type for each in node.operands} if type_.precision or type_.is_integer]
+    digits = [precision_and_scale(type_) for type_ in map(type_of, node.operands) if type_.precision or type_.is_integer]
     return bool(digits) and max([p - s for p, s in digits]) + max([s for _, s in digits]) > PRECISION_MAX
 
 

@@ -239,7 +239,7 @@ class QueryPlan:
             await execution.check_and_release_catalog()
         assert tree.in_engine is not None, "one of the executors runs it"
         result = await engine_result(tree.in_engine, run, execution, compile_operator)
-        if self.query.effects.may_overflow and result.row_count is None:
+        if self.query.effects.has_capped_numerics and result.row_count is None:
             # The statement cannot run again once its client has got rows.
             return self._of_table(await table_of(result, execution))
         return result

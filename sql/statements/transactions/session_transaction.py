@@ -258,8 +258,7 @@ class SessionTransactions:
                     raise
                 raise await error_of_block(error, session.settings, transaction, catalog, self._services) from error
             except SqlError as error:
-                # Flushed writes of a statement cannot be undone.  A COPY that can run again has written nothing.
-                # Nor can the moves of an older cursor.
+                # Flushed writes, and moves of an older cursor, cannot be undone.  A COPY that can run again has written nothing.
                 has_moved = cursors.lookups != lookups and any(each.number <= step.cursors for each in cursors.by_name.values())
                 if remedying_setting(error) and not has_moved and (not transaction.txn.has_flushed or session.inputs.stream is not None):
                     session.undo_attempt(before)
