@@ -25,7 +25,8 @@ GROWTH_MAX = 3
 CASES_PER_PROCESS = 200
 """Then a new node begins, before its caches reach the limit of memory."""
 SLACK_CHARS = 10_000
-PROCESSOR_SECONDS_MAX = 20
+PROCESSOR_SECONDS_MAX = 60
+"""The slowest linear forms, such as BETWEEN SYMMETRIC of jsonb, take DuckDB a quarter of a second for each level."""
 WAITING_SECONDS_MAX = 300
 MEMORY_KIB_MAX = 1 << 20
 """Growth of the resident memory.  A limit on the address space would also count what allocators only reserve."""

@@ -30,7 +30,7 @@ class Trampoline:
             try:
                 message = stack[-1].throw(answer.error) if isinstance(answer, outcome.Error) else stack[-1].send(answer.unwrap())
             except StopIteration as end:
-                stack.pop()
+                del stack[-1]
                 answer = outcome.Value(end.value)
                 continue
             if type(message) is _Call and message.trampoline is self:

@@ -12,7 +12,7 @@ _CLAUSES = ("with_", "order", "limit", "offset", "locks", "alias")
 
 def operator_chain(node: exp.Expr) -> list[exp.Expr]:
     """Return the infix operators of the chain that ends with a node, other than AND and OR; none if the node is no such operator."""
-    chain = []
+    chain: list[exp.Expr] = []
     while isinstance(node, UserOperator) or (isinstance(node, exp.Binary) and not isinstance(node, exp.Connector) and symbol_of(node)):
         chain.append(node)
         node = node.this
