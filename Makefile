@@ -98,6 +98,9 @@ sim-many: $(STAMP) ## seed after seed of every simulator, for 90 minutes in all
 link-sim: $(STAMP) ## break one link after another, with everything that crosses it
 	$(RUN) tests.sim.link_sim $(SEARCH)
 
+missed-changes: $(STAMP) ## statements at a node that has missed the withdrawal of a privilege or definition
+	$(RUN) tests.sim.missed_changes $(SEARCH)
+
 mutants: $(STAMP) ## plant each fault in its simulator, and search for it
 	$(RUN) tests.sim.mutants $(ARGS)
 
@@ -121,6 +124,12 @@ damage: $(STAMP) ## flip a bit in a file of a stopped node, and go on until the 
 links: $(STAMP) ## seconds without service after each link between nodes breaks
 	$(RUN) tests.faults.links $(ARGS)
 
+sessions: $(STAMP) ## the state of sessions after Ctrl-C, a restart or a fail-over
+	$(RUN) tests.continuity $(SEARCH)
+
+growth: $(STAMP) ## deeply nested calls, whose cost must grow linearly
+	$(RUN) tests.growth $(SEARCH)
+
 fuzz-wire: $(STAMP) ## malformed input at a node's port
 	$(RUN) tests.wire.fuzz $(ARGS)
 
@@ -140,6 +149,15 @@ text-forms: $(STAMP) ## the texts of all types, as literals and parameters
 
 rewrites: $(STAMP) ## queries whose values, errors or numbers of calls a rewrite could change
 	$(RUN) tests.differential.rewrites $(SEARCH)
+
+ways-out: $(STAMP) ## one result by every driver, data frame and file format
+	$(RUN) tests.differential.ways_out $(SEARCH)
+
+derived-types: $(STAMP) ## the types of tables, views and records that are made from expressions
+	$(RUN) tests.differential.derived_types $(SEARCH)
+
+harmless: $(STAMP) ## queries with redundant brackets, sub-queries and changes of clocks
+	$(RUN) tests.differential.harmless $(SEARCH)
 
 grammar: $(STAMP) ## mutated statements, and keywords as names
 	$(RUN) tests.differential.grammar $(SEARCH)

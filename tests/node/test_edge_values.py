@@ -230,6 +230,6 @@ def test_a_value_without_a_python_equivalent_fails_only_its_fetch(connection: Co
             assert "Arrow" in str(caught.value)
         assert cursor.fetch_arrow_table().num_rows > 0
     if name in ("day", "clock"):
-        with pytest.raises(DataError, match="outside what pandas holds"):
+        with pytest.raises(DataError, match=r"outside what pandas holds|which pandas does not hold"):
             connection.execute(f"SELECT {name} FROM edges").fetch_df()
     assert connection.execute("SELECT 1").fetchall() == [(1,)]

@@ -61,7 +61,12 @@ MIGRATION = (
     "NOTIFY migrated",
 )
 """A transaction with locks and a notification.  It must not wait for the end of an upgrade."""
-NEWEST_DEFINITIONS = ("CREATE VIEW {}.patterns AS SELECT similar_escape('a%', NULL) AS pattern",)
+NEWEST_DEFINITIONS = (
+    "CREATE VIEW {}.patterns AS SELECT similar_escape('a%', NULL) AS pattern",
+    "CREATE TABLE {0}.copies (id INT DEFAULT nextval('{0}.numbers'), label TEXT DEFAULT 'n' || currval('{0}.numbers'))",
+    "CREATE VIEW {}.within AS SELECT (1, 2.5) BETWEEN (1, 2) AND (3, 4) AS is_within",
+    "CREATE VIEW {}.chain AS SELECT 1 AS n" + " UNION ALL SELECT 1" * 101,
+)
 """No released version can read these, so they must wait for the end of an upgrade."""
 
 

@@ -65,10 +65,14 @@ _SIMULATORS = {
     "protocol-wide": "protocol_sim --elastic --ingests --add wide",
     "protocol-stall": "protocol_sim --elastic --ingests --add stall",
     "nodes": "node_sim",
+    "missed-changes": "missed_changes",
     "six-nodes": "node_sim --hosts 6",
     **{name: f"{name}_sim" for name in ("advisory", "exclusion", "link", "migration", "publication", "read")},
 }
-_COMPARISONS = ("compare_calls", "compare_queries", "pg_dump", "pitfalls", "fuzz", "text_forms", "rewrites", "grammar", "cliffs")
+_COMPARISONS = (
+    *("compare_calls", "compare_queries", "pg_dump", "pitfalls", "fuzz", "text_forms", "rewrites", "grammar", "cliffs"),
+    *("ways_out", "derived_types", "harmless"),
+)
 
 CHECKS = (
     *(Check("simulators", name, f"tests.sim.{command} {SEARCH}") for name, command in _SIMULATORS.items()),
@@ -87,6 +91,8 @@ CHECKS = (
     Check("regress", "scripts", "tests.differential.regress", 5),
     Check("regress", "isolation", "tests.differential.isolation_specs", 5),
     Check("upgrade", "upgrade", "tests.released.rolling_upgrade", 2),
+    Check("faults", "sessions", f"tests.continuity {SEARCH}"),
+    Check("faults", "growth", f"tests.growth {SEARCH}"),
     Check("faults", "chaos", f"tests.faults.chaos {SEARCH}", 1),
     Check("faults", "crash", f"tests.faults.crash_loop {SEARCH}", 1),
     Check("faults", "damage", "tests.faults.damage --bits 4 --seed {seed}", 1),
