@@ -91,6 +91,8 @@ def parse_target(target: str | os.PathLike[str] | None) -> Target:
     if target is None or target == ":memory:":
         return Target()
     text = os.fspath(target)
+    if not text and not os.path.isdir("db"):
+        raise InterfaceError("the target is empty", hint='Give a URL, "." for a store in this directory, or None for one in memory.')
     if not (text.startswith(_SCHEME) or os.path.isdir(text)):
         if _LIKE_URL.fullmatch(text.strip()):
             text = _SCHEME + text.strip()

@@ -11,6 +11,8 @@ import os
 import secrets
 import select
 import socket
+import struct
+import sys
 import threading
 import time
 from typing import TYPE_CHECKING
@@ -92,6 +94,16 @@ def enable_keepalive(sock: socket.socket) -> None:
     if hasattr(socket, "TCP_USER_TIMEOUT"):
         # Probes are not enough: the kernel sends none while data is unacknowledged, and resends that for a quarter of an hour.
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, SILENCE_MAX_S * 1000)
+
+
+def _let_signals_interrupt(sock: socket.socket) -> None:
+    """Let Ctrl-C end a wait for the socket, although a library such as Polars has set SA_RESTART.
+
+    Linux never restarts a call on a socket that has a timeout (signal(7)), so the socket gets one of 34 years.
+    """
+    if sys.platform == "linux":
+        for option in (socket.SO_RCVTIMEO, socket.SO_SNDTIMEO):
+            sock.setsockopt(socket.SOL_SOCKET, option, struct.pack("ll", 1 << 30, 0))
 
 
 class NoticeText(str):
@@ -186,6 +198,7 @@ class Wire:
         try:
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             enable_keepalive(sock)
+            _let_signals_interrupt(sock)
             if context is not None:
                 wire._encrypt(sock, context, host)
             wire._handshake(target, _exchange_of(password))

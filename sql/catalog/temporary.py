@@ -100,10 +100,10 @@ class TemporaryObjects:
 
     @cached_property
     def names(self) -> dict[str, list[str]]:
-        """The names of the objects in the schema, by their kind."""
+        """The names of the objects in the schema, by their kind.  A table stands for its sequences."""
         found: dict[str, list[str]] = {}
         for (kind, _), each in self._objects.items():
-            if kind != "schema":
+            if kind != "schema" and not (isinstance(each, SequenceDescriptor) and each.owner_table_id):
                 found.setdefault("view" if isinstance(each, TableDescriptor) and each.is_view else kind, []).append(each.name)
         return found
 

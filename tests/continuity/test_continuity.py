@@ -1,5 +1,7 @@
 """Seeds of the search, and the cases of interruptions and fail-overs that it does not generate."""
 
+import subprocess
+import sys
 from collections.abc import Iterator
 from functools import partial
 
@@ -60,6 +62,26 @@ def test_ctrl_c_keeps_the_session_wherever_it_arrives(connection: Connection, na
     for point in range(1, points, points // count + 1):
         interrupt_at(point, work)
         assert value(connection, "SELECT pg_backend_pid()") == pid, point
+
+
+WITH_RESTARTED_CALLS = """
+import signal, sys, dsdb
+connection = dsdb.connect(sys.argv[1], autocommit=True)
+signal.signal(signal.SIGALRM, signal.default_int_handler)
+signal.siginterrupt(signal.SIGALRM, False)
+try:
+    signal.setitimer(signal.ITIMER_REAL, 0.3)
+    connection.execute("SELECT pg_sleep(600)")
+except KeyboardInterrupt:
+    print(connection.execute("SELECT 'cancelled'").fetchall())
+"""
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="other systems restart the call")
+def test_ctrl_c_cancels_although_a_library_restarts_system_calls(node: Node) -> None:
+    """Importing Polars sets SA_RESTART."""
+    done = subprocess.run([sys.executable, "-c", WITH_RESTARTED_CALLS, node.database.dsdb_url], capture_output=True, text=True, timeout=60)
+    assert "cancelled" in done.stdout, done.stderr
 
 
 def test_an_interrupted_commit_ends_its_block(connection: Connection) -> None:

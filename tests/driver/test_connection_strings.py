@@ -19,7 +19,7 @@ URLS = {
 REFUSED = [
     *("Host=a;Password=secret", "host=a;password=secret", "pgsql:host=a", "Data Source=a", "jdbc:postgresql:shop", "postgres:shop"),
     *("host=a password='secret", "host=a port=x", "host=a port=1,2", "hots=a prot=1", "host=/run", "service=a", "host=a shop"),
-    *("localhost:port", ":7432", "a/shop?sslmode=disable", "host=a,port=1"),
+    *("localhost:port", ":7432", "a/shop?sslmode=disable", "host=a,port=1", ""),
 ]
 
 
