@@ -28,6 +28,8 @@ if TYPE_CHECKING:
 _DATA = frozenset({"statement", "example", "parameters", "key", "start_key", "end_key", "least", "greatest", "most_common", "why"})
 """Columns that can have values of rows."""
 LOGS = "dsdb.log*"
+WITHOUT_QUORUM_S = 5
+"""Time limit of each query once the catalogue has not answered."""
 
 
 @click.command("zip")
@@ -89,8 +91,7 @@ def _collect(connection: "Connection", out: zipfile.ZipFile, failures: list[str]
 
     version = connection.execute("SELECT version()").fetchall()
     out.writestr("versions.txt", f"command {__version__}\nnode    {version[0][0]}\n")
-    tables = connection.execute("SELECT relname FROM pg_class WHERE relnamespace = 'system'::regnamespace ORDER BY 1").fetchall()
-    queries = {f"system/{name}.csv": f"SELECT * FROM system.{name}" for (name,) in tables}
+    queries = {f"system/{name}.csv": f"SELECT * FROM system.{name}" for name in _system_tables(connection)}
     for name, query in {**queries, "settings.csv": "SHOW ALL CLUSTER SETTINGS", "problems.csv": "SHOW CONSISTENCY FROM STRUCTURE"}.items():
         try:
             with connection.cursor() as cursor:
@@ -99,6 +100,19 @@ def _collect(connection: "Connection", out: zipfile.ZipFile, failures: list[str]
                 out.writestr(name, _as_csv(columns, cursor.fetchall(), with_data=with_data))
         except Error as error:
             failures.append(f"{name}: {error}")
+
+
+def _system_tables(connection: "Connection") -> list[str]:
+    """Return the names of the node's system tables.  Without a quorum, return those of this version, of which many still answer."""
+    from dsdb.errors import OperationalError
+    from dsdb.sql.catalog.virtual.system_definitions import SYSTEM_DEFINITIONS
+
+    try:
+        rows = connection.execute("SELECT relname FROM pg_class WHERE relnamespace = 'system'::regnamespace ORDER BY 1").fetchall()
+    except OperationalError:
+        connection.execute(f"SET statement_timeout = '{WITHOUT_QUORUM_S}s'")
+        return list(SYSTEM_DEFINITIONS)
+    return [name for (name,) in rows]
 
 
 def _as_csv(columns: list[str], rows: list[tuple[Any, ...]], *, with_data: bool) -> str:
