@@ -8,7 +8,7 @@ a row                binary                             ─▶  struct (`dsdb.sq
 several dimensions   lists with headers                 ─▶  nested lists
 a vector             binary                             ─▶  fixed-size list of floats (`dsdb.sql.types.vector_arrays`)
 
-The values decide the scale of a computed DECIMAL and the depth of lists: all values of a whole result, but only the first batch of a
+The values decide the scale of a computed DECIMAL and the depth of lists: all values of a whole result, but only the first rows of a
 stream.  A later value that does not fit is an error.
 """
 
@@ -16,7 +16,7 @@ import contextlib
 import tempfile
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
-from itertools import chain, islice
+from itertools import chain
 from typing import IO, TYPE_CHECKING
 
 from dsdb.errors import DataError
@@ -34,6 +34,8 @@ if TYPE_CHECKING:
 
 SPOOLED_BYTES_MAX = 16 << 20
 """A larger result that is read twice waits in a temporary file."""
+READ_AHEAD_BYTES = 16 << 20
+"""So much of a stream decides on a scale.  Its first batch is small, and the scale of a quotient varies with its size."""
 
 
 class ArrayShapeError(DataError):
@@ -51,7 +53,7 @@ def for_clients(
     has_nested_lists: bool = True,
     keeps_texts: bool = False,
 ) -> "tuple[pa.Schema, Iterator[pa.RecordBatch]]":
-    """Return a result's schema and batches with the types for clients.  May read the first batch.  Raises DataError, also later.
+    """Return a result's schema and batches with the types for clients.  May read some batches.  Raises DataError, also later.
 
     batches: an iterator is a stream; anything else is a whole result, which is read several times.
     has_structs: False keeps every value exactly: rows and wide decimals as their texts, and arrays as lists with their headers.
@@ -64,7 +66,7 @@ def for_clients(
 
     known = batches
     if isinstance(batches, Iterator) and any(column.type == COMPUTED_NUMERIC or column.type.is_array for column in columns):
-        known = list(islice(batches, 1))
+        known = _first_batches(batches, READ_AHEAD_BYTES if any(column.type == COMPUTED_NUMERIC for column in columns) else 0)
         batches = chain(known, batches)
     converters: dict[int, Callable[[pa.Array], pa.Array]] = {}
     for place, column in enumerate(columns):
@@ -88,6 +90,15 @@ def for_clients(
     arrays = converted(pa.RecordBatch.from_pylist([], schema=schema))
     schema = pa.schema([field.with_type(array.type) for field, array in zip(schema, arrays)], schema.metadata)
     return schema, (pa.RecordBatch.from_arrays(converted(batch), schema=schema) for batch in batches)
+
+
+def _first_batches(batches: "Iterator[pa.RecordBatch]", bytes_min: int) -> "list[pa.RecordBatch]":
+    taken, size = [], 0
+    for batch in batches:
+        taken.append(batch)
+        if (size := size + batch.nbytes) >= bytes_min:
+            break
+    return taken
 
 
 @contextlib.contextmanager

@@ -48,6 +48,14 @@ def small_batches(monkeypatch: pytest.MonkeyPatch) -> None:
     encode = ArrowMessages.of
     monkeypatch.setattr(ArrowMessages, "of", lambda self, batch, _: encode(self, batch, 500))
     monkeypatch.setattr(client_columns, "SPOOLED_BYTES_MAX", 500)
+    monkeypatch.setattr(client_columns, "READ_AHEAD_BYTES", 500)
+
+
+def test_a_stream_of_quotients_takes_its_scale_from_many_batches(connection: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
+    encode = ArrowMessages.of
+    monkeypatch.setattr(ArrowMessages, "of", lambda self, batch, _: encode(self, batch, 500))
+    query = "SELECT 200.0 / n AS x FROM generate_series(1, 300) n"
+    assert connection.execute(query).fetch_record_batch().read_all()["x"].to_pylist() == [x for (x,) in connection.execute(query)]
 
 
 def doubled(last: str, rows: int = 300) -> str:

@@ -39,6 +39,7 @@ def started() -> Iterator[Clients]:
     encode = ArrowMessages.of
     with (
         mock.patch.object(connection, "INLINE_ROWS_MAX", INLINE_ROWS_MAX),
+        mock.patch("dsdb.files.client_columns.READ_AHEAD_BYTES", 0),
         mock.patch.object(ArrowMessages, "of", lambda self, batch, _: encode(self, batch, max(BATCH_BYTES, batch.nbytes // 4))),
         tempfile.TemporaryDirectory() as folder,
         contextlib.closing(Nodes()) as nodes,
