@@ -43,7 +43,7 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
 from dsdb.sql.catalog.placed_objects import placed_objects
-from dsdb.sql.catalog.released.later_characters import FIXED_TABLES_FORMAT, depends_on_letters
+from dsdb.sql.catalog.released.later_characters import FIXED_TABLES_FORMAT, depends_on_letters, has_citext
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
@@ -229,7 +229,7 @@ class Restore:
                     async with session.transaction():
                         await session.step(partial(load.write, files), self._new_ids[table_id])
                         await session.run("COMMIT")
-                self.rows += load.finish()
+                self.rows += load.finish(self.notices)
                 if load.defers_indexes:
                     async with session.transaction():
                         await session.step(partial(load.write_indexes, is_block=False))
@@ -266,7 +266,7 @@ class Restore:
                 load = self._load_of(table_id, contents, job)
                 for files in load.groups:
                     await session.step(partial(load.write, files), self._new_ids[table_id])
-                self.rows += load.finish()
+                self.rows += load.finish(self.notices)
                 if load.defers_indexes:
                     await session.step(partial(load.write_indexes, is_block=True))
             await job.begin_commit()
@@ -332,7 +332,7 @@ class Restore:
 
     def _load_of(self, table_id: int, contents: Contents, job: ImportJob) -> "_Load":
         old = next(table for table in contents.definitions.tables if table.table_id == table_id)
-        return _Load(contents.rows[table_id], old, self._oids, contents.next_values, job)
+        return _Load(contents.rows[table_id], old, self._oids, contents.next_values, job, contents.definitions.format)
 
     def _warn_of_missing_roles(self, contents: Contents) -> None:
         if missing := sorted(name for number, name in contents.definitions.roles.items() if number in self._oids.missing_roles):
@@ -354,8 +354,10 @@ class Restore:
 class _Load:
     """Writes the rows of one table, a group of files in each step."""
 
-    def __init__(self, rows: Rows, old: TableDescriptor, oids: NewOids, next_values: dict[int, int], job: ImportJob) -> None:
-        """old: the table in the backup; next_values: of the sequences, by old ids."""
+    def __init__(self, rows: Rows, old: TableDescriptor, oids: NewOids, next_values: dict[int, int], job: ImportJob, format: int) -> None:
+        """old: the table in the backup; next_values: of the sequences, by old ids; format: of the backup's catalogue."""
+        keyed = [column.type for column in old.columns if any(part.column_id == column.column_id for part in old.primary.columns)]
+        self._has_other_cases = format < FIXED_TABLES_FORMAT and any(map(has_citext, keyed))
         self._rows = rows
         self._old = old
         self._oids = oids
@@ -379,7 +381,7 @@ class _Load:
         await execution.check_and_release_catalog()
         self._begun = files
         table = self._table(execution.catalog)
-        self._source = self._source or RowSource(self._rows, self._old, table, self._oids)
+        self._source = self._source or RowSource(self._rows, self._old, table, self._oids, has_other_cases=self._has_other_cases)
         batches: Iterator[pa.RecordBatch] = self._source.batches(files)
         binder = execution.binder()
         async with open_changes(TableWriter(table, []) if self.defers_indexes else index_writer(table, binder), execution) as changes:
@@ -423,8 +425,11 @@ class _Load:
     def _altered(self) -> SqlError:
         return UndefinedTableError(f'table "{self._old.name}" was dropped or altered while it was restored')
 
-    def finish(self) -> int:
-        """Return the number of rows.  Raises DataCorruptedError if the backup says another."""
+    def finish(self, notices: list[Notice]) -> int:
+        """Add any warning, and return the number of rows.  Raises DataCorruptedError if the backup says another."""
+        if self._source is not None and self._source.may_miss_deletions:
+            keys = f'table "{self._old.name}" has keys with capitals of Unicode 16'
+            notices.append(warning(f"{keys}: if a node under Python 3.14 deleted such a row after the full backup, it is back"))
         if self._rows.row_count not in (None, self._count):
             wanted = counted(self._rows.row_count or 0, "row")
             raise DataCorruptedError(f'the backup should have {wanted} of "{self._old.name}", but its files have {self._count}')

@@ -24,6 +24,7 @@ from dsdb.backup.table_files import read_rows
 from dsdb.files.client_columns import given_type
 from dsdb.sql.catalog.code.named_types import types_within, with_each_type
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
+from dsdb.sql.catalog.released.later_characters import ADDED_CAPITAL
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import DataCorruptedError
 from dsdb.sql.execute.writes.column_casts import ColumnConverter
@@ -40,8 +41,14 @@ from dsdb.storage.encoding.row_codec import decode_datum
 class RowSource:
     """The rows of one table."""
 
-    def __init__(self, rows: Rows, old: TableDescriptor, new: TableDescriptor, oids: NewOids) -> None:
-        """old: the table in the backup; new: the restored one, which has the same columns."""
+    def __init__(self, rows: Rows, old: TableDescriptor, new: TableDescriptor, oids: NewOids, *, has_other_cases: bool) -> None:
+        """old: the table in the backup; new: the restored one, which has the same columns.
+
+        has_other_cases: the saved keys may follow a later version of Unicode.
+        """
+        self._has_other_cases = has_other_cases
+        self.may_miss_deletions = False
+        """Whether a row was kept that may have had another key.  A deletion has only its key, so nothing tells."""
         self._oids = oids
         self._copy = rows.copy
         self._old = old
@@ -55,12 +62,21 @@ class RowSource:
             changed: list[pa.Array] = []
             for keys, newest in self._changed_before(bytes.fromhex(file.end)):
                 changed += [keys] if file.rows else []
-                yield from (self._for_new(self._columns(versions.files, batch)) for versions, batch in newest)
+                for versions, batch in newest:
+                    columns = self._columns(versions.files, batch)
+                    changed += [self._keys(columns)] if file.rows and self._has_other_cases else []
+                    yield self._for_new(columns)
             replaced = pa.concat_arrays(changed) if changed else None
             for batch in read_rows(self._copy.folder, file, None):
                 columns = self._columns(self._copy, batch)
                 whole = self._for_new(columns)
-                yield whole if replaced is None else whole.filter(pc.invert(pc.is_in(self._keys(columns), value_set=replaced)))
+                yield whole if replaced is None else whole.filter(self._are_kept(self._keys(columns), replaced))
+
+    def _are_kept(self, keys: pa.Array, replaced: pa.Array) -> pa.Array:
+        are_kept = pc.invert(pc.is_in(keys, value_set=replaced))
+        if self._has_other_cases and ADDED_CAPITAL.search(b"".join(keys.filter(are_kept).to_pylist()).decode(errors="replace")):
+            self.may_miss_deletions = True
+        return are_kept
 
     def _changed_before(self, end: bytes) -> Iterator[tuple[pa.Array, list[tuple["_Versions", pa.RecordBatch]]]]:
         """Yield the keys below `end` that have versions, and the newest row of each that is not deleted, about a batch at a time."""

@@ -50,7 +50,10 @@ with dsdb.connect("store", autocommit=True) as connection:
         connection.execute(statement)
     for table in {list(CONDITIONS)}:
         connection.execute("INSERT INTO " + table + " (s) SELECT unnest($1::text[])", [{WORDS!a}])
-    connection.execute("BACKUP DATABASE defaultdb INTO '" + input() + "'")
+    connection.execute("CREATE TABLE changed (s CITEXT PRIMARY KEY, n INT); INSERT INTO changed VALUES ('\ua7dc', 1), ('\ua7dcx', 1)")
+    connection.execute(backup := "BACKUP DATABASE defaultdb INTO '" + input() + "'")
+    connection.execute("UPDATE changed SET n = 2 WHERE s = '\ua7dc'")
+    connection.execute(backup + " INCREMENTAL")
     connection.execute("CREATE TABLE doubled (s CITEXT PRIMARY KEY, n INT)")
     connection.execute("INSERT INTO doubled VALUES ('\ua7dc', 1), ('\ua7dcx', 2)")
     strings.lower.__code__ = (lambda text: text).__code__
@@ -89,4 +92,6 @@ def test_a_store_is_corrected_and_keeps_its_duplicates(released: Path, tmp_path:
 def test_a_backup_is_corrected(released: Path, tmp_path: Path) -> None:
     with dsdb.connect(tmp_path, autocommit=True) as connection:
         connection.execute(f"RESTORE DATABASE defaultdb FROM '{released / 'backup'}'")
+        assert [notice.split()[1] for notice in connection.notices if "Unicode 16" in notice] == ['"changed"']
+        assert connection.execute("SELECT s, n FROM changed ORDER BY n").fetchall() == [("\ua7dcx", 1), ("\ua7dc", 2)]
         check_keys(connection)

@@ -9,11 +9,14 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.named_types import types_within
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.text.unicode import LATER_CAPITALS, has_unassigned
+from dsdb.sql.types.sql_type import SqlType
 
 FIXED_TABLES_FORMAT = 6
 """The first format whose nodes all compute keys by Unicode 14."""
 _CHANGED = re.compile(f"[{''.join(LATER_CAPITALS)}\u0295\u0363-\u036f\u0c04\u0f82\u0f83\u1dd3-\u1de6\U00011080\U00011081]")
 """The characters of Unicode 14 that later got a capital, or another class in regular expressions."""
+ADDED_CAPITAL = re.compile("[\u1c89\ua7cb\ua7cc\ua7da\ua7dc\U00010d50-\U00010d65]")
+"""Those of Unicode 16, which Python 3.14 lowered in keys of CITEXT."""
 
 
 def has_later_characters(text: str) -> bool:
@@ -37,11 +40,12 @@ def lettered_columns(table: TableDescriptor, catalog: Catalog) -> set[str]:
     for parent in catalog.ancestors(table.table_id):
         keyed += [column for column in parent.columns if parent.partition_key and column.column_id in parent.partition_key.columns]
     names = {column.name for index, column in parts if index.method and column.type.is_text}
-    return names | {
-        column.name
-        for column in keyed
-        if any((each.subtype or each).definition.extension == "citext" for each in types_within(column.type))
-    }
+    return names | {column.name for column in keyed if has_citext(column.type)}
+
+
+def has_citext(type_: SqlType) -> bool:
+    """Tell whether a type is CITEXT, or has it within."""
+    return any((each.subtype or each).definition.extension == "citext" for each in types_within(type_))
 
 
 def depends_on_letters(table: TableDescriptor, catalog: Catalog) -> bool:
