@@ -86,14 +86,14 @@ def _fits(value: object) -> bool:
 
 
 def _since(value: msgspec.Struct) -> int:
-    """Return the first version that knows the type, extension or access method that a struct names."""
+    """Return the first version that knows the type, extension or access method that a struct names, or computes an index's entries."""
     match value:
         case SqlType():
             return value.name.since
         case ExtensionDescriptor():
             return EXTENSIONS[value.name].since
-        case IndexDescriptor() if value.method:
-            return ACCESS_METHODS[value.method].since
+        case IndexDescriptor():
+            return max(ACCESS_METHODS[value.method].since if value.method else 1, value.filled_in_format)
     return 1
 
 

@@ -38,6 +38,9 @@ _BYTE_CAST = deferrable_pattern(r'(?:::| AS )"char"(?<!\'::"char")', re.IGNORECA
 _INT_CAST = deferrable_pattern(r"(?:::| AS )int(?:eger|4)?\b", re.IGNORECASE)
 """96ead508 cast between "char" and INT by the digit, not by the code of the character."""
 _FORMAT_OF_PATTERNS = 5
+_ROW_BETWEEN = deferrable_pattern(r"\)\s*(?:NOT\s+)?BETWEEN\s*(?:A?SYMMETRIC\s*)?(?:[(\s]*ROW\s*\(|\([^,]*,)", re.IGNORECASE)
+"""bc673a44 compared such rows as whole values, in which a NULL field is the greatest."""
+_FORMAT_OF_ROW_BETWEEN = 6
 
 
 def _texts(index: IndexDescriptor) -> list[str]:
@@ -74,12 +77,19 @@ def _has_corrected_patterns(table: TableDescriptor, index: IndexDescriptor, bodi
     return bool(_CORRECTED_IN_5.search(text) or (is_collated and _COLLATED_MATCHES.search(text)))
 
 
+def _format_of_correction(table: TableDescriptor, index: IndexDescriptor, bodies: list[str]) -> int:
+    """Return the last format in which results that an index needs were corrected; 0 if there is none."""
+    if any(map(_ROW_BETWEEN.search, [*_texts(index), *bodies])):
+        return _FORMAT_OF_ROW_BETWEEN
+    return _FORMAT_OF_PATTERNS if _has_corrected_patterns(table, index, bodies) else 0
+
+
 def is_outdated(table: TableDescriptor, index: IndexDescriptor, names: Names | None) -> bool:
     """Tell whether the entries of an index may differ from what its expressions give.  names: None to ignore users' functions."""
     if not (index.expressions or index.predicate):
         return False
     bodies = _bodies(index, None if names is None else names.catalog)
-    if index.filled_in_format < _FORMAT_OF_PATTERNS and _has_corrected_patterns(table, index, bodies):
+    if index.filled_in_format < _format_of_correction(table, index, bodies):
         return True
     if index.has_corrected_entries:
         return False
@@ -89,5 +99,5 @@ def is_outdated(table: TableDescriptor, index: IndexDescriptor, names: Names | N
 def newly_filled(table: TableDescriptor, index: IndexDescriptor, catalog: CatalogSnapshot) -> IndexDescriptor:
     """Return an index whose entries this version computes.  A mark keeps older nodes from it, so only indexes that need one get it."""
     needs_mark = any(map(_CORRECTED.search, _texts(index))) or bool(indexed_routine_ids(index))
-    format = _FORMAT_OF_PATTERNS if _has_corrected_patterns(table, index, _bodies(index, catalog)) else 0
+    format = _format_of_correction(table, index, _bodies(index, catalog))
     return msgspec.structs.replace(index, has_corrected_entries=needs_mark, filled_in_format=format, collation_version="")
