@@ -115,7 +115,7 @@ class _Retries(msgspec.Struct):
     """What the attempts at a statement outside a block share."""
 
     before: SessionMark
-    calls: CallRecord = msgspec.field(default_factory=CallRecord)
+    calls: CallRecord
     count: int = 0
     start_ts: Timestamp | None = None
     """That of the first attempt, and so its place in the queues for locks."""
@@ -289,9 +289,12 @@ class StatementExecutor:
             check_read_only(statement, session)
         return await self._attempts(session, statement, parameters)
 
-    async def _attempts(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter]) -> Result:
-        """Run a statement in transactions of its own until one succeeds."""
-        services, retries = self._services, _Retries((session.settings, session.sequence_values.copy(), session.last_sequence))
+    async def _attempts(
+        self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], calls: CallRecord | None = None
+    ) -> Result:
+        """Run a statement in transactions of its own until one succeeds.  calls: those of its earlier run."""
+        services = self._services
+        retries = _Retries((session.settings, session.sequence_values.copy(), session.last_sequence), calls or CallRecord())
         past = None if statement.as_of is None else await self._past(session, statement.as_of)
         while True:
             began, session.transaction_id = services.clock(), None
@@ -308,8 +311,9 @@ class StatementExecutor:
                 session.added_rows.take()
                 if isinstance(error, NumericOutOfRangeError) and needs_wide_numerics(error, session) and not session.inputs.is_spent:
                     session.undo_attempt(retries.before)
+                    retries.calls.restart_transaction()
                     with turned_on(WIDE_NUMERICS, session):
-                        return await self._attempts(session, statement, parameters)
+                        return await self._attempts(session, statement, parameters, retries.calls)
                 if not isinstance(error, _REPEATED) and (not is_nan_error(error) or past is not None or session.inputs.is_spent):
                     if isinstance(error, PortError | CorruptionError):
                         raise to_sql_error(error, catalog, execution.access) from error

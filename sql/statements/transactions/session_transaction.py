@@ -77,6 +77,7 @@ with deferrable_imports():
     from dsdb.sql.statements.transactions.numeric_reruns import rerun_widened
     from dsdb.sql.statements.transactions.table_fences import fencing_tables
 
+_AS_OF_IN_BLOCK = "AS OF SYSTEM TIME is not supported for one statement of a transaction"
 ALONE_ATTEMPTS_MAX = 20
 """Transactions of a statement that needs a block of its own; then the client gets 40001."""
 
@@ -204,16 +205,16 @@ class SessionTransactions:
 
     # Statements in a transaction.
 
-    async def run_within(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter]) -> Result:
-        """Run a statement in the open transaction, which is replayed after a conflict.  Raises SqlErrors."""
+    async def run_within(
+        self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], calls: CallRecord | None = None
+    ) -> Result:
+        """Run a statement in the open transaction, which is replayed after a conflict.  calls: of its earlier run.  Raises SqlErrors."""
         transaction, catalogs, cursors = session.transaction, self._services.catalogs, session.cursors
         assert transaction is not None
         if transaction.status is _FAILED:
             raise failed_transaction()
         if statement.as_of is not None:
-            raise FeatureNotSupportedError(
-                "AS OF SYSTEM TIME is not supported for one statement of a transaction", hint="Give it to BEGIN, or commit first."
-            )
+            raise FeatureNotSupportedError(_AS_OF_IN_BLOCK, hint="Give it to BEGIN, or commit first.")
         if transaction.read_only:
             check_read_only(statement, session)
         if cursors.by_name or cursors.results:
@@ -229,7 +230,7 @@ class SessionTransactions:
                 present = await newest_catalog(catalogs)
             if present.version != transaction.rights_version:
                 transaction.use_rights_of(present)
-        calls = transaction.calls = transaction.calls if transaction.is_alone and not transaction.has_queried else CallRecord()
+        calls = transaction.calls = transaction.calls if transaction.is_alone and not transaction.has_queried else calls or CallRecord()
         renewals, lookups = 0, cursors.lookups
         while True:
             began, draft = self._services.clock(), transaction.draft
@@ -263,7 +264,8 @@ class SessionTransactions:
                 if remedying_setting(error) and not has_moved and (not transaction.txn.has_flushed or session.inputs.stream is not None):
                     session.undo_attempt(before)
                     await cursors.close_after(step.cursors)
-                    if (again := await rerun_widened(error, self.run_within, session, statement, parameters, catalog)) is not None:
+                    run = partial(self.run_within, calls=calls)
+                    if (again := await rerun_widened(error, run, session, statement, parameters, catalog)) is not None:
                         return again
                 record_failure(session, transaction, step, error)
                 if not await self.attempts.find_newer_names(session, transaction, error):
@@ -271,8 +273,7 @@ class SessionTransactions:
         if transaction.is_alone or not transaction.may_wait:
             # The caller repeats the whole transaction.
             transaction.journal.close()
-        if not transaction.has_queried:
-            transaction.has_queried = not isinstance(statement.tree, (SetStatement, ShowStatement))
+        transaction.has_queried = transaction.has_queried or not isinstance(statement.tree, (SetStatement, ShowStatement))
         return result
 
     # Statements that control it.

@@ -93,6 +93,29 @@ SELECT (b * b * b)::numeric(38,24) FROM w;
 22003 numeric field overflow
 detail: A field with precision 38, scale 24 must round to an absolute value less than 10^14.
 
+# The second run gets the numbers that the first has taken.
+CREATE SEQUENCE taken;
+---
+CREATE SEQUENCE
+
+SELECT nextval('taken') * b * b * b > 0 AS positive FROM w WHERE id = 2;
+---
+positive
+t
+SELECT 1
+
+BEGIN; DO 'BEGIN PERFORM nextval(''taken'') * b * b * b FROM w WHERE id = 2; END'; COMMIT;
+---
+BEGIN
+DO
+COMMIT
+
+SELECT nextval('taken');
+---
+nextval
+3
+SELECT 1
+
 # A statement that has moved a cursor does not run again.
 BEGIN; DECLARE d CURSOR FOR SELECT generate_series(1, 2);
 ---

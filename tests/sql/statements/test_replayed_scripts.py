@@ -22,13 +22,13 @@ WITH_BLOCKS = [path for path in SCRIPTS if "BEGIN" in (text := path.read_text())
 def test_script_with_replays(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     run_within, differing = SessionTransactions.run_within, []
 
-    async def replay_first(self, session, statement, parameters):
+    async def replay_first(self, session, statement, parameters, calls=None):
         transaction = session.transaction
         if transaction.journal.has_statements and not isinstance(statement.tree, FetchStatement):
             await session.cursors.hold(with_cursors=True)
             await self._replayer.replay(session, transaction, TransactionRetryError("for the test"), 0.0)
             differing.append(transaction.differing)
-        return await run_within(self, session, statement, parameters)
+        return await run_within(self, session, statement, parameters, calls)
 
     monkeypatch.setattr(SessionTransactions, "run_within", replay_first)
     monkeypatch.setattr(replay, "REPLAYS_MAX", 1_000)
