@@ -15,7 +15,7 @@ sub-query also refers to the text of such a column.  Other types with spellings,
         ─▶  SELECT (SELECT day + CASE WHEN r1 IS NULL THEN NULL ELSE term END …) FROM (SELECT *, CAST(term AS VARCHAR) AS r1 FROM t)
 
 The planner has moved all conditions that may move (`dsdb.sql.plan.rewrites.filters`).  A LIMIT keeps the engine from moving others to
-rows for which they may fail, or may tell equal values apart:
+rows for which they may fail, or may tell equal values apart, and into queries where they would grow (`copied_outputs`):
 
     SELECT * FROM (… EXCEPT …) WHERE 12 / k > 3          ─▶   SELECT * FROM (SELECT * FROM (… EXCEPT …) LIMIT barrier) WHERE 12 / k > 3
 
@@ -31,6 +31,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from dsdb.sql.bind.queries.security_barriers import barrier
+from dsdb.sql.duckdb.copied_outputs import queries_copied_too_often
 from dsdb.sql.duckdb.input_order import keep_input_order
 from dsdb.sql.ir.properties import group_aggregates, has_unseen_spellings, is_draw, is_grouped, is_harmless, origin_of, window_calls
 from dsdb.sql.ir.relational import (
@@ -218,11 +219,14 @@ def _with_operands(node: Scalar, change: ChangeScalar) -> Scalar:
 def _fence_conditions(tree: Query, names: Iterator[str]) -> Query:
     """Rewrite a bound query.  names: gives unused ones."""
     nodes = relations_in(tree)
-    if not any(map(_merges_rows, nodes[1:])) or all(is_harmless(each) for node in nodes for each in _conditions(node)):
+    conditions = [each for node in nodes for each in _conditions(node)]
+    may_fail = any(map(_merges_rows, nodes[1:])) and not all(map(is_harmless, conditions))
+    copied = queries_copied_too_often(nodes, conditions)
+    if not may_fail and not copied:
         return tree
 
     def fenced(node: Relational) -> Relational:
-        if not isinstance(node, Derived | CommonTable) or not _needs_fence(node):
+        if not isinstance(node, Derived | CommonTable) or not (node.name in copied or (may_fail and _needs_fence(node))):
             return node
         return replace(node, query=Select(first=Derived(node.query, next(names)), is_star=True, limit=barrier()))
 

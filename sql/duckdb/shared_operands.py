@@ -13,6 +13,7 @@ Not here: the copies that the binder makes (`dsdb.sql.ir.sharing`).
 
 from collections.abc import Callable, Sequence
 
+from dsdb.sql.ir.evaluate import is_fixed
 from dsdb.sql.ir.relational import own_nodes
 from dsdb.sql.ir.scalars import Call, Comparison, Let, Scalar
 from dsdb.sql.ir.sharing import is_evaluated_apart, with_let
@@ -78,5 +79,6 @@ def in_segments(node: Scalar) -> Scalar:
         result = part.with_operands([*part.operands[:at], result, *part.operands[at + 1 :]])
         # The engine must see the outermost operator, which may be the condition of a join.
         if level % SEGMENT_LEVELS == 0 and part is not node:
-            result = start = with_let(result, [start])
+            # A fixed value stays in place, because the printer may have to evaluate the call around it.
+            result = start = result if is_fixed(start) else with_let(result, [start])
     return result

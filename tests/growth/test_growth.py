@@ -27,6 +27,9 @@ def checker() -> Iterator[Checker]:
         ("CASE □ WHEN 1 THEN k WHEN 2 THEN 1 / (k - k) END", "int4", "output"),
         ("(□ * int4_0)", "int4", "views"),
         ("(□ * int4_0)", "int4", "lateral"),
+        ("coalesce(□, numeric_0)", "numeric", "lateral"),
+        ("CASE text_0 WHEN text_0 THEN □ END", "text", "with"),
+        ("jsonb_path_match_tz(jsonb_0, text_0, □, bool_0)", "jsonb", "output"),
     ],
 )
 def test_a_form_that_repeats_its_operand_grows_linearly(checker: Checker, sql: str, code: str, way: str) -> None:
