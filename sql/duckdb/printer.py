@@ -53,6 +53,7 @@ from dsdb.sql.functions.decimals import (
     engine_plain_sum,
     engine_quotient,
     engine_sum,
+    lack_common_type,
     precision_and_scale,
     sum_aggregate_type,
 )
@@ -508,7 +509,9 @@ def _key_for(operator: Comparator) -> Callable[[str, SqlType], str]:
 def _render_quantified(node: Quantified) -> str:
     """Print a value and a query so that the engine compares the value correctly with the query's values."""
     value, rows, ours, theirs = engine_sql(node.operands[0]), render(node.rows), node.operands[0].type, node.rows.type
-    key = _key_for(node.operator) if _has_own_key(ours) or ours.is_array else _comparison_key if NUMERIC in (ours, theirs) else None
+    # The engine would round numbers that lack a common type.
+    is_plain = NUMERIC in (ours, theirs) or lack_common_type((ours, theirs))
+    key = _key_for(node.operator) if _has_own_key(ours) or ours.is_array else _comparison_key if is_plain else None
     if key is not None:
         value, rows = key(value, ours), f"(SELECT {key('v', theirs)} FROM {rows} AS q(v))"
     return f"({value} IN {rows})" if node.is_in else f"({value} {node.operator} {node.rows.kind.name} {rows})"

@@ -123,6 +123,14 @@ def precision_and_scale(type_: SqlType) -> tuple[int, int]:
     return type_.precision, type_.scale or 0
 
 
+def lack_common_type(types: Sequence[SqlType]) -> bool:
+    """Tell whether 38 digits are too few to hold the integers and DECIMAL(p, s) among some types with one scale."""
+    if not any(type_.scale for type_ in types):
+        return False
+    digits = [precision_and_scale(type_) for type_ in types if type_.precision or type_.is_integer]
+    return bool(digits) and reduce(_remainder_width, digits)[0] > PRECISION_MAX
+
+
 TypeRule = Callable[[Sequence[SqlType], Sequence[Any]], SqlType]
 
 
@@ -176,8 +184,11 @@ def engine_name(type_: SqlType) -> str:
 
 
 def engine_arithmetic(operator: str, call: PrintedCall) -> str:
-    """Print a + b, a - b or a * b so that the engine computes it with the precision of the result."""
+    """Print a + b, a - b, a * b or a % b so that the engine computes it with the precision of the result."""
     (left, right), result = call.operands, call.result
+    if operator == "%":
+        # The engine would compute in DOUBLE if the common type of the operands needs more than 38 digits.
+        return f"(CAST({left} AS {engine_name(result)}) % CAST({right} AS {engine_name(result)}))"
     (precision, scale), (other_precision, _) = map(precision_and_scale, call.types)
     is_widened = max(precision, other_precision) <= _INT64_PRECISION < precision_and_scale(result)[0] and not _is_in_64_bits.get()
     first = f"CAST({left} AS DECIMAL({_INT64_PRECISION + 1},{scale}))" if is_widened else left

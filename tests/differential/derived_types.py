@@ -6,7 +6,8 @@ A seed makes a query with one column, and another that differs in its numbers.  
 view and of a view that is replaced, and the field of a record.  Each then gets a value with more digits or letters.  Some numbers are so
 large that their sums and products need more than 38 digits.
 
-Four differences are left out:
+Five differences are left out:
+- Which of 1.5 and 1.50 is their max() depends on the order of the rows, which the engine does not keep.
 - For speed, a CASE or COALESCE within sum() has the largest scale of its alternatives, so the sum may end with more zeros.
 - Except in views, PostgreSQL takes the modifier from the plan, in which `coalesce(a, NULL)` has become `a`.
 - A polymorphic function returns the base type of a domain.
@@ -130,12 +131,15 @@ def draw_query(rng: random.Random) -> tuple[str, str]:
     return query, f"""'{{"{longer}"}}'""" if form.lower().startswith("select array") else f"'{longer}'"
 
 
+def with_other_numbers(query: str) -> str:
+    return re.sub(r"(?<![:\d])\d+\.\d+", r"\g<0>9", query)
+
+
 def scripts(rng: random.Random, query: str, longer: str, type_: str) -> dict[str, list[str]]:
     """Return the statements for each use of a query.  type_: that of its column in PostgreSQL."""
-    other = re.sub(r"(?<![:\d])\d+\.\d+", r"\g<0>9", query)
     body = f"DECLARE r record; c refcursor; BEGIN {rng.choice(ASSIGNMENTS).format(query=query)}; r.x := {longer}; RETURN r.x; END"
     create = rng.choice([f"CREATE TABLE made AS {query}", f"SELECT * INTO made FROM ({query}) q"])
-    view = [f"CREATE VIEW shown AS {query}", f"CREATE OR REPLACE VIEW shown AS {other}", _TYPE_OF.format("shown")]
+    view = [f"CREATE VIEW shown AS {query}", f"CREATE OR REPLACE VIEW shown AS {with_other_numbers(query)}", _TYPE_OF.format("shown")]
     dump = [f"CREATE VIEW shown AS SELECT NULL::{type_} AS x", f"CREATE OR REPLACE VIEW shown AS {query}"]
     kept = [f"CREATE MATERIALIZED VIEW kept AS {query}", "REFRESH MATERIALIZED VIEW kept", _TYPE_OF.format("kept")]
     return {
@@ -158,6 +162,8 @@ class Search(NamedTuple):
         """Return the first difference of each use of a seed's query.  There are none if PostgreSQL refuses the query."""
         rng = random.Random(seed)
         (query, longer), executor = draw_query(rng), rng.choice(EXECUTORS)
+        if self._has_tied_maximum(query) or self._has_tied_maximum(with_other_numbers(query)):
+            return []
         made = self.postgres.run(f"CREATE TABLE made AS {query}; {_TYPE_OF.format('made')}")
         if made.sqlstate:
             return []
@@ -175,6 +181,11 @@ class Search(NamedTuple):
                     break
         self.run_on_both(*_CLEAR)
         return found
+
+    def _has_tied_maximum(self, query: str) -> bool:
+        """Tell whether a query takes max() of equal values with different texts."""
+        ties = query.replace("max(x)", "count(DISTINCT x) < count(DISTINCT x::text)")
+        return ties != query and self.postgres.run(ties).rows == (("t",),)
 
     def run_on_both(self, *texts: str) -> None:
         for peer in self:

@@ -15,7 +15,15 @@ from sqlglot import exp
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.facts import IS_BUILT_IN, VARIABLE
 from dsdb.sql.bind.scalars.binder import Binder, rule
-from dsdb.sql.bind.scalars.coerce import coerce, is_unknown, largest_common_scale, require_equality, require_order, without_relabelling
+from dsdb.sql.bind.scalars.coerce import (
+    coerce,
+    coerce_exactly,
+    is_unknown,
+    largest_common_scale,
+    require_equality,
+    require_order,
+    without_relabelling,
+)
 from dsdb.sql.bind.scalars.conditions import compare, row_of
 from dsdb.sql.bind.scalars.database_order import before_ordering, sorted_value
 from dsdb.sql.bind.scalars.json_building import JSON_AGGREGATES, aggregate_pieces, distinct_aggregate
@@ -41,6 +49,7 @@ from dsdb.sql.functions import FunctionKind, is_aggregate_name, is_window_name
 from dsdb.sql.functions.aggregates.general import OF_ARRAYS, ORDERED_SETS
 from dsdb.sql.functions.aggregates.statistics import SPREADS, is_exact_spread
 from dsdb.sql.functions.casts import CastContext, cast_context
+from dsdb.sql.functions.decimals import SCALE_MAX
 from dsdb.sql.functions.formats import session_zone
 from dsdb.sql.ir.properties import is_group_aggregate, is_set_call, is_window_call
 from dsdb.sql.ir.relational import SubQuery, own_nodes
@@ -115,6 +124,9 @@ def bind_aggregate_call(node: exp.Expr, name: str, arguments: list[exp.Expr], bi
         return distinct_aggregate(name, arguments, order, [*gathered_pieces(name, arguments, inner), constant("", TEXT)], inner)
     with largest_common_scale() if name in ("sum", "avg") and not binder.context.has_wide_numerics else nullcontext():
         name, bound = _aggregated_values(node, name, arguments, inner)
+    if name in ("sum", "avg"):
+        # Such a scale leaves too few digits before the point.
+        bound = [coerce_exactly(each, NUMERIC) if (each.type.scale or 0) > SCALE_MAX else each for each in bound]
     within = node.parent
     if isinstance(within, exp.WithinGroup):
         if name not in ORDERED_SETS:

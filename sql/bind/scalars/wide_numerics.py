@@ -10,9 +10,10 @@ Invariants:
 """
 
 from dsdb.sql.bind.scalars.coerce import coerce_exactly
-from dsdb.sql.functions.decimals import PRECISION_MAX, precision_and_scale
+from dsdb.sql.functions.decimals import PRECISION_MAX, lack_common_type
+from dsdb.sql.ir.relational import Quantified
 from dsdb.sql.ir.rewriting import nodes_in
-from dsdb.sql.ir.scalars import And, Call, ColumnRef, Comparison, InList, Not, Or, Parameter, Scalar, type_of
+from dsdb.sql.ir.scalars import And, Call, Case, ColumnRef, Comparison, InList, Not, Or, Parameter, Scalar, type_of
 from dsdb.sql.types.sql_type import NUMERIC
 
 _GROWING = frozenset({"+", "-", "*", "%", "mod", "round", "trunc", "ceil", "ceiling", "floor", "sum"})
@@ -25,11 +26,8 @@ def may_overflow(node: Scalar) -> bool:
         if node.overload.key == "avg(numeric)":
             return node.operands[0].type.precision is not None
         return node.type.precision == PRECISION_MAX and node.name in _GROWING and node.overload.arguments[0] == "numeric"
-    if not isinstance(node, Comparison | InList) or not any(each.type.scale for each in node.operands):
-        return False
     # The engine compares in a type that has the largest scale.
-    digits = [precision_and_scale(type_) for type_ in map(type_of, node.operands) if type_.precision or type_.is_integer]
-    return bool(digits) and max([p - s for p, s in digits]) + max([s for _, s in digits]) > PRECISION_MAX
+    return isinstance(node, Comparison | InList | Quantified) and lack_common_type(list(map(type_of, node.operands)))
 
 
 def is_of_variables(node: Scalar) -> bool:
@@ -40,10 +38,12 @@ def is_of_variables(node: Scalar) -> bool:
 
 def widened(node: Scalar) -> Scalar:
     """Return a node that computes the same without the limit.  Its written operands have been widened before."""
-    if isinstance(node, And | Or | Not):  # of BETWEEN and NOT IN
+    if isinstance(node, And | Or | Not | Case):  # of BETWEEN, NOT IN and CASE a WHEN b
         return node.with_operands(list(map(widened, node.operands)))
     if not may_overflow(node):
         return node
+    if isinstance(node, Quantified):
+        return node.with_operands([coerce_exactly(node.operands[0], NUMERIC), node.rows])
     if not isinstance(node, Call):
         return node.with_operands([coerce_exactly(each, NUMERIC) for each in node.operands])
     arguments = [coerce_exactly(each, NUMERIC) if each.type.precision else each for each in node.arguments]

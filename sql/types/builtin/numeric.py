@@ -154,6 +154,9 @@ class _Numeric(TypeDefinition):
         return super().engine_from_text(text, type_, f"CAST({udf} AS {self.engine_type(type_)})")
 
     def engine_to_text(self, text: str, type_: SqlType, udf: str) -> str:
+        if type_.scale == DECIMAL_PRECISION_MAX:
+            # The engine omits the zero before the point if the type has no digit there.
+            return f"replace(CAST({text} AS VARCHAR), '.', '0.')"
         return text if type_.precision is None else f"CAST(CAST({text} AS DECIMAL(38,{type_.scale or 0})) AS VARCHAR)"
 
 
