@@ -116,17 +116,22 @@ class Trial:
             assert any(first.is_loss and state.is_held and state.word in first for state in self.states), f"a needless error: {first}"
         for state, old, new in self._differences(client, before):
             said = new if state.word == "currval" else first
-            is_named = isinstance(said, Failure) and state.word in said and (state.is_held or isinstance(client, Alchemy))
+            is_named = isinstance(said, Failure) and _names(said, state) and (state.is_held or isinstance(client, Alchemy))
             assert is_named, f"{state.query} gave {old!r}, now {new!r}, after {first!r}"
 
     def _check_replaced(self, client: Driver, before: list[object], error: Failure) -> None:
         """SQLAlchemy has replaced the connection after an error, which must name all that differs."""
         for state, old, new in self._differences(client, before):
-            assert state.word in error or state.word == "currval", f"{state.query} gave {old!r}, now {new!r}, after {error!r}"
+            assert _names(error, state) or state.word == "currval", f"{state.query} gave {old!r}, now {new!r}, after {error!r}"
 
     def _differences(self, client: Driver, before: list[object]) -> list[tuple[State, object, object]]:
         found = [(state, old, outcome(client.run, state.query)) for state, old in zip(self.states, before)]
         return [(state, old, new) for state, old, new in found if old != new and not (type(old) is type(new) is Failure)]
+
+
+def _names(error: Failure, state: State) -> bool:
+    """Tell whether an error names a state, or the setting from which its default follows."""
+    return state.word in error or ("default_transaction_isolation" in state.word and "isolation_mode" in error)
 
 
 def _pid(client: Driver) -> int:
