@@ -318,8 +318,8 @@ def _check_precision(value: Decimal, result: SqlType) -> Decimal:
     return check_digits(value)
 
 
-def arithmetic(operation: Callable[[Decimal, Decimal], Decimal]) -> Callable[[Sequence[SqlType], SqlType], Callable[..., Decimal]]:
-    """Return a `typed` evaluator (`registry.Overload`) for an exact operation."""
+def arithmetic(operation: Callable[[Decimal, Any], Decimal]) -> Callable[[Sequence[SqlType], SqlType], Callable[..., Decimal]]:
+    """Return a `typed` evaluator (`registry.Overload`) for an operation whose result may not fit its type."""
 
     def make(_: Sequence[SqlType], result: SqlType) -> Callable[[Decimal, Decimal], Decimal]:
         if result == NUMERIC:

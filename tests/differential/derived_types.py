@@ -7,7 +7,7 @@ view and of a view that is replaced, and the field of a record.  Each then gets 
 large that their sums and products need more than 38 digits.
 
 Five differences are left out:
-- Which of 1.5 and 1.50 is their max() depends on the order of the rows, which the engine does not keep.
+- Of 1.5 and 1.50, max(), GROUP BY and EXCEPT may keep either.  In PostgreSQL too, that depends on the plan and the order of the rows.
 - For speed, a CASE or COALESCE within sum() has the largest scale of its alternatives, so the sum may end with more zeros.
 - Except in views, PostgreSQL takes the modifier from the plan, in which `coalesce(a, NULL)` has become `a`.
 - A polymorphic function returns the base type of a domain.
@@ -81,6 +81,7 @@ ASSIGNMENTS = (
 _TYPE_OF = "SELECT format_type(atttypid, atttypmod) FROM pg_attribute WHERE attrelid = '{}'::regclass AND attname = 'x'"
 _CLEAR = ("DROP TABLE IF EXISTS made", "DROP VIEW IF EXISTS shown", "DROP MATERIALIZED VIEW IF EXISTS kept")
 _POLYMORPHIC = re.compile(r"same|array_a|first_value|unnest")
+_CHOOSING = re.compile(r"(SELECT max\(x\) AS x FROM \(|WITH w AS \(|(?=.* EXCEPT ALL ))(?P<input>SELECT .*? AS x FROM t)")
 _DOMAINS = re.compile(r"price|code|numeric5|varchar3")
 _TEXTS = re.compile(r"^(text|character varying|bpchar)(?=(\[\])?$)")
 
@@ -162,7 +163,7 @@ class Search(NamedTuple):
         """Return the first difference of each use of a seed's query.  There are none if PostgreSQL refuses the query."""
         rng = random.Random(seed)
         (query, longer), executor = draw_query(rng), rng.choice(EXECUTORS)
-        if self._has_tied_maximum(query) or self._has_tied_maximum(with_other_numbers(query)):
+        if self._has_ties(query) or self._has_ties(with_other_numbers(query)):
             return []
         made = self.postgres.run(f"CREATE TABLE made AS {query}; {_TYPE_OF.format('made')}")
         if made.sqlstate:
@@ -182,10 +183,11 @@ class Search(NamedTuple):
         self.run_on_both(*_CLEAR)
         return found
 
-    def _has_tied_maximum(self, query: str) -> bool:
-        """Tell whether a query takes max() of equal values with different texts."""
-        ties = query.replace("max(x)", "count(DISTINCT x) < count(DISTINCT x::text)")
-        return ties != query and self.postgres.run(ties).rows == (("t",),)
+    def _has_ties(self, query: str) -> bool:
+        """Tell whether a query chooses among equal values with different texts."""
+        if (found := _CHOOSING.match(query)) is None:
+            return False
+        return self.postgres.run(f"SELECT count(DISTINCT x) < count(DISTINCT x::text) FROM ({found['input']}) q").rows == (("t",),)
 
     def run_on_both(self, *texts: str) -> None:
         for peer in self:

@@ -92,6 +92,8 @@ def _scale_rule(types: Sequence[SqlType], values: Sequence[Any]) -> SqlType:
     if types[0] == NUMERIC or digits is None or digits is NOT_CONSTANT:
         return NUMERIC
     (precision, scale), wanted = decimals.precision_and_scale(types[0]), max(int(digits), 0)
+    if values[0] is not NOT_CONSTANT and precision - scale + wanted + (digits < 0) > decimals.PRECISION_MAX:
+        return NUMERIC
     return decimals.decimal_of(precision - scale + wanted + 1, wanted)
 
 
@@ -101,7 +103,7 @@ def _round_to(mode: str) -> Callable[[Decimal, int], Decimal]:
             return value
         digits = max(min(digits, DIGITS_MAX), -DIGITS_MAX)
         rounded = value.quantize(decimals.unit_of(digits), mode, EXACT)
-        return decimals.check_digits(EXACT.quantize(rounded, decimals.unit_of(max(digits, 0))))
+        return EXACT.quantize(rounded, decimals.unit_of(max(digits, 0)))
 
     return evaluate
 
@@ -143,7 +145,8 @@ def _define_decimals() -> None:
         define(
             f"{name}(numeric, int4) -> numeric",
             engine=partial(_engine_round, name),
-            evaluate=_round_to(mode),
+            evaluate=decimals.arithmetic(_round_to(mode)),
+            typed=True,
             result_rule=_scale_rule,
             short_rule=by_rounding(name),
             on_columns=partial(decimal_columns.rounded, mode),
