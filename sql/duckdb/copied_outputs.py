@@ -12,12 +12,12 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from dsdb.sql.ir.relational import CommonTable, CteReference, Derived, Query, Relational, Select, own_nodes
-from dsdb.sql.ir.scalars import AggregateCall, Call, Cast, ColumnRef, Scalar
+from dsdb.sql.ir.scalars import AggregateCall, ColumnRef, Scalar, column_of
 
 COPIES_MAX = 32
 """Copies of a computed output that one condition may get."""
 TEMPLATE_COPIES = 4
-"""Estimate of how often the SQL of calls and casts repeats a column."""
+"""Estimate of how often templates, macros and the engine's rewrites (as of IN) repeat a column."""
 
 
 class _Definition(NamedTuple):
@@ -69,11 +69,10 @@ def _outputs(owner: str, columns: Sequence[str], query: Query) -> Iterator[tuple
         elif side.limit is None:
             values = dict(side.outputs)
             for name, own in zip(columns, side.columns):
-                if own not in values:
-                    yield name, _Definition(Counter([own]))
+                if source := column_of(values[own]) if own in values else own:
+                    yield name, _Definition(Counter([source]))
                 elif AggregateCall not in map(type, parts := own_nodes(values[own])):
-                    times = TEMPLATE_COPIES if any(isinstance(part, Call | Cast) for part in parts) else 1
-                    yield name, _Definition(_uses([*parts] * times), owner if values[own].operands else None)
+                    yield name, _Definition(_uses([*parts] * TEMPLATE_COPIES), owner if values[own].operands else None)
 
 
 def _uses(parts: Iterable[Scalar]) -> Counter[str]:

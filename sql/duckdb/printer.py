@@ -32,7 +32,7 @@ from dsdb.sql.duckdb.fast_paths import FAST_PATHS
 from dsdb.sql.duckdb.jsonb import by_integer, needed_text
 from dsdb.sql.duckdb.large_values import large_values_in_text, move_to_table
 from dsdb.sql.duckdb.query_printer import QueryPrinter
-from dsdb.sql.duckdb.shared_operands import COPIED_CHARS_MAX, UNCUT_CHARS_MAX, in_segments, with_shared_operands
+from dsdb.sql.duckdb.shared_operands import COPIED_CHARS_MAX, UNCUT_CHARS_MAX, hidden_if_deep, in_segments, with_shared_operands
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions import FunctionKind
 from dsdb.sql.functions.aggregates.ordered_sets import (
@@ -124,7 +124,7 @@ def engine_output(column_sql: str, type_: SqlType) -> str:
 def engine_sql(bound: Scalar) -> str:
     """Print a bound scalar for the engine."""
     text = engine_with_draws(bound, render) or render(bound)
-    if len(text) <= UNCUT_CHARS_MAX or (cut := in_segments(bound)) is bound:
+    if len(text) <= UNCUT_CHARS_MAX or (cut := hidden_if_deep(in_segments(bound))) is bound:
         return text
     return engine_with_draws(cut, render) or render(cut)
 

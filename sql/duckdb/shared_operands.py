@@ -15,9 +15,10 @@ from collections.abc import Callable, Sequence
 
 from dsdb.sql.ir.evaluate import is_fixed
 from dsdb.sql.ir.relational import own_nodes
-from dsdb.sql.ir.scalars import Call, Comparison, Let, Scalar
+from dsdb.sql.ir.scalars import Call, Comparison, Let, Scalar, constant
 from dsdb.sql.ir.sharing import is_evaluated_apart, with_let
 from dsdb.sql.types.engine_operands import Operand, invoked, typed
+from dsdb.sql.types.sql_type import BOOL
 
 COPIED_CHARS_MAX = 120
 """Longest operand that may be copied.  The engine's optimiser does not look into lambdas, so short operands do without."""
@@ -28,6 +29,8 @@ FUSED_CHARS_MAX = 3_000
 """Longest operand that stays in place where a template builds on the parts of an operand, as for paths in JSONB and plain DECIMALs."""
 SEGMENT_LEVELS = 8
 """Levels of a deep scalar that share a lambda."""
+SEARCHED_LEVELS_MAX = 48
+"""Deepest scalar in which the engine may search for common subexpressions."""
 UNCUT_CHARS_MAX = 1_000
 """A scalar with no more SQL is not cut into segments."""
 
@@ -82,3 +85,15 @@ def in_segments(node: Scalar) -> Scalar:
             # A fixed value stays in place, because the printer may have to evaluate the call around it.
             result = start = result if is_fixed(start) else with_let(result, [start])
     return result
+
+
+def hidden_if_deep(node: Scalar) -> Scalar:
+    """Put a deep scalar into the body of one lambda.  This serves the paths that `in_segments` cannot cut, as through a branch of CASE."""
+    level = [node]
+    for _ in range(SEARCHED_LEVELS_MAX):
+        level = [each for part in level if not isinstance(part, Let) for each in part.operands]
+    if not level or any(map(is_evaluated_apart, own_nodes(node))):
+        return node
+    if isinstance(node, Comparison):  # it may be the condition of a join
+        return node.with_operands(list(map(hidden_if_deep, node.operands)))
+    return Let(operands=(constant(True, BOOL), node), type=node.type, is_nullable=node.is_nullable)

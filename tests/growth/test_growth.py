@@ -29,6 +29,8 @@ def checker() -> Iterator[Checker]:
         ("(□ * int4_0)", "int4", "lateral"),
         ("coalesce(□, numeric_0)", "numeric", "lateral"),
         ("CASE text_0 WHEN text_0 THEN □ END", "text", "with"),
+        ("(□ IN (true, false))", "bool", "lateral"),
+        pytest.param("(int4s_0 BETWEEN int4s_0 AND □)", "int4[]", "group", marks=pytest.mark.long),
         ("jsonb_path_match_tz(jsonb_0, text_0, □, bool_0)", "jsonb", "output"),
     ],
 )
