@@ -16,6 +16,7 @@ from dsdb.sql.ir.scalars import (
     Constant,
     InList,
     IsNull,
+    LetValue,
     Not,
     Or,
     Parameter,
@@ -180,7 +181,7 @@ def is_harmless(condition: Scalar) -> bool:
     """Tell whether a condition cannot raise an error for any row."""
     pending = [condition]
     for node in pending:
-        if isinstance(node, Parameter | ColumnRef) or is_constant(node):
+        if isinstance(node, Parameter | ColumnRef | LetValue) or is_constant(node):
             continue
         if not (_is_strict_comparison(node) or isinstance(node, _HARMLESS) or call_of(node) in _HARMLESS_CALLS):
             return False
