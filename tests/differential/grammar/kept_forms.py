@@ -41,6 +41,7 @@ _FORMS = (
     (r"^(CREATE (?:UNIQUE )?INDEX [^(]*)(\(.*?\))(?= WHERE| WITH| INCLUDE| NULLS|$)", r"\1( ( ROW \2 ) )"),
     (r"\) USING HASH\b", ")"),
     (r"^VACUUM ANALYZE VERBOSE\b", "VACUUM"),
+    (r"^(REINDEX .*\b(?:DATABASE|SYSTEM)(?: CONCURRENTLY)?)$", r"\1 a"),  # as in PostgreSQL 16
 )
 """Patterns over tokens with single blanks between them, and their replacements."""
 
