@@ -24,7 +24,7 @@ from dsdb.files.client_columns import for_clients
 from dsdb.files.unique_names import unique_names
 from dsdb.files.writing import ArrowWriter, ParquetFileWriter, RowWriter, json_value
 from dsdb.protocol.messages import Column
-from dsdb.sql.types.sql_type import TEXT, TypeName
+from dsdb.sql.types.sql_type import NUMERIC, TEXT
 from dsdb.sql.types.text_format import format_text
 
 if TYPE_CHECKING:
@@ -248,7 +248,7 @@ def write_parquet(result: Chunks, out: IO[bytes], schema: "pa.Schema") -> int:
 
 def _typed_batches(result: Chunks, schema: "pa.Schema") -> "tuple[pa.Schema, Iterator[pa.RecordBatch]]":
     """Convert to the types for clients.  DECIMALs stay as the node sends them, because a text holds any later value of the stream."""
-    columns = [Column(column.name, TEXT) if column.type.name is TypeName.DECIMAL else column for column in result.columns]
+    columns = [Column(column.name, TEXT) if column.type.plain == NUMERIC else column for column in result.columns]
     return for_clients(columns, schema, result.batches())
 
 

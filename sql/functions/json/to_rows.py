@@ -8,9 +8,9 @@ from dsdb.sql.functions.json.access import as_text, elements, members
 from dsdb.sql.text.characters import BLANKS
 from dsdb.sql.types.array_format import check_dimensions
 from dsdb.sql.types.builtin.arrays import has_list_items
-from dsdb.sql.types.sql_type import SqlType, TypeName
+from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.arrays import Array, from_nested, map_items
-from dsdb.storage.datum import Datum
+from dsdb.storage.datum import Datum, Kind
 
 Reader: TypeAlias = Callable[[str, Any], Datum]
 """(JSON text, the row whose fields stay if an object lacks them, or None) → value."""
@@ -29,7 +29,7 @@ def json_reader(type_: SqlType, parser: Callable[[SqlType], Callable[[str], Datu
         plain, is_string = as_text(text), text.lstrip(BLANKS).startswith('"')
         if plain is None:
             return None
-        if has_json_texts and type_.name is TypeName.UUID:
+        if has_json_texts and type_.kind is Kind.UUID:
             # Arrow has a UUID as 16 bytes.
             return parse(plain.removeprefix("\\x"))
         if is_string or not (fields is not None or type_.is_array):
