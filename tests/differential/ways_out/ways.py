@@ -111,7 +111,7 @@ _READERS: dict[str, Callable[[bytes], Rows]] = {
 
 def _pandas(clients: Clients, query: str) -> Rows:
     columns = [column for _, column in clients.own.execute(query).fetch_df().items()]
-    return list(zip(*[column.values if column.dtype.kind == "M" else column for column in columns]))
+    return list(zip(*[column.to_numpy(column.dtype.base) if column.dtype.kind == "M" else column for column in columns]))
 
 
 def _export(form: str, clients: Clients, query: str) -> Rows:
