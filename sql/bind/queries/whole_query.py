@@ -179,7 +179,7 @@ def _effects(state: QueryState, bound: BoundQuery) -> Effects:
         routines=(*[node.routine for node in nodes if isinstance(node, Call) and node.routine is not None], *built_in),
         has_routines=bool(state.context.called or built_in),
         has_domains=True in [node.is_checked for node in nodes],
-        has_capped_numerics=any(map(_precision_of, nodes)) and any(map(may_overflow, nodes)),
+        has_capped_numerics=any(map(_precision_of, nodes)) and any(map(may_overflow, [node for node in nodes if node.operands])),
     )
 
 

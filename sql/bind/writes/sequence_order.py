@@ -23,7 +23,7 @@ from dsdb.sql.catalog.object_ids import descriptor_id
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.functions.sessions.effects import AWAITED_READS, COLUMN_NUMBER, SEQUENCE_CALLS
 from dsdb.sql.ir.relational import Modify, Output, ValuesList
-from dsdb.sql.ir.rewriting import Tree, column_names, find_nodes, rewritten, with_scalars_rewritten
+from dsdb.sql.ir.rewriting import Tree, column_names, nodes_in, rewritten, with_scalars_rewritten
 from dsdb.sql.ir.scalars import Call, Cast, CellValue, Scalar, case_of, column, constant, constant_of, is_constant
 from dsdb.sql.text.names import name_parts
 from dsdb.sql.types.sql_type import BIGINT, BOOL
@@ -47,9 +47,8 @@ class _SequenceUse(NamedTuple):
 def in_sequence_order(node: Modify, outputs: tuple[Output, ...], names: Names) -> tuple[Modify, tuple[Output, ...]]:
     """Return a write and the outputs of its RETURNING; unchanged unless the order of their uses of sequences may matter."""
     write = write_of(node)
-    own = [*_uses_by_table(write, names), *_uses_in(node.values, names)]
-    of_source, returned = _uses_in([node.source], names), _uses_in([value for _, value in outputs], names)
-    if not _have_conflict([*own, *returned], of_source):
+    own = [*_uses_by_table(write, names), *_uses_in([*node.values, *dict(outputs).values()], names)]
+    if not own or not _have_conflict(own, of_source := _uses_in([node.source], names)):
         return node, outputs
     scalars, source = [rewritten(value, _awaited) for value in node.values], with_scalars_rewritten(node.source, _awaited)
     for numbered in write.actions[0].numbered:
@@ -85,14 +84,17 @@ def _have_conflict(uses: Sequence[_SequenceUse], of_source: Sequence[_SequenceUs
 def _uses_by_table(write: Write, names: Names) -> Iterator[_SequenceUse]:
     """Yield those of serial columns, and of the triggers that fire between two rows."""
     for action in filter(None, [*write.actions, write.conflict.update if write.conflict else None]):
-        yield from [_SequenceUse(each.sequence.name, True) for each in action.numbered if not write.table.columns[each.position].hidden]
+        for each in action.numbered:
+            if not write.table.columns[each.position].hidden:
+                yield _SequenceUse(each.sequence.name, True)
     for trigger, _, call, _ in write.triggers.triggers if write.triggers else ():
         if trigger.is_row and trigger.timing != AFTER and call is not None and _uses_sequences(call.routine, names):
             yield _SequenceUse(None, True)
 
 
 def _uses_in(trees: Iterable[Tree], names: Names) -> list[_SequenceUse]:
-    calls = [call for tree in trees for call in find_nodes(tree, Call)]
+    if not (calls := [node for tree in trees for node in nodes_in(tree) if isinstance(node, Call)]):
+        return []
     built_in = [call for call in calls if call.routine is None and call.name in SEQUENCE_CALLS]
     routines = {call.routine.routine.routine_id: call.routine.routine for call in calls if call.routine is not None}
     return [

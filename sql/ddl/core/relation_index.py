@@ -26,9 +26,10 @@ class _State(NamedTuple):
 
 
 class RelationIndex:
-    """An index for one way to derive keys."""
+    """An index for one way to derive keys.  candidates: picks the relations that can have a key."""
 
-    def __init__(self) -> None:
+    def __init__(self, candidates: Callable[[Iterable[RelationDescriptor]], list[RelationDescriptor]] = list) -> None:
+        self._candidates = candidates
         self._states: dict[int, _State] = {}
         """By database id, the latest one last."""
 
@@ -38,7 +39,7 @@ class RelationIndex:
         """Return a function that lists the relations with a key, oldest first.  keys_of: must look at the descriptor alone."""
         known, relations = (
             self._states.get(database_id, _State()),
-            users_own(catalog, database_id, catalog.unordered_relations(database_id)),
+            self._candidates(users_own(catalog, database_id, catalog.unordered_relations(database_id))),
         )
         held, keys, by_key = dict(zip(map(id, relations), relations)), dict(known.keys), dict(known.by_key)
         toggled: dict[int, list[int]] = {}
@@ -63,7 +64,7 @@ class RelationIndex:
     ) -> Callable[[int], list[RelationDescriptor]]:
         """Do as `finder`, and let other tasks run while it derives keys."""
         known, derived = self._states.get(database_id, _State()), dict[int, frozenset[int]]()
-        for relation in users_own(catalog, database_id, catalog.unordered_relations(database_id)):
+        for relation in self._candidates(users_own(catalog, database_id, catalog.unordered_relations(database_id))):
             if id(relation) not in known.held:
                 derived[id(relation)] = frozenset(keys_of(relation))
                 await pause_after(len(derived))

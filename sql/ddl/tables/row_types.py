@@ -48,7 +48,9 @@ _ROW_ARRAY = r'(?:array_agg\(|ARRAY\[|ARRAY\( ?SELECT )(?:\w+|"[^"]+")(?:\.\*)?[
 """An array of whole rows, which names no type."""
 _FIELD_TAKERS = RelationIndex()
 """Under the key True: the tables and views whose texts may take a field from a row."""
-_ROW_EXPANDERS = RelationIndex()
+_ROW_EXPANDERS = RelationIndex(
+    lambda relations: [each for each in relations if isinstance(each, TableDescriptor) and (each.query or each.policies or each.rules)]
+)
 """The tables and views whose texts `may_expand_rows`, by the ids that may give them a row type."""
 
 
