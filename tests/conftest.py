@@ -44,6 +44,8 @@ STOP_S = 30.0
 PROCESSES = "tests/cluster/"
 """Tests of real processes."""
 SIMULATORS = "tests/sim/"
+MANY_SEEDS = (SIMULATORS, "tests/storage/columnar/test_columnar_model.py")
+"""Workers share the tests of these files."""
 FIRST = (
     *(PROCESSES, "tests/released/", SIMULATORS, "tests/migrate/", "tests/applications/", "tests/lives/", "tests/differential/"),
     *("tests/test_house.py", "tests/sql/"),
@@ -120,7 +122,7 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> object:
 
     class Scheduling(LoadFileScheduling):
         def _split_scope(self, nodeid: str) -> str:
-            if nodeid.startswith(SIMULATORS):
+            if nodeid.startswith(MANY_SEEDS):
                 return nodeid
             return PROCESSES if nodeid.startswith(PROCESSES) else super()._split_scope(nodeid)
 
