@@ -4,6 +4,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, closing
 
 import psycopg
+import trio
 from psycopg.pq import DiagnosticField
 
 from dsdb.sql.errors import SqlError
@@ -15,6 +16,8 @@ from tests.sql.conformance import LocalDatabase
 
 SYNTAX, INTERNAL, CANCELLED = "42601", "XX000", "57014"
 _DIVISION_BY_ZERO = "22012"
+ATTEMPT_S = 10
+"""A changed recursion may never end, also in a form that PostgreSQL refuses."""
 
 
 class Theirs:
@@ -63,7 +66,9 @@ class Ours:
 
     async def attempt(self, text: str) -> Outcome:
         await self.keep("BEGIN")
-        outcome = await self.keep(text)
+        outcome = Outcome(sqlstate=CANCELLED)
+        with trio.move_on_after(ATTEMPT_S):
+            outcome = await self.keep(text)
         await self.keep("ROLLBACK; DEALLOCATE ALL")
         return outcome
 

@@ -75,7 +75,6 @@ async def faults_in(script: Path, postgres: str, seed: int, count: int, counts: 
     faults: list[str] = []
     async with empty_databases(postgres) as (theirs, ours):
         theirs.keep("SET statement_timeout = 1000")  # a changed loop or recursion may never end
-        await ours.keep("SET statement_timeout = 5000")  # also in a form that only dsdb takes
         for statement in statements_of(script):
             chance, tokens = random.Random(f"{seed} {statement}"), tokens_of(statement)
             runs = _may_run(statement)
