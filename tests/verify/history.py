@@ -41,7 +41,7 @@ def code_digest(root: Path) -> str:
 def seeds_in(output: str) -> int:
     """Return how many seeds a search has tried, by its last summary, or else by the lines that begin with a seed."""
     for line in reversed(output.splitlines()):
-        if span := re.match(r"(?:seeds |rounds \d+\.)(\d+) to (?:\d+\.)?(\d+)", line):
+        if span := re.match(r"(?:seeds |rounds \d+\.)(\d+) to (?:\d+\.)?(-?\d+)", line):
             return int(span[2]) - int(span[1]) + 1
         if count := re.search(r"(\d+) +(?:seeds(?!/)|lives|schemas$|statements:|first seed)", line):
             return int(count[1])

@@ -98,3 +98,7 @@ def test_pages_and_results_are_no_code(root: Path, file: str, is_code: bool) -> 
 )
 def test_seeds_are_counted_from_the_output(output: str) -> None:
     assert seeds_in(output) == 3
+
+
+def test_a_search_whose_time_ends_before_its_first_round_has_no_seeds() -> None:
+    assert seeds_in("rounds 70.0 to 70.-1: {}") == 0
