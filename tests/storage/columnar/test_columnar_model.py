@@ -459,6 +459,8 @@ def _compare_plain_lists(history: History) -> None:
     assert named == [key for chunk, _ in history.world.tiers.scan(Family.BLOCK, *SPAN) for key in chunk]
     assert sum(measure.sizes(blocks, SPAN)) == sum(entry.stored_bytes for entry in entries)
     assert sum(measure.row_counts(blocks, SPAN)) == sum(entry.rows for entry in entries)
+    # With the history's small cache, each edge would decode the same keys again.
+    blocks = blocks.checked()
     for edge in EDGES[1:-1]:
         left, right = Span(b"a", edge), Span(edge, b"x")
         both = sum(measure.row_counts(blocks, left)) + sum(measure.row_counts(blocks, right))
