@@ -48,7 +48,16 @@ from dsdb.node.cluster.founding import WAITS
 from dsdb.node.damaged_store import StoreDamagedError
 from dsdb.node.http.access import checked_origin
 from dsdb.node.node import Node
-from dsdb.node.node_config import DEFAULT_HTTP_PORT, DEFAULT_PORT, QUERY_BYTES, NodeConfig, PythonConfig, StartError
+from dsdb.node.node_config import (
+    DEFAULT_HTTP_PORT,
+    DEFAULT_PORT,
+    QUERY_BYTES,
+    NodeConfig,
+    PythonConfig,
+    StartError,
+    default_cache_bytes,
+    default_query_bytes,
+)
 from dsdb.node.shutdown_notice import describe_shutdown
 from dsdb.node.store_directory import check_place, full_disk_at_start
 from dsdb.session.spans import checked_endpoint
@@ -61,8 +70,6 @@ from dsdb.store.store_config import ROWS_CACHE_BYTES
 
 SWITCH_INTERVAL_S = 0.0005
 """How long a thread of the engine or the disk may keep the event loop waiting.  Python's 5 ms would halve the durable writes."""
-CACHE_PART = 16
-"""The column cache gets a sixteenth of the machine's memory: queries need more, and several nodes may share the machine."""
 EXIT_UNEXPECTED = 70
 """An error in dsdb itself (EX_SOFTWARE), or of the disk."""
 CLEAN_STOP_S = 20.0
@@ -197,10 +204,9 @@ def _check_together(config: NodeConfig, key: KeySource | None, *, insecure: bool
 @click.option(
     "--query-memory",
     type=_Mebibytes(min=64),
-    default=QUERY_BYTES >> 20,
-    show_default=True,
     metavar="MIB",
-    help="Memory for the query engine, and for the rows that a query collects; beyond it they go to files.",
+    help="Memory for the query engine, and for the rows that a query collects; beyond it they go to files. "
+    "Default: 1024, or less with little memory.",
 )
 @click.option(
     "--stall-limit",
@@ -262,7 +268,7 @@ def start_command(
     key_command: str | None,
     dead_after: float,
     cache: int | None,
-    query_memory: int,
+    query_memory: int | None,
     stall_limit: float,
     processes: str | None,
     python: bool,
@@ -276,7 +282,7 @@ def start_command(
     insecure: bool,
 ) -> None:
     """Start a node: found a cluster, restart the store's own, or (--join) join one."""
-    cache_bytes = memory_bytes() // CACHE_PART if cache is None else cache << 20
+    cache_bytes = default_cache_bytes(memory_bytes()) if cache is None else cache << 20
     try:
         config = NodeConfig(
             store=None if memory else store,
@@ -292,7 +298,7 @@ def start_command(
             cores=usable_cores(),
             cache_bytes=cache_bytes,
             rows_cache_bytes=min(cache_bytes, ROWS_CACHE_BYTES),
-            query_bytes=query_memory << 20,
+            query_bytes=QUERY_BYTES if query_memory is None else query_memory << 20,
             python=PythonConfig(workers=python_workers, timeout_s=python_timeout, memory_bytes=python_memory << 20) if python else None,
             otlp_endpoint=checked_endpoint(otlp_endpoint) if otlp_endpoint else None,
         )
@@ -303,19 +309,26 @@ def start_command(
     config = _with_readable_store(config, key)
     # Backups and changefeeds contain rows, so only the node's user may read their files, as those of the store.
     os.umask(0o077)
+    count = _count_or_exit(config, processes)
+    if query_memory is None:
+        config = msgspec.structs.replace(config, query_bytes=default_query_bytes(memory_bytes(), count))
     settings = ProcessSettings(node=config, stall_limit_s=stall_limit, log_level=log_level, log_format=log_format, log_stderr=log_stderr)
-    _run_machine(settings, processes)
+    _run_machine(settings, count)
 
 
-def _run_machine(settings: ProcessSettings, wanted: str | None) -> NoReturn:
-    """Run the only node in this process, or supervise several."""
-    config = settings.node
+def _count_or_exit(config: NodeConfig, wanted: str | None) -> int:
+    """Return the number of processes, or exit with the reason why they cannot start."""
     try:
-        count = process_count(config, wanted)
+        return process_count(config, wanted)
     except (StartError, OSError) as error:
         tell(str(error), err=True)
         _last_duties.close()
         sys.exit(1)
+
+
+def _run_machine(settings: ProcessSettings, count: int) -> NoReturn:
+    """Run the only node in this process, or supervise several."""
+    config = settings.node
     if count == 1:
         run_node(settings)
     # The logs in the store belong to the nodes.

@@ -23,13 +23,14 @@ from weakref import WeakValueDictionary
 import pyarrow as pa
 import trio
 
-from dsdb.env import Address
+from dsdb.env import Address, memory_bytes
 from dsdb.env.control_groups import usable_cores
 from dsdb.env.poller import install_poller
 from dsdb.env.watchdog import Watchdog
 from dsdb.large_imports import import_deferred_soon
 from dsdb.node.node import Node
-from dsdb.node.node_config import NodeConfig, PythonConfig, StartError
+from dsdb.node.node_config import CACHE_BYTES, NodeConfig, PythonConfig, StartError, default_cache_bytes, default_query_bytes
+from dsdb.store.store_config import ROWS_CACHE_BYTES
 
 START_S = 120.0
 """Time limit for starting a node.  Recovering the log of a large store takes longest."""
@@ -132,8 +133,18 @@ class EmbeddedNode:
 
     async def _main(self) -> None:
         install_poller()
-        listen = Address("127.0.0.1", 0)
-        config = NodeConfig(store=self._directory, listen=listen, cores=usable_cores(), python=PythonConfig(), owner_token=self.owner_token)
+        memory = memory_bytes()
+        cache_bytes = min(default_cache_bytes(memory), CACHE_BYTES)
+        config = NodeConfig(
+            store=self._directory,
+            listen=Address("127.0.0.1", 0),
+            cores=usable_cores(),
+            cache_bytes=cache_bytes,
+            rows_cache_bytes=min(cache_bytes, ROWS_CACHE_BYTES),
+            query_bytes=default_query_bytes(memory),
+            python=PythonConfig(),
+            owner_token=self.owner_token,
+        )
         self._token = trio.lowlevel.current_trio_token()
         self._node = node = Node(config)
         if self._is_stopping:

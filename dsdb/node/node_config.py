@@ -19,9 +19,24 @@ DRAIN_S = 5.0
 CACHE_BYTES = 512 << 20
 """Default size of the cache of decoded columns."""
 QUERY_BYTES = 1 << 30
-"""Default memory for the query engine, and for the rows that one query collects.  Both spill to files beyond it."""
+"""Memory for the query engine, and for the rows that one query collects, on a large machine.  Both spill to files beyond it."""
+QUERY_BYTES_MIN = 64 << 20
+"""The least that one process works with."""
+PROCESS_BYTES = 512 << 20
+"""About what a process needs beside its budgets: for its code, its plans and RocksDB."""
 JOIN_TIMEOUT_S = 30.0
 """How long a node tries the addresses of --join before it gives up."""
+
+
+def default_cache_bytes(memory_bytes: int) -> int:
+    """Return the size of the column cache for the memory of a machine or container.  Several nodes may share a machine."""
+    return memory_bytes // 16
+
+
+def default_query_bytes(memory_bytes: int, processes: int = 1) -> int:
+    """Return the query memory for the memory of a machine or container.  The engine and the sessions together use it three times."""
+    affordable = (memory_bytes - processes * PROCESS_BYTES) // 5
+    return max(min(affordable, QUERY_BYTES), processes * QUERY_BYTES_MIN)
 
 
 class PythonConfig(msgspec.Struct, frozen=True, kw_only=True):

@@ -22,13 +22,11 @@ from dsdb.coordinator.placement import Locality
 from dsdb.coordinator.view import MACHINE, PROCESS
 from dsdb.env import Address, memory_bytes
 from dsdb.env.control_groups import usable_cores
-from dsdb.node.node_config import NodeConfig, StartError
+from dsdb.node.node_config import QUERY_BYTES_MIN, NodeConfig, StartError
 from dsdb.node.store_directory import PROCESSES, count_processes, has_engine, store_of, sync_directory
 
 PROCESSES_MAX = 256
 """Each node keeps connections to all others."""
-QUERY_BYTES_MIN = 64 << 20
-"""The least memory for the queries of a process, as for a single node."""
 AUTO_BYTES = 1 << 30
 """`auto` starts at most one process for so much of the machine's memory."""
 PORT_MAX = 65_535
