@@ -7,37 +7,31 @@ the largest store afterwards.  Each result is compared with one that `bench.larg
 With --directory the stores are kept, so that later runs can repeat steps without a new load.
 """
 
-import io
 import os
 import random
 import shutil
 import statistics
 import tempfile
 import time
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, closing, contextmanager
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack, closing
 from itertools import islice
 from pathlib import Path
-from typing import Any
 
 import click
 import numpy as np
 import psycopg
-import pyarrow as pa
-from pyarrow import csv
 
-import dsdb
 from bench.bulk import cpu_s
 from bench.large_rows import COLUMNS, TOP, Orders, Rows
-from bench.machine import directory_bytes, other_load, peak_mib, read_machine, reset_peak
+from bench.large_servers import Nodes, Postgres, Server, expect, print_logs
+from bench.machine import directory_bytes
 from bench.sides.dsdb_cluster import read_metrics
 from bench.sides.port import end_servers_on_sigterm
-from bench.sides.postgres import PostgresSide
-from dsdb.cli.processes import NodeProcess
 from dsdb.storage.columnar.blocks.block_rows import BLOCK_ROWS_MAX
 
 ROWS, SMALL_ROWS, BATCH_ROWS = 50_000_000, 100_000, 500_000
-READS, WRITES, LOG_LINES = 500, 200, 60
+READS, WRITES = 500, 200
 IDLE_SHARE, IDLE_S, SETTLE_S = 0.03, 10.0, 1_800.0
 """The nodes have settled once each uses less than this share of a processor for so long.  They get so much time for that."""
 IDLE_TIMES = 5
@@ -47,126 +41,6 @@ PORTIONS = 30
 PAUSES = ("dsdb_gc_pause_worst_seconds", "dsdb_gc_pause_cpu_worst_seconds")
 TOTALS = """SELECT count(*), sum(id), sum(customer), sum(extract(second FROM placed)::int), sum(amount), sum(length(status) + length(note))
     FROM {}"""
-
-
-def expect(what: str, found: object, wanted: object) -> None:
-    """End the run if a result is wrong."""
-    if found != wanted:
-        raise click.ClickException(f"{what}: found {found!r:.500}, expected {wanted!r:.500}")
-
-
-class Server:
-    """A database under test, with one connection of psycopg."""
-
-    name: str
-    connection: psycopg.Connection[Any]
-
-    def pids(self) -> list[int]:
-        """Return the processes that run."""
-        raise NotImplementedError
-
-    def sizes(self) -> str:
-        """Describe memory and disk."""
-        raise NotImplementedError
-
-    def append(self, table: str, rows: pa.Table) -> None:
-        """Add rows in one transaction."""
-        raise NotImplementedError
-
-    def run(self, statement: str, *values: object) -> Rows:
-        """Run a statement, and return its rows."""
-        cursor = self.connection.execute(statement.encode(), values or None)
-        return cursor.fetchall() if cursor.description else []
-
-    @contextmanager
-    def measured(self, label: str) -> Iterator[list[str]]:
-        """Print the costs of a block, and the remarks that it adds to the list."""
-        remarks: list[str] = []
-        before = read_machine()
-        used_s = {pid: before.tree_cpu_s([pid]) for pid in self.pids()}
-        for pid in used_s:
-            reset_peak(pid)
-        begun = time.monotonic()
-        yield remarks
-        seconds, after = time.monotonic() - begun, read_machine()
-        used = sum(after.tree_cpu_s([pid]) - used_s.get(pid, 0.0) for pid in self.pids())
-        if seconds > IDLE_S:
-            remarks.append(f"others used {other_load(before, after, seconds).cores:.1f} cores")
-        click.echo(f"{self.name:9}{label:40}{seconds:9.2f} s{used:9.2f} CPU s  {self.sizes()}  {'; '.join(remarks)}")
-
-
-class Nodes(Server):
-    """Nodes of dsdb whose stores, and addresses, stay in a directory."""
-
-    name = "dsdb"
-
-    def __init__(self, directory: Path, count: int) -> None:
-        self.directory = directory
-        self._addresses = directory / "addresses"
-        known = self._addresses.read_text().split() if self._addresses.exists() else []
-        self.nodes = [NodeProcess(directory / f"node{at + 1}", listen=address, http=True) for at, address in enumerate(known)]
-        self._count = count
-
-    def start(self) -> None:
-        """Start the nodes that have a store, add the missing ones, and connect."""
-        for node in self.nodes:
-            node.launch()
-        for node in self.nodes:
-            node.wait_serving()
-        self.grow(self._count)
-        self.connection = psycopg.connect(f"postgresql://root@{self.nodes[0].address}/defaultdb", autocommit=True)
-
-    def grow(self, count: int) -> None:
-        """Add nodes until there are so many."""
-        while len(self.nodes) < count:
-            others = [node.address for node in self.nodes]
-            self.nodes.append(NodeProcess(self.directory / f"node{len(self.nodes) + 1}", join=others, http=True))
-            self.nodes[-1].start()
-            self._addresses.write_text(" ".join(node.address for node in self.nodes))
-
-    def close(self) -> None:
-        """Stop the nodes cleanly."""
-        for node in self.nodes:
-            node.terminate()
-
-    def pids(self) -> list[int]:
-        return [node.pid for node in self.nodes if node.is_running]
-
-    def sizes(self) -> str:
-        disk = max(directory_bytes(node.store) for node in self.nodes if node.store)
-        return f"{max(map(peak_mib, self.pids()), default=0):6.0f} MiB memory{disk / 2**20:7.0f} MiB disk"
-
-    def append(self, table: str, rows: pa.Table) -> None:
-        with dsdb.connect(f"dsdb://{self.nodes[0].address}", autocommit=True) as connection, connection.cursor() as cursor:
-            expect("rows loaded", cursor.adbc_ingest(table, rows, mode="append"), rows.num_rows)
-
-
-class Postgres(Server):
-    """One PostgreSQL server."""
-
-    name = "postgres"
-
-    def __init__(self, directory: Path) -> None:
-        self._directory = directory / "postgres"
-        self._side = PostgresSide(directory, kv_rows=0, wide_rows=0)
-        self.close = self._side.close
-
-    def start(self) -> None:
-        """Start the server, and connect."""
-        self._side.start()
-        self.connection = self._side.connect()
-
-    def pids(self) -> list[int]:
-        return self._side.servers()
-
-    def sizes(self) -> str:
-        return f"{directory_bytes(self._directory) / 2**20:24.0f} MiB disk"
-
-    def append(self, table: str, rows: pa.Table) -> None:
-        text = io.BytesIO()
-        csv.write_csv(rows, text, csv.WriteOptions(include_header=False))
-        with self.connection.cursor().copy(f"COPY {table} FROM STDIN (FORMAT csv)".encode()) as copy:
-            copy.write(text.getbuffer())
 
 
 class Life:
@@ -452,9 +326,7 @@ def main(steps: Sequence[str], rows: int, batch_rows: int, nodes: int, has_peer:
                 for server in servers if step in PEER_STEPS else servers[:1]:
                     STEPS[step](Life(server, orders, batch_rows))
         except Exception:
-            # A temporary directory takes the logs with it.
-            for log in sorted(directory.glob("node*/dsdb.log")):
-                click.echo("\n".join([f"{log}:", *log.read_text().splitlines()[-LOG_LINES:]]), err=True)
+            print_logs(directory)
             raise
 
 
