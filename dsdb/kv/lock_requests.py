@@ -18,6 +18,7 @@ import msgspec
 
 from dsdb.kv.ids import AttemptId, RangeId
 from dsdb.storage.timestamp import Timestamp
+from dsdb.storage.wanted_columns import WantedColumns
 
 PASSED_KEYS_MAX = 256
 """An attempt keeps its first so many locks in a range through a split or a transfer of the lease.  Its gateway notes the keys."""
@@ -98,6 +99,7 @@ class LockedReadRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """The gateway has noted these keys, so it finds their locks after a split."""
     fails_if_newer: bool = False
     """A version above `ts` ends the transaction.  So the request gets its NewerReply without waiting for the locks."""
+    wanted: WantedColumns = None
 
 
 class LockedReadReply(msgspec.Struct, frozen=True, array_like=True, tag=True):

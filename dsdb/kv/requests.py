@@ -27,6 +27,7 @@ from dsdb.storage.encoding.lookups import Lookups
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MIN_TIMESTAMP, OracleStart, Timestamp
 from dsdb.storage.versions import Intent
+from dsdb.storage.wanted_columns import WantedColumns
 
 NODE_COMMIT_ITEMS_MAX = 512
 """Writes of a NodeCommitRequest, and its checks.  The leaseholder evaluates them without a pause, in some milliseconds."""
@@ -51,6 +52,7 @@ class ReadRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """Which keys the gateway will read next, given these rows."""
     known_ts: Timestamp = MIN_TIMESTAMP
     """If it is set, and `ts` is None, the reply may be fenced (rule 62).  Any issued timestamp will do."""
+    wanted: WantedColumns = None
 
 
 class ReadAhead(msgspec.Struct, frozen=True, array_like=True):
@@ -95,6 +97,7 @@ class ScanRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     lookups: Lookups | None = None
     known_ts: Timestamp = MIN_TIMESTAMP
     """Both as in ReadRequest."""
+    wanted: WantedColumns = None
 
 
 class ScanReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
