@@ -38,6 +38,7 @@ from dsdb.storage.columnar.format.directory_entry import (
 )
 from dsdb.storage.columnar.format.key_run import KeyRun
 from dsdb.storage.columnar.format.pages import sealed
+from dsdb.storage.encoding.references import referring_layout
 from dsdb.storage.encoding.row_codec import RowLayout
 from dsdb.storage.engine.port import WriteBatch
 from dsdb.storage.errors import CorruptionError
@@ -106,11 +107,14 @@ def encode_rows(
 ) -> tuple[bytes, tuple[bytes, ...]]:
     """Encode rows as one block.  Returns its entry, and its chunks in the order of their slots.  The keys must ascend and be distinct.
 
-    Rows that are only deleted need no columns.
+    Rows that are only deleted need no columns.  The columns may be detached ones, without payloads (`reference_batches`).
     """
     rows = len(keys)
     zeros = np.zeros(rows, np.uint64)
     content = Content(keys, zeros, (layout,) if columns else (), zeros, dict(zip(layout.columns, columns)), ([], []))
+    if len(columns) > len(layout.columns) and columns[-1].null_count < rows:
+        layouts, places = (layout, referring_layout(layout)), np.asarray(columns[-1].is_valid()).astype(np.uint64)
+        content = Content(keys, zeros, layouts, places, dict(zip(layouts[1].columns, columns)), ([], []))
     entry, chunks = encode_block(content, 0, in_pages=in_pages)
     return encode_entry(entry), tuple([chunks[slot] for slot in sorted(chunks)])
 

@@ -36,6 +36,7 @@ from dsdb.storage.columnar.blocks.block_rows import (
 )
 from dsdb.storage.columnar.format.directory_entry import BlockEntry, decode_entry
 from dsdb.storage.columnar.format.history import History
+from dsdb.storage.encoding.references import with_referring
 from dsdb.storage.encoding.row_codec import RowLayout
 from dsdb.storage.encoding.row_head import LAYOUT_ID_BYTES
 from dsdb.storage.engine.port import WriteBatch
@@ -99,6 +100,7 @@ def fold(
     """
     assert threshold <= resolved, (threshold, resolved)
     rest = Span(span.start if start is None else max(start, span.start), span.end)
+    layouts = with_referring(layouts)
     candidates = _Candidates(_keys_of(blocks, rest, resolved), layouts)
     removed = written = versions = count = grown = 0
     while count < blocks_max and (first := candidates.peek()) is not None:

@@ -316,9 +316,11 @@ def _content_of(blocks: Blocks, intents: Sequence[IntentRows], changes: _Changes
     if not count:
         return EMPTY
     parts: dict[LayoutColumn, list[pa.Array]] = {}
+    places = []
     for intent, rows in changes.by_intent(intents):
         chosen = pa.array(rows)
+        places.append(blocks.layout_places(intent.entry)[rows])
         for column, array in blocks.arrays(intent.entry).items():
             parts.setdefault(column, []).append(array.take(chosen))
     columns = {column: pa.concat_arrays(arrays) for column, arrays in parts.items()}
-    return Content(changes.keys, np.full(count, ts, np.uint64), intents[0].entry.layouts, np.zeros(count, np.uint64), columns, ([], []))
+    return Content(changes.keys, np.full(count, ts, np.uint64), intents[0].entry.layouts, np.concatenate(places), columns, ([], []))
