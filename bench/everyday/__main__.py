@@ -4,10 +4,10 @@
 
 An operation is one call of an ORM: mostly one statement, else several or a transaction.  Each run has other values.  They are sent as
 parameters, as SQLAlchemy does, and as literals in the text, as Django does.  Then pgbench and sysbench run, and at last the
-ordinary statements on skewed tables (`--only skewed`), which need an optimiser that sees values.
+ordinary statements on skewed tables (`--only skewed`), which need an optimiser that sees values, and those on wide rows (`--only wide`).
 
 Goals: a geometric mean of at most 2.5 times PostgreSQL's latency, none above 8, and with literals at most 1.3 times the time.
-With `--only "pgbench -S" --clients 8 --nodes 1`, half of PostgreSQL's rate.
+On wide rows, 3.5 and 10 times.  With `--only "pgbench -S" --clients 8 --nodes 1`, half of PostgreSQL's rate.
 """
 
 import itertools
@@ -24,25 +24,26 @@ from typing import NamedTuple
 import click
 import psycopg
 
-from bench.everyday import ordinary, recording, report, shop, tools
+from bench.everyday import ordinary, recording, report, shop, tools, wide
 from bench.everyday.replay import OURS, REFERENCE, WARM_UP, Measured, Run, measure
 from bench.everyday.skewed import ROWS_MIN, Skewed
 from bench.sides.dsdb_cluster import NODES, SYSTEM_RANGE, DsdbSide
 from bench.sides.port import SideMissing, end_servers_on_sigterm
 from bench.sides.postgres import PostgresSide
 from bench.table import keep
+from bench.wide_schema import WideSchema
 
 RUNS, TURNS, SECONDS = 30, 3, 2
 SKEWED_ROWS = (300_000, 3_000_000)
 """The sizes whose figures are kept."""
-NAMES = [*recording.NAMES, *tools.LOADS, *ordinary.NAMES]
+NAMES = [*recording.NAMES, *tools.LOADS, *ordinary.NAMES, *wide.NAMES]
 
 
 @click.command()
 @click.option("--against", metavar="COMMIT", help="Also compare with the nodes of another commit.")
 @click.option("--only", metavar="NAME", multiple=True, help="Only the operations and tools whose names contain this; may be repeated.")
 @click.option("--no-tools", is_flag=True, help="Leave out pgbench and sysbench.")
-@click.option("--scale", type=click.FloatRange(0.01, 10), default=1.0, show_default=True, help="Share of the shop's usual rows.")
+@click.option("--scale", type=click.FloatRange(0.01, 10), default=1.0, show_default=True, help="Of the shop and the wide tables.")
 @click.option("--rows", type=click.IntRange(min=ROWS_MIN), default=SKEWED_ROWS[0], show_default=True, help="Of the largest skewed table.")
 @click.option("--no-analyze", is_flag=True, help="Do not run ANALYZE on dsdb's skewed tables.")
 @click.option("--runs", type=click.IntRange(min=1), default=RUNS, show_default=True, help="Timed runs of each operation in each form.")
@@ -78,11 +79,12 @@ def main(
         figures = orm_operations(databases, [name for name in names if name in recording.NAMES], shop.sizes_of(scale), timing)
         figures += loads(databases, [name for name in names if name in tools.LOADS], seconds, turns, clients)
         skewed = ordinary_statements(databases, [name for name in names if name in ordinary.NAMES], rows, timing, analyzes=not no_analyze)
+        figures += wide_statements(databases, [name for name in names if name in wide.NAMES], scale, timing)
     click.echo("".join(f"\n{name}: {value}; {compared}" for name, value, compared in [*figures, *skewed]))
     if databases.has_failed:
         raise click.ClickException("dsdb has failed, as printed above")
     if not elsewhere and nodes == NODES and runs >= RUNS and turns >= TURNS:
-        kept = figures if not only and scale == 1 and seconds >= SECONDS else []
+        kept = figures if (not only or names == wide.NAMES) and scale == 1 and seconds >= SECONDS else []
         for figure in kept + (skewed if set(ordinary.NAMES) <= set(names) and rows in SKEWED_ROWS and not no_analyze else []):
             keep(*figure)
 
@@ -162,6 +164,22 @@ def ordinary_statements(databases: Databases, names: Sequence[str], rows: int, t
     runs = {name: ordinary.runs(name, data, 2 * (WARM_UP + timing.runs)) for name in names}
     measured = _measured(databases, runs, list(data.sizes), timing)
     return list(report.ratio_figures(f"statements on {rows:,} skewed rows", measured, databases.peers))
+
+
+def wide_statements(databases: Databases, names: Sequence[str], scale: float, timing: Timing) -> list[report.Figure]:
+    """Fill the wide tables, and measure some statements."""
+    if not names:
+        return []
+    begun, orders = time.monotonic(), round(WideSchema().orders * scale)
+    data = WideSchema(orders, orders // wide.ORDERS_PER_DOCUMENT)
+    with ThreadPoolExecutor() as threads:
+        list(threads.map(data.install, databases.urls().values()))
+    databases.execute(wide.AUDIT)
+    tools.execute(databases.postgres.address, ["CHECKPOINT"])
+    click.echo(f"\n{sum(data.sizes.values()):,} wide rows loaded in {time.monotonic() - begun:.0f} s\n")
+    runs = {name: wide.runs(name, data, 2 * (WARM_UP + timing.runs)) for name in names}
+    measured = _measured(databases, runs, list(data.sizes), timing)
+    return list(report.ratio_figures("statements on wide rows", measured, databases.peers, report.WIDE_GOALS))
 
 
 def _measured(databases: Databases, runs: Mapping[str, Sequence[Run]], tables: Sequence[str], timing: Timing) -> list[Measured]:

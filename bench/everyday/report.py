@@ -7,7 +7,7 @@ from typing import NamedTuple
 from bench.everyday.replay import FORMS, LITERALS, OURS, PARAMETERS, REFERENCE, Measured, overall
 
 NAME_WIDTH = 37
-MEAN_GOAL, WORST_GOAL, LITERALS_GOAL = 2.5, 8, 1.3
+GOALS, WIDE_GOALS, LITERALS_GOAL = "goal 2.5×, at most 8×", "goal 3.5×, at most 10×", 1.3
 
 
 class Figure(NamedTuple):
@@ -35,15 +35,14 @@ def _cell(value: float | None, width: int, digits: int) -> str:
     return f"{'failed':>{width}}" if value is None else f"{value:{width}.{digits}f}"
 
 
-def ratio_figures(title: str, measured: Sequence[Measured], peers: Sequence[str]) -> Iterator[Figure]:
+def ratio_figures(title: str, measured: Sequence[Measured], peers: Sequence[str], goals: str = GOALS) -> Iterator[Figure]:
     """Yield the geometric mean and the highest ratio for each form.  peers: other commits."""
     for form in FORMS:
         if (ours := overall({each.name: each.ratio(OURS, form) for each in measured})) is None:
             continue
         theirs = {peer: overall({each.name: each.ratio(peer, form) for each in measured}) for peer in peers}
         compared = [f"at most {ours[1]:.1f}× ({ours[2]})", *(f"{peer} {found[0]:.1f}×" for peer, found in theirs.items() if found)]
-        goal = f"goal {MEAN_GOAL}×, at most {WORST_GOAL}×"
-        yield Figure(f"{title} with {form}, 1 client", f"{ours[0]:.1f}× postgres's time", ", ".join([*compared, goal]))
+        yield Figure(f"{title} with {form}, 1 client", f"{ours[0]:.1f}× postgres's time", ", ".join([*compared, goals]))
 
 
 def statement_figures(measured: Sequence[Measured], peers: Sequence[str]) -> Iterator[Figure]:

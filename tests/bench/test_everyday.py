@@ -40,3 +40,4 @@ def test_dsdb_answers_all_operations_as_postgres_does() -> None:
     assert done.returncode == 0, done.stdout + done.stderr
     assert sum(line.startswith(("django: ", "sqlalchemy: ")) for line in done.stdout.splitlines()) >= 30
     assert sum(line.startswith("skewed: ") for line in done.stdout.splitlines()) >= 50
+    assert sum(line.startswith("wide: ") for line in done.stdout.splitlines()) >= 27
