@@ -25,7 +25,7 @@ from typing import Any, NoReturn
 import msgspec
 
 from dsdb.sql.errors import InvalidTextError, NumericOutOfRangeError, StatementTooComplexError, UnsupportedEscapeError
-from dsdb.sql.text.characters import capped_int
+from dsdb.sql.text.characters import capped_int, is_digits
 from dsdb.sql.types.json_nesting import containers_in, decoded, is_deeper, printed
 
 JSONB_DEPTH_MAX, JSON_DEPTH_MAX = 1_000, 10_000
@@ -102,7 +102,7 @@ def normalised(text: str) -> str:
         value = decoded(_read_texts, within_depth(text, JSONB_DEPTH_MAX))
         if "\\u0000" in text and _any_scalar(value, lambda scalar: isinstance(scalar, str) and "\0" in scalar):
             raise UnsupportedEscapeError("unsupported Unicode escape sequence", detail="\\u0000 cannot be converted to text.")
-        if len(text) > _DIGITS_MAX and _any_scalar(value, lambda scalar: type(scalar) is int and abs(scalar) >= _INTEGER_END):
+        if len(text) > _DIGITS_MAX and _has_huge_integer(text, value):
             raise NumericOutOfRangeError("value overflows numeric format")
         return _printed(value)
     except (msgspec.DecodeError, json.JSONDecodeError):
@@ -110,6 +110,13 @@ def normalised(text: str) -> str:
         raise InvalidTextError(
             "invalid input syntax for type json", detail="Unicode high surrogate and low surrogate must be a pair."
         ) from None
+
+
+def _has_huge_integer(text: str, value: Any) -> bool:
+    """Tell whether an integer has too many digits.  These would fill one of the text's pieces, which are far cheaper to test."""
+    size = _DIGITS_MAX // 2
+    has_digits = any(is_digits(text[at : at + size]) for at in range(0, len(text), size))
+    return has_digits and _any_scalar(value, lambda scalar: type(scalar) is int and abs(scalar) >= _INTEGER_END)
 
 
 def _any_scalar(value: Any, has_property: Callable[[Any], bool]) -> bool:

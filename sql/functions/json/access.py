@@ -11,7 +11,7 @@ Invariants:
 import json
 import re
 from collections.abc import Sequence
-from typing import TypeAlias
+from typing import Any, TypeAlias
 
 import msgspec
 
@@ -39,6 +39,11 @@ def _elements(text: str) -> list[msgspec.Raw]:
         return _read_elements(text)
     except RecursionError:
         return list(map(msgspec.Raw, split_parts(text)[0]))
+
+
+def outer_level(text: str) -> Any:
+    """Return a JSONB as a dict or a list whose items stay texts, as `Raw`.  A scalar stays one itself.  `jsonb_text` prints all three."""
+    return _members(text) if text[0] == "{" else _elements(text) if text[0] == "[" else msgspec.Raw(text.encode())
 
 
 def members(text: str) -> dict[str, str] | None:

@@ -2,13 +2,16 @@
 
 Invariants:
 - Every function takes and returns JSONB texts, and changes nothing but what its name says.
+- Members that a function does not look into stay texts (`outer_level`), so that Python does no work for their values.
 """
 
-from collections.abc import Generator, Sequence
+from collections.abc import Container, Generator, Sequence
 from typing import Any
 
+import msgspec
+
 from dsdb.sql.errors import InvalidParameterError, InvalidTextError, NullNotAllowedError, ProgramLimitError
-from dsdb.sql.functions.json.access import INDEX, Path
+from dsdb.sql.functions.json.access import INDEX, Path, outer_level
 from dsdb.sql.types.json_nesting import containers_in, printed
 from dsdb.sql.types.json_text import json_typeof, jsonb_text, value_of
 
@@ -18,7 +21,11 @@ FILLED_NULLS_MAX = 1_000_000
 
 def contains(left: str, right: str) -> bool:
     """Return whether `left @> right`."""
-    whole, part = value_of(left), value_of(right)
+    part = value_of(right)
+    if left[0] == right[0] == "{":
+        members = outer_level(left)
+        return all(key in members and _contains(value_of(str(members[key], "utf-8")), wanted) for key, wanted in part.items())
+    whole = value_of(left)
     # An array contains a scalar that is one of its elements, but only at the top.
     return _contains(whole, [part] if isinstance(whole, list) and not isinstance(part, list | dict) else part)
 
@@ -58,23 +65,29 @@ def _is_same(value: Any, scalar: Any) -> bool:
 
 def has_key(text: str, key: str) -> bool:
     """Return whether a value has a key: as a member of an object, a string in an array, or the string itself."""
-    value = value_of(text)
-    return key in value if isinstance(value, dict | list) else isinstance(value, str) and value == key
+    return key in _keys(text)
 
 
 def has_any_key(text: str, keys: Path) -> bool:
     """Return whether a value has one of the keys of a text[]."""
-    return any(has_key(text, key) for key in keys if key is not None)
+    own = _keys(text)
+    return any(key in own for key in keys if key is not None)
 
 
 def has_all_keys(text: str, keys: Path) -> bool:
     """Return whether a value has all keys of a text[], except for its NULLs."""
-    return all(has_key(text, key) for key in keys if key is not None)
+    own = _keys(text)
+    return all(key in own for key in keys if key is not None)
+
+
+def _keys(text: str) -> Container[object]:
+    value = outer_level(text) if text[0] == "{" else value_of(text)
+    return value if isinstance(value, dict | list) else [value]
 
 
 def joined(left: str, right: str) -> str:
     """Concatenate two values: objects by their members, others as arrays."""
-    one, other = value_of(left), value_of(right)
+    one, other = outer_level(left), outer_level(right)
     if isinstance(one, dict) and isinstance(other, dict):
         return jsonb_text({**one, **other})
     return jsonb_text([*(one if isinstance(one, list) else [one]), *(other if isinstance(other, list) else [other])])
@@ -91,7 +104,7 @@ def without_keys(text: str, keys: Path) -> str:
 
 
 def _without(text: str, keys: Sequence[str | None]) -> str:
-    value = value_of(text)
+    value = outer_level(text) if text[0] == "{" else value_of(text)
     if isinstance(value, dict):
         return jsonb_text({key: item for key, item in value.items() if key not in keys})
     if isinstance(value, list):
@@ -101,7 +114,7 @@ def _without(text: str, keys: Sequence[str | None]) -> str:
 
 def without_element(text: str, index: int) -> str:
     """Remove an element from an array."""
-    value = value_of(text)
+    value = outer_level(text)
     if isinstance(value, dict):
         raise InvalidParameterError("cannot delete from object using integer index")
     if not isinstance(value, list):
@@ -118,7 +131,7 @@ def without_path(text: str, path: Path) -> str:
 
 def set_at(text: str, path: Path, new: str, creates: bool = True) -> str:
     """Replace the value at a path.  creates: add it if only its last step is missing."""
-    value = value_of(new)
+    value = outer_level(new)
 
     def change(place: Any, key: Any, is_there: bool) -> None:
         if is_there:
@@ -131,7 +144,7 @@ def set_at(text: str, path: Path, new: str, creates: bool = True) -> str:
 
 def insert_at(text: str, path: Path, new: str, is_after: bool = False) -> str:
     """Insert a value before or after an element of an array, or as a new member of an object."""
-    value = value_of(new)
+    value = outer_level(new)
 
     def change(place: Any, key: Any, is_there: bool) -> None:
         if isinstance(place, dict):
@@ -171,16 +184,23 @@ def with_member(text: str | None, first: str | int | None, rest: Path, new: str 
     if first is None or None in rest:
         raise NullNotAllowedError("jsonb subscript in assignment must not be null")
     steps = [str(step) for step in (first, *rest)]
-    whole: Any = value_of(text) if text is not None else [] if isinstance(first, int) else {}
+    whole: Any = outer_level(text) if text is not None else [] if isinstance(first, int) else {}
     place = whole
     for number, step in enumerate(steps, start=1):
         key, is_there = _slot(place, step, number)
         if number == len(steps):
-            place[key] = None if new is None else value_of(new)
+            place[key] = None if new is None else outer_level(new)
         elif not is_there:
             place[key] = [] if INDEX.fullmatch(steps[number]) else {}
-        place = place[key]
+        place = _entered(place, key)
     return jsonb_text(whole)
+
+
+def _entered(place: Any, key: str | int) -> Any:
+    """Replace an item of an `outer_level` by its own, and return that."""
+    if isinstance(place[key], msgspec.Raw):
+        place[key] = outer_level(str(place[key], "utf-8"))
+    return place[key]
 
 
 def _slot(place: Any, step: str, number: int) -> tuple[str | int, bool]:
@@ -216,7 +236,7 @@ def _add(place: Any, key: Any, value: Any) -> None:
 
 def _changed(text: str, path: Path, change: Any, what: str) -> str:
     """Call `change(object or array, key or index, whether it is there)` at the end of a path, if the steps before it exist."""
-    value, steps = value_of(text), path
+    value, steps = outer_level(text), path
     if not isinstance(value, dict | list):
         raise InvalidParameterError(f"cannot {what} scalar")
     place = value
@@ -236,7 +256,7 @@ def _changed(text: str, path: Path, change: Any, what: str) -> str:
         if number == len(steps):
             change(place, key, is_there)
         elif is_there:
-            place = place[key]
+            place = _entered(place, key)
         else:
             return text
     return jsonb_text(value)
