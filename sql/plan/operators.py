@@ -128,6 +128,13 @@ class Values(Operator, frozen=True, kw_only=True, eq=False):
     table: list[tuple[Datum, ...]] | None = None
 
 
+class IntersectedIndex(NamedTuple):
+    """A further index in which a scan's rows must have entries.  entries_max: a run that finds more does without it."""
+
+    path: IndexPath
+    entries_max: int
+
+
 class Scan(Operator, frozen=True, kw_only=True, eq=False):
     """Reads the rows of a table that lie in some spans of its primary key, or of an index.
 
@@ -150,6 +157,8 @@ class Scan(Operator, frozen=True, kw_only=True, eq=False):
     is_covering: bool = False
     entry_conditions: tuple[Scalar, ...] = ()
     """Those of the conditions that are tested on the entries of the index, before their rows are fetched."""
+    intersected: tuple[IntersectedIndex, ...] = ()
+    """These only spare lookups.  The conditions are tested all the same."""
     is_ordered: bool = False
     is_backwards: bool = False
     first_rows: int = 0

@@ -2,6 +2,7 @@
 
 Blocks have eight rows in several pages and runs, record batches a few rows, writes of four rows are large, and semi-joins always apply.
 Equal queries run in different ways: locally, as broadcast or hash joins, repartitioned, gathered, and with late materialisation.
+Indexes are intersected if that spares any lookup.
 
 with small_sizes(): dsdb.connect()                       an embedded node
 python -m tests.differential.small_sizes start …         `dsdb start`, as the launcher of a `ProcessCluster`
@@ -25,6 +26,7 @@ from dsdb.sql.execute.engine_queries import local_semi_joins
 from dsdb.sql.execute.operators import bulk_limits, scans
 from dsdb.sql.plan.engine.select import BroadcastPlans, SelectPlan
 from dsdb.sql.plan.runs import distributed_joins, late_materialisation, semi_joins, strategy, text_codes
+from dsdb.sql.plan.tree import scans as planned_scans
 from dsdb.sql.ports.stages import TableScan
 from dsdb.storage.columnar.format import chunk
 from dsdb.storage.columnar.nearest import search
@@ -112,6 +114,8 @@ def small_sizes() -> Iterator[None]:
             (scans, "BATCH_ROWS_MAX", 2),
             (scans, "FILTERED_ROWS_MIN", 1),
             (scans, "BATCHED_ROWS_MAX", 2),
+            (planned_scans, "INTERSECTION_COST", -planned_scans.SPAN_COST),
+            (planned_scans, "INTERSECTED_ENTRY_COST", 0.001),
             (late_materialisation, "ROWS_MIN", 1),
             (late_materialisation, "LOOKUP_ROWS", 1),
             (late_materialisation, "SPARED_COLUMNS_MIN", 0),

@@ -91,7 +91,7 @@ def _inner_plans(operator: NestedLoop | Filter | Project) -> list[_Joined] | Non
 
 def is_plain(scan: Scan) -> bool:
     """Tell whether a scan only reads keys or spans that are known before it begins."""
-    return scan.lock is None and scan.search is None and scan.nearest is None and scan.access.skipped is None
+    return scan.lock is None and scan.search is None and scan.nearest is None and scan.access.skipped is None and not scan.intersected
 
 
 class _LookupPlan:

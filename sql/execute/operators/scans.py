@@ -3,6 +3,7 @@
     whole keys   get ────────────────────────────────────────┐
     spans        scan some rows, then up to four times as many ──┴─▶ of an index that lacks columns: get the rows ─▶ conditions
                  a skipped column: first find its values, one request each
+                 an intersection: first read the further indexes, and get only the rows that all of them have
     a search     the next keys from inverted indexes ─▶ get the rows ─▶ conditions
 
 A scan reads only keys if it needs no values: for a long OFFSET, for a consumer that counts, for entries that end with their row's key,
@@ -33,7 +34,7 @@ from dsdb.sql.execute.operators.steps import Step, filtering, through
 from dsdb.sql.ir.evaluate import ScalarWriter
 from dsdb.sql.plan.access.spans import SPANS_MAX
 from dsdb.sql.plan.operators import ReadPresent, Scan
-from dsdb.sql.plan.tree.scans import LOOKUP_COST, SKIP_COST
+from dsdb.sql.plan.tree.scans import BYTES_OF_ROW, LOOKUP_COST, SKIP_COST
 from dsdb.sql.ports.transactions import LockStrength, SpanScan
 from dsdb.sql.resources.worker_thread import BYTES_MAX, run_in_thread
 from dsdb.sql.session.context.counts import ScanCounter
@@ -62,8 +63,6 @@ SKIPPED_ROWS_MIN = 200
 """For an OFFSET of so many rows, a request of its own reads only their keys."""
 _KEY_BYTES = {Kind.INT: 9, Kind.TIMESTAMP: 9, Kind.DATE: 5, Kind.UUID: 17}
 """Size of a value in a key, with the byte that tells it from NULL."""
-BYTES_OF_ROW = 256
-"""This many bytes of values cost as much as a row."""
 
 Pairs: TypeAlias = Sequence[tuple[bytes, bytes]]
 """Keys with their values."""
@@ -82,6 +81,8 @@ class _Progress(msgspec.Struct, eq=False):
     total: int = 0
     skipped: int = 0
     """The rows that it has read so far: with their values, and without."""
+    allowed: set[int] | None = None
+    """Hashes of the keys of the rows that the intersected indexes have."""
 
 
 def write_scan(scan: Scan, pipeline: Pipeline, flow: Flow, count_read: Callable[[int], None] | None = None) -> None:
@@ -235,6 +236,11 @@ class ScanReader:
     async def next(self, progress: _Progress, wanted: int, skipped: int, run: Run) -> list[bytes]:
         """Read the next batch, and return its stored rows.  skipped: the number of rows that an OFFSET still drops; they are left out."""
         spans, is_first = progress.spans, not progress.count
+        if self.scan.intersected and is_first:
+            progress.allowed = await self._intersection(run)
+            if progress.allowed == set():
+                progress.spans = ()
+                return []
         is_one = len(spans) == 1 and not self._is_merged
         is_skipping = skipped >= SKIPPED_ROWS_MIN and is_one
         count = progress.count = min(skipped, 4 * READ_ROWS_MAX) if is_skipping else self._count(progress, wanted, run)
@@ -251,7 +257,10 @@ class ScanReader:
         progress.total += last
         pairs = pairs[skipped:] if skipped else pairs
         if self.looks_up:
-            return await self.rows_at(self.keys_of_rows(pairs, run), run)
+            keys = self.keys_of_rows(pairs, run)
+            if progress.allowed is not None:
+                keys = [*compress(keys, map(progress.allowed.__contains__, map(hash, keys)))]
+            return await self.rows_at(keys, run)
         return [*map(self.stored_of, pairs)]
 
     def _count(self, progress: _Progress, wanted: int, run: Run) -> int:
@@ -263,7 +272,7 @@ class ScanReader:
             return min(max(needed + needed // 4, total // 2, SPAN_ROWS_MIN // 2), 4 * progress.count, READ_ROWS_MAX)
         is_batched = type(run.reader) is Lockstep
         if wanted >= ALL // 2:
-            return BATCHED_ROWS_MAX if is_batched else BATCH_ROWS_MAX
+            return BATCHED_ROWS_MAX if is_batched else READ_ROWS_MAX if progress.allowed else BATCH_ROWS_MAX
         count = max(wanted, scan.first_rows - progress.skipped)
         if scan.conditions:
             count = max(count, min(int(wanted / max(scan.share, 1 / FILTERED_ROWS_MIN) ** 2) + 2, FILTERED_ROWS_MIN))
@@ -305,6 +314,25 @@ class ScanReader:
     def after(self, span: Span, key: bytes) -> Span:
         """Return the part of a span that the scan reads after a key."""
         return Span(span.start, key) if self.scan.is_backwards else Span(key_after(key), span.end)
+
+    @cached_property
+    def _intersected(self) -> list[tuple[ScanReader, int]]:
+        """The reader of each intersected index, and the most entries that it reads."""
+        plain = partial(msgspec.structs.replace, self.scan, intersected=(), entry_conditions=(), is_ordered=False, is_backwards=False)
+        return [(ScanReader(plain(index=path, access=path.access), self._count_read), most) for path, most in self.scan.intersected]
+
+    async def _intersection(self, run: Run) -> set[int] | None:
+        """Return `_Progress.allowed`; None if each index has too many entries.  A collision of hashes only costs a lookup."""
+        allowed: set[int] | None = None
+        for reader, entries_max in self._intersected:
+            spans, found = await reader.located(run), set[int]()
+            while spans and len(found) < entries_max:
+                entries, spans = await reader._of_several(spans, READ_ROWS_MAX, run)
+                found.update(map(hash, reader.keys_of_rows(entries, run)))
+            reader.counter.note(run.execution, 1, len(found))
+            if not spans:
+                allowed = found if allowed is None else allowed & found
+        return allowed
 
     async def by_search(self, by_spans: Producer, run: Run, consume: Callable[[Any], Awaitable[int]], wanted: int) -> int:
         """Give the stored rows that inverted indexes find."""

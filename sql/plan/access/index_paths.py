@@ -95,6 +95,11 @@ class IndexPath(msgspec.Struct, frozen=True, kw_only=True):
         """Whether its expressions or its predicate call a user's function that is not inlined."""
         return not all(map(_is_immediate, [*self.predicate, *[expression for expression, _ in self.expressions]]))
 
+    def of_table(self, passed: Sequence[Scalar]) -> list[Scalar]:
+        """Return what holds for the rows of the entries that have passed some of its conditions, in terms of the table."""
+        ids = set(map(id, passed))
+        return [*self.predicate, *[original for translated, original in self.conditions if id(translated) in ids]]
+
     def translated(self, node: Scalar) -> Scalar:
         """Return a bound expression with columns of the index in place of its expressions."""
         return _with_columns(node, self.expressions) if self.expressions else node

@@ -128,6 +128,8 @@ class Describer:
         printer = self._printer(node, parameters, own)
         for name, conditions in (("Index Cond", scan.search.conditions if scan.search else scan.access.taken), ("Filter", scan.conditions)):
             node.details |= {name: printer.conjunction(conditions)} if conditions else {}
+        for path, _ in scan.intersected:
+            node.details[f"Intersected Index {quoted_name(path.index.name)}"] = printer.conjunction(path.of_table(path.access.taken))
         node.details |= {"Order By": printer.text(scan.nearest.distance)} if scan.nearest else {}
         if (skipped := scan.access.skipped) is not None:
             node.details["Skipped Column"] = quoted_name(rows_of(scan.access.table).key_columns()[skipped].name)

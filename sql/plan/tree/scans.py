@@ -1,6 +1,7 @@
 """Chooses how the row executor reads one table, whichever way costs least.
 
     one scan             of the primary key or an index, perhaps skipping over a leading column of few values
+    an intersection      a = 1 AND b = 2    ─▶   of the entries with a = 1, look up only those whose rows also have an entry with b = 2
     a union of scans     a = 1 OR b = 2     ─▶   the rows with a = 1, then those with b = 2 for which a = 1 is not true
     two scans in turn    ORDER BY a NULLS FIRST   ─▶   the rows with NULL, then the others
 
@@ -44,8 +45,8 @@ from dsdb.sql.plan.access.index_paths import IndexPath, index_paths
 from dsdb.sql.plan.access.inverted_paths import InvertedPath, inverted_path
 from dsdb.sql.plan.access.nearest_paths import nearest_order
 from dsdb.sql.plan.access.spans import KeyAccess, primary_access, skipping_access
-from dsdb.sql.plan.estimates.selectivity import ROWS_DEFAULT, Selectivity
-from dsdb.sql.plan.operators import EngineWork, Estimate, Operator, Scan, Values
+from dsdb.sql.plan.estimates.selectivity import ALIKE_RATIO, ROWS_DEFAULT, Selectivity
+from dsdb.sql.plan.operators import EngineWork, Estimate, IntersectedIndex, Operator, Scan, Values
 from dsdb.sql.plan.rewrites.conditions import with_new_parts
 from dsdb.sql.plan.tree.scalars import appended, filtered, is_correlated, is_immediate, plan_scalar, projected
 from dsdb.sql.plan.tree.scope import WHOLE, EngineOnlyError, NoOrderError, OwnRead, Request, Scope
@@ -58,6 +59,12 @@ with deferrable_imports():
 
 LOOKUP_COST = 3.0
 """Cost of reading a row by its key."""
+NARROW_COLUMNS, NARROW_VALUE_BYTES = 12, 128
+COLUMN_COST = 0.06
+BYTES_OF_ROW = 256
+BYTES_OF_CELL = 16
+"""The other costs are those of narrow rows.  Each further column adds to them.  So many bytes of longer values cost as much as a row,
+or as a value in the engine."""
 SPAN_COST = 8.0
 """Cost of beginning to scan a span."""
 SKIP_COST = 100.0
@@ -75,6 +82,12 @@ BUCKETS_MERGED_MAX = 16
 UNION_SCANS_MAX = 8
 UNION_COST_MIN = 100.0
 """A union has at most so many scans, and is not tried in place of a scan that costs less."""
+INTERSECTION_COST = 100.0
+INTERSECTED_ENTRY_COST = 0.5
+"""Cost of the request for a further index, and of each of its entries, which are not decoded."""
+INTERSECTED_ENTRIES_MAX = 65_536
+INNER_INTERSECTED_ENTRIES_MAX = 2_048
+"""A run holds some 70 bytes for each.  An inner plan has many runs at a time."""
 FEW_SPANS = 16
 """A list of up to so many values is cheap for either executor, whatever the statistics say."""
 ENGINE_SPAN_ROWS = 5_000
@@ -149,6 +162,10 @@ class _TableReads:
         self._constraints = scope.planning.constraints(source)
         self.in_engine = EngineWork(0.0, 0.0)
         """The engine's scan in place of the cheapest plan."""
+        self._long_bytes = 0.0
+        """The mean size of the long values that are needed of a row.  Reads by key leave it at 0, as they use no statistics."""
+        self._width_cost = max(len(self._needed) - NARROW_COLUMNS, 0) * COLUMN_COST
+        """What a row costs more than a narrow one."""
 
     @cached_property
     def _selectivity(self) -> Selectivity:
@@ -159,6 +176,12 @@ class _TableReads:
         order, access = self._request.order, primary_access(self._constraints, conditions)
         if access.is_point and (access.is_single or not order):
             return self._by_keys(access)
+        if (statistics := self._scope.planning.statistics_of(self._source.table)) is not None:
+            needed = {self._source.table.columns[self._source.positions[name]].column_id for name in self._needed}
+            self._long_bytes = sum(
+                [max(each.width_bytes - NARROW_VALUE_BYTES, 0) for each in statistics.columns if each.column_id in needed]
+            )
+            self._width_cost += self._long_bytes / BYTES_OF_ROW
         scans, rows = self._scans(conditions, order, access)
         self.in_engine = scans[0].in_engine if scans else self.in_engine
         plans: list[Operator] = [*scans]
@@ -211,6 +234,8 @@ class _TableReads:
                     scans.append(self._scan(path, found, rows, work))
             elif path.index is None or path.index.is_narrowed:
                 scans.append(self._scan(path, None, rows, work))
+        if len(paths) > 2:
+            scans += [found for scan in scans for found in self._intersections(scan, paths)]
         if search is not None:
             # Few rows may match, so a scan in another order could read the whole table for the first of them.
             usable = [
@@ -252,9 +277,8 @@ class _TableReads:
             pairs = total * self._selectivity.share(
                 [each for each in conditions if comparator_of(each) is Comparator.EQ or not is_correlated(each)]
             )
-        return EngineWork(
-            read * max(len(self._needed | column_names(conditions)), 1), pairs, None if index is None else index.index.index_id
-        )
+        cells = max(len(self._needed | column_names(conditions)), 1) + self._long_bytes / BYTES_OF_CELL
+        return EngineWork(read * cells, pairs, None if index is None else index.index.index_id)
 
     def _scan(self, path: _Path, order: KeyOrder | None, rows: float, work: EngineWork) -> Scan:
         source, access, index, is_covering = self._source, path.access, path.index, self._is_covering(path)
@@ -274,13 +298,14 @@ class _TableReads:
             first = min(spans * min(self._request.rows, 64), path.read) if order is not None and order.merged else 0.0
             startup = spans * SPAN_COST + path.skips * SKIP_COST + first
             cost = max(path.read, 1.0 if access.is_narrowed or (index is not None and index.predicate) else ROWS_DEFAULT)
+        cost += looked_up * LOOKUP_COST + (looked_up or path.read) * self._width_cost
         share = min(max(rows, 1e-9) / max(path.read, 1e-9), 1.0) if conditions else 1.0
         row_key = index.row_key if index is not None and is_covering else rows_of(stored).key_positions
         return Scan(
             columns=tuple([names.get(position, "") for position in range(len(stored.columns))]),
             # Row locks find a row by its key.
             wanted=frozenset([*row_key, *[position for position, name in names.items() if name in needed]]),
-            estimate=Estimate(rows, startup + cost + looked_up * LOOKUP_COST, startup, access.is_single),
+            estimate=Estimate(rows, startup + cost, startup, access.is_single),
             input_name=source.input_name,
             table=source.table,
             access=access,
@@ -296,6 +321,30 @@ class _TableReads:
             in_engine=work,
         )
 
+    def _intersections(self, scan: Scan, paths: Sequence[_Path]) -> Iterator[Scan]:
+        """Yield a scan with more and more further indexes, the narrowest first, as long as each spares more than it costs."""
+        if scan.index is None or scan.is_covering or scan.access.is_point or scan.estimate.cost < INTERSECTION_COST:
+            return
+        selectivity, entries_max = self._selectivity, INNER_INTERSECTED_ENTRIES_MAX if self._scope.outer else INTERSECTED_ENTRIES_MAX
+        tested = scan.index.of_table([*scan.access.taken, *scan.entry_conditions])
+        looked_up = next(path.read for path in paths if path.access is scan.access) * selectivity.share(scan.entry_conditions)
+        for path in sorted(paths, key=lambda path: path.read):
+            index = path.index
+            if index is None or index.awaits or path.skips or path.access.is_point or path.read > entries_max / 2:
+                continue
+            if index is scan.index or not index.is_narrowed:
+                continue
+            # The sample tells how far the conditions depend on each other.
+            both = tested + [each for each in index.of_table(path.access.taken) if each not in tested]
+            kept = max(selectivity.share(both) / max(selectivity.share(tested), 1e-12), path.read / selectivity.rows)
+            added = INTERSECTION_COST + path.spans * SPAN_COST + path.read * INTERSECTED_ENTRY_COST
+            if (spared := looked_up * (1 - kept) * (LOOKUP_COST + self._width_cost)) > added:
+                further = IntersectedIndex(index, min(round(ALIKE_RATIO * spared / INTERSECTED_ENTRY_COST), entries_max))
+                estimate = scan.estimate._replace(cost=scan.estimate.cost + added - spared, startup=scan.estimate.startup + added)
+                scan = msgspec.structs.replace(scan, intersected=(*scan.intersected, further), estimate=estimate)
+                tested, looked_up = both, looked_up * kept
+                yield scan
+
     def _searching(self, scan: Scan, search: InvertedPath, conditions: Sequence[Scalar], path: _Path) -> Scan:
         """Return a scan of a table that finds its rows by inverted indexes.  These give the order of the primary key."""
         read, startup = max(path.read * SEARCH_SHARE, 1.0), SEARCH_SPANS * SPAN_COST
@@ -306,7 +355,7 @@ class _TableReads:
             conditions=tuple(conditions),
             share=share,
             wanted=scan.wanted | {at for at, name in enumerate(scan.columns) if name in column_names(conditions)},
-            estimate=Estimate(max(read * share, 1.0), startup + read * (1 + LOOKUP_COST), startup),
+            estimate=Estimate(max(read * share, 1.0), startup + read * (1 + LOOKUP_COST + self._width_cost), startup),
         )
 
     def _by_distance(self, conditions: Sequence[Scalar], access: KeyAccess) -> list[Operator]:

@@ -7,11 +7,14 @@ import os
 import random
 import re
 from collections.abc import Sequence
+from unittest import mock
 
 import pytest
 import trio
 
 from dsdb.sql.errors import SqlError
+from dsdb.sql.execute.operators import scans as reads
+from dsdb.sql.plan.tree import scans
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.types.text_format import format_text
 from tests.sql.conformance import LocalDatabase
@@ -178,6 +181,16 @@ class Writer:
                 return f"UPDATE % SET {column} = {self.value(column)}{self.where()}{returning}"
 
 
+class IntersectingWriter(Writer):
+    """Adds conditions on two columns that have indexes of their own."""
+
+    def index(self, number: int) -> str:
+        return super().index(number) + ("" if number else "; CREATE INDEX ON i (a DESC); CREATE INDEX ON i (h)")
+
+    def where(self, prefix: str = "") -> str:
+        return f"{super().where(prefix) or ' WHERE true'} AND {prefix}a >= {self.value('a')} AND {prefix}h IN (1, {self.value('h')})"
+
+
 def named(statement: str, table: str) -> str:
     return re.sub(r"%(?! \d)", table, statement)
 
@@ -195,11 +208,11 @@ async def outcome(database: LocalDatabase, session: SessionState, statement: str
     return [tag, *(shown if in_order else sorted(shown))]
 
 
-async def compare(seed: int) -> None:
+async def compare(seed: int, writer: type[Writer] = Writer) -> None:
     database = LocalDatabase()
     try:
         await database.found()
-        await compare_in(database, Writer(seed))
+        await compare_in(database, writer(seed))
     finally:
         database.close()
 
@@ -238,6 +251,17 @@ async def compare_in(database: LocalDatabase, writer: Writer) -> None:
 @pytest.mark.parametrize("seed", [pytest.param(seed, marks=[pytest.mark.long] if seed >= 3 else []) for seed in range(SEEDS)])
 def test_indexes_change_no_result(seed: int) -> None:
     trio.run(compare, seed)
+
+
+@pytest.mark.long
+def test_intersections_change_no_result(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(scans, "INTERSECTION_COST", -2 * scans.SPAN_COST)
+    monkeypatch.setattr(scans, "INTERSECTED_ENTRY_COST", 0.001)
+    monkeypatch.setattr(reads, "READ_ROWS_MAX", 16)
+    with mock.patch.object(reads.ScanReader, "_intersection", autospec=True, side_effect=reads.ScanReader._intersection) as runs:
+        for seed in range(SEEDS // 3):
+            trio.run(compare, seed, IntersectingWriter)
+    assert runs.call_count > 20
 
 
 __all__: Sequence[str] = ["Writer", "compare"]
