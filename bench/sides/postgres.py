@@ -40,6 +40,9 @@ class PostgresSide:
         self._process: subprocess.Popen[bytes] | None = None
         self._prepared: set[str] = set()
         self.version = ""
+        self.launcher: tuple[str, ...] = ()
+        self.options: tuple[str, ...] = ()
+        """Words before and after the command of the server."""
 
     def start(self) -> None:
         """Create the data directory, unless an earlier run has, and start the server.  Raises SideMissing."""
@@ -138,7 +141,7 @@ class PostgresSide:
         return Contender(label=label, is_dsdb=False, specs=(spec,) * clients, servers=tuple(self.servers()))
 
     def _launch(self) -> None:
-        command = [str(self._programs / "postgres"), "-D", str(self._directory)]
+        command = [*self.launcher, str(self._programs / "postgres"), "-D", str(self._directory), *self.options]
         log = (self._directory / "server.log").open("ab")
         self._process = subprocess.Popen(command, stdout=log, stderr=log, stdin=subprocess.DEVNULL, cwd=self._directory, user=self._user)
         log.close()

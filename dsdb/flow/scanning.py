@@ -31,10 +31,12 @@ from dsdb.storage.columnar.scans.overlay import Layer
 from dsdb.storage.columnar.scans.regions import ScanCounts
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_codec import RowLayout, decode_batches, decode_datum
+from dsdb.storage.engine.cache_misses import CacheMiss, Place
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.mvcc import Intent, IntentsFoundError
 from dsdb.storage.timestamp import Timestamp
+from dsdb.store.shared.disk_reads import ROUNDS_MAX, DiskReads
 from dsdb.txn import Overlay
 
 with deferrable_imports():
@@ -73,12 +75,17 @@ class Chunk(NamedTuple):
 class PieceSnapshot(Protocol):
     """A snapshot of a span at a timestamp."""
 
+    disk: DiskReads
+
     @property
     def has_blocks(self) -> bool:
         """Whether some rows may be in columnar blocks.  Then use `batches` or `tables` instead of `chunks`."""
 
     def hide_writes_above(self, sequence: int) -> None:
         """Read the transaction's flushed writes as they were at a sequence."""
+
+    def skip_to(self, start: bytes) -> None:
+        """Let later calls begin at a key of the span."""
 
     def chunks(self, *, chunk_rows: int = SCAN_CHUNK_ROWS) -> Iterator[tuple[list[bytes], list[bytes]]]:
         """Return keys and values in key order.  Raises IntentsFoundError in place of a chunk; earlier chunks remain valid."""
@@ -197,20 +204,13 @@ class Scanner:
 
     async def _read_small(self, piece: Piece) -> list[bytes] | None:
         """Return the row values of a small piece; None if it is larger, or if foreign intents block it."""
-        keys: list[bytes] = []
-        values: list[bytes] = []
         async with self._snapshot(piece.range_id, piece.span) as snapshot:
-            try:
-                for found in snapshot.chunks(chunk_rows=LISTED_ROWS + 1):
-                    keys += found[0]
-                    values += found[1]
-                    if len(keys) > LISTED_ROWS:
-                        return None
-            except IntentsFoundError:
+            (found,) = await snapshot.disk.gather([partial(_few_rows, snapshot)]) if snapshot.disk.is_slow else [_few_rows(snapshot)]
+            if found is None:
                 return None
             if snapshot.has_blocks:
                 self.tally.count(is_wanted=True)
-        values = _merged(self._overlay, piece.span, keys, values)[1]
+        values = _merged(self._overlay, piece.span, *found)[1]
         self.rows_read += len(values)
         await turn()
         return values
@@ -219,23 +219,43 @@ class Scanner:
         """Return a piece's rows in chunks, with buffered writes applied."""
         rest = piece.span
         while not rest.is_empty:
-            in_the_way: list[tuple[bytes, Intent]] = []
-            async with self._snapshot(piece.range_id, rest) as snapshot:
-                chunks = (self._block_chunks if snapshot.has_blocks or self._search else self._row_chunks)(snapshot, rest)
-                while True:
-                    try:
-                        chunk = next(chunks, None)
-                    except IntentsFoundError as error:
-                        in_the_way = error.intents
-                        break
-                    if chunk is None:
-                        return
-                    if chunk.batch is not None:
-                        self.rows_read += selected_row_count(chunk.batch)
-                    yield chunk
-                    rest = Span(chunk.end, rest.end)
-                    await turn()
+            async with self._snapshot(piece.range_id, rest) as snapshot, aclosing(self._chunks_of(snapshot, rest)) as chunks:
+                try:
+                    async for chunk in chunks:
+                        if chunk.batch is not None:
+                            self.rows_read += selected_row_count(chunk.batch)
+                        yield chunk
+                        rest = Span(chunk.end, rest.end)
+                        await turn()
+                    return
+                except IntentsFoundError as error:
+                    in_the_way = error.intents
             await self._source.clear_intents(piece.range_id, in_the_way, self._ts)
+
+    async def _chunks_of(self, snapshot: PieceSnapshot, rest: Span) -> AsyncGenerator[Chunk, None]:
+        """Return the rows of a snapshot.  On a slow disk, begin again after the last chunk once a miss is loaded."""
+        disk, tally, read = snapshot.disk, self.tally, self._block_chunks if snapshot.has_blocks or self._search else self._row_chunks
+        chunks, loaded, misses, counted = read(snapshot, rest), set[Place](), 0, (tally.read, tally.pruned)
+        # The scan can begin again only if the rows so far are exactly those below `rest`.
+        can_restart = self._search is None
+        while True:
+            try:
+                may_miss = disk.is_slow and can_restart and misses < ROUNDS_MAX and not rest.is_empty
+                chunk = disk.guard.attempt(partial(next, chunks, None), loaded) if may_miss else next(chunks, None)
+            except CacheMiss as miss:
+                await disk.load(miss.places, loaded)
+                # One table of the whole piece would lose all progress at each miss.
+                self._in_order, misses, (tally.read, tally.pruned) = True, misses + 1, counted
+                snapshot.skip_to(rest.start)
+                chunks = read(snapshot, rest)
+                continue
+            if chunk is None:
+                return
+            if chunk.batch is not None:
+                can_restart = self._search is None and (self._in_order or not snapshot.has_blocks) and chunk.end > rest.start
+            if chunk.end > rest.start:
+                rest, loaded, misses, counted = Span(chunk.end, rest.end), set(), 0, (tally.read, tally.pruned)
+            yield chunk
 
     @asynccontextmanager
     async def _snapshot(self, range_id: RangeId, span: Span) -> AsyncIterator[PieceSnapshot]:
@@ -266,6 +286,20 @@ class Scanner:
         read = partial(snapshot.nearest, self._search) if self._search else snapshot.batches if self._in_order else snapshot.tables
         for batch, end, size_bytes in read(columns, (list(writes.keys), list(writes.values)), bounds, self.tally):
             yield Chunk(batch, size_bytes, end)
+
+
+def _few_rows(snapshot: PieceSnapshot) -> tuple[list[bytes], list[bytes]] | None:
+    keys: list[bytes] = []
+    values: list[bytes] = []
+    try:
+        for found in snapshot.chunks(chunk_rows=LISTED_ROWS + 1):
+            keys += found[0]
+            values += found[1]
+            if len(keys) > LISTED_ROWS:
+                return None
+    except IntentsFoundError:
+        return None
+    return keys, values
 
 
 def _stored_bounds(bound: ColumnBound) -> Bounds:

@@ -164,6 +164,7 @@ class Store(LoopEvents):
         self._load()
 
     def _add_readers(self) -> None:
+        self.disk_reads = self._context.disk_reads
         self.read_fences = ReadFences(self._context)
         self.read_leases = ReadLeases(self._context, self._replicas, self._loop, self.read_fences)
         self.local_reads = LocalReads(self._context, self._replicas, self.read_fences, self.read_leases)
@@ -255,10 +256,13 @@ class Store(LoopEvents):
                 task_status.started()
         finally:
             self._loop.abandon()
+            self.disk_reads.close()
 
     async def _run_ticks(self) -> NoReturn:
         while True:
-            await beats.sleep(self.ticker.pause_s(self._context.clock.now()))
+            if (now := self._context.clock.now()) >= self.disk_reads.watch_at:
+                self.disk_reads.watch(now)
+            await beats.sleep(self.ticker.pause_s(now))
             if self._fatal is not None:
                 raise self._fatal
             self.ticker.tick()

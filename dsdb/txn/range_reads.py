@@ -34,6 +34,7 @@ from dsdb.scheduler import turn
 from dsdb.storage.encoding.lookups import Lookups
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
+from dsdb.store.shared.disk_reads import DiskReads
 from dsdb.txn.buffer import Overlay
 from dsdb.txn.isolation.fenced_snapshot import FencedSnapshot
 from dsdb.txn.isolation.rows_ahead import ExpectedLookups, RowsAhead
@@ -56,6 +57,9 @@ _Read: TypeAlias = tuple[CachedRange, ReadRequest | ScanRequest]
 class LocalRanges(Protocol):
     """The ranges that this node serves.  Each call returns None if the read needs a request after all, and then has taken no lock."""
 
+    disk: DiskReads
+    """While it is slow, reads and scans go through it."""
+
     def read(self, keys: Sequence[bytes], ts: Timestamp, attempt: AttemptId | None, sequence: int | None) -> list[bytes | None] | None:
         """Read a few keys, as a ReadRequest does."""
 
@@ -72,6 +76,9 @@ class LocalRanges(Protocol):
 
     def serves(self, key: bytes) -> bool:
         """Tell whether a replica here may read a key."""
+
+    async def load_for_lock(self, keys: Sequence[bytes]) -> None:
+        """Wait for a slow disk, so that `lock` need not."""
 
     def lock(
         self, keys: Sequence[bytes], ts: Timestamp, attempt: AttemptId, start_ts: Timestamp, mode: LockMode, savepoint: int

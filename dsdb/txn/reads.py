@@ -18,14 +18,16 @@ Not here: what a commit checks below SERIALIZABLE (`isolation.weak_level`).
 import contextlib
 from collections.abc import AsyncGenerator, Iterator, Sequence
 from contextlib import AbstractContextManager
+from functools import partial
 from itertools import compress, filterfalse, repeat
+from operator import call
 from typing import Self, TypeAlias
 
 import msgspec
 
 from dsdb.kv.errors import BelowThreshold, Conflict, KvError
 from dsdb.kv.ids import AttemptId
-from dsdb.kv.lock_requests import EARLIER_KEYS_MAX, LockedReadReply, LockMode, LockWait, NewerReply
+from dsdb.kv.lock_requests import EARLIER_KEYS_MAX, PASSED_KEYS_MAX, LockedReadReply, LockMode, LockWait, NewerReply
 from dsdb.sql.errors import InvalidTransactionStateError, SqlError
 from dsdb.sql.ports.transactions import (
     ConcurrentUpdateError,
@@ -220,11 +222,16 @@ class TxnReads(TxnWrites, eq=False):
         values: list[bytes | None] | None = None
         if len(asked) <= FEW_ITEMS:
             if fenced is not None:
-                if (reply := local.read_fenced(asked, fenced.high)) is not None:
+                read_fenced = partial(local.read_fenced, known_ts=fenced.high)
+                if (reply := await local.disk.run(read_fenced, asked) if local.disk.is_slow else read_fenced(asked)) is not None:
                     fenced.add(reply)
                     values = list(reply.values)
             elif ts or local.serves(asked[0]):
-                values = local.read(asked, ts := ts or await self._take_timestamp(snapshot), owner, sequence)
+                ts = ts or await self._take_timestamp(snapshot)
+                if local.disk.is_slow:
+                    values = await local.disk.run(partial(local.read, ts=ts, attempt=owner, sequence=sequence), asked)
+                else:
+                    values = local.read(asked, ts, owner, sequence)
         if values is None:
             reads = RangeReads(self._sender, owner, ts, sequence, expected, self._ahead if self._flushed is None else None, fenced)
             try:
@@ -397,6 +404,8 @@ class TxnReads(TxnWrites, eq=False):
             rest = list(filterfalse(found.__contains__, rest))
         if self._sample is not None:
             self._sample.note_read(rest)
+        if self._services.local.disk.is_slow and 0 < len(rest) <= PASSED_KEYS_MAX:
+            await self._services.local.load_for_lock(rest)
         while rest:
             current = snapshot or ReadSnapshot()
             if snapshot is None and not moves and weak is not None and weak.isolation is _READ_COMMITTED:
@@ -579,12 +588,19 @@ class TxnReads(TxnWrites, eq=False):
                 self._set_read_ts(snapshot, ts)
             elif not (self.fence_until and (fenced := self.fenced or self._begin_fencing())) and local.serves(wanted[0].span.start):
                 ts = await self._take_timestamp(snapshot)
+        calls = []
         for cursor in wanted:
-            span, terms = cursor.span, (cursor.limit or SCAN_ROWS_MAX, cursor.reverse, cursor.only_keys)
-            reply = local.scan(span, ts, owner, sequence, *terms) if ts else None
-            if fenced is not None and (reply := local.scan_fenced(span, fenced.high, *terms)) is not None:
+            terms = cursor.limit or SCAN_ROWS_MAX, cursor.reverse, cursor.only_keys
+            if fenced is not None:
+                calls.append(partial(local.scan_fenced, cursor.span, fenced.high, *terms))
+            elif ts:
+                calls.append(partial(local.scan, cursor.span, ts, owner, sequence, *terms))
+            else:
+                unfinished.append(cursor)
+        for cursor, reply in zip(wanted, await local.disk.gather(calls) if local.disk.is_slow else map(call, calls)):
+            if fenced is not None and reply is not None:
                 fenced.add(reply)
-            if reply is None or cursor.take(span, reply):
+            if reply is None or cursor.take(cursor.span, reply):
                 unfinished.append(cursor)
         if unfinished:
             reads = RangeReads(self._sender, owner, ts, sequence, expected, self._ahead if self._flushed is None else None, fenced)

@@ -17,6 +17,7 @@ from collections.abc import Iterator, Sequence
 from itertools import accumulate
 
 from dsdb.storage.engine.batch import RecordedBatch
+from dsdb.storage.engine.cache_misses import MissGuard
 from dsdb.storage.engine.port import (
     SCAN_CHUNK_BYTES,
     SCAN_CHUNK_ROWS,
@@ -223,6 +224,7 @@ class MemoryEngine(_MemoryReader):
         self._snapshots: weakref.WeakValueDictionary[int, MemorySnapshot] = weakref.WeakValueDictionary()
         """Snapshots that may be open, by number, in the order of creation."""
         self._snapshots_made = 0
+        self.guard = MissGuard()
         self._write_observer: WriteObserver = lambda _: None
         self._unsynced: list[list[tuple[Family, bytes, bytes | None]]] = []
         """For each batch since the last sync, oldest first, the old values of the keys that it changed, in the order of the changes."""

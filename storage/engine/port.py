@@ -9,12 +9,14 @@ Invariants:
   call it only in the disk thread.
 - A scan is complete or raises an error.
 
-All functions raise only the errors of `dsdb.storage.errors`.
+All functions raise only the errors of `dsdb.storage.errors`, and reads raise CacheMiss for a caller that asks for it (`cache_misses`).
 """
 
 import enum
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NamedTuple, Protocol, TypeAlias
+
+from dsdb.storage.engine.cache_misses import MissGuard
 
 
 class Family(enum.Enum):
@@ -120,7 +122,7 @@ class Reader(Protocol):
         """Return the value of a key, or None."""
 
     def multi_get(self, family: Family, keys: Sequence[bytes]) -> list[bytes | None]:
-        """Return the values of many keys.  Releases the GIL while it waits for the disk."""
+        """Return the values of many keys.  A slow disk reads them beside each other (`cache_misses`)."""
 
     def scan(
         self, family: Family, start: bytes, end: bytes, *, reverse: bool = False, chunk_rows: int = SCAN_CHUNK_ROWS
@@ -153,6 +155,8 @@ class EngineSnapshot(Reader, Protocol):
 
 class Engine(Reader, Protocol):
     """The engine of one store."""
+
+    guard: MissGuard
 
     def observe_writes(self, observer: WriteObserver) -> None:
         """Call an observer for each write from now on, in the thread that writes.  It replaces an earlier observer."""

@@ -36,11 +36,20 @@ if sys.platform != "win32":
 from itertools import repeat
 
 from dsdb.storage.engine.batch import RecordedBatch
+from dsdb.storage.engine.cache_misses import MissGuard
 from dsdb.storage.engine.log_repair import NOTE_NAME, SyncNote, repair_log
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, DiskSpace, Family, KeysAndValues, TableFile, WriteBatch, WriteObserver
 from dsdb.storage.engine.rocksdb_errors import classify, clear_error_frames
 from dsdb.storage.engine.rocksdb_files import STATISTICS, check_manifest, directory_bytes, remove_saved_options, table_files
-from dsdb.storage.engine.rocksdb_options import FULL_COMPACTION, OPEN_FILES_MAX, database_options, family_options
+from dsdb.storage.engine.rocksdb_misses import RocksGuard
+from dsdb.storage.engine.rocksdb_options import (
+    DELTA_TABLE_OPTIONS,
+    FULL_COMPACTION,
+    OPEN_FILES_MAX,
+    block_cache,
+    database_options,
+    family_options,
+)
 from dsdb.storage.engine.rocksdb_state import State
 from dsdb.storage.engine.write_back import STEP_S, WriteBack
 from dsdb.storage.errors import (
@@ -55,6 +64,8 @@ from dsdb.storage.errors import (
 
 CACHE_BYTES_DEFAULT = 64 << 20
 WRITE_BUFFER_BYTES_DEFAULT = 32 << 20
+FEW_KEYS = 32
+"""More keys are read in one call of RocksDB.  That releases the GIL, which a busy thread may then keep for milliseconds."""
 
 _FAMILIES: Final = tuple(Family)
 _WITHOUT_ROWS = frozenset({Family.META, Family.RAFT})
@@ -126,8 +137,7 @@ class RocksSnapshot:
 
     def get(self, family: Family, key: bytes) -> bytes | None:
         """Read a key; None if it is not there."""
-        found = self.first(family, key, key + b"\x00")
-        return None if found is None else found[1]
+        return self._state().get(family, key)
 
     def multi_get(self, family: Family, keys: Sequence[bytes]) -> list[bytes | None]:
         """Return the values of many keys.  Holds the GIL, because rocksdict has no multi-get on a snapshot."""
@@ -164,7 +174,7 @@ class RocksSnapshot:
 class RocksEngine:
     """A store on disk.  Implements `port.Engine`.  Create instances by `RocksEngine.open`."""
 
-    def __init__(self, database: Rdict, directory: Path) -> None:
+    def __init__(self, database: Rdict, options: rocksdict.Options, directory: Path) -> None:
         self._directory = directory
         self._synced = SyncNote(directory)
         self._write_back, self._write_back_due_at = WriteBack(directory), 0.0
@@ -179,7 +189,10 @@ class RocksEngine:
         self._write_options.no_slowdown = True
         self._write_lock = threading.Lock()
         """Held by writes, and by code that must not run during one."""
-        self._current = State(self._families, self._write_lock)
+        self.guard: MissGuard = RocksGuard(self._families, options)
+        with contextlib.suppress(Exception):  # rocksdict raises bare Exception if a full disk has no room for a file of options
+            self._families[Family.DELTA].set_options(DELTA_TABLE_OPTIONS)
+        self._current = State(self._families, self._write_lock, self.guard)
         """The state since the last write."""
         self._snapshots: weakref.WeakSet[RocksSnapshot] = weakref.WeakSet()
         self._scans = _OpenScans()
@@ -209,7 +222,8 @@ class RocksEngine:
             raise StoreFormatError(f"{directory} holds no store")
         if create:
             directory.mkdir(parents=True, exist_ok=True)
-        cache = rocksdict.Cache(cache_bytes)
+        cache = block_cache(cache_bytes)
+        options = database_options(create=create, write_buffer_bytes=write_buffer_bytes, open_files_max=open_files_max)
         synced = 0
         try:
             if not create:
@@ -225,13 +239,13 @@ class RocksEngine:
                     remove_saved_options(directory)
             database = Rdict(
                 str(directory),
-                database_options(create=create, write_buffer_bytes=write_buffer_bytes, open_files_max=open_files_max),
+                options,
                 {family.value: family_options(family, cache, write_buffer_bytes) for family in _FAMILIES},
             )
             if database.latest_sequence_number() < synced:
                 database.close()
                 raise DamagedFileError(f"the log in {directory} ends before the end of what was synced: acknowledged writes are lost")
-            engine = cls(database, directory)
+            engine = cls(database, options, directory)
             _open_engines[_inode(directory)] = engine
             return engine
         except StorageError:
@@ -258,18 +272,20 @@ class RocksEngine:
     def get(self, family: Family, key: bytes) -> bytes | None:
         """Read a key; None if it is not there."""
         source = self._source(family)
+        if self.guard.is_on:
+            self.guard.check(family, (key,))
         try:
             return cast(bytes | None, source.get(key))
         except Exception as error:  # rocksdict raises bare Exception
             raise classify(error) from None
 
     def multi_get(self, family: Family, keys: Sequence[bytes]) -> list[bytes | None]:
-        """Return the values of many keys.  Releases the GIL."""
-        if not keys:
-            return []
+        """Return the values of many keys."""
         source = self._source(family)
+        if self.guard.is_on:
+            self.guard.check(family, keys)
         try:
-            return cast(list[bytes | None], source.get(list(keys)))
+            return cast(list[bytes | None], source.get(list(keys)) if len(keys) > FEW_KEYS else list(map(source.get, keys)))
         except Exception as error:  # rocksdict raises bare Exception
             raise classify(error) from None
 
@@ -439,7 +455,7 @@ class RocksEngine:
         # Clear the dict in place, because states share it: a scan that starts now must not find a family.
         self._families.clear()
         self._handles.clear()
-        self._current = State(self._families, self._write_lock)
+        self._current = State(self._families, self._write_lock, self.guard)
         database, self._database = self._database, None
         self._synced.close()
         try:

@@ -14,6 +14,10 @@ from dsdb.storage.engine.port import Family
 
 DELTA_PREFIX_BYTES = 16
 """Bytes of a key in the prefix Bloom filter of DELTA.  Tag and ids take about 7, and an integer key column the rest."""
+DELTA_TABLE_OPTIONS: Final = {"block_based_table_factory": "{whole_key_filtering=false;index_shortening=kNoShortening}"}
+"""With these a get visits the same blocks as a seek (`rocksdb_misses`).  Rocksdict can set them only once the database is open."""
+CACHE_SHARDS, _SHARD_BYTES_MIN = 8, 512 << 10
+"""A block stays cached only if it fits into its shard, and a large value is one block."""
 
 MEMTABLES_MERGED = 4
 """Memtables that are flushed together, as one table file.
@@ -34,6 +38,14 @@ REFILL_US, FLUSHES_FIRST = 1_000, 10
 """The period of that limit, with which the rate doubles within two seconds; and the turns of flushes for one turn of a compaction."""
 
 
+def block_cache(size_bytes: int) -> rocksdict.Cache:
+    """Return the cache of all families."""
+    # RocksDB derives the number of shards from the first size.
+    cache = rocksdict.Cache(min(size_bytes, CACHE_SHARDS * _SHARD_BYTES_MIN))
+    cache.set_capacity(size_bytes)
+    return cache
+
+
 def database_options(*, create: bool, write_buffer_bytes: int, open_files_max: int = OPEN_FILES_MAX) -> rocksdict.Options:
     """Return the options of the database."""
     options = rocksdict.Options(raw_mode=True)
@@ -51,6 +63,7 @@ def database_options(*, create: bool, write_buffer_bytes: int, open_files_max: i
     options.set_auto_tuned_ratelimiter(TABLE_BYTES_PER_S_MAX, REFILL_US, FLUSHES_FIRST)
     options.set_keep_log_file_num(LOG_FILES_MAX)
     options.set_max_log_file_size(LOG_FILE_BYTES_MAX)
+    options.enable_statistics()
     options.set_stats_dump_period_sec(0)
     options.set_stats_persist_period_sec(0)
     # Otherwise closing the last iterator over compacted files deletes them, which can block the event loop for up to a second.
@@ -70,13 +83,13 @@ def family_options(family: Family, cache: rocksdict.Cache, write_buffer_bytes: i
     table.set_cache_index_and_filter_blocks(True)
     table.set_pin_l0_filter_and_index_blocks_in_cache(True)
     table.set_format_version(5)
-    # Partition the filters.  A whole filter is larger than a shard of the cache (a 64th of it), so every read loaded it again.
+    # Partition the filters.  A whole filter may be larger than a shard of the cache, and every read would load it again.
     table.set_index_type(rocksdict.BlockBasedIndexType.two_level_index_search())
     table.set_partition_filters(True)
     table.set_metadata_block_size(META_PART_BYTES)
     table.set_pin_top_level_index_and_filter(True)
     if family is Family.DELTA:
-        options.set_prefix_extractor(rocksdict.SliceTransform.create_max_len_prefix(DELTA_PREFIX_BYTES))
+        options.set_prefix_extractor(rocksdict.SliceTransform.create_fixed_prefix(DELTA_PREFIX_BYTES))
         table.set_bloom_filter(10, False)
     elif family is Family.BLOCK:
         # A value is a page of a column.  It is compressed already if that pays (`columnar.format.pages`), and about fills a block.

@@ -43,6 +43,10 @@ def total_order() -> ReadOptions:
 
 
 TOTAL_ORDER: Final = total_order()
+READ_AHEAD_BYTES = 128 << 10
+"""Of a long scan on a slow disk, which then waits once for 32 blocks."""
+READING_AHEAD: Final = total_order()
+READING_AHEAD.set_readahead_size(READ_AHEAD_BYTES)
 
 
 def bounded_by(end: bytes) -> ReadOptions:
@@ -155,7 +159,7 @@ class LiveScan:
     Both are created together, under the write lock, so that the check at the end sees the same state as the scan.
     """
 
-    def __init__(self, source: Rdict, start: bytes, end: bytes, reverse: bool, chunk_rows: int) -> None:
+    def __init__(self, source: Rdict, start: bytes, end: bytes, reverse: bool, chunk_rows: int, reads_ahead: bool) -> None:
         self._start, self._end, self._reverse, self._chunk_rows = start, end, reverse, chunk_rows
         options = total_order()
         options.set_iterate_upper_bound(end)
@@ -168,6 +172,8 @@ class LiveScan:
         """The first key of the fast iterator; None if the span has ended."""
         self._rows: Iterator[tuple[bytes, bytes]] = iter(())
         if not is_over and chunk_rows > SINGLE_ROWS:
+            if reads_ahead and not reverse:
+                options.set_readahead_size(READ_AHEAD_BYTES)
             self._rows = cast(Iterator[tuple[bytes, bytes]], source.items(backwards=reverse, from_key=self._next_key, read_opt=options))
 
     def chunks(self) -> Iterator[KeysAndValues]:

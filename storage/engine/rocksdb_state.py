@@ -17,10 +17,13 @@ import msgspec
 import rocksdict
 from rocksdict import Rdict, ReadOptions
 
+from dsdb.storage.engine.cache_misses import MissGuard, ScanStart
 from dsdb.storage.engine.port import Family, KeysAndValues
 from dsdb.storage.engine.rocksdb_errors import classify
+from dsdb.storage.engine.rocksdb_misses import seek_keys
 from dsdb.storage.engine.rocksdb_options import DELTA_PREFIX_BYTES
 from dsdb.storage.engine.rocksdb_reads import (
+    READING_AHEAD,
     SAME_PREFIX,
     SKIPPING_FEW,
     TOTAL_ORDER,
@@ -34,10 +37,12 @@ from dsdb.storage.engine.rocksdb_reads import (
     values_at,
 )
 
-_DELTA, _INDEX = Family.DELTA, Family.INDEX
+_DELTA, _INDEX, _BLOCK = Family.DELTA, Family.INDEX, Family.BLOCK
 
 T = TypeVar("T")
 
+GUARDED_ROWS = 128
+"""Entries of a scan that threads load, one block after the other.  For more, reading ahead is much faster, though it holds the GIL."""
 BYTES_MAX = 4 << 20
 """Beyond that all gaps are forgotten.  It is enough for the directory entries of some 2,000 blocks."""
 _GAP_BYTES = 200
@@ -108,8 +113,11 @@ class State(msgspec.Struct, eq=False):
     _families: dict[Family, Rdict]
     _write_lock: threading.Lock
     """Held between the check that a state is live and the creation of its iterator, so that no write comes in between."""
+    _guard: MissGuard
     _gaps: dict[Family, KnownGaps] = msgspec.field(default_factory=lambda: {_DELTA: KnownGaps(), _INDEX: KnownGaps()})
     """For `empty_until` in DELTA and `first` in INDEX.  States share those of a family until a write changes it."""
+    _blocks_written: threading.Event = msgspec.field(default_factory=threading.Event)
+    """Set before the next write to BLOCK.  States share it until then."""
     open_snapshots: int = 0
     """Number of open snapshots of this state."""
     _frozen: dict[Family, rocksdict.RdictIter] | None = None
@@ -126,12 +134,16 @@ class State(msgspec.Struct, eq=False):
     def end(self, written: Container[Family]) -> "State":
         """Create the iterators of open snapshots before a write, and return the state after it.  The caller holds the write lock."""
         if self.open_snapshots:
-            self._frozen = {family: source.iter(TOTAL_ORDER) for family, source in self._families.items()}
+            of_delta = READING_AHEAD if self._guard.is_on else TOTAL_ORDER
+            self._frozen = {family: source.iter(of_delta if family is _DELTA else TOTAL_ORDER) for family, source in self._families.items()}
         gaps = self._gaps.copy()
         for family in filter(written.__contains__, self._gaps):
             gaps[family].close()
             gaps[family] = KnownGaps()
-        return State(self._families, self._write_lock, gaps)
+        if _BLOCK in written:
+            self._blocks_written.set()
+            return State(self._families, self._write_lock, self._guard, gaps)
+        return State(self._families, self._write_lock, self._guard, gaps, self._blocks_written)
 
     def drop_idle(self) -> None:
         """Close the pooled iterators, which keep old files on disk and the database open."""
@@ -170,6 +182,9 @@ class State(msgspec.Struct, eq=False):
         self, idle: list[rocksdict.RdictIter], options: ReadOptions, family: Family, read: _Seek[T], start: bytes, argument: T
     ) -> Found | Literal[False]:
         """Read the first row with an iterator of a pool.  Return False if it has given up among deleted entries."""
+        if self._guard.is_on:
+            is_filtered = options is SAME_PREFIX and self._frozen is None
+            self._guard.check(family, (start + b"\x00",) if is_filtered else seek_keys(family, start))
         iterator = None
         if idle:
             try:
@@ -195,6 +210,8 @@ class State(msgspec.Struct, eq=False):
 
     def _first_below(self, family: Family, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
         """Read the first row with an iterator that stops at `end`, because many deleted entries may follow it."""
+        if self._guard.is_on:
+            self._guard.check(family, seek_keys(family, start))
         try:
             iterator = self._live_iterator(family, bounded_by(end))
             if iterator is not None:
@@ -206,6 +223,8 @@ class State(msgspec.Struct, eq=False):
 
     def last(self, family: Family, start: bytes, end: bytes) -> tuple[bytes, bytes] | None:
         """Read the last row of [start, end)."""
+        if self._guard.is_on:
+            self._guard.check(family, seek_keys(family, end))
         try:
             iterator = self._live_iterator(family, TOTAL_ORDER)
             if iterator is not None:
@@ -217,9 +236,12 @@ class State(msgspec.Struct, eq=False):
 
     def scan(self, family: Family, start: bytes, end: bytes, reverse: bool, chunk_rows: int) -> Iterator[KeysAndValues]:
         """Read a span in chunks."""
+        if (is_slow := self._guard.is_on) and family in (_DELTA, _INDEX):
+            # Steps backwards cannot be foreseen, but a short span has the same blocks in both directions.
+            self._guard.check(family, [ScanStart(start, end, min(chunk_rows, GUARDED_ROWS)), *(seek_keys(family, end) if reverse else ())])
         try:
             with self._write_lock:
-                live = None if self._frozen is not None else LiveScan(self._families[family], start, end, reverse, chunk_rows)
+                live = None if self._frozen is not None else LiveScan(self._families[family], start, end, reverse, chunk_rows, is_slow)
             if live is not None:
                 yield from live.chunks()
             else:
@@ -227,10 +249,24 @@ class State(msgspec.Struct, eq=False):
         except Exception as error:  # rocksdict raises bare Exception
             raise classify(error) from None
 
+    def get(self, family: Family, key: bytes) -> bytes | None:
+        """Read the value of a key."""
+        if self._guard.is_on and family is _BLOCK:
+            return self.multi_get(family, (key,))[0]
+        found = self.first(family, key, key + b"\x00")
+        return None if found is None else found[1]
+
     def multi_get(self, family: Family, keys: Sequence[bytes]) -> list[bytes | None]:
         """Read the values of keys with one iterator."""
         end = max(keys, default=b"") + b"\x00"
+        if self._guard.is_on:
+            self._guard.check(family, keys)
         try:
+            # An iterator also reads neighbours of the keys, which nobody has loaded.  Gets do not, but they see the live state.
+            if self._guard.is_on and family is _BLOCK and not self._blocks_written.is_set():
+                values: list[bytes | None] = list(map(self._families[family].get, keys))
+                if not self._blocks_written.is_set():
+                    return values
             if (iterator := self._live_iterator(family, bounded_by(end))) is not None:
                 return values_at(iterator, keys)
             with self._frozen_lock:

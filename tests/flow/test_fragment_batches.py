@@ -17,8 +17,10 @@ from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.sql.ports.stages import LeafStage, TableScan
 from dsdb.storage.datum import Kind
 from dsdb.storage.encoding.row_codec import LayoutColumn, RowLayout, codec_for
+from dsdb.storage.engine.cache_misses import MissGuard
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
+from dsdb.store.shared.disk_reads import DiskReads
 
 LAYOUT = RowLayout(layout_id=1, columns=(LayoutColumn(column_id=1, kind=Kind.TEXT),))
 CHUNK_ROWS = 8
@@ -26,6 +28,8 @@ CHUNK_ROWS = 8
 
 class Rows:
     """A mock store with rows of equal width."""
+
+    disk = DiskReads(MissGuard())
 
     def __init__(self, count: int, width: int) -> None:
         self._count = count

@@ -13,10 +13,12 @@ from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.sql.ports.stages import LeafStage, TableScan
 from dsdb.storage.datum import Kind
 from dsdb.storage.encoding.row_codec import LayoutColumn, RowLayout, codec_for
+from dsdb.storage.engine.cache_misses import MissGuard
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.storage.versions import IntentsFoundError
+from dsdb.store.shared.disk_reads import DiskReads
 from dsdb.txn import Overlay
 
 LAYOUT = RowLayout(layout_id=1, columns=(LayoutColumn(column_id=1, kind=Kind.INT, width=8),))
@@ -35,6 +37,7 @@ class Store:
     """A mock store with rows by key, and intents of other transactions at some keys until `clear_intents`."""
 
     has_blocks = False
+    disk = DiskReads(MissGuard())
 
     def __init__(self, rows: dict[bytes, int], intents: Sequence[bytes] = ()) -> None:
         self.rows = rows

@@ -76,6 +76,9 @@ def metrics(parts: "NodeParts | None") -> dict[str, tuple[str, float, bool]]:
         "nodes_known": ("Nodes in the directory", float(len(parts.directory.entries())), False),
         "links_broken": ("Nodes that this one reaches only through a third", float(len(parts.peers.detours())), False),
         "connections_relayed": ("Connections that this node relays between two others", float(parts.rpc.tunnels), False),
+        "disk_reads": ("Reads of the store's files, without those of compactions", float(parts.store.disk_reads.times.reads), True),
+        "disk_read_seconds": ("Time of these reads", parts.store.disk_reads.times.seconds, True),
+        "disk_read_waits": ("Times that a request has waited for reads in threads", float(parts.store.disk_reads.loads), True),
         **disk_space(parts.store_directory),
     }
     found["connections_refused"] = ("Connections refused for their certificates", float(parts.dispatcher.refused), True)

@@ -12,6 +12,7 @@ Not here: the check of the guesses (`dsdb.store.evaluation.guesses`).
 """
 
 from collections.abc import Callable
+from functools import partial
 
 from dsdb.env.pending import Pending
 from dsdb.kv.ids import AttemptId, StoreId
@@ -40,6 +41,7 @@ class LocalGuesses:
 
     def __init__(self, context: StoreContext, replica_at: Callable[[bytes], Replica | None]) -> None:
         self._context, self._liveness, self._replica_at = context, context.liveness, replica_at
+        self._disk = context.disk_reads
 
     def _usable(self, key: bytes) -> Replica | None:
         if (replica := self._replica_at(key)) is None or not replica.is_readable or replica.machine.provisional.blocks:
@@ -54,7 +56,9 @@ class LocalGuesses:
         return (replica := self._usable(key)) is not None and replica.raft.leader != replica.replica_id
 
     def newest(self, key: bytes) -> tuple[Timestamp, bytes | None] | None:
-        """Return the latest write of a key; None if no replica here can tell."""
+        """Return the latest write of a key; None if no replica here can tell without a slow disk."""
+        if self._disk.is_slow and self._disk.guard.loaded is None:
+            return self._disk.if_cached(partial(self.newest, key))
         if (replica := self._usable(key)) is None:
             return None
         try:
@@ -69,6 +73,8 @@ class LocalGuesses:
 
     def scan(self, span: Span, rows_max: int, reverse: bool) -> ScanReply | None:
         """Return the first rows of a span that lies in one range."""
+        if self._disk.is_slow and self._disk.guard.loaded is None:
+            return self._disk.if_cached(partial(self.scan, span, rows_max, reverse))
         if (replica := self._usable(span.start)) is None or replica.descriptor.end_key < span.end:
             return None
         committed: dict[bytes, Timestamp] = {}

@@ -6,7 +6,8 @@
 A follower or a copy with a read lease serves reads too (rule 63).  What a follower records in its own timestamp cache has no effect.
 
 Invariants:
-- A call never waits and never fails.  A request meets the same obstacle, and waits for it or reports it.
+- A call never waits and never fails.  A request meets the same obstacle, and waits for it or reports it.  Only a cache miss passes
+  through, to a caller that reads by way of `disk`.
 - A call that returns None has taken no lock.  It may have recorded reads, which can only bump a writer.
 - A range counts only the calls that it has served as load, because a request follows the others.
 - The index of replicas may be out of date, because each call checks the descriptor of the replica that it finds.
@@ -31,6 +32,7 @@ from dsdb.store.evaluation.locked_reads import read_newest
 from dsdb.store.leases.read_leases import ReadLeases
 from dsdb.store.replica.read_fences import ReadFences
 from dsdb.store.replica.replica import Replica
+from dsdb.store.requests.cold_requests import Need, warm
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.shared.index_copy import IndexCopy
 
@@ -44,6 +46,7 @@ class LocalReads:
     def __init__(self, context: StoreContext, replicas: dict[RangeId, Replica], fences: ReadFences, read_leases: ReadLeases) -> None:
         self._fences, self._read_leases = fences, read_leases
         self._context, self._replicas, self._now = context, replicas, context.clock.now
+        self.disk = context.disk_reads
         self._starts: list[bytes] = []
         """The start keys of the replicas, ascending; empty if the index must be rebuilt."""
         self._ordered: list[Replica | None] = []
@@ -176,6 +179,11 @@ class LocalReads:
         """Tell whether one replica here may read a key, or the span from there to an end."""
         replica = self._serving(key, end or key + b"\x00")
         return replica is not None and (isinstance(replica, IndexCopy) or end <= replica.machine.state.descriptor.end_key)
+
+    async def load_for_lock(self, keys: Sequence[bytes]) -> None:
+        """Wait for the disk, so that `lock` need not."""
+        if (replica := self.replica_at(keys[0])) is not None and replica.lease_term and keys[-1] < replica.descriptor.end_key:
+            await warm(self._context, [(key, Need.ROW) for key in keys])
 
     def lock(
         self, keys: Sequence[bytes], ts: Timestamp, attempt: AttemptId, start_ts: Timestamp, mode: LockMode, savepoint: int

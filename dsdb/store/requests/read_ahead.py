@@ -3,11 +3,12 @@
 Invariants:
 - Each added row comes from an ordinary local read of the same attempt at the same timestamp, so rules 3 and 4 hold for it.  The rows
   added to a fenced reply are fenced at the same moment (rule 62).  If a range here refuses that, the whole read takes a timestamp.
-- It never waits or fails for an added row.  It leaves the row out, and the gateway asks for it.
+- It never fails for an added row, and waits only for the disk.  It leaves the row out, and the gateway asks for it.
 """
 
 from bisect import bisect_left
 from collections.abc import Iterable
+from functools import partial
 from itertools import islice
 from operator import itemgetter
 from typing import Protocol
@@ -15,6 +16,7 @@ from typing import Protocol
 import msgspec
 from msgspec.structs import replace
 
+from dsdb.env.pending import Pending
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.requests import ReadAhead, ReadReply, ReadRequest, Reply, Request, ScanReply, ScanRequest
 from dsdb.storage.encoding.lookups import Lookups, compile_chain
@@ -22,6 +24,7 @@ from dsdb.storage.errors import CorruptionError, ValueRangeError
 from dsdb.storage.keys import prefix_span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.store.evaluation.evaluate import Started
+from dsdb.store.requests.cold_requests import run_read
 from dsdb.store.requests.local_reads import LocalReads
 
 ROWS_MAX = 64
@@ -46,17 +49,28 @@ class ReadAheadServer:
     """One for each store."""
 
     def __init__(self, store: ServingStore, local: LocalReads) -> None:
-        self._store, self._local = store, local
+        self._store, self._local, self._disk = store, local, local.disk
 
     def try_start(self, request: Request) -> Started:
         """Do as `Store.try_start`, and read ahead."""
+        if self._disk.is_slow and self._disk.guard.loaded is None and isinstance(request, (ReadRequest, ScanRequest)):
+            return self._disk.if_cached(partial(self.try_start, request))
         reply = self._store.try_start(request)
         return self._extended(request, reply) if isinstance(reply, (ReadReply, ScanReply)) else reply
 
     async def serve(self, request: Request) -> Reply:
         """Do as `Store.serve`, and read ahead."""
+        if self._disk.is_slow and isinstance(request, (ReadRequest, ScanRequest)):
+            # Only `try_start` gives fenced replies, which save the gateway a timestamp.
+            started = await run_read(self._disk, request, self.try_start)
+            if started is not None:
+                assert not isinstance(started, Pending), "a read proposes nothing"
+                return started
         reply = await self._store.serve(request)
-        return self._extended(request, reply) or reply if isinstance(reply, (ReadReply, ScanReply)) else reply
+        if not isinstance(reply, (ReadReply, ScanReply)):
+            return reply
+        extend = partial(self._extended, request, reply)
+        return (self._disk.if_cached(extend) if self._disk.is_slow else extend()) or reply
 
     def _extended(self, request: Request, reply: ReadReply | ScanReply) -> Reply | None:
         """Add rows to a reply.  Return None if they need a timestamp, which `serve` takes.  That saves the gateway two requests."""

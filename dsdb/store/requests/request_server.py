@@ -59,6 +59,7 @@ from dsdb.store.replica.read_fences import ReadFences
 from dsdb.store.replica.replica import Replica
 from dsdb.store.replica.write_admission import why_no_transfer
 from dsdb.store.requests.change_reads import ChangeReads
+from dsdb.store.requests.cold_requests import is_warm, lookups_of, run_read, warm
 from dsdb.store.requests.column_refresh import ColumnRefresh
 from dsdb.store.requests.follower_reads import FollowerReads
 from dsdb.store.requests.intent_request_server import IntentRequestServer
@@ -83,7 +84,7 @@ class RequestServer:
     """One for each store."""
 
     def __init__(self, context: StoreContext, replicas: dict[RangeId, Replica], fences: ReadFences) -> None:
-        self._context, self._fences = context, fences
+        self._context, self._fences, self._disk = context, fences, context.disk_reads
         self._replicas = replicas
         self._clearer = IntentClearer(context)
         self._lock_requests = LockRequestServer(context, self._clearer, self.fresh, self.replica)
@@ -140,6 +141,11 @@ class RequestServer:
         start = self._starters.get(type(request))
         if start is None and not isinstance(request, _SERVED_AT_ONCE):
             return None
+        if self._disk.is_slow and self._disk.guard.loaded is None:
+            if isinstance(request, _READS):
+                return self._disk.if_cached(partial(self.try_start, request))
+            if not is_warm(self._context, lookups_of(request)):
+                return None
         replica = self.replica(request.range_id)
         started: Started = None
         try:
@@ -174,6 +180,8 @@ class RequestServer:
 
     async def serve(self, request: Request) -> Reply:
         """Serve any request.  Raises KvError."""
+        if self._disk.is_slow and (replica := self._replicas.get(request.range_id)) is not None and replica.lease_term:
+            await warm(self._context, lookups_of(request))
         replica, handle = self.replica(request.range_id, request), self.handlers[type(request)]
         if replica.first_lease_due:
             await replica.wait_first_lease()
@@ -210,13 +218,17 @@ class RequestServer:
 
     # ---- Reads ----
 
-    async def _retry_blocked(self, replica: Replica, attempt: Callable[[], Reply]) -> Reply:
-        """Evaluate a read, and repeat it after each wait for a latch or for foreign intents."""
+    async def _retry_blocked(
+        self, replica: Replica, attempt: Callable[..., Reply], request: ReadRequest | ScanRequest | None = None
+    ) -> Reply:
+        """Evaluate a read, and repeat it after each wait for a latch, for foreign intents or for the disk.  request: for `attempt`."""
         until = 0.0
         while True:
             met = None
             try:
-                return attempt()
+                if request is None:
+                    return attempt()
+                return await run_read(self._disk, request, attempt) if self._disk.is_slow else attempt(request)
             except Blocked as blocked:
                 await replica.wait_applied(blocked.latch)
             except IntentConflict as error:
@@ -227,13 +239,13 @@ class RequestServer:
 
     async def _read(self, replica: Replica, request: ReadRequest) -> Reply:
         ts = await self.fresh() if request.ts is None else request.ts
-        return await self._retry_blocked(replica, lambda: evaluate.read(replica, request, ts))
+        return await self._retry_blocked(replica, lambda asked: evaluate.read(replica, asked, ts), request)
 
     async def _scan(self, replica: Replica, request: ScanRequest) -> Reply:
         ts = self._scan_ts(request)
         if ts is None:
             ts = await self.fresh()
-        return await self._retry_blocked(replica, lambda: evaluate.scan(replica, request, ts))
+        return await self._retry_blocked(replica, lambda asked: evaluate.scan(replica, asked, ts), request)
 
     async def scan_follower(
         self, range_id: RangeId, span: Span, ts: Timestamp, attempt: AttemptId | None, vouch: VouchReply

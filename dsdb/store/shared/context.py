@@ -34,6 +34,7 @@ from dsdb.store.shared.closed_timestamps import ClosedTimestampReceiver, LateCom
 from dsdb.store.shared.commit_watches import CommitWatches
 from dsdb.store.shared.cuts_ahead import CutsAhead
 from dsdb.store.shared.disk_health import DiskHealth
+from dsdb.store.shared.disk_reads import DiskReads
 from dsdb.store.shared.liveness import Liveness
 from dsdb.store.shared.merges_ahead import MergesAhead
 from dsdb.store.shared.messages import TimestampSource, TxnPusher
@@ -152,6 +153,7 @@ class StoreContext:
     def _add_caches(self) -> None:
         """Create the caches and the readers of rows, and let the engine report its writes."""
         engine, config = self.engine, self.config
+        self.disk_reads = DiskReads(engine.guard)
         self.column_cache = ColumnCache(config.column_cache_bytes)
         self.dead_spans = DeadSpans(config.skipped_min)
         """Spans in which all rows are deleted, which reads skip (rule 46)."""
@@ -204,8 +206,10 @@ class StoreContext:
         snapshot = self.engine.snapshot()
         if intents:
             snapshot = SnapshotWithIntents(snapshot, self.column_cache, intents)
-            return SnapshotScan(snapshot, span, view, self.blocks_of(snapshot), DeadSpans().known(), has_blocks=True)
-        return SnapshotScan(snapshot, span, view, self.blocks_of(snapshot, number), self.dead_spans.known(), has_blocks=has_blocks)
+            return SnapshotScan(snapshot, span, view, self.blocks_of(snapshot), DeadSpans().known(), self.disk_reads, has_blocks=True)
+        return SnapshotScan(
+            snapshot, span, view, self.blocks_of(snapshot, number), self.dead_spans.known(), self.disk_reads, has_blocks=has_blocks
+        )
 
 
 class _NoTxnPusher:

@@ -20,6 +20,7 @@ from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, EngineSnapshot
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import Span
 from dsdb.storage.versions import View
+from dsdb.store.shared.disk_reads import DiskReads
 
 with deferrable_imports():
     from dsdb.storage.columnar.nearest.search import Search
@@ -39,10 +40,19 @@ class SnapshotScan:
     """
 
     def __init__(
-        self, snapshot: EngineSnapshot, span: Span, view: View, blocks: SnapshotBlocks, dead: KnownDeadSpans, *, has_blocks: bool
+        self,
+        snapshot: EngineSnapshot,
+        span: Span,
+        view: View,
+        blocks: SnapshotBlocks,
+        dead: KnownDeadSpans,
+        disk: DiskReads,
+        *,
+        has_blocks: bool,
     ) -> None:
         """blocks: the columnar blocks of the snapshot.  dead: its dead spans.  has_blocks: the range may have some."""
         self.snapshot = snapshot
+        self.disk = disk
         self.span = span
         self.view = view
         """The timestamp and attempt of the reader, and the known outcomes of foreign intents."""
@@ -60,6 +70,10 @@ class SnapshotScan:
     def hide_writes_above(self, sequence: int) -> None:
         """Read the attempt's flushed writes as they were at a sequence (rule 35)."""
         self.view = replace(self.view, sequence=sequence)
+
+    def skip_to(self, start: bytes) -> None:
+        """Let later calls begin at a key of the span."""
+        self.span = Span(start, self.span.end)
 
     def chunks(self, *, reverse: bool = False, chunk_rows: int = SCAN_CHUNK_ROWS) -> Iterator[tuple[list[bytes], list[bytes]]]:
         """Yield the keys and values that are live at the timestamp, in order, some thousand at a time.

@@ -26,12 +26,14 @@ from dsdb.storage.encoding.row_arrow import LayoutColumn
 from dsdb.storage.encoding.row_codec import RowLayout, codec_for
 from dsdb.storage.engine import rocksdb_reads
 from dsdb.storage.engine.batch import RecordedBatch
+from dsdb.storage.engine.cache_misses import MissGuard
 from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.engine.port import Engine, Family, KeysAndValues, Reader, WriteBatch
 from dsdb.storage.engine.rocksdb import RocksEngine
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
 from dsdb.storage.versions import Intent, IntentsFoundError, View
+from dsdb.store.shared.disk_reads import DiskReads
 from dsdb.store.shared.snapshot_scan import SnapshotScan
 from dsdb.store.state.stored_state import clear_keys
 from tests.seeds import counts
@@ -76,7 +78,7 @@ class Table:
     def open_scan(self, span: Span, view: View, wrap: Callable[[Any], Any] = lambda snapshot: snapshot) -> SnapshotScan:
         snapshot = wrap(self.engine.snapshot())
         blocks = SnapshotBlocks(snapshot, self.cache, number=self.cache.writes.number)
-        return SnapshotScan(snapshot, span, view, blocks, self.dead.known(), has_blocks=self.has_blocks)
+        return SnapshotScan(snapshot, span, view, blocks, self.dead.known(), DiskReads(MissGuard()), has_blocks=self.has_blocks)
 
     def tick(self) -> Timestamp:
         self.clock = Timestamp(self.clock + 1)

@@ -1,0 +1,41 @@
+/* Preloaded into a server, this delays each pread, as a disk without a page cache would (slow_disk.py).
+
+   SLOW_DISK names a file of three 64-bit numbers, which the benchmark maps too: the delay in microseconds, the count of reads, and the
+   count of those that the first thread of a process has made. */
+
+#define _GNU_SOURCE
+#include <fcntl.h>
+#include <stdint.h>
+#include <stdlib.h>
+#include <sys/mman.h>
+#include <sys/syscall.h>
+#include <sys/uio.h>
+#include <unistd.h>
+
+static struct { _Atomic int64_t delay_us, reads, main_reads; } *shared;
+
+__attribute__((constructor)) static void map_shared(void) {
+    int file = open(getenv("SLOW_DISK"), O_RDWR);
+    shared = mmap(NULL, sizeof *shared, PROT_READ | PROT_WRITE, MAP_SHARED, file, 0);
+    if (shared == MAP_FAILED) abort();
+    close(file);
+}
+
+static void delay(void) {
+    if (!shared) return;
+    shared->reads++;
+    shared->main_reads += syscall(SYS_gettid) == getpid();
+    if (shared->delay_us) usleep(shared->delay_us);
+}
+
+ssize_t pread(int file, void *buffer, size_t size, off_t offset) {
+    delay();
+    return syscall(SYS_pread64, file, buffer, size, offset);
+}
+
+ssize_t pread64(int file, void *buffer, size_t size, off64_t offset) { return pread(file, buffer, size, offset); }
+
+ssize_t preadv(int file, const struct iovec *parts, int count, off_t offset) {
+    delay();
+    return syscall(SYS_preadv, file, parts, count, offset, 0);
+}

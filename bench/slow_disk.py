@@ -1,0 +1,206 @@
+"""Statements on data beyond the caches, on a disk whose reads take time: one node beside PostgreSQL.
+
+    python -m bench.slow_disk [--delays-ms 1 50] [--orders N] [--unfolded] [--cases read update] [--directory KEPT]
+
+The page cache would hide the disk, so a preloaded library delays each `pread` (`slow_disk.c`; it needs Linux and a C compiler).  The
+tables are those of `wide_schema`, by default ten times the node's memory options.  Each case runs without a delay and then with each one,
+while one more connection sends `SELECT 1`.  "In the loop" counts the reads of a process's first thread: all of PostgreSQL's.
+"""
+
+import argparse
+import mmap
+import random
+import selectors
+import statistics
+import subprocess
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from pathlib import Path
+from typing import NamedTuple
+
+import psycopg
+from psycopg import pq
+
+from bench.machine import directory_bytes
+from bench.sides.postgres import PostgresSide
+from bench.wide_schema import TABLES, WideSchema, key, token
+from dsdb.cli.processes import LAUNCHER, NodeProcess
+
+CACHE_MIB, QUERY_MEMORY_MIB = 8, 64
+SHARED_BUFFERS_MIB = 2 * CACHE_MIB + 64
+"""As much as the node's caches of columns, of rows and of RocksDB."""
+PROBE_PAUSE_S = 0.005
+WARM_UP_S = 1.0
+UPDATED_ROWS = 200
+"""Rows of a statement that is small enough to write to the delta."""
+
+
+class Case(NamedTuple):
+    """A statement, and its parameter for a random row of a table."""
+
+    statement: str
+    table: str
+    parameter: Callable[[str, int], object] = key
+
+
+_COPIED = ", ".join({"id": "gen_random_uuid()", "token": "md5(random()::text)"}.get(name, name) for name in TABLES["orders"])
+CASES = {
+    "read": Case("SELECT * FROM orders WHERE id = $1", "orders"),
+    "index": Case("SELECT * FROM orders WHERE token = $1", "orders", token),
+    "children": Case("SELECT * FROM orders WHERE customer_id = $1", "customers"),
+    "range": Case("SELECT * FROM orders WHERE id >= $1 ORDER BY id LIMIT 20", "orders"),
+    "document": Case("SELECT * FROM documents WHERE id = $1", "documents"),
+    "update": Case("UPDATE orders SET views = views + 1 WHERE id = $1", "orders"),
+    "insert": Case(f"INSERT INTO orders SELECT {_COPIED} FROM orders WHERE id = $1", "orders"),
+    "scan": Case("SELECT max(note), max(token), max(street), max(name), max(email) FROM orders WHERE id <> $1", "orders"),
+}
+"""`scan` has one client."""
+
+
+class Shim:
+    """The preloaded library, and the numbers that it shares with this process."""
+
+    def __init__(self, directory: Path) -> None:
+        library, shared = directory / "slow_disk.so", directory / "slow_disk.numbers"
+        subprocess.run(["cc", "-O2", "-shared", "-fPIC", "-o", library, Path(__file__).with_suffix(".c")], check=True)
+        shared.write_bytes(bytes(24))
+        shared.chmod(0o666)  # PostgreSQL may run as another user
+        with shared.open("r+b") as file:
+            self.numbers = memoryview(mmap.mmap(file.fileno(), 0)).cast("q")
+        self.launcher = "env", f"LD_PRELOAD={library}", f"SLOW_DISK={shared}"
+
+
+@contextmanager
+def dsdb_server(directory: Path, shim: Shim, data: WideSchema, options: argparse.Namespace) -> Iterator[str]:
+    """Run a node with the tables, and yield its URL for PostgreSQL's clients."""
+    store = directory / ("unfolded" if options.unfolded else "folded")
+    with ExitStack() as stack:
+        if not store.exists():
+            stack.callback((loader := NodeProcess(store)).terminate)
+            data.install(f"dsdb://{loader.start().address}")
+            if options.unfolded:
+                _unfold(f"postgresql://root@{loader.address}/defaultdb", data)
+            else:
+                time.sleep(options.rest_s)
+            loader.terminate()
+        memory = "--cache", str(CACHE_MIB), "--query-memory", str(QUERY_MEMORY_MIB)
+        stack.callback((node := NodeProcess(store, launcher=(*shim.launcher, *LAUNCHER), options=memory)).terminate)
+        print(f"dsdb: {directory_bytes(store) >> 20} MiB, {' '.join(memory)}")
+        yield f"postgresql://root@{node.start().address}/defaultdb"
+
+
+def _unfold(url: str, data: WideSchema) -> None:
+    """Give each order a version in the delta, which stays there."""
+    keys = sorted(key("orders", number) for number in range(data.orders))
+    with psycopg.connect(url, autocommit=True) as connection:
+        connection.execute("SET CLUSTER SETTING fold_percent = 0")
+        for at in range(0, len(keys), UPDATED_ROWS):
+            some = keys[at : at + UPDATED_ROWS]
+            connection.execute("UPDATE orders SET views = views + 1 WHERE id BETWEEN %s AND %s", (some[0], some[-1]))
+
+
+@contextmanager
+def postgres_server(directory: Path, shim: Shim, data: WideSchema, _: argparse.Namespace) -> Iterator[str]:
+    """Run PostgreSQL with the tables, and yield its URL."""
+    side, is_new = PostgresSide(directory, kv_rows=0, wide_rows=0), not (directory / "postgres").exists()
+    side.launcher, side.options = shim.launcher, ("-c", f"shared_buffers={SHARED_BUFFERS_MIB}MB")
+    try:
+        side.start()
+        if is_new:
+            data.install(side.address)
+        print(f"PostgreSQL {side.version}: {directory_bytes(directory / 'postgres' / 'base') >> 20} MiB, {side.options[1]}")
+        yield side.address
+    finally:
+        side.close()
+
+
+def drive(probe: pq.abc.PGconn, clients: list[pq.abc.PGconn], draw: Callable[[], bytes], seconds: float) -> tuple[int, float, list[float]]:
+    """Repeat prepared statements.  Return how many the clients have run, their rate, and the latencies of the probe."""
+    began = now = probe_at = time.perf_counter()
+    counts, rate, latencies, is_probing = dict.fromkeys(clients, 0), 0.0, list[float](), False
+    with selectors.DefaultSelector() as selector:
+        for link in (probe, *clients):
+            selector.register(link.socket, selectors.EVENT_READ, link)
+        for link in clients:
+            link.send_query_prepared(b"case", [draw()])
+        running = len(clients)
+        while running or is_probing:
+            if not is_probing and now >= probe_at:
+                probe_at, is_probing = time.perf_counter(), True
+                probe.send_query_prepared(b"case", [])
+            for ready, _ in selector.select(PROBE_PAUSE_S):
+                (link := ready.data).consume_input()
+                if link.is_busy():
+                    continue
+                while (result := link.get_result()) is not None:
+                    assert result.status != pq.ExecStatus.FATAL_ERROR, result.error_message
+                now = time.perf_counter()
+                if link is probe:
+                    latencies.append(now - probe_at)
+                    probe_at, is_probing = now + PROBE_PAUSE_S, False
+                    continue
+                counts[link] += 1
+                if now < began + seconds:
+                    link.send_query_prepared(b"case", [draw()])
+                else:
+                    running, rate = running - 1, rate + counts[link] / (now - began)
+            now = time.perf_counter()
+    return sum(counts.values()), rate, latencies
+
+
+def _parameter(case: Case, data: WideSchema) -> bytes:
+    return str(case.parameter(case.table, random.randrange(data.sizes[case.table]))).encode()
+
+
+def measure(url: str, name: str, shim: Shim, data: WideSchema, options: argparse.Namespace) -> None:
+    """Print a line for each delay of one case."""
+    with ExitStack() as stack:
+        count = 1 if name == "scan" else options.clients
+        probe, *clients = [stack.enter_context(psycopg.connect(url, autocommit=True)).pgconn for _ in range(count + 1)]
+        for link in (probe, *clients):
+            link.prepare(b"case", b"SELECT 1" if link is probe else CASES[name].statement.encode())
+        run, undelayed = partial(drive, probe, clients, partial(_parameter, CASES[name], data)), None
+        for delay_ms in (0, *options.delays_ms):
+            shim.numbers[0] = round(1000 * delay_ms)
+            run(WARM_UP_S)
+            shim.numbers[1] = shim.numbers[2] = 0
+            statements, rate, latencies = run(options.seconds)
+            shim.numbers[0], mean_s = 0, statistics.mean(latencies)
+            undelayed = undelayed or (rate, mean_s)
+            print(
+                f"  {name:9}{delay_ms:4g} ms {rate:8.1f}/s ({rate / undelayed[0]:.2f})  "
+                f"SELECT 1: {1000 * mean_s:6.2f} ms ({mean_s / undelayed[1]:.2f}), worst {1000 * max(latencies):4.0f}  "
+                f"reads: {shim.numbers[1] / statements:6.2f}, in the loop {shim.numbers[2] / statements:.3f}",
+                flush=True,
+            )
+
+
+def main() -> None:
+    """Run the benchmark."""
+    servers = {"dsdb": dsdb_server, "postgres": postgres_server}
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--delays-ms", type=float, nargs="+", default=[1.0])
+    parser.add_argument("--orders", type=int, default=600_000)
+    parser.add_argument("--documents", type=int, default=10_000)
+    parser.add_argument("--unfolded", action="store_true", help="keep the orders in the delta")
+    parser.add_argument("--rest-s", type=float, default=30.0, help="time for folding after the load")
+    parser.add_argument("--cases", nargs="+", choices=CASES, default=[name for name in CASES if name != "scan"])
+    parser.add_argument("--sides", nargs="+", choices=servers, default=list(servers))
+    parser.add_argument("--clients", type=int, default=16)
+    parser.add_argument("--seconds", type=float, default=3.0)
+    parser.add_argument("--directory", type=Path, help="keep the data here, for further runs with the same sizes")
+    options = parser.parse_args()
+    with tempfile.TemporaryDirectory() as temporary:
+        Path(temporary).chmod(0o755)
+        shim, data = Shim(Path(temporary)), WideSchema(options.orders, options.documents)
+        for side in options.sides:
+            with servers[side]((options.directory or Path(temporary)).resolve(), shim, data, options) as url:
+                for name in options.cases:
+                    measure(url, name, shim, data, options)
+
+
+if __name__ == "__main__":
+    main()

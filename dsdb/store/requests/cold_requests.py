@@ -1,0 +1,101 @@
+"""Loads what requests will read, on a store whose disk is slow (`dsdb.store.shared.disk_reads`).
+
+    a read or a scan            is evaluated again after each miss, because it has no effect before its reply
+    a write or a locked read    is rehearsed: its keys are looked up, and the results dropped; then its handler runs, once
+
+Invariants:
+- A rehearsal holds no latch, takes no lock and records nothing.  What it leaves out, the handler reads in the event loop.
+"""
+
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from enum import IntEnum
+from functools import partial
+from itertools import zip_longest
+from typing import TypeAlias, TypeVar
+
+from msgspec.structs import replace
+
+from dsdb.kv.intent_requests import PrewriteRequest, StageRequest
+from dsdb.kv.lock_requests import LockedReadRequest
+from dsdb.kv.requests import CommitRequest, NodeCommitRequest, ReadRequest, RefreshRequest, Request, ScanRequest, Write
+from dsdb.scheduler import turn
+from dsdb.storage.errors import StorageError
+from dsdb.storage.keys import Span, key_after
+from dsdb.storage.timestamp import MAX_TIMESTAMP
+from dsdb.store.evaluation.evaluate import SLICE_KEYS, SLICE_WRITES
+from dsdb.store.shared.context import StoreContext
+from dsdb.store.shared.disk_reads import DiskReads
+
+T = TypeVar("T")
+
+
+class Need(IntEnum):
+    """What a request reads of a key."""
+
+    CHANGES = 0
+    """Recent versions, which are in the delta."""
+    EXISTENCE = 1
+    ROW = 2
+
+
+Lookup: TypeAlias = tuple[bytes, Need]
+
+
+async def run_read(disk: DiskReads, request: ReadRequest | ScanRequest, evaluate: Callable[[ReadRequest | ScanRequest], T]) -> T:
+    """Evaluate a read until it misses nothing."""
+    if isinstance(request, ReadRequest):
+        return await disk.run(lambda keys: evaluate(replace(request, keys=tuple(keys))), request.keys)
+
+    def scan(scans: Sequence[tuple[Span, int, bool]]) -> T:
+        (span, rows_max, reverse), *more = scans
+        return evaluate(replace(request, span=span, rows_max=rows_max, reverse=reverse, more=tuple(more)))
+
+    return await disk.run(scan, [(request.span, request.rows_max, request.reverse), *request.more])
+
+
+def lookups_of(request: Request) -> list[Lookup]:
+    """Return the keys that the handler of a request looks up, unless it is a plain read."""
+    match request:
+        case CommitRequest():
+            return _of_writes(request.writes)
+        case NodeCommitRequest():
+            rows = [key for part in request.parts if part.guessed is not None for key in part.guessed.keys]
+            rows += [key for part in request.parts for key, _ in part.present]
+            return [*_of_writes([write for part in request.parts for write in part.writes]), *[(key, Need.ROW) for key in rows]]
+        case PrewriteRequest():
+            return [(key, Need.EXISTENCE if absent else Need.CHANGES) for key, absent in zip_longest(request.keys, request.absent) if key]
+        case StageRequest():
+            return [(key, Need.CHANGES) for key in request.laid]
+        case RefreshRequest():
+            return [(start, Need.CHANGES) for start, end in request.spans if end == key_after(start)]
+        case LockedReadRequest():
+            return [(key, Need.ROW) for key in request.keys]
+        case _:
+            return []
+
+
+def _of_writes(writes: Sequence[Write]) -> list[Lookup]:
+    return [(write.key, Need.EXISTENCE if write.must_be_absent or len(writes) > SLICE_WRITES else Need.CHANGES) for write in writes]
+
+
+def is_warm(context: StoreContext, lookups: Sequence[Lookup]) -> bool:
+    """Tell whether some lookups are few, and need no disk."""
+    return not lookups or (len(lookups) <= SLICE_KEYS and bool(context.disk_reads.if_cached(partial(_rehearse, context, lookups))))
+
+
+async def warm(context: StoreContext, lookups: Sequence[Lookup]) -> None:
+    """Load the data of some lookups."""
+    for at in range(0, len(lookups), SLICE_KEYS):
+        if at:
+            await turn(is_urgent=True)
+        await context.disk_reads.run(partial(_rehearse, context), lookups[at : at + SLICE_KEYS])
+
+
+def _rehearse(context: StoreContext, lookups: Sequence[Lookup]) -> bool:
+    with suppress(StorageError):  # the handler reports it, if it concerns the request
+        if keys := [key for key, need in lookups if need is Need.ROW]:
+            context.folded_rows.newest(keys)
+        if keys := sorted({key for key, need in lookups if need is not Need.ROW}):
+            context.folded_rows.key_states(keys, MAX_TIMESTAMP, {key for key, need in lookups if need is Need.EXISTENCE})
+    return True

@@ -1,0 +1,91 @@
+"""Keeps reads from waiting for a slow disk while they hold the event loop or the GIL.
+
+    a read ─▶ the guard is on, and the engine's cache lacks its data ─┬─ within `attempt`: raise CacheMiss; the caller has threads `load`
+                                                                      ├─ in another thread: `load`, which releases the GIL; then read
+                                                                      └─ elsewhere in the event loop: read, and wait
+
+Invariants:
+- A load only fills the engine's own cache, and its values and errors are dropped.  So a wrong, late or failed load changes no result.
+- An attempt never misses what was loaded for it before.
+
+Not here: the threads, and the decision that a disk is slow (`dsdb.store.shared.disk_reads`).
+"""
+
+import threading
+from collections.abc import Callable, Container, Iterable, Sequence
+from typing import TYPE_CHECKING, NamedTuple, TypeAlias, TypeVar
+
+if TYPE_CHECKING:
+    from dsdb.storage.engine.port import Family
+
+T = TypeVar("T")
+
+
+class ScanStart(NamedTuple):
+    """The first entries of [start, end)."""
+
+    start: bytes
+    end: bytes
+    rows: int
+
+
+Place: TypeAlias = tuple["Family", bytes | ScanStart]
+"""Where a read looks.  A key need not exist."""
+
+
+class DiskTimes(NamedTuple):
+    """An engine's reads of its files since it was opened, without those of compactions.  The page cache may have answered them."""
+
+    reads: int = 0
+    seconds: float = 0.0
+
+
+class CacheMiss(Exception):
+    """A read would wait for the disk.  It is no StorageError, so it passes all handlers up to the caller of `attempt`."""
+
+    def __init__(self, places: list[Place]) -> None:
+        self.places = places
+
+
+class MissGuard:
+    """One for each engine.  This base class has everything in memory."""
+
+    def __init__(self) -> None:
+        self.is_on = False
+        """Whether the engine calls `check`."""
+        self.loaded: Container[Place] | None = None
+        """What was loaded for the running attempt; None outside attempts."""
+        self._loop_thread = 0
+
+    def switch(self, is_on: bool) -> None:
+        """Turn the guard on or off, from the event loop."""
+        self._loop_thread, self.is_on = threading.get_ident(), is_on
+
+    def attempt(self, read: Callable[[], T], loaded: Container[Place] = ()) -> T:
+        """Call a function in the event loop.  It must have no effect before its last read.  Raises CacheMiss."""
+        outer, self.loaded = self.loaded, loaded
+        try:
+            return read()
+        finally:
+            self.loaded = outer
+
+    def check(self, family: "Family", targets: Iterable[bytes | ScanStart]) -> None:
+        """Announce a read.  Raises CacheMiss."""
+        is_loop = threading.get_ident() == self._loop_thread
+        if (loaded := self.loaded if is_loop else ()) is None:
+            return
+        if missing := [(family, each) for each in targets if (family, each) not in loaded and not self.is_cached(family, each)]:
+            if is_loop:
+                raise CacheMiss(missing)
+            self.load(missing)
+
+    def is_cached(self, family: "Family", target: bytes | ScanStart) -> bool:
+        """Tell whether a read probably needs no disk."""
+        return True
+
+    def load(self, places: Sequence[Place]) -> None:
+        """Bring data into the cache.  Blocks, releases the GIL, and never fails."""
+
+    def disk_times(self) -> DiskTimes:
+        """Measure the reads so far.  For any thread."""
+        return DiskTimes()

@@ -1,0 +1,102 @@
+"""Finds out what RocksDB's block cache lacks, and loads it without the GIL.
+
+In rocksdict only `get([keys])` releases the GIL, only `key_may_exist` reads without I/O, and iterators can do neither.  But a get of a key
+that does not exist visits the same blocks as a seek to it, if the Bloom filters let it through (`rocksdb_options`):
+
+    a seek within a prefix     get a key with that prefix: the filters of DELTA hold only prefixes
+    a seek across prefixes     also get a key that is shorter than a prefix: no filter applies to it
+    the step after an entry    get the key just above it
+
+A step backwards or over deleted entries has no such key, and may wait for the disk.
+"""
+
+import re
+from collections.abc import Iterator, Sequence
+from itertools import groupby
+from operator import itemgetter
+
+from rocksdict import Options, Rdict
+
+from dsdb.storage.engine.cache_misses import DiskTimes, MissGuard, Place, ScanStart
+from dsdb.storage.engine.port import SCAN_CHUNK_BYTES, Family
+from dsdb.storage.engine.rocksdb_options import DELTA_PREFIX_BYTES
+from dsdb.storage.engine.rocksdb_reads import SKIPPED_MAX, bounded_by
+
+KEYS_AT_ONCE = 4
+"""Keys of one get.  Their values are in memory together, and may be large."""
+_UNKNOWN = (True, None)
+"""The answer of `key_may_exist` if it would need the disk."""
+_TIMES = re.compile(r"rocksdb\.(sst\.read|file\.read\.(?:flush|compaction|db\.open))\.micros .* COUNT : (\d+) SUM : (\d+)")
+"""The first of these includes the others."""
+
+
+def seek_keys(family: Family, start: bytes) -> tuple[bytes, ...]:
+    """Return the keys whose gets visit the blocks of a seek across prefixes."""
+    is_filtered = family is Family.DELTA and len(start) >= DELTA_PREFIX_BYTES
+    return (start + b"\x00", start[: DELTA_PREFIX_BYTES - 1]) if is_filtered else (start,)
+
+
+class RocksGuard(MissGuard):
+    """The guard of a `RocksEngine`."""
+
+    def __init__(self, families: dict[Family, Rdict], options: Options) -> None:
+        """families: empty once the engine is closed.  options: those of the database, which have its statistics."""
+        super().__init__()
+        self._families, self._options = families, options
+        self._measured: tuple[list[str | None], DiskTimes] = [], DiskTimes()
+        """The last result of `disk_times`, after the histograms of that moment."""
+
+    def is_cached(self, family: Family, target: bytes | ScanStart) -> bool:
+        """Tell whether the memtables, the filters or the block cache answer a read."""
+        try:
+            may_exist = self._families[family].key_may_exist
+            if isinstance(target, bytes):
+                return bool(may_exist(target, True) != _UNKNOWN)
+            return all(may_exist(key, True) != _UNKNOWN for key in self._walk(family, target))
+        except Exception:  # rocksdict raises bare Exception; the read itself reports it
+            return True
+
+    def load(self, places: Sequence[Place]) -> None:
+        """Read blocks into the block cache."""
+        try:
+            for family, own in groupby(places, itemgetter(0)):
+                source, keys = self._families[family], []
+                for _, target in own:
+                    if isinstance(target, bytes):
+                        keys.append(target)
+                        continue
+                    for key in self._walk(family, target):
+                        if source.key_may_exist(key, True) == _UNKNOWN:
+                            source.get([key])
+                for at in range(0, len(keys), KEYS_AT_ONCE):
+                    source.get([*keys[at : at + KEYS_AT_ONCE]])
+        except Exception:  # rocksdict raises bare Exception; the read itself reports it
+            return
+
+    def _walk(self, family: Family, scan: ScanStart) -> Iterator[bytes]:
+        """Move an iterator over some entries.  Before each move, yield the keys that must be cached for it."""
+        yield from seek_keys(family, scan.start)
+        options, size_bytes = bounded_by(scan.end), 0
+        options.set_max_skippable_internal_keys(SKIPPED_MAX)
+        iterator = self._families[family].iter(options)
+        iterator.seek(scan.start)
+        for _ in range(scan.rows):
+            if not iterator.valid() or size_bytes >= SCAN_CHUNK_BYTES:
+                return
+            size_bytes += len(iterator.value())
+            yield iterator.key() + b"\x00"
+            iterator.next()
+
+    def disk_times(self) -> DiskTimes:
+        """Return RocksDB's own measure, which covers iterators, and no wait for the GIL."""
+        # Printing the statistics takes half a millisecond.  The histograms are cheap, and show whether any file was read.
+        histograms = [source.property_value("rocksdb.cf-file-histogram") for source in [*self._families.values()]]
+        if histograms != self._measured[0]:
+            reads = micros = 0
+            for name, count, total in _TIMES.findall(self._options.get_statistics() or ""):
+                sign = 1 if name == "sst.read" else -1
+                reads, micros = reads + sign * int(count), micros + sign * int(total)
+            # A running compaction can make the difference too small, and counters must not fall.
+            before = self._measured[1]
+            self._measured = histograms, DiskTimes(max(reads, before.reads), max(micros / 1e6, before.seconds))
+        return self._measured[1]

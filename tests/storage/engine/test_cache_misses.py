@@ -1,0 +1,111 @@
+"""The guard of RocksDB foresees which blocks a read needs.  This rests on details of RocksDB, which a new version may change."""
+
+import random
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from pathlib import Path
+
+import pytest
+import rocksdict
+
+from dsdb.storage.engine import rocksdb, rocksdb_options
+from dsdb.storage.engine.cache_misses import CacheMiss, Place
+from dsdb.storage.engine.port import Family, Reader
+from dsdb.storage.engine.rocksdb import RocksEngine
+
+DELTA, BLOCK = Family.DELTA, Family.BLOCK
+SUFFIX, END = b"\xf0" * 8, b"\xff"
+KEYS = sorted(b"prefix." + random.Random(number).randbytes(16) for number in range(3_000))
+READS: dict[str, Callable[[Reader, int], object]] = {
+    "version": lambda reader, at: reader.first(DELTA, KEYS[at] + bytes(8), KEYS[at] + END),
+    "seek": lambda reader, at: reader.first(DELTA, KEYS[at][:14], END),
+    "gap": lambda reader, at: reader.empty_until(DELTA, KEYS[at], END),
+    "scan": lambda reader, at: list(reader.scan(DELTA, KEYS[at], KEYS[at + 90])),
+    "directory": lambda reader, at: reader.first(Family.INDEX, KEYS[at], END),
+    "page": lambda reader, at: reader.get(BLOCK, KEYS[at] + SUFFIX),
+    "pages": lambda reader, at: reader.multi_get(BLOCK, [key + SUFFIX for key in KEYS[at : at + 200 : 5]]),
+}
+
+
+def fill(directory: Path, keys: list[bytes]) -> None:
+    """Create a store in which each family has three files that overlap."""
+    engine = RocksEngine.open(directory, create=True)
+    for first in range(3):
+        batch, own = engine.new_batch(), keys[first::3]
+        for family in (DELTA, BLOCK, Family.INDEX):
+            batch.put_many(family, [key + SUFFIX for key in own], [key * 20 for key in own])
+        engine.write(batch)
+        engine.flush()
+    engine.close()
+
+
+@pytest.fixture
+def engine(tmp_path: Path) -> Iterator[RocksEngine]:
+    fill(tmp_path, KEYS)
+    cold = RocksEngine.open(tmp_path, create=False)
+    cold.guard.switch(True)
+    yield cold
+    cold.close()
+
+
+@pytest.mark.parametrize("name", READS)
+def test_after_one_load_a_read_needs_no_disk(engine: RocksEngine, name: str) -> None:
+    guard = engine.guard
+    for at in range(100, 2_800, 450):
+        read, before = partial(READS[name], engine if at % 100 else engine.snapshot(), at), guard.disk_times().reads
+        with pytest.raises(CacheMiss) as missed:
+            guard.attempt(read)
+        assert guard.disk_times().reads == before
+        guard.load(missed.value.places)
+        assert (after := guard.disk_times().reads) > before
+        assert guard.attempt(read)
+        assert guard.disk_times().reads == after
+
+
+def test_another_thread_loads_by_itself_during_an_attempt(engine: RocksEngine, monkeypatch: pytest.MonkeyPatch) -> None:
+    loads: list[list[Place]] = []
+    monkeypatch.setattr(engine.guard, "load", loads.append)
+    with ThreadPoolExecutor(1) as threads:
+        assert engine.guard.attempt(lambda: threads.submit(READS["page"], engine, 7).result()) == KEYS[7] * 20
+    assert loads == [[(BLOCK, KEYS[7] + SUFFIX)]]
+
+
+def test_a_guarded_snapshot_keeps_its_pages(engine: RocksEngine) -> None:
+    snapshot = engine.snapshot()
+    for family in (DELTA, BLOCK, DELTA):
+        batch = engine.new_batch()
+        batch.delete_range(family, b"", END)
+        engine.write(batch)
+        assert READS["page"](snapshot, 7) == KEYS[7] * 20
+
+
+def test_compactions_do_not_count_as_reads(engine: RocksEngine) -> None:
+    before = engine.guard.disk_times().reads
+    engine.compact(DELTA, b"", END)
+    assert engine.guard.disk_times().reads - before < 10
+
+
+def use_released_filters(patch: pytest.MonkeyPatch) -> None:
+    """Version 0.5 filters whole keys too, and has prefixes of short keys."""
+    patch.setattr(rocksdict.SliceTransform, "create_fixed_prefix", rocksdict.SliceTransform.create_max_len_prefix)
+    patch.setattr(rocksdb, "DELTA_TABLE_OPTIONS", {})
+
+
+@pytest.mark.parametrize("released", ["neither", "writer", "reader"])
+def test_filters_hide_no_key(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, released: str) -> None:
+    # Short keys have no prefix, and those that share one fill several parts of a filter.
+    shared = [key[:16] + other[7:] for key in KEYS[::300] for other in KEYS[:200]]
+    keys = sorted({*KEYS, *shared, *[key[7:10] for key in KEYS[::3]]})
+    monkeypatch.setattr(rocksdb_options, "META_PART_BYTES", 128)
+    with monkeypatch.context() as patch:
+        if released == "writer":
+            use_released_filters(patch)
+        fill(tmp_path, keys)
+    if released == "reader":
+        use_released_filters(monkeypatch)
+    engine, values = RocksEngine.open(tmp_path, create=False), [key * 20 for key in keys]
+    assert [engine.get(DELTA, key + SUFFIX) for key in keys] == values
+    assert engine.multi_get(DELTA, [key + SUFFIX for key in keys]) == values
+    assert [engine.first(DELTA, key + bytes(8), key + END) for key in keys] == [(key + SUFFIX, key * 20) for key in keys]
+    engine.close()
