@@ -177,6 +177,8 @@ class ParameterTypes:
         self._types = dict(enumerate(declared, start=1))
         self.domains: dict[int, SqlType] = {}
         """The domains whose base types parameters have got from their first use, by number."""
+        self.assigned: dict[int, SqlType] = {}
+        """The types of the columns whose whole values parameters are, by number."""
 
     def get(self, number: int) -> SqlType:
         """Return the type of a parameter, or UNKNOWN if it is not determined yet."""
@@ -188,7 +190,7 @@ class ParameterTypes:
 
     def types(self, count: int) -> tuple[SqlType, ...]:
         """Return the types of parameters 1 to `count`."""
-        return tuple(self.get(number) for number in range(1, count + 1))
+        return tuple([self._types.get(number, UNKNOWN) for number in range(1, count + 1)])
 
 
 class Parameter(Scalar, frozen=True, eq=False):

@@ -30,6 +30,7 @@ from dsdb.sql.parse.stored_escapes import with_stored_escapes
 from dsdb.sql.parse.tokenizer import check_text, split_statements, tokenize
 from dsdb.sql.parse.trees import CHAIN_POSITION, START, least_position, own_position
 from dsdb.sql.parse.values_cells import attach_cells, read_cells, without_rows
+from dsdb.sql.text.assigned_literals import AssignedLiterals
 from dsdb.sql.text.fingerprint import Literals
 from dsdb.sql.text.keywords import word_set
 
@@ -83,6 +84,8 @@ class ParsedStatement(msgspec.Struct, frozen=True, kw_only=True):
     start: int = 0
     literals: Literals | None = None
     key: object = None
+    general: "tuple[ParsedStatement, AssignedLiterals] | None" = None
+    """If the tree is that of a general text: its statement, and the values of its parameters."""
 
     @property
     def is_query_or_write(self) -> bool:

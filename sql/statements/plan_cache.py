@@ -15,6 +15,7 @@ from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.statements.shared_plans import SharedPlan
 from dsdb.sql.errors import IndeterminateTypeError
 from dsdb.sql.functions.formats import in_formats, text_parser
+from dsdb.sql.ir.scalars import ParameterTypes
 from dsdb.sql.locks.lock_rows import Lock
 from dsdb.sql.ports.guessing import GuessRecord
 from dsdb.sql.resources.memory_budget import hold_items
@@ -71,6 +72,7 @@ class CachedPlan(SharedPlan, frozen=True, kw_only=True):
     zone: TimeZone
     """The session's, for a parameter such as 'today'."""
     converts: Converter | None
+    parameter_types: ParameterTypes
     size: int
     is_long: bool
     may_be_heavy: bool
@@ -96,7 +98,7 @@ def parameter_converter(declared: Sequence[SqlType], binder: StatementBinder) ->
     source, formats = Source("convert_parameters", "values"), binder.session.settings.formats
     types = [TEXT if decided.is_unknown else decided for decided in binder.parameter_types.types(len(declared))]
     forms = [
-        (_text_parser(type_, formats), False, SAFE_DIGITS.get(type_, 0), type_ in PLAIN_TEXTS)
+        (untyped_reader(type_, formats), False, SAFE_DIGITS.get(type_, 0), type_ in PLAIN_TEXTS)
         if given.is_unknown
         else (None, True, 0, False)
         for given, type_ in zip(declared, types)
@@ -106,9 +108,10 @@ def parameter_converter(declared: Sequence[SqlType], binder: StatementBinder) ->
     return converter
 
 
-def _text_parser(type_: SqlType, formats: Formats) -> Callable[[Any], Datum]:
+def untyped_reader(type_: SqlType, formats: Formats) -> Callable[[Any], Datum]:
+    """Return the parser of the values of a parameter that has got a type from its context."""
     with in_formats(formats):
-        parse, is_array = text_parser(type_), type_.is_array
+        parse, is_array = text_parser(TEXT if type_.is_unknown else type_), type_.is_array
 
     def read(value: Any) -> Datum:
         if not isinstance(value, str):

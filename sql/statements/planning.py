@@ -4,15 +4,18 @@ Invariants:
 - A plan from the cache equals the plan that the wanted version of the catalogue would give.
 - Schema changes are not cached, because they rarely repeat.
 
-Not here: the sizes of the caches' entries (`plan_cache`); texts that differ only in their literals (`dsdb.sql.bind.statements`).
+Not here: the sizes of the caches' entries (`plan_cache`); texts that differ only in their literals (`dsdb.sql.bind.statements`);
+writes that differ in their NULLs and types (`general_plans`).
 """
 
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from copy import copy
 from functools import partial
 from typing import TypeVar, assert_never
 
 import msgspec
+from sqlglot import exp
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.context.binder import StatementBinder
@@ -40,7 +43,7 @@ from dsdb.sql.catalog.rights import acting_role
 from dsdb.sql.catalog.table_caches import is_dropped
 from dsdb.sql.cursors.statements import ClosePlan, DeclarePlan, FetchPlan
 from dsdb.sql.ddl.planning import DdlCommand, plan_ddl, with_partition_changes
-from dsdb.sql.errors import FeatureNotSupportedError, IndeterminateTypeError, UndefinedParameterError
+from dsdb.sql.errors import FeatureNotSupportedError, IndeterminateTypeError, SqlError, UndefinedParameterError
 from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.execute.plans.write_plan import WritePlan
 from dsdb.sql.execute.writes.statement_end import SetConstraintsPlan
@@ -77,10 +80,12 @@ from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.discard import DiscardPlan
 from dsdb.sql.statements.plan_cache import CachedPlan, parameter_converter
 from dsdb.sql.statements.prepared import DeallocatePlan, PreparePlan
+from dsdb.sql.text.assigned_literals import ROW_VALUES_MIN, AssignedLiterals, split_assigned
 from dsdb.sql.text.fingerprint import SCANNED_CHARS_MAX
 from dsdb.sql.text.plurals import counted
 from dsdb.sql.text.trace_comments import TRACE_KEY, split_trace
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType
+from dsdb.sql.types.styles.formats import Formats
 from dsdb.storage.datum import Kind
 from dsdb.timeline import Purpose, spending
 
@@ -99,6 +104,7 @@ with deferrable_imports():
     from dsdb.sql.routines.call_plans import CallPlan, DoPlan
     from dsdb.sql.statements.describe import describe_statement
     from dsdb.sql.statements.explain import ExplainPlan
+    from dsdb.sql.statements.general_plans import UNTYPED, OpenParameters, with_literals
     from dsdb.sql.statements.nested.computed import compile_call
     from dsdb.sql.statements.scripts import parse_script
 
@@ -108,6 +114,8 @@ SCALE_BYTES, SCALE_MAX = 512 << 20, 16
 """These limits apply once for each SCALE_BYTES of column cache.  A schema for each tenant multiplies an application's plans."""
 COLUMN_BYTES = 1_000
 """Estimated memory of a plan for each column of its tables."""
+OPEN_PARAMETERS_MAX = 4_096
+"""A statement with more has no general plan, because the event loop compares their types."""
 
 M = TypeVar("M")
 T = TypeVar("T")
@@ -116,6 +124,8 @@ _SMALL_KINDS = (Kind.BOOL, Kind.INT, Kind.FLOAT, Kind.DECIMAL, Kind.DATE, Kind.T
 """Values of these kinds never make a statement heavy."""
 _Description = tuple[PreparedStatement, RecordingCatalog]
 """A description, and the look-ups that it rests on."""
+_GeneralRun = tuple[ParsedStatement, Sequence[Parameter], Callable[[CachedPlan, Formats], CachedPlan | None]]
+"""The statement and the parameters of a general plan, and the function that fits that plan to a run."""
 
 
 class StatementPlanner:
@@ -132,6 +142,10 @@ class StatementPlanner:
         """Plans of transactions that have changed the catalogue.  They often run the same INSERT many times."""
         self._descriptions = SizedCache[_Description](bytes_max=scale * PLANS_BYTES_MAX // 8, entries_max=scale * PLANS_MAX)
         """Of queries and writes.  Some drivers ask for it before each run."""
+        self._general_heads = SizedCache[bool](bytes_max=PLANS_BYTES_MAX // 64, entries_max=scale * PLANS_MAX)
+        """The heads of the general texts that have occurred."""
+        self._open: SizedCache[OpenParameters] = SizedCache(bytes_max=scale * PLANS_BYTES_MAX // 4, entries_max=scale * PLANS_MAX)
+        """Of writes with many parameters, by their text."""
 
     def prepare(self, text: str) -> tuple[ParsedStatement, ...]:
         """Parse a text into statements.  Raises SqlSyntaxError, ProgramLimitError, StatementTooComplexError, FeatureNotSupportedError."""
@@ -146,6 +160,21 @@ class StatementPlanner:
         return self._texts.get(text) or await self._parse(text)
 
     async def _parse(self, text: str) -> tuple[ParsedStatement, ...]:
+        is_wide = len(text) > SCANNED_CHARS_MAX or text.count(",") >= ROW_VALUES_MIN - 1
+        if is_wide and (literals := split_assigned(text)) is not None:
+            if self._general_heads.get(literals.head):
+                with suppress(SqlError):
+                    return (await self._by_general_text(literals),)
+            self._general_heads.keep(literals.head, True, len(literals.head))
+        return await self._parse_exact(text)
+
+    async def _by_general_text(self, literals: AssignedLiterals) -> ParsedStatement:
+        text, source = literals.head + literals.tail, literals.source
+        [general] = self._texts.get(text) or await self._parse_exact(text)
+        own = source[general.start : general.start + len(general.text) + len(source) - len(text)]
+        return msgspec.structs.replace(general, text=own, parameters=0, literals=None, general=(general, literals))
+
+    async def _parse_exact(self, text: str) -> tuple[ParsedStatement, ...]:
         with spending(Purpose.PLANNING):
             return self._texts.keep(text, parse_text(text) if len(text) <= SYNCHRONOUS_CHARS_MAX else await run_in_thread(parse_text, text))
 
@@ -153,6 +182,13 @@ class StatementPlanner:
         self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog
     ) -> CachedPlan:
         """Plan a statement that has no `known_plan`, a large one in a worker thread.  Raises SqlErrors about the statement."""
+        if len(parameters) >= ROW_VALUES_MIN or statement.general is not None:
+            if (found := await self._plan_general(session, statement, parameters, catalog)) is not None:
+                return found
+            if statement.general is not None:
+                # Further texts of its fingerprint then share a plan in the other way.
+                [parsed] = await self._parse_exact(statement.general[1].source)
+                statement = msgspec.structs.replace(parsed, parameters=statement.parameters)
         given, context = (session, statement, parameters, catalog), _context_of(session, statement, parameters, catalog)
         return await _bind_once(
             statement,
@@ -160,6 +196,31 @@ class StatementPlanner:
             partial(_keyed_plan, *given),
             lambda made: self._store_plan(statement, context, *made),
         )
+
+    async def _plan_general(
+        self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog
+    ) -> CachedPlan | None:
+        """Make the general plan of a write that repeats, and return it for this run; None if the run needs a plan of its own."""
+        if (general := self._general_run(statement, parameters)) is not None:
+            with suppress(SqlError):
+                if self.known_plan(session, *general[:2], catalog) is None:
+                    await self.plan_in_thread(session, *general[:2], catalog)
+                return self.known_plan(session, statement, parameters, catalog)
+        is_new = statement.key is None and ROW_VALUES_MIN <= len(parameters) <= OPEN_PARAMETERS_MAX and not self._open.get(statement.text)
+        if is_new and statement.general is None and isinstance(statement.tree, exp.Insert | exp.Update):
+            found = OpenParameters(statement.tree, list(map(type_of_parameter, parameters)))
+            self._open.keep(statement.text, found, TREE_BYTES_PER_CHAR * len(statement.text))
+        return None
+
+    def _general_run(self, statement: ParsedStatement, parameters: Sequence[Parameter]) -> _GeneralRun | None:
+        if statement.general is not None:
+            general, literals = statement.general
+            return None if parameters else (general, [UNTYPED] * general.parameters, partial(with_literals, literals))
+        found, types = self._open.get(statement.key or statement.text), list(map(type_of_parameter, parameters))
+        if found is None or types == found.first_types:
+            return None
+        untyped = found.untyped(parameters)
+        return None if types == list(map(type_of_parameter, untyped)) else (statement, untyped, partial(found.with_types, types))
 
     def plan(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog) -> CachedPlan:
         """Return the plan of a statement for a version of the catalogue.  Raises SqlErrors about the statement."""
@@ -213,7 +274,13 @@ class StatementPlanner:
         if statement.literals is not None and (shared := shared_plan(statement.literals, partial(self._cached_plan, context, catalog))):
             return shared
         cached = self._plans.get((key := statement.key or statement.text, context))
-        return cached if cached is not None and cached.version == catalog.version else self._cached_plan(context, catalog, key)
+        if (cached is not None and cached.version == catalog.version) or (cached := self._cached_plan(context, catalog, key)):
+            return cached
+        if (len(parameters) < ROW_VALUES_MIN and statement.general is None) or not (run := self._general_run(statement, parameters)):
+            return None
+        general, untyped, fit = run
+        cached = self.known_plan(session, general, untyped, catalog)
+        return cached and fit(cached, session.settings.formats)
 
     def evict_dropped(self, catalog: Catalog) -> Iterator[None]:
         """Remove the plans and descriptions that need a table which a catalogue no longer has.  Yields between short steps."""
@@ -270,6 +337,7 @@ def _keyed_plan(
     session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], catalog: Catalog
 ) -> tuple[object, CachedPlan]:
     """Plan a statement.  Return the statement's part of the key in the cache, and the plan."""
+    statement = statement if statement.general is None else exact(statement)
     plan = partial(make_plan, session, parameters=parameters, catalog=catalog)
     key, made = (None, plan(statement)) if statement.literals is None else make_shared_plan(statement, statement.literals, plan)
     return key or statement.key or statement.text, made
@@ -309,6 +377,7 @@ def make_plan(session: SessionState, statement: ParsedStatement, parameters: Seq
         changed=() if catalog_change(statement) is None else [lock for lock in locks if lock.mode > LockMode.ROW_EXCLUSIVE],
         zone=session.settings.formats.zone,
         converts=converter,
+        parameter_types=binder.parameter_types,
         size=2 * TREE_BYTES_PER_CHAR * len(statement.text) + COLUMN_BYTES * sum(len(table.columns) for table in tables),
         is_long=is_long,
         may_be_heavy=len(types) > VALUES_MAX or not all(type_.kind in _SMALL_KINDS for type_ in types),

@@ -4,7 +4,7 @@
     each other text                    is only scanned: its statements have the trees of the first, and their own `literals`
 
 Invariants:
-- A statement with `literals` has the right text and kind.  Its tree has another text's literals, so only `exact` of it may be bound.
+- A statement with `literals` or `general` has the right text and kind.  Its tree is another text's, so only `exact` of it may be bound.
 - Texts share trees only if they differ in nothing but literals that the parser has passed on unread.
 - Schema changes, steps of subscriptions and long VALUES of several rows without parameters are not cached.
 """
@@ -133,6 +133,8 @@ def _template(text: str, statements: tuple[ParsedStatement, ...]) -> Template | 
 
 def exact(statement: ParsedStatement) -> ParsedStatement:
     """Return a statement with the tree of its own text."""
+    if statement.general is not None:
+        return msgspec.structs.replace(parse_statements(statement.general[1].source)[0], parameters=statement.parameters)
     if statement.literals is None:
         return statement
     return msgspec.structs.replace(parse_statements(statement.literals.source)[statement.literals.index], parameters=statement.parameters)

@@ -36,7 +36,7 @@ from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import InsufficientPrivilegeError, SqlError
 from dsdb.sql.ir.relational import Modify, Output, Query, Select, ValuesList
 from dsdb.sql.ir.rewriting import column_names, with_columns, with_scalars_rewritten
-from dsdb.sql.ir.scalars import Comparator, Scalar, call_by_key, case_of, column, constant
+from dsdb.sql.ir.scalars import Comparator, Parameter, Scalar, call_by_key, case_of, column, constant
 from dsdb.sql.parse.dialect.nodes import ROW_VERSIONS
 from dsdb.sql.parse.trees import find_all
 from dsdb.sql.types.builtin.numeric import with_nan
@@ -98,6 +98,8 @@ class WriteBinder:
 
     def assigned(self, value: Scalar, node: exp.Expr | None, column: ColumnDescriptor) -> Scalar:
         """Cast a value to the type of a column.  With allow_nan, the error for a NaN tells the column.  Raises DatatypeMismatchError."""
+        if type(node) is exp.Parameter and type(value) is Parameter:
+            self.state.context.parameters.assigned[value.number] = column.type
         if self.state.context.allows_nan and (wide := with_nan(column.type)) != column.type:
             value = assigned(value, node, msgspec.structs.replace(column, type=wide), self.state.context)
             place = constant(self.table.table_id, BIGINT), constant(column.name, TEXT)

@@ -1,0 +1,136 @@
+"""Lets one plan serve the writes of wide rows, whichever of their values are NULL, and whichever types a driver gives the others.
+
+Drivers send NULL without a type, and choose the type of an integer by its size.  So 30 parameters have thousands of combinations of types,
+and literals have as many fingerprints.  In a *general plan* such values are parameters without a declared type, which get that of their
+column or cast.  Each run converts its own values to these types.
+
+Invariants:
+- A value is converted only if its own plan would store the same.  Otherwise, and for any error of a literal, that plan is made.
+- A statement gets a general plan only when it repeats with other types, or with another fingerprint.
+
+Not here: finding the values in a text (`dsdb.sql.text.assigned_literals`).
+"""
+
+import re
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import cached_property, lru_cache, partial
+from itertools import repeat
+from typing import Any, TypeAlias
+
+import msgspec
+from sqlglot import exp
+
+from dsdb.sql.errors import SqlError
+from dsdb.sql.functions.casts import cast_function
+from dsdb.sql.parse.trees import find_all
+from dsdb.sql.parse.values_cells import CELLS
+from dsdb.sql.session.state.result import Parameter
+from dsdb.sql.statements.plan_cache import CachedPlan, untyped_reader
+from dsdb.sql.text.assigned_literals import AssignedLiterals
+from dsdb.sql.text.scanner import unquoted
+from dsdb.sql.types.builtin.integers import NUMBERS
+from dsdb.sql.types.builtin.strings import PLAIN_TEXTS
+from dsdb.sql.types.sql_type import UNKNOWN, SqlType
+from dsdb.sql.types.styles.formats import Formats
+from dsdb.sql.types.text_format import text_reader
+from dsdb.sql.types.times.clock import ClockWordError
+from dsdb.storage.datum import Datum
+
+UNTYPED = Parameter(UNKNOWN, None)
+_CACHED_MAX = 1_024
+_PARAMETER = re.compile(r"\$([0-9]{1,9})(::)?")
+
+_Conversion: TypeAlias = Callable[[Any], Datum] | None
+"""None keeps a value."""
+
+
+class OpenParameters:
+    """The parameters of a statement that need no declared type.  first_types: those of its first run."""
+
+    def __init__(self, tree: exp.Expr, first_types: Sequence[SqlType]) -> None:
+        self._tree, self.first_types = tree, first_types
+
+    @cached_property
+    def places(self) -> set[int]:
+        """Those whose only use is as the value of a column or of a cast.  One leaves the set once its type has not fitted."""
+        uses = list(_uses(self._tree))
+        counts = Counter(number for number, _ in uses)
+        return {number - 1 for number, is_converted in uses if is_converted and counts[number] == 1}
+
+    def untyped(self, parameters: Sequence[Parameter]) -> list[Parameter]:
+        """Return the parameters of the general plan."""
+        places = self.places
+        return [UNTYPED if at in places else each for at, each in enumerate(parameters)]
+
+    def with_types(self, types: Sequence[SqlType], general: CachedPlan, formats: Formats) -> CachedPlan | None:
+        """Return a general plan for parameters of some types; None if one does not fit."""
+        found = list(map(_conversion, types, general.parameter_types.types(len(types)), repeat(formats)))
+        if unfit := [at for at, (fits, _) in enumerate(found) if not fits]:
+            self.places.difference_update(unfit)
+            return None
+        return msgspec.structs.replace(general, converts=partial(_converted, found))
+
+
+def _uses(tree: exp.Expr) -> Iterator[tuple[int, bool]]:
+    """Yield the number of each parameter in a statement, and whether that use only converts it to a known type."""
+    inserted = tree.expression if isinstance(tree, exp.Insert) and isinstance(tree.expression, exp.Values) else None
+    for node in find_all(tree, exp.Parameter, exp.Values):
+        parent = node.parent
+        if isinstance(node, exp.Parameter):
+            is_cell = isinstance(parent, exp.Tuple) and parent.parent is inserted
+            yield int(node.name), type(parent) is exp.Cast or is_cell or _sets_column(parent)
+        elif (cells := CELLS.get(node)) is not None:
+            for found in [found for text in cells.texts for found in _PARAMETER.finditer(text.strip())]:
+                yield int(found[1]), not found.start() and (bool(found[2]) or (node is inserted and found[0] == found.string))
+
+
+def _sets_column(node: exp.Expr | None) -> bool:
+    if not (isinstance(node, exp.EQ) and isinstance(node.parent, exp.Update) and node.arg_key == "expressions"):
+        return False
+    return isinstance(node.this, exp.Column) and len(node.this.parts) == 1
+
+
+@lru_cache(_CACHED_MAX)
+def _conversion(given: SqlType, wanted: SqlType, formats: Formats) -> tuple[bool, _Conversion]:
+    """Tell whether a parameter fits the type that it has in a general plan, and return its conversion."""
+    if given.is_unknown:
+        return True, untyped_reader(wanted, formats)
+    if given == wanted or (given in PLAIN_TEXTS and wanted in PLAIN_TEXTS):
+        return True, None
+    fits = given.is_array == wanted.is_array and (given.element or given).name in NUMBERS and (wanted.element or wanted).name in NUMBERS
+    return fits, cast_function(given, wanted) if fits else None
+
+
+def _converted(conversions: Sequence[tuple[bool, _Conversion]], values: Iterable[Datum]) -> list[Datum]:
+    return [value if value is None or convert is None else convert(value) for (_, convert), value in zip(conversions, values)]
+
+
+def with_literals(literals: AssignedLiterals, general: CachedPlan, formats: Formats) -> CachedPlan | None:
+    """Return the plan of a general text with the values of another; None if one does not fit, or has an error."""
+    columns, values = general.parameter_types.assigned, list[Datum]()
+    if len(columns) != len(literals.values):
+        return None
+    try:
+        for at, (string, cast, number, boolean) in enumerate(literals.values, start=1):
+            if string is not None:
+                string = string[1:-1].replace("''", "'") if string[0] == "'" else unquoted(string)
+            if (text := number or boolean or string) is None:
+                values.append(None)
+            elif read := _literal_reader(columns[at], "number" if number else "bool" if boolean else cast, formats):
+                values.append(read(text))
+            else:
+                return None
+    except (SqlError, ClockWordError):
+        return None
+    return msgspec.structs.replace(general, converts=None, literals=[*values, *general.literals])
+
+
+@lru_cache(_CACHED_MAX)
+def _literal_reader(column: SqlType, written: str | None, formats: Formats) -> Callable[[str], Datum] | None:
+    """Return the parser for the literals of a column; None if they need the binder.  written: their type, None for a plain string."""
+    type_ = column.base
+    if type_ != type_.shown or (type_.element or type_).is_row:
+        return None
+    is_same = written is None or written.lower() == ("number" if type_.name in NUMBERS else type_.definition.entry.name)
+    return text_reader(type_, formats) if is_same else None
