@@ -15,6 +15,7 @@
 | quorum | two of three hosts are down for up to 25 s |
 | slow disk, wall clock | syncs take up to 0.5 s; a wall clock jumps by an hour |
 | slow disks | the syncs of all hosts are slow, so commands stay in the log for long before they are applied |
+| cold | reads miss the caches, and wait for the disk (`cold_reads`); no seed draws it |
 | transfer, split, join | a lease moves; a table in use is split; a fourth node joins |
 | members | one of four nodes is decommissioned, or is down until its replicas are replaced; another may die; the first comes back |
 | merges | from now on nodes merge ranges in use, or no longer do |
@@ -55,6 +56,7 @@ from dsdb.txn.flushed_commit import FlushedCommit
 from dsdb.txn.flushing import FlushedWrites
 from dsdb.txn.parallel_commit import ParallelCommit
 from tests.sim.bulk_clients import BULK, split_bins
+from tests.sim.cold_reads import COLD, ColdReads
 from tests.sim.column_clients import COLUMNS
 from tests.sim.node_clients import KINDS, PAST, execute
 from tests.sim.node_members import change_members
@@ -204,6 +206,8 @@ class Faults:
         self._watched: trio.Event | None = None
         self._gateway: Host | None = None
         simulation.hooks.on_commit = self._on_commit
+        if COLD in self._mix.faults:
+            self._cold = ColdReads(simulation.hooks, self._events, simulation.seed)
         if self._mix.late_copies:
             simulation.hooks.wrap(Peers, "call", self._with_late_copies)
 
@@ -218,7 +222,7 @@ class Faults:
             self._events[f"fault: {kind}"] += 1
             simulation.model.note(kind, host.name)
             logging.getLogger("sim").info("%s %s", kind, host.name)
-            await self._fault(kind, host)
+            await (self._cold.strike(host) if kind == COLD else self._fault(kind, host))
             simulation.heal()
 
     async def _fault(self, kind: str, host: "Host") -> None:
