@@ -162,7 +162,7 @@ class State(msgspec.Struct, eq=False):
         return self._first_below(family, start, end) if found is False else found
 
     def empty_until(self, family: Family, start: bytes, end: bytes) -> bytes:
-        """Return the first key of [start, end), or `end`; `start` if many deleted entries follow it."""
+        """Return the first key of [start, end), or `end`; `start` if many deleted entries follow it, or a slow disk has it."""
         if family is _DELTA:
             found = self._seek_onwards(self._idle_probes, SKIPPING_FEW, family, start)
         else:
@@ -181,10 +181,14 @@ class State(msgspec.Struct, eq=False):
     def _pooled_seek(
         self, idle: list[rocksdict.RdictIter], options: ReadOptions, family: Family, read: _Seek[T], start: bytes, argument: T
     ) -> Found | Literal[False]:
-        """Read the first row with an iterator of a pool.  Return False if it has given up among deleted entries."""
+        """Read the first row with an iterator of a pool.  Return False if it has given up, as among deleted entries."""
         if self._guard.is_on:
             is_filtered = options is SAME_PREFIX and self._frozen is None
-            self._guard.check(family, (start + b"\x00",) if is_filtered else seek_keys(family, start))
+            keys = (start + b"\x00",) if is_filtered else seek_keys(family, start)
+            if options is not SKIPPING_FEW:
+                self._guard.check(family, keys)
+            elif not all(self._guard.is_cached(family, key) for key in keys):
+                return False  # this seek would read a block of each level, only to save reads that the filters mostly answer
         iterator = None
         if idle:
             try:

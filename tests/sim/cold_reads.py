@@ -41,6 +41,7 @@ class ColdReads:
         for name in ("get", "multi_get", "_edge"):
             hooks.wrap(_MemoryReader, name, self._checked)
         hooks.wrap(_MemoryReader, "_scan_chunks", self._checked_scan)
+        hooks.wrap(_MemoryReader, "empty_until", self._giving_up)
 
     async def strike(self, _host: object) -> None:
         """Change the share of misses."""
@@ -73,6 +74,9 @@ class ColdReads:
             return original(reader, family, keys, *args)
 
         return read
+
+    def _giving_up(self, original: Callable[..., bytes]) -> Callable[..., bytes]:
+        return lambda reader, family, start, end: original(reader, family, start, end) if self._guard.is_cached(family, start) else start
 
     def _checked_scan(self, original: Callable[..., Any]) -> Callable[..., Any]:
         def scan(reader: _MemoryReader, family: Family, start: bytes, *args: Any) -> Iterator[KeysAndValues]:

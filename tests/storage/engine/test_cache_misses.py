@@ -10,7 +10,7 @@ import pytest
 import rocksdict
 
 from dsdb.storage.engine import rocksdb, rocksdb_options
-from dsdb.storage.engine.cache_misses import CacheMiss, Place
+from dsdb.storage.engine.cache_misses import CacheMiss, Place, ScanStart
 from dsdb.storage.engine.port import Family, Reader
 from dsdb.storage.engine.rocksdb import RocksEngine
 
@@ -20,7 +20,7 @@ KEYS = sorted(b"prefix." + random.Random(number).randbytes(16) for number in ran
 READS: dict[str, Callable[[Reader, int], object]] = {
     "version": lambda reader, at: reader.first(DELTA, KEYS[at] + bytes(8), KEYS[at] + END),
     "seek": lambda reader, at: reader.first(DELTA, KEYS[at][:14], END),
-    "gap": lambda reader, at: reader.empty_until(DELTA, KEYS[at], END),
+    "seek with a prefix": lambda reader, at: reader.first(DELTA, KEYS[at], END),
     "scan": lambda reader, at: list(reader.scan(DELTA, KEYS[at], KEYS[at + 90])),
     "directory": lambda reader, at: reader.first(Family.INDEX, KEYS[at], END),
     "page": lambda reader, at: reader.get(BLOCK, KEYS[at] + SUFFIX),
@@ -61,6 +61,12 @@ def test_after_one_load_a_read_needs_no_disk(engine: RocksEngine, name: str) -> 
         assert (after := guard.disk_times().reads) > before
         assert guard.attempt(read)
         assert guard.disk_times().reads == after
+
+
+def test_a_search_for_a_gap_gives_up_instead_of_reading(engine: RocksEngine) -> None:
+    assert engine.empty_until(DELTA, KEYS[500], END) == KEYS[500]
+    engine.guard.load([(DELTA, ScanStart(KEYS[500], END, 1))])
+    assert engine.empty_until(DELTA, KEYS[500], END) == KEYS[500] + SUFFIX
 
 
 def test_another_thread_loads_by_itself_during_an_attempt(engine: RocksEngine, monkeypatch: pytest.MonkeyPatch) -> None:
