@@ -46,6 +46,14 @@ class CacheMiss(Exception):
     def __init__(self, places: list[Place]) -> None:
         self.places = places
 
+    def add_those_of(self, reads: Iterable[Callable[[], object]]) -> None:
+        """Try further reads of the same attempt, so that all their misses are loaded together."""
+        for read in reads:
+            try:
+                read()
+            except CacheMiss as miss:
+                self.places += miss.places
+
 
 class MissGuard:
     """One for each engine.  This base class has everything in memory."""

@@ -39,7 +39,7 @@ STATEMENTS: dict[str, list[tuple[object, ...]]] = {
     "DELETE FROM t WHERE id IN (41, 91) RETURNING n": [(None,), (None,)],
 }
 LOADS_MAX = 30
-"""Of one statement, however many rows it reads.  One row takes three or four."""
+"""Of one statement, however many rows it reads."""
 
 
 @pytest.mark.long
@@ -79,7 +79,6 @@ def test_statements_load_their_rows_together_and_before_they_read_them() -> None
                     for each in (events, announced, loaded):
                         each.clear()
                     assert await session.execute(statement) == rows
-                    print(events[LOADED], statement[:50])
                     assert 0 < events[LOADED] <= LOADS_MAX, statement
                     assert not blocking, (statement, blocking[0])
                 assert await session.execute("SET executor = engine", "SELECT count(*), sum(n) FROM t") == [(80, 3160)]

@@ -42,6 +42,7 @@ from dsdb.kv.intent_requests import (
 from dsdb.kv.requests import BumpReply, Reply
 from dsdb.scheduler import turn
 from dsdb.storage import mvcc
+from dsdb.storage.columnar.blocks.provisional import RowAction
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MIN_TIMESTAMP
 from dsdb.store.concurrency.waiter import Waiter
@@ -50,6 +51,7 @@ from dsdb.store.evaluation.evaluate import IntentConflict, Started, Starter
 from dsdb.store.evaluation.intents import SLICE_KEYS, PushWait, Writes, record_latch
 from dsdb.store.replica.cleanup_queue import CleanupKind
 from dsdb.store.replica.replica import Replica
+from dsdb.store.requests.cold_requests import Need, warm
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.state.block_merging import MERGED_AT_ONCE
 from dsdb.store.state.commands import IntentCommand, PrewriteCommand, StageCommand
@@ -60,6 +62,8 @@ SLICE_BYTES = 512 * 1024
 """Limit for the values of one command that lays intents.  A larger single value gets a command of its own."""
 LOOKED_AT_ROWS = 2_048
 """Entries of a span searched for intents without a pause: some milliseconds."""
+SAMPLED_KEYS = 128
+"""Keys of a block of changes whose pages are loaded from a slow disk."""
 BLOCKS_AT_ONCE = 16
 """Exclusive block intents resolved by one command, which takes a millisecond or two to apply."""
 SPANS_KEYS_MAX = 8_192
@@ -323,6 +327,9 @@ class IntentRequestServer:
 
     async def _lay_changes(self, replica: Replica, request: LayChangesRequest) -> Reply:
         keys, span = block_changes.check_changes(request), block_intents.span_of(request.block)
+        if self._context.disk_reads.is_slow and RowAction.INSERT in request.actions:
+            # So many keys share their pages, and a sample finds these.
+            await warm(self._context, [(keys.key(row), Need.EXISTENCE) for row in range(0, keys.rows, keys.rows // SAMPLED_KEYS + 1)])
         running: set[bytes] = set()
         until = 0.0
         while True:

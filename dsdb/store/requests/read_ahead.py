@@ -20,6 +20,7 @@ from dsdb.env.pending import Pending
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.requests import ReadAhead, ReadReply, ReadRequest, Reply, Request, ScanReply, ScanRequest
 from dsdb.storage.encoding.lookups import Lookups, compile_chain
+from dsdb.storage.engine.cache_misses import CacheMiss
 from dsdb.storage.errors import CorruptionError, ValueRangeError
 from dsdb.storage.keys import prefix_span
 from dsdb.storage.timestamp import Timestamp
@@ -112,7 +113,12 @@ class _Reader(msgspec.Struct):
             columns = [map(itemgetter(at), rows) for at in positions]
             keys = [b"" if None in values else encode_key(values, prefix) for values in zip(*columns)]
             if wanted := sorted(set(filter(None, keys))):
-                (self._scan if is_scan else self._read)(wanted, found)
+                read = self._scan if is_scan else self._read
+                try:
+                    read(wanted, found)
+                except CacheMiss as miss:
+                    miss.add_those_of([partial(read, [key], found) for key in wanted[1:]])
+                    raise
             if sum(map(len, filter(None, found.values.values()))) > BYTES_MAX:
                 return None
             if nulls:
