@@ -20,7 +20,6 @@ LEFT_OUT = {
     "intervals beyond 292 years of clock time": "Arrow counts nanoseconds",
     "extract(julian)": "refused",
     "the least integer % -1": "22003; Postgres gives 0",
-    "'' LIKE '\\\\'": "22025; Postgres looks at no pattern for an empty text",
 }
 """Cases that are not compared, with reasons."""
 LEFT_OUT_CALLS: tuple[tuple[str, str], ...] = (
@@ -37,7 +36,9 @@ LEFT_OUT_CALLS: tuple[tuple[str, str], ...] = (
     (r"PostgreSQL: (bit_count\(int8|log\(float8,float8)", "PostgreSQL has them for other types only"),
     (r"PostgreSQL: (\^|power|pow)\(numeric", "digits behind those that a quotient or a power is rounded to"),
     (r"PostgreSQL: make_interval.*: 22008 for value", "PostgreSQL lets the days wrap around"),
-    (r"PostgreSQL: (~~|like\b).*: 22025 for value", "PostgreSQL reads no pattern to its end for an empty text"),
+    (r"over rows: (~~|like\b).*: value for 22025", "the engine also refuses a pattern's last backslash if the text ends before it"),
+    (r"PostgreSQL: (unaccent|ts_lexize)\(text,text.* for 42883", "a dictionary is a text in dsdb, and a regdictionary in PostgreSQL"),
+    (r"PostgreSQL: pg_column_compression", "it describes how PostgreSQL has stored a value"),
     (r"PostgreSQL: text input of interval: value for 22007", "a fraction with a sign and no digit before the point, which dsdb reads"),
     (
         r"PostgreSQL: (cast (text|character)|text input).*: [0-9]\w{4} for",

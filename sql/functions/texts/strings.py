@@ -189,7 +189,13 @@ def like(ignore_case: bool) -> Callable[..., bool]:
     """Return the function of LIKE, or ILIKE if the case is ignored."""
 
     def evaluate(text: str, pattern: str, escape: str = "\\") -> bool:
-        return like_pattern(pattern, escape, ignore_case).fullmatch(lower(text) if ignore_case else text) is not None
+        try:
+            return like_pattern(pattern, escape, ignore_case).fullmatch(lower(text) if ignore_case else text) is not None
+        except InvalidEscapeError:
+            # PostgreSQL notices an escape character at the end only if the text matches up to it, and goes on.
+            if escape in "_%" or evaluate(text, f"{pattern[:-1]}_%", escape):
+                raise
+            return False
 
     return evaluate
 
