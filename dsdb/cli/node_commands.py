@@ -95,10 +95,24 @@ def store_notes(stores: Iterable[Mapping[str, object]]) -> Iterator[str]:
             yield f"Node {store['node_id']} takes no writes: it is overloaded, or its disk is slow."
         if store["liveness"] == "dead":
             yield f"Node {store['node_id']} counts as dead. Its replicas are replaced where another node can take them."
+        if left := _left_to_move(store):
+            yield f"Left to move from node {store['node_id']}: {left}."
         if store.get("broken_links"):
             yield f"Node {store['node_id']} reaches node {store['broken_links']} only through another node. Check the network."
         if store.get("waits_for"):
             yield f"Node {store['node_id']}: {store['waits_for']}."
+
+
+def _left_to_move(store: Mapping[str, object]) -> str:
+    """Describe the bytes and the time that a row of system.stores has left; empty if no replica must leave."""
+    size, seconds = store.get("bytes_left"), store.get("seconds_left")
+    if not isinstance(size, int):
+        return ""
+    text = f"{size / 2**20:.1f} MiB" if size < 2**30 else f"{size / 2**30:,.1f} GiB"
+    if not isinstance(seconds, int):
+        return text
+    unit, length = ("s", 1) if seconds < 120 else ("min", 60) if seconds < 7200 else ("h", 3600)
+    return f"{text}, about {round(seconds / length)} {unit}"
 
 
 @node_command.command("drain")
@@ -150,7 +164,13 @@ def decommission(node_id: int, no_wait: bool, url: str) -> None:
             _check_state(node_id, row[0], ("decommissioning", "decommissioned"))
             return 0 if row[0] == "decommissioned" else 1 if row[1] is None else int(row[1])
 
-        asking.wait(f"Decommissioning node {node_id}", lambda: left("ranges"), unit="replicas", why=lambda: _job(asking, node_id))
+        asking.wait(
+            f"Decommissioning node {node_id}",
+            lambda: left("ranges"),
+            unit="replicas",
+            why=lambda: _job(asking, node_id),
+            detail=lambda: _progress(asking, node_id),
+        )
         asking.wait(f"Confirming that no range needs node {node_id}", lambda: left("1"), unit="step", why=lambda: _job(asking, node_id))
         click.echo(f"node {node_id} is decommissioned: it has no replica left, and may be stopped for good")
 
@@ -178,6 +198,17 @@ def _figure(asking: OperatorSession, node_id: int, column: str, state: str) -> i
     _check_state(node_id, row[0], (state,))
     # NULL means that the cluster does not know now, so go on waiting.
     return 1 if row[0] is None or row[1] is None else int(row[1])
+
+
+def _progress(asking: OperatorSession, node_id: int) -> str:
+    """Return the bytes and the time that a decommission has left, after a comma; empty if the cluster does not tell now."""
+    from dsdb.errors import Error
+
+    try:
+        stores = asking.records(f"SELECT * FROM system.stores WHERE node_id = {node_id}")
+    except Error:
+        return ""
+    return "".join(f", {left}" for left in map(_left_to_move, stores) if left)
 
 
 def _job(asking: OperatorSession, node_id: int) -> str:

@@ -97,7 +97,9 @@ class OperatorSession:
         self._connection.notices.clear()
         return found
 
-    def wait(self, description: str, look: Callable[[], int], *, unit: str, why: Callable[[], str]) -> None:
+    def wait(
+        self, description: str, look: Callable[[], int], *, unit: str, why: Callable[[], str], detail: Callable[[], str] = str
+    ) -> None:
         """Show how much is left until nothing is, and what delays it (`wait`).
 
         Some looks in a row may fail, as nodes may restart during a long wait.  Their error is the reason meanwhile.
@@ -118,7 +120,7 @@ class OperatorSession:
                 failed = 0
             return last
 
-        wait(description, patient, unit=unit, why=lambda: f"the cluster does not answer: {error_text}" if failed else why())
+        wait(description, patient, unit=unit, why=lambda: f"the cluster does not answer: {error_text}" if failed else why(), detail=detail)
 
 
 def print_rows(columns: Sequence[str], rows: Sequence[Sequence[object]], output_format: str) -> None:
@@ -155,14 +157,15 @@ def _spelled(value: object) -> str:
     return str(value)
 
 
-def wait(description: str, left: Callable[[], int], *, unit: str, why: Callable[[], str]) -> None:
+def wait(description: str, left: Callable[[], int], *, unit: str, why: Callable[[], str], detail: Callable[[], str] = str) -> None:
     """Show how much is left until nothing is.
 
     left: returns how much is left; it may grow.  why: returns the reason for a wait; called after WHY_S without progress.
+    detail: returns text that follows the count.
     Raises KeyboardInterrupt at Ctrl-C, and what `left` and `why` raise.
     """
     show = _bar if sys.stderr.isatty() else _lines
-    show(description, _looks(left), unit, why)
+    show(description, _looks(left), lambda count: f"{count} {unit} left{detail()}", why)
 
 
 def _looks(left: Callable[[], int]) -> Iterator[int]:
@@ -194,7 +197,7 @@ class _StallWatch:
         return self._reason
 
 
-def _bar(description: str, looks: Iterator[int], unit: str, why: Callable[[], str]) -> None:
+def _bar(description: str, looks: Iterator[int], text_of: Callable[[int], str], why: Callable[[], str]) -> None:
     from rich.console import Console, Group
     from rich.live import Live
     from rich.progress import BarColumn, Progress, TextColumn, TimeElapsedColumn
@@ -209,18 +212,18 @@ def _bar(description: str, looks: Iterator[int], unit: str, why: Callable[[], st
         most = 0
         for count in looks:
             most = max(most, count)
-            progress.update(task, total=max(most, 1), completed=most - count, left=f"{count} {unit} left")
+            progress.update(task, total=max(most, 1), completed=most - count, left=text_of(count))
             # The reason has lines of its own, because the line of the bar would cut it off.
             reason = patience.reason(count)
             live.update(Group(progress, Text(reason)) if reason else progress, refresh=True)
 
 
-def _lines(description: str, looks: Iterator[int], unit: str, why: Callable[[], str]) -> None:
+def _lines(description: str, looks: Iterator[int], text_of: Callable[[int], str], why: Callable[[], str]) -> None:
     said, said_at = -1, 0.0
     patience = _StallWatch(why)
     for count in looks:
         now = time.monotonic()
         reason = patience.reason(count)
         if count and (said < 0 or (count != said and now - said_at >= LOOK_S) or now - said_at >= LINE_S):
-            click.echo(f"{description}: {count} {unit} left" + (f" ({reason})" if reason else ""), err=True)
+            click.echo(f"{description}: {text_of(count)}" + (f" ({reason})" if reason else ""), err=True)
             said, said_at = count, now

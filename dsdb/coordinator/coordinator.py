@@ -23,6 +23,7 @@ from dsdb.coordinator.load.balancer import LoadBalancer
 from dsdb.coordinator.moves import ChangeReplicas, Move, SplitRange, TransferLease, kind_of
 from dsdb.coordinator.plan import steps
 from dsdb.coordinator.plan_context import PlanContext, Settings
+from dsdb.coordinator.repair_progress import RepairProgress
 from dsdb.coordinator.status import MoveStatuses, NodeStatus, node_statuses, refusal_of, too_few_machines, why_scatter_waits
 from dsdb.coordinator.store_reports import AskForReport, Member, ReportCollector
 from dsdb.coordinator.view import ClusterView, NodeState, RangeView, StoreState, StoreView
@@ -119,6 +120,7 @@ class Coordinator:
         self._balancer: LoadBalancer | None = None
         """Belongs to `_collector`."""
         self._health = HealthEvents(events)
+        self._progress = RepairProgress()
         self._decommissions = Decommissions(
             router=router, transactions=transactions, tasks=self._tasks, is_empty=self._is_empty, on_finished=self._on_decommissioned
         )
@@ -147,6 +149,13 @@ class Coordinator:
     def dead_after_s(self) -> float:
         """How long a store may be silent before its replicas are replaced."""
         return self._dead_after_s
+
+    def replicas_behind(self) -> int:
+        """Count the replicas on live stores that are not up to date, by the last reports.  Other threads may call it."""
+        if (collector := self._collector) is None or not collector.is_complete:
+            return 0
+        stores = list(collector.view.stores.values())
+        return sum(collector.behind(store.store_id) or 0 for store in stores if store.state is StoreState.LIVE)
 
     def wake(self) -> None:
         """Begin the next round now, because something has changed."""
@@ -206,6 +215,7 @@ class Coordinator:
         if not collector.is_complete or not self._is_leader():
             return BUSY_INTERVAL_S
         self._warn(view)
+        self._progress.note(view, self._clock.now())
         self._health.note(view.stores.values(), collector.silence_s, self._clock.now())
         if len(view.ranges) > 2 or view.groups or view.homes:
             await balancer.regroup()
@@ -368,7 +378,7 @@ class Coordinator:
         collector = await self._fresh_collector()
         moves = self._move_statuses()
         of_stores = (collector.behind, collector.reliable_in_s, collector.newcomer_for_s, collector.disk, collector.detours)
-        return node_statuses(collector.view, collector.silence_s, moves, *of_stores)
+        return node_statuses(collector.view, collector.silence_s, moves, *of_stores, self._progress.seconds_left)
 
     async def underway(self) -> list[tuple[Move, int]]:
         """Return the moves under way, and when each began by the wall clock.  Raises KvError if this node does not coordinate."""

@@ -4,7 +4,7 @@
 
 Invariants:
 - The plan depends only on the view and the moves under way.  A healthy, balanced cluster gets no moves.
-- A range has one move at a time.  A store receives one replica at a time, and sends one.  `Settings` limits the moves of the cluster.
+- A range has one move at a time.  `plan_context` limits the moves of a store and of the cluster.
 - Repair comes before balance.
 - `steps` yields after some milliseconds of work, so that its caller can let the event loop run.
 

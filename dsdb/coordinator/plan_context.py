@@ -1,12 +1,14 @@
 """The context of one plan: the view of the cluster, moves planned and under way, and facts that several decisions need.
 
 Invariants:
-- A store receives one replica at a time, and sends one.  A range has one move at a time.
+- A store receives one replica at a time, and sends one; `repairs_max` for ranges that lack a copy.
+- A range has one move at a time.
 - Moves that are planned or under way count as done, so that two plans never fill the same gap.
 - A store whose disk is filled above `view.FULL_PART` gets no replicas.
 - Every planned change of replicas has passed `safety`.
 """
 
+from collections import Counter
 from collections.abc import Collection, Sequence
 from itertools import combinations
 
@@ -29,6 +31,8 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
 
     moves_max: int = 64
     """Changes of replicas under way in the cluster."""
+    repairs_max: int = 4
+    """Replicas that a store receives at a time, and sends, for ranges that lack a copy.  The steps of one leave the disks idle."""
     transfers_max: int = 64
     """Lease transfers in one plan."""
     replica_part: float = 0.05
@@ -69,10 +73,10 @@ class PlanContext:
         self.moves: list[Move] = []
         self.busy: set[RangeId] = set(backing_off)
         """Ranges with a move, and those that back off after a failed one."""
-        self.receiving: set[StoreId] = set()
-        """Stores that receive a new replica."""
-        self.sending: set[StoreId] = set()
-        """Leaseholders that send a Raft snapshot to a new replica."""
+        self.receiving: Counter[StoreId] = Counter()
+        """Stores that receive new replicas, and how many."""
+        self.sending: Counter[StoreId] = Counter()
+        """Leaseholders that send Raft snapshots to new replicas, and how many."""
         self.lease_movers: set[StoreId] = set()
         """Stores that a lease moves from or to."""
         self.replicas: dict[StoreId, int] = {}
@@ -141,11 +145,11 @@ class PlanContext:
                 self.leases[move.add[0].store_id] = self.leases.get(move.add[0].store_id, 0) + 1
         on = self.stores_of(move.range_id)
         for target in move.add:
-            self.receiving.add(target.store_id)
+            self.receiving[target.store_id] += 1
             if target.store_id not in on:
                 self.replicas[target.store_id] = self.replicas.get(target.store_id, 0) + 1
         if move.add:
-            self.sending.add(move.leaseholder)
+            self.sending[move.leaseholder] += 1
         for store_id in move.remove:
             if store_id in on:
                 self.replicas[store_id] = self.replicas.get(store_id, 0) - 1
@@ -228,19 +232,30 @@ class PlanContext:
         return found
 
     def best_store(
-        self, range_view: RangeView, kept: Sequence[StoreView], placement: Placement, *, must_lead: bool = False, may_wait: bool = False
+        self,
+        range_view: RangeView,
+        kept: Sequence[StoreView],
+        placement: Placement,
+        *,
+        must_lead: bool = False,
+        may_wait: bool = False,
+        at_once: int = 1,
+        replaces_dead: bool = False,
     ) -> tuple[StoreView | None, bool]:
         """Choose a store for a new replica of a range.  Return it, or None if none is free now, and whether one may be free later.
 
         It is the store with the least `misfit` beside those in `kept`; then one with a learner of the range; then one with its group;
-        then the most reliable; then the emptiest.  must_lead: choose only among stores that meet the lease preference;
-        may_wait: choose none while a store with less misfit is busy or not yet reliable.
+        then the least busy; then the most reliable; then the emptiest.
+        must_lead: choose only among stores that meet the lease preference;
+        may_wait: choose none while a store with less misfit is busy or not yet reliable;
+        at_once: a store that receives so many replicas is busy; replaces_dead: a new store will do if no reliable one fits.
         """
         hosts = {store.host for store in kept}
         members = {member.store_id for member in range_view.desc.voters}
         learners = {member.store_id for member in range_view.desc.replicas} - members
         best: StoreView | None = None
-        best_key = ((0, 0), False, False)
+        best_key = ((0, 0), False, False, 0)
+        needs_reliable = len(members) >= REPLICAS and not replaces_dead
         mates = {store_id for mate in self.view.groups.get(range_view.desc.range_id, ()) for store_id in self.stores_of(mate)} - members
         fits: list[Misfit] = []
         for store in self.takers:
@@ -251,15 +266,17 @@ class PlanContext:
                 continue
             fits.append(_misfit_beside(placement, store, kept) if self.has_localities else (0, 0))
             # A replacement waits for the store to which its group goes, or it would be copied twice.
-            is_taken = store_id in self.receiving and (store_id not in mates or len(members) < REPLICAS)
-            if is_taken or (not store.is_reliable and len(members) >= REPLICAS):
+            is_taken = self.receiving[store_id] >= at_once and (store_id not in mates or len(members) < REPLICAS)
+            needs_reliable |= store.is_reliable and len(members) >= REPLICAS
+            if is_taken or (needs_reliable and not store.is_reliable):
                 continue
-            key = (fits[-1], store_id not in learners, store_id not in mates)
+            key = (fits[-1], store_id not in learners, store_id not in mates, self.receiving[store_id])
             if best is None or key < best_key:
                 best, best_key = store, key
-                if key == ((0, 0), not learners, not mates):
+                if key == ((0, 0), not learners, not mates, 0):
                     break
-        return None if best is None or best.store_id in self.receiving or (may_wait and min(fits) < best_key[0]) else best, bool(fits)
+        is_busy = best is not None and self.receiving[best.store_id] >= at_once
+        return None if best is None or is_busy or (may_wait and min(fits) < best_key[0]) else best, bool(fits)
 
 
 def _doubt(store: StoreView) -> int:

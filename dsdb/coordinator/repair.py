@@ -201,16 +201,18 @@ class _Repair:
         missing = self.goal - len(self.good)
         is_replacing = bool(self.lost) and len(self.voters) >= self.factor
         may_wait = is_replacing and all(map(self._is_live, self.voters))
+        at_once = context.settings.repairs_max if len(self.good) + len(self.misplaced) < self.goal else 1
+        replaces_dead = is_replacing and self._is_dead(self.lost[0])
         added: list[StoreView] = []
         for _ in range(1 if is_replacing else missing):
-            store, is_possible = context.best_store(self.range_view, self.good + added, self.placement, may_wait=may_wait)
+            store, is_possible = context.best_store(
+                self.range_view, self.good + added, self.placement, may_wait=may_wait, at_once=at_once, replaces_dead=replaces_dead
+            )
             self.is_possible = self.is_possible or is_possible
             if store is None:
                 break
             added.append(store)
-            context.receiving.add(store.store_id)  # so that the next iteration chooses another store; undone below
-        can_move = context.has_room and self.leaseholder.store_id not in context.sending
-        context.receiving.difference_update(store.store_id for store in added)
+        can_move = context.has_room and context.sending[self.leaseholder.store_id] < at_once
         if not added or not can_move:
             return
         victim = self._victim(added[0].host) if is_replacing else None

@@ -6,8 +6,9 @@ has just joined, because it may only be an operator's experiment.
 Invariants:
 - No planned change lowers the number of failures that a range tolerates, unless its placement asks for fewer replicas.
 - Only reliable stores get replicas, so no range comes to depend on a store that is suspect, dead, full, draining or new.
-- A range with a single replica is the exception.  It tolerates no failure, so it gets two more as soon as there are two stores.  It never
+- A range with a single replica is an exception.  It tolerates no failure, so it gets two more as soon as there are two stores.  It never
   gets only one more, because two replicas need both stores, unless the single replica has to leave its store.
+- The other is the replacement of a dead replica, which the range has lacked for long: if the new store leaves, it lacks it again.
 - A live replica is exchanged for a better distribution only while all stores of the range are reliable.  Afterwards a quorum is on stores
   that are not newcomers, so that several newcomers may leave at the same time.
 - No exchange takes a replica from where constraints count on it.  One that they ask for is no matter of distribution, and does not wait.
@@ -49,10 +50,11 @@ def refusal_of_change(
         tolerated = _live(after) - _quorum(count)
         if tolerated < max(min(_live(before) - _quorum(len(voters)), (wanted - 1) // 2), 0):
             return f"{_live(after)} of {count} replicas would be live"
+    replaces_dead = any(store.state is StoreState.DEAD for store in before if store.store_id in remove)
     for store in add:
         if not store.takes_replicas:
             return f"store {store.store_id} takes no replicas"
-        if not store.is_reliable and len(voters) >= REPLICAS:
+        if not store.is_reliable and len(voters) >= REPLICAS and not replaces_dead:
             return f"store {store.store_id} has not been there for long enough"
     if add and any(_may_stay(store, placement) for store in before if store.store_id in remove):
         lacking, lacked = shortfall(placement, after), shortfall(placement, before)

@@ -9,6 +9,7 @@ import msgspec
 from dsdb.coordinator.balance import fits
 from dsdb.coordinator.placement import REPLICAS, Locality, replication_factor
 from dsdb.coordinator.plan_context import PlanContext, Settings
+from dsdb.coordinator.repair_progress import bytes_left
 from dsdb.coordinator.view import ClusterView, DiskUse, NodeState, RangeView, StoreState, StoreView, voters_of
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId, RangeId, StoreId
 from dsdb.sql.ports.placement_constraints import constraints_text
@@ -48,6 +49,9 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     """It takes no writes although its disk has room: it is slow or overloaded."""
     detours: tuple[NodeId, ...] = ()
     """The nodes that it reaches only through a third."""
+    bytes_left: int | None = None
+    """Size of the replicas that others must get, if it is dead or leaves."""
+    seconds_left: float | None = None
 
 
 class MoveStatuses(msgspec.Struct, frozen=True):
@@ -70,6 +74,7 @@ def node_statuses(
     newcomer_for_s: Callable[[StoreId], float] = lambda _: 0.0,
     disk: Callable[[StoreId], DiskUse | None] = lambda _: None,
     detours: Callable[[StoreId], tuple[NodeId, ...]] = lambda _: (),
+    seconds_left: Callable[[StoreId], float | None] = lambda _: None,
 ) -> list[NodeStatus]:
     """Describe the nodes, by id."""
     found = []
@@ -100,6 +105,8 @@ def node_statuses(
                 is_slow=store.is_slow,
                 disk=disk(store_id),
                 detours=detours(store_id),
+                bytes_left=bytes_left(view, store_id),
+                seconds_left=seconds_left(store_id),
             )
         )
     return found
@@ -155,7 +162,7 @@ def _obstacle(view: ClusterView, range_view: RangeView, leaving: StoreView, reli
     for store in free:
         if view.is_nearly_full(store):
             found.append(f"the disk of node {store.node_id} is nearly full")
-        elif store.takes_replicas and (store.is_reliable or len(members) < REPLICAS):
+        elif store.takes_replicas and (store.is_reliable or len(members) < REPLICAS or leaving.state is StoreState.DEAD):
             return ""
         else:
             found.append(_hindrances([store], reliable_in_s))
@@ -173,7 +180,7 @@ def why_few_replicas(
         return too_few
     if view.is_nearly_full(store):
         return f"the disk of node {store.node_id} is nearly full"
-    if not store.is_reliable:
+    if not store.is_reliable and not have:
         return _hindrances([store], reliable_in_s)
     context, delay = PlanContext(view, (), Settings()), ""
     for range_id in heapq.nsmallest(EXAMINED_MAX, view.ranges.keys() - view.replicas_on[store.store_id] - {SYSTEM_RANGE}):

@@ -228,7 +228,7 @@ class ReportCollector:
     def behind(self, store_id: StoreId) -> int | None:
         """Return how many replicas of a store no leaseholder confirms to be up to date.  None while a node runs an earlier version."""
         confirmed = 0
-        for tracker in self._trackers.values():
+        for tracker in list(self._trackers.values()):
             if not tracker.is_silent:
                 if tracker.up_to_date is None:
                     return None

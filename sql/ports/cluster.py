@@ -433,6 +433,9 @@ class StoreInfo(msgspec.Struct, frozen=True, kw_only=True):
     """What delays the replicas or leases that it is to get or give up."""
     broken_links: str | None = None
     """The nodes that it reaches only through a third."""
+    bytes_left: int | None = None
+    """Size of the replicas that others must get, if it is dead or leaves."""
+    seconds_left: int | None = None
 
 
 class JobInfo(msgspec.Struct, frozen=True, kw_only=True):

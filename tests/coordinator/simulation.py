@@ -5,7 +5,8 @@
 Checks of every plan:
 - A range has at most one replica per host, and none where its placement forbids it.
 - A move leaves a range as many live voters as before, or as many as it should have.
-- A store sends and receives one replica at a time.  A range has one move at a time, and the number of moves in progress is limited.
+- A store sends and receives one replica at a time, or `repairs_max` for ranges that lack a copy.
+- A range has one move at a time, and the number of moves in progress is limited.
 - Once all moves are complete, the planner plans no more.
 """
 
@@ -166,9 +167,14 @@ class World:
         changes = [move for move in underway if isinstance(move, ChangeReplicas)]
         assert len(changes) <= self.settings.moves_max
         receiving = Counter(target.store_id for move in changes for target in move.add)
-        assert max(receiving.values(), default=0) <= 1, "a store receives two replicas"
         sending = Counter(move.leaseholder for move in changes if move.add)
-        assert max(sending.values(), default=0) <= 1, "a store sends two replicas"
+        assert max([*receiving.values(), *sending.values()], default=0) <= self.settings.repairs_max
+        exchanges = [move for move in planned if isinstance(move, ChangeReplicas) and move.add and move.remove]
+        earlier = {move.range_id: changes[: changes.index(move)] for move in exchanges}
+        for move in exchanges:
+            if self.view.stores[move.remove[0]].keeps_replicas:
+                assert not any(set(other.add) & set(move.add) for other in earlier[move.range_id]), "a store receives two replicas"
+                assert not any(other.add and other.leaseholder == move.leaseholder for other in earlier[move.range_id]), "one sends two"
         for move in planned:
             if isinstance(move, ChangeReplicas):
                 self._check_change(move)

@@ -51,7 +51,8 @@ NO_TAKER = "no node can take a replica of range 2 now: "
 @pytest.mark.parametrize(
     ("stores", "said"),
     [
-        (["decommissioning dead", "", "", "new"], NO_TAKER + "node 4 has just started or recovered, and gets replicas in about 42 s"),
+        (["decommissioning dead", "", "", "new"], ""),
+        (["decommissioning suspect", "", "", "new"], NO_TAKER + "node 4 has just started or recovered, and gets replicas in about 42 s"),
         (["decommissioning", "", "", "suspect full", "dead"], NO_TAKER + "the disk of node 4 is full; node 5 does not answer"),
         (["decommissioning", "", "", "draining"], NO_TAKER + "node 4 is draining"),
         (["decommissioning", "", "", "1MiB"], NO_TAKER + "the disk of node 4 is nearly full"),

@@ -15,7 +15,7 @@ SEED = 5
 
 
 def test_transient_stores_cost_no_range_its_quorum() -> None:
-    events = simulate(1, 300)
+    events = simulate(1, 900)
     assert events["visitors that left"] > 5, events
     assert events["replicas that moved"] > 4, events
 

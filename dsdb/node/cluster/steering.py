@@ -162,6 +162,8 @@ class Steering:
                 requests_per_s=abs(round(status.requests_per_s, 1)),  # rounding errors may leave the running sum slightly below zero
                 waits_for=status.waits_for or None,
                 broken_links=", ".join(map(str, status.detours)) or None,
+                bytes_left=status.bytes_left,
+                seconds_left=None if status.seconds_left is None else round(status.seconds_left),
             )
             for status in sorted(statuses, key=lambda status: status.store_id)
         ]

@@ -18,6 +18,7 @@ import msgspec
 from prometheus_client.core import GaugeMetricFamily
 
 from dsdb.coordinator.placement import Placement, replication_factor
+from dsdb.coordinator.repair_progress import bytes_left
 from dsdb.coordinator.view import ClusterView, NodeState, StoreState
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId
@@ -44,14 +45,17 @@ def range_metrics(parts: "NodeParts") -> Iterator[GaugeMetricFamily]:
     lost, missing = _own_without_quorum(parts), 0
     ranges = GaugeMetricFamily("dsdb_ranges", "Ranges of the cluster")
     short = GaugeMetricFamily("dsdb_ranges_under_replicated", "Ranges with fewer live replicas than their placement asks for")
+    behind = GaugeMetricFamily("dsdb_replicas_behind", "Replicas on live nodes that are not up to date")
+    left = GaugeMetricFamily("dsdb_repair_bytes_left", "Size of the replicas on nodes that are dead or leave")
     view = parts.coordinator.view
     if view is not None and view.stores and parts.store.holds_lease(SYSTEM_RANGE):
         health = range_health(view)
         lost, missing = lost | health.without_quorum, health.missing
         ranges.add_metric([], health.ranges + missing)
         short.add_metric([], health.short + missing)
-    yield ranges
-    yield short
+        behind.add_metric([], parts.coordinator.replicas_behind())
+        left.add_metric([], sum(bytes_left(view, store_id) or 0 for store_id in list(view.stores)))
+    yield from (ranges, short, behind, left)
     yield GaugeMetricFamily("dsdb_ranges_without_quorum", "Ranges without a quorum, as seen from this node", value=len(lost) + missing)
 
 

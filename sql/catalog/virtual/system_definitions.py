@@ -212,7 +212,9 @@ _TEXTS = {
         capacity_bytes bigint      The size to which it could grow; NULL for a store in memory.
         requests_per_s double      Requests a second.
         waits_for      text        Why it gets no replicas, or what delays its drain or decommission.
-        broken_links   text        The nodes that it reaches only through a third.""",
+        broken_links   text        The nodes that it reaches only through a third.
+        bytes_left     bigint      If it is dead or being decommissioned: the size of the replicas that others must still get.
+        seconds_left   bigint      An estimate of how long that takes; NULL while nothing moves.""",
     "subscriptions": """The progress of each subscription. Without a quorum it is empty, with a warning.
         name          text        The subscription.
         database      text        Its database.

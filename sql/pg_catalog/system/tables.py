@@ -103,6 +103,8 @@ async def store_rows(execution: Execution) -> list[Row]:
             info.requests_per_s,
             info.waits_for,
             info.broken_links,
+            info.bytes_left,
+            info.seconds_left,
         )
         for info in await execution.services.steering.stores()
     ]

@@ -12,7 +12,7 @@ isolation_mode | strict | strict | Default of the session setting of this name, 
 merge_after | 0s | 0s | Small ranges that have been idle for so long are merged with their neighbours; 0: never.
 password_chars_min | 8 | 8 | Characters that a new password has at least.
 rebalance_moves_max | 64 | 64 | Most ranges whose replicas move at the same time.
-snapshot_bytes_per_s | 32MiB | 32MiB | Most bytes a second that a store sends, and that it receives, when replicas are copied.
+snapshot_bytes_per_s | 32MiB | 32MiB | Most bytes a second of replicas that a store sends, and receives. Unless it is set, repairs get 8 times that.
 statement_timeout | 0s | 0s | Default of the session setting of this name, for sessions that begin later; 0: no limit.
 statistics_percent | 20 | 20 | When about so many percent of a table's rows have changed, its statistics are made anew; 0: only by ANALYZE.
 version | 6 | 6 | The version that all nodes must know. It can only rise, as it does with the first schema change that needs it.
@@ -165,8 +165,8 @@ SELECT 0
 
 SELECT * FROM system.stores;
 ---
-store_id | node_id | liveness | silence_s | replicas | leases | used_bytes | capacity_bytes | requests_per_s | waits_for | broken_links
-1 | 1 | live | 0 | 1 | 1 | 1000 | NULL | 0.5 | NULL | NULL
+store_id | node_id | liveness | silence_s | replicas | leases | used_bytes | capacity_bytes | requests_per_s | waits_for | broken_links | bytes_left | seconds_left
+1 | 1 | live | 0 | 1 | 1 | 1000 | NULL | 0.5 | NULL | NULL | NULL | NULL
 SELECT 1
 
 SELECT range_id, node_id, start_key FROM system.leases;

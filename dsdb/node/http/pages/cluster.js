@@ -4,6 +4,8 @@ import { QueryError, bar, bytes, card, fill, h, many, number, pill, rows, table,
 
 const figure = (title, value, note) => h("div", { class: "figure" }, h("span", { class: "soft" }, title), h("b", {}, value), note && h("span", { class: "soft" }, note));
 
+const about = (seconds) => seconds < 120 ? `${seconds} s` : seconds < 7200 ? `${number(seconds / 60)} min` : `${number(seconds / 3600)} h`;
+
 export function nodesPage(place) {
   const figures = h("div", { class: "figures" });
   const nodes = h("div");
@@ -17,7 +19,9 @@ export function nodesPage(place) {
       figure("Live nodes", `${live} of ${present.length}`, live < present.length ? `${many(present.length - live, "node")} unreachable` : "all answer"),
       figure("Ranges led", number(sum("leases")), many(sum("ranges"), "replica")),
       figure("Requests", known.length ? `${number(sum("requests_per_s"))}/s` : "–", "over 20 seconds"),
-      figure("Disk", known.length ? bytes(sum("used_bytes")) : "–", "all stores"));
+      figure("Disk", known.length ? bytes(sum("used_bytes")) : "–", "all stores"),
+      ...known.filter((store) => store.bytes_left != null).map((store) => figure(`Left to move from node ${store.node_id}`, bytes(store.bytes_left),
+        store.seconds_left == null ? "no estimate while nothing moves" : `about ${about(store.seconds_left)}`)));
     return table(found, [
       ["Node", (row) => [h("b", {}, String(row.node_id)), " ", h("span", { class: "soft" }, row.address)]],
       ["State", (row) => row.is_live === "t" ? pill((row.state ?? "active") === "active" ? "live" : row.state, (row.state ?? "active") === "active" ? "good" : "warn")
