@@ -12,7 +12,7 @@ Invariants:
 
 import logging
 from collections import deque
-from collections.abc import AsyncIterator, Callable
+from collections.abc import Callable
 from contextlib import suppress
 from contextvars import copy_context
 from functools import partial
@@ -354,10 +354,12 @@ class _Connection:
             with trio.CancelScope(shield=True):
                 await chunks.aclose()  # type: ignore[attr-defined]  # an async generator, always
 
-    async def _serve_upload(self, handler: Handler, request: Any, chunks: AsyncIterator[bytes], call_id: int) -> None:
+    async def _serve_upload(self, handler: Handler, request: Any, chunks: trio.MemoryReceiveChannel[bytes], call_id: int) -> None:
         assert handler.upload is not None
         try:
-            reply = await handler.upload(request, chunks)
+            # The caller reads an error only after it has sent all chunks, so the rest must be discarded.
+            with chunks:
+                reply = await handler.upload(request, chunks)
         except Exception as error:  # a task's root, as above
             self._answer_error(handler, error, call_id)
         else:

@@ -114,18 +114,22 @@ class StoreConfig(msgspec.Struct, frozen=True, kw_only=True):
     """A larger log is truncated to its unapplied entries; a follower that still needed the others gets a Raft snapshot."""
     log_aged_bytes_min: int = 128 << 10
     """Entries that were applied some time ago are deleted if they take this much, so that idle ranges keep no large logs."""
-    snapshot_chunk_bytes: int = 64 << 10
-    """Bytes in a chunk of a Raft snapshot: less than 1 ms of work on either side, during which requests may have to wait."""
+    snapshot_chunk_bytes: int = 256 << 10
+    """Bytes in a chunk of a Raft snapshot: about 1 ms of work on either side, during which requests may have to wait."""
     snapshot_part_bytes: int = 4 << 20
     """Bytes of a Raft snapshot between two acknowledgements.  The sender keeps them in memory, to repeat them if the connection breaks."""
+    snapshot_file_bytes_min: int = 1 << 20
+    """Less of a Raft snapshot's family goes through write batches, which then cost less than the syncs of a table file."""
+    snapshot_file_bytes_max: int = 64 << 20
+    """Size of such a file: that of RocksDB's own."""
     snapshot_bytes_per_s: float = 32 << 20
     """Limit for all Raft snapshots that a store sends, and again for all that it receives: a third of a gigabit line."""
     snapshot_patience_s: float = 15.0
     """How long a store keeps the parts of a Raft snapshot of a silent sender although another Raft snapshot needs the place."""
-    snapshot_senders_max: int = 2
-    """Raft snapshots that a store sends at a time, so that they do not starve requests of the network."""
-    snapshot_receivers_max: int = 2
-    """Raft snapshots that a store receives at a time, for the same reason."""
+    snapshot_senders_max: int = 4
+    """Raft snapshots that a store sends at a time, so that reading, the network and the other disk overlap.  Each holds one part."""
+    snapshot_receivers_max: int = 6
+    """Raft snapshots that a store receives at a time: the coordinator's repairs, and some for replicas that lag.  Each holds 4 MiB."""
     snapshot_retry_s: float = 1.0
     """Time between attempts to send a Raft snapshot to a replica that lacks its data."""
     check_interval_s: float = 86_400.0
@@ -135,7 +139,7 @@ class StoreConfig(msgspec.Struct, frozen=True, kw_only=True):
     split_patience_s: float = 10.0
     """How long the new range of a split waits for a follower that has yet to apply the split, before it sends a Raft snapshot instead."""
     change_timeout_s: float = 300.0
-    """A change of replicas that takes longer fails with an error, and may be requested again."""
+    """A change of replicas that takes longer fails, and may be requested again.  The time begins anew while Raft snapshots advance."""
     scan_read_bytes_max: int = 4 << 20
     """Bytes of values in one ScanReply, whatever the request allows: what one message may carry."""
     scan_rows_max: int = 10_000

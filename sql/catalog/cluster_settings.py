@@ -198,7 +198,7 @@ CLUSTER_SETTINGS = {
             default=32 << 20,
             least=64 << 10,
             most=16 << 30,
-            description="Most bytes a second that a store sends, and that it receives, when replicas are copied.",
+            description="Most bytes a second of replicas that a store sends, and receives. Unless it is set, repairs get 8 times that.",
         ),
         ClusterSetting(
             name="statement_timeout",

@@ -16,7 +16,7 @@ from functools import partial
 
 import msgspec
 
-from dsdb.storage.engine.port import Family, Freed, WriteBatch
+from dsdb.storage.engine.port import Family, Freed, StagedFile, WriteBatch
 
 
 class RecordedBatch(msgspec.Struct, eq=False):
@@ -84,3 +84,11 @@ class RecordedBatch(msgspec.Struct, eq=False):
 
     def __len__(self) -> int:
         return sum(map(len, self.puts.values())) + sum(map(len, self.deleted.values())) + len(self.spans)
+
+
+def spans_of_files(files: Sequence[StagedFile]) -> RecordedBatch:
+    """Return the batch that an observer gets for ingested files."""
+    batch = RecordedBatch(is_written=True)
+    for file in files:
+        batch.delete_range(file.family, file.first_key, file.last_key + b"\x00")
+    return batch

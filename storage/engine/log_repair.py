@@ -11,6 +11,8 @@ sync, and synced itself about once a second.  So after a power loss the number m
 
 Invariants:
 - The repair never cuts a write at or below the noted sequence number.  If the log is broken before it, the store does not open.
+- An ingested file may take a sequence number that the log lacks.  The note never names such a number, and it is synced with the first write
+  after it, so that the gap is not taken for lost writes.
 - The remaining log is a prefix of all writes.
 - Stores of the first release have no note.  Their log is left unchanged.
 
@@ -24,6 +26,8 @@ import struct
 import sys
 import time
 import zlib
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
@@ -62,6 +66,18 @@ class SyncNote:
     def __init__(self, directory: Path) -> None:
         self._file = os.open(directory / NOTE_NAME, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o644)
         self._synced_at = time.monotonic()
+        self._gaps: list[tuple[int, int]] = []
+        """Sequence numbers before and after each ingestion that no synced note has passed yet, ascending."""
+
+    @contextmanager
+    def bypassing_log(self, latest: Callable[[], int]) -> Iterator[None]:
+        """Note that the sequence numbers which are taken meanwhile are not in the log.  latest: returns the last one."""
+        before = latest()
+        self._gaps.append((before, sys.maxsize))
+        try:
+            yield
+        finally:
+            self._gaps[-1] = before, latest()
 
     def flush_drive(self) -> None:
         """Make the drive write its cache, which a sync does not on macOS.  Any file of the drive will do.  Raises OSError."""
@@ -75,13 +91,22 @@ class SyncNote:
 
     def write(self, sequence: int) -> None:
         """Record that all writes up to a sequence number are durable.  If this fails, the old number stays, which is safe."""
+        passed = 0
+        for before, after in self._gaps[::-1]:
+            if sequence > after:
+                passed += 1
+            elif sequence > before:
+                sequence = before
         text = sequence.to_bytes(8, "little")
         try:
             os.pwrite(self._file, text + zlib.crc32(text).to_bytes(4, "little"), 0)
             now = time.monotonic()
-            if now - self._synced_at >= NOTE_SYNC_S:
+            if passed or now - self._synced_at >= NOTE_SYNC_S:
                 self._synced_at = now
                 _sync_data(self._file)
+                if passed:
+                    self.flush_drive()
+                    del self._gaps[:passed]
         except OSError as error:
             log.debug("the note of what is synced was not written: %s", error)
 

@@ -16,19 +16,21 @@ from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from itertools import accumulate
 
-from dsdb.storage.engine.batch import RecordedBatch
+from dsdb.storage.engine.batch import RecordedBatch, spans_of_files
 from dsdb.storage.engine.cache_misses import MissGuard
 from dsdb.storage.engine.port import (
     SCAN_CHUNK_BYTES,
     SCAN_CHUNK_ROWS,
+    STREAM_CHUNK_ROWS,
     DiskSpace,
     Family,
     KeysAndValues,
+    StagedFile,
     TableFile,
     WriteBatch,
     WriteObserver,
 )
-from dsdb.storage.errors import StorageError
+from dsdb.storage.errors import CorruptionError, StorageError
 
 INSERTED_RUNS_MAX = 64
 """Up to this number of runs of adjacent new keys are inserted one by one.  The rest are appended and sorted, which compares all keys."""
@@ -216,6 +218,29 @@ class MemorySnapshot(_MemoryReader):
         return bool(self._closed_reason)
 
 
+class MemoryFile:
+    """A staged file.  Implements `port.FileWriter`."""
+
+    def __init__(self) -> None:
+        self.keys: list[bytes] = []
+        self.values: list[bytes] = []
+        self.is_finished = False
+
+    def add(self, keys: Sequence[bytes], values: Sequence[bytes]) -> None:
+        """Append rows."""
+        if (joined := [*self.keys[-1:], *keys]) != sorted(set(joined)):
+            raise StorageError("the keys of a table file must ascend")
+        self.keys += keys
+        self.values += values
+
+    def sync(self) -> None:
+        """Do nothing: only a finished file can be read."""
+
+    def finish(self) -> None:
+        """Complete the file."""
+        self.is_finished = True
+
+
 class MemoryEngine(_MemoryReader):
     """An engine without a disk.  Implements `port.Engine`."""
 
@@ -224,6 +249,7 @@ class MemoryEngine(_MemoryReader):
         self._snapshots: weakref.WeakValueDictionary[int, MemorySnapshot] = weakref.WeakValueDictionary()
         """Snapshots that may be open, by number, in the order of creation."""
         self._snapshots_made = 0
+        self.staged: dict[str, MemoryFile] = {}
         self.guard = MissGuard()
         self._write_observer: WriteObserver = lambda _: None
         self._unsynced: list[list[tuple[Family, bytes, bytes | None]]] = []
@@ -242,11 +268,7 @@ class MemoryEngine(_MemoryReader):
         assert isinstance(batch, RecordedBatch), type(batch)
         assert not batch.is_written, "a batch is written once"
         self._require()
-        overwritten = self._apply(batch)
-        for snapshot in self._held_snapshots():
-            for family, key, before in overwritten:
-                snapshot.note(family, key, before)
-        self._unsynced.append(overwritten)
+        self._unsynced.append(self._apply(batch))
         batch.is_written = True
         self._write_observer(batch)
 
@@ -263,12 +285,53 @@ class MemoryEngine(_MemoryReader):
             for key, value in values.items():
                 overwritten.append((family, key, data.values.get(key)))
                 data.put(key, value)
+        for snapshot in self._held_snapshots():
+            for family, key, before in overwritten:
+                snapshot.note(family, key, before)
         return overwritten
 
     def sync(self) -> None:
         """Make all earlier writes survive `crash`."""
         self._require()
         self._unsynced.clear()
+
+    def stream(self, family: Family, start: bytes, end: bytes, chunk_bytes: int) -> Iterator[KeysAndValues]:
+        """Read a span in the state at this call."""
+        return self._stream(self.snapshot(), family, start, end, chunk_bytes)
+
+    @staticmethod
+    def _stream(snapshot: MemorySnapshot, family: Family, start: bytes, end: bytes, chunk_bytes: int) -> Iterator[KeysAndValues]:
+        try:
+            for keys, values in snapshot.scan(family, start, end, chunk_rows=STREAM_CHUNK_ROWS):
+                first, sums = 0, list(accumulate(map(len, values), initial=0))
+                while first < len(keys):
+                    stop = bisect_left(sums, sums[first] + chunk_bytes)
+                    yield keys[first:stop], values[first:stop]
+                    first = stop
+        finally:
+            snapshot.release()
+
+    def stage_file(self, family: Family, name: str) -> MemoryFile:
+        """Begin a file for `ingest`."""
+        self._require()
+        file = self.staged[name] = MemoryFile()
+        return file
+
+    def ingest(self, files: Sequence[StagedFile]) -> bool:
+        """Set the keys of staged files.  They survive `crash`, even if earlier batches do not."""
+        self._require()
+        batch = RecordedBatch()
+        for file in files:
+            if (rows := self.staged.get(file.name)) is None or not rows.is_finished:
+                raise CorruptionError(f"the staged file {file.name} is missing")
+            batch.put_many(file.family, rows.keys, rows.values)
+        self._apply(batch)
+        self._write_observer(spans_of_files(files))
+        return True
+
+    def remove_staged(self, prefix: str) -> None:
+        """Delete the staged files whose names begin with a prefix."""
+        self.staged = {name: file for name, file in self.staged.items() if not name.startswith(prefix)}
 
     def compact(self, family: Family, start: bytes, end: bytes) -> None:
         """Do nothing: this engine keeps no deleted entries."""
@@ -352,7 +415,7 @@ class MemoryEngine(_MemoryReader):
                 else:
                     self._families[family].put(key, before)
         survivor = MemoryEngine()
-        survivor._families = self._families
+        survivor._families, survivor.staged = self._families, self.staged
         # The survivor owns the content now.  All of it counts as durable.
         self._end("this engine has crashed")
         self._families = {family: _MemoryFamily() for family in Family}

@@ -47,6 +47,8 @@ SINGLE_ROWS = 32
 
 A reader that asks for chunks of at most so many rows will probably stop early, so its scan has no fast iterator.
 """
+STREAM_CHUNK_ROWS = 1024
+"""Most rows in a chunk of `Engine.stream`: a millisecond to read, or to add to a file."""
 SCAN_CHUNK_BYTES = 1 << 20
 """Approximate bytes of values in a chunk.  Chunks of large rows have fewer rows."""
 
@@ -66,6 +68,28 @@ class TableFile(NamedTuple):
     first_key: bytes
     last_key: bytes
     size_bytes: int
+
+
+class StagedFile(NamedTuple):
+    """A finished table file that is not a part of the engine's state."""
+
+    family: Family
+    name: str
+    first_key: bytes
+    last_key: bytes
+
+
+class FileWriter(Protocol):
+    """Writes a staged file.  After an error the file can only be removed."""
+
+    def add(self, keys: Sequence[bytes], values: Sequence[bytes]) -> None:
+        """Append rows.  Keys that do not ascend are an error."""
+
+    def sync(self) -> None:
+        """Write the rows so far to the disk.  Blocks, and releases the GIL."""
+
+    def finish(self) -> None:
+        """Complete the file durably.  Call `sync` just before."""
 
 
 class DiskSpace(NamedTuple):
@@ -176,6 +200,22 @@ class Engine(Reader, Protocol):
 
         Raises DiskFullError after a refused write: sync again once a write was accepted.  Raises DiskError if the store must stop.
         """
+
+    def stream(self, family: Family, start: bytes, end: bytes, chunk_bytes: int) -> Iterator[KeysAndValues]:
+        """Read [start, end) in the state at this call, without filling caches.  A chunk ends once its values have `chunk_bytes`."""
+
+    def stage_file(self, family: Family, name: str) -> FileWriter:
+        """Begin a table file for `ingest`."""
+
+    def ingest(self, files: Sequence[StagedFile]) -> bool:
+        """Set the keys of disjoint files of one family, atomically and durably.  Return False if `flush` must come first.
+
+        This overtakes batches that are not synced, and holds the GIL for a few syncs.  The observer gets a batch that removes the spans of
+        the files.  They stay staged.  Raises CorruptionError if one is missing, and as `write` does.
+        """
+
+    def remove_staged(self, prefix: str) -> None:
+        """Delete the staged files whose names begin with a prefix."""
 
     def compact(self, family: Family, start: bytes, end: bytes) -> None:
         """Rewrite the files of [start, end) without deleted entries, so that reads need not skip them.  Blocks, and releases the GIL.

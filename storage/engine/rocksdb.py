@@ -7,7 +7,7 @@ Each store is one database, with a column family for each `Family` and one write
 
 Invariants:
 - The families are fixed at creation and checked at every open, because a write to a missing one blocks all further writes.
-- Every write goes through the WAL.  After a crash a store opens with all synced writes and a prefix of the others, or it refuses to open
+- Every batch goes through the WAL.  After a crash a store opens with all synced writes and a prefix of the others, or it refuses to open
   (`log_repair`).
 - No write waits.  Where RocksDB would stall, `write` raises `WriteStallError`.
 - No iterator is open after `close`.
@@ -33,12 +33,13 @@ from rocksdict import Rdict
 if sys.platform != "win32":
     import fcntl
 
+from collections.abc import Callable
 from itertools import repeat
 
-from dsdb.storage.engine.batch import RecordedBatch
+from dsdb.storage.engine.batch import RecordedBatch, spans_of_files
 from dsdb.storage.engine.cache_misses import MissGuard
 from dsdb.storage.engine.log_repair import NOTE_NAME, SyncNote, repair_log
-from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, DiskSpace, Family, KeysAndValues, TableFile, WriteBatch, WriteObserver
+from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, DiskSpace, Family, KeysAndValues, StagedFile, TableFile, WriteBatch, WriteObserver
 from dsdb.storage.engine.rocksdb_errors import classify, clear_error_frames
 from dsdb.storage.engine.rocksdb_files import STATISTICS, check_manifest, directory_bytes, remove_saved_options, table_files
 from dsdb.storage.engine.rocksdb_misses import RocksGuard
@@ -50,6 +51,8 @@ from dsdb.storage.engine.rocksdb_options import (
     database_options,
     family_options,
 )
+from dsdb.storage.engine.rocksdb_reads import bounded_by, read_onwards
+from dsdb.storage.engine.rocksdb_staging import FOLDER, RocksFileWriter, ingest_files, remove_files
 from dsdb.storage.engine.rocksdb_state import State
 from dsdb.storage.engine.write_back import STEP_S, WriteBack
 from dsdb.storage.errors import (
@@ -383,6 +386,43 @@ class RocksEngine:
             self._write_back_due_at = now + STEP_S
             if any(map(database.property_int_value, _RUNNING_JOBS)):
                 self._write_back.step()
+
+    def stream(self, family: Family, start: bytes, end: bytes, chunk_bytes: int) -> Iterator[KeysAndValues]:
+        """Read a span in the state at this call, without filling the block cache."""
+        options = bounded_by(end)
+        cast(Callable[[bool], None], options.fill_cache)(False)  # rocksdict's stub lacks the argument
+        return self._scans.add(self._stream(self._source(family).iter(options), (start, end), chunk_bytes))
+
+    @staticmethod
+    def _stream(iterator: rocksdict.RdictIter, bounds: tuple[bytes, bytes], chunk_bytes: int) -> Iterator[KeysAndValues]:
+        """bounds: also keeps the iterator's upper bound alive."""
+        try:
+            iterator.seek(bounds[0])
+            while (rows := read_onwards(iterator, chunk_bytes))[0]:
+                yield rows
+        except Exception as error:  # rocksdict raises bare Exception
+            raise classify(error) from None
+
+    def stage_file(self, family: Family, name: str) -> RocksFileWriter:
+        """Begin a table file for `ingest`."""
+        return RocksFileWriter(self._directory / FOLDER / name, family)
+
+    def ingest(self, files: Sequence[StagedFile]) -> bool:
+        """Set the keys of staged files of one family.  Return False if a memtable has keys among theirs."""
+        family = files[0].family
+        with self._write_lock, self._synced.bypassing_log(self._open_database().latest_sequence_number):
+            following = self._current.end((family,))
+            try:
+                is_done = ingest_files(self._families[family], [self._directory / FOLDER / file.name for file in files])
+            finally:
+                self._current = following
+        if is_done:
+            self._write_observer(spans_of_files(files))
+        return is_done
+
+    def remove_staged(self, prefix: str) -> None:
+        """Delete the staged files whose names begin with a prefix."""
+        remove_files(self._directory / FOLDER, prefix)
 
     def flush(self) -> None:
         """Write all memtables to table files.  Blocks, and releases the GIL."""

@@ -10,15 +10,16 @@ The functions here raise the exceptions of rocksdict.  The engine turns them int
 """
 
 from bisect import bisect_left
+from collections import deque
 from collections.abc import Iterator, Sequence
-from itertools import islice
+from itertools import accumulate, islice, takewhile, tee
 from operator import itemgetter
 from typing import Final, cast
 
 import rocksdict
 from rocksdict import Rdict, ReadOptions
 
-from dsdb.storage.engine.port import SCAN_CHUNK_BYTES, SINGLE_ROWS, KeysAndValues
+from dsdb.storage.engine.port import SCAN_CHUNK_BYTES, SINGLE_ROWS, STREAM_CHUNK_ROWS, KeysAndValues
 from dsdb.storage.errors import CorruptionError
 
 SLICE_ROWS = 512
@@ -151,6 +152,19 @@ def read_singly(
         move()
     iterator.status()
     return keys, values, True
+
+
+def read_onwards(iterator: rocksdict.RdictIter, bytes_min: int) -> KeysAndValues:
+    """Read rows from an iterator's position until their values have so many bytes.  No bytecode runs for a row."""
+    keys: list[bytes] = []
+    values: list[bytes] = []
+    read, measured = tee(iter(iterator.value, None))
+    has_room = takewhile(bytes_min.__gt__, accumulate(map(len, measured), initial=0))
+    # For each row `zip` advances its arguments in order, and it stops at the first that ends.
+    conditions = range(STREAM_CHUNK_ROWS), has_room, iter(iterator.valid, False)
+    deque(zip(*conditions, map(keys.append, iter(iterator.key, None)), map(values.append, read), iter(iterator.next, True)), maxlen=0)
+    iterator.status()
+    return keys, values
 
 
 class LiveScan:

@@ -46,18 +46,6 @@ def snapshots_lack_outcomes(patch: pytest.MonkeyPatch) -> None:
 def snapshots_are_not_summed(patch: pytest.MonkeyPatch) -> None:
     """The receiver checks no checksum of a Raft snapshot."""
 
-    class Nothing:
-        def update(self, _: object) -> None:
-            pass
-
-        def copy(self) -> "Nothing":
-            return self
-
-        def digest(self) -> bytes:
-            return b""
-
-    for module in (chunks, receiver):
-        patch.setattr(module, "new_stream_checksum", Nothing)
     patch.setattr(chunks, "zlib", SimpleNamespace(crc32=lambda body: 0))
 
 

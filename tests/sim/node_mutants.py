@@ -45,7 +45,6 @@ from dsdb.store.leases.closed_timestamp_exchange import ClosedTimestampExchange
 from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.replica.replica import Replica
 from dsdb.store.replica.volatile_txn_state import VolatileTxnState
-from dsdb.store.snapshots import receiver
 from dsdb.store.state import chunks, state_machine
 from dsdb.store.state.state_machine import StateMachine
 from dsdb.store.store_config import StoreConfig
@@ -466,13 +465,8 @@ def removed_replicas_are_not_told(patch: pytest.MonkeyPatch) -> None:
 
 
 def _snapshots_without(patch: pytest.MonkeyPatch, left_out: str) -> None:
-    put = receiver.put_chunk
-
-    def some(batch: Any, keys: Any, chunk: bytes) -> None:
-        if chunks.open_chunk(chunk)[0] != left_out:
-            put(batch, keys, chunk)
-
-    patch.setattr(receiver, "put_chunk", some)
+    sealed = chunks._sealed
+    patch.setattr(chunks, "_sealed", lambda sources, *rest: sealed([each for each in sources if each[0] != left_out], *rest))
 
 
 def snapshots_lack_versions(patch: pytest.MonkeyPatch) -> None:

@@ -89,7 +89,7 @@ class RottingEngine(_RottingReader, MemoryEngine):
 
     def crash(self, random: random.Random) -> "RottingEngine":
         survivor = RottingEngine()
-        survivor._families = super().crash(random)._families
+        survivor._families, survivor.staged = super().crash(random)._families, self.staged
         survivor.rot, self.rot = self.rot, _Rot()
         return survivor
 

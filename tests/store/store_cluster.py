@@ -161,7 +161,12 @@ class Wire:
                 yield chunk
 
         async with aclosing(carried()) as stream:
-            await target.receive_snapshot(header, stream)
+            try:
+                await target.receive_snapshot(header, stream)
+            except StorageError as error:
+                if self.network.stores.get(to) is target:
+                    raise
+                raise TransportError("the receiver has died") from error
 
 
 class HoldableDisk:

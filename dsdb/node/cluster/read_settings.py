@@ -27,6 +27,7 @@ from dsdb.session import SessionServer
 from dsdb.sql.catalog.cluster_settings import CLUSTER_SETTINGS, NEW_CLUSTER_VALUES, SETTINGS_KEY, decode_settings
 from dsdb.sql.ports.transactions import RangeUnavailableError, TransactionRetryError
 from dsdb.storage.keys import KEY_MIN, point_span
+from dsdb.store.snapshots.throttle import REPAIR_TIMES
 from dsdb.store.store import Store
 from dsdb.txn import TransactionFactory
 
@@ -66,6 +67,8 @@ class ClusterSettings:
         self._audit = audit
         self._applied = NEW_CLUSTER_VALUES
         """The parts begin with these values."""
+        for throttle in store.snapshot_rates:
+            throttle.urgent_times = REPAIR_TIMES
         self._begun = 0
         """Counts reads when they begin, and changes when they have committed."""
         self._newest = 0
@@ -143,6 +146,7 @@ class ClusterSettings:
         self._store.consistency.interval_s = values.get("check_interval", CLUSTER_SETTINGS["check_interval"].default)
         for throttle in self._store.snapshot_rates:
             throttle.bytes_per_s = values.get("snapshot_bytes_per_s", CLUSTER_SETTINGS["snapshot_bytes_per_s"].default)
+            throttle.urgent_times = 1.0 if "snapshot_bytes_per_s" in values else REPAIR_TIMES
         self._store.loads.cold_ranges.rest_s = values.get("merge_after", CLUSTER_SETTINGS["merge_after"].default)
         self._store.folding.share = values.get("fold_percent", CLUSTER_SETTINGS["fold_percent"].default) / 100
         self._sessions().default_settings = _session_defaults(values)

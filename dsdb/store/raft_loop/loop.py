@@ -28,7 +28,7 @@ from typing import NoReturn, TypeAlias
 
 import trio
 
-from dsdb.env.disk import Offload
+from dsdb.env.disk import DiskThread, Offload
 from dsdb.env.poller import Poller, current_poller
 from dsdb.kv.descriptor import ReplicaDescriptor, ReplicaKind
 from dsdb.kv.errors import AmbiguousResult
@@ -356,6 +356,18 @@ class RaftLoop:
                 self._dirty.add(range_id)
         if held:
             self.outbox.add(held)
+
+    async def wait_synced(self) -> None:
+        """Wait until everything that the engine has accepted so far is durable."""
+        wanted = self.syncs + 1 + self._is_syncing
+        while self.syncs < wanted:
+            self._needs_sync = True
+            self.schedule()
+            await trio.sleep(self._context.config.stall_backoff_s)
+
+    async def run_blocking(self, call: Callable[[], None]) -> None:
+        """Run a long call of the engine in a thread for which no sync of the log waits.  Simulations have no threads."""
+        await (trio.to_thread.run_sync(call) if isinstance(self._disk, DiskThread) else self._disk.run(call))
 
     def write_soon(self, replica: Replica, fill: Callable[[WriteBatch], None]) -> None:
         """Write changes of a replica's META keys with the next turn, durably."""

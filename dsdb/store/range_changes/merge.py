@@ -208,7 +208,8 @@ class RangeMerger:
             assert state is not None, replica.range_id
             chunks: list[bytes] = []
             size = 0
-            for chunk in range_chunks(snapshot, replica.keys, state.descriptor.span, self._context.config.snapshot_chunk_bytes):
+            engine, chunk_bytes = self._context.engine, self._context.config.snapshot_chunk_bytes
+            for chunk in range_chunks(engine, snapshot, replica.keys, state.descriptor.span, chunk_bytes):
                 size += len(chunk)
                 if size > CONTENTS_BYTES_MAX:
                     raise KvError(InvalidRequest(f"range {replica.range_id} is too large to be merged"))

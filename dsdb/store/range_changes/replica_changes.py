@@ -54,6 +54,8 @@ class MembershipChanges:
         self._wanted: list[tuple[Replica, ChangeReplicasRequest, Waiter[Reply]]] = []
         self._waiter: Waiter[None] | None = None
         self._in_progress = 0
+        self._time_limits: list[trio.CancelScope] = []
+        sender.on_progress = self._extend_time_limits
         self.read_leaving_nodes: Callable[[], Awaitable[Collection[NodeId]]] | None = None
         """Reads which nodes are or are being decommissioned now; raises KvError.  Set by the node."""
 
@@ -86,8 +88,9 @@ class MembershipChanges:
 
     async def _run_change(self, replica: Replica, request: ChangeReplicasRequest, waiter: "Waiter[Reply]") -> None:
         range_id = replica.range_id
+        self._time_limits.append(time_limit := trio.move_on_after(self._context.config.change_timeout_s))
         try:
-            with trio.move_on_after(self._context.config.change_timeout_s):
+            with time_limit:
                 waiter.settle(ChangeReplicasReply(await self._change(replica, request)))
         except KvError as error:
             log.info("range %d: the change of replicas was not made: %s", range_id, error)
@@ -98,8 +101,14 @@ class MembershipChanges:
         finally:
             replica.is_changing = False
             self._in_progress -= 1
+            self._time_limits.remove(time_limit)
             self._context.to_report.add(range_id)
             waiter.fail(AmbiguousResult(f"the change of replicas of range {range_id} may be incomplete; check its descriptor"))
+
+    def _extend_time_limits(self) -> None:
+        """Give all changes more time, because their Raft snapshots share the slots and the rate."""
+        for time_limit in self._time_limits:
+            time_limit.relative_deadline = self._context.config.change_timeout_s
 
     def _check(self, replica: Replica, request: ChangeReplicasRequest) -> None:
         descriptor = replica.descriptor
@@ -157,7 +166,7 @@ class MembershipChanges:
         return store == self._context.store_id or self._context.liveness.supported_until(store) > now
 
     async def _change(self, replica: Replica, request: ChangeReplicasRequest) -> RangeDescriptor:
-        await self._check_staying(request)
+        is_urgent = self._lacks_copy(replica, request, await self._check_staying(request))
         new = [added for added in request.add if replica.descriptor.replica_on(added.store_id) is None]
         if new:
             await self._end_read_leases(replica)
@@ -165,7 +174,7 @@ class MembershipChanges:
         learners = [added.store_id for added in request.add]
         try:
             for store in learners:
-                await self._catch_up_learner(replica, store)
+                await self._catch_up_learner(replica, store, is_urgent=is_urgent)
             await self._check_staying(request)
             await self._check_learners(replica, learners)
             self._check_live(replica, len(learners), request.remove)
@@ -174,10 +183,21 @@ class MembershipChanges:
             raise
         return await self._finish_change(replica, learners, list(request.remove))
 
-    async def _check_staying(self, request: ChangeReplicasRequest) -> None:
-        """Refuse a replica on a node that leaves the cluster.  Raises KvError."""
+    def _lacks_copy(self, replica: Replica, request: ChangeReplicasRequest, leaving: Collection[NodeId]) -> bool:
+        """Return whether a change adds to the voters, or one of them is silent, damaged or on a node that leaves."""
+        now = self._context.clock.now()
+        return len(request.add) > len(request.remove) or any(
+            not self._supports(voter.store_id, now)
+            or voter.replica_id in replica.damaged_peers
+            or voter.node_id in leaving
+            or voter.store_id in self._context.disk_health.peers
+            for voter in replica.descriptor.voters
+        )
+
+    async def _check_staying(self, request: ChangeReplicasRequest) -> Collection[NodeId]:
+        """Refuse a replica on a node that leaves the cluster, and return those nodes.  Raises KvError."""
         if not request.add or self.read_leaving_nodes is None:
-            return
+            return ()
         try:
             leaving = await self.read_leaving_nodes()
         except KvError as error:
@@ -186,6 +206,7 @@ class MembershipChanges:
         for added in request.add:
             if added.node_id in leaving:
                 raise KvError(InvalidRequest(f"node {added.node_id} gets no replica, because it leaves the cluster"))
+        return leaving
 
     async def _propose(self, replica: Replica, change: MembershipChange, descriptor: RangeDescriptor) -> None:
         """Propose one step, and return when it is applied.  Raises KvError."""
@@ -219,7 +240,7 @@ class MembershipChanges:
         )
         await self._propose(replica, MembershipChange(add_learners=tuple(learner.replica_id for learner in learners)), after)
 
-    async def _catch_up_learner(self, replica: Replica, store: StoreId) -> None:
+    async def _catch_up_learner(self, replica: Replica, store: StoreId, *, is_urgent: bool) -> None:
         """Send a learner the range, and wait until it has caught up with the log.  Raises KvError."""
         config = self._context.config
         learner = replica.descriptor.replica_on(store)
@@ -235,7 +256,7 @@ class MembershipChanges:
             if attempt and not self._is_live(store):
                 raise KvError(Unavailable(f"store {store}, which should get a replica of range {replica.range_id}, is gone: {error}"))
             try:
-                await self._sender.send(replica, learner.replica_id)
+                await self._sender.send(replica, learner.replica_id, is_urgent=is_urgent)
                 break
             except TransportError as failure:
                 error = failure

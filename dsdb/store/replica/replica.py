@@ -69,7 +69,7 @@ from dsdb.store.state.commands import (
     encode_command,
 )
 from dsdb.store.state.state_machine import Result, StateMachine, is_error
-from dsdb.store.state.stored_state import ReplicaKeys, ReplicatedState, log_prefix, read_applied, read_hard_state
+from dsdb.store.state.stored_state import Installing, ReplicaKeys, ReplicatedState, log_prefix, read_applied, read_hard_state
 
 log = logging.getLogger("dsdb.store")
 
@@ -86,14 +86,13 @@ class Proposal(Waiter[Reply]):
 
 
 class StagedSnapshot:
-    """A Raft snapshot whose chunks have all been received and staged in META."""
+    """A Raft snapshot whose chunks have all been received and staged."""
 
-    __slots__ = ("chunks", "header", "is_taken", "waiter")
+    __slots__ = ("contents", "header", "is_taken", "waiter")
 
-    def __init__(self, header: SnapshotHeader, chunks: int) -> None:
+    def __init__(self, header: SnapshotHeader, contents: Installing) -> None:
         self.header = header
-        self.chunks = chunks
-        """Number of staged chunks."""
+        self.contents = contents
         self.is_taken = False
         """The Raft core has accepted it, and the switch is in a batch."""
         self.waiter: Waiter[None] = Waiter()

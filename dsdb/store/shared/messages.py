@@ -211,6 +211,10 @@ class SnapshotHeader(msgspec.Struct, frozen=True, array_like=True, kw_only=True)
     """This is the last part: the receiver acknowledges it after the Raft snapshot is installed."""
     merge: MergeState | None = None
     oracle_starts: tuple[OracleStart, ...] = ()
+    sums_crcs: bool = False
+    """The checksum of the stream covers only the CRCs of the chunks; since format 6."""
+    is_urgent: bool = False
+    """The range lacks a copy."""
 
 
 class TransportError(OSError):

@@ -1,11 +1,11 @@
 """Receive Raft snapshots: how a replica that lacks the log gets a whole range, copied from an engine snapshot of another replica.
 
     sender                                  receiver
-      │ header, chunks of a part ────────────▶ │ stages the chunks in META as they arrive
+      │ header, chunks of a part ────────────▶ │ stages the chunks as they arrive (`staging`)
       │ ◀─ acknowledged ─────────────────────  │ (a part that was interrupted is sent again, from the same engine snapshot)
       │ the next part … the last ────────────▶ │ all complete: steps InstallSnapshot into the Raft core
       │                                        │ switch, one batch: delete old keys and log, write the new state, mark as "installing"
-      │                                        │ copy: move the staged chunks into place, in small batches
+      │                                        │ copy: ingest the staged files, and move the other chunks into place
       │ ◀─ done ─────────────────────────────  │ end, one batch: delete the marker and the staged chunks; the replica resumes
 
 A crash before the switch leaves the old replica as it was.  After a later crash the copy is repeated, with the same result.
@@ -22,14 +22,16 @@ Invariants:
 - The sender copies one state: keys, outcomes, transaction records, descriptor and applied index come from one engine snapshot.
 - While both stores run, an acknowledged part is not sent again.  A Raft snapshot whose sender is silent is deleted after
   `snapshot_patience_s` if another needs its place, else after EXPIRY_FACTOR times as long: a busy sender may pause for long.
-- All Raft snapshots that a store sends, and all that it receives, stay within `snapshot_bytes_per_s` each.
-- Snapshot work holds the event loop for one chunk at a time, and takes at most half of its time, less if the loop is busy.  The loop counts
-  the bytes written here, so that its next sync does not block on them.
+- All Raft snapshots that a store sends, and all that it receives, stay within the rate of a `Throttle` each.
+- Files are ingested only after the switch is durable, and deleted only after the end is.
+- The receiver holds the event loop for one chunk at a time, and never rests: the sender sets the pace.  The loop counts the bytes of the
+  batches here, so that its next sync does not block on them.
 """
 
-import hashlib
 import logging
 from collections.abc import AsyncIterator, Callable
+from itertools import groupby
+from operator import attrgetter
 from typing import NoReturn
 
 import trio
@@ -37,16 +39,18 @@ import trio
 from dsdb.kv.ids import RangeId
 from dsdb.raft.messages import NO_REPLICA, InstallSnapshot, Membership
 from dsdb.raft.ready import Ready
-from dsdb.storage.engine.port import Engine, WriteBatch
-from dsdb.storage.errors import CorruptionError, DiskFullError, WriteStallError
+from dsdb.scheduler import turn
+from dsdb.storage.engine.port import Engine, StagedFile, WriteBatch
+from dsdb.storage.errors import CorruptionError, DiskFullError, StorageError, WriteStallError
 from dsdb.storage.keys import prefix_end
 from dsdb.store.concurrency.waiter import Waiter
 from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.replica.replica import Replica, StagedSnapshot
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.shared.messages import SnapshotHeader, TransportError
-from dsdb.store.snapshots.throttle import Throttle, turn_in_snapshot
-from dsdb.store.state.chunks import end_of, new_stream_checksum, put_chunk
+from dsdb.store.snapshots.staging import Staging, file_prefix
+from dsdb.store.snapshots.throttle import Throttle
+from dsdb.store.state.chunks import put_chunk, sections
 from dsdb.store.state.merging import is_absorbed
 from dsdb.store.state.state_machine import StateMachine
 from dsdb.store.state.stored_state import (
@@ -70,28 +74,6 @@ log = logging.getLogger("dsdb.store")
 EXPIRY_FACTOR = 8
 
 
-class _Partial:
-    """A Raft snapshot that has been received in part."""
-
-    __slots__ = ("heard_at", "is_active", "next", "snapshot_id", "starts")
-
-    def __init__(self, snapshot_id: int, now: float) -> None:
-        self.snapshot_id = snapshot_id
-        self.next = 0
-        """The first chunk that is not acknowledged."""
-        self.starts = {0: new_stream_checksum()}
-        """Chunk number → checksum of all chunks before it: for the first unacknowledged chunk, and for the start of the part before."""
-        self.is_active = False
-        """A stream is delivering chunks."""
-        self.heard_at = now
-
-    def acknowledge(self, up_to: int, whole: "hashlib.blake2b") -> None:
-        """Record that a part is staged."""
-        before, self.next = self.next, up_to
-        self.starts = {start: sum_ for start, sum_ in self.starts.items() if start == before}
-        self.starts[up_to] = whole
-
-
 class SnapshotReceiver:
     """Receives Raft snapshots and installs them."""
 
@@ -107,7 +89,7 @@ class SnapshotReceiver:
         self._switched: list[Replica] = []
         """Replicas whose staged chunks are to be copied."""
         self._copy_waiter: Waiter[None] | None = None
-        self._partials: dict[RangeId, _Partial] = {}
+        self._partials: dict[RangeId, Staging] = {}
         self._expiry_waiter: Waiter[None] | None = None
         self.throttle = Throttle(context.clock, context.config.snapshot_bytes_per_s)
 
@@ -119,17 +101,18 @@ class SnapshotReceiver:
         partial = self._begin(header)
         is_taken, is_kept = False, header.first_chunk > 0
         try:
-            staged, whole = await self._stage(header, partial, chunks)
+            await self._stage(header, partial, chunks)
             is_kept = not header.is_last
             if is_kept:
-                partial.acknowledge(staged, whole)
                 return
-            incoming = StagedSnapshot(header, staged)
+            incoming = StagedSnapshot(header, partial.contents)
             is_taken = self._offer(incoming)
             if is_taken:
                 del self._partials[range_id]
                 await incoming.waiter.wait()
-        except CorruptionError as error:
+        except StorageError as error:
+            # A damaged chunk is sent again, but a file cannot be continued after an error.
+            is_kept = is_kept and type(error) is CorruptionError
             raise TransportError(str(error)) from None
         finally:
             partial.is_active = False
@@ -137,7 +120,7 @@ class SnapshotReceiver:
             if not is_taken and not is_kept:
                 self._drop(range_id)
 
-    def _begin(self, header: SnapshotHeader) -> _Partial:
+    def _begin(self, header: SnapshotHeader) -> Staging:
         """Return the state that a part continues, or a new one for the first part.  Raises TransportError."""
         range_id = header.descriptor.range_id
         partial = self._partials.get(range_id)
@@ -156,7 +139,7 @@ class SnapshotReceiver:
                 self._drop_silent(self._context.config.snapshot_patience_s, count_max=1)
             if range_id in self._in_progress or len(self._in_progress) >= self._context.config.snapshot_receivers_max:
                 raise TransportError(f"store {self._context.store_id} takes no Raft snapshot of range {range_id} now")
-            partial = self._partials[range_id] = _Partial(header.snapshot_id, now)
+            partial = self._partials[range_id] = Staging(self._context, header, self._write, self._loop.run_blocking)
             self._in_progress.add(range_id)
             if (replica := self._replicas.get(range_id)) is not None and replica.damage is not None:
                 # Stop applying, because a Raft snapshot cannot replace a newer state.
@@ -164,7 +147,7 @@ class SnapshotReceiver:
             if self._expiry_waiter is not None:
                 self._expiry_waiter.settle(None)
                 self._expiry_waiter = None
-        elif partial is None or partial.snapshot_id != header.snapshot_id or header.first_chunk not in partial.starts:
+        elif partial is None or partial.snapshot_id != header.snapshot_id or header.first_chunk > partial.checksum.chunks:
             raise TransportError(f"chunk {header.first_chunk} is not the next one of the Raft snapshot of range {range_id}")
         partial.is_active = True
         return partial
@@ -174,6 +157,7 @@ class SnapshotReceiver:
         self._partials.pop(range_id, None)
         self._in_progress.discard(range_id)
         self._clear_stage(range_id)
+        self._context.engine.remove_staged(file_prefix(range_id))
 
     def _drop_silent(self, silence_s: float, count_max: int | None = None) -> None:
         """Delete Raft snapshots whose senders have been silent for so long, those that are silent longest first."""
@@ -214,35 +198,20 @@ class SnapshotReceiver:
             ):
                 raise TransportError(f"range {descriptor.range_id} overlaps range {range_id}, whose split is not applied here")
 
-    async def _stage(self, header: SnapshotHeader, partial: _Partial, chunks: AsyncIterator[bytes]) -> tuple[int, "hashlib.blake2b"]:
-        """Write chunks into META as they arrive.  Return the number of all staged chunks, and their checksum.
+    async def _stage(self, header: SnapshotHeader, partial: Staging, chunks: AsyncIterator[bytes]) -> None:
+        """Stage the chunks of a part as they arrive, except those that an earlier attempt has brought.
 
         Raises TransportError if the part is incomplete, or if after the last part the count or the checksum of all chunks differs.
         """
-        range_id = header.descriptor.range_id
-        number = header.first_chunk
-        whole = partial.starts[number].copy()
-        end: tuple[int, bytes] | None = None
         received = 0
         async for chunk in chunks:
-            if end is not None:
-                raise TransportError(f"the Raft snapshot of range {range_id} continues after its last chunk")
-            await self.throttle.wait_for(len(chunk))
+            await self.throttle.wait_for(len(chunk), times=self.throttle.urgent_times if header.is_urgent else 1.0)
+            if header.first_chunk + received == partial.checksum.chunks and not partial.is_complete:
+                await partial.add(chunk)
             received += 1
-            end = end_of(chunk)
-            if end is not None:
-                continue
-            batch = self._context.engine.new_batch()
-            batch.put(META, staging_key(range_id, number), bytes(chunk))
-            await self._write(batch)
-            whole.update(chunk)
-            number += 1
-            await turn_in_snapshot(header)
-        if received != header.part_chunks or header.is_last != (end is not None):
-            raise TransportError(f"received {received} of {header.part_chunks} chunks of range {range_id}")
-        if end is not None and end != (number, whole.digest()):
-            raise TransportError(f"received {number} chunks of range {range_id}, which differ from the {end[0]} that were sent")
-        return number, whole
+        if received != header.part_chunks or header.is_last != partial.is_complete:
+            raise TransportError(f"received {received} of {header.part_chunks} chunks of range {header.descriptor.range_id}")
+        await partial.sync()
 
     async def _write(self, batch: WriteBatch, installing: Replica | None = None) -> None:
         """Write a batch.  Raises TransportError if the disk is full, unless a replica is being installed, which must succeed.
@@ -317,8 +286,10 @@ class SnapshotReceiver:
         assert ready.snapshot == incoming.header.metadata, (ready.snapshot, incoming.header.metadata)
         incoming.is_taken = True
         header, keys = incoming.header, replica.keys
-        clear_keys(batch, replica.descriptor.span)
-        clear_keys(batch, header.descriptor.span)
+        # A deletion under the files would cost a flush before they are ingested, and a compaction of them afterwards.
+        if not (incoming.contents.files and self._is_empty(replica)):
+            clear_keys(batch, replica.descriptor.span)
+            clear_keys(batch, header.descriptor.span)
         note_cleared(batch, replica.descriptor.span, replica.machine.applied.size_bytes)
         for prefix in (keys.outcomes, keys.records, keys.provisional):
             batch.delete_range(META, prefix, prefix_end(prefix))
@@ -334,7 +305,7 @@ class SnapshotReceiver:
         batch.put(META, keys.replicated, encode(state))
         applied = Applied(header.metadata.index, header.metadata.term, header.size_bytes, header.closed, header.intents)
         batch.put(META, keys.applied, encode(applied))
-        batch.put(META, keys.installing, encode(Installing(incoming.chunks)))
+        batch.put(META, keys.installing, encode(incoming.contents))
         # The new state replaces any damaged data.
         batch.delete(META, keys.quarantined)
         if replica.raft.log.last_index > header.metadata.index:
@@ -351,6 +322,14 @@ class SnapshotReceiver:
                 self._copy_waiter = None
 
         return begin_copy
+
+    def _is_empty(self, replica: Replica) -> bool:
+        """Return whether a replica is new, and the engine surely has no keys in its place."""
+        empty_until, places = self._context.engine.empty_until, sections(replica.descriptor.span)
+        try:
+            return not replica.machine.applied.index and all(empty_until(family, *span) == span.end for family, span in places)
+        except CorruptionError:
+            return False
 
     async def run(self) -> None:
         """Copy the staged chunks of switched replicas into place, and delete abandoned ones, until cancelled."""
@@ -375,17 +354,36 @@ class SnapshotReceiver:
         context = self._context
         incoming = replica.incoming
         assert incoming is not None, replica.range_id
-        for number in range(incoming.chunks):
+        if incoming.contents.files:
+            await self._loop.wait_synced()
+        for files in _by_family(incoming.contents):
+            await self._ingest(replica, files)
+        for number in range(incoming.contents.chunks):
             await self._write(self._staged_batch(replica, number), replica)
-            await turn_in_snapshot(incoming.header)
+            await turn(is_urgent=True)
         batch = context.engine.new_batch()
         put_end(batch, replica.keys, replica.range_id)
         await self._write(batch, replica)
+        if incoming.contents.files:
+            await self._loop.wait_synced()
+            context.engine.remove_staged(file_prefix(replica.range_id))
         if replica.is_destroyed:
             self._drop(replica.range_id)
             incoming.waiter.settle(None)
         else:
             self._finish(replica, incoming)
+
+    async def _ingest(self, replica: Replica, files: list[StagedFile]) -> None:
+        """Ingest files of one family, unless a merge removes the replica first."""
+        engine = self._context.engine
+        while True:
+            await turn(is_urgent=True)
+            try:
+                if replica.is_destroyed or engine.ingest(files):
+                    return
+                await self._loop.run_blocking(engine.flush)
+            except (WriteStallError, DiskFullError):
+                await trio.sleep(self._context.config.disk_full_probe_s)
 
     def _staged_batch(self, replica: Replica, number: int) -> WriteBatch:
         """Return a batch that copies a staged chunk into place."""
@@ -414,6 +412,11 @@ class SnapshotReceiver:
         incoming.waiter.settle(None)
 
 
+def _by_family(contents: Installing) -> list[list[StagedFile]]:
+    family_of = attrgetter("family.value")
+    return [list(files) for _, files in groupby(sorted(contents.files, key=family_of), family_of)]
+
+
 def put_staged(engine: Engine, batch: WriteBatch, keys: ReplicaKeys, range_id: RangeId, number: int) -> None:
     """Put the contents of a staged chunk into a batch.  Raises CorruptionError."""
     chunk = engine.get(META, staging_key(range_id, number))
@@ -438,14 +441,30 @@ def finish_installations(engine: Engine, range_ids: list[RangeId]) -> None:
         installing = read_installing(engine, keys)
         if installing is None:
             continue
+        damage = _ingest_again(engine, installing)
         for number in range(installing.chunks):
             batch = engine.new_batch()
             put_staged(engine, batch, keys, range_id, number)
             engine.write(batch)
         batch = engine.new_batch()
+        if damage is not None:
+            batch.put(META, keys.quarantined, f"range {range_id} lacks a part of its Raft snapshot: {damage}".encode())
         put_end(batch, keys, range_id)
         engine.write(batch)
+        engine.sync()
         log.info("range %d: finished the installation of a Raft snapshot", range_id)
     batch = engine.new_batch()
     batch.delete_range(META, staging_prefix(RangeId(0)), prefix_end(staging_prefix(RangeId(0))[:1]))
     engine.write(batch)
+    engine.remove_staged("")
+
+
+def _ingest_again(engine: Engine, installing: Installing) -> CorruptionError | None:
+    """Ingest the files of an interrupted installation.  Return the error if one is lost, as in a salvaged store."""
+    try:
+        for files in _by_family(installing):
+            while not engine.ingest(files):
+                engine.flush()
+    except CorruptionError as error:
+        return error
+    return None

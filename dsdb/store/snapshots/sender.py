@@ -1,31 +1,38 @@
 """Send Raft snapshots: copy a whole range from an engine snapshot to a replica that lacks the log.
 
 The protocol and its invariants are described in `receiver`.
+
+Invariants:
+- A Raft snapshot for a range that lacks a copy takes turns with statements, and so goes before all long work.  One that only improves the
+  balance is long work, and such ones share a single slot.
 """
 
 import logging
-from collections.abc import AsyncGenerator, Sequence
-from contextlib import aclosing
+from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
+from contextlib import aclosing, nullcontext
 
 import msgspec
 import trio
 
 from dsdb.kv.ids import RangeId, StoreId
 from dsdb.raft.messages import NO_REPLICA, ReplicaId, SnapshotMetadata
+from dsdb.scheduler import turn
 from dsdb.storage.errors import CorruptionError
 from dsdb.store.concurrency.waiter import Waiter
 from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.replica.replica import Replica
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.shared.messages import ReplicaNotice, SnapshotHeader, StoreFrame, Transport, TransportError
-from dsdb.store.snapshots.throttle import Throttle, turn_in_snapshot
-from dsdb.store.state.chunks import range_chunks
+from dsdb.store.snapshots.throttle import Throttle
+from dsdb.store.state.chunks import FILES_FORMAT, range_chunks
 from dsdb.store.state.stored_state import read_applied, read_replicated
 
 log = logging.getLogger("dsdb.store")
 
 PART_ATTEMPTS = 6
 """Times that a part of a Raft snapshot is sent before the sender gives up."""
+FIRST_PART_DIVISOR = 16
+"""The first part is so much smaller, because the receiver may refuse it."""
 
 
 class SnapshotSender:
@@ -37,6 +44,9 @@ class SnapshotSender:
         self._loop = loop
         self._transport = transport
         self._slots = trio.CapacityLimiter(context.config.snapshot_senders_max)
+        self._balancing_slot = trio.CapacityLimiter(1)
+        self.on_progress: Callable[[], None] = lambda: None
+        """Called when a part is acknowledged."""
         self.throttle = Throttle(context.clock, context.config.snapshot_bytes_per_s)
         self.parts_repeated = 0
         """Parts sent again after a broken connection."""
@@ -121,7 +131,7 @@ class SnapshotSender:
         except TransportError as error:
             log.info("range %d: no Raft snapshot to replica %d: %s", range_id, to, error)
 
-    async def send(self, replica: Replica, to: ReplicaId, *, as_candidate: bool = False) -> None:
+    async def send(self, replica: Replica, to: ReplicaId, *, as_candidate: bool = False, is_urgent: bool = True) -> None:
         """Send a Raft snapshot to a member, and report the result to the Raft core.  Raises TransportError."""
         key = (replica.range_id, to)
         store = replica.stores.get(to)
@@ -130,11 +140,11 @@ class SnapshotSender:
         self._in_progress.add(key)
         is_done = False
         try:
-            async with self._slots:
+            async with nullcontext() if is_urgent else self._balancing_slot, self._slots:
                 # Check after the wait for a slot, during which another replica may have become the leader.
                 if not _may_send(replica, as_candidate=as_candidate):
                     raise TransportError(f"the leader of range {replica.range_id} has changed")
-                index = await self._stream(replica, to, store, as_candidate=as_candidate)
+                index = await self._stream(replica, to, store, as_candidate=as_candidate, is_urgent=is_urgent)
             is_done = True
             self._note_installed(replica, to, index)
             replica.damaged_peers.pop(to, None)
@@ -156,7 +166,7 @@ class SnapshotSender:
                 if member.replica_id not in (to, replica.replica_id):
                     self._loop.outbox.tell_installed(member.store_id, replica.range_id, to, index)
 
-    async def _stream(self, replica: Replica, to: ReplicaId, store: StoreId, *, as_candidate: bool) -> int:
+    async def _stream(self, replica: Replica, to: ReplicaId, store: StoreId, *, as_candidate: bool, is_urgent: bool) -> int:
         """Send the engine's current state.  Return its log index.  Raises TransportError."""
         snapshot = self._context.engine.snapshot()
         try:
@@ -180,27 +190,36 @@ class SnapshotSender:
                 intents=applied.intents,
                 snapshot_id=self._context.chance.getrandbits(62),
                 merge=state.merge,
+                sums_crcs=self._context.cluster_format.known >= FILES_FORMAT,
+                is_urgent=is_urgent,
             )
             log.info("range %d: sending a Raft snapshot at %d to replica %d on store %d", replica.range_id, applied.index, to, store)
-            first, size = 0, 0
-            part: list[bytes] = []
-            for chunk in range_chunks(snapshot, replica.keys, state.descriptor.span, self._context.config.snapshot_chunk_bytes):
-                await turn_in_snapshot(header)
-                if size >= self._context.config.snapshot_part_bytes:
-                    await self._send_part(replica, store, _part_of(header, first, part, is_last=False), part)
-                    first, size, part = first + len(part), 0, []
-                part.append(chunk)
-                size += len(chunk)
-            await self._send_part(replica, store, _part_of(header, first, part, is_last=True), part)
+            engine, chunk_bytes = self._context.engine, self._context.config.snapshot_chunk_bytes
+            chunks = range_chunks(engine, snapshot, replica.keys, state.descriptor.span, chunk_bytes, sums_crcs=header.sums_crcs)
+            await self._send_parts(replica, store, header, chunks)
             return applied.index
         finally:
             snapshot.release()
+
+    async def _send_parts(self, replica: Replica, store: StoreId, header: SnapshotHeader, chunks: Iterator[bytes]) -> None:
+        part_bytes = self._context.config.snapshot_part_bytes
+        first, room = 0, max(part_bytes // FIRST_PART_DIVISOR, 1)
+        part: list[bytes] = []
+        for chunk in chunks:
+            await turn(is_long=not header.is_urgent, is_urgent=header.is_urgent)
+            if room <= 0:
+                await self._send_part(replica, store, _part_of(header, first, part, is_last=False), part)
+                first, room, part = first + len(part), part_bytes, []
+                self.on_progress()
+            part.append(chunk)
+            room -= len(chunk)
+        await self._send_part(replica, store, _part_of(header, first, part, is_last=True), part)
 
     async def _send_part(self, replica: Replica, store: StoreId, header: SnapshotHeader, chunks: list[bytes]) -> None:
         """Send a part until it is acknowledged.  Raises TransportError: for the first part without a retry, as nothing is lost then."""
         for attempt in range(PART_ATTEMPTS):
             try:
-                async with aclosing(self._throttled(chunks)) as stream:
+                async with aclosing(self._throttled(header, chunks)) as stream:
                     await self._transport.send_snapshot(store, header, stream)
                 return
             except TransportError as error:
@@ -211,9 +230,9 @@ class SnapshotSender:
                 self.parts_repeated += 1
                 await trio.sleep(self._context.config.snapshot_retry_s)
 
-    async def _throttled(self, chunks: list[bytes]) -> AsyncGenerator[bytes, None]:
+    async def _throttled(self, header: SnapshotHeader, chunks: list[bytes]) -> AsyncGenerator[bytes, None]:
         for chunk in chunks:
-            await self.throttle.wait_for(len(chunk))
+            await self.throttle.wait_for(len(chunk), times=self.throttle.urgent_times if header.is_urgent else 1.0)
             yield chunk
 
 

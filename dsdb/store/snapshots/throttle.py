@@ -8,12 +8,11 @@ Invariants:
 import trio
 
 from dsdb.env.clock import Clock
-from dsdb.kv.descriptor import ReplicaKind
-from dsdb.scheduler import turn
-from dsdb.store.shared.messages import SnapshotHeader
 
 BURST_S = 0.1
 """Unused rate may be saved up for this long."""
+REPAIR_TIMES = 8.0
+"""Urgent Raft snapshots may take so many times the default rate.  A rate that an operator has set holds for them too."""
 
 
 class Throttle:
@@ -25,6 +24,8 @@ class Throttle:
         """When the rate has paid for everything that has passed."""
         self.bytes_per_s = bytes_per_s
         """May be changed at any time."""
+        self.urgent_times = 1.0
+        """The factor for urgent traffic; set by the node."""
         self.passed = 0
         """Bytes that have passed so far."""
 
@@ -37,10 +38,3 @@ class Throttle:
             await trio.sleep(self._free_at - now)
         else:
             await trio.lowlevel.checkpoint()
-
-
-async def turn_in_snapshot(header: SnapshotHeader) -> None:
-    """Let other work run after a chunk of a Raft snapshot.  One for a voter is urgent: the range's writes may be waiting for it."""
-    member = header.descriptor.replica(header.to)
-    is_learner = member is not None and member.kind is ReplicaKind.LEARNER
-    await turn(is_long=is_learner, is_urgent=not is_learner)

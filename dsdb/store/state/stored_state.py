@@ -30,7 +30,7 @@ from dsdb.kv.ids import AttemptId, RangeId, StoreId
 from dsdb.kv.merge_requests import MergeAttempt
 from dsdb.raft.messages import HardState, Membership, ReplicaId
 from dsdb.storage import mvcc
-from dsdb.storage.engine.port import Family, Reader, WriteBatch
+from dsdb.storage.engine.port import Family, Reader, StagedFile, WriteBatch
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import Span, prefix_end
 from dsdb.storage.timestamp import MIN_TIMESTAMP, OracleStart, Timestamp
@@ -112,6 +112,9 @@ class Installing(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """A Raft snapshot whose chunks are complete and durable, and are being copied into place."""
 
     chunks: int
+    """Number of those that are staged in META."""
+    files: tuple[StagedFile, ...] = ()
+    """The table files that have the others; since format 6."""
 
 
 class Outcome(msgspec.Struct, frozen=True, array_like=True, gc=False):

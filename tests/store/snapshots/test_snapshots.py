@@ -25,8 +25,8 @@ from tests.store.store_cluster import Cluster, HoldableDisk, simulate
 
 TABLES = RangeId(2)
 ROWS = 400
-SMALL = StoreConfig(snapshot_chunk_bytes=1024, snapshot_part_bytes=12_000)
-"""Chunks of 32 rows, two in each part."""
+SMALL = StoreConfig(snapshot_chunk_bytes=9_500, snapshot_part_bytes=12_000, snapshot_file_bytes_min=15_000, snapshot_file_bytes_max=50_000)
+"""Chunks of 32 rows, two in each part, and five in a file."""
 Chunks = AsyncIterator[bytes]
 
 
@@ -40,8 +40,8 @@ async def fill(cluster: Cluster, size_bytes: int = 300) -> None:
 
 
 def staged(cluster: Cluster, store_id: int) -> int:
-    prefix = staging_prefix(TABLES)
-    return sum(len(keys) for keys, _ in cluster.engines[StoreId(store_id)].scan(Family.META, prefix, prefix_end(prefix)))
+    prefix, engine = staging_prefix(TABLES), cluster.engines[StoreId(store_id)]
+    return len(engine.staged) + sum(len(keys) for keys, _ in engine.scan(Family.META, prefix, prefix_end(prefix)))
 
 
 async def become_alike(cluster: Cluster, stores: tuple[int, ...]) -> None:
