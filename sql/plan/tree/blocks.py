@@ -33,6 +33,7 @@ from dsdb.sql.ir.scalars import (
     column_of,
     comparator_of,
     comparison,
+    conjunction,
     conjuncts_of,
     constant,
     negated,
@@ -41,18 +42,21 @@ from dsdb.sql.ir.scalars import (
     with_sorted_values,
 )
 from dsdb.sql.plan.access.nearest_paths import as_approximate
-from dsdb.sql.plan.operators import JoinKind, Operator, Scan, walk_plan
+from dsdb.sql.plan.operators import EngineWork, JoinKind, Operator, Scan, walk_plan
 from dsdb.sql.plan.rewrites.filters import condition_below
+from dsdb.sql.plan.tree.engine_parts import cheaper_executor
 from dsdb.sql.plan.tree.groups import aggregated, over_of, windowed
 from dsdb.sql.plan.tree.joins import From, nested_loop, plan_from
 from dsdb.sql.plan.tree.results import finished, limited, rows_of
 from dsdb.sql.plan.tree.scalars import appended, filtered, projected
 from dsdb.sql.plan.tree.scans import key_columns
-from dsdb.sql.plan.tree.scope import ALL_ROWS, NoOrderError, Order, Request, Scope
+from dsdb.sql.plan.tree.scope import ALL_ROWS, WHOLE, NoOrderError, Order, Request, Scope
 from dsdb.sql.types.sql_type import BIGINT
 
 LATE_FETCH_COST_MIN = 400.0
 """The planner does not try to spare a cheaper plan its lookups."""
+LATE_FETCH_CELLS_RATIO = 5
+"""The engine finds only the keys of the first rows if whole rows are so many times as wide."""
 
 
 def plan_block(select: Select, scope: Scope, request: Request) -> Operator:
@@ -117,7 +121,7 @@ def _plan_clauses(select: Select, scope: Scope, request: Request) -> Operator:
     best = min(plans, key=lambda plan: plan.estimate.cost_of_first(request.rows))
     is_plain = not (has_groups or has_windows or select.is_distinct or select.is_star)
     if is_plain and select.limit and request.columns is None and best.estimate.cost > LATE_FETCH_COST_MIN:
-        return min([best, *_fetching_late(select, scope, request)], key=lambda plan: plan.estimate.cost_of_first(request.rows))
+        return min([best, *_fetching_late(select, scope, request, best)], key=lambda plan: plan.estimate.cost_of_first(request.rows))
     return best
 
 
@@ -163,8 +167,11 @@ def _ordered(select: Select, from_: From, scope: Scope, request: Request, comple
     return completed(msgspec.structs.replace(first, gives_skipped=True, estimate=first.estimate._replace(is_single=False)), ())
 
 
-def _fetching_late(select: Select, scope: Scope, request: Request) -> list[Operator]:
-    """Plan a SELECT of one table that finds the keys of its first rows, and then fetches only these.  An index may have all that takes."""
+def _fetching_late(select: Select, scope: Scope, request: Request, whole: Operator) -> list[Operator]:
+    """Plan a SELECT of one table that finds the keys of its first rows, and then fetches only these.  whole: its plan in one step.
+
+    An index may have all that the first step takes.  Otherwise that step reads fewer columns, in the engine if its rows are many.
+    """
     item, planning = select.first, scope.planning
     if not scope.is_trial or select.joins or not isinstance(item, TableInput):
         return []
@@ -183,8 +190,17 @@ def _fetching_late(select: Select, scope: Scope, request: Request) -> list[Opera
     )
     inner, arguments = scope.with_arguments(first.columns)
     pinned = tuple([comparison(Comparator.EQ, part, value) for part, value in zip(key, found)])
-    rows = nested_loop(first, inner.plan(item, Request(pinned)), arguments, JoinKind.INNER)
+    fetch, cells = inner.plan(item, Request(pinned)), _engine_cells(whole)
+    if isinstance(fetch, Scan) and cells > LATE_FETCH_CELLS_RATIO * _engine_cells(first):
+        # If the engine took the whole query over, it would read all columns.
+        fetch = msgspec.structs.replace(fetch, in_engine=EngineWork(cells, 0.0))
+        first = cheaper_executor(replace(keys, where=conjunction(request.conditions)), first, scope, WHOLE)
+    rows = nested_loop(first, fetch, arguments, JoinKind.INNER)
     return [projected(msgspec.structs.replace(rows, estimate=rows.estimate._replace(rows=first.estimate.rows)), select.outputs, scope)]
+
+
+def _engine_cells(plan: Operator) -> float:
+    return max([each.in_engine.cells for each in walk_plan(plan) if isinstance(each, Scan)], default=0.0)
 
 
 def _is_own_aggregate(node: Scalar, is_nested: bool, own: set[str]) -> bool:

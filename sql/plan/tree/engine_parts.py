@@ -45,7 +45,7 @@ from dsdb.sql.plan.operators import (
     walk_plan,
 )
 from dsdb.sql.plan.tree.scalars import is_immediate, projected
-from dsdb.sql.plan.tree.scans import WHOLE_TABLE_COST, key_columns, own_read
+from dsdb.sql.plan.tree.scans import NARROW_COLUMNS, WHOLE_TABLE_COST, key_columns, own_read
 from dsdb.sql.plan.tree.scope import EngineOnlyError, Executor, OwnRead, Request, Scope
 from dsdb.sql.rows.client_tables import given_descriptor
 from dsdb.sql.rows.result_columns import ResultColumn
@@ -64,6 +64,8 @@ ENGINE_PAIRS = 100
 A number takes 3 to 6 ns, a long text 17 ns, and a pair 16 to 24 ns."""
 ENGINE_ROW_COST = 1.0
 """Cost of taking a row from the engine."""
+ENGINE_COLUMN_COST = 100.0
+"""Cost of each column beyond those of a narrow row, however few the rows are."""
 ENGINE_PARTITION_COST = 100.0
 """Cost of each further partition that the engine reads."""
 ENGINE_KEY_COST = 30.0
@@ -203,7 +205,7 @@ def _has_assumed_sizes(plan: Operator, scope: Scope) -> bool:
     return 2 * len(counted) < len(scans)
 
 
-def cheaper_executor(item: Item, plan: Operator, scope: Scope, request: Request) -> Operator:
+def cheaper_executor(item: Query | Item, plan: Operator, scope: Scope, request: Request) -> Operator:
     """Return the plan of a joined item, or the engine's if that is far cheaper: it scans many rows for a few, which then look up others."""
     is_free = scope.is_trial and not scope.outer and scope.planning.options.executor is Executor.AUTO and not request.order
     if not is_free or plan.estimate.cost < 4 * ENGINE_COST or not all(map(scope.suits_engine, [item, *request.conditions])):
@@ -233,6 +235,7 @@ def _engine_cost(plan: Operator, scope: Scope) -> float:
             cells[each.input_name] = layout_of(each.table).rows * ENGINE_CELLS
         if not isinstance(each, Scan):
             continue
+        cost += max(len(each.wanted) - NARROW_COLUMNS, 0) * ENGINE_COLUMN_COST
         cells[each.input_name] = max(cells.get(each.input_name, 0.0), each.in_engine.cells)
         statistics = scope.planning.statistics_of(each.table) if each.search or each.nearest else None
         if each.search is not None:
