@@ -12,10 +12,9 @@ Invariants:
 
 from collections import deque
 from collections.abc import Sequence
-from datetime import UTC
 from typing import TYPE_CHECKING, Any, Protocol
 
-from dsdb.driver.values import Loader, Shape, python_error, shape_of
+from dsdb.driver.values import Loader, Shape, loaded_values, python_error, shape_of
 from dsdb.errors import DatabaseError, error_of
 from dsdb.protocol.messages import Batch, Column, Complete, Rows, Schema, ServerMessage
 from dsdb.sql.errors import SqlError
@@ -202,14 +201,12 @@ def _loaded_column(column: Column, array: "pa.Array", loader: Loader | None) -> 
     from dsdb.sql.catalog.row_layouts import layout_column
     from dsdb.storage.encoding.row_arrow import array_to_datums
 
-    if column.type.has_date:
-        # NumPy is ten times as fast as a conversion of each value, but returns integers for years that Python lacks.
+    if column.type.has_date and not column.type.definition.is_utc:
+        # NumPy is ten times as fast as a conversion of each value, but knows no zones, and returns integers for years that Python lacks.
         values = array.to_numpy(zero_copy_only=False).tolist()
         if int not in set(map(type, values)):
-            is_zoned = column.type.definition.is_utc
-            return [value and value.replace(tzinfo=UTC) for value in values] if is_zoned else values
-    datums = array_to_datums(layout_column(0, column.type), array)
-    return datums if loader is None else [None if value is None else loader(value) for value in datums]
+            return list(values)
+    return loaded_values(loader, array_to_datums(layout_column(0, column.type), array))
 
 
 def inline_batch(result: Inline, start: int = 0) -> "pa.RecordBatch":

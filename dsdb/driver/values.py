@@ -14,7 +14,7 @@
 A value that Python's type cannot hold, such as infinity, a year after 9999 or the time 24:00, raises DataError.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any, TypeAlias
 
 from dsdb.errors import DataError
@@ -27,6 +27,8 @@ Loader: TypeAlias = Callable[[Any], Any]
 Description: TypeAlias = tuple[tuple[str, TypeName, None, int | None, int | None, int | None, None], ...]
 
 _SHAPES_CACHED_MAX = 1_024
+_BY_COLUMNS_ROWS_MIN = 16
+"""So many rows are converted column by column, which skips the columns that need nothing."""
 
 
 def _digits(type_: SqlType) -> tuple[int | None, int | None]:
@@ -36,6 +38,11 @@ def _digits(type_: SqlType) -> tuple[int | None, int | None]:
 def python_error(error: SqlError) -> DataError:
     """Return the driver's error for a value that a loader refuses."""
     return DataError(error.message, sqlstate=error.sqlstate, hint=error.hint)
+
+
+def loaded_values(load: Loader | None, values: Sequence[Any]) -> Sequence[Any]:
+    """Convert the wire values of a column.  Raises SqlError."""
+    return values if load is None else [None if value is None else load(value) for value in values]
 
 
 class Shape:
@@ -62,6 +69,8 @@ class Shape:
         if loaders is None:
             return rows
         try:
+            if len(rows) >= _BY_COLUMNS_ROWS_MIN:
+                return list(zip(*map(loaded_values, loaders, zip(*rows))))
             return [tuple([value if value is None or load is None else load(value) for load, value in zip(loaders, row)]) for row in rows]
         except SqlError as error:
             raise python_error(error) from None

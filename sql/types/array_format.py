@@ -51,7 +51,7 @@ _USUAL_ITEM = deferrable_pattern(rf'"{_IN_QUOTES}"|NULL(?=[,}}])|(?![nN][uU][lL]
 _USUAL = deferrable_pattern(rf"\{{(?:{_USUAL_ITEM.pattern}){repeated(f',(?:{_USUAL_ITEM.pattern})')}\}}", re.DOTALL | re.ASCII)
 """An array as programs write it, without blanks or escapes outside of quotes.  It is split without a step for each item."""
 _ESCAPED = re.compile(r"\\(.)", re.DOTALL)
-_QUOTED = deferrable_pattern(r'[\s"\\{},]|\A\Z|\Anull\Z', re.IGNORECASE | re.ASCII)
+_BARE = deferrable_pattern(r'(?!(?i:null)\Z)[^\s"\\{},]++', re.ASCII)
 
 
 _decode_items = msgspec.json.Decoder(list[msgspec.Raw]).decode
@@ -191,7 +191,7 @@ def text_of_items(items: Array | list[Any], delimiter: str = ",") -> str:
     if delimiter != ",":
         swap = _comma_swap(delimiter)
         return swap(text_of_items(map_items(swap, tuple(items) if isinstance(items, list) else items)))
-    words = ["NULL" if item is None else _quoted(item) if _QUOTED.search(item) else item for item in items]
+    words = ["NULL" if item is None else item if _BARE.fullmatch(item) else _quoted(item) for item in items]
     if not isinstance(items, ShapedArray):
         return _braced(words)
     text: str = nested(shaped_like(items, words), _braced)

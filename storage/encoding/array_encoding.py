@@ -14,7 +14,6 @@ Not here: dimensions and bounds, which are among the items (`array_header`).
 
 import struct
 from collections.abc import Callable
-from itertools import accumulate, pairwise
 from typing import Any
 
 import numpy as np
@@ -152,21 +151,22 @@ def array_decoder(element: LayoutColumn) -> Callable[[bytes], Array]:
     letters = struct_letters(element)
     names = "item_months, item_days, item_nanoseconds" if element.kind is Kind.INTERVAL else "item,"
     value = fixed_value(element, "item") if letters else tail_value(element, "item")
-    source = f"lambda nulls, parts: tuple([None if null else {value} for null, ({names}) in zip(nulls, parts)])"
-    items_of: Callable[[bytes, Any], tuple[Datum, ...]] = eval(source, dict(DECODER_SCOPE))
     fixed = struct.Struct("<" + (letters or "I"))
-
-    def decode(stored: bytes) -> Array:
-        count, has_nulls = divmod(int.from_bytes(stored[:COUNT_BYTES], "little"), 2)
-        begin = COUNT_BYTES + count * has_nulls
-        end = begin + count * fixed.size
-        nulls = stored[COUNT_BYTES:begin] if has_nulls else bytes(min(count, len(stored)))
-        parts: Any = fixed.iter_unpack(stored[begin:end])
-        if not letters:
-            ends = list(accumulate([length for (length,) in parts], initial=end))
-            parts, end = [(stored[low:high],) for low, high in pairwise(ends)], ends[-1]
-        if len(stored) != end:
-            raise ValueError(f"an array of {len(stored)} bytes instead of {end}")
-        return unlisted(items_of(nulls, parts)) if has_nulls else items_of(nulls, parts)
-
+    scope = {**DECODER_SCOPE, "unpack": fixed.iter_unpack, "unlisted": unlisted}
+    exec(
+        f"""
+def decode(stored):
+    count, has_nulls = divmod(from_bytes(stored[:{COUNT_BYTES}], "little"), 2)
+    begin = {COUNT_BYTES} + count * has_nulls
+    end, items = begin + count * {fixed.size}, []
+    for {names} in unpack(stored[begin:end]):
+        {"" if letters else "item = stored[end : (end := end + item)]"}
+        items.append(None if has_nulls and stored[{COUNT_BYTES} + len(items)] else {value})
+    if len(stored) != end:
+        fail(f"an array of {{len(stored)}} bytes instead of {{end}}")
+    return unlisted(tuple(items)) if has_nulls else tuple(items)
+""",
+        scope,
+    )
+    decode: Callable[[bytes], Array] = scope["decode"]
     return decode

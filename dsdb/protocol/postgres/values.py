@@ -82,6 +82,8 @@ def encoder(type_: SqlType, formats: Formats, *, is_binary: bool) -> Callable[[A
         return type_.definition.sender(type_)
     if type_.is_integer:
         return b"%d".__mod__
+    if type_.name is TypeName.BOOL:
+        return (b"f", b"t").__getitem__
     write = text_writer(type_, formats)
     return str.encode if write is str else lambda value: write(value).encode()
 
@@ -101,11 +103,15 @@ def _array_encoder(element: SqlType, formats: Formats, *, is_binary: bool) -> Ca
     encode = encoder(element, formats, is_binary=is_binary)
     if not is_binary:
         delimiter = element.definition.delimiter
+        if encode is str.encode:
+            return lambda items: text_of_items(items, delimiter).encode()
         return lambda items: text_of_items(map_items(lambda item: encode(item).decode(), items), delimiter).encode()
+
+    item_id = type_oid(element)
 
     def encode_items(items: Any) -> bytes:
         lengths = lengths_of(items)
-        parts = [struct.pack(">iii", len(lengths), None in items, type_oid(element)), *map(_DIMENSION.pack, lengths, firsts_of(items))]
+        parts = [struct.pack(">iii", len(lengths), None in items, item_id), *map(_DIMENSION.pack, lengths, firsts_of(items))]
         for item in items:
             data = b"" if item is None else encode(item)
             parts += [struct.pack(">i", -1 if item is None else len(data)), data]

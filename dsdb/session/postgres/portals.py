@@ -14,13 +14,13 @@ import pyarrow as pa
 
 from dsdb.protocol.postgres.data_rows import RowsEncoder, rows_encoder
 from dsdb.protocol.postgres.messages import COLUMNS_MAX, NO_DATA, row_description
+from dsdb.protocol.postgres.text_lists import list_printer
 from dsdb.protocol.postgres.transcoding import converting_encoder, for_client
 from dsdb.protocol.postgres.values import describe_column, encoder
 from dsdb.session.postgres.prepared import Prepared
 from dsdb.sql.errors import ProgramLimitError, ProtocolViolationError
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.cursors import FetchStatement
-from dsdb.sql.resources.slices import slice_rows
 from dsdb.sql.rows.result_columns import ResultColumn, rows_in_parts
 from dsdb.sql.session.settings.values import RowSettings, Settings
 from dsdb.sql.session.state.cursors import Cursor
@@ -32,8 +32,9 @@ from dsdb.sql.text.plurals import counted
 PORTALS_MAX = 1_000
 """Portals of one session."""
 PART_ROWS = 256
+PART_VALUES = 2_560
 PART_BYTES = 64 << 10
-"""Most rows, or bytes of their columns, that are encoded between two turns."""
+"""Most rows, values, or bytes of their columns, that are encoded between two turns."""
 
 
 RowForm: TypeAlias = tuple[bytes, tuple[Callable[[Any], bytes], ...], RowsEncoder]
@@ -60,8 +61,9 @@ def row_form(columns: Sequence[ResultColumn], binary: tuple[bool, ...], settings
             converting_encoder(encode, column.type, encoding, is_binary=is_so)
             for encode, column, is_so in zip(encoders, columns, are_binary)
         ]
+    printers = [None if is_so else list_printer(column.type, formats) for column, is_so in zip(columns, are_binary)]
     description = describe_rows(columns, binary)
-    form = (description if encoding is None else for_client(description, encoding), tuple(encoders), rows_encoder(encoders))
+    form = (description if encoding is None else for_client(description, encoding), tuple(encoders), rows_encoder(encoders, printers))
     _forms[key] = (columns, form)
     return form
 
@@ -78,7 +80,7 @@ class OpenRows:
         _, self._encoders, self.encode = row_form(self.columns, binary if self.columns else (), (settings.formats, encoding))
         self._rows: list[Row] = result.rows or []
         self._at = 0
-        self._part_rows = slice_rows(len(self.columns))
+        self._part_rows = self._part_rows_max = min(PART_VALUES // (len(self.columns) + 1) + 1, PART_ROWS)
         self._parts: Iterator[list[Row]] = iter(())
         """The rest of the current batch."""
         self._batches: AsyncIterator[pa.RecordBatch] | None = result.batches
@@ -100,7 +102,7 @@ class OpenRows:
                     self._batches = None
                     return []
                 self._parts = rows_in_parts(batch, self.columns)
-                self._part_rows = min(slice_rows(len(self.columns)), PART_BYTES * batch.num_rows // (batch.nbytes + 1) + 1)
+                self._part_rows = min(self._part_rows_max, PART_BYTES * batch.num_rows // (batch.nbytes + 1) + 1)
         part = self._rows[self._at : self._at + min(self._part_rows, rows_max)]
         self._at += len(part)
         self.sent += len(part)

@@ -136,6 +136,11 @@ def format_double(value: Datum) -> str:
 def format_real(value: Datum) -> str:
     """Print a REAL with the fewest digits that identify it."""
     assert isinstance(value, float | int)
+    if 1e-4 <= abs(value) < 999_999:
+        # Six digits always survive a REAL, so a shorter text is that of six without its last zeros.
+        for digits in range(6, 10):
+            if round_real(float(text := f"{value:.{digits}g}")) == value:
+                return text
     return _format_float(value, _shortest(value, REAL_BITS, _parse_real) if math.isfinite(value) else "", 6)
 
 

@@ -257,23 +257,18 @@ def _format_decimal(value: Datum) -> str:
 def _encode_decimal(value: Decimal) -> bytes:
     if not value.is_finite():
         return struct.pack(">hhHh", 0, 0, _NAN if value.is_nan() else _INFINITY if value > 0 else _NEGATIVE_INFINITY, 0)
-    sign, digits, exponent = value.as_tuple()
-    assert isinstance(exponent, int), "a finite number has one"
-    scale = max(-exponent, 0)
-    text = "".join(map(str, digits)) + "0" * max(exponent, 0)
-    # Both sides of the point are filled up to whole groups.
-    text = text.rjust(scale + 1, "0")
-    whole, fraction = text[: len(text) - scale], text[len(text) - scale :]
-    whole = whole.rjust(-(-len(whole) // 4) * 4, "0")
-    fraction = fraction.ljust(-(-len(fraction) // 4) * 4, "0")
-    groups = [int((whole + fraction)[at : at + 4]) for at in range(0, len(whole) + len(fraction), 4)]
-    weight = len(whole) // 4 - 1
-    while groups and not groups[0]:
-        del groups[0]
-        weight -= 1
-    while groups and not groups[-1]:
-        del groups[-1]
-    return struct.pack(f">hhHh{len(groups)}h", len(groups), weight if groups else 0, _NEGATIVE if sign and groups else 0, scale, *groups)
+    whole, _, fraction = format(value, "f").partition(".")
+    # The fraction is filled up to whole groups.
+    places = -(-len(fraction) // 4)
+    number, weight = abs(int(Decimal(whole + fraction.ljust(4 * places, "0")))), -places - 1
+    groups: list[int] = []
+    while number:
+        number, group = divmod(number, 10_000)
+        weight += 1
+        if group or groups:
+            groups.append(group)
+    sign = _NEGATIVE if value < 0 else 0
+    return struct.pack(f">hhHh{len(groups)}h", len(groups), weight if groups else 0, sign, len(fraction), *groups[::-1])
 
 
 def _decode_decimal(data: bytes) -> Datum:

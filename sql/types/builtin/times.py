@@ -51,6 +51,7 @@ _MICROSECONDS_TO_2000 = _DAYS_TO_2000 * DAY_MICROSECONDS
 _EPOCH_ORDINAL = datetime.date(1970, 1, 1).toordinal()
 _EPOCH = datetime.datetime(1970, 1, 1)
 _EPOCH_UTC = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC)
+_MICROSECOND = datetime.timedelta(microseconds=1)
 _YEAR_DAYS = 365
 """Days of a year in an interval, as in PostgreSQL's drivers."""
 SECOND_DIGITS_MAX = 6
@@ -358,14 +359,14 @@ def _load_time(value: int) -> datetime.time:
 
 def _load_timestamp(value: int) -> datetime.datetime:
     try:
-        return _EPOCH + datetime.timedelta(microseconds=value)
+        return _EPOCH + _MICROSECOND * value
     except OverflowError:
         raise _out_of_range("timestamp", format_timestamp(value, with_zone=False)) from None
 
 
 def _load_timestamptz(value: int) -> datetime.datetime:
     try:
-        return _EPOCH_UTC + datetime.timedelta(microseconds=value)
+        return _EPOCH_UTC + _MICROSECOND * value
     except OverflowError:
         raise _out_of_range("timestamp with time zone", format_timestamp(value, with_zone=True)) from None
 
