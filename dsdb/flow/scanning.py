@@ -30,6 +30,7 @@ from dsdb.storage.columnar.scans.merge import Columns, Step
 from dsdb.storage.columnar.scans.overlay import Layer
 from dsdb.storage.columnar.scans.regions import ScanCounts
 from dsdb.storage.datum import Datum
+from dsdb.storage.encoding.references import MARK, mark_of_row
 from dsdb.storage.encoding.row_codec import RowLayout, decode_batches, decode_datum
 from dsdb.storage.engine.cache_misses import CacheMiss, Place
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS
@@ -80,6 +81,10 @@ class PieceSnapshot(Protocol):
     @property
     def has_blocks(self) -> bool:
         """Whether some rows may be in columnar blocks.  Then use `batches` or `tables` instead of `chunks`."""
+
+    @property
+    def has_references(self) -> bool:
+        """Whether some rows may refer to large values.  `chunks` reads all of them, the other methods only those of their columns."""
 
     def hide_writes_above(self, sequence: int) -> None:
         """Read the transaction's flushed writes as they were at a sequence."""
@@ -147,6 +152,7 @@ class Scanner:
         self._ts = ts
         self._attempt = attempt
         self._overlay = overlay
+        self._writes_references = MARK in map(mark_of_row, filter(None, overlay.values))
         self._for_engine = for_engine
         self._in_order = in_order
         self._search = None if scan.nearest is None else Search(scan.nearest)
@@ -203,8 +209,10 @@ class Scanner:
                         yield number, chunk
 
     async def _read_small(self, piece: Piece) -> list[bytes] | None:
-        """Return the row values of a small piece; None if it is larger, or if foreign intents block it."""
+        """Return the row values of a small piece; None if it is larger, has large values, or if foreign intents block it."""
         async with self._snapshot(piece.range_id, piece.span) as snapshot:
+            if snapshot.has_references or self._writes_references:
+                return None
             (found,) = await snapshot.disk.gather([partial(_few_rows, snapshot)]) if snapshot.disk.is_slow else [_few_rows(snapshot)]
             if found is None:
                 return None
@@ -234,7 +242,8 @@ class Scanner:
 
     async def _chunks_of(self, snapshot: PieceSnapshot, rest: Span) -> AsyncGenerator[Chunk, None]:
         """Return the rows of a snapshot.  On a slow disk, begin again after the last chunk once a miss is loaded."""
-        disk, tally, read = snapshot.disk, self.tally, self._block_chunks if snapshot.has_blocks or self._search else self._row_chunks
+        by_column = snapshot.has_blocks or snapshot.has_references or self._writes_references or self._search
+        disk, tally, read = snapshot.disk, self.tally, self._block_chunks if by_column else self._row_chunks
         chunks, loaded, misses, counted = read(snapshot, rest), set[Place](), 0, (tally.read, tally.pruned)
         # The scan can begin again only if the rows so far are exactly those below `rest`.
         can_restart = self._search is None
@@ -252,7 +261,7 @@ class Scanner:
             if chunk is None:
                 return
             if chunk.batch is not None:
-                can_restart = self._search is None and (self._in_order or not snapshot.has_blocks) and chunk.end > rest.start
+                can_restart = self._search is None and (self._in_order or not by_column) and chunk.end > rest.start
             if chunk.end > rest.start:
                 rest, loaded, misses, counted = Span(chunk.end, rest.end), set(), 0, (tally.read, tally.pruned)
             yield chunk

@@ -171,6 +171,8 @@ class LayBlockRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     last_key: bytes
     entry: bytes
     chunks: tuple[bytes, ...]
+    large: dict[bytes, bytes] = {}
+    """The payloads of large values that its rows refer to, by name.  The range must have the others."""
 
 
 class LayBlockReply(msgspec.Struct, frozen=True, array_like=True, tag=True):

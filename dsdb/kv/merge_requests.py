@@ -22,6 +22,7 @@ import msgspec
 
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import RangeId, StoreId
+from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
 
 
@@ -83,6 +84,7 @@ class FrozenContents(msgspec.Struct, frozen=True, array_like=True):
     size_bytes: int
     chunks: tuple[bytes, ...]
     """As in a Raft snapshot (`dsdb.store.state.chunks`)."""
+    large_indexes: tuple[Span, ...] = ()
 
 
 class ReadFrozenRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):

@@ -53,6 +53,8 @@ class ReadRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     known_ts: Timestamp = MIN_TIMESTAMP
     """If it is set, and `ts` is None, the reply may be fenced (rule 62).  Any issued timestamp will do."""
     wanted: WantedColumns = None
+    is_large: bool = False
+    """The keys are names of large values.  The reply has their payloads, or None for one that was collected."""
 
 
 class ReadAhead(msgspec.Struct, frozen=True, array_like=True):

@@ -7,7 +7,7 @@ Invariants:
 - The record lists a span before a block is laid there (`FlushedWrites.register_span`).
 - Rows count as laid only after an acknowledgement.  If it is unknown whether they were, the transaction can only be rolled back.
 - A key with a buffered write is left out, because the range would take the flush of that write for a late copy.
-- A block lies in one range.  Rows are divided further only beside steady traffic.  Then blocks are also sent one at a time, because a
+- A block lies in one range.  Rows are divided further beside steady traffic.  Then blocks are also sent one at a time, because a
   replica writes all entries that have arrived in one turn of its loop.
 
 Not here: collecting rows, sorting them and cutting them into blocks (`dsdb.sql.execute.writes.block_ingest`).
@@ -17,7 +17,7 @@ from bisect import bisect_left
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from functools import partial
 from math import ceil
-from typing import TypeAlias, TypeVar
+from typing import NamedTuple, TypeAlias, TypeVar
 
 import msgspec
 import numpy as np
@@ -30,6 +30,7 @@ from dsdb.env.traffic import Traffic
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import Conflict, DiskTrouble, KvError, RangeKeyMismatch, Unavailable
 from dsdb.kv.intent_requests import LayBlockRequest, LayChangesReply, LayChangesRequest
+from dsdb.large_imports import deferrable_imports
 from dsdb.scheduler import in_turn
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.transactions import PortError
@@ -39,15 +40,29 @@ from dsdb.storage.timestamp import Timestamp
 from dsdb.txn.flushing import FlushedWrites
 from dsdb.txn.sender import CUTS_MAX
 
+with deferrable_imports():
+    from dsdb.storage.encoding.reference_batches import take_payloads
+
 YIELDING_BYTES = 1 << 20
 """Arrow data and keys of a block beside steady traffic.  Small writes queue behind its Raft entry."""
+REFERRING_ROWS_MAX = 1_024
+"""Rows of a block that refer to large values.  The leaseholder checks them without a pause."""
 SEQUENCE_WAIT_S = 0.2
 """Longest wait for an earlier block.  Otherwise the time limits of the blocks would add up while a range is unavailable."""
 
 T = TypeVar("T")
 
-_Send: TypeAlias = Callable[[int, int, bytes, tuple[bytes, ...]], Awaitable[None]]
-"""Lays the rows from one position to another, given as the entry and the chunks of a block."""
+
+class _Encoded(NamedTuple):
+    """A block, as in `LayBlockRequest`."""
+
+    entry: bytes
+    chunks: tuple[bytes, ...]
+    large: dict[bytes, bytes]
+
+
+_Send: TypeAlias = Callable[[int, int, _Encoded], Awaitable[None]]
+"""Lays the rows from one position to another."""
 
 
 class BlockPlace(msgspec.Struct, frozen=True):
@@ -100,12 +115,12 @@ class BlockWriter:
         if buffered := await self._prepare(place, keys):
             laid[[bisect_left(keys, key) for key in buffered]] = RowAction.NOTHING
 
-        async def send(begin: int, end: int, stored: bytes, chunks: tuple[bytes, ...]) -> None:
-            if found := await self._send(place, keys[begin], keys[end - 1], stored, chunks, laid[begin:end].tobytes()):
+        async def send(begin: int, end: int, block: _Encoded) -> None:
+            if found := await self._send(place, keys[begin], keys[end - 1], block, laid[begin:end].tobytes()):
                 laid[begin:end] = np.frombuffer(found, np.uint8)
                 place.flushed.rows_to_merge += end - begin
             rows = int(np.count_nonzero(laid[begin:end] != RowAction.NOTHING))
-            place.flushed.note_block(rows, len(stored) + sum(map(len, chunks)), place.sequence)
+            place.flushed.note_block(rows, sum(map(len, (block.entry, *block.chunks, *block.large.values()))), place.sequence)
 
         await self._lay(place, keys, columns, send)
         return np.flatnonzero(laid != actions)
@@ -145,13 +160,16 @@ class BlockWriter:
                 size = sum(column.slice(begin, end - begin).nbytes for column in columns) + len(keys[begin]) * (end - begin)
                 blocks = ceil(size / YIELDING_BYTES)
                 cut = min(cut, begin + ceil((end - begin) / max(blocks, 1)))
+            if len(columns) > len(self._layout.columns):
+                referring = begin + np.flatnonzero(columns[-1].slice(begin, end - begin).is_valid())
+                cut = min([cut, *referring[REFERRING_ROWS_MAX:][:1].tolist()])
             if begin < cut < end:
                 rest.append((cut, end))
                 end = cut
             part = [column.slice(begin, end - begin) for column in columns]
-            stored, chunks = await self.run_in_thread(partial(encode_rows, keys[begin:end], self._layout, part))
+            block = await self.run_in_thread(partial(self._encode, keys[begin:end], part))
             try:
-                await self._in_sequence(partial(send, begin, end, stored, chunks))
+                await self._in_sequence(partial(send, begin, end, block))
             except KvError as error:
                 if not isinstance(error.detail, RangeKeyMismatch):
                     raise
@@ -159,6 +177,10 @@ class BlockWriter:
                 if cuts > CUTS_MAX:
                     raise KvError(Unavailable("ranges were split too often")) from error
                 rest.append((begin, end))
+
+    def _encode(self, keys: Sequence[bytes], columns: Sequence[pa.Array]) -> _Encoded:
+        stored, large = take_payloads(self._layout, columns)
+        return _Encoded(*encode_rows(keys, self._layout, stored), large)
 
     async def _in_sequence(self, send: Callable[[], Awaitable[None]]) -> None:
         """Send a block; beside steady traffic only after the one before it."""
@@ -172,14 +194,14 @@ class BlockWriter:
         finally:
             answered.set()
 
-    async def _send(self, place: BlockPlace, first: bytes, last: bytes, stored: bytes, chunks: tuple[bytes, ...], actions: bytes) -> bytes:
+    async def _send(self, place: BlockPlace, first: bytes, last: bytes, encoded: _Encoded, actions: bytes) -> bytes:
         """Lay one block.  Return what became of its rows, as in `LayChangesReply`."""
         flushed = place.flushed
 
         def make(desc: RangeDescriptor) -> LayChangesRequest:
             if not desc.start_key <= first <= last < desc.end_key:
                 raise KvError(RangeKeyMismatch((desc,)))  # the range was split; it would refuse the request anyway
-            block = LayBlockRequest(desc.range_id, flushed.meta, place.ts, place.sequence, first, last, stored, chunks)
+            block = LayBlockRequest(desc.range_id, flushed.meta, place.ts, place.sequence, first, last, *encoded)
             return LayChangesRequest(desc.range_id, block, actions, place.mark, place.is_checked)
 
         reply = await flushed.sender().send(first, make)

@@ -6,6 +6,7 @@
 
 Invariants:
 - All return the same results.  DeltaRows is faster, but may only be used for spans without blocks.
+- Rows are returned as they are stored, with their references to large values.
 - Reads of spans leave out dead spans and old versions (`skipping`), which changes no result.
 """
 
@@ -16,6 +17,7 @@ from itertools import chain, compress
 from operator import not_
 from typing import Protocol
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.storage import mvcc
 from dsdb.storage.columnar import point_reads
 from dsdb.storage.columnar.blocks.block import Blocks
@@ -29,6 +31,10 @@ from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import IntentsFoundError, KeyState, Newest, View
+from dsdb.storage.wanted_columns import WantedColumns
+
+with deferrable_imports():
+    from dsdb.storage import large_values
 
 RowChunk = tuple[list[bytes], list[bytes]]
 """User keys and row values."""
@@ -264,6 +270,13 @@ def _cut_to_size(keys: list[bytes], values: list[bytes], bytes_max: int) -> Firs
         keys.pop()
         size -= len(values.pop())
     return tuple(keys), tuple(values), size, False
+
+
+def expand_first(reader: Reader, found: FirstRows, wanted: WantedColumns, bytes_max: int) -> FirstRows:
+    """Put the wanted large values into as many of the first rows of a span as fit into a size.  Raises CorruptionError."""
+    keys, stored, _, is_over = found
+    values = large_values.expand_rows(reader, stored, wanted, bytes_max)
+    return keys[: len(values)], tuple(values), sum(map(len, values)), is_over and len(values) == len(stored)
 
 
 def cut_after(span: Span, last_key: bytes, reverse: bool) -> tuple[Span, Span | None]:

@@ -44,7 +44,7 @@ class Rows:
     async def clear_intents(self, *_: Any) -> None:
         raise AssertionError("there are no intents")
 
-    has_blocks = False
+    has_blocks = has_references = False
 
     def batches(self, *_: Any) -> Any:
         raise AssertionError("there are no blocks")

@@ -36,7 +36,7 @@ def whole(prefix: int) -> Span:
 class Store:
     """A mock store with rows by key, and intents of other transactions at some keys until `clear_intents`."""
 
-    has_blocks = False
+    has_blocks = has_references = False
     disk = DiskReads(MissGuard())
 
     def __init__(self, rows: dict[bytes, int], intents: Sequence[bytes] = ()) -> None:

@@ -242,7 +242,7 @@ def filtered_reads_miss_old_rows(patch: Patch) -> None:
 
 def filtered_reads_miss_new_rows(patch: Patch) -> None:
     """A filtered refresh does not return the rows that a changed key has got, so it misses inserts."""
-    rewrite(patch, RefreshedRows.search, ("version.ts, version.value)", "version.ts, None)"))
+    rewrite(patch, RefreshedRows.search, ("key, version.value)", "key, None)"))
 
 
 BUSY = ("change",) * 5 + ("read", "write", "near")

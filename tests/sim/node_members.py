@@ -19,7 +19,7 @@ from dsdb.node.cluster.administration import SetNodeStateRequest
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.scans.all_versions import plain_entries
-from dsdb.store.maintenance.range_checksum import VersionFilter
+from dsdb.storage.columnar.scans.version_filter import VersionFilter
 from dsdb.store.state.stored_state import ReplicaKeys, read_replicated
 from tests.checkers.history import Violation
 

@@ -36,6 +36,7 @@ from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.errors import StorageError
 from tests.checkers import listappend, timestamps
 from tests.checkers.history import Violation, refuse
+from tests.checkers.large_values import check_large_values, stored_names
 from tests.sim.bulk_clients import BULK, BULK_TABLES, write_few_rows_as_blocks
 from tests.sim.column_clients import COLUMN_TABLES, COLUMNS
 from tests.sim.ddl_clients import DDL_TABLES
@@ -307,6 +308,8 @@ class Simulation:
             await check_structure(self)
         for host in self.hosts:
             self.count(host)
+            self.model.events["store: large values"] += len(stored_names(host.engine))
+            check_large_values(host.engine)
         history = self.model.lists.history(f"lists of seed {self.seed}")
         refuse(listappend.check(history) + timestamps.check(history), history, self.keep)
 

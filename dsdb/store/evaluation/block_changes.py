@@ -146,7 +146,7 @@ class _Lookup:
             actions[np.fromiter(map(locked.__contains__, self._keys), np.bool_, len(actions))] = RowAction.NOTHING
         is_live = actions != RowAction.NOTHING
         replaced = tuple([_rows(earlier, rows[is_live[places]]) for earlier, places, rows in own])
-        laid = block_intents.command_of(replica, block, self._bound(is_live))
+        laid = block_intents.command_of(replica, block, self._bound(is_live), actions.tobytes())
         ts = max([laid.ts, *[earlier.ts for earlier, _, _ in own]])
         return LayChangesCommand(laid.generation, laid.lease_term, msgspec.structs.replace(laid, ts=ts), actions.tobytes(), replaced)
 

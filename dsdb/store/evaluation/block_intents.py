@@ -8,6 +8,7 @@ Invariants:
 
 from dsdb.kv.errors import InvalidRequest, KvError
 from dsdb.kv.intent_requests import LayBlockReply, LayBlockRequest
+from dsdb.large_imports import deferrable_imports
 from dsdb.storage.columnar.blocks.provisional import decode_provisional
 from dsdb.storage.columnar.format.directory_entry import BlockEntry
 from dsdb.storage.engine.port import Family
@@ -17,6 +18,9 @@ from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, after
 from dsdb.storage.versions import SUFFIXES_END
 from dsdb.store.replica.replica import Replica
 from dsdb.store.state.commands import LayBlockCommand
+
+with deferrable_imports():
+    from dsdb.store.evaluation.written_values import payloads_of_block
 
 BLOCK_BYTES_MAX = 16 << 20
 """Limit for the chunks of a block: the size of a log entry, and half of what may be in flight to a quorum."""
@@ -52,10 +56,11 @@ def lay(replica: Replica, request: LayBlockRequest) -> LayBlockCommand | LayBloc
     return command_of(replica, request, replica.cache.bound_of_span(span, ts, meta.attempt))
 
 
-def command_of(replica: Replica, request: LayBlockRequest, bound: Timestamp) -> LayBlockCommand:
-    """Return the command that lays a block above a timestamp; at the requested one if that is 0."""
+def command_of(replica: Replica, request: LayBlockRequest, bound: Timestamp, actions: bytes = b"") -> LayBlockCommand:
+    """Return the command that lays a block above a timestamp; at the requested one if that is 0.  Raises KvError."""
     meta, ts, threshold = request.meta, request.ts, replica.machine.state.threshold
     bound = max(threshold if ts <= threshold else MIN_TIMESTAMP, bound)
+    large = payloads_of_block(replica, request, actions)
     return LayBlockCommand(
         generation=replica.descriptor.generation,
         lease_term=replica.lease_term,
@@ -68,6 +73,7 @@ def command_of(replica: Replica, request: LayBlockRequest, bound: Timestamp) -> 
         entry=request.entry,
         chunks=request.chunks,
         closed=replica.newly_closed(),
+        large=large,
     )
 
 

@@ -9,12 +9,16 @@ from collections.abc import Iterator
 from typing import TypeAlias
 
 from dsdb.kv.errors import Conflict, KvError
+from dsdb.large_imports import deferrable_imports
 from dsdb.storage.columnar.blocks.block import SnapshotBlocks
 from dsdb.storage.columnar.point_reads import get_many
 from dsdb.storage.columnar.scans.changed_versions import PAUSE, changed_versions
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.storage.versions import View, decode_version, user_key_of
+
+with deferrable_imports():
+    from dsdb.storage.large_values import expand_row
 
 CHANGES_MAX, CHANGED_BYTES_MAX = 16_384, 4 << 20
 """Limits for one reply."""
@@ -40,14 +44,14 @@ class RefreshedRows:
             if stored != PAUSE:
                 key, version = user_key_of(engine_key), decode_version(engine_key, stored)
                 changes[key] = version.ts
-                self._add(key, version.ts, version.value)
+                self._add(key, version.ts, expand_row(blocks.reader, key, version.value))
             if stored == PAUSE or not self._count % 256:
                 yield
         keys = list(changes)
         for begin in range(0, len(keys), KEYS_AT_ONCE):
             some = keys[begin : begin + KEYS_AT_ONCE]
             for key, value in zip(some, get_many(blocks, some, View(low, None, passable, view.committed))):
-                self._add(key, changes[key], value)
+                self._add(key, changes[key], expand_row(blocks.reader, key, value))
             yield
 
     def _add(self, key: bytes, ts: Timestamp, value: bytes | None) -> None:

@@ -13,8 +13,10 @@ Invariants:
 - The replica holds the lease when it evaluates a reply.
 """
 
+import sys
+from bisect import bisect_right
 from collections.abc import Callable, Iterable, Sequence
-from itertools import repeat
+from itertools import accumulate, repeat
 from operator import attrgetter, itemgetter
 from typing import Any, TypeAlias
 
@@ -49,20 +51,29 @@ from dsdb.kv.requests import (
     key_of,
     value_of,
 )
+from dsdb.large_imports import deferrable_imports
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.blocks.provisional import IntentRows
-from dsdb.storage.columnar.rows import CachedRows, FoldedRows, Rows, cut_after
+from dsdb.storage.columnar.rows import CachedRows, FoldedRows, Rows, cut_after, expand_first
 from dsdb.storage.columnar.scans.with_intents import WithIntents
+from dsdb.storage.encoding.references import MARK, mark_of_row
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.mvcc import Intent, IntentsFoundError
 from dsdb.storage.timestamp import COUNTER_BITS, MIN_TIMESTAMP, Timestamp, before
 from dsdb.storage.versions import View
+from dsdb.storage.wanted_columns import WantedColumns
 from dsdb.store.concurrency.latches import Latch
 from dsdb.store.replica.replica import Replica
 from dsdb.store.state.commands import CommitCommand
 
+with deferrable_imports():
+    from dsdb.storage import large_values
+    from dsdb.store.evaluation.written_values import checked_rows
+
 REPLY_BYTES_MAX = 16 * 1024 * 1024
 """Bytes of values in the reply to a read by key.  A frame between nodes has at most four times as many."""
+EXPANDED_BYTES_MAX = 4 << 20
+"""The same in a range with large values, which are read and decompressed without a pause."""
 SLICE_WRITES = 512
 """Most writes of a commit that is evaluated without a pause."""
 SLICE_KEYS = 128
@@ -132,19 +143,38 @@ class LockConflict(KvError):
 
 def read(replica: Replica, request: ReadRequest, ts: Timestamp) -> ReadReply:
     """Answer a request for keys at `ts`.  Raises Blocked, IntentConflict, KvError."""
-    if request.any_replica and replica.serves_past_read(ts):
+    if request.any_replica and not request.is_large and replica.serves_past_read(ts):
         return _read_past(replica, request, ts)
     replica.require_lease()
     if request.keys:
         replica.require_keys(min(request.keys), max(request.keys))
+    if request.is_large:
+        return ReadReply(ts, _read_payloads(replica, request))
     before, values = replica.read_bytes, read_keys(replica, request.keys, ts, request.attempt, request.sequence)
+    if replica.machine.state.large_indexes:
+        values = expanded(replica, values, request.wanted, may_cut=request.may_cut)
     return ReadReply(ts, first_values(values) if replica.read_bytes - before > REPLY_BYTES_MAX and request.may_cut else tuple(values))
+
+
+def _read_payloads(replica: Replica, request: ReadRequest) -> tuple[bytes | None, ...]:
+    names, engine = request.keys, replica.context.engine
+    if request.may_cut:
+        sizes = large_values.sizes(engine, names)
+        names = names[: max(bisect_right(list(accumulate([sizes.get(name, 0) for name in names])), EXPANDED_BYTES_MAX), 1)]
+    return tuple(large_values.find(engine, names))
+
+
+def expanded(replica: Replica, rows: Sequence[bytes | None], wanted: WantedColumns, *, may_cut: bool) -> list[bytes | None]:
+    """Return rows that were just read with their wanted large values.  may_cut: only the first rows, if they are large."""
+    found = large_values.expand_rows(replica.context.engine, rows, wanted, EXPANDED_BYTES_MAX if may_cut else sys.maxsize)
+    replica.read_bytes += sum(map(len, filter(None, found))) - sum(map(len, filter(None, rows[: len(found)])))
+    return found
 
 
 def read_keys(
     replica: Replica, keys: Sequence[bytes], ts: Timestamp, attempt: AttemptId | None, sequence: int | None
 ) -> list[bytes | None]:
-    """Read keys that the replica serves, and record that (rules 3 and 4).  Raises Blocked, IntentConflict, KvError."""
+    """Read the stored rows of keys that the replica serves, and record that (rules 3 and 4).  Raises Blocked, IntentConflict, KvError."""
     machine = replica.machine
     if (latch := replica.latches.blocking_keys(keys, ts)) is not None:
         raise Blocked(latch)
@@ -209,6 +239,8 @@ def _read_past(replica: Replica, request: ReadRequest, ts: Timestamp) -> ReadRep
         values = replica.rows.get_many(keys, View(ts))
     except IntentsFoundError:
         raise KvError(replica.lease_error()) from None
+    if replica.machine.state.large_indexes:
+        values = expanded(replica, values, request.wanted, may_cut=request.may_cut)
     return ReadReply(ts, first_values(values) if request.may_cut else tuple(values))
 
 
@@ -243,7 +275,16 @@ def scan(replica: Replica, request: ScanRequest, ts: Timestamp) -> ScanReply:
             raise KvError(InvalidRequest(f"a scan of {rows_max} rows in {span.start.hex()} to {span.end.hex()}"))
         replica.require_span(span)
         reply, size = scan_span(
-            replica, span, request.attempt, view, min(rows_max, rows_left), bytes_left, reverse, request.only_keys, is_past=is_past
+            replica,
+            span,
+            request.attempt,
+            view,
+            min(rows_max, rows_left),
+            bytes_left,
+            reverse,
+            request.only_keys,
+            request.wanted,
+            is_past=is_past,
         )
         if size > bytes_left and replies:
             break
@@ -263,6 +304,7 @@ def scan_span(
     bytes_max: int,
     reverse: bool,
     only_keys: bool,
+    wanted: WantedColumns = None,
     *,
     is_past: bool = False,
 ) -> tuple[ScanReply, int]:
@@ -284,6 +326,8 @@ def scan_span(
         keys, values, size, is_over = rows.first_rows(span, view, reverse, rows_max, bytes_max, only_keys)
     except IntentsFoundError as error:
         raise IntentConflict(error.intents, ts, is_write=False, is_read=True, sees_blocks=True) from None
+    if machine.state.large_indexes and not only_keys:
+        keys, values, size, is_over = expand_first(replica.context.engine, (keys, values, size, is_over), wanted, bytes_max)
     done, resume = (span, None) if is_over else cut_after(span, keys[-1], reverse)
     if not is_past:
         replica.cache.note_span(done, ts, attempt)
@@ -392,6 +436,8 @@ def evaluate_commit(
         raise KvError(DeadlinePassed(ts))
     values = tuple(map(value_of, writes))
     require_unlocked(replica, attempt, keys, values)
+    if MARK in map(mark_of_row, filter(None, values)):
+        values = checked_rows(replica, keys, values, ts)
     if request.last_locked:
         replica.require_keys(request.last_locked, request.last_locked)
     state = replica.machine.state

@@ -13,12 +13,18 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from dsdb.kv.requests import ReadReply, ReadRequest, ScanReply, ScanRequest
+from dsdb.large_imports import deferrable_imports
 from dsdb.storage.columnar.rows import cut_after
+from dsdb.storage.encoding.references import whole_bytes
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import NONE_PASSABLE, IntentsFoundError, View
+from dsdb.storage.wanted_columns import WantedColumns
 from dsdb.store.replica.read_fences import ReadFences
 from dsdb.store.replica.replica import Replica
+
+with deferrable_imports():
+    from dsdb.storage import large_values
 
 ROWS_MAX, BYTES_MAX = 256, 256 * 1024
 """Of a scan, and bytes of any reply.  Beyond them, the search for newer versions costs more than a timestamp."""
@@ -31,11 +37,13 @@ def serve(replica: Replica, request: ReadRequest | ScanRequest, fences: ReadFenc
     replica.require_lease()
     if isinstance(request, ReadRequest):
         replica.require_keys(min(request.keys), max(request.keys))
-        return read(replica, request.keys, request.known_ts, fences)
+        return read(replica, request.keys, request.known_ts, fences, request.wanted)
     replies, rows = list[ScanReply](), 0
     for span, rows_max, reverse in ((request.span, request.rows_max, request.reverse), *request.more):
         replica.require_span(span)
-        if rows > ROWS_MAX or (reply := scan(replica, span, request.known_ts, rows_max, reverse, request.only_keys, fences)) is None:
+        if rows > ROWS_MAX:
+            return None
+        if (reply := scan(replica, span, request.known_ts, rows_max, reverse, request.only_keys, fences, request.wanted)) is None:
             return None
         replies.append(reply)
         rows += len(reply.keys) + 1
@@ -45,7 +53,9 @@ def serve(replica: Replica, request: ReadRequest | ScanRequest, fences: ReadFenc
     return replace(replies[0], ts=ts, fenced_to=fenced_to, more=tuple(replies[1:]))
 
 
-def read(replica: Replica, keys: Sequence[bytes], known_ts: Timestamp, fences: ReadFences | None) -> ReadReply | None:
+def read(
+    replica: Replica, keys: Sequence[bytes], known_ts: Timestamp, fences: ReadFences | None, wanted: WantedColumns = None
+) -> ReadReply | None:
     """Read keys that the replica serves.  known_ts: any issued timestamp."""
     machine, values = replica.machine, list[bytes | None]()
     if machine.provisional.blocks and _has_block_intent(replica, Span(min(keys), key_after(max(keys)))):
@@ -62,6 +72,10 @@ def read(replica: Replica, keys: Sequence[bytes], known_ts: Timestamp, fences: R
         else:
             return None
     size = sum(map(len, filter(None, values)))
+    if machine.state.large_indexes:
+        if (size := _whole_bytes(values, wanted)) > BYTES_MAX:
+            return None
+        values = large_values.expand_rows(replica.context.engine, values, wanted)
     if fences is not None:
         if size > BYTES_MAX or not fences.add(replica, keys, ()):
             return None
@@ -70,7 +84,14 @@ def read(replica: Replica, keys: Sequence[bytes], known_ts: Timestamp, fences: R
 
 
 def scan(
-    replica: Replica, span: Span, known_ts: Timestamp, rows_max: int, reverse: bool, only_keys: bool, fences: ReadFences | None
+    replica: Replica,
+    span: Span,
+    known_ts: Timestamp,
+    rows_max: int,
+    reverse: bool,
+    only_keys: bool,
+    fences: ReadFences | None,
+    wanted: WantedColumns = None,
 ) -> ScanReply | None:
     """Read the first rows of a span that the replica serves.  known_ts: any issued timestamp."""
     if replica.machine.provisional.blocks and _has_block_intent(replica, span):
@@ -87,6 +108,10 @@ def scan(
         except IntentsFoundError:
             return None
         if change is None:
+            if replica.machine.state.large_indexes and not only_keys:
+                if (size := _whole_bytes(values, wanted)) > BYTES_MAX:
+                    return None
+                values = tuple(large_values.expand_rows(replica.context.engine, values, wanted))
             if fences is not None:
                 if not fences.add(replica, (), (done,)):
                     return None
@@ -94,6 +119,10 @@ def scan(
             return ScanReply(ts, keys, values, resume, (), None, max(ts, latest))
         ts = max(change[1], latest)
     return None
+
+
+def _whole_bytes(rows: Sequence[bytes | None], wanted: WantedColumns) -> int:
+    return sum([whole_bytes(row, wanted) for row in rows if row])
 
 
 def _has_block_intent(replica: Replica, span: Span) -> bool:

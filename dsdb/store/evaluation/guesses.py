@@ -12,6 +12,7 @@ from dsdb.kv.lock_requests import LockMode
 from dsdb.kv.requests import Guessed, digest_of, guessed_scan
 from dsdb.storage.timestamp import Timestamp
 from dsdb.storage.versions import View
+from dsdb.storage.wanted_columns import NO_LARGE_VALUES
 from dsdb.store.evaluation.evaluate import REPLY_BYTES_MAX, LockConflict, read_keys, scan_span
 from dsdb.store.evaluation.locked_reads import read_newest
 from dsdb.store.replica.replica import Replica
@@ -37,6 +38,6 @@ def check_rows(replica: Replica, guessed: Guessed, attempt: AttemptId, ts: Times
     for scan in guessed.scans:
         replica.require_span(scan.span)
         view = View(ts, attempt, replica.passable, replica.committed)
-        reply, _ = scan_span(replica, scan.span, attempt, view, scan.rows + 1, REPLY_BYTES_MAX, False, scan.only_keys)
+        reply, _ = scan_span(replica, scan.span, attempt, view, scan.rows + 1, REPLY_BYTES_MAX, False, scan.only_keys, NO_LARGE_VALUES)
         if reply.resume is not None or guessed_scan(scan.span, list(zip(reply.keys, reply.values)), scan.only_keys) != scan:
             raise KvError(Conflict(scan.span.start, ts))

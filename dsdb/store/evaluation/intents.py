@@ -38,6 +38,8 @@ from dsdb.kv.intent_requests import (
     TxnStatus,
 )
 from dsdb.kv.requests import BumpReply
+from dsdb.large_imports import deferrable_imports
+from dsdb.storage.encoding.references import MARK, mark_of_row
 from dsdb.storage.keys import Span
 from dsdb.storage.mvcc import Intent, get_intent
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, after, before
@@ -55,6 +57,9 @@ from dsdb.store.state.commands import (
     ResolveCommand,
     StageCommand,
 )
+
+with deferrable_imports():
+    from dsdb.store.evaluation.written_values import checked_rows
 
 SLICE_KEYS = 512
 """Keys of one command that lays or resolves intents: a millisecond or two to look up, and as long to apply."""
@@ -145,6 +150,8 @@ def prewrite(replica: Replica, meta: TxnMeta, ts: Timestamp, writes: Writes) -> 
     if not missing:
         return PrewriteReply(own_ts)
     require_unlocked(replica, meta.attempt, missing, missing_values)
+    if MARK in map(mark_of_row, filter(None, missing_values)):
+        missing_values[:] = checked_rows(replica, missing, missing_values, ts)
     bound = max(bound, replica.cache.bound(missing, ts, meta.attempt))
     return PrewriteCommand(
         generation=replica.descriptor.generation,

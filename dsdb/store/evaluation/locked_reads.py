@@ -93,6 +93,8 @@ def read_locked(replica: Replica, request: LockedReadRequest, locked: Sequence[b
         # The commit reads a present key again (rule 38).  An entry for it would only bump the writers of the row.
         replica.cache.note_keys([key for key, value in zip(keys, values) if value is None] if is_sharing else keys, ts, request.attempt)
     found = tuple(values if keys is request.keys else map(dict(zip(keys, values)).get, request.keys))
+    if replica.machine.state.large_indexes:
+        found = tuple(evaluate.expanded(replica, found, request.wanted, may_cut=request.may_cut))
     sent = first_values(found) if request.may_cut and len(found) > 1 else found
     return LockedReadReply(ts, sent, tuple(locked[: len(sent)]), is_borrowed=is_borrowed)
 
@@ -121,7 +123,7 @@ def free_further(replica: Replica, request: LockedReadRequest, ts: Timestamp) ->
 def read_newest(
     replica: Replica, keys: Sequence[bytes], ts: Timestamp, attempt: AttemptId, is_sharing: bool, *, at_ts: bool = True
 ) -> tuple[Timestamp, list[bytes | None] | None]:
-    """Return the timestamp of the newest version of keys (ascending) that the replica serves, and their values.
+    """Return the timestamp of the newest version of keys (ascending) that the replica serves, and their stored rows.
 
     is_sharing: for a lock FOR KEY SHARE.  at_ts: record the read at `ts`, or return no values if a newer version matters to the lock.
     Otherwise return the newest values, and record nothing.  Raises Blocked, IntentConflict, KvError.

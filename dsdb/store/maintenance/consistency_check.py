@@ -24,12 +24,12 @@ import trio
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import KvError, RangeNotFound
 from dsdb.kv.ids import NodeId, RangeId, StoreId
+from dsdb.large_imports import deferrable_imports
 from dsdb.raft.messages import ReplicaId
 from dsdb.scheduler import turn
 from dsdb.storage.engine.port import EngineSnapshot
 from dsdb.storage.errors import StorageError
 from dsdb.store.concurrency.waiter import Waiter
-from dsdb.store.maintenance.range_checksum import RangeChecksum, judge
 from dsdb.store.maintenance.replica_repair import ReplicaRepair
 from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.replica.replica import Replica
@@ -37,6 +37,9 @@ from dsdb.store.shared.context import StoreContext
 from dsdb.store.shared.messages import ChecksumReport, StoreFrame
 from dsdb.store.snapshots.throttle import Throttle
 from dsdb.store.state.commands import ChecksumCommand
+
+with deferrable_imports():
+    from dsdb.store.maintenance.range_checksum import RangeChecksum, judge
 
 log = logging.getLogger("dsdb.store")
 

@@ -1,11 +1,12 @@
 """The checksum of a range, over the data that reads can see; and the vote on which replicas are wrong if checksums differ.
 
     engine snapshot ─▶ replicated state ▸ versions and intents, merged from delta and blocks ▸ outcomes ▸ transaction records
-                       ▸ block intents, with the checksums of their chunks ─▶ 16 bytes
+                       ▸ block intents, with the checksums of their chunks ▸ names of large values ─▶ 16 bytes
 
 Invariants:
 - Replicas that have applied the same log up to the same index have the same checksum.  Engines, logs, caches and folding do not matter.
 - Versions that no read at or above the garbage collection threshold can see are left out, and so are a replica's own estimates.
+- A large value that is lost, has a wrong digest, or is missing from the directory raises CorruptionError.
 - A slice reads `SLICE_ROWS` rows, or one row above `SLICE_BYTES`, so that it does not hold the event loop for long.
 
 Sans-I/O, except for reading the engine snapshot.
@@ -21,15 +22,17 @@ from typing import NamedTuple
 import msgspec
 
 from dsdb.raft.messages import ReplicaId
+from dsdb.storage import large_values
 from dsdb.storage.columnar.blocks.block import SnapshotBlocks
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.scans.all_versions import plain_entries
+from dsdb.storage.columnar.scans.version_filter import VersionFilter
 from dsdb.storage.engine.port import EngineSnapshot
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import KEY_MAX, KEY_MIN, Span, prefix_end
-from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
 from dsdb.store.state.provisional_blocks import ProvisionalBlocks
 from dsdb.store.state.stored_state import META, ReplicaKeys, ReplicatedState, encode, read_replicated
+from dsdb.store.state.value_references import names_in_block_intent, names_in_entries
 
 DIGEST_BYTES = 16
 SLICE_ROWS = 1024
@@ -39,9 +42,6 @@ SLICE_BYTES = 1 << 20
 CACHE_BYTES = 32 << 20
 """About twice the decoded size of the largest block with its runs."""
 
-_SUFFIX_BYTES = 8
-_INTENT_SUFFIX = bytes(_SUFFIX_BYTES)
-_TOMBSTONE = b"\x01"
 _lengths = struct.Struct(">BII").pack
 
 
@@ -67,12 +67,38 @@ class RangeChecksum:
         blocks = SnapshotBlocks(self._snapshot, ColumnCache(CACHE_BYTES), checks_sums=True)
         for keys, values in plain_entries(blocks, span, chunk_rows=SLICE_ROWS):
             size = sum(map(len, keys)) + sum(map(len, values))
-            yield from self._add(1, *seen.visible(keys, values))
+            visible = seen.visible(keys, values)
+            if self._state.large_indexes:
+                self._require_values(names_in_entries(visible[1]))
+            yield from self._add(1, *visible)
             yield size
         for what, prefix in ((2, self._keys.outcomes), (3, self._keys.records), (4, self._keys.provisional)):
             for keys, values in self._snapshot.scan(META, prefix, prefix_end(prefix), chunk_rows=SLICE_ROWS):
                 yield from self._add(what, [key[len(prefix) :] for key in keys], values)
                 yield sum(map(len, keys)) + sum(map(len, values))
+        yield from self._add_large_values(blocks, span)
+
+    def _add_large_values(self, blocks: SnapshotBlocks, span: Span) -> Iterator[int]:
+        for block in ProvisionalBlocks(self._keys.provisional, self._snapshot).blocks if self._state.large_indexes else ():
+            self._require_values(names_in_block_intent(blocks, block))
+            yield 0
+        listed = chain.from_iterable(large_values.listed(self._snapshot, span))
+        for payloads in large_values.stored_payloads(self._snapshot, span):
+            for name, payload in payloads.items():
+                expected = next(listed, KEY_MAX)
+                if expected < name:
+                    raise large_values.lost(expected)
+                if expected > name or not any(index.contains(name) for index in self._state.large_indexes):
+                    raise CorruptionError(f"a large value of the row at key {large_values.owner_of(name).hex()} is not listed")
+                large_values.check_payload(name, payload)
+                self._hash.update(name)
+            yield large_values.stored_bytes(payloads)
+        if (rest := next(listed, None)) is not None:
+            raise large_values.lost(rest)
+
+    def _require_values(self, names: Sequence[bytes]) -> None:
+        if missing := set(names).difference(large_values.sizes(self._snapshot, names)):
+            raise large_values.lost(min(missing))
 
     def _add(self, what: int, keys: Sequence[bytes], values: Sequence[bytes]) -> Iterator[int]:
         """Hash rows.  Yields 0 as a pause within large ones."""
@@ -94,42 +120,6 @@ class RangeChecksum:
     def digest(self) -> bytes:
         """Return the checksum.  Call it after `slices` has ended."""
         return self._hash.digest()
-
-
-class VersionFilter:
-    """Leaves out versions that no read at or above a threshold sees.  Some replicas may have collected them already."""
-
-    def __init__(self, threshold: Timestamp) -> None:
-        self._oldest = (MAX_TIMESTAMP - threshold).to_bytes(_SUFFIX_BYTES, "big")
-        """Key suffix of a version at the threshold.  Older versions have greater suffixes."""
-        self._settled = b""
-        """The user key whose newest version at or below the threshold was passed."""
-
-    def visible(self, keys: Sequence[bytes], values: Sequence[bytes]) -> tuple[list[bytes], list[bytes]]:
-        """Return the visible ones of the next rows of a scan."""
-        user_keys = [key[:-_SUFFIX_BYTES] for key in keys]
-        has_tombstone = _TOMBSTONE in {value[:1] for value in values}
-        if user_keys[0] != self._settled and len(set(user_keys)) == len(keys) and not has_tombstone:
-            # Usually each key has one version, and all are visible.
-            if self._is_old(keys[-1]):
-                self._settled = user_keys[-1]
-            return list(keys), list(values)
-        kept_keys: list[bytes] = []
-        kept_values: list[bytes] = []
-        for user_key, key, value in zip(user_keys, keys, values):
-            if self._is_old(key):
-                is_hidden = user_key == self._settled
-                self._settled = user_key
-                if is_hidden or value[:1] == _TOMBSTONE:
-                    continue
-            kept_keys.append(key)
-            kept_values.append(value)
-        return kept_keys, kept_values
-
-    def _is_old(self, key: bytes) -> bool:
-        """Tell whether an engine key is that of a version at or below the threshold."""
-        suffix = key[-_SUFFIX_BYTES:]
-        return suffix >= self._oldest and suffix != _INTENT_SUFFIX
 
 
 def _encode_state(state: ReplicatedState) -> bytes:

@@ -28,12 +28,12 @@ from dsdb.kv.descriptor import RangeDescriptor, ReplicaDescriptor, ReplicaKind
 from dsdb.kv.errors import DiskTrouble, KvError, Unavailable
 from dsdb.kv.ids import RangeId, StoreId
 from dsdb.kv.requests import ChangeReplicasRequest
+from dsdb.large_imports import deferrable_imports
 from dsdb.raft.messages import ReplicaId
 from dsdb.scheduler import turn
 from dsdb.storage.errors import CorruptionError, StorageError, UnknownLayoutError
 from dsdb.store.concurrency.waiter import Waiter
 from dsdb.store.evaluation.evaluate import EvaluationBlocked
-from dsdb.store.maintenance.range_checksum import read_through
 from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.range_changes.replica_changes import MembershipChanges
 from dsdb.store.replica.replica import Replica
@@ -41,6 +41,9 @@ from dsdb.store.shared.context import StoreContext
 from dsdb.store.shared.messages import DamageNotice, StoreFrame, TransportError
 from dsdb.store.snapshots.sender import SnapshotSender
 from dsdb.store.state.stored_state import META
+
+with deferrable_imports():
+    from dsdb.store.maintenance.range_checksum import read_through
 
 log = logging.getLogger("dsdb.store")
 

@@ -1,6 +1,6 @@
 """Copies what is readable of a stopped, damaged store into a new engine (`dsdb debug salvage`).
 
-    each family: copy the readable rows ─▶ each range: drop blocks with a missing or wrong chunk ─▶ read it through ─▶ set its mark
+    each family: copy the readable rows ─▶ each range: drop damaged blocks, and rows with lost values ─▶ read it through ─▶ set its mark
 
 The engine cannot rewrite a file with a bad checksum, so damage cannot be cut out in place.
 
@@ -18,12 +18,15 @@ from typing import NamedTuple
 
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import RangeId, StoreId
+from dsdb.storage import large_values, mvcc
 from dsdb.storage.columnar.blocks.block import Blocks
+from dsdb.storage.columnar.caches.column_cache import ColumnCache
+from dsdb.storage.columnar.folding import maintenance
 from dsdb.storage.columnar.format.directory_entry import decode_entry
 from dsdb.storage.engine.port import Engine, Family, Reader, WriteBatch
-from dsdb.storage.engine.readable_rows import Gap, readable_rows
+from dsdb.storage.engine.readable_rows import END, Gap, readable_rows
 from dsdb.storage.errors import CorruptionError, DamagedFileError, StoreFormatError, WriteStallError
-from dsdb.storage.keys import KEY_MAX, KEY_MIN, Span, key_after, prefix_end
+from dsdb.storage.keys import KEY_MAX, KEY_MIN, Span, key_after, prefix_end, prefix_span
 from dsdb.storage.versions import SUFFIX_BYTES
 from dsdb.store.identity import read_identity
 from dsdb.store.maintenance.range_checksum import read_through
@@ -41,6 +44,7 @@ from dsdb.store.state.stored_state import (
     read_quarantined,
     read_replicated,
 )
+from dsdb.store.state.value_references import live_names, names_in_block_intent
 
 INCOMPLETE = "it has lost data, which `dsdb debug salvage` could not read"
 """The mark of a replica that waits for its replacement."""
@@ -142,6 +146,9 @@ def _salvage_range(
     batch = engine.new_batch()
     lost = [part for gap in gaps if not (part := gap.clipped(desc.span)).is_empty]
     lost += [*_drop_damaged_blocks(engine, batch, desc.span), *_drop_damaged_block_intents(engine, batch, keys, desc.span)]
+    _write(engine, batch)
+    lost += _drop_rows_with_lost_values(engine, keys)
+    batch = engine.new_batch()
     serves = is_accepted or [voter.store_id for voter in desc.voters] == [store_id]
     if not lost and not (serves and read_quarantined(engine, keys) is not None):
         return None
@@ -184,6 +191,26 @@ def _drop_damaged_block_intents(reader: Reader, batch: WriteBatch, keys: Replica
             yield block.span
 
 
+def _drop_rows_with_lost_values(engine: Engine, keys: ReplicaKeys) -> Iterator[Span]:
+    """Remove the block intents and the keys that refer to a lost large value, and yield their spans."""
+    state = read_replicated(engine, keys)
+    if state is None or not state.large_indexes:
+        return
+    span, provisional = state.descriptor.span, ProvisionalBlocks(keys.provisional, engine)
+    intact = large_values.rebuild_directory(engine, batch := engine.new_batch(), span)
+    for block in provisional.overlapping(span):
+        if not intact.issuperset(names_in_block_intent(Blocks(engine), block)):
+            provisional.end(batch, block, None)
+            yield block.span
+    _write(engine, batch)
+    live = live_names(Blocks(engine, ColumnCache()), keys, span, state.threshold)
+    for row in sorted({prefix_span(large_values.owner_of(name)) for names in live for name in names if name not in intact}):
+        maintenance.clear(Blocks(engine), batch := engine.new_batch(), row)
+        mvcc.clear(batch, row)
+        _write(engine, batch)
+        yield row
+
+
 def _write(engine: Engine, batch: WriteBatch) -> None:
     """Write a batch.  If the engine is behind with its files, let it catch up first."""
     while True:
@@ -191,4 +218,4 @@ def _write(engine: Engine, batch: WriteBatch) -> None:
             return engine.write(batch)
         except WriteStallError:
             for family in Family:
-                engine.compact(family, KEY_MIN, KEY_MAX)
+                engine.compact(family, KEY_MIN, END)

@@ -3,8 +3,10 @@
 Each part goes into a batch of its own, ahead of the command.  Applying a part again writes the same.
 """
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.raft.messages import Entry
 from dsdb.storage import mvcc
+from dsdb.storage.encoding.references import MARK, mark_of_row
 from dsdb.storage.engine.port import WriteBatch
 from dsdb.storage.errors import CorruptionError
 from dsdb.store.replica.replica import Replica
@@ -20,6 +22,9 @@ from dsdb.store.state.commands import (
     SplitCommand,
 )
 from dsdb.store.state.state_machine import CommitParts, StateMachine
+
+with deferrable_imports():
+    from dsdb.storage import large_values
 
 PART_WRITES = 512
 """Writes of a commit that go into one batch: one or two milliseconds to record and write."""
@@ -74,7 +79,11 @@ def put_commit_part(machine: StateMachine, batch: WriteBatch, index: int, term: 
     end = parts.done + PART_WRITES
     if end >= len(command.keys):
         return False
-    mvcc.put_many(batch, command.keys[parts.done : end], command.ts, command.values[parts.done : end])
+    keys, values = command.keys[parts.done : end], list(command.values[parts.done : end])
+    if MARK in map(mark_of_row, filter(None, values)):
+        values, payloads = large_values.take_carried(keys, values)
+        machine.put_large_values(batch, payloads)
+    mvcc.put_many(batch, keys, command.ts, values)
     parts.done = end
     return True
 

@@ -219,7 +219,9 @@ class RangeMerger:
                 await turn(is_urgent=True)
         finally:
             snapshot.release()
-        return FrozenContents(state.descriptor, state.floor, state.threshold, replica.machine.applied.size_bytes, tuple(chunks))
+        return FrozenContents(
+            state.descriptor, state.floor, state.threshold, replica.machine.applied.size_bytes, tuple(chunks), state.large_indexes
+        )
 
     # ---- The left range ----
 

@@ -10,12 +10,16 @@ from itertools import islice
 from typing import NamedTuple
 
 from dsdb.kv.ids import RangeId
+from dsdb.large_imports import deferrable_imports
 from dsdb.storage.engine.port import Family
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import INTENT, SUFFIX_BYTES, suffix_ts
 from dsdb.store.replica.replica import Replica
 from dsdb.store.shared.context import StoreContext
+
+with deferrable_imports():
+    from dsdb.storage import large_values
 
 RANGE_BYTES_MIN = 256 << 10
 """Smaller ranges are not examined: they have little to give back."""
@@ -52,7 +56,8 @@ class OldVersions:
             entries = [entry for entry in self._context.blocks.entries(span) if entry.history_rows and entry.max_ts > threshold]
             chunks = self._context.engine.scan(Family.DELTA, *span)
             keys, values = next(chunks, ([], []))
-            is_complete = next(chunks, None) is None
+            # Only a collection finds the large values that an aborted transaction has left.
+            is_complete = next(chunks, None) is None and not replica.machine.state.large_indexes
         except CorruptionError as error:
             raise self._context.on_unreadable(range_id, error) from error
         stamps = [suffix_ts(key[-SUFFIX_BYTES:]) for key, value in zip(keys, values) if value[:1] != INTENT]
@@ -69,9 +74,10 @@ class OldVersions:
         try:
             entries = list(islice(self._context.blocks.entries(span), SAMPLE_ROWS))
             _, values = next(self._context.engine.scan(Family.DELTA, *span, chunk_rows=SAMPLE_ROWS), ([], []))
+            large = next(large_values.listed(self._context.engine, span), {})
         except CorruptionError as error:
             raise self._context.on_unreadable(range_id, error) from error
-        sizes = [*map(len, values), *(entry.stored_bytes // (entry.rows + entry.history_rows) for entry in entries)]
+        sizes = [*map(len, values), *large.values(), *(entry.stored_bytes // (entry.rows + entry.history_rows) for entry in entries)]
         return max(max(sizes, default=0) >> 10, 1)
 
     def _large(self, range_id: RangeId) -> Replica | None:

@@ -16,6 +16,7 @@ from msgspec.structs import replace
 from dsdb.kv.change_requests import ChangesReply, ChangesRequest
 from dsdb.kv.errors import BelowThreshold, InvalidRequest, KvError
 from dsdb.kv.intent_requests import Pusher
+from dsdb.large_imports import deferrable_imports
 from dsdb.scheduler import turn
 from dsdb.storage.columnar.rows import FoldedRows
 from dsdb.storage.columnar.scans.changed_versions import PAUSE, changed_versions
@@ -28,6 +29,9 @@ from dsdb.store.evaluation.evaluate import Blocked, IntentConflict
 from dsdb.store.replica.replica import Replica
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.transactions.conflicts import IntentClearer
+
+with deferrable_imports():
+    from dsdb.storage.large_values import expand_row
 
 PIECE_S = 1.0
 """Time limit for finding the versions of a reply, and again for their earlier values.  On a busy node each pause takes long, and the reply
@@ -116,7 +120,7 @@ class ChangeReads:
             if is_version:
                 version = decode_version(engine_key, stored)
                 if request.below is None or key != span.start or version.ts < request.below:
-                    size += found.add(key, version.ts, version.value)
+                    size += found.add(key, version.ts, expand_row(snapshot, key, version.value))
                 if request.only_first:
                     break
             elif clock.now() > until and place > sent and (is_next or not found.keys):
@@ -144,7 +148,7 @@ class ChangeReads:
                 is_last = number + 1 == end or found.keys[number + 1] != key
                 base = bases.get(key) if is_last and key != unfinished else None
                 if base is not None:
-                    size += complete.add(key, request.after, base)
+                    size += complete.add(key, request.after, expand_row(snapshot, key, base))
             begin = end
             is_full = size >= self._context.config.scan_read_bytes_max or self._context.clock.now() > until
             if is_full and begin < len(found.keys):

@@ -113,6 +113,8 @@ class ColumnRefresh:
         """Scan a span as it is now, which fills the cache."""
         context = self._context
         scan = context.open_scan(span, View(MAX_TIMESTAMP), has_blocks=True)
+        # No cache keeps large values, so none is read.
+        scan.has_references, columns = True, columns._replace(unexpanded=frozenset([column.column_id for column in columns.target]))
         scan.on_unreadable = lambda error: context.on_unreadable(range_id, error)
         try:
             with scan:

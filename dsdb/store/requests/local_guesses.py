@@ -17,6 +17,7 @@ from functools import partial
 from dsdb.env.pending import Pending
 from dsdb.kv.ids import AttemptId, StoreId
 from dsdb.kv.requests import Reply, ScanReply
+from dsdb.large_imports import deferrable_imports
 from dsdb.raft.log import RaftLog
 from dsdb.raft.messages import EntryKind
 from dsdb.storage.columnar.rows import cut_after
@@ -28,6 +29,9 @@ from dsdb.store.replica.replica import Replica
 from dsdb.store.shared.commit_watches import CommitWatch
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.state.commands import CommitCommand, PrewriteCommand, StageCommand, decode_command
+
+with deferrable_imports():
+    from dsdb.storage.large_values import take_carried
 
 TAIL_ENTRIES_MAX, TAIL_BYTES_MAX = 64, 32 * 1024
 """Of the end of the log, which a guess searches for its key."""
@@ -116,5 +120,5 @@ def _logged_write(log: RaftLog, key: bytes) -> tuple[Timestamp, bytes | None] | 
             if isinstance(command, CommitCommand | StageCommand) or (isinstance(command, PrewriteCommand) and not command.sequence):
                 writes = dict(zip(command.laid if isinstance(command, StageCommand) else command.keys, command.values))
                 if key in writes:
-                    return command.ts, writes[key]
+                    return command.ts, take_carried([key], [writes[key]])[0][0]
     return None

@@ -25,9 +25,10 @@ from dsdb.storage.errors import StorageError
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.storage.versions import View
+from dsdb.storage.wanted_columns import WantedColumns
 from dsdb.store.concurrency.lock_table import Hold
 from dsdb.store.evaluation import fenced_reads
-from dsdb.store.evaluation.evaluate import EvaluationBlocked, read_keys, scan_span
+from dsdb.store.evaluation.evaluate import EvaluationBlocked, expanded, read_keys, scan_span
 from dsdb.store.evaluation.locked_reads import read_newest
 from dsdb.store.leases.read_leases import ReadLeases
 from dsdb.store.replica.read_fences import ReadFences
@@ -100,7 +101,9 @@ class LocalReads:
             self._context.to_measure.add(replica.range_id)
         return replica
 
-    def read(self, keys: Sequence[bytes], ts: Timestamp, attempt: AttemptId | None, sequence: int | None) -> list[bytes | None] | None:
+    def read(
+        self, keys: Sequence[bytes], ts: Timestamp, attempt: AttemptId | None, sequence: int | None, wanted: WantedColumns = None
+    ) -> list[bytes | None] | None:
         """Read a few keys, in any order and in any ranges, as a ReadRequest does."""
         if (replica := self._serving(min(keys), max(keys) + b"\x00")) is None:
             return None
@@ -110,11 +113,13 @@ class LocalReads:
         if max(keys) >= end:
             # The later ranges come first, so that no key is read unless this store serves them all.
             own, others = list(filter(end.__gt__, keys)), list(filter(end.__le__, keys))
-            if (rest := self.read(others, ts, attempt, sequence)) is None:
+            if (rest := self.read(others, ts, attempt, sequence, wanted)) is None:
                 return None
             found = dict(zip(others, rest))
         try:
             values = read_keys(replica, own, ts, attempt, sequence)
+            if replica.machine.state.large_indexes and len(values := expanded(replica, values, wanted, may_cut=True)) < len(own):
+                return None
         except _OBSTACLES:
             return None
         replica.requests += replica.lease_term > 0
@@ -123,7 +128,15 @@ class LocalReads:
         return values if found is None else list(map((found | dict(zip(own, values))).__getitem__, keys))
 
     def scan(
-        self, span: Span, ts: Timestamp, attempt: AttemptId | None, sequence: int | None, rows_max: int, reverse: bool, only_keys: bool
+        self,
+        span: Span,
+        ts: Timestamp,
+        attempt: AttemptId | None,
+        sequence: int | None,
+        rows_max: int,
+        reverse: bool,
+        only_keys: bool,
+        wanted: WantedColumns = None,
     ) -> ScanReply | None:
         """Read the first rows of a span that lies in one range, as a ScanRequest does."""
         if isinstance(replica := self._serving(*span), IndexCopy):
@@ -133,7 +146,7 @@ class LocalReads:
         config, view = self._context.config, View(ts, attempt, replica.passable, replica.committed, sequence)
         rows_max = min(rows_max, config.scan_rows_max)
         try:
-            reply, _ = scan_span(replica, span, attempt, view, rows_max, config.scan_read_bytes_max, reverse, only_keys)
+            reply, _ = scan_span(replica, span, attempt, view, rows_max, config.scan_read_bytes_max, reverse, only_keys, wanted)
         except _OBSTACLES:
             return None
         replica.requests += replica.lease_term > 0
@@ -141,7 +154,7 @@ class LocalReads:
             replica.sample.note_scan(span, rows_max, reverse)
         return reply
 
-    def read_fenced(self, keys: Sequence[bytes], known_ts: Timestamp) -> ReadReply | None:
+    def read_fenced(self, keys: Sequence[bytes], known_ts: Timestamp, wanted: WantedColumns = None) -> ReadReply | None:
         """Read a few keys of one range without a timestamp."""
         if isinstance(replica := self._serving(min(keys), end := max(keys) + b"\x00"), IndexCopy):
             ts = max(known_ts, replica.ts)
@@ -149,7 +162,7 @@ class LocalReads:
         if replica is None or replica.machine.state.descriptor.end_key < end:
             return None
         try:
-            reply = fenced_reads.read(replica, keys, known_ts, self._fences if replica.lease_term else None)
+            reply = fenced_reads.read(replica, keys, known_ts, self._fences if replica.lease_term else None, wanted)
         except _OBSTACLES:
             return None
         if reply is not None and replica.lease_term:
@@ -158,7 +171,9 @@ class LocalReads:
                 replica.sample.note_keys(keys)
         return reply
 
-    def scan_fenced(self, span: Span, known_ts: Timestamp, rows_max: int, reverse: bool, only_keys: bool) -> ScanReply | None:
+    def scan_fenced(
+        self, span: Span, known_ts: Timestamp, rows_max: int, reverse: bool, only_keys: bool, wanted: WantedColumns = None
+    ) -> ScanReply | None:
         """Read the first rows of a span in one range without a timestamp."""
         if isinstance(replica := self._serving(*span), IndexCopy):
             ts = max(known_ts, replica.ts)
@@ -166,7 +181,9 @@ class LocalReads:
         if replica is None or replica.machine.state.descriptor.end_key < span.end:
             return None
         try:
-            reply = fenced_reads.scan(replica, span, known_ts, rows_max, reverse, only_keys, self._fences if replica.lease_term else None)
+            reply = fenced_reads.scan(
+                replica, span, known_ts, rows_max, reverse, only_keys, self._fences if replica.lease_term else None, wanted
+            )
         except _OBSTACLES:
             return None
         if reply is not None and replica.lease_term:
@@ -186,7 +203,14 @@ class LocalReads:
             await warm(self._context, [(key, Need.ROW) for key in keys])
 
     def lock(
-        self, keys: Sequence[bytes], ts: Timestamp, attempt: AttemptId, start_ts: Timestamp, mode: LockMode, savepoint: int
+        self,
+        keys: Sequence[bytes],
+        ts: Timestamp,
+        attempt: AttemptId,
+        start_ts: Timestamp,
+        mode: LockMode,
+        savepoint: int,
+        wanted: WantedColumns = None,
     ) -> list[bytes | None] | None:
         """Lock and read free keys (ascending) of one range at `ts`, as a LockedReadRequest does."""
         if not isinstance(replica := self._serving(keys[0]), Replica):
@@ -195,6 +219,12 @@ class LocalReads:
             return None
         try:
             _, values = read_newest(replica, keys, ts, attempt, mode is _KEY_SHARE)
+            if (
+                values
+                and replica.machine.state.large_indexes
+                and len(values := expanded(replica, values, wanted, may_cut=True)) < len(keys)
+            ):
+                return None
         except _OBSTACLES:
             return None
         if values is None:

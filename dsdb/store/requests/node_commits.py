@@ -32,10 +32,13 @@ from dsdb.kv.requests import (
     key_of,
     value_of,
 )
+from dsdb.large_imports import deferrable_imports
+from dsdb.storage.encoding.references import MARK, mark_of_row
 from dsdb.storage.errors import StorageError
 from dsdb.storage.keys import point_span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.storage.versions import IntentsFoundError, View
+from dsdb.storage.wanted_columns import NO_LARGE_VALUES
 from dsdb.store.concurrency.latches import Latch
 from dsdb.store.concurrency.waiter import Waiter
 from dsdb.store.evaluation import evaluate, guesses
@@ -46,6 +49,9 @@ from dsdb.store.shared.context import StoreContext
 from dsdb.store.state.commands import CommitCommand, PrewriteCommand, RefuseCommand, StageCommand
 from dsdb.store.transactions.cleanups import Cleanups
 from dsdb.store.transactions.conflicts import IntentClearer
+
+with deferrable_imports():
+    from dsdb.store.evaluation.written_values import checked_rows
 
 WAITS_MAX = 8
 """Waits for writes and intents, after which the gateway commits with ordinary requests.  Those keep their place in a queue."""
@@ -246,6 +252,10 @@ class _Commit(msgspec.Struct, eq=False):
             evaluate.require_unlocked(part.replica, meta.attempt, part.keys, part.values)
             if part.asked.last_locked:
                 part.replica.require_keys(part.asked.last_locked, part.asked.last_locked)
+        for part in self._written:
+            if MARK in map(mark_of_row, filter(None, part.values)):
+                self.replica = part.replica
+                part.values = checked_rows(part.replica, part.keys, [write.value for write in part.asked.writes], ts)
         return None
 
     def _check(self, part: CommitPart, written: Mapping[bytes, Timestamp], ts: Timestamp) -> None:
@@ -275,7 +285,7 @@ class _Commit(msgspec.Struct, eq=False):
                     raise KvError(Unavailable("the spans of a commit are too long for one step"))
             replica.cache.note_span(span, ts, attempt)
         if part.present and (present := tuple([key for key, low in part.present if low < ts])):
-            values = evaluate.read(replica, ReadRequest(part.range_id, present, ts, attempt), ts).values
+            values = evaluate.read(replica, ReadRequest(part.range_id, present, ts, attempt, wanted=NO_LARGE_VALUES), ts).values
             if None in values:
                 raise KvError(Conflict(present[values.index(None)], ts))
 

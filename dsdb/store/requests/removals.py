@@ -1,8 +1,11 @@
 """Serves the requests that remove data outside of transactions: the rows of a dropped table, and old versions."""
 
 from contextlib import suppress
+from itertools import chain, islice
 
+from dsdb.kv.errors import KvError
 from dsdb.kv.requests import ClearSpanRequest, CollectGarbageReply, CollectGarbageRequest, Reply
+from dsdb.large_imports import deferrable_imports
 from dsdb.scheduler import turn
 from dsdb.storage.columnar.scans import measure
 from dsdb.storage.engine.port import Family
@@ -14,8 +17,14 @@ from dsdb.store.replica.replica import Replica
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.state.commands import ClearSpanCommand, CollectGarbageCommand
 
+with deferrable_imports():
+    from dsdb.storage import large_values
+    from dsdb.store.state.value_references import find_orphans, span_of_owners
+
 GARBAGE_BYTES = 4 << 20
 """Approximate bytes of versions that one command of garbage collection examines."""
+GARBAGE_VALUES = 1_024
+"""The same for the number of large values."""
 COUNT_S = 2.0
 """Time limit for counting the bytes of a span.  After it, the request continues without the count."""
 
@@ -73,13 +82,18 @@ class Removals:
 
     async def _collect_span(self, replica: Replica, span: Span, threshold: Timestamp) -> Reply:
         """Collect garbage of one span.  The latch waits for evaluated writes, which may lie at or below the threshold (rule 31)."""
+        # Most spans have no orphans, which this search finds out without keeping writers waiting.
+        orphans = await self._orphans(replica, span, threshold) if any(map(span.overlaps, replica.machine.state.large_indexes)) else {}
         latch = replica.latches.acquire((), (span,), passes_fences=True)
         await replica.wait_latch(latch)
         is_proposed = False
         try:
+            if orphans:
+                # A write may have referred to one of them again.  Under the latch none can (rule 67).
+                orphans = await self._orphans(replica, span_of_owners(orphans), threshold)
             replica.require_lease()
             replica.require_span(span)
-            command = CollectGarbageCommand(replica.descriptor.generation, replica.lease_term, span, threshold)
+            command = CollectGarbageCommand(replica.descriptor.generation, replica.lease_term, span, threshold, orphans)
             waiter = replica.propose(command, latch)
             is_proposed = True
         finally:
@@ -87,11 +101,27 @@ class Removals:
                 replica.latches.release(latch)
         return await waiter.wait()
 
+    async def _orphans(self, replica: Replica, span: Span, threshold: Timestamp) -> dict[bytes, int]:
+        """Return the names and sizes of the large values of a span that nothing at or above a threshold refers to.  Raises KvError."""
+        replica.require_lease()
+        term, orphans = replica.lease_term, dict[bytes, int]()
+        with self._context.snapshot() as snapshot:
+            blocks = self._context.blocks_of(snapshot)
+            for _ in find_orphans(blocks, replica.keys, span, max(threshold, replica.machine.state.threshold), orphans):
+                await turn(is_urgent=True)
+        if replica.lease_term != term:
+            # Another leaseholder may have written the keys in between.
+            raise KvError(replica.lease_error())
+        return orphans
+
     def _garbage_end(self, start: bytes, end: bytes) -> bytes | None:
         """Return the end of the part from `start` that one command may examine, or None for the whole rest."""
         rows_max = self._context.config.garbage_chunk_rows
         # Versions in blocks count as well, because other replicas may have them in the delta.
         behind = measure.key_after_rows(self._context.blocks, Span(start, end), rows_max)
+        names = chain.from_iterable(large_values.listed(self._context.engine, Span(start, behind or end)))
+        for name in islice(names, GARBAGE_VALUES, GARBAGE_VALUES + 1):
+            behind = key_after(large_values.owner_of(name))
         rows = size = 0
         for keys, values in self._context.engine.scan(Family.DELTA, start, end, chunk_rows=rows_max):
             rows += len(keys)

@@ -289,6 +289,7 @@ class RequestServer:
 
     def _open_scan(self, replica: Replica, span: Span, view: View) -> SnapshotScan:
         scan = self._context.open_scan(span, view, evaluate.intents_seen_by(replica, view, span), has_blocks=replica.has_blocks)
+        scan.has_references = any(map(span.overlaps, replica.machine.state.large_indexes))
         scan.on_unreadable = partial(self._context.on_unreadable, replica.range_id)
         scan.on_tables = partial(self.column_refresh.note, replica.range_id, span)
         return scan

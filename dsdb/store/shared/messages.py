@@ -17,6 +17,7 @@ from dsdb.kv.ids import AttemptId, RangeId, StoreId
 from dsdb.kv.intent_requests import Pusher, TxnMeta, TxnStatus
 from dsdb.kv.lock_requests import PassedLock
 from dsdb.raft.messages import Message, ReplicaId, SnapshotMetadata
+from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MIN_TIMESTAMP, OracleStart, Timestamp
 from dsdb.store.shared.index_copy import IndexCopy
 from dsdb.store.state.open_intents import UNKNOWN
@@ -211,6 +212,7 @@ class SnapshotHeader(msgspec.Struct, frozen=True, array_like=True, kw_only=True)
     """This is the last part: the receiver acknowledges it after the Raft snapshot is installed."""
     merge: MergeState | None = None
     oracle_starts: tuple[OracleStart, ...] = ()
+    large_indexes: tuple[Span, ...] = ()
     sums_crcs: bool = False
     """The checksum of the stream covers only the CRCs of the chunks; since format 6."""
     is_urgent: bool = False

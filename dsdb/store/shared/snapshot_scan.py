@@ -1,13 +1,14 @@
 """A bulk scan of a span from an engine snapshot, after the leaseholder has checked the span once."""
 
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from types import TracebackType
 
 from msgspec.structs import replace
 
 from dsdb.kv.errors import KvError
 from dsdb.large_imports import deferrable_imports
-from dsdb.storage.columnar.blocks.block import SnapshotBlocks
+from dsdb.storage.columnar.blocks.block import Blocks, SnapshotBlocks
 from dsdb.storage.columnar.caches.dead_spans import KnownDeadSpans
 from dsdb.storage.columnar.format.directory_entry import Bounds
 from dsdb.storage.columnar.rows import DeltaRows, FoldedRows, Rows
@@ -16,6 +17,7 @@ from dsdb.storage.columnar.scans.merge import Columns, Step, scan_steps
 from dsdb.storage.columnar.scans.overlay import Layer
 from dsdb.storage.columnar.scans.regions import Request, ScanCounts
 from dsdb.storage.columnar.scans.with_intents import WithIntents
+from dsdb.storage.encoding.references import MARK, mark_of_row
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, EngineSnapshot
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import Span
@@ -24,6 +26,7 @@ from dsdb.store.shared.disk_reads import DiskReads
 
 with deferrable_imports():
     from dsdb.storage.columnar.nearest.search import Search
+    from dsdb.storage.columnar.scans.expansion import expanded_chunks, expanded_positions, expanding
 
 BLOCKS_AT_ONCE = 8
 """Blocks for which one step looks up newer versions; each holds the event loop for some 0.3 ms."""
@@ -62,6 +65,8 @@ class SnapshotScan:
         self._dead = dead
         self._at_once_max = 1 if isinstance(snapshot, WithIntents) else BLOCKS_AT_ONCE
         self.rows: Rows = FoldedRows(blocks, dead) if has_blocks else DeltaRows(snapshot, dead)
+        self.has_references = False
+        """Some rows may refer to large values; set by the store."""
         self.on_unreadable: Callable[[CorruptionError], KvError] | None = None
         """Set by the store."""
         self.on_tables: Callable[[Columns], None] | None = None
@@ -80,7 +85,8 @@ class SnapshotScan:
 
         Raises IntentsFoundError instead of a chunk.  Earlier chunks remain valid.
         """
-        return self.rows.scan(self.span, self.view, reverse=reverse, chunk_rows=chunk_rows)
+        chunks = self.rows.scan(self.span, self.view, reverse=reverse, chunk_rows=chunk_rows)
+        return expanded_chunks(self.snapshot, chunks) if self.has_references else chunks
 
     def batches(self, columns: Columns, writes: Layer, bounds: Sequence[Bounds] = (), tally: ScanCounts | None = None) -> Iterator[Step]:
         """Yield the rows that are live at the timestamp as Arrow batches, in order, with the transaction's own writes applied.
@@ -88,20 +94,31 @@ class SnapshotScan:
         bounds: rows outside of them may be left out.  tally: counts blocks. Raises IntentsFoundError instead of a batch.  Earlier batches
         remain valid.
         """
-        return scan_steps(self.blocks, self._request(writes, bounds, tally), columns, at_once_max=self._at_once_max)
+        return self._run(partial(scan_steps, at_once_max=self._at_once_max), self._request(writes, bounds, tally), columns, in_order=True)
 
     def tables(self, columns: Columns, writes: Layer, bounds: Sequence[Bounds] = (), tally: ScanCounts | None = None) -> Iterator[Step]:
         """Like `batches`, but in any order.  A column may mark the selected rows (`selected.SELECTED`), which saves copying."""
+        request = self._request(writes, bounds, tally)
+        if request.has_references and expanded_positions(columns):
+            return self.batches(columns, writes, bounds, tally)
         if self.on_tables is not None:
             self.on_tables(columns)
-        return scan_tables(self.blocks, self._request(writes, bounds, tally), columns, at_once_max=self._at_once_max)
+        return self._run(partial(scan_tables, at_once_max=self._at_once_max), request, columns, in_order=False)
 
     def nearest(self, search: Search, columns: Columns, writes: Layer, bounds: Sequence[Bounds], tally: ScanCounts) -> Iterator[Step]:
         """Like `batches`, but in any order, and only the rows that a search keeps."""
-        return search.steps(self.blocks, self._request(writes, bounds, tally), columns)
+        return self._run(search.steps, self._request(writes, bounds, tally), columns, in_order=False)
+
+    def _run(
+        self, scan: Callable[[Blocks, Request, Columns], Iterator[Step]], request: Request, columns: Columns, *, in_order: bool
+    ) -> Iterator[Step]:
+        if request.has_references:
+            return expanding(scan, self.blocks, request, columns, in_order=in_order)
+        return scan(self.blocks, request, columns)
 
     def _request(self, writes: Layer, bounds: Sequence[Bounds], tally: ScanCounts | None) -> Request:
-        request = Request(self.span, self.view, writes, bounds, tally=tally, dead=self._dead)
+        has_references = self.has_references or MARK in map(mark_of_row, filter(None, writes[1]))
+        request = Request(self.span, self.view, writes, bounds, tally=tally, dead=self._dead, has_references=has_references)
         return request._replace(delta_rows=INTENT_ROWS_AT_ONCE) if isinstance(self.snapshot, WithIntents) else request
 
     def __enter__(self) -> "SnapshotScan":

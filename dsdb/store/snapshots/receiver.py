@@ -301,6 +301,7 @@ class SnapshotReceiver:
             mark=header.mark,
             merge=header.merge,
             oracle_starts=header.oracle_starts,
+            large_indexes=header.large_indexes,
         )
         batch.put(META, keys.replicated, encode(state))
         applied = Applied(header.metadata.index, header.metadata.term, header.size_bytes, header.closed, header.intents)

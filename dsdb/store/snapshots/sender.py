@@ -185,6 +185,7 @@ class SnapshotSender:
                 threshold=state.threshold,
                 mark=state.mark,
                 oracle_starts=state.oracle_starts,
+                large_indexes=state.large_indexes,
                 size_bytes=applied.size_bytes,
                 closed=applied.closed,
                 intents=applied.intents,

@@ -20,6 +20,7 @@ from typing import NamedTuple
 import msgspec
 
 from dsdb.kv.ids import AttemptId
+from dsdb.large_imports import deferrable_imports
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.format.directory_entry import BlockEntry, check_chunk, chunk_key
 from dsdb.storage.engine.port import Engine, EngineSnapshot, Family, KeysAndValues, WriteBatch
@@ -27,6 +28,9 @@ from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import Span, prefix_end
 from dsdb.store.state.provisional_blocks import ProvisionalBlocks
 from dsdb.store.state.stored_state import META, Outcome, ReplicaKeys, decode_outcome
+
+with deferrable_imports():
+    from dsdb.storage import large_values
 
 END = "end"
 OUTCOMES = "outcomes"
@@ -49,7 +53,7 @@ class Section(NamedTuple):
 
 def sections(span: Span) -> list[Section]:
     """Return where the engine has the data of a range."""
-    return [Section(family, span) for family in _FAMILIES]
+    return [Section(family, span) for family in _FAMILIES] + [Section(Family.BLOCK, each) for each in large_values.spans(span)]
 
 
 class StreamChecksum:

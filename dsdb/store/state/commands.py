@@ -94,6 +94,8 @@ class CollectGarbageCommand(msgspec.Struct, frozen=True, array_like=True, tag=6,
     lease_term: int
     span: Span
     threshold: Timestamp
+    orphans: dict[bytes, int] = {}
+    """The large values to delete, by name, with their stored bytes (rule 67)."""
 
 
 class ChangeReplicasCommand(msgspec.Struct, frozen=True, array_like=True, tag=7, gc=False):
@@ -225,6 +227,8 @@ class LayBlockCommand(msgspec.Struct, frozen=True, array_like=True, tag=15, gc=F
     chunks: tuple[bytes, ...]
     closed: Timestamp = MIN_TIMESTAMP
     """As in CommitCommand."""
+    large: dict[bytes, bytes] = {}
+    """The payloads of its new large values, by name."""
 
 
 class LayChangesCommand(msgspec.Struct, frozen=True, array_like=True, tag=20, gc=False):

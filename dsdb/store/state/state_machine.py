@@ -44,13 +44,15 @@ from dsdb.kv.requests import (
     Reply,
     SplitReply,
 )
+from dsdb.large_imports import deferrable_imports
 from dsdb.raft.messages import Membership
 from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.folding import maintenance
+from dsdb.storage.encoding.references import MARK, mark_of_row
 from dsdb.storage.engine.port import Family, Reader, WriteBatch
-from dsdb.storage.keys import Span
+from dsdb.storage.keys import Span, index_span_of
 from dsdb.storage.timestamp import MIN_TIMESTAMP, STARTS_MAX, Timestamp
 from dsdb.store.state import merging
 from dsdb.store.state.block_merging import BlockMerging, to_merge
@@ -104,6 +106,9 @@ from dsdb.store.state.stored_state import (
     read_outcomes,
 )
 from dsdb.store.state.txn_records import TxnRecord, put_record, read_records, remove_record
+
+with deferrable_imports():
+    from dsdb.storage import large_values
 
 VERSIONS_MAX = 1 << 30
 """Versions deleted by one garbage collection command.  In effect no limit, because its span is small."""
@@ -258,6 +263,7 @@ class StateMachine:
                 self.fold_invalidations += 1
                 maintenance.clear(Blocks(self._engine), batch, command.span)
                 mvcc.clear(batch, command.span)
+                self._clear_large_values(batch, command.span)
                 self.intents.clear(command.span)
                 self.provisional.clear(batch, command.span)
                 is_all = command.span.covers(self.descriptor.span)
@@ -291,7 +297,9 @@ class StateMachine:
         self.fold_invalidations += 1
         blocks = Blocks(self._engine, ColumnCache())
         removed, removed_bytes, _ = maintenance.collect_delta_garbage(blocks, batch, span, self.state.threshold, versions_max=VERSIONS_MAX)
-        self._shrink(removed_bytes)
+        if orphans := {name: size for name, size in command.orphans.items() if span.contains(large_values.owner_of(name))}:
+            large_values.remove(batch, orphans)
+        self._shrink(removed_bytes + sum(orphans.values()))
         return CollectGarbageReply(self.state.threshold, removed)
 
     def write_folded(self, write: Callable[[WriteBatch], None], batch: WriteBatch, grown_bytes: int) -> None:
@@ -330,7 +338,13 @@ class StateMachine:
     def right_state(self, command: SplitCommand) -> ReplicatedState:
         """Return the initial replicated state of the right side of a split.  Floor and threshold are the left side's."""
         state = self.state
-        return ReplicatedState(descriptor=command.right, membership=state.membership, floor=state.floor, threshold=state.threshold)
+        return ReplicatedState(
+            descriptor=command.right,
+            membership=state.membership,
+            floor=state.floor,
+            threshold=state.threshold,
+            large_indexes=tuple(filter(command.right.span.overlaps, state.large_indexes)),
+        )
 
     def _apply_merge(self, batch: WriteBatch, command: MergeCommand) -> Result:
         """Take over the right neighbour.  The store has removed its own replica of it, if it had one."""
@@ -348,8 +362,36 @@ class StateMachine:
         threshold = max(self.state.threshold, contents.threshold)
         merge = MergeState(MergePhase.MERGED, command.attempt)
         self._put_state(batch, descriptor=merging.merged(self.descriptor, contents), threshold=threshold, merge=merge)
+        self._put_state(batch, large_indexes=tuple(sorted({*self.state.large_indexes, *contents.large_indexes})))
         self._shrink(-contents.size_bytes)
         return MergeReply(self.descriptor)
+
+    # ---- Large values ----
+
+    def put_large_values(self, batch: WriteBatch, payloads: Mapping[bytes, bytes]) -> int:
+        """Write large values, by name, and list their indexes.  Returns their stored bytes."""
+        large_values.put(batch, payloads)
+        for name in payloads:
+            if not any(index.contains(name) for index in self.state.large_indexes):
+                self._put_state(batch, large_indexes=(*self.state.large_indexes, index_span_of(large_values.owner_of(name))))
+        return large_values.stored_bytes(payloads)
+
+    def _store_carried(
+        self, batch: WriteBatch, keys: Sequence[bytes], values: Sequence[bytes | None], done: int = 0
+    ) -> tuple[bytes | None, ...]:
+        """Write the large values that rows carry, unless they are among the first `done` rows.  Returns the rows as they are stored."""
+        stored, payloads = large_values.take_carried(keys, values)
+        self.put_large_values(batch, {name: payload for name, payload in payloads.items() if name > keys[done]})
+        self._shrink(-large_values.stored_bytes(payloads))
+        return tuple(stored)
+
+    def _clear_large_values(self, batch: WriteBatch, span: Span) -> None:
+        if indexes := self.state.large_indexes:
+            large_values.clear(batch, span)
+            own = self.descriptor.span
+            self._put_state(
+                batch, large_indexes=tuple([each for each in indexes if own.overlaps(each) and not span.covers(each.clipped(own))])
+            )
 
     # ---- Membership ----
 
@@ -393,6 +435,8 @@ class StateMachine:
         descriptor = self.state.descriptor
         if command.generation != descriptor.generation and not (descriptor.start_key <= keys[0] and keys[-1] < descriptor.end_key):
             return RangeKeyMismatch((descriptor,)), 0
+        if MARK in map(mark_of_row, filter(None, command.values)):
+            command = msgspec.structs.replace(command, values=self._store_carried(batch, keys, command.values, done))
         mvcc.put_many(batch, keys[done:], ts, command.values[done:])
         self._record(batch, command.attempt, Outcome(command.first_ts, ts))
         self.writes += len(keys)
@@ -439,10 +483,11 @@ class StateMachine:
                 cuts = self.provisional.cuts
                 size = self.provisional.put(batch, command)
                 self.fold_invalidations += self.provisional.cuts - cuts
-                return LayBlockReply(command.ts), size
+                return LayBlockReply(command.ts), size + self.put_large_values(batch, command.large)
             case LayChangesCommand():
                 self.provisional.take_back(batch, command.block.meta.attempt, command.replaced)
-                return LayChangesReply(command.block.ts, command.actions), self.provisional.put(batch, command.block, command.actions)
+                size = self.provisional.put(batch, command.block, command.actions) + self.put_large_values(batch, command.block.large)
+                return LayChangesReply(command.block.ts, command.actions), size
             case RollBackBlockCommand():
                 self.provisional.take_back(batch, command.attempt, (command.rows,))
                 return PrewriteReply(MIN_TIMESTAMP), 0
@@ -482,6 +527,8 @@ class StateMachine:
     def _apply_prewrite(self, batch: WriteBatch, command: PrewriteCommand) -> tuple[Result, int]:
         if command.replaced:
             self.provisional.take_back(batch, command.meta.attempt, command.replaced)
+        if MARK in map(mark_of_row, filter(None, command.values)):
+            command = msgspec.structs.replace(command, values=self._store_carried(batch, command.keys, command.values))
         intents = _intents(command.meta, command.ts, command.sequence, command.values)
         for at, older in command.older:
             intents[at] = msgspec.structs.replace(intents[at], older=older)
@@ -516,6 +563,8 @@ class StateMachine:
             self._put_record(batch, meta.attempt, record)
             if command.floor is not None and command.floor > self.state.floor:
                 self._raise_floor(batch, command.floor)
+            if MARK in map(mark_of_row, filter(None, command.values)):
+                command = msgspec.structs.replace(command, values=self._store_carried(batch, command.laid, command.values))
             self._lay(batch, command.laid, ts, _intents(meta, ts, 0, command.values))
             size = _version_bytes(command.laid, command.values)
         return record.reply(has_keys=False), size
@@ -541,6 +590,9 @@ class StateMachine:
         for item in command.items if self.provisional else ():
             for block in self.provisional.named(item.keys, item.attempt):
                 self.fold_invalidations += 1
+                if self.state.large_indexes and not (block.is_exclusive and block.commits_at(item.commit_ts)):
+                    # Rows that were rolled back leave their large values to garbage collection.
+                    self.writes += block.entry().rows
                 size += self.provisional.end(batch, block, item.commit_ts)
                 if item.commit_ts is not None and not block.is_exclusive:
                     self.voided_spans.append((block.span, item.commit_ts))

@@ -28,6 +28,7 @@ import msgspec
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import AttemptId, RangeId, StoreId
 from dsdb.kv.merge_requests import MergeAttempt
+from dsdb.large_imports import deferrable_imports
 from dsdb.raft.messages import HardState, Membership, ReplicaId
 from dsdb.storage import mvcc
 from dsdb.storage.engine.port import Family, Reader, StagedFile, WriteBatch
@@ -35,6 +36,9 @@ from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import Span, prefix_end
 from dsdb.storage.timestamp import MIN_TIMESTAMP, OracleStart, Timestamp
 from dsdb.store.state.open_intents import UNKNOWN
+
+with deferrable_imports():
+    from dsdb.storage import large_values
 
 INITIAL_INDEX = 10
 INITIAL_TERM = 5
@@ -99,6 +103,8 @@ class ReplicatedState(msgspec.Struct, frozen=True, array_like=True, kw_only=True
     """The attempt to merge the range with a neighbour that it remembers.  Nodes of the first release do not store this field."""
     oracle_starts: tuple[OracleStart, ...] = ()
     """The latest ones, in the system range.  Replicas that dsdb 0.4 kept may lack some, so checksums leave them out."""
+    large_indexes: tuple[Span, ...] = ()
+    """The indexes whose rows in this range may refer to large values.  Reads of the others need not look for references."""
 
 
 class LogStart(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -302,12 +308,14 @@ def clear_keys(batch: WriteBatch, span: Span) -> None:
     mvcc.clear(batch, span)
     batch.delete_range(Family.BLOCK, span.start, span.end)
     batch.delete_range(Family.INDEX, span.start, span.end)
+    large_values.clear(batch, span)
 
 
 def note_cleared(batch: WriteBatch, span: Span, size_bytes: int) -> None:
     """Tell how much `clear_keys` frees.  The bytes count in each family, because their division is not known."""
     for family in (Family.DELTA, Family.BLOCK):
         batch.note_freed(family, span.start, span.end, size_bytes)
+    batch.note_freed(Family.BLOCK, *large_values.spans(span)[-1], size_bytes)
 
 
 def clear_replica(batch: WriteBatch, range_id: RangeId) -> None:

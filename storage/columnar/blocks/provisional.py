@@ -23,7 +23,7 @@ import pyarrow as pa
 
 from dsdb.storage.columnar.blocks.block import BLOCK, INDEX, Blocks
 from dsdb.storage.columnar.blocks.block_rows import Content, Places, encode_block, remove_chunks
-from dsdb.storage.columnar.format.chunk import encode_numbers
+from dsdb.storage.columnar.format.chunk import Chunk, encode_numbers
 from dsdb.storage.columnar.format.directory_entry import (
     KEYS_SLOT,
     PAGE_STEP,
@@ -37,8 +37,9 @@ from dsdb.storage.columnar.format.directory_entry import (
     rows_crc_of,
 )
 from dsdb.storage.columnar.format.key_run import KeyRun
-from dsdb.storage.columnar.format.pages import sealed
+from dsdb.storage.columnar.format.pages import concatenated, sealed
 from dsdb.storage.encoding.references import referring_layout
+from dsdb.storage.encoding.row_arrow import LayoutColumn, arrow_type
 from dsdb.storage.encoding.row_codec import RowLayout
 from dsdb.storage.engine.port import WriteBatch
 from dsdb.storage.errors import CorruptionError
@@ -135,6 +136,13 @@ def keys_among(entry: BlockEntry, chunks: Sequence[bytes]) -> KeyRun:
     if not pages:
         raise CorruptionError("a provisional block has no keys")
     return KeyRun(pages)
+
+
+def column_among(entry: BlockEntry, chunks: Sequence[bytes], column: LayoutColumn) -> pa.Array | None:
+    """Decode a column of a provisional block from its chunks; None if it has no such column.  Raises CorruptionError."""
+    own = [zone.slot for zone in entry.zones if zone.column == column]
+    pages = [chunk for slot, chunk in zip(sorted(entry.chunks), chunks) if slot % PAGE_STEP in own]
+    return Chunk(concatenated(pages), arrow_type(column)).array() if pages else None
 
 
 def put_chunks(batch: WriteBatch, entry: BlockEntry, chunks: Sequence[bytes]) -> None:

@@ -323,4 +323,8 @@ def _content_of(blocks: Blocks, intents: Sequence[IntentRows], changes: _Changes
         for column, array in blocks.arrays(intent.entry).items():
             parts.setdefault(column, []).append(array.take(chosen))
     columns = {column: pa.concat_arrays(arrays) for column, arrays in parts.items()}
-    return Content(changes.keys, np.full(count, ts, np.uint64), intents[0].entry.layouts, np.concatenate(places), columns, ([], []))
+    layouts = intents[0].entry.layouts
+    if len(layouts) > 1 and not any(map(np.any, places)):
+        # None of these rows refers to a large value, so the range may have none.
+        layouts, columns = layouts[:1], {column: columns[column] for column in layouts[0].columns}
+    return Content(changes.keys, np.full(count, ts, np.uint64), layouts, np.concatenate(places), columns, ([], []))

@@ -1,4 +1,4 @@
-"""Sizes, row counts and sample keys of a span's blocks, for splitting and balancing ranges.
+"""Sizes, row counts and sample keys of a span's blocks and large values, for splitting and balancing ranges.
 
 Invariants:
 - Only the directory is read, and the keys of blocks that are partly in the span.  Columns are not read.
@@ -9,11 +9,15 @@ from collections.abc import Iterator
 
 import numpy as np
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.format.directory_entry import BlockEntry
 from dsdb.storage.columnar.point_reads import block_version
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
+
+with deferrable_imports():
+    from dsdb.storage import large_values
 
 WEIGHTS_MAX = 32
 """Most keys that a sample takes from one block."""
@@ -22,13 +26,22 @@ SAMPLED_STEPS = 8
 
 
 def sizes(blocks: Blocks, span: Span) -> Iterator[int]:
-    """Yield the stored bytes of each block in a span."""
+    """Yield the stored bytes of each block in a span, and of its large values."""
     for entry in blocks.entries(span):
         yield _bytes_in(blocks, entry, span)
+    for some in large_values.listed(blocks.reader, span):
+        yield sum(some.values())
 
 
 def weights(blocks: Blocks, span: Span, step: int) -> Iterator[list[tuple[bytes, int]]]:
-    """Yield a sample of each block's keys, ascending, with the bytes from each key to the next, about `step`."""
+    """Yield samples of the keys of large values, and then of each block, with the bytes from each key to the next, about `step`."""
+    for some in large_values.listed(blocks.reader, span):
+        sample: dict[bytes, int] = {}
+        owner = b""
+        for name, stored_bytes in some.items():
+            owner = owner if sample.get(owner, step) < step else large_values.owner_of(name)
+            sample[owner] = sample.get(owner, 0) + stored_bytes
+        yield list(sample.items())
     for entry in blocks.entries(span):
         size = _bytes_in(blocks, entry, span)
         # A sample of the first run will do, and needs no merge of the keys.

@@ -66,6 +66,8 @@ class Columns(NamedTuple):
     """Return a text column as dictionary(int32, …) if it is a dictionary in all blocks that are read.  Plain text costs more."""
     as_narrow: bool = False
     """Return decimals of up to 18 digits as 64-bit ones (`narrow_type`)."""
+    unexpanded: frozenset[int] = frozenset()
+    """Ids of the columns that have NULL in place of their large values (`expansion`)."""
 
 
 def scan_steps(blocks: Blocks, request: Request, columns: Columns, *, at_once_max: int = REGIONS_AT_ONCE_MAX) -> Iterator[Step]:

@@ -26,6 +26,8 @@ from dsdb.storage.columnar.format.chunk import Patch
 from dsdb.storage.columnar.format.directory_entry import BlockEntry, Bounds, may_match
 from dsdb.storage.columnar.scans.overlay import Layer, LayerStream, VersionPicker, cut_layer, merge_layers
 from dsdb.storage.columnar.scans.skipping import Skipping
+from dsdb.storage.encoding.references import FLAG
+from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.versions import View, user_key_of
 
@@ -101,6 +103,8 @@ class Request(NamedTuple):
     tally: "ScanCounts | None" = None
     dead: KnownDeadSpans | None = None
     """The dead spans of the state that is read; None: the scan reads all versions."""
+    has_references: bool = False
+    """The reader expects rows that refer to large values (`expansion`).  Any other would take these values for NULL."""
 
 
 class ScanCounts:
@@ -223,6 +227,8 @@ def _block_region(blocks: Blocks, entry: BlockEntry, request: Request, span: Spa
     """Return a region of a block: its visible rows in a span, and the rows over them."""
     if request.view.ts < entry.max_ts:
         entry = as_of(entry, request.view.ts)
+    if entry.layouts and entry.layouts[-1].layout_id >= FLAG and not request.has_references:
+        raise CorruptionError(f"the block at key {entry.last_key.hex()} refers to large values, but its range lists none for the index")
     is_past = request.view.ts < entry.max_ts
     is_wanted = entry.rows > 0 and may_match(entry, request.bounds)
     is_whole = span.start <= entry.first_key and entry.last_key < span.end

@@ -27,6 +27,7 @@ from dsdb.storage.columnar.scans.engine_scan import SELECTED, scan_tables
 from dsdb.storage.columnar.scans.merge import Columns
 from dsdb.storage.columnar.scans.overlay import cut_layer, merge_layers
 from dsdb.storage.columnar.scans.regions import Request
+from dsdb.storage.columnar.scans.version_filter import VersionFilter
 from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.encoding.row_arrow import LayoutColumn, field_name
 from dsdb.storage.encoding.row_codec import RowLayout, codec_for, decode_batches
@@ -36,7 +37,6 @@ from dsdb.storage.engine.rocksdb import RocksEngine
 from dsdb.storage.keys import KEY_MAX, Span, key_after, point_span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.storage.versions import INTENT, TOMBSTONE, VALUE, Intent, IntentsFoundError, KeyState, Newest, View, suffix_ts, version_suffix
-from dsdb.store.maintenance.range_checksum import VersionFilter
 from tests.seeds import seeds
 from tests.storage.merged_rows import merge_rows
 from tests.storage.small_pages import small_pages

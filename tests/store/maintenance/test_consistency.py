@@ -7,11 +7,12 @@ from dsdb.kv.errors import DiskTrouble, KvError
 from dsdb.kv.ids import RangeId, StoreId
 from dsdb.kv.requests import ReadRequest, SplitRequest, TransferLeaseRequest
 from dsdb.raft.messages import ReplicaId
+from dsdb.storage.columnar.scans.version_filter import VersionFilter
 from dsdb.storage.engine.port import Family
 from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
 from dsdb.store import Store, StoreConfig
 from dsdb.store.maintenance.consistency_check import AT_REST, SILENCE_S, RangeCheck
-from dsdb.store.maintenance.range_checksum import Judgement, VersionFilter, checksum, judge
+from dsdb.store.maintenance.range_checksum import Judgement, checksum, judge
 from dsdb.store.state.stored_state import ReplicaKeys
 from tests.store.store_cluster import Cluster, simulate
 
