@@ -1,10 +1,10 @@
 """`make background`: does long work delay small statements, and do they delay it?  Three nodes beside one PostgreSQL.
 
-Clients at all nodes read single rows of a large table, and update rows of a small one, at a steady pace.  Latencies count from when a
+Clients read and update single rows at a steady pace, in one of several schemas (`bench.background_schemas`).  Latencies count from when a
 statement was due.  Each disturbance (`bench.disturbances`) runs in PostgreSQL, on the idle cluster, and beside these clients.
 
 Goals, in each run; the exit code is 1 if one is missed:
-- The p99 during a disturbance, and during the clean-up that follows it, is at most P99_TIMES the quiet one.  No statement fails.
+- The p99 during a disturbance, and during the clean-up that follows it, is within the goal of the schema.  No statement fails.
 - Indexes, changes, COPY and pg_dump take at most POSTGRES_TIMES PostgreSQL's time or FREE_S, and at most IDLE_TIMES their idle time.
 - With `--full`, the clients send as fast as they can.  They keep KEPT_RATE of their rate, and the disturbance ends.
 
@@ -20,17 +20,19 @@ from pathlib import Path
 from typing import NamedTuple
 
 import click
+from msgspec.structs import replace
 
-from bench.disturbances import DISTURBANCES, SMALL_ROWS, SPARED, Database, Disturbance, copy_text, fill, schema
+from bench.background_schemas import SCHEMAS, Schema
+from bench.disturbances import Database, Disturbance, copy_text, schema
 from bench.machine import precise_cpu_s
-from bench.paced import Mix, PacedClients
+from bench.paced import PacedClients
 from bench.sides.dsdb_cluster import DsdbSide
 from bench.sides.port import SideMissing, end_servers_on_sigterm
 from bench.sides.postgres import PostgresSide
 from bench.table import keep
 
-P99_TIMES, POSTGRES_TIMES, FREE_S, IDLE_TIMES = 10.0, 5.0, 5.0, 1.5
-ROWS, RATE, CLIENTS = 1_000_000, 100.0, 3
+POSTGRES_TIMES, FREE_S, IDLE_TIMES = 5.0, 5.0, 1.5
+RATE = 100.0
 KEPT_RATE, FULL_CLIENTS = 0.8, 12
 WARM_S, QUIET_S = 1.5, 8.0
 """How long the clients run before a measurement, and for the quiet p99."""
@@ -51,11 +53,11 @@ class Run(NamedTuple):
     """Of all nodes, with the clean-up, without what the clients cause."""
     failures: Sequence[str]
 
-    def missed_goals(self, quiet_ms: float, *, has_time_goal: bool) -> list[str]:
+    def missed_goals(self, quiet_ms: float, *, has_time_goal: bool, p99_times: float = SCHEMAS["narrow"].p99_times) -> list[str]:
         """Return the goals that the run has missed."""
         goals = {
-            "p99": self.p99_ms <= P99_TIMES * quiet_ms,
-            "p99 afterwards": self.after_p99_ms <= P99_TIMES * quiet_ms,
+            "p99": self.p99_ms <= p99_times * quiet_ms,
+            "p99 afterwards": self.after_p99_ms <= p99_times * quiet_ms,
             "PostgreSQL's time": not (has_time_goal and self.postgres_s) or self.loaded_s <= max(POSTGRES_TIMES * self.postgres_s, FREE_S),
             "idle time": not (has_time_goal and self.idle_s) or self.loaded_s <= IDLE_TIMES * self.idle_s,
         }
@@ -65,9 +67,9 @@ class Run(NamedTuple):
 class Server:
     """A database, whose large table is filled when a disturbance needs it."""
 
-    def __init__(self, database: Database, pids: Sequence[int] = ()) -> None:
+    def __init__(self, database: Database, tables: Schema, pids: Sequence[int] = ()) -> None:
         """pids: the processes whose background work `settle` awaits."""
-        self.database, self._pids, self._is_filled = database, pids, False
+        self.database, self.tables, self._pids, self._is_filled = database, tables, pids, False
         database.run(*schema())
 
     def processor_s(self) -> float:
@@ -86,7 +88,9 @@ class Server:
     @contextmanager
     def prepared(self, disturbance: Disturbance | None = None) -> Iterator[None]:
         """Bring the database into the state in which a disturbance begins, and clean up after it."""
-        self.database.run(*([] if self._is_filled else fill(self.database.rows)), *(disturbance.before if disturbance else ()))
+        if not self._is_filled:
+            self.tables.fill(self.database)
+        self.database.run(*(disturbance.before if disturbance else ()))
         self.settle()
         yield
         self.database.run(*(disturbance.after if disturbance else ()))
@@ -125,7 +129,7 @@ def measure_loaded(ours: Server, clients: PacedClients, disturbance: Disturbance
 
 def measure_full(ours: Server, clients: PacedClients, name: str) -> bool:
     """Run a disturbance beside clients that fill the nodes, and print a line.  Return whether they kept their rate."""
-    with ours.prepared(disturbance := DISTURBANCES[name]):
+    with ours.prepared(disturbance := ours.tables.disturbances[name]):
         clients.begin()
         time.sleep(WARM_S + QUIET_S / 2)
         begun = time.monotonic()
@@ -142,11 +146,11 @@ def measure_full(ours: Server, clients: PacedClients, name: str) -> bool:
     return is_reached
 
 
-def report(name: str, runs: Sequence[Run], quiet_ms: float, *, is_kept: bool) -> bool:
+def report(tables: Schema, name: str, runs: Sequence[Run], quiet_ms: float, *, is_kept: bool) -> bool:
     """Print a line for each run, and keep the worst as a figure.  Return whether all goals were reached."""
-    disturbance, is_reached = DISTURBANCES[name], True
+    disturbance, is_reached = tables.disturbances[name], True
     for run in runs:
-        missed = run.missed_goals(quiet_ms, has_time_goal=disturbance.has_time_goal)
+        missed = run.missed_goals(quiet_ms, has_time_goal=disturbance.has_time_goal, p99_times=tables.p99_times)
         latencies = f"{run.p99_ms:8.1f}{run.p99_ms / quiet_ms:7.1f}×{run.worst_ms:8.0f}{run.after_p99_ms:8.1f}"
         times = "".join(f"{each:9.2f}" if each else f"{'-':>9}" for each in (run.loaded_s, run.idle_s, run.postgres_s, run.processor_s))
         click.echo(f"{name:14}{latencies}{times}  {'missed: ' if missed else ''}{', '.join(missed)}")
@@ -160,9 +164,10 @@ def report(name: str, runs: Sequence[Run], quiet_ms: float, *, is_kept: bool) ->
 
 
 @click.command()
-@click.option("--rows", type=click.IntRange(min=1_000), default=ROWS, show_default=True)
+@click.option("--schema", "kind", type=click.Choice(list(SCHEMAS)), default="narrow", show_default=True)
+@click.option("--rows", type=click.IntRange(min=1_000), help="Default: a million, or 100,000 wide ones.")
 @click.option("--rate", type=click.FloatRange(min=20), default=RATE, show_default=True, help="Small statements a second.")
-@click.option("--only", type=click.Choice(list(DISTURBANCES)), multiple=True, help="Only this disturbance; may be repeated.")
+@click.option("--only", multiple=True, help="Only this disturbance; may be repeated.")
 @click.option("--runs", type=click.IntRange(min=1), default=1, show_default=True, help="Runs of each disturbance.")
 @click.option("--same-table", is_flag=True, help="The clients update the large table, in rows that no disturbance changes.")
 @click.option("--full", is_flag=True, help="The clients fill the nodes.  Measure their rate instead of latencies.")
@@ -170,7 +175,8 @@ def report(name: str, runs: Sequence[Run], quiet_ms: float, *, is_kept: bool) ->
 @click.option("--no-postgres", is_flag=True, help="Leave out PostgreSQL.")
 @click.option("--commit", metavar="COMMIT", help="Measure the nodes of another commit.")
 def main(
-    rows: int,
+    kind: str,
+    rows: int | None,
     rate: float,
     only: Sequence[str],
     runs: int,
@@ -183,7 +189,13 @@ def main(
     """Measure small statements beside each disturbance.  A run with the default load and all disturbances keeps its figures."""
     end_servers_on_sigterm()
     no_postgres |= full
-    is_kept = (rows, rate) == (ROWS, RATE) and not (only or same_table or no_idle or no_postgres or commit)
+    tables = SCHEMAS[kind]
+    if not set(only) <= set(tables.disturbances):
+        raise click.UsageError(f"the disturbances of this schema are {', '.join(tables.disturbances)}")
+    if same_table and kind != "narrow":
+        raise click.UsageError("--same-table needs the narrow schema")
+    rows = rows or tables.rows
+    is_kept = (kind, rows, rate) == ("narrow", tables.rows, RATE) and not (only or same_table or no_idle or no_postgres or commit)
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="dsdb-bench-")))
         directory.chmod(0o755)  # PostgreSQL runs as another user
@@ -195,19 +207,19 @@ def main(
                 side.start()
             except SideMissing as error:
                 raise click.ClickException(str(error)) from error
-        ours = Server(Database(f"postgresql://root@{cluster.nodes[0].address}/defaultdb", rows, directory), cluster.servers())
-        theirs = None if no_postgres else Server(Database(peer.address, rows, directory))
-        mix = Mix(table="loaded", rows=rows, key_step=SPARED, value_bytes=12, updated=None if same_table else ("small", SMALL_ROWS))
-        clients = stack.enter_context(PacedClients([node.address for node in cluster.nodes], FULL_CLIENTS if full else CLIENTS, mix))
+        ours = Server(Database(f"postgresql://root@{cluster.nodes[0].address}/defaultdb", rows, directory), tables, cluster.servers())
+        theirs = None if no_postgres else Server(Database(peer.address, rows, directory), tables)
+        mix = replace(tables.mix(rows), updated=None) if same_table else tables.mix(rows)
+        clients = stack.enter_context(PacedClients([node.address for node in cluster.nodes], FULL_CLIENTS if full else tables.clients, mix))
         if full:
-            reached = [measure_full(ours, clients, name) for name in only or DISTURBANCES for _ in range(runs)]
+            reached = [measure_full(ours, clients, name) for name in only or tables.disturbances for _ in range(runs)]
             sys.exit(0 if all(reached) else 1)
         quiet_ms, busy_cores = measure_quiet(ours, clients, rate)
         click.echo(f"quiet: p99 {quiet_ms:.1f} ms; the nodes use {busy_cores:.2f} cores")
         click.echo(f"{'':14}  p99, ms  quiet   worst   after   job, s     idle postgres processor")
         is_reached = True
-        for name in only or DISTURBANCES:
-            disturbance = DISTURBANCES[name]
+        for name in only or tables.disturbances:
+            disturbance = tables.disturbances[name]
             if name == "copy-in":
                 copy_text(rows)  # making the text is not measured
             found = []
@@ -216,7 +228,7 @@ def main(
                 # The idle run comes last, so that the clients meet the nodes' empty caches.
                 run = measure_loaded(ours, clients, disturbance, rate, busy_cores)
                 found.append(run._replace(idle_s=0.0 if no_idle else ours.time_alone(disturbance), postgres_s=postgres_s))
-            is_reached &= report(name, found, quiet_ms, is_kept=is_kept)
+            is_reached &= report(tables, name, found, quiet_ms, is_kept=is_kept)
     sys.exit(0 if is_reached else 1)
 
 

@@ -1,6 +1,7 @@
 """`python -m bench.bulk`: statements that change many rows, on three nodes beside one PostgreSQL.
 
 One psycopg client runs the statements one after another on a table of five columns: a plain one, and one with an index and a foreign key.
+`--table orders` and `--table documents` take these tables of `bench.wide_schema` instead, with random keys and five indexes.
 Each statement meets whatever the one before has left to clean up.  The goal is a geometric mean of at most 1.5 times PostgreSQL's time,
 and no statement above 8 times.  The second figure is the processor time of the servers for all statements and their clean-up: until the
 nodes are idle, and with a VACUUM in PostgreSQL.
@@ -17,6 +18,7 @@ from typing import Any, NamedTuple
 import click
 import psycopg
 
+from bench import wide_schema
 from bench.machine import peak_mib, read_machine
 from bench.sides.port import end_servers_on_sigterm
 from bench.sides.postgres import PostgresSide
@@ -24,6 +26,7 @@ from bench.table import keep
 from dsdb.cli.processes import ProcessCluster
 
 ROWS = 200_000
+WIDE_ROWS = {"orders": 50_000, "documents": 2_000}
 TURNS = 3
 MEAN_GOAL, WORST_GOAL = 1.5, 8.0
 COPIED_BYTES = 1 << 17
@@ -36,9 +39,8 @@ TABLES = {
     "indexed": f"CREATE TABLE t ({COLUMNS}, FOREIGN KEY (kind) REFERENCES kinds); CREATE INDEX ON t (amount)",
 }
 KINDS = "CREATE TABLE kinds (kind INT PRIMARY KEY); INSERT INTO kinds SELECT generate_series(0, 99)"
-COPY = "COPY t FROM STDIN"
 STATEMENTS = {
-    "COPY": COPY,
+    "COPY": "COPY t FROM STDIN",
     "INSERT … SELECT of half": "INSERT INTO half SELECT * FROM t WHERE id % 2 = 0",
     "upsert, half of it new": """
         INSERT INTO t SELECT id + {rows} / 2, kind, name, amount + 1, seen FROM t
@@ -51,12 +53,22 @@ STATEMENTS = {
 CHECK = "SELECT count(*), sum(id), sum(kind), sum(amount), min(name), max(seen) FROM t"
 
 
+class Work(NamedTuple):
+    """The statements for one table, and the text that COPY reads."""
+
+    create: str
+    statements: dict[str, str]
+    text: bytes
+    check: str
+    table: str
+
+
 class Side(NamedTuple):
-    """A database, its processes, and a function that returns when it has cleaned up."""
+    """A database, its processes, and a function that returns when it has cleaned a table up."""
 
     connection: psycopg.Connection[Any]
     servers: Sequence[int]
-    clean_up: Callable[[], object]
+    clean_up: Callable[[str], object]
 
 
 class Turn(NamedTuple):
@@ -76,6 +88,34 @@ def text_of(rows: int) -> bytes:
     return "".join(lines).encode()
 
 
+def narrow_work(table: str, rows: int) -> Work:
+    """Return the work for one of TABLES."""
+    statements = {name: statement.format(rows=rows) for name, statement in STATEMENTS.items()}
+    return Work(f"{TABLES[table]}; CREATE TABLE half ({COLUMNS})", statements, text_of(rows), CHECK, "t")
+
+
+def wide_work(table: str, rows: int) -> Work:
+    """Return the same kinds of statements for a table of the wide schema."""
+    half_new = {"id": f"CASE WHEN number < {rows // 2} THEN id ELSE md5(token)::uuid END", "views": "views + 1"}
+    upserted = ", ".join(half_new.get(name, name) for name in wide_schema.TABLES[table])
+    statements = (
+        f"COPY {table} FROM STDIN (FORMAT csv)",
+        f"INSERT INTO half SELECT * FROM {table} WHERE number % 2 = 0",
+        f"INSERT INTO {table} SELECT {upserted} FROM {table} ON CONFLICT (id) DO UPDATE SET views = excluded.views, name = excluded.name",
+        f"UPDATE {table} SET views = views + 1, token = md5(token)",
+        f"SELECT agent, count(*), sum(amount) FROM {table} GROUP BY agent ORDER BY agent",
+        f"DELETE FROM {table} WHERE number % 2 = 1",
+        f"CREATE INDEX ON {table} (name)",
+    )
+    return Work(
+        "; ".join([wide_schema.create_table(table), *wide_schema.indexes(table), f"CREATE TABLE half (LIKE {table}, PRIMARY KEY (id))"]),
+        dict(zip(STATEMENTS, statements, strict=True)),
+        b"".join(map(wide_schema.as_csv, wide_schema.WideSchema(orders=rows, documents=rows).batches(table))),
+        f"SELECT count(*), sum(number), sum(views), sum(amount), min(token) FROM {table}",
+        table,
+    )
+
+
 def cpu_s(servers: Sequence[int]) -> float:
     """Return the processor time of some processes and their children."""
     return read_machine().tree_cpu_s(servers)
@@ -90,25 +130,25 @@ def wait_idle(servers: Sequence[int]) -> None:
         used_s = cpu_s(servers) - before
 
 
-def run_turn(side: Side, table: str, text: bytes, rows: int) -> Turn:
+def run_turn(side: Side, work: Work) -> Turn:
     """Run all statements on a new table."""
     cursor, seconds, results = side.connection.cursor(), dict[str, float](), list[object]()
-    cursor.execute(f"{TABLES[table]}; CREATE TABLE half ({COLUMNS})".encode())
+    cursor.execute(work.create.encode())
     cpu_before = cpu_s(side.servers)
-    for name, statement in STATEMENTS.items():
+    for name, statement in work.statements.items():
         begun = time.perf_counter()
-        if statement == COPY:
-            with cursor.copy(COPY) as copy:
-                for at in range(0, len(text), COPIED_BYTES):
-                    copy.write(text[at : at + COPIED_BYTES])
+        if name == "COPY":
+            with cursor.copy(statement.encode()) as copy:
+                for at in range(0, len(work.text), COPIED_BYTES):
+                    copy.write(work.text[at : at + COPIED_BYTES])
         else:
-            cursor.execute(statement.format(rows=rows).encode())
-        results.append(cursor.rowcount if cursor.description is None or statement == COPY else cursor.fetchall())
+            cursor.execute(statement.encode())
+        results.append(cursor.rowcount if cursor.description is None or name == "COPY" else cursor.fetchall())
         seconds[name] = time.perf_counter() - begun
-    side.clean_up()
+    side.clean_up(work.table)
     used_s = cpu_s(side.servers) - cpu_before
-    results.append(cursor.execute(CHECK).fetchall())
-    cursor.execute("DROP TABLE t, half")
+    results.append(cursor.execute(work.check.encode()).fetchall())
+    cursor.execute(f"DROP TABLE {work.table}, half".encode())
     return Turn(seconds, used_s, results)
 
 
@@ -131,14 +171,13 @@ def report(table: str, own: Sequence[Turn], peer: Sequence[Turn], *, is_kept: bo
 
 
 @click.command()
-@click.option("--rows", type=click.IntRange(min=2), default=ROWS, show_default=True)
+@click.option("--rows", type=click.IntRange(min=2), help=f"Default: {ROWS}, and fewer of the wide tables.")
 @click.option("--turns", type=click.IntRange(min=1), default=TURNS, show_default=True)
 @click.option("--nodes", type=click.IntRange(min=1), default=3, show_default=True)
-@click.option("--table", "tables", type=click.Choice(list(TABLES)), multiple=True, help="Default: both.")
-def main(rows: int, turns: int, nodes: int, tables: Sequence[str]) -> None:
+@click.option("--table", "tables", type=click.Choice([*TABLES, *WIDE_ROWS]), multiple=True, help="Default: the two narrow ones.")
+def main(rows: int | None, turns: int, nodes: int, tables: Sequence[str]) -> None:
     """Compare the statements."""
     end_servers_on_sigterm()
-    text = text_of(rows)
     with tempfile.TemporaryDirectory(prefix="dsdb-bench-") as name, closing(PostgresSide(Path(name), kv_rows=0, wide_rows=0)) as postgres:
         Path(name).chmod(0o755)  # PostgreSQL may run as another user
         postgres.start()
@@ -146,14 +185,19 @@ def main(rows: int, turns: int, nodes: int, tables: Sequence[str]) -> None:
             cluster.wait_replicated(min(nodes, 3))
             pids = [node.pid for node in cluster.nodes]
             with psycopg.connect(f"postgresql://root@{cluster.nodes[0].address}/defaultdb", autocommit=True) as ours:
-                sides = Side(ours, pids, lambda: wait_idle(pids)), Side(theirs, postgres.servers(), lambda: theirs.execute("VACUUM t"))
+                sides = (
+                    Side(ours, pids, lambda _: wait_idle(pids)),
+                    Side(theirs, postgres.servers(), lambda table: theirs.execute(f"VACUUM {table}".encode())),
+                )
                 for side in sides:
                     side.connection.execute(KINDS)
                 for table in tables or TABLES:
-                    own, peer = zip(*[[run_turn(side, table, text, rows) for side in sides] for _ in range(turns)], strict=True)
+                    count = rows or WIDE_ROWS.get(table, ROWS)
+                    work = narrow_work(table, count) if table in TABLES else wide_work(table, count)
+                    own, peer = zip(*[[run_turn(side, work) for side in sides] for _ in range(turns)], strict=True)
                     if any(one.results != other.results for one, other in zip(own, peer, strict=True)):
                         raise click.ClickException("the results differ from PostgreSQL's")
-                    report(table, own, peer, is_kept=(rows, nodes) == (ROWS, 3) and turns >= TURNS)
+                    report(table, own, peer, is_kept=(count, nodes) == (ROWS, 3) and turns >= TURNS)
             click.echo(f"most memory of a node: {max(map(peak_mib, pids)):.0f} MiB")
 
 

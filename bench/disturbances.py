@@ -66,13 +66,13 @@ def schema() -> Iterator[str]:
         yield f"ANALYZE j{number}"
 
 
-def fill(rows: int) -> Iterator[str]:
-    """Yield the statements that make the large table, in place of an earlier one."""
+def fill(rows: int, text: str = "'name ' || n") -> Iterator[str]:
+    """Yield the statements that make the large table, in place of an earlier one.  text: the value of `v` in row n."""
     yield "DROP TABLE IF EXISTS loaded"
     yield f"CREATE TABLE loaded {COLUMNS}"
     for first in range(0, rows, FILL_ROWS):
         numbers = f"generate_series({first}::BIGINT, {min(first + FILL_ROWS, rows) - 1}) AS numbers(n)"
-        yield f"INSERT INTO loaded SELECT n, n * 7919 % 100000, n % 1000, 'name ' || n FROM {numbers}"
+        yield f"INSERT INTO loaded SELECT n, n * 7919 % 100000, n % 1000, {text} FROM {numbers}"
     yield "ANALYZE loaded"
 
 
