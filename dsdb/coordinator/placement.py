@@ -35,7 +35,7 @@ from dsdb.sql.ports.placement_constraints import (
 )
 from dsdb.sql.text.plurals import counted
 from dsdb.storage.keys import SYSTEM_END, Span, table_prefix
-from dsdb.store.load.range_settings import CLUSTER_TABLE, StoredSettings, table_span
+from dsdb.store.load.range_settings import CLUSTER_TABLE, StoredSettings, database_span, table_span
 
 REPLICAS = 3
 """Default number of voters of a range."""
@@ -109,7 +109,7 @@ class Placements:
 
         self.default = resolved()
         databases = [number for number, settings in ruled.items() if settings.kind is PlacedKind.DATABASE]
-        self._databases = _SpanPlacements([(Span(table_prefix(each, 0), table_prefix(each + 1, 0)), resolved(each)) for each in databases])
+        self._databases = _SpanPlacements([(database_span(each), resolved(each)) for each in databases])
         self._tables = _SpanPlacements([(span, resolved(*ids)) for span, ids in _table_spans(ruled, parents or {})])
         self._placed = self._databases.placed + self._tables.placed
         self._bounds = sorted({key for span, _ in self._placed for key in span})

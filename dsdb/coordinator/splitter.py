@@ -1,4 +1,4 @@
-"""Splits ranges by size and load.  Each node splits those that it leads and that have become too large or too busy.
+"""Splits ranges by size, by load, and at the bounds of large tables.  Each node splits those that it leads.
 
     `LoadMonitor.split_candidates` ─▶ `find_split_key` ─▶ split, as ALTER TABLE … SPLIT AT does ─▶ event ─▶ balance leases and replicas
 
@@ -27,7 +27,7 @@ from dsdb.ranges import Router
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.transactions import PortError
 from dsdb.store.load.range_settings import SplitLimits, StoredSettings
-from dsdb.store.reports.range_load import LoadMonitor, SplitCandidate
+from dsdb.store.reports.range_load import LoadMonitor, SplitCandidate, SplitKind
 
 log = logging.getLogger("dsdb.coordinator")
 
@@ -101,7 +101,8 @@ class Splitter:
         try:
             key = await self._loads.find_split_key(candidate)
             if key is None:
-                log.info("range %d: no key to split it at, though %s", candidate.range_id, candidate.reason)
+                if candidate.kind is not SplitKind.TABLE:
+                    log.info("range %d: no key to split it at, though %s", candidate.range_id, candidate.reason)
                 return
             what = f"range {candidate.range_id}: split by {candidate.kind.value} at {key.hex()}: {candidate.reason}"
             try:

@@ -38,6 +38,8 @@ DIVIDED_COMMIT = 8
 """A commit with writes on both sides of the key counts as so many requests: all replicas lay and resolve intents, and keep a record."""
 SHORT_ROWS = 100
 """A scan with at most this row limit counts as a read of its first key."""
+SMALL_WRITE_KEYS = 64
+"""A request that writes more keys is part of a load."""
 
 
 class SampledRequest(NamedTuple):
@@ -45,6 +47,8 @@ class SampledRequest(NamedTuple):
 
     span: Span
     written: Span | None = None
+    written_keys: int = 0
+    """Counts intents too."""
 
 
 Parts: TypeAlias = Sequence[SampledRequest]
@@ -78,7 +82,11 @@ class KeySample:
             self._parts.append(_of_commit(request))
         elif isinstance(request, CommitPart) and request.writes:
             written = _of_keys([write.key for write in request.writes])
-            self._parts.append(SampledRequest(written, written))
+            self._parts.append(SampledRequest(written, written, len(request.writes)))
+        elif isinstance(request, PrewriteRequest):
+            self._parts.append(SampledRequest(_of_keys(request.keys), None, len(request.keys)))
+        elif isinstance(request, StageRequest):
+            self._parts.append(SampledRequest(_of_keys((request.meta.anchor, *request.laid)), None, len(request.laid)))
         elif (span_of := _SPANS.get(type(request))) is not None:
             self._parts.append(SampledRequest(span_of(request)))
 
@@ -97,6 +105,10 @@ class KeySample:
         self._wait -= 1
         if self._wait <= 0:
             self.note(ReadRequest(SYSTEM_RANGE, tuple(keys), None))
+
+    def small_writes(self) -> list[SampledRequest]:
+        """Return the requests that write a few keys."""
+        return [part for part in self._parts if 0 < part.written_keys <= SMALL_WRITE_KEYS]
 
     def left_part(self, key: bytes) -> float:
         """Return the part of the load that lies left of a key.  Requests across it count half."""
@@ -153,18 +165,14 @@ def _of_keys(keys: Sequence[bytes]) -> Span:
     return Span(keys[0], key_after(keys[0])) if len(keys) == 1 else Span(min(keys), key_after(max(keys)))
 
 
-def _of_read(request: ReadRequest | LockedReadRequest | PrewriteRequest) -> Span:
+def _of_read(request: ReadRequest | LockedReadRequest) -> Span:
     return _of_keys(request.keys)
 
 
 def _of_commit(request: CommitRequest) -> SampledRequest:
     written = _of_keys([write.key for write in request.writes])
     spans = (written, *request.reads)
-    return SampledRequest(Span(min([span.start for span in spans]), max([span.end for span in spans])), written)
-
-
-def _of_stage(request: StageRequest) -> Span:
-    return _of_keys((request.meta.anchor, *request.laid))
+    return SampledRequest(Span(min([span.start for span in spans]), max([span.end for span in spans])), written, len(request.writes))
 
 
 def _of_vouch(request: VouchRequest) -> Span:
@@ -181,8 +189,6 @@ def _of_scan(request: ScanRequest) -> Span:
 _SPANS: dict[type, Callable[[Any], Span]] = {
     ReadRequest: _of_read,
     LockedReadRequest: _of_read,
-    PrewriteRequest: _of_read,
-    StageRequest: _of_stage,
     ScanRequest: _of_scan,
     VouchRequest: _of_vouch,
 }

@@ -14,7 +14,8 @@ from collections.abc import Mapping
 import msgspec
 
 from dsdb.sql.ports.placement_constraints import Constraints, PlacedKind
-from dsdb.storage.keys import Span, point_span, table_prefix
+from dsdb.storage.errors import KeyFormatError
+from dsdb.storage.keys import TABLE_PREFIX, Span, decode_id, point_span, table_prefix
 
 CLUSTER_TABLE = 0
 """Stands for the cluster in place of a table id.  Table ids begin at 1."""
@@ -22,6 +23,8 @@ MAX_BYTES = 64 << 20
 LOAD_REQUESTS = 1000
 """Requests per second: a fifth of what a node on one processor serves."""
 LOAD_BYTES = 16 << 20
+LARGE_TABLE_PART = 16
+"""A table is large if it fills one part in so many of a range: some 100,000 narrow rows."""
 
 
 class RangeSettings(msgspec.Struct, frozen=True, kw_only=True):
@@ -32,6 +35,11 @@ class RangeSettings(msgspec.Struct, frozen=True, kw_only=True):
     """Requests per second."""
     load_bytes: int = LOAD_BYTES
     """Bytes read and written per second."""
+
+    @property
+    def large_table_bytes(self) -> int:
+        """Return the size from which a table is split from its busy neighbours (`large_tables`); 0 if none is."""
+        return min(self.max_bytes, MAX_BYTES) // LARGE_TABLE_PART
 
     @property
     def has_own_load_limits(self) -> bool:
@@ -80,6 +88,26 @@ class StoredSettings(msgspec.Struct, frozen=True, kw_only=True):
 def table_span(database_id: int, table_id: int) -> Span:
     """Return the span of all keys of a table.  Both of its bounds are table prefixes."""
     return Span(table_prefix(database_id, table_id), table_prefix(database_id, table_id + 1))
+
+
+def database_span(database_id: int) -> Span:
+    """Return the same for a database."""
+    return Span(table_prefix(database_id, 0), table_prefix(database_id + 1, 0))
+
+
+def table_of(key: bytes) -> Span | None:
+    """Return the span of the table that a key belongs to or begins, if any."""
+    try:
+        database_id, offset = decode_id(key, len(TABLE_PREFIX))
+        table = table_span(database_id, decode_id(key, offset)[0])
+    except KeyFormatError:
+        return None
+    return table if table.contains(key) else None
+
+
+def database_of(key: bytes) -> Span | None:
+    """Return the span of that table's database."""
+    return None if table_of(key) is None else database_span(decode_id(key, len(TABLE_PREFIX))[0])
 
 
 class SplitLimits:

@@ -59,6 +59,15 @@ async def count_bytes(snapshot: EngineSnapshot, span: Span, *, is_over: Callable
     return total
 
 
+async def has_bytes(snapshot: EngineSnapshot, span: Span, count: int) -> bool:
+    """Return whether a span has at least `count` bytes, and read no more than these.  A checkpoint follows every slice."""
+    sizes = _sizes(snapshot, span)
+    while count > 0 and (size := next(sizes, None)) is not None:
+        count -= size
+        await turn()
+    return count <= 0
+
+
 def _sizes(snapshot: EngineSnapshot, span: Span) -> Iterator[int]:
     yield from measure.sizes(SnapshotBlocks(snapshot), span)
     for keys, values in snapshot.scan(Family.DELTA, span.start, span.end, chunk_rows=SLICE_ROWS):

@@ -1,7 +1,8 @@
-"""Measure the load of a store's ranges, and find ranges to split because they are too busy or too large.
+"""Measure the load of a store's ranges, and find ranges to split because they are too busy, too large, or shared with a large table.
 
     request ─▶ replica.requests, read_bytes ─ once a second, or every CALM_S ─▶ RangeLoad: averages ─▶ reports, SHOW RANGES
                                                                ├─ above half of its limit ─▶ KeySample
+                                                               ├─ may share a large table ─▶ KeySample ─ `large_tables` ─▶ SplitCandidate
                                                                └─ hot for LOAD_SUSTAINED_S, or too large ─▶ SplitCandidate
 
 Only leaseholders suggest splits.  Their measurements need not survive: a new leaseholder soon has its own.
@@ -11,6 +12,7 @@ Invariants:
 - A range far below its limits is visited only every CALM_S, so very many of them may be in use.
 - Keys are sampled only for ranges that are in use and led here.
 - After a split both sides have a cooldown, and so does a range without a useful split key.  So ranges are not split into ever smaller ones.
+  Splits at the bounds of large tables need no cooldown, because a table has only two.
 - Load splits a range only if the load can move: to other replicas, or to other processes of the machine.
 """
 
@@ -26,8 +28,9 @@ from dsdb.storage.engine.port import EngineSnapshot
 from dsdb.storage.errors import StorageError
 from dsdb.storage.keys import Span
 from dsdb.store.load.key_sample import KeySample
+from dsdb.store.load.large_tables import WRITES_MIN, LargeTables, find_large, is_of_one_table
 from dsdb.store.load.load_averages import LONE_BYTES_MAX, Counters, RangeLoad
-from dsdb.store.load.range_settings import RangeSettings, SplitLimits
+from dsdb.store.load.range_settings import SplitLimits
 from dsdb.store.load.range_size import find_middle, has_rows, stored_key_from
 from dsdb.store.replica.replica import Replica
 from dsdb.store.reports.cold_ranges import ColdRanges
@@ -61,6 +64,7 @@ class SplitKind(enum.Enum):
 
     SIZE = "size"
     LOAD = "load"
+    TABLE = "table"
 
 
 class SplitCandidate(msgspec.Struct, frozen=True, kw_only=True):
@@ -85,6 +89,8 @@ class LoadMonitor:
         """Other ranges in use, and when to visit them next, ascending."""
         self._large: set[RangeId] = set()
         """Ranges that were too large at the last look."""
+        self._shared: dict[RangeId, LargeTables | None] = {}
+        """Ranges in use and led here that may have a large table beside others, with their last measurement."""
         self._resting: dict[RangeId, float] = {}
         """Ranges that must not be split yet, and until when."""
         self._looked_at = context.clock.now()
@@ -172,13 +178,21 @@ class LoadMonitor:
             return
         if not load.age(_counters(replica), now):
             self._forget_load(range_id)
+            self._shared.pop(range_id, None)
             replica.clear_load()
             return
         if is_led and (len(replica.descriptor.voters) > 1 or self._context.config.machine_processes >= PROCESSES_LEAST):
             load.note_heat(settings, seconds)
-            self._keep_sample(replica, load, settings)
+            is_warm = load.heat(settings) >= SAMPLED
         else:
-            load.hot_s = 0.0
+            load.hot_s, is_warm = 0.0, False
+        if is_led and 0 < settings.large_table_bytes <= replica.machine.applied.size_bytes and not is_of_one_table(replica.descriptor.span):
+            self._shared.setdefault(range_id)
+        else:
+            self._shared.pop(range_id, None)
+        if is_warm or range_id in self._shared:
+            self._keep_sample(replica, load)
+        else:
             replica.sample = None
         if load.heat(settings) >= CALM:
             self._mark_busy(range_id)
@@ -186,10 +200,7 @@ class LoadMonitor:
             self._forget_load(range_id)
             self._calm[range_id] = now + CALM_S
 
-    def _keep_sample(self, replica: Replica, load: RangeLoad, settings: RangeSettings) -> None:
-        if load.heat(settings) < SAMPLED:
-            replica.sample = None
-            return
+    def _keep_sample(self, replica: Replica, load: RangeLoad) -> None:
         if replica.sample is None:
             replica.sample = KeySample(self._context.chance)
         replica.sample.pace(load.recent[0])
@@ -205,6 +216,7 @@ class LoadMonitor:
     def _forget(self, range_id: RangeId) -> None:
         self._forget_load(range_id)
         self._large.discard(range_id)
+        self._shared.pop(range_id, None)
         self._resting.pop(range_id, None)
 
     # ---- Split candidates ----
@@ -214,7 +226,7 @@ class LoadMonitor:
         now = self._context.clock.now()
         self._resting = {range_id: until for range_id, until in self._resting.items() if until > now}
         found = []
-        for range_id in sorted(self._large):
+        for range_id in sorted(self._large.difference(self._resting)):
             replica = self._ready(range_id, now)
             if replica is None:
                 continue
@@ -222,7 +234,7 @@ class LoadMonitor:
             # A range that was just split is still listed until it is measured again.
             if size > limit:
                 found.append(SplitCandidate(range_id=range_id, kind=SplitKind.SIZE, reason=f"it has {size} bytes, more than {limit}"))
-        for range_id in sorted(self._busy):
+        for range_id in sorted(self._busy.difference(self._resting)):
             replica = self._ready(range_id, now)
             if replica is None or replica.load is None or replica.load.hot_s < LOAD_SUSTAINED_S or range_id in self._large:
                 continue
@@ -233,12 +245,23 @@ class LoadMonitor:
                 continue
             reason = f"it serves {requests:.0f} requests and {used_bytes:.0f} bytes a second"
             found.append(SplitCandidate(range_id=range_id, kind=SplitKind.LOAD, reason=reason))
+        for range_id in sorted(self._shared):
+            replica = self._ready(range_id, now)
+            if replica is None or replica.sample is None or len(replica.sample.small_writes()) < WRITES_MIN:
+                continue
+            if (large := self._large_tables(replica)) is None or _table_bound(replica, large) is not None:
+                found.append(SplitCandidate(range_id=range_id, kind=SplitKind.TABLE, reason="busy tables share it with a large one"))
         return found
+
+    def _large_tables(self, replica: Replica) -> LargeTables | None:
+        """Return the large tables of a range; None if they must be measured."""
+        large = self._shared.get(replica.range_id)
+        return large if large is not None and large.is_current(replica.descriptor.span, replica.machine.applied.size_bytes) else None
 
     def _ready(self, range_id: RangeId, now: float) -> Replica | None:
         """Return the replica if its range may be split now."""
         replica = self._replicas.get(range_id)
-        if replica is None or range_id in self._resting or not replica.holds_lease(now):
+        if replica is None or not replica.holds_lease(now):
             return None
         if replica.is_changing or replica.raft.membership.is_joint or replica.low_water_term != replica.lease_term:
             return None
@@ -255,19 +278,24 @@ class LoadMonitor:
         except StorageError as error:
             self._context.on_unreadable(candidate.range_id, error)
             key = None
-        if key is None:
+        if key is None and candidate.kind is not SplitKind.TABLE:
             self.start_cooldown(candidate.range_id, VAIN_REST_S)
         return key
 
     async def _look_for_key(self, replica: Replica, kind: SplitKind, snapshot: EngineSnapshot) -> bytes | None:
-        span = replica.descriptor.span
-        key = None
-        if kind is SplitKind.SIZE:
-            size_bytes, limit = replica.machine.applied.size_bytes, self._limits.of(span).max_bytes
-            laid = [(block.span, block.size_bytes) for block in replica.machine.provisional.overlapping(span)]
+        span, size_bytes = replica.descriptor.span, replica.machine.applied.size_bytes
+        settings, key = self._limits.of(span), None
+        laid = [(block.span, block.size_bytes) for block in replica.machine.provisional.overlapping(span)]
+        if kind is SplitKind.TABLE:
+            if (large := self._large_tables(replica)) is None:
+                large = LargeTables(await find_large(snapshot, span, laid, settings.large_table_bytes), span, size_bytes)
+            if replica.range_id in self._shared:
+                self._shared[replica.range_id] = large
+                key = _table_bound(replica, large)
+        elif kind is SplitKind.SIZE:
             middle = await find_middle(snapshot, span, size_bytes=size_bytes, laid=laid)
             # The counted size is exact; the replica's is an estimate.
-            if middle is not None and middle.total_bytes > limit:
+            if middle is not None and middle.total_bytes > settings.max_bytes:
                 key = middle.key
         elif replica.sample is not None:
             key = replica.sample.split_key(span, lambda from_key: stored_key_from(snapshot, Span(from_key, span.end)))
@@ -297,6 +325,12 @@ class LoadMonitor:
             # Ranges that are still too large are split again at once.
             if side.range_id not in self._large:
                 self.start_cooldown(side.range_id, REST_S)
+
+
+def _table_bound(replica: Replica, large: LargeTables) -> bytes | None:
+    """Return the bound of a large table at which a range should and can be split now."""
+    keys = large.split_keys([] if replica.sample is None else replica.sample.small_writes(), replica.machine.provisional)
+    return next((key for key in keys if not replica.locks.has_packs_in(Span(key, large.span.end))), None)
 
 
 def _counters(replica: Replica) -> Counters:
