@@ -9,6 +9,7 @@ Invariants:
 - A merged range stays far below the size at which it would be split, and its left part has little load.  So ranges are not merged and split
   in turns.
 - Two ranges merge only if the same settings and placement hold for both, and no table between them has a placement.
+- A bound between tables stays if either range may have a large table (`dsdb.store.load.large_tables`).
 - A node merges one range at a time.  A range that cannot be merged rests before the next try, longer each time.
 """
 
@@ -24,15 +25,15 @@ from dsdb.coordinator.merge_protocol import RangeMerges
 from dsdb.coordinator.placement import Placements
 from dsdb.env.beats import sleep_to_beat
 from dsdb.kv.descriptor import RangeDescriptor
-from dsdb.kv.errors import KvError, sentence
+from dsdb.kv.errors import KvError, Unavailable, sentence
 from dsdb.kv.ids import RangeId
 from dsdb.kv.requests import DescribeReply, DescribeRequest
 from dsdb.ranges import Router
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.cluster import RefusedError
 from dsdb.sql.ports.transactions import PortError
-from dsdb.storage.keys import SYSTEM_END, meta_key
-from dsdb.store.load.range_settings import SplitLimits
+from dsdb.storage.keys import SYSTEM_END, Span, meta_key
+from dsdb.store.load.range_settings import SplitLimits, table_of
 from dsdb.store.range_changes.merge import CONTENTS_BYTES_MAX
 from dsdb.store.reports.cold_ranges import ColdRange
 from dsdb.txn import TransactionFactory
@@ -60,12 +61,14 @@ class Merger:
         self,
         *,
         find_cold: Callable[[], Awaitable[list[ColdRange]]],
+        are_held_alike: Callable[[Span, Span], Awaitable[bool]],
         merges: RangeMerges,
         router: Router,
         transactions: TransactionFactory,
         events: EventSink,
     ) -> None:
-        """find_cold: returns the ranges led here that have rested for long enough."""
+        """find_cold: returns the ranges led here that have rested for long enough.  are_held_alike: see `dsdb.jobs.version_holds`."""
+        self._are_held_alike = are_held_alike
         self._find_cold = find_cold
         self._merges = merges
         self._router = router
@@ -114,7 +117,7 @@ class Merger:
         if right.start_key <= SYSTEM_END:
             return False
         reply = await self._describe_left(right.start_key)
-        if reply is None or not _fit(reply, cold, limits, placements):
+        if reply is None or not _fit(reply, cold, limits, placements) or not await self._are_held_alike(reply.descriptor.span, right.span):
             return False
         left = reply.descriptor
         await self._merges.merge(left, right)
@@ -161,6 +164,8 @@ class Merger:
         placements = await self._placements.resolve(await read_range_settings(self._router))
         if placements.of(left.descriptor) != placements.of(right):
             raise RefusedError(f"range {right.range_id} has another placement than the range before it")
+        if not await self._are_held_alike(left.descriptor.span, right.span):
+            raise KvError(Unavailable("a transaction in another database, or at a silent node, may need the old versions of one of them"))
         merged = await self._merges.merge(left.descriptor, right)
         self._events.record("merge", merged.range_id, f"range {merged.range_id}: merged with range {right.range_id} on request")
         return True
@@ -170,7 +175,9 @@ def _fit(left: DescribeReply, right: ColdRange, limits: SplitLimits, placements:
     """Say whether two neighbours may be one range."""
     first, second = left.descriptor, right.descriptor
     both = msgspec.structs.replace(first, end_key=second.end_key)
-    settings = limits.of(both.span)
+    settings, table = limits.of(both.span), table_of(second.start_key)
+    if 0 < settings.large_table_bytes <= max(left.size_bytes, right.size_bytes) and table is not None and table.start == second.start_key:
+        return False
     is_small = not settings.max_bytes or left.size_bytes + right.size_bytes <= SIZE_PART * settings.max_bytes
     is_calm = not settings.load_requests or (left.requests_per_s or 0.0) <= LOAD_PART * settings.load_requests
     is_same = limits.of(first.span) == limits.of(second.span) == settings and placements.of(first) == placements.of(second)

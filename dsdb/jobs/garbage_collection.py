@@ -3,13 +3,14 @@
     every INTERVAL_S, on each node: ranges led here with enough writes below the threshold ─▶ CollectGarbage
 
 Invariants:
-- `version_holds` chooses the threshold.
+- `version_holds` chooses the threshold.  A range has only one, so a database that holds it back is split from the data of others.
 - A range without writes costs nothing.  Under steady writes a range is collected once in `version_age`; a burst as soon as it is that old.
 - Writes from before a restart or a split count too (`dsdb.store.reports.old_versions`).
 """
 
 import logging
 import math
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import NoReturn, Protocol
 
@@ -17,12 +18,13 @@ import trio
 
 from dsdb.env import Clock
 from dsdb.env.tasks import BackgroundTasks
-from dsdb.jobs.version_holds import VersionHolds
+from dsdb.jobs.version_holds import Thresholds, VersionHolds
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import RangeId
 from dsdb.kv.requests import CollectGarbageReply, CollectGarbageRequest, Reply, Request
 from dsdb.oracle import OracleClient
 from dsdb.scheduler import turn
+from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.timestamp import Timestamp, from_milliseconds
 from dsdb.store.reports.old_versions import OldVersions
@@ -36,7 +38,7 @@ WRITES_MIN = 1_000
 count several times."""
 MARKS_MAX = 64
 """Times at which the writes of a range are remembered.  Above this, every second one is forgotten."""
-EXPECTED = (KvError, PortError)
+EXPECTED = (KvError, PortError, SqlError)
 """Errors that the next check retries."""
 
 
@@ -88,11 +90,14 @@ class VersionCollector:
         oracle: OracleClient,
         clock: Clock,
         holds: VersionHolds,
+        split: Callable[[Sequence[bytes]], Awaitable[None]] | None = None,
         interval_s: float = INTERVAL_S,
         writes_min: int = WRITES_MIN,
         tasks: BackgroundTasks | None = None,
     ) -> None:
+        """split: splits ranges at keys; raises PortError, SqlError."""
         self._holds = holds
+        self._split = split
         self._tasks = tasks or BackgroundTasks(clock)
         self._store = store
         self._oracle = oracle
@@ -115,10 +120,15 @@ class VersionCollector:
         if not due:
             return
         began, now = self._clock.now(), await self._oracle.fresh()
-        threshold = await self._holds.threshold(now)
-        # Versions that are held back are collected later, even if no more writes come.
-        aged_at = began - (now - threshold) / from_milliseconds(1000)
+        thresholds = await self._holds.thresholds(now)
         for range_id in due:
+            if thresholds.held:
+                await self._tasks.attempt(
+                    "old versions", f"bounds of range {range_id}", self._split_held, range_id, thresholds, expected=EXPECTED
+                )
+            threshold = thresholds.of(self._store.old_versions.span_of(range_id))
+            # Versions that are held back are collected later, even if no more writes come.
+            aged_at = began - (now - threshold) / from_milliseconds(1000)
             if self._is_due(range_id, aged_at):
                 collect = partial(self._collect, range_id, threshold, aged_at)
                 await self._tasks.attempt("old versions", f"range {range_id}", collect, expected=EXPECTED)
@@ -146,6 +156,11 @@ class VersionCollector:
         if aged < self._writes_min and progress.weight is None:
             progress.weight = self._store.old_versions.row_kilobytes(range_id)
         return aged * (progress.weight or 1) >= self._writes_min
+
+    async def _split_held(self, range_id: RangeId, thresholds: Thresholds) -> None:
+        if self._split is not None and (keys := await self._store.old_versions.bounds_beside_data(range_id, sorted(thresholds.held))):
+            log.info("range %d is split, because a transaction holds the old versions of one of its databases", range_id)
+            await self._split(keys)
 
     async def _collect(self, range_id: RangeId, threshold: Timestamp, aged_at: float) -> None:
         reply = await self._store.serve(CollectGarbageRequest(range_id, threshold))

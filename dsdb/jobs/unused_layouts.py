@@ -63,7 +63,9 @@ class UnusedLayouts:
     async def remove_from(self, table: TableDescriptor, catalogs: CatalogLeases) -> None:
         """Search a table, and remove its unused layouts.  Raises KvError, PortError, SqlError."""
         began, now = self._clock.now(), await self._transactions.begin().read_timestamp()
-        threshold = await self._holds.threshold(now)
+        threshold, held = await self._holds.thresholds(now)
+        if held:
+            return  # the table's ranges may have different thresholds
         then = await read_table(self._transactions.begin(read_ts=threshold), table.table_id)
         if then is None or then.pending or len(retired := _retired(then, table)) < LAYOUTS_MIN:
             return

@@ -163,7 +163,7 @@ class Activity:
         self._directory = directory
         self._peers = peers
         self._silent_since: dict[NodeId, float] = {}
-        """Nodes that did not answer the last `oldest_read`, and since when they have answered none."""
+        """Nodes that did not answer the last `oldest_reads`, and since when they have answered none."""
 
     async def serve(self, request: ActivityRequest) -> ActivityReply:
         """Return the rows of this node."""
@@ -343,8 +343,8 @@ class Activity:
         except RpcError as error:
             raise RangeUnavailableError(f"node {node_id} did not answer: {error}") from error
 
-    async def oldest_read(self) -> Timestamp:
-        """Return the lowest read timestamp of all open transactions, MAX_TIMESTAMP without one.
+    async def oldest_reads(self) -> dict[int | None, Timestamp]:
+        """Return the lowest read timestamp of the open transactions by the id of their database; under None those that may read any.
 
         A node that is slow, paused or briefly cut off may have any transaction.  So the result is MIN_TIMESTAMP while a silent node is
         connected, and for SILENT_READER_S after it first failed to answer here.
@@ -353,9 +353,12 @@ class Activity:
         now, silent = self._clock.now(), {entry.node_id for entry in self._directory.entries()} - replies.keys() - self._directory.given_up
         self._silent_since = {node_id: self._silent_since.get(node_id, now) for node_id in sorted(silent)}
         if any(self._peers.is_connected(node_id) or now - since < SILENT_READER_S for node_id, since in self._silent_since.items()):
-            return MIN_TIMESTAMP
-        rows = [row for reply in replies.values() for row in reply.transactions]
-        return min([ts for row in rows for ts in (row.read_timestamp, *row.snapshots) if ts is not None], default=MAX_TIMESTAMP)
+            return {None: MIN_TIMESTAMP}
+        oldest: dict[int | None, Timestamp] = {}
+        for row in [row for reply in replies.values() for row in reply.transactions]:
+            held = [ts for ts in (row.read_timestamp, *row.snapshots) if ts is not None]
+            oldest[row.database_id] = min([*held, oldest.get(row.database_id, MAX_TIMESTAMP)])
+        return oldest
 
     async def locks(self) -> tuple[list[LockInfo], list[str]]:
         """Return the row locks of all ranges, by key, and a sentence for each gap."""

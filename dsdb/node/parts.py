@@ -251,7 +251,7 @@ class NodeParts:
             dead_after_s=self._config.dead_after_s,
             tasks=self.tasks,
         )
-        self.version_holds = VersionHolds(self.transactions.begin, lambda: self.activity.oldest_read())
+        self.version_holds = VersionHolds(self.transactions.begin, lambda: self.activity.oldest_reads())
         self.cleanup = Cleanup(
             router=self.router,
             transactions=self.transactions,
@@ -271,6 +271,7 @@ class NodeParts:
             oracle=self.oracle,
             clock=self._clock,
             holds=self.version_holds,
+            split=lambda keys: self.bounds.splits.split_without_event(keys),
             tasks=self.tasks,
         )
         self.duplicates = DuplicateSearch(self.peers, self._peers_at)
@@ -413,7 +414,9 @@ class NodeParts:
         self.descriptions = RangeDescriptions(
             node_id=self.identity.node_id, store=self.store, directory=self.directory, peers=self.peers, is_live=self.is_live
         )
-        self.bounds = RangeBounds(self.store, self.router, self.transactions, self.meta, self.events, self.tasks, self.coordinator.wake)
+        self.bounds = RangeBounds(
+            self.store, self.router, self.transactions, self.meta, self.events, self.tasks, self.coordinator.wake, self.version_holds
+        )
         self.cluster = NodeClusterView(
             router=self.router,
             gatherer=self.gatherer,

@@ -113,6 +113,11 @@ class SessionServer:
         found = [session.describe(self.node_id, now_us) for session in (self._sessions if among is None else among)]
         return [info for info in found if info is not None]
 
+    def oldest_transaction_s(self, now_us: int) -> float:
+        """Return the age of the oldest open transaction, or 0.  Any thread may call this."""
+        began = [transaction.now for session in list(self._sessions) if (transaction := session.state.transaction) is not None]
+        return (now_us - min([now_us, *began])) / 1e6
+
     def describe(self, now_us: int, among: Iterable[Session] | None = None) -> list[SessionInfo]:
         """Return some sessions, by default all.  now_us: the wall clock."""
         return [session.info(self.node_id, now_us) for session in (self._sessions if among is None else among)]

@@ -324,6 +324,7 @@ class Session:
             bytes=0 if done is None else done.bytes,
             user=self.state.login_user,
             snapshots=() if transaction is None else transaction.snapshots,
+            database_id=None if transaction is None else transaction.only_database_id(self.state.database),
         )
 
     # Called by the connection.

@@ -364,6 +364,8 @@ class OpenTransactionInfo(msgspec.Struct, frozen=True, kw_only=True):
     user: str = ""
     snapshots: tuple[Timestamp, ...] = ()
     """Timestamps of the snapshots that others may import from it."""
+    database_id: int | None = None
+    """The only database whose rows it can read; None if it may read any."""
 
 
 class AuditEvent(msgspec.Struct, frozen=True, array_like=True):

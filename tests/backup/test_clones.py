@@ -139,7 +139,7 @@ def test_a_failed_clone_leaves_only_garbage(node: Connection, monkeypatch: pytes
         txn = self._services.begin()
         [listed] = await all_listed(txn)
         seen.extend(listed.indexes)
-        assert await VersionHolds(self._services.begin, oldest_read=None).oldest_of_jobs() == self._past.read_ts
+        assert await VersionHolds(self._services.begin, oldest_reads=None).oldest_of_jobs() == self._past.read_ts
         if fault == "full disk":
             raise DiskFullError("the disk is full")
         discard(txn, listed)

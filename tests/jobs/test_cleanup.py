@@ -33,7 +33,7 @@ def stored_rows(engine: MemoryEngine) -> int:
 
 
 def holds_of(parts: NodeParts, age_s: float) -> VersionHolds:
-    return VersionHolds(parts.transactions.begin, parts.activity.oldest_read, age_s=age_s)
+    return VersionHolds(parts.transactions.begin, parts.activity.oldest_reads, age_s=age_s)
 
 
 async def clean(node: Node, *, is_leader: bool = True, temporary_schemas: Sequence[int | None] = ()) -> None:

@@ -19,6 +19,7 @@ from dsdb.coordinator.merge_protocol import RangeMerges
 from dsdb.coordinator.merger import Merger
 from dsdb.coordinator.splitter import Splitter
 from dsdb.env.tasks import BackgroundTasks
+from dsdb.jobs import VersionHolds
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import InvalidRequest, KvError, RangeKeyMismatch, sentence
 from dsdb.kv.ids import RangeId
@@ -163,6 +164,7 @@ class RangeBounds:
         events: EventSink,
         tasks: BackgroundTasks,
         wake_coordinator: Callable[[], None],
+        holds: VersionHolds,
     ) -> None:
         self.splits = RangeSplits(router=router, transactions=transactions, meta=meta, wake_coordinator=wake_coordinator, events=events)
         split = self.splits.split_without_event
@@ -174,6 +176,7 @@ class RangeBounds:
         )
         self.merger = Merger(
             find_cold=store.loads.cold_ranges.find,
+            are_held_alike=holds.are_held_alike,
             merges=self.merges,
             router=router,
             transactions=transactions,

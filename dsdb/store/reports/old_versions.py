@@ -6,6 +6,7 @@ Invariants:
 - An estimate reads the directory of a range's blocks, and the beginning of its delta: some milliseconds.
 """
 
+from collections.abc import Sequence
 from itertools import islice
 from typing import NamedTuple
 
@@ -13,8 +14,11 @@ from dsdb.kv.ids import RangeId
 from dsdb.large_imports import deferrable_imports
 from dsdb.storage.engine.port import Family
 from dsdb.storage.errors import CorruptionError
+from dsdb.storage.keys import EVERYTHING, Span
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import INTENT, SUFFIX_BYTES, suffix_ts
+from dsdb.store.load.large_tables import sides_of
+from dsdb.store.load.range_size import has_bytes
 from dsdb.store.replica.replica import Replica
 from dsdb.store.shared.context import StoreContext
 
@@ -79,6 +83,23 @@ class OldVersions:
             raise self._context.on_unreadable(range_id, error) from error
         sizes = [*map(len, values), *large.values(), *(entry.stored_bytes // (entry.rows + entry.history_rows) for entry in entries)]
         return max(max(sizes, default=0) >> 10, 1)
+
+    def span_of(self, range_id: RangeId) -> Span:
+        """Return the span of a range; all keys if it is not led here any more."""
+        replica = self._leaseholders.get(range_id)
+        return EVERYTHING if replica is None else replica.descriptor.span
+
+    async def bounds_beside_data(self, range_id: RangeId, databases: Sequence[Span]) -> list[bytes]:
+        """Return the bounds of some databases beyond which a range has data that are worth collecting.  Raises KvError."""
+        if (replica := self._large(range_id)) is None:
+            return []
+        span = replica.descriptor.span
+        sides = [side for database in databases if database.overlaps(span) for side in sides_of(database, span)]
+        try:
+            with self._context.snapshot() as snapshot:
+                return [key for key, side in sides if await has_bytes(snapshot, side, RANGE_BYTES_MIN)]
+        except CorruptionError as error:
+            raise self._context.on_unreadable(range_id, error) from error
 
     def _large(self, range_id: RangeId) -> Replica | None:
         replica = self._leaseholders.get(range_id)

@@ -100,7 +100,7 @@ def test_a_schema_change_holds_the_versions_that_it_compares(monkeypatch: pytest
 
         async def threshold() -> Timestamp:
             await trio.sleep(10)
-            holds = VersionHolds(parts.transactions.begin, parts.activity.oldest_read, age_s=5)
+            holds = VersionHolds(parts.transactions.begin, parts.activity.oldest_reads, age_s=5)
             return await holds.threshold(await parts.oracle.fresh())
 
         async def slow_sums(*arguments: Any, **options: Any) -> Any:
