@@ -167,6 +167,8 @@ class StoreConfig(msgspec.Struct, frozen=True, kw_only=True):
     """Least versions for which a block is written or rewritten."""
     fold_rest_versions: int = 64
     """The same for a range at rest."""
+    fold_bytes_min: int = 4 << 20
+    """Fewer versions are enough if they have so many bytes."""
     fold_batch_versions: int = 4_096
     """Versions folded in one batch: about 5 ms of the loop's time, with the block that they go into."""
     fold_block_rows: int = 16_384

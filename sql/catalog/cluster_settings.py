@@ -150,6 +150,15 @@ CLUSTER_SETTINGS = {
             description="Part of the time for which a busy store folds old rows into columnar blocks, at most; 0: never.",
         ),
         ClusterSetting(
+            name="row_pages",
+            kind=SettingKind.WORD,
+            words=("off", "on_demand", "ahead"),
+            default=2,
+            least=0,
+            most=2,
+            description="Which blocks get a copy by row: none, those whose reads by key miss the cache, or all wide ones too.",
+        ),
+        ClusterSetting(
             name="idle_in_transaction_session_timeout",
             kind=SettingKind.DURATION,
             default=0.0,

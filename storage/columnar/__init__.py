@@ -10,7 +10,8 @@ The newest folded version of a key is its *current row* in the block, unless it 
 in the past may need, are the block's *history*.  It is stored as one value, which only such reads load.  So a read of the present sees all
 current rows of a block, except those that the delta replaces.
 
-Large chunks are divided into `pages`.  New rows with scattered keys join a block as sorted `runs`.
+Large chunks are divided into `pages`.  New rows with scattered keys join a block as sorted `runs`.  A run may also have a copy by
+row, for reads by key (`row_pages`).
 
 Invariants:
 - Blocks of a store do not overlap, and belong to one index each.  Every key is in its block's [first key, last key].

@@ -7,14 +7,14 @@ Invariants:
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Container, Iterator, Sequence
-from itertools import compress
+from itertools import compress, filterfalse
 
 import numpy as np
 import numpy.typing as npt
 
 from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block import Blocks
-from dsdb.storage.columnar.format.directory_entry import BlockEntry
+from dsdb.storage.columnar.format.directory_entry import BlockEntry, RowPageIndex
 from dsdb.storage.columnar.format.key_run import Places, WantedKeys
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
@@ -41,6 +41,8 @@ from dsdb.storage.versions import (
 
 FEW_KEYS = 40
 """Up to this number of keys, searching each is faster than one search for all."""
+ROW_PAGES_AT_ONCE = 256
+"""Row pages that a read loads together: about 4 MiB."""
 PERHAPS_DELETED = Newest(MIN_TIMESTAMP, None)
 """Stands for a key without a row whose tombstone, if it has one, is too old to matter.  Finding it would load the history of a block."""
 
@@ -129,16 +131,31 @@ def newest(blocks: Blocks, keys: Sequence[bytes], since: Timestamp = MIN_TIMESTA
 def _in_blocks(blocks: Blocks, keys: Sequence[bytes], ts: Timestamp, since: Timestamp) -> dict[bytes, Newest]:
     """Return the newest versions at or below `ts` that ascending keys have in blocks.  since: as for `newest`, and not above `ts`."""
     found: dict[bytes, Newest] = {}
+    by_block: list[tuple[BlockEntry, Sequence[bytes]]] = []
     at = 0
     while at < len(keys) and (entry := blocks.entry_at(keys[at])) is not None:
         begin, at = bisect_left(keys, entry.first_key, at), bisect_right(keys, entry.last_key, at)
-        own = keys[begin:at]
-        for run, places, rows in matches(blocks, entry, own) if own else ():
-            versions = _versions(blocks, run, rows)
-            if ts < run.max_ts:
-                is_seen = [version <= ts for version in versions]
-                places, rows, versions = [*compress(places, is_seen)], [*compress(rows, is_seen)], [*compress(versions, is_seen)]
-            found.update(zip(map(own.__getitem__, places), map(Newest, versions, blocks.row_values(run, rows))))
+        if begin < at:
+            by_block.append((entry, keys[begin:at]))
+    # The first run of a block has most of its rows, so all first runs are searched together, then all second ones, and so on.
+    pending, number = by_block, 0
+    while pending:
+        copied, with_more_runs = [], []
+        for entry, own in pending:
+            run = entry.runs[number] if entry.runs else entry
+            if run.row_pages is not None:
+                copied.append((run, run.row_pages, own))
+            elif run.rows:
+                _add_from_columns(blocks, run, own, ts, found)
+            if number + 1 < len(entry.runs):
+                with_more_runs.append((entry, own))
+        if copied:
+            _add_from_row_pages(blocks, copied, ts, found)
+        pending, number = [], number + 1
+        for entry, own in with_more_runs:
+            if rest := [*filterfalse(found.__contains__, own)]:
+                pending.append((entry, rest))
+    for entry, own in by_block:
         for key in own if entry.history_rows else ():
             if key in found:
                 continue
@@ -151,6 +168,42 @@ def _in_blocks(blocks: Blocks, keys: Sequence[bytes], ts: Timestamp, since: Time
     return found
 
 
+def _add_from_columns(blocks: Blocks, run: BlockEntry, keys: Sequence[bytes], ts: Timestamp, found: dict[bytes, Newest]) -> None:
+    """Add the current rows at or below `ts` that some keys have in a run."""
+    places, rows = _run_matches(blocks, run, keys)
+    if rows:
+        versions = _versions(blocks, run, rows)
+        if ts < run.max_ts:
+            is_seen = [version <= ts for version in versions]
+            places, rows, versions = [*compress(places, is_seen)], [*compress(rows, is_seen)], [*compress(versions, is_seen)]
+        found.update(zip(map(keys.__getitem__, places), map(Newest, versions, blocks.row_values(run, rows))))
+
+
+def _add_from_row_pages(
+    blocks: Blocks, searches: Sequence[tuple[BlockEntry, RowPageIndex, Sequence[bytes]]], ts: Timestamp, found: dict[bytes, Newest]
+) -> None:
+    """Do the same for several runs that have row pages."""
+    wanted: list[tuple[BlockEntry, int]] = []
+    keys_by_page: list[list[bytes]] = []
+    for run, index, keys in searches:
+        last = None
+        for key in keys:
+            # A key without the common prefix is in no page, so any page will do.
+            if (number := bisect_right(index.fences, key[index.shared_bytes :])) == last:
+                keys_by_page[-1].append(key)
+            else:
+                wanted.append((run, last := number))
+                keys_by_page.append([key])
+    for begin in range(0, len(wanted), ROW_PAGES_AT_ONCE):
+        some = slice(begin, begin + ROW_PAGES_AT_ONCE)
+        for (run, _), page, keys in zip(wanted[some], blocks.row_pages(wanted[some]), keys_by_page[some]):
+            endings = blocks.ended(run).numbers if run.endings else None
+            for key in keys:
+                at = bisect_right(page.keys, key) - 1
+                if page.keys[at] == key and page.versions[at] <= ts and (endings is None or not endings.item(page.first_row + at)):
+                    found[key] = Newest(page.versions[at], page.values[at])
+
+
 def matches(blocks: Blocks, entry: BlockEntry, keys: Sequence[bytes]) -> list[tuple[BlockEntry, list[int], list[int]]]:
     """Return the runs with current rows for some of the keys (ascending), each with the positions of these in `keys`, and their rows."""
     found, left = [], len(keys) if keys and keys[-1] >= entry.first_key else 0
@@ -158,17 +211,23 @@ def matches(blocks: Blocks, entry: BlockEntry, keys: Sequence[bytes]) -> list[tu
     for run in entry.each_run:
         if not left:
             break
-        if wanted is not None:
-            places, rows = [each.tolist() for each in live_matches(blocks, run, wanted)]
-        else:
-            places, rows = blocks.rows_of(run, keys)
-            if run.endings and places:
-                is_live = [not blocks.ended(run).numbers.item(row) for row in rows]
-                places, rows = [*compress(places, is_live)], [*compress(rows, is_live)]
+        places, rows = _run_matches(blocks, run, keys, wanted)
         if places:
             found.append((run, places, rows))
             left -= len(places)
     return found
+
+
+def _run_matches(blocks: Blocks, run: BlockEntry, keys: Sequence[bytes], wanted: WantedKeys | None = None) -> tuple[list[int], list[int]]:
+    """Return the positions of the keys that have current rows in a run, and these rows.  wanted: the same keys, if the caller has them."""
+    if len(keys) > FEW_KEYS:
+        places, rows = [each.tolist() for each in live_matches(blocks, run, wanted or WantedKeys(keys))]
+    else:
+        places, rows = blocks.rows_of(run, keys)
+        if run.endings and places:
+            is_live = [not blocks.ended(run).numbers.item(row) for row in rows]
+            places, rows = [*compress(places, is_live)], [*compress(rows, is_live)]
+    return places, rows
 
 
 def live_matches(blocks: Blocks, run: BlockEntry, wanted: WantedKeys) -> tuple[Places, Places]:

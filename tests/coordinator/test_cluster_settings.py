@@ -18,6 +18,7 @@ from dsdb.sql.ddl.roles.passwords import PASSWORD_CHARS_MIN
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.storage import formats
 from dsdb.storage.engine.memory import MemoryEngine
+from dsdb.store.maintenance.folding import RowPagePolicy
 from dsdb.store.reports import cold_ranges
 from dsdb.store.store_config import StoreConfig
 
@@ -33,6 +34,7 @@ def test_defaults_match_the_modules_that_use_them() -> None:
         "merge_after": 0,
         "password_chars_min": PASSWORD_CHARS_MIN,
         "rebalance_moves_max": Settings().moves_max,
+        "row_pages": RowPagePolicy.AHEAD,
         "idle_in_transaction_session_timeout": 0,
         "isolation_mode": 0,
         "statement_timeout": 0,

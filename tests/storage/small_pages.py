@@ -6,10 +6,11 @@ from unittest import mock
 
 from dsdb.storage.columnar.blocks import runs
 from dsdb.storage.columnar.folding import maintenance, merge_changes
-from dsdb.storage.columnar.format import pages
+from dsdb.storage.columnar.format import pages, row_pages
 
 SMALL_LIMITS = (
     (pages, "PAGE_BYTES", 24),
+    (row_pages, "ROW_PAGE_BYTES", 100),
     (runs, "LATER_PERCENT", range(50, 600)),
     (runs, "RUNS_MAX", 3),
     (runs, "ENDINGS_MAX", 4),

@@ -27,6 +27,7 @@ from dsdb.session import SessionServer
 from dsdb.sql.catalog.cluster_settings import CLUSTER_SETTINGS, NEW_CLUSTER_VALUES, SETTINGS_KEY, decode_settings
 from dsdb.sql.ports.transactions import RangeUnavailableError, TransactionRetryError
 from dsdb.storage.keys import KEY_MIN, point_span
+from dsdb.store.maintenance.folding import RowPagePolicy
 from dsdb.store.snapshots.throttle import REPAIR_TIMES
 from dsdb.store.store import Store
 from dsdb.txn import TransactionFactory
@@ -149,6 +150,7 @@ class ClusterSettings:
             throttle.urgent_times = 1.0 if "snapshot_bytes_per_s" in values else REPAIR_TIMES
         self._store.loads.cold_ranges.rest_s = values.get("merge_after", CLUSTER_SETTINGS["merge_after"].default)
         self._store.folding.share = values.get("fold_percent", CLUSTER_SETTINGS["fold_percent"].default) / 100
+        self._store.folding.row_pages = RowPagePolicy(int(values.get("row_pages", CLUSTER_SETTINGS["row_pages"].default)))
         self._sessions().default_settings = _session_defaults(values)
         self._version_holds.age_s = values.get("version_age", CLUSTER_SETTINGS["version_age"].default)
         self._version_holds.limit_s = values.get("version_hold", CLUSTER_SETTINGS["version_hold"].default)

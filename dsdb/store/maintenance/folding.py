@@ -8,6 +8,9 @@
 When the garbage collection threshold rises, old versions in blocks are collected in the same way.  Nothing of this is replicated.  Replicas
 differ in what they have folded, and in size, but never in the results of reads (docs/decisions/storage.md).
 
+Row pages are written in the same way too: for the runs whose reads have missed the cache, and ahead of any read for wide runs, once the
+cluster is idle or their range is at rest.  So a load does not pay for them.
+
 Invariants:
 - Only versions at or below the resolved timestamp are folded.  No transaction writes there any more, and no intent is left.
 - A batch is written only if no data of its range was removed, cut or replaced since the engine snapshot, and only while the engine has all
@@ -15,10 +18,12 @@ Invariants:
 - One write of `fold_batch_versions` versions and one block is the longest time that folding holds the event loop.
 - On a disk that is nearly full, a batch is written only if it frees at least as much as it writes.
 - Rows stay in the delta if the layout of their index is unknown, if they belong to the system range, or if their range is small.
+- Row pages are written only in a cluster whose nodes all know them, because Raft snapshots carry them.
 """
 
+import enum
 import logging
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from functools import partial
 from typing import NamedTuple, NoReturn, Protocol, TypeVar
 
@@ -29,9 +34,11 @@ from dsdb.env.disk import Offload
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId
 from dsdb.large_imports import deferrable_imports
 from dsdb.scheduler import in_turn
+from dsdb.storage import formats
 from dsdb.storage.columnar.blocks.block import SnapshotBlocks
-from dsdb.storage.columnar.caches.column_cache import ColumnCache
+from dsdb.storage.columnar.caches.column_cache import ColumnCache, is_wide
 from dsdb.storage.columnar.folding import maintenance
+from dsdb.storage.columnar.format.directory_entry import BlockEntry
 from dsdb.storage.encoding.row_codec import RowLayout
 from dsdb.storage.engine.port import Family, WriteBatch
 from dsdb.storage.errors import CorruptionError, DiskFullError, KeyFormatError, WriteStallError
@@ -46,6 +53,7 @@ from dsdb.store.store_config import StoreConfig
 with deferrable_imports():
     from dsdb.storage.columnar.folding.fold import fold
     from dsdb.storage.columnar.folding.foldable import FoldRegion, foldable
+    from dsdb.storage.columnar.folding.row_copies import add_row_pages
 
 log = logging.getLogger("dsdb.store")
 
@@ -61,12 +69,22 @@ SMALL_SWEEP_PART = 16
 """This fraction of `fold_sweep_versions` is enough to compact the delta of an idle range, and of any range while there is time for it."""
 HISTORIES_AT_ONCE = 2
 """Blocks whose old versions one batch collects."""
+COPYING_LOOKS = 4
+"""Row pages are written for at most so many times `fold_look_s` in a row, so that folds do not wait for long."""
 ROOM_RETRY_S = 30.0
 """Time for which a range is left alone after the disk had no room for one of its batches."""
 LAST_RESERVES = 0.25
 """This part of the disk's reserve remains even after a batch that frees space, because only a later compaction returns it."""
 
 T = TypeVar("T")
+
+
+class RowPagePolicy(enum.IntEnum):
+    """Which runs get row pages.  The numbers are the values of the cluster setting `row_pages`."""
+
+    OFF = 0
+    ON_DEMAND = 1
+    AHEAD = 2
 
 
 class LayoutSource(Protocol):
@@ -99,7 +117,7 @@ _Work = Callable[[SnapshotBlocks, WriteBatch, Timestamp, Timestamp], _StepResult
 class _FoldCandidate:
     """A range that may need folding."""
 
-    __slots__ = ("changed_at", "collected", "is_looked_at", "retry_at", "unswept", "writes")
+    __slots__ = ("changed_at", "collected", "is_copied", "is_looked_at", "retry_at", "unswept", "writes")
 
     def __init__(self, now: float) -> None:
         self.changed_at = now
@@ -107,6 +125,8 @@ class _FoldCandidate:
         """The replica's write counter at the last look."""
         self.is_looked_at = False
         """The range was examined since its last write."""
+        self.is_copied = False
+        """Its wide runs got row pages after that."""
         self.collected: Timestamp = MIN_TIMESTAMP
         """The threshold up to which its blocks were collected."""
         self.retry_at: float | None = None
@@ -117,6 +137,8 @@ class _FoldCandidate:
 
 def is_worth_folding(region: FoldRegion, config: StoreConfig, *, at_rest: bool) -> bool:
     """Tell whether a region has enough versions in the delta to justify rewriting its block."""
+    if region.size_bytes >= config.fold_bytes_min:
+        return True
     if not region.rows:
         return region.versions >= config.fold_versions_min
     if at_rest and 2 * region.versions >= region.rows:
@@ -136,6 +158,7 @@ class Folding:
         self.is_on = context.config.folds
         self.share = context.config.fold_share
         """Largest share of the time; 0 turns folding off.  Like `is_on`, it may change at any time."""
+        self.row_pages = RowPagePolicy.AHEAD
         self.layouts: LayoutSource = _NoLayouts()
         """Set by the node."""
         self._pending: dict[RangeId, _FoldCandidate] = {}
@@ -171,6 +194,7 @@ class Folding:
             if self.is_on and self.share > 0:
                 for range_id, at_rest in self._due():
                     await self._context.tasks.attempt("folding", f"range {range_id}", partial(self._maintain, range_id, at_rest=at_rest))
+                await self._copy_rows()
 
     # ---- Choosing ranges ----
 
@@ -218,7 +242,7 @@ class Folding:
         replica, pending = self._replicas.get(range_id), self._pending[range_id]
         if replica is None:
             return
-        pending.is_looked_at = True
+        pending.is_looked_at, pending.is_copied = True, False
         pending.writes = replica.machine.writes
         changed_at = pending.changed_at
         self._has_more, pending.retry_at = False, None
@@ -230,6 +254,7 @@ class Folding:
             await self._collect(replica, pending)
             if at_rest:
                 await self._merge_runs(replica)
+                await self._copy_wide_runs(replica, lambda: True)
         except CorruptionError as error:
             self._context.on_unreadable(range_id, error)
         if pending.retry_at is not None:
@@ -352,6 +377,62 @@ class Folding:
         )
         self.sweeps += 1
 
+    # ---- Row pages ----
+
+    def _allows(self, policy: RowPagePolicy) -> bool:
+        return self.row_pages >= policy and self._context.cluster_format.known >= formats.CLUSTER_WITH_ROW_PAGES
+
+    async def _copy_rows(self) -> None:
+        """Write row pages for a while: those that reads have asked for, and others if the cluster is idle."""
+        context, look_s = self._context, self._context.config.fold_look_s
+        misses, deadline = context.column_cache.misses, context.clock.now() + COPYING_LOOKS * look_s
+
+        def has_spare_time() -> bool:
+            return context.traffic.active_at + look_s <= context.clock.now() < deadline
+
+        while misses.wanted and self._allows(RowPagePolicy.ON_DEMAND) and context.clock.now() < deadline:
+            _, key = misses.wanted.popitem()
+            if (desc := next(iter(context.descriptors_from(key)), None)) is not None:
+                await self._attempt_copy(desc.range_id, partial(self._copy_block, key=key))
+        for range_id, pending in sorted(self._pending.items()) if self._allows(RowPagePolicy.AHEAD) and has_spare_time() else ():
+            if pending.is_looked_at and not pending.is_copied and has_spare_time():
+                await self._attempt_copy(range_id, partial(self._copy_wide_runs, may_go_on=has_spare_time))
+
+    async def _attempt_copy(self, range_id: RangeId, copy: Callable[[Replica], Awaitable[object]]) -> None:
+        async def checked() -> None:
+            try:
+                if (replica := self._replicas.get(range_id)) is not None and self._may_fold(replica):
+                    await copy(replica)
+            except CorruptionError as error:
+                self._context.on_unreadable(range_id, error)
+
+        await self._context.tasks.attempt("folding", f"range {range_id}", checked)
+
+    async def _copy_wide_runs(self, replica: Replica, may_go_on: Callable[[], bool]) -> None:
+        """Write row pages for the wide runs of a range, while nothing is written to it."""
+        context, keys = self._context, []
+        if replica.has_blocks and self._allows(RowPagePolicy.AHEAD) and self._may_fold(replica):
+            entries = context.blocks.entries(replica.descriptor.span)
+            keys = [entry.last_key for entry in entries if any(is_wide(run) and run.row_pages is None for run in entry.each_run)]
+        # No read may ever need these pages, so they must leave the store room to double.
+        for key in keys if keys and context.disk_health.has_room(context.engine.disk_bytes() // 2) else ():
+            if replica.range_id in context.to_fold or not may_go_on() or not await self._copy_block(replica, key):
+                return
+        self._pending[replica.range_id].is_copied = True
+
+    async def _copy_block(self, replica: Replica, key: bytes) -> bool:
+        """Write row pages for all runs of the block that has a key.  Return False if that is not possible now."""
+        while self._may_fold(replica) and (entry := self._context.blocks.entry_at(key)) is not None:
+            if not replica.descriptor.span.contains(entry.last_key) or all(run.row_pages for run in entry.each_run):
+                return True
+            batches = self.batches
+            if self._context.disk_health.has_room(entry.chunk_bytes):
+                # The step takes its engine snapshot before its first pause, so that has the same entry.
+                await self._step(replica, partial(_copy_some, entry=entry))
+            if self.batches == batches:
+                break
+        return False
+
     # ---- Steps ----
 
     def _may_fold(self, replica: Replica) -> bool:
@@ -383,7 +464,7 @@ class Folding:
             snapshot.release()
         if len(batch) and not self._has_room(batch.size_bytes, done.grown_bytes):
             # Go on, because later blocks may free space.
-            self._pending[replica.range_id].retry_at = context.clock.now() + ROOM_RETRY_S
+            self._pending.setdefault(replica.range_id, _FoldCandidate(began)).retry_at = context.clock.now() + ROOM_RETRY_S
             done = done._replace(versions=0)
         elif len(batch) and not await self._write(replica, machine, stamp, batch, done.grown_bytes):
             self.dropped += 1
@@ -422,6 +503,10 @@ def _stamp(replica: Replica) -> tuple[int, int]:
 def _collect_some(blocks: SnapshotBlocks, batch: WriteBatch, _: Timestamp, threshold: Timestamp, *, span: Span) -> _StepResult:
     removed, size, resume = maintenance.collect_garbage(blocks, batch, span, threshold, blocks_max=HISTORIES_AT_ONCE)
     return _StepResult(removed, -size, resume)
+
+
+def _copy_some(blocks: SnapshotBlocks, batch: WriteBatch, _: Timestamp, __: Timestamp, *, entry: BlockEntry) -> _StepResult:
+    return _StepResult(0, add_row_pages(blocks, batch, entry), None)
 
 
 def _merge_some(blocks: SnapshotBlocks, batch: WriteBatch, _: Timestamp, __: Timestamp, *, span: Span, rows_max: int) -> _StepResult:

@@ -22,7 +22,8 @@ from dsdb.storage import large_values, mvcc
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.folding import maintenance
-from dsdb.storage.columnar.format.directory_entry import decode_entry
+from dsdb.storage.columnar.folding.row_copies import drop_row_pages
+from dsdb.storage.columnar.format.directory_entry import BlockEntry, decode_entry
 from dsdb.storage.engine.port import Engine, Family, Reader, WriteBatch
 from dsdb.storage.engine.readable_rows import END, Gap, readable_rows
 from dsdb.storage.errors import CorruptionError, DamagedFileError, StoreFormatError, WriteStallError
@@ -166,19 +167,29 @@ def _salvage_range(
     return SalvagedRange(desc.range_id, sorted(lost), serves)
 
 
-def _drop_damaged_blocks(reader: Reader, batch: WriteBatch, span: Span) -> Iterator[Span]:
+def _drop_damaged_blocks(engine: Engine, batch: WriteBatch, span: Span) -> Iterator[Span]:
     """Remove the blocks that cannot be read, and yield their spans.  Their chunks stay; nothing names them any more."""
     start = span.start
-    for last_keys, entries in reader.scan(Family.INDEX, span.start, span.end):
+    for last_keys, entries in engine.scan(Family.INDEX, span.start, span.end):
         for last_key, stored in zip(last_keys, entries):
             try:
                 entry = decode_entry(last_key, stored)
                 start = entry.first_key
-                Blocks(reader).check_chunks(entry)
+                _check_block(engine, entry)
             except CorruptionError:
                 batch.delete(Family.INDEX, last_key)
                 yield Span(start, key_after(last_key))
             start = key_after(last_key)
+
+
+def _check_block(engine: Engine, entry: BlockEntry) -> None:
+    """Raise CorruptionError if a block has lost rows.  Damaged row pages are only dropped, because the columns have their rows."""
+    try:
+        Blocks(engine).check_chunks(entry)
+    except CorruptionError:
+        batch = engine.new_batch()
+        Blocks(engine).check_chunks(drop_row_pages(batch, entry))
+        _write(engine, batch)
 
 
 def _drop_damaged_block_intents(reader: Reader, batch: WriteBatch, keys: ReplicaKeys, span: Span) -> Iterator[Span]:

@@ -14,6 +14,8 @@ A block's entry and chunks must come from one state.  So a reader that pauses, o
 
 from bisect import bisect_right
 from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
+from functools import partial
+from itertools import chain, starmap
 from typing import Any, NamedTuple, TypeVar, cast
 
 import msgspec
@@ -22,11 +24,12 @@ import numpy.typing as npt
 import pyarrow as pa
 
 from dsdb.large_imports import deferrable_imports
-from dsdb.storage.columnar.blocks.row_builder import RowBuilder
+from dsdb.storage.columnar.blocks.row_builder import FEW_ROWS, RowBuilder
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.format.chunk import Chunk, Patch, decode_numbers
 from dsdb.storage.columnar.format.directory_entry import (
     ENDINGS_SLOT,
+    FIRST_ROW_PAGE_SLOT,
     HISTORY_SLOT,
     KEYS_SLOT,
     LAYOUTS_SLOT,
@@ -52,6 +55,8 @@ from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 
 with deferrable_imports():
     import pyarrow.compute as pc
+
+    from dsdb.storage.columnar.format.row_pages import RowPage, decode_row_page
 
 INDEX, BLOCK = Family.INDEX, Family.BLOCK
 _HISTORY_ROW_BYTES = 100
@@ -263,6 +268,23 @@ class Blocks:
     def _stored(self, entry: BlockEntry, slot: int) -> bytes:
         return check_chunk(entry, slot, self.reader.get(BLOCK, chunk_key(entry.last_key, slot)), self._checks_sums)
 
+    def row_pages(self, wanted: Sequence[tuple[BlockEntry, int]]) -> "list[RowPage]":
+        """Return row pages, each given by its run and its number.  One call of the engine reads all that are not cached."""
+        # A Raft snapshot may bring the same run with other bounds between its pages, so their size is a part of the name.
+        names = [(run, (number, run.row_pages and run.row_pages.size_bytes)) for run, number in wanted]
+        pages: list[Any] = [None] * len(names) if self._cache is None else list(starmap(self._cache.part, names))
+        if missing := [(at, run, FIRST_ROW_PAGE_SLOT + number) for at, (run, number) in enumerate(wanted) if pages[at] is None]:
+            found = self.reader.multi_get(BLOCK, [chunk_key(run.last_key, slot) for _, run, slot in missing])
+            for (at, run, slot), stored in zip(missing, found):
+                pages[at] = self._kept(*names[at], *decode_row_page(check_chunk(run, slot, stored, self._checks_sums)))
+        return pages
+
+    def check_row_pages(self, entry: BlockEntry) -> None:
+        """Read the row pages of a block if `checks_sums` is set, because such a reader takes all rows from the columns."""
+        for run in (*entry.each_run, *entry.past_runs) if self._checks_sums else ():
+            for slot in run.row_page_slots:
+                self._stored(run, slot)
+
     # ---- Whole chunks ----
 
     def keys(self, entry: BlockEntry) -> KeyRun:
@@ -450,6 +472,8 @@ class Blocks:
         wanted: Sequence[int] = rows.tolist() if isinstance(rows, np.ndarray) else rows
         if not wanted:
             return []
+        if entry.row_pages is not None and not self._checks_sums:
+            return self._copied_rows(entry, entry.row_pages.starts, wanted)
         if len(entry.layouts) == 1:
             return self._built_rows(entry, 0, wanted)
         places = self.layout_places(entry).data
@@ -467,6 +491,18 @@ class Blocks:
             places -= run.rows
         return cast(list[bytes], values.tolist())
 
+    def _copied_rows(self, run: BlockEntry, starts: Sequence[int], rows: Sequence[int]) -> list[bytes]:
+        """Return the stored values of rows from the row pages of their run."""
+        number_of = partial(bisect_right, starts)
+        if isinstance(rows, range) and rows.step == 1:
+            pages = self.row_pages([(run, number) for number in range(number_of(rows[0]), number_of(rows[-1]) + 1)])
+            skipped = rows[0] - pages[0].first_row
+            return [*chain(*[page.values for page in pages])][skipped : skipped + len(rows)]
+        numbers = list(map(number_of, rows))
+        distinct = sorted(set(numbers))
+        by_number = dict(zip(distinct, self.row_pages([(run, number) for number in distinct])))
+        return [(page := by_number[number]).values[row - page.first_row] for row, number in zip(rows, numbers)]
+
     def _built_rows(self, run: BlockEntry, place: int, rows: Sequence[int]) -> list[bytes]:
         """Return the stored values of rows that have one of a run's layouts, from their pages."""
         own = self._pages_of(run)
@@ -476,6 +512,9 @@ class Blocks:
         except KeyError:
             missing = sorted(builder.slots(rows).difference(own.pages))
         self._load(run, own, missing)
+        # A block intent has no timestamp, and a long scan uses all of each page.
+        if self._cache is not None and run.max_ts and len(rows) <= FEW_ROWS:
+            self._cache.misses.note(run, len(missing))
         return builder.values(rows, own.pages)
 
 

@@ -82,7 +82,7 @@ def grown_rows_max(entry: BlockEntry, rows_max: int) -> int:
     """Return the limit of rows for the blocks that replace one which only got new rows."""
     if not entry.runs and entry.rows <= rows_max:
         return rows_max
-    return max(min(GROWN_TIMES * rows_max, entry.rows * GROWN_BYTES_MAX // entry.stored_bytes), rows_max)
+    return max(min(GROWN_TIMES * rows_max, entry.rows * GROWN_BYTES_MAX // entry.chunk_bytes), rows_max)
 
 
 def may_amend(entry: BlockEntry, fresh: Content, added_rows: int, rows_max: int) -> bool:
@@ -91,7 +91,7 @@ def may_amend(entry: BlockEntry, fresh: Content, added_rows: int, rows_max: int)
     if len(runs) + bool(fresh.keys) > RUNS_MAX or any(len(run.endings) + 2 > ENDINGS_MAX for run in runs):
         return False
     later_bytes = fresh.arrow_bytes + sum(run.arrow_bytes for run in entry.runs)
-    has_room = later_bytes <= BLOCK_BYTES_MAX // 2 and entry.stored_bytes <= HISTORY_TIMES * BLOCK_BYTES_MAX
+    has_room = later_bytes <= BLOCK_BYTES_MAX // 2 and entry.chunk_bytes <= HISTORY_TIMES * BLOCK_BYTES_MAX
     return not fresh.keys or (has_room and (added_rows <= 0 or entry.rows + added_rows <= 2 * grown_rows_max(entry, rows_max)))
 
 
@@ -139,7 +139,7 @@ def _write_run(batch: WriteBatch, old: BlockEntry, runs: Sequence[BlockEntry], k
     # These bytes are not noted as freed, which would compact the whole index.  The next runs take the same keys, so they do not add up.
     for merged in runs[kept:]:
         assert not merged.endings, "its history would be lost"
-        for slot in merged.chunks:
+        for _, slot in merged.all_slots():
             batch.delete(BLOCK, chunk_key(merged.last_key, slot))
     run, chunks = encode_block(content, old.generation + 1, in_pages=True)
     assert run.last_key <= old.last_key, (run.last_key, old.last_key)

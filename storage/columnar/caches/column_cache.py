@@ -32,6 +32,12 @@ FORMS_MAX = 1 << 14
 """Known forms; beyond that the cache forgets all."""
 SIGNATURES_PART = 4
 """Signatures take at most one in so many bytes.  Only other signatures push them out, because a search needs all, and they are small."""
+WIDE_COLUMNS = 20
+"""A run with so many columns is *wide*: it is worth row pages even if its columns fit in the cache (docs/decisions/storage.md)."""
+NARROW_COLUMNS, RELOADS = 3, 4
+"""Another run is worth them once reads of few rows have loaded its pages RELOADS times over, if it has more than NARROW_COLUMNS."""
+MISSED_RUNS_MAX = 1 << 14
+"""Runs whose misses are counted; beyond that all counts are forgotten."""
 _ENTRY_FACTOR = 8
 """Memory of a decoded directory entry, in relation to its stored bytes."""
 _ARRAY_BYTES, _BATCH_BYTES, _REQUEST_BYTES, _CHUNK_BYTES = 256, 1024, 256, 128
@@ -80,6 +86,29 @@ class Cover(NamedTuple):
         return ts >= self.newest and self.last_write <= min(number, self.as_of)
 
 
+def is_wide(run: BlockEntry) -> bool:
+    """Tell whether a run has so many columns that any read of its rows should use row pages."""
+    return len(run.zones) >= WIDE_COLUMNS
+
+
+class PageMisses:
+    """Counts the pages of columns that reads of few rows load, to find the runs that need row pages."""
+
+    def __init__(self) -> None:
+        self._loaded: dict[int, int] = {}
+        """By `rows_crc` of the run."""
+        self.wanted: dict[int, bytes] = {}
+        """The first keys of the runs that need row pages, in the same way.  Folding removes them."""
+
+    def note(self, run: BlockEntry, pages: int) -> None:
+        """Count pages that a read has loaded."""
+        if len(self._loaded) >= MISSED_RUNS_MAX:
+            self._loaded, self.wanted = {}, {}
+        loaded = self._loaded[run.rows_crc] = self._loaded.get(run.rows_crc, 0) + pages
+        if is_wide(run) or (len(run.zones) > NARROW_COLUMNS and loaded >= RELOADS * len(run.chunks)):
+            self.wanted[run.rows_crc] = run.first_key
+
+
 class ColumnCache:
     """The cache of one store."""
 
@@ -92,6 +121,7 @@ class ColumnCache:
         self._orphans: deque[Hashable] = deque()
         """Keys of the values whose owners were freed since the last `_keep_of`.  Any thread may add to them."""
         self.writes = WriteTracker(self._values.drop)
+        self.misses = PageMisses()
 
     @property
     def size_bytes(self) -> int:

@@ -9,6 +9,7 @@ Invariants:
 """
 
 from bisect import bisect_left
+from itertools import compress
 from typing import NamedTuple
 
 from dsdb.storage import mvcc
@@ -29,6 +30,8 @@ class FoldRegion(NamedTuple):
     """Rows of that block; 0 if it does not exist yet."""
     versions: int
     """Versions in the delta at or below the resolved timestamp."""
+    size_bytes: int = 0
+    """Of their values."""
 
 
 def foldable(blocks: Blocks, span: Span, resolved: Timestamp) -> tuple[list[FoldRegion], int]:
@@ -39,25 +42,26 @@ def foldable(blocks: Blocks, span: Span, resolved: Timestamp) -> tuple[list[Fold
     newest = version_suffix(resolved)
     entries = ((entry.last_key, entry.rows) for entry in blocks.entries(span))
     regions: list[FoldRegion] = []
-    start, versions, total = span.start, 0, 0
+    start, versions, size, total = span.start, 0, 0, 0
     last, rows = next(entries, (None, 0))
-    for keys, _ in mvcc.entries(blocks.reader, span, reverse=False, chunk_rows=SCAN_CHUNK_ROWS):
+    for keys, stored in mvcc.entries(blocks.reader, span, reverse=False, chunk_rows=SCAN_CHUNK_ROWS):
         at = 0
         total += len(keys)
         while at < len(keys):
             end = len(keys) if last is None else bisect_left(keys, last + SUFFIXES_END, at)
             # An intent's suffix is below every version's.
-            versions += sum(map(newest.__le__, map(suffix_of, keys[at:end])))
+            sizes = list(compress(map(len, stored[at:end]), map(newest.__le__, map(suffix_of, keys[at:end]))))
+            versions, size = versions + len(sizes), size + sum(sizes)
             at = end
             if at < len(keys):
                 assert last is not None
                 if versions:
-                    regions.append(FoldRegion(start, key_after(last), rows, versions))
-                start, versions = key_after(last), 0
+                    regions.append(FoldRegion(start, key_after(last), rows, versions, size))
+                start, versions, size = key_after(last), 0, 0
                 last, rows = next(entries, (None, 0))
     if versions:
         if last is None:
             last_entry = blocks.reader.last(INDEX, span.start, span.end)
             rows = 0 if last_entry is None else decode_entry(*last_entry).rows
-        regions.append(FoldRegion(start, span.end if last is None else key_after(last), rows, versions))
+        regions.append(FoldRegion(start, span.end if last is None else key_after(last), rows, versions, size))
     return regions, total - sum(region.versions for region in regions)

@@ -6,6 +6,7 @@ Invariants:
 - `verify` reads every byte of the blocks, and checks all their invariants.
 """
 
+from bisect import bisect_right
 from itertools import pairwise
 
 import msgspec
@@ -222,6 +223,22 @@ def _verify_block(blocks: Blocks, entry: BlockEntry) -> None:
         if run.endings and np.bincount(blocks.ended(run).numbers).tolist() != [run.live_rows, *[each.rows for each in run.endings]]:
             raise CorruptionError(f"the entry of {where} does not match its endings")
         _verify_run(run, content if run is entry else read_content(blocks, run), where)
+        _verify_row_pages(blocks.checked(), run, where)
+
+
+def _verify_row_pages(blocks: Blocks, run: BlockEntry, where: str) -> None:
+    if (index := run.row_pages) is None:
+        return
+    pages = blocks.row_pages([(run, number) for number in range(len(run.row_page_slots))])
+    found = [
+        (row, key, ts, value)
+        for number, page in enumerate(pages)
+        for row, (key, ts, value) in enumerate(zip(page.keys, page.versions, page.values), page.first_row)
+        if bisect_right(index.starts, row) == number == bisect_right(index.fences, key[index.shared_bytes :])
+    ]
+    rows = range(run.rows)
+    if found != list(zip(rows, blocks.keys(run).keys(), blocks.versions(run).tolist(), blocks.row_values(run, rows))):
+        raise CorruptionError(f"the row pages of {where} differ from its columns or from their index")
 
 
 def _verify_run(run: BlockEntry, content: Content, where: str) -> None:

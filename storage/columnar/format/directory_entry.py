@@ -5,17 +5,20 @@
             last key │ slot │ u8   ▸ a further page of that chunk (`pages`)
             last key │ ff fe │ u8 │ …   the same for a later run (`runs`)
             name of a run │ ff fd  ▸ a bitmap of the run's rows for each of its endings
+            name of a run │ 80 00 + n   ▸ page n of its copy by row (`row_pages`)
 
 Only the block with the least last key at or above a key can hold that key.  One seek finds it.
 
 Invariants:
 - Both stored keys begin with a key of the block.  So code that moves, clears or sends a span of keys includes its blocks.
 - An entry lists all chunks of its block, with sizes and checksums.  A missing or different chunk is a CorruptionError.
+  Row pages are too many for that, so each has its checksum, its slot and the identity of its run in a header.
 - No value of a current row is outside the bounds of its column's zone.
 
 Not here: the format of chunks (`chunk`, `key_run`), and reading them (`block`).
 """
 
+import struct
 import zlib
 from collections.abc import Mapping, Sequence
 from decimal import Decimal
@@ -46,7 +49,9 @@ SLOT_BYTES = 2
 PAGE_STEP = 1 << 8 * SLOT_BYTES
 """Page n of a chunk has the slot of the chunk plus n times this."""
 KEYS_SLOT, VERSIONS_SLOT, HISTORY_SLOT, LAYOUTS_SLOT, FIRST_COLUMN_SLOT = 0, 1, 2, 3, 4
-ENDINGS_SLOT = 0xFFFD
+FIRST_ROW_PAGE_SLOT, ENDINGS_SLOT = 0x8000, 0xFFFD
+ROW_PAGE_HEADER = struct.Struct(">IIHI")
+"""Checksum of the rest of the page, `BlockEntry.rows_crc`, slot, and size before compression."""
 ZONE_TEXT_BYTES_MAX = 24
 """Length of a bound of text or bytes.  Longer ones are shortened so that the zone only grows."""
 
@@ -85,6 +90,19 @@ class Ending(msgspec.Struct, frozen=True, array_like=True, gc=False):
     def versions(self) -> int:
         """Number of the versions that it adds to the history, with the tombstones."""
         return self.rows * (1 + self.is_deletion)
+
+
+class RowPageIndex(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """Finds the row page of a key or of a row."""
+
+    shared_bytes: int
+    """Length of the common prefix of the run's keys."""
+    fences: tuple[bytes, ...]
+    """The bounds between the pages, without that prefix."""
+    starts: tuple[int, ...]
+    """The first row of each page but the first."""
+    size_bytes: int
+    """Of all pages."""
 
 
 class BlockEntry(msgspec.Struct, frozen=True, kw_only=True, array_like=True, gc=False):
@@ -126,6 +144,8 @@ class BlockEntry(msgspec.Struct, frozen=True, kw_only=True, array_like=True, gc=
     """Of a run.  No row has two."""
     past_runs: tuple["BlockEntry", ...] = ()
     """The runs all of whose rows have ended."""
+    row_pages: RowPageIndex | None = None
+    """Of a run that has a copy by row."""
 
     @property
     def each_run(self) -> tuple["BlockEntry", ...]:
@@ -153,9 +173,19 @@ class BlockEntry(msgspec.Struct, frozen=True, kw_only=True, array_like=True, gc=
         return self.format > FIRST_FORMAT
 
     @property
-    def stored_bytes(self) -> int:
-        """Total size of the chunks."""
+    def chunk_bytes(self) -> int:
+        """Total size of the chunks, which a rewrite copies."""
         return sum([mark.size for owner in (self, *self.runs, *self.past_runs) for mark in owner.chunks.values()])
+
+    @property
+    def stored_bytes(self) -> int:
+        """Total size of the chunks and the row pages."""
+        return self.chunk_bytes + sum([owner.row_pages.size_bytes for owner in (self, *self.runs, *self.past_runs) if owner.row_pages])
+
+    @property
+    def row_page_slots(self) -> range:
+        """The slots of a run's row pages."""
+        return range(FIRST_ROW_PAGE_SLOT, FIRST_ROW_PAGE_SLOT + (len(self.row_pages.starts) + 1 if self.row_pages else 0))
 
     def page_slots(self, slot: int) -> range:
         """Return the slots of all pages of a chunk."""
@@ -163,7 +193,7 @@ class BlockEntry(msgspec.Struct, frozen=True, kw_only=True, array_like=True, gc=
 
     def all_slots(self) -> list[tuple["BlockEntry", int]]:
         """Return the slots of all stored values, each with the block or run that names it."""
-        return [(owner, slot) for owner in (self, *self.runs, *self.past_runs) for slot in sorted(owner.chunks)]
+        return [(owner, slot) for owner in (self, *self.runs, *self.past_runs) for slot in (*sorted(owner.chunks), *owner.row_page_slots)]
 
 
 class _Head(msgspec.Struct, array_like=True):
@@ -237,8 +267,25 @@ def rows_crc_of(marks: Mapping[int, ChunkMark]) -> int:
     return zlib.crc32(b"".join(marks[slot].crc.to_bytes(4, "big") for slot in sorted(marks) if slot != HISTORY_SLOT))
 
 
+def seal_row_page(run: BlockEntry, slot: int, plain_bytes: int, compressed: bytes) -> bytes:
+    """Return a row page with its header."""
+    body = ROW_PAGE_HEADER.pack(0, run.rows_crc, slot, plain_bytes)[_CRC_BYTES:] + compressed
+    return zlib.crc32(body).to_bytes(_CRC_BYTES, "big") + body
+
+
+def _check_row_page(run: BlockEntry, slot: int, stored: bytes | None) -> bytes:
+    """Always compare the checksum: the entry does not have the size, and lz4 accepts some pages that are cut short."""
+    if stored is not None and len(stored) > ROW_PAGE_HEADER.size:
+        crc, rows_crc, own_slot, _ = ROW_PAGE_HEADER.unpack_from(stored)
+        if rows_crc == run.rows_crc and own_slot == slot and zlib.crc32(stored[_CRC_BYTES:]) == crc:
+            return stored
+    raise CorruptionError(f"row page {slot - FIRST_ROW_PAGE_SLOT} of the block at key {run.last_key.hex()} is missing or damaged")
+
+
 def check_chunk(entry: BlockEntry, slot: int, stored: bytes | None, checks_sum: bool) -> bytes:
-    """Return a chunk after comparing it with the block's entry.  Raises CorruptionError."""
+    """Return a chunk or a row page after comparing it with the block's entry.  Raises CorruptionError."""
+    if FIRST_ROW_PAGE_SLOT <= slot < ENDINGS_SLOT:
+        return _check_row_page(entry, slot, stored)
     mark = mark_at(entry, slot)
     if stored is None or len(stored) != mark.size or (checks_sum and zlib.crc32(stored) != mark.crc):
         what = "is not there" if stored is None else f"has not its {mark.size} bytes or its checksum"

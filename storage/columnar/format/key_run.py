@@ -79,7 +79,7 @@ def encode_keys(keys: Sequence[bytes], *, in_pages: bool) -> Paged:
         words = _words_of(matrix, differing)
         rests = b"" if len(differing) <= WORD_BYTES else matrix[:, differing].tobytes()
     else:
-        shared = _shared_beginning(shared, keys[-1])
+        shared = shared_beginning(shared, keys[-1])
         tails = PackedKeys(pc.binary_replace_slice(packed.array, 0, len(shared), b""))
         (offsets, data), words = tails.buffers(), next(tails.words())
         rests = data.tobytes()
@@ -95,8 +95,12 @@ def encode_keys(keys: Sequence[bytes], *, in_pages: bool) -> Paged:
 
 def fences_of(keys: Sequence[bytes], shift: int) -> tuple[bytes, ...]:
     """Return, for each page of keys but the first, the shortest bound above all keys of earlier pages and not above its own."""
-    pairs = [(keys[row - 1], keys[row]) for row in range(1 << shift, len(keys), 1 << shift)]
-    return tuple([first[: len(_shared_beginning(before, first)) + 1] for before, first in pairs])
+    return tuple([fence_between(keys[row - 1], keys[row]) for row in range(1 << shift, len(keys), 1 << shift)])
+
+
+def fence_between(before: bytes, key: bytes) -> bytes:
+    """Return the shortest prefix of a key that is above a lower key."""
+    return key[: len(shared_beginning(before, key)) + 1]
 
 
 def _matrix_of(keys: Sequence[bytes]) -> npt.NDArray[np.uint8] | None:
@@ -132,7 +136,7 @@ def _word_of(tail: bytes) -> int:
     return int.from_bytes(tail[:WORD_BYTES].ljust(WORD_BYTES, b"\x00"), "big")
 
 
-def _shared_beginning(first: bytes, last: bytes) -> bytes:
+def shared_beginning(first: bytes, last: bytes) -> bytes:
     """Return the common prefix of two keys.  All keys between them have it too."""
     length = next((index for index, (left, right) in enumerate(zip(first, last)) if left != right), min(len(first), len(last)))
     return first[:length]

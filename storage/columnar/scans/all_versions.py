@@ -77,6 +77,7 @@ def _cut(chunk: _Chunk, end: bytes) -> tuple[_Chunk, _Chunk | None]:
 
 def _current_rows(blocks: Blocks, span: Span) -> Iterator[_Chunk]:
     for entry in blocks.entries(span):
+        blocks.check_row_pages(entry)
         if not entry.rows:
             continue
         run, versions = blocks.keys(entry), blocks.versions(entry)

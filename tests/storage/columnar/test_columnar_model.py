@@ -18,6 +18,7 @@ from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.folding import maintenance
 from dsdb.storage.columnar.folding.fold import fold
 from dsdb.storage.columnar.folding.merge_changes import BlockLimits
+from dsdb.storage.columnar.folding.row_copies import add_row_pages
 from dsdb.storage.columnar.format.directory_entry import Bounds, chunk_key
 from dsdb.storage.columnar.rows import FoldedRows
 from dsdb.storage.columnar.scans import all_versions, measure, merge, row_scan
@@ -124,6 +125,7 @@ steps = st.one_of(
     st.tuples(st.just("fold all"), st.sampled_from([2, 3, 8]), st.sampled_from([2, 1000])),
     st.tuples(st.just("insert"), numbers),
     st.tuples(st.just("merge runs")),
+    st.tuples(st.just("row pages")),
     st.tuples(st.just("collect"), st.integers(0, 6)),
     st.tuples(st.just("cut"), st.sampled_from(EDGES)),
 )
@@ -179,6 +181,10 @@ class History:
             case ("merge runs",):
                 maintenance.merge_runs(self.world.blocks(), batch := self.world.tiers.new_batch(), SPAN, 8)
                 self.world.tiers.write(batch)
+            case ("row pages",):
+                for entry in list(self.world.blocks().entries(SPAN)):
+                    add_row_pages(self.world.blocks(), batch := self.world.tiers.new_batch(), entry)
+                    self.world.tiers.write(batch)
             case "collect", back:
                 self._collect(back)
             case "cut", bound:
@@ -437,6 +443,8 @@ def test_reads_over_runs_agree_with_a_plain_list_of_versions(seed: int, kind: st
         others = [write, write, ("fold all", 8, 1000), ("collect", 0), ("cut", key), ("merge runs",), ("intent", key, OTHER, number)]
         others += [("pass", 0), ("collect", 2)] if kind == "change" else []
         history.apply((kind, number) if chance.random() < 0.45 else chance.choice(others))
+        for _ in range(seed % 3):
+            history.apply(("row pages",))
         maintenance.verify(history.world.blocks(), SPAN)
         span = chance.choice((SPAN, Span(*sorted(chance.sample(EDGES, 2)))))
         back, passed, low = chance.choice((0, 0, 1, 3)), chance.choice((1, 2, 40)), chance.choice((None, -400, 400))

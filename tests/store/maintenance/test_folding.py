@@ -27,7 +27,7 @@ from dsdb.storage.errors import WriteStallError
 from dsdb.storage.keys import Span, index_prefix, prefix_span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.store import Store, StoreConfig
-from dsdb.store.maintenance.folding import is_worth_folding
+from dsdb.store.maintenance.folding import RowPagePolicy, is_worth_folding
 from dsdb.store.maintenance.range_checksum import checksum
 from dsdb.store.requests.removals import Removals
 from dsdb.store.shared.cuts_ahead import CutsAhead
@@ -320,6 +320,63 @@ def test_raft_snapshots_bring_runs_and_an_idle_replica_merges_them() -> None:
         require_alike(cluster)
 
     simulate(3, body, config=CONFIG)
+
+
+def copied_blocks(cluster: Cluster) -> list[int]:
+    """Return the number of blocks with row pages on each store."""
+    return [sum(entry.row_pages is not None for entry in Blocks(engine).entries(TABLE)) for engine in cluster.engines.values()]
+
+
+@small_pages()
+@mock.patch("dsdb.storage.columnar.caches.column_cache.WIDE_COLUMNS", 2)
+def test_row_pages_wait_for_the_version_and_for_a_read_if_they_are_on_demand() -> None:
+    async def body(cluster: Cluster) -> None:
+        for store in cluster.network.stores.values():
+            store.cluster_format.known = 5
+        leader = await filled(cluster)
+        await trio.sleep(RESTED_S)
+        assert await cluster.get(key(3)) == row(3)
+        await trio.sleep(1.0)
+        assert copied_blocks(cluster) == [0, 0, 0]
+        leader.cluster_format.known, leader.folding.row_pages = 6, RowPagePolicy.ON_DEMAND
+        await cluster.put(key(0, 2), row(0))
+        await trio.sleep(RESTED_S)
+        assert sorted(copied_blocks(cluster)) == [0, 0, 1]
+        assert [await cluster.get(key(number)) for number in range(40)] == list(map(row, range(40)))
+        require_alike(cluster)
+
+    simulate(3, body, config=CONFIG)
+
+
+@small_pages()
+@mock.patch("dsdb.storage.columnar.caches.column_cache.WIDE_COLUMNS", 2)
+def test_an_idle_store_writes_row_pages_ahead_and_raft_snapshots_bring_them() -> None:
+    async def body(cluster: Cluster) -> None:
+        cluster.store(4).folding.is_on = False
+        leader = await filled(cluster)
+        await trio.sleep(RESTED_S)
+        await cluster.put(key(40), row(40))
+        await trio.sleep(2.0)
+        await cluster.replicate(TABLES, [4])
+        assert copied_blocks(cluster) == [blocks_on(cluster, number) for number in (1, 2, 3, 4)]
+        assert all(copied_blocks(cluster))
+        await leader.serve(SplitRequest(TABLES, key(21), RangeId(11)))
+        await trio.sleep(2.0)
+        assert copied_blocks(cluster)[:3] == [blocks_on(cluster, number) for number in (1, 2, 3)]
+        require_alike(cluster)
+
+    simulate(4, body, config=msgspec.structs.replace(CONFIG, fold_rest_s=1_000.0))
+
+
+def test_few_large_rows_are_folded() -> None:
+    async def body(cluster: Cluster) -> None:
+        await filled(cluster, rows=0)
+        for number in range(3):
+            await cluster.put(key(number), codec_for(LAYOUT).encode((number, "x" * 400)))
+            await trio.sleep(RESTED_S)
+            assert blocks_on(cluster, 1) == (number == 2)
+
+    simulate(3, body, config=msgspec.structs.replace(CONFIG, fold_bytes_min=1_000))
 
 
 def test_old_versions_are_collected_in_blocks_too() -> None:
