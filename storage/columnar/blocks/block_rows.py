@@ -230,15 +230,10 @@ def cut_content(content: Content, bound: bytes) -> tuple[Content, Content]:
 def write_contents(
     batch: WriteBatch, content: Content, generation: int, *, in_pages: bool, rows_max: int = BLOCK_ROWS_MAX
 ) -> list[BlockEntry]:
-    """Write a content as blocks of about equal size, or none if it is empty.  Returns their entries.
-
-    Deleted rows have a limit too.  Otherwise the last block of a queue would take its whole history, and each fold would rewrite it.
-    """
-    if content.history[1].count(TOMBSTONE) > rows_max // 2:
-        deleted = list(dict.fromkeys(user_key_of(key) for key, stored in zip(*content.history) if stored == TOMBSTONE))
-        if len(deleted) > max(rows_max // 2, 1):
-            halves = cut_content(content, deleted[len(deleted) // 2])
-            return [entry for half in halves for entry in write_contents(batch, half, generation, in_pages=in_pages, rows_max=rows_max)]
+    """Write a content as blocks of about equal size, or none if it is empty.  Returns their entries."""
+    if (bound := _history_cut(content.history, rows_max)) is not None:
+        halves = cut_content(content, bound)
+        return [entry for half in halves for entry in write_contents(batch, half, generation, in_pages=in_pages, rows_max=rows_max)]
     rows = len(content.keys)
     count = _blocks_needed(content, rows_max)
     entries, done = [], 0
@@ -249,9 +244,27 @@ def write_contents(
         at = len(keys) if number == count - 1 else bisect_right(keys, content.keys[end - 1], key=user_key_of)
         piece = part_of(content, start, end, (keys[done:at], values[done:at]))
         done = at
-        if piece.keys or piece.history[0]:
+        if count > 1 and piece.arrow_bytes > BLOCK_BYTES_MAX:
+            # Its rows are larger than the others.
+            entries += write_contents(batch, piece, generation, in_pages=in_pages, rows_max=rows_max)
+        elif piece.keys or piece.history[0]:
             entries.append(_put_block(batch, *encode_block(piece, generation, in_pages=in_pages)))
     return entries
+
+
+def _history_cut(history: History, rows_max: int) -> bytes | None:
+    """Return the key at which to halve a history with too many deleted rows or bytes; None if it fits, or belongs to one key.
+
+    Otherwise the last block of a queue would take its whole history, and each fold would rewrite it.
+    """
+    keys, values = history
+    if sum(map(len, values)) > HISTORY_TIMES * BLOCK_BYTES_MAX:
+        distinct = list(dict.fromkeys(map(user_key_of, keys)))
+        return distinct[len(distinct) // 2] if len(distinct) > 1 else None
+    if values.count(TOMBSTONE) <= rows_max // 2:
+        return None
+    deleted = list(dict.fromkeys(user_key_of(key) for key, stored in zip(keys, values) if stored == TOMBSTONE))
+    return deleted[len(deleted) // 2] if len(deleted) > max(rows_max // 2, 1) else None
 
 
 def _blocks_needed(content: Content, rows_max: int, more_history_bytes: int = 0) -> int:

@@ -61,6 +61,8 @@ VERSION_BYTES = 32
 """Usual size of a version in the delta, without its value."""
 VERSIONS_AT_ONCE = 1_024
 """Versions that one step puts into the delta: some milliseconds."""
+STEP_BYTES = 2 << 20
+"""Large rows count by their stored size: so many bytes fill a step, are worth a block, and do not wait for the next block intent."""
 
 Step: TypeAlias = Callable[[WriteBatch], int] | None
 """Puts changes into a batch, and returns by how many bytes the data has grown.  None is only a pause."""
@@ -123,7 +125,9 @@ def merge_steps(
     has_room: says whether the disk can spare so many bytes.  If not, a block of wide rows stays, and its changes go to the delta.
     Write the batch of each step before taking the next.  Nothing else may write to the range meanwhile.  Raises CorruptionError.
     """
-    for entry, of_block in _by_block(blocks, intents, end, limits):
+    step_rows = min([STEP_BYTES * intent.entry.rows // intent.entry.chunk_bytes for intent in intents]) + 1
+    limits, versions_max = limits._replace(rows_min=min(limits.rows_min, step_rows)), min(VERSIONS_AT_ONCE, step_rows)
+    for entry, of_block in _by_block(blocks, intents, end, limits._replace(rows_max=min(limits.rows_max, step_rows))):
         changes = of_block
         if entry is not None and entry.max_ts >= ts:
             changes = _not_merged(blocks, changes, ts)
@@ -132,8 +136,8 @@ def merge_steps(
             is_single = _are_in_delta(blocks, changes.keys)
             if (yield from _into_block(blocks, entry, intents, changes.where(~is_single), ts, limits, has_room)):
                 changes = changes.where(is_single)
-        for begin in range(0, len(changes.keys), VERSIONS_AT_ONCE):
-            part = changes.part(begin, begin + VERSIONS_AT_ONCE)
+        for begin in range(0, len(changes.keys), versions_max):
+            part = changes.part(begin, begin + versions_max)
             values = [value for intent, rows in part.by_intent(intents) for value in intent.values(blocks, rows)]
             yield partial(_put_versions, part.keys, values, ts)
 
@@ -154,7 +158,7 @@ def _into_block(
     has_room: Callable[[int], bool],
 ) -> Generator[Step, None, bool]:
     """Yield the steps that write changes into a block.  Return False, without a write, if they cost less in the delta."""
-    count, copied_bytes = len(changes.keys), 0 if entry is None else entry.stored_bytes
+    count, copied_bytes = len(changes.keys), 0 if entry is None else entry.chunk_bytes
     may_rewrite = copied_bytes <= VERSION_BYTES * count or has_room(copied_bytes)
     if entry is not None and entry.rows and limits.in_pages and count >= RUN_ROWS_MIN:
         ended = yield from _ended_by(blocks, entry, changes)
@@ -228,7 +232,7 @@ def _worth_rewriting(entry: BlockEntry | None, limits: BlockLimits) -> int:
     """Return the number of changes from which writing a block is cheaper than writing and folding single versions."""
     if entry is None:
         return limits.rows_min
-    dense, narrow = max(entry.rows, entry.history_rows) // DENSE_PART + 1, max(entry.stored_bytes // CHANGE_BYTES, CHANGES_MIN)
+    dense, narrow = max(entry.rows, entry.history_rows) // DENSE_PART + 1, max(entry.chunk_bytes // CHANGE_BYTES, CHANGES_MIN)
     return min(dense, narrow, limits.rows_min)
 
 
