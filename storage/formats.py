@@ -20,6 +20,7 @@ The first release has version 1 of each.  Since version 2 of STORE and CLUSTER, 
 version 2 of DUMP, a dump has all objects of a database.  Version 3 of STORE and CLUSTER adds fields to descriptors (`catalog_format`),
 block intents among other rows, and histories of blocks in several parts.  Since version 4, blocks may have pages and several runs
 (version 2 of BLOCK).  Since version 5, rows of runs may have ended (version 3 of BLOCK).  Release 0.n has version n, from 0.3 on.
+Since version 6, large values are stored apart from their rows.
 Since version 2 of BACKUP, a backup has descriptors in place of SQL statements.
 """
 
