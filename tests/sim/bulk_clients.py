@@ -6,6 +6,7 @@ delete the rows whose amount is 0.  Limits are so low that a few rows count as m
 Invariants:
 - In every state that a transaction reads, each slot has the sum of the log.  A slot of `bins` has exactly one row.
 - An acknowledged transaction is in the log, and a failed one is not.
+- Rows of `bins` have two large values: one never changes, and the other follows the amount.
 - Indexes match their tables.
 """
 
@@ -17,6 +18,7 @@ import trio
 from dsdb.node.node import Node
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.operators import bulk_limits
+from dsdb.storage.encoding import references
 from tests.checkers.history import Violation
 from tests.sim.change_events import ChangeEvents
 from tests.sim.change_faults import lower_limits
@@ -26,11 +28,14 @@ from tests.sim.sql_clients import OnSomeHost, Session
 BULK = "bulk"
 """Kind of client."""
 SLOTS = 24
+_PADDING = "repeat('x', 60)"
+_LABEL = f"slot || {_PADDING}"
+_ADD = f"n = n + {{amount}}, spelled = {_PADDING} || (n + {{amount}})"
 BULK_TABLES = {
     BULK: (
-        "CREATE TABLE bins (id INT PRIMARY KEY, slot INT NOT NULL UNIQUE, n INT NOT NULL)",
+        "CREATE TABLE bins (id INT PRIMARY KEY, slot INT NOT NULL UNIQUE, n INT NOT NULL, label TEXT, spelled TEXT)",
         "CREATE INDEX ON bins (n)",
-        f"INSERT INTO bins SELECT slot, slot, 0 FROM generate_series(0, {SLOTS - 1}) AS slot",
+        f"INSERT INTO bins SELECT slot, slot, 0, {_LABEL}, {_PADDING} || 0 FROM generate_series(0, {SLOTS - 1}) AS slot",
         "CREATE TABLE sales (slot INT PRIMARY KEY, n INT NOT NULL)",
         "CREATE TABLE bulk_log (number INT PRIMARY KEY, name TEXT, low INT, high INT, amount INT)",
         f"ALTER TABLE bins SPLIT AT VALUES ({SLOTS // 2})",
@@ -39,8 +44,8 @@ BULK_TABLES = {
 _SLOTS = "slot BETWEEN {low} AND {high}"
 _SERIES = "SELECT slot, {amount} AS n FROM generate_series({low}, {high}) AS slot"
 ADDING = (
-    ("bins", f"UPDATE bins SET n = n + {{amount}} WHERE {_SLOTS}"),
-    ("bins", f"UPDATE bins SET n = n + {{amount}}, id = (id + {SLOTS}) % {2 * SLOTS} WHERE {_SLOTS}"),
+    ("bins", f"UPDATE bins SET {_ADD} WHERE {_SLOTS}"),
+    ("bins", f"UPDATE bins SET {_ADD}, id = (id + {SLOTS}) % {2 * SLOTS} WHERE {_SLOTS}"),
     ("sales", f"INSERT INTO sales {_SERIES} ON CONFLICT (slot) DO UPDATE SET n = sales.n + excluded.n"),
 )
 """Tables, and statements that add an amount to their slots."""
@@ -58,6 +63,7 @@ def write_few_rows_as_blocks(hooks: Hooks, events: Counter[str], chance: random.
     limits = {"ROWS_ONE_BY_ONE_MAX": 2, "BLOCK_ROWS_MIN": chance.choice((1, 3)), "BLOCK_ROWS_MAX": chance.choice((4, 16))}
     for name, rows in limits.items():
         hooks.wrap(bulk_limits, name, lambda _, rows=rows: rows)
+    hooks.wrap(references, "ROW_BYTES_MIN", lambda _: 100)
     lower_limits(hooks, chance)
     ChangeEvents(hooks, events, {})
 
@@ -143,7 +149,8 @@ Rows = list[tuple]
 
 
 async def _read(session: Session) -> tuple[Rows, Rows, Rows]:
-    bins, sales = await session.run("SELECT slot, n FROM bins"), await session.run("SELECT slot, n FROM sales")
+    bins = await session.run(f"SELECT slot, CASE WHEN label = {_LABEL} AND spelled = {_PADDING} || n THEN n END FROM bins")
+    sales = await session.run("SELECT slot, n FROM sales")
     return bins, sales, await session.run("SELECT * FROM bulk_log")
 
 

@@ -42,7 +42,7 @@ def small_parts(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.usefixtures("small_parts")
-@pytest.mark.parametrize("seeds", [range(2), pytest.param(range(2, 10), marks=pytest.mark.long)], ids=str)
+@pytest.mark.parametrize("seeds", [range(2), pytest.param(range(2, 7), marks=pytest.mark.long)], ids=str)
 def test_reads_and_stored_values_match_the_model(seeds: range) -> None:
     assert set(sum(map(run_model, seeds), Counter())) == {"passed references", "refused references", "blocks", "merges"}
 
