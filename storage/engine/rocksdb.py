@@ -391,6 +391,8 @@ class RocksEngine:
         """Read a span in the state at this call, without filling the block cache."""
         options = bounded_by(end)
         cast(Callable[[bool], None], options.fill_cache)(False)  # rocksdict's stub lacks the argument
+        if self.guard.is_on:
+            options.set_readahead_size(chunk_bytes)
         return self._scans.add(self._stream(self._source(family).iter(options), (start, end), chunk_bytes))
 
     @staticmethod

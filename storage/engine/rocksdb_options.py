@@ -14,8 +14,13 @@ from dsdb.storage.engine.port import Family
 
 DELTA_PREFIX_BYTES = 16
 """Bytes of a key in the prefix Bloom filter of DELTA.  Tag and ids take about 7, and an integer key column the rest."""
-DELTA_TABLE_OPTIONS: Final = {"block_based_table_factory": "{whole_key_filtering=false;index_shortening=kNoShortening}"}
-"""With these a get visits the same blocks as a seek (`rocksdb_misses`).  Rocksdict can set them only once the database is open."""
+DELTA_TABLE_OPTIONS: Final = {
+    "block_based_table_factory": "{whole_key_filtering=false;index_shortening=kNoShortening;block_size_deviation=0}"
+}
+"""With these a get visits the same blocks as a seek (`rocksdb_misses`), and a deleted intent mostly shares the block of its row.
+
+Rocksdict can set them only once the database is open.
+"""
 CACHE_SHARDS, _SHARD_BYTES_MIN = 8, 512 << 10
 """A block stays cached only if it fits into its shard, and a large value is one block."""
 

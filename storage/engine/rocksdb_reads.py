@@ -177,6 +177,8 @@ class LiveScan:
         self._start, self._end, self._reverse, self._chunk_rows = start, end, reverse, chunk_rows
         options = total_order()
         options.set_iterate_upper_bound(end)
+        if reads_ahead and not reverse:
+            options.set_readahead_size(READ_AHEAD_BYTES)
         self._checker = source.iter(options)
         (self._checker.seek_for_prev if reverse else self._checker.seek)(end if reverse else start)
         self._keys, self._values, is_over = read_singly(self._checker, start, end, reverse, min(chunk_rows, SINGLE_ROWS))
@@ -186,8 +188,6 @@ class LiveScan:
         """The first key of the fast iterator; None if the span has ended."""
         self._rows: Iterator[tuple[bytes, bytes]] = iter(())
         if not is_over and chunk_rows > SINGLE_ROWS:
-            if reads_ahead and not reverse:
-                options.set_readahead_size(READ_AHEAD_BYTES)
             self._rows = cast(Iterator[tuple[bytes, bytes]], source.items(backwards=reverse, from_key=self._next_key, read_opt=options))
 
     def chunks(self) -> Iterator[KeysAndValues]:

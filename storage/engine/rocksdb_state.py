@@ -43,6 +43,8 @@ T = TypeVar("T")
 
 GUARDED_ROWS = 128
 """Entries of a scan that threads load, one block after the other.  For more, reading ahead is much faster, though it holds the GIL."""
+GUARDED_CHUNKS = 2
+"""Old versions make a scan with a limit read more than its first chunk."""
 BYTES_MAX = 4 << 20
 """Beyond that all gaps are forgotten.  It is enough for the directory entries of some 2,000 blocks."""
 _GAP_BYTES = 200
@@ -184,7 +186,8 @@ class State(msgspec.Struct, eq=False):
         """Read the first row with an iterator of a pool.  Return False if it has given up, as among deleted entries."""
         if self._guard.is_on:
             is_filtered = options is SAME_PREFIX and self._frozen is None
-            keys = (start + b"\x00",) if is_filtered else seek_keys(family, start)
+            # A get of the key itself would end at a deleted intent.  The entries below and above that may lie in two blocks.
+            keys = (start[:-1], start + b"\x00") if is_filtered else seek_keys(family, start)
             if options is not SKIPPING_FEW:
                 self._guard.check(family, keys)
             elif not all(self._guard.is_cached(family, key) for key in keys):
@@ -242,7 +245,8 @@ class State(msgspec.Struct, eq=False):
         """Read a span in chunks."""
         if (is_slow := self._guard.is_on) and family in (_DELTA, _INDEX):
             # Steps backwards cannot be foreseen, but a short span has the same blocks in both directions.
-            self._guard.check(family, [ScanStart(start, end, min(chunk_rows, GUARDED_ROWS)), *(seek_keys(family, end) if reverse else ())])
+            rows = min(GUARDED_CHUNKS * chunk_rows, GUARDED_ROWS)
+            self._guard.check(family, [ScanStart(start, end, rows), *(seek_keys(family, end) if reverse else ())])
         try:
             with self._write_lock:
                 live = None if self._frozen is not None else LiveScan(self._families[family], start, end, reverse, chunk_rows, is_slow)

@@ -22,8 +22,9 @@ from dsdb.raft.messages import HardState, Vote
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.folding.maintenance import block_across
+from dsdb.storage.columnar.format.directory_entry import chunk_key
 from dsdb.storage.columnar.scans import measure
-from dsdb.storage.engine.port import WriteBatch
+from dsdb.storage.engine.port import Family, WriteBatch
 from dsdb.storage.keys import Span
 from dsdb.storage.mvcc import stored_prefix_of
 from dsdb.storage.timestamp import MIN_TIMESTAMP
@@ -70,7 +71,7 @@ class RangeSplitter:
         replica.require_lease()
         if replica.low_water_term != replica.lease_term:
             await replica.wait_low_water()
-        self._check(replica, request)
+        await self._context.disk_reads.gather([lambda: self._check(replica, request)])
         await self._prepare_cut(replica, request.key)
         counted = await self._count_left(replica, request.key)
         latch = replica.latches.acquire((), (replica.descriptor.span, RECORD_LATCHES))
@@ -115,6 +116,8 @@ class RangeSplitter:
             blocks = self._context.blocks_of(snapshot)
             if (entry := block_across(blocks, key)) is None:
                 return
+            if (disk := self._context.disk_reads).is_slow:
+                await disk.load([(Family.BLOCK, chunk_key(owner.last_key, slot)) for owner, slot in entry.all_slots()], set())
             # Find damage now.  A replica that finds it while it applies the split cannot go on.
             blocks.check_chunks(entry)
         # The right side has no leader until a follower has made the cut too.

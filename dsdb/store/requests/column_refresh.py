@@ -88,7 +88,7 @@ class ColumnRefresh:
                 replica = self._replicas.get(range_id)
                 if replica is None or replica.is_destroyed or replica.damage is not None:
                     self._queried.pop((range_id, span), None)
-                elif self._is_due(queried):
+                elif not self._context.disk_reads.is_slow and self._is_due(queried):
                     await self._context.tasks.attempt("rereading", f"range {range_id}", self._read, range_id, span, queried.columns)
 
     def _is_due(self, queried: _QueriedSpan) -> bool:
