@@ -48,6 +48,7 @@ class Case(NamedTuple):
 
 _COPIED = ", ".join({"id": "gen_random_uuid()", "token": "md5(random()::text)"}.get(name, name) for name in TABLES["orders"])
 CASES = {
+    "column": Case("SELECT views FROM orders WHERE id = $1", "orders"),
     "read": Case("SELECT * FROM orders WHERE id = $1", "orders"),
     "index": Case("SELECT * FROM orders WHERE token = $1", "orders", token),
     "children": Case("SELECT * FROM orders WHERE customer_id = $1", "customers"),

@@ -62,9 +62,6 @@ INDEX, BLOCK = Family.INDEX, Family.BLOCK
 _HISTORY_ROW_BYTES = 100
 """Memory of a version in a decoded history, besides its bytes."""
 
-FEW_PAGES = 32
-"""More pages are read in one call of the engine.  That releases the GIL, which a busy thread may then keep for milliseconds."""
-
 T = TypeVar("T")
 
 
@@ -258,7 +255,7 @@ class Blocks:
     def _load(self, run: BlockEntry, own: RunPages, slots: Sequence[int]) -> None:
         """Add pages of versions or columns to those of a run."""
         keys = [chunk_key(run.last_key, slot) for slot in slots]
-        found = self.reader.multi_get(BLOCK, keys) if len(keys) > FEW_PAGES else [self.reader.get(BLOCK, key) for key in keys]
+        found = self.reader.multi_get(BLOCK, keys)
         for slot, stored in zip(slots, found):
             page = Page.of(check_chunk(run, slot, stored, self._checks_sums))
             _require_page_rows(run, slot, page.rows)
