@@ -137,7 +137,7 @@ class RpcTransport:
         try:
             self._peers.send(node_id, FRAME, frame)
         except FrameError:
-            # Raft limits the bytes in flight for each range, but a store that returns catches up in many ranges at once.
+            # Probes and small entries pass the window of a store, and thousands of ranges may send them at once.
             half = len(frame.messages) // 2
             if not half:
                 raise

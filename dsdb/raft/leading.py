@@ -35,8 +35,11 @@ from dsdb.raft.messages import (
 from dsdb.raft.progress import Progress
 from dsdb.raft.quorum import is_quorum, majority_value
 from dsdb.raft.ready import ReadState, Role
+from dsdb.raft.send_window import SendWindow
 from dsdb.raft.status import ProgressState
 
+SILENT_ROUNDS = 20
+"""A member that has not answered so many rounds of heartbeats has probably dropped its entries in flight."""
 _match_of = attrgetter("match")
 
 
@@ -176,7 +179,27 @@ class Leading(Following):
                 progress.is_deferred = False
 
     def _is_full(self, progress: Progress) -> bool:
-        return len(progress.inflight) >= self.config.inflight_messages_max or progress.inflight_bytes >= self.config.inflight_bytes_max
+        """Whether a member must wait for further entries.  If its store's window is the cause, queue it there."""
+        config, window = self.config, progress.window
+        if len(progress.inflight) >= config.inflight_messages_max or progress.inflight_bytes >= config.inflight_bytes_max:
+            return True
+        if window.used_bytes < window.bytes_max and not window.waiting:
+            return False
+        if progress.next > self.log.commit and max(self._uncommitted_bytes, progress.inflight_bytes) <= config.small_bytes_max:
+            return False
+        self.windows.wait(progress.replica, window)
+        return True
+
+    def send_waiting(self, to: ReplicaId) -> None:
+        """Send one Append to a member whose turn in its window has come."""
+        progress = self._progress.get(to)
+        if progress is not None and progress.state is ProgressState.REPLICATE and progress.next <= self.log.last_index:
+            self._send_append(progress)
+            self._appends_due = True
+
+    def awaited_bytes(self) -> list[tuple[SendWindow, int]]:
+        """Return the window and the bytes in flight of each member that answers."""
+        return [(each.window, each.inflight_bytes) for each in self._peers if self._round - each.acked_round < SILENT_ROUNDS]
 
     def _send_append(self, progress: Progress, *, is_empty: bool = False) -> bool:
         """Send one Append, or a snapshot if the log was truncated too far.  Return False if no other Append may follow now."""
@@ -188,8 +211,14 @@ class Leading(Following):
         entries: tuple[Entry, ...] = ()
         last = prev_index
         if not is_empty and last < log.last_index:
-            entries = log.entries(progress.next, log.last_index + 1, self.config.append_bytes_max)
-            last = entries[-1].index
+            is_probe = progress.state is ProgressState.PROBE
+            bytes_max = min(self.config.small_bytes_max, self.config.append_bytes_max) if is_probe else self.config.append_bytes_max
+            entries = log.entries(progress.next, log.last_index + 1, bytes_max)
+            # No window counts probes, and a store that returns gets one from each range.
+            if is_probe and len(entries[0].data) > self.config.small_bytes_max:
+                entries = ()
+            else:
+                last = entries[-1].index
         commit = log.commit if self._deferred_commit is None else self._deferred_commit
         self._messages += (
             Append(
@@ -244,11 +273,11 @@ class Leading(Following):
     def _caught_up(self, progress: Progress, index: int) -> None:
         """Resume replication to a member that accepted entries while it was being probed or sent a snapshot."""
         if progress.state is ProgressState.PROBE and index >= progress.match:
-            progress.become_replicate()
+            progress.become_replicate(self.windows.window_of(progress.replica))
             self._appends_due = True
         elif progress.state is ProgressState.SNAPSHOT and progress.match >= self.log.base_index:
             # The log reaches back to its last entry, whichever snapshot it installed.
-            progress.become_replicate()
+            progress.become_replicate(self.windows.window_of(progress.replica))
             self._appends_due = True
 
     # --- heartbeats, reads, quorum ------------------------------------------------------------------------------------------------------

@@ -10,8 +10,8 @@ Invariants:
 - Entries at or below `commit` are never truncated.
 - `generation` grows with every truncation, restore, and change of term or vote.  A durability mark counts only in the generation in which
   `ready()` returned it, because an entry may be truncated and appended again, equal, while an old sync still runs.
-- The tail holds every entry above min(stable, applying), and earlier ones while it is small.  So only a replica that lags, or has just
-  started, needs entries from storage.
+- The tail holds every entry above `stable`.  Unless the store evicts them, it also has those above `applying`, and earlier ones while it
+  is small.  So usually only a replica that lags, or has just started, needs entries from storage.
 
 Not here: the rules for appending (`leading`, `following`), and the bytes on disk (the store, behind `LogStorage`).
 """
@@ -37,7 +37,6 @@ class RaftLog:
     __slots__ = (
         "_storage",
         "_tail",
-        "_tail_bytes",
         "_tail_bytes_max",
         "_tail_from",
         "applied",
@@ -51,6 +50,7 @@ class RaftLog:
         "last_term",
         "snapshot",
         "stable",
+        "tail_bytes",
         "writing",
     )
 
@@ -70,7 +70,7 @@ class RaftLog:
         self.snapshot: SnapshotMetadata | None = None  # installed, not yet returned by `ready()`
         self._tail: list[Entry] = []
         self._tail_from = self.last_index + 1  # index of _tail[0]
-        self._tail_bytes = 0
+        self.tail_bytes = 0
         self._tail_bytes_max = tail_bytes_max  # above this, entries leave the tail as soon as they may
         assert self.base_index <= applied <= self.commit <= self.last_index, (self.base_index, applied, self.commit, self.last_index)
 
@@ -124,7 +124,7 @@ class RaftLog:
         """Append entries that follow the last one directly."""
         assert entries[0].index == self.last_index + 1, (entries[0].index, self.last_index)
         self._tail += entries
-        self._tail_bytes += size_of(entries)
+        self.tail_bytes += size_of(entries)
         last = entries[-1]
         self.last_index = last.index
         self.last_term = last.term
@@ -162,7 +162,7 @@ class RaftLog:
         else:
             self._tail.clear()
             self._tail_from = index
-        self._tail_bytes = size_of(self._tail)
+        self.tail_bytes = size_of(self._tail)
         self.last_index = index - 1
         self.last_term = self._tail[-1].term if self._tail else self.term_below(index)
         self.writing = min(self.writing, index - 1)
@@ -175,7 +175,7 @@ class RaftLog:
 
     def restore(self, snapshot: SnapshotMetadata) -> None:
         """Replace the whole log with a snapshot."""
-        self._tail, self._tail_from, self._tail_bytes = [], snapshot.index + 1, 0
+        self._tail, self._tail_from, self.tail_bytes = [], snapshot.index + 1, 0
         self.base_index = self.last_index = self.commit = self.applying = self.writing = snapshot.index
         self.base_term = self.last_term = snapshot.term
         self.stable = min(self.stable, self.applied)
@@ -190,7 +190,7 @@ class RaftLog:
         self.base_index = self.applying = self.applied = snapshot.index
         self.base_term = snapshot.term
         self.snapshot = snapshot
-        self._drop_up_to(snapshot.index)
+        self.evict(snapshot.index)
 
     # --- the marks ---------------------------------------------------------------------------------------------------------------------
 
@@ -213,7 +213,7 @@ class RaftLog:
             return ()
         entries = self.entries(self.applying + 1, self.commit + 1, bytes_max)
         self.applying = entries[-1].index
-        if self._tail_bytes > self._tail_bytes_max:
+        if self.tail_bytes > self._tail_bytes_max:
             self._trim()
         return entries
 
@@ -223,7 +223,7 @@ class RaftLog:
             return False
         if index > self.stable:
             self.stable = index
-        if self._tail_bytes > self._tail_bytes_max:
+        if self.tail_bytes > self._tail_bytes_max:
             self._trim()
         return True
 
@@ -239,20 +239,20 @@ class RaftLog:
             assert base <= self.applied, f"log compacted to {base}, but only {self.applied} are applied"
             self.base_term = self.term(base)
             self.base_index = base
-            self._drop_up_to(base)
+            self.evict(base)
 
     def _trim(self) -> None:
         """Shorten the tail to half of its limit, so that the rest is rarely moved."""
-        index, excess = self._tail_from - 1, self._tail_bytes - self._tail_bytes_max // 2
+        index, excess = self._tail_from - 1, self.tail_bytes - self._tail_bytes_max // 2
         for entry in self._tail[: max(min(self.stable, self.applying) - index, 0)]:
             if excess <= 0:
                 break
             index, excess = entry.index, excess - len(entry.data) - ENTRY_OVERHEAD_BYTES
-        self._drop_up_to(index)
+        self.evict(index)
 
-    def _drop_up_to(self, index: int) -> None:
-        """Remove entries from the tail, as far as they are durable and were returned for applying."""
-        count = max(min(index, self.stable, self.applying) + 1 - self._tail_from, 0)
-        self._tail_bytes -= size_of(self._tail[:count])
+    def evict(self, index: int) -> None:
+        """Remove the entries up to an index from the tail, as far as they are durable."""
+        count = max(min(index, self.stable) + 1 - self._tail_from, 0)
+        self.tail_bytes -= size_of(self._tail[:count])
         del self._tail[:count]
         self._tail_from += count

@@ -252,15 +252,18 @@ class RaftNode(Election):
             or log.snapshot is not None
         )
 
-    def ready(self) -> Ready:
-        """Return the effects since the last Ready.  `Ready` says how to carry them out; earlier Readys may still be in progress."""
+    def ready(self, with_committed: bool = True) -> Ready:
+        """Return the effects since the last Ready.  `Ready` says how to carry them out; earlier Readys may still be in progress.
+
+        with_committed: False leaves the entries to apply to a later Ready.
+        """
         log = self.log
         if self._appends_due:
             self._send_appends()
         if self._heartbeats_due:
             self._send_heartbeats()
         entries = log.take_unwritten() if log.writing != log.last_index else ()
-        committed = log.take_committed(self.config.apply_bytes_max) if log.applying < log.commit else ()
+        committed = log.take_committed(self.config.apply_bytes_max) if with_committed and log.applying < log.commit else ()
         for entry in committed if self._uncommitted_bytes else ():
             self._uncommitted_bytes = max(0, self._uncommitted_bytes - len(entry.data))
         ready = Ready(

@@ -11,7 +11,11 @@ Invariants:
 """
 
 from dsdb.raft.messages import ReplicaId
+from dsdb.raft.send_window import SendWindow
 from dsdb.raft.status import ProgressState
+
+_NO_WINDOW = SendWindow()
+"""Stands in until a member is replicated to; nothing is counted in it."""
 
 
 class Progress:
@@ -37,6 +41,7 @@ class Progress:
         "replica",
         "sent_commit",
         "state",
+        "window",
     )
 
     def __init__(self, replica: ReplicaId, *, next_index: int, is_learner: bool) -> None:
@@ -49,6 +54,7 @@ class Progress:
         self.pending_snapshot = 0  # index of the snapshot in flight, or 0
         self.inflight: list[tuple[int, int]] = []  # (last index, bytes) of the Appends in flight while replicating, in order
         self.inflight_bytes = 0
+        self.window = _NO_WINDOW  # counts these bytes too
         self.is_deferred = False  # new entries wait for `release_appends`
         self.is_commit_wanted = False  # a read at the member waits for the commit index
         self.sent_commit = 0  # the highest commit index sent that the member can use
@@ -66,10 +72,11 @@ class Progress:
         self._reset(ProgressState.PROBE)
         self.sent_commit = min(self.sent_commit, self.match)
 
-    def become_replicate(self) -> None:
+    def become_replicate(self, window: SendWindow) -> None:
         """Pipeline Appends from the last entry that both logs share."""
         self.next = self.match + 1
         self._reset(ProgressState.REPLICATE)
+        self.window = window
         self.sent_commit = min(self.sent_commit, self.match)
 
     def become_snapshot(self, index: int) -> None:
@@ -82,6 +89,7 @@ class Progress:
         self.is_paused = False
         self.pending_snapshot = 0
         self.inflight.clear()
+        self.window.used_bytes -= min(self.inflight_bytes, self.window.used_bytes)
         self.inflight_bytes = 0
 
     def sent(self, last: int, size: int) -> None:
@@ -89,12 +97,15 @@ class Progress:
         self.next = last + 1
         self.inflight.append((last, size))
         self.inflight_bytes += size
+        self.window.used_bytes += size
 
     def accepted(self, index: int) -> bool:
         """Record that the member's log is durable up to `index`.  Return False if that was known."""
-        inflight = self.inflight
+        inflight, window = self.inflight, self.window
         while inflight and inflight[0][0] <= index:
-            self.inflight_bytes -= inflight.pop(0)[1]
+            size = inflight.pop(0)[1]
+            self.inflight_bytes -= size
+            window.used_bytes = window.used_bytes - size if window.used_bytes > size else 0
         if index <= self.match:
             return False
         self.match = index

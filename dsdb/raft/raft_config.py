@@ -14,6 +14,7 @@ class RaftConfig(msgspec.Struct, frozen=True, kw_only=True):
     inflight_messages_max: int = 64  # Appends in flight to one follower; bounds its queue while it is slow
     inflight_bytes_max: int = 8 << 20  # entry bytes in flight to one follower
     append_bytes_max: int = 256 << 10  # entry bytes in one Append; at least one entry always goes
+    small_bytes_max: int = 16 << 10  # entry bytes that go with a probe, and new ones that pass a full `SendWindow`
     deferred_bytes_max: int = 64 << 10  # entry bytes that may wait for `release_appends`; a larger batch saves nothing more
     apply_bytes_max: int = 4 << 20  # entry bytes in the committed entries of one Ready; at least one entry always goes
     uncommitted_bytes_max: int = 16 << 20  # a leader refuses proposals above this much uncommitted data

@@ -21,6 +21,7 @@ from dsdb.raft.messages import NO_REPLICA, HardState, Message, ReplicaId, Timeou
 from dsdb.raft.progress import Progress
 from dsdb.raft.raft_config import RaftConfig
 from dsdb.raft.ready import ReadState, Role
+from dsdb.raft.send_window import GroupWindows
 from dsdb.raft.storage import LogStorage
 
 
@@ -43,6 +44,7 @@ class RaftState:
         self._last_leader = NO_REPLICA  # the last acknowledged leader, unless this replica has led since
         self.handed_over_term = 0  # the last term in which this replica led and then told a successor to campaign
         self.log = RaftLog(storage, commit=hard.commit, applied=applied, tail_bytes_max=tail_bytes_max)
+        self.windows = GroupWindows()  # a store replaces them before the first call
         self._chance = chance
         self._leader_durable: tuple[int, int] | None = None  # term and index of the last `Durable`, until this log is durable as far
 

@@ -15,7 +15,7 @@ class StoreConfig(msgspec.Struct, frozen=True, kw_only=True):
     """Processes of the node's machine.  A range's only replica may move to another one for load."""
     tick_interval_s: float = 0.05
     """Time between ticks of the groups that are awake, and between checks of deadlines."""
-    raft: RaftConfig = RaftConfig(announces_commit=False)
+    raft: RaftConfig = RaftConfig(announces_commit=False, apply_bytes_max=512 << 10)
     """Settings of every Raft group.  Few reads wait for followers, so they may learn a new commit index with the next entry or
     heartbeat: announcing it at once would cost two messages per follower for every lone write."""
     append_window_s: float = 0.1
@@ -108,10 +108,18 @@ class StoreConfig(msgspec.Struct, frozen=True, kw_only=True):
     """Span segments in a range's timestamp cache."""
     log_cache_bytes_max: int = 256 << 10
     """The newest log entries kept in memory, so that followers that keep up cost no reads."""
+    log_caches_bytes_max: int = 32 << 20
+    """The same for all ranges together (`shared/raft_memory`)."""
+    peer_inflight_bytes_max: int = 16 << 20
+    """Entries of all ranges that another store has not acknowledged: half of what its connection may queue."""
+    proposed_bytes_max: int = 64 << 20
+    """Large commands of all ranges that are not applied yet: eight of the largest."""
     log_keep_entries: int = 2_048
     """Applied entries kept for followers that are slightly behind.  The log is truncated when it has twice as many."""
     log_bytes_max: int = 8 << 20
-    """A larger log is truncated to its unapplied entries; a follower that still needed the others gets a Raft snapshot."""
+    """A larger log is truncated to its unapplied entries, unless a follower needs the others (`raft_loop/log_truncation`)."""
+    log_absence_s: float = 900.0
+    """How long logs grow for a store that is silent: enough to restart a machine."""
     log_aged_bytes_min: int = 128 << 10
     """Entries that were applied some time ago are deleted if they take this much, so that idle ranges keep no large logs."""
     snapshot_chunk_bytes: int = 256 << 10

@@ -101,7 +101,7 @@ def test_log_matches_a_list_and_ignores_syncs_of_replaced_entries(steps: list[tu
                 assert list(committed) == model[committed[0].index - 1 : committed[-1].index]
                 log.applied_to(committed[-1].index)
         assert [log.term(index) for index in range(1, log.last_index + 1)] == [entry.term for entry in model]
-        assert log._tail_bytes == size_of(log._tail)
+        assert log.tail_bytes == size_of(log._tail)
         assert disk.durable.log[: log.stable] == model[: log.stable]
         if model:
             low = data.draw(st.integers(1, len(model)))

@@ -357,7 +357,7 @@ def elastic(config: StoreConfig, faults: tuple[str, ...]) -> StoreConfig:
     )
     config = msgspec.structs.replace(config, snapshot_file_bytes_min=400, snapshot_file_bytes_max=2_000)
     if "snapshots" in faults:
-        config = msgspec.structs.replace(config, log_keep_entries=4)
+        config = msgspec.structs.replace(config, log_keep_entries=4, log_absence_s=0.01)
     if "damage" in faults:
         config = msgspec.structs.replace(config, check_interval_s=4.0)
     return config
@@ -400,6 +400,12 @@ def store_config(chance: random.Random) -> StoreConfig:
         config = msgspec.structs.replace(
             config, timestamp_cache_points_max=4, timestamp_cache_spans_max=4, tombstones_max=4, passable_max=4, locks_max=4
         )
+        raft = msgspec.structs.replace(config.raft, small_bytes_max=150, apply_bytes_max=300)
+        config = msgspec.structs.replace(
+            config, raft=raft, peer_inflight_bytes_max=600, log_caches_bytes_max=2_000, proposed_bytes_max=4_000
+        )
+    if config.log_keep_entries == 4:
+        config = msgspec.structs.replace(config, log_absence_s=0.01)
     if forgets_soon:
         config = msgspec.structs.replace(config, outcome_keep_ms=2_000, outcome_floor_step_ms=200)
     return config

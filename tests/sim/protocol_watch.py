@@ -26,6 +26,7 @@ from dsdb.storage.columnar import point_reads
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.row_cache import RowCache
 from dsdb.storage.engine.batch import RecordedBatch
+from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.versions import DELTA, user_key_of
 from dsdb.store.concurrency.latches import Latches
@@ -73,6 +74,8 @@ RARE_ELASTIC = (
     "rare: sender of a Raft snapshot died",
     "rare: receiver of a Raft snapshot died",
     "rare: installation of a Raft snapshot repeated",
+    "rare: files of a Raft snapshot ingested",
+    "rare: files of a Raft snapshot ingested at a start",
     "rare: value went bad at rest",
     "rare: value was changed at rest",
     "rare: value changed at rest was found",
@@ -136,6 +139,7 @@ class Watch:
         hooks.wrap(MembershipChanges, "_run_change", self._run_change)
         hooks.wrap(ReplicaRepair, "quarantine", self._quarantine)
         hooks.wrap(receiver, "put_staged", self._put_staged)
+        hooks.wrap(MemoryEngine, "ingest", self._ingest)
 
     def look(self) -> None:
         """Check voters, caches, and that no replica waits for ever for ticks, now and every FORGOTTEN_S.  Raises Violation."""
@@ -284,6 +288,13 @@ class Watch:
             # A restarted store repeats the copy from the beginning.
             self._events["rare: installation of a Raft snapshot repeated"] += number == 0 and self._is_starting(engine)
             original(engine, batch, keys, range_id, number)
+
+        return wrapped
+
+    def _ingest(self, original: Any) -> Any:
+        def wrapped(engine: Any, files: Any) -> Any:
+            self._events[f"rare: files of a Raft snapshot ingested{' at a start' if self._is_starting(engine) else ''}"] += 1
+            return original(engine, files)
 
         return wrapped
 

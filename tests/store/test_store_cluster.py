@@ -306,7 +306,7 @@ def test_a_follower_far_behind_takes_a_snapshot_also_across_a_split() -> None:
             )
         assert cluster.wires[StoreId(1)].snapshots >= 3
 
-    simulate(3, body, config=StoreConfig(log_keep_entries=10))
+    simulate(3, body, config=StoreConfig(log_keep_entries=10, log_absence_s=0.01))
 
 
 def test_a_crash_between_the_parts_of_a_large_commit_loses_none_and_doubles_none() -> None:

@@ -189,7 +189,7 @@ def test_counters_survive_faults(seed: int, has_full_disks: bool) -> None:
 
     # For half of the seeds the Raft core checks its quorum too late, so the lease alone must prevent stale reads.
     raft = RaftConfig(election_ticks=60 if seed % 2 else 10)
-    simulate(3, body, seed=seed, config=StoreConfig(raft=raft, log_keep_entries=20, proposal_timeout_s=2.0))
+    simulate(3, body, seed=seed, config=StoreConfig(raft=raft, log_keep_entries=20, log_absence_s=0.01, proposal_timeout_s=2.0))
 
 
 def content(engine: MemoryEngine, desc: RangeDescriptor) -> tuple[tuple[bytes, bytes], ...]:

@@ -37,6 +37,7 @@ from dsdb.kv.merge_requests import MergeStep
 from dsdb.large_imports import deferrable_imports
 from dsdb.raft.messages import Entry, EntryKind, InstallSnapshot, Message
 from dsdb.raft.ready import Ready, RoleChange, StableMark
+from dsdb.sql.resources.memory_budget import Holding
 from dsdb.storage.engine.port import WriteBatch
 from dsdb.storage.errors import CorruptionError, DiskFullError, WriteStallError
 from dsdb.store.raft_loop.append_batching import AppendBatching
@@ -126,6 +127,7 @@ class RaftLoop:
         self._context = context
         self._replicas = replicas
         self._disk = disk
+        self._memory = context.raft_memory
         self._events = events
         self.outbox = Outbox(context.store_id, transport, context.disk_health, context.clock)
         self._dirty: set[RangeId] = set()
@@ -255,7 +257,7 @@ class RaftLoop:
 
     async def run_flusher(self) -> NoReturn:
         """Run turns, and make their writes durable."""
-        self._poller = current_poller()
+        self._poller, self._memory.holding = current_poller(), Holding()
         self._turn_in_context = partial(copy_context().run, self._turn_if_idle)  # for the tasks that a turn starts
         while True:
             if self._failure is not None:
@@ -392,6 +394,8 @@ class RaftLoop:
         if self.is_stalled and not (retry and self._write()):
             self.outbox.flush()
             return
+        if self._memory.is_busy:
+            self._send_waiting()
         self._has_more = False
         while self._dirty and not self._has_more:
             self.turns += 1
@@ -407,6 +411,18 @@ class RaftLoop:
             if not self._write():
                 break
         self.outbox.flush()
+
+    def _send_waiting(self) -> None:
+        """Give the room in the windows of other stores to the groups that wait for it."""
+        awake = (replica.raft for replica in filter(None, map(self._replicas.get, self.awake)))
+        for window in self._memory.review(awake, self._context.clock.now()):
+            while window.waiting and window.used_bytes < window.bytes_max:
+                range_id, member = next(iter(window.waiting))
+                del window.waiting[range_id, member]
+                replica = self._replicas.get(RangeId(range_id))
+                if replica is not None and not (replica.is_halted or replica.is_destroyed):
+                    replica.raft.send_waiting(member)
+                    self.note(replica.range_id)
 
     def _some_of(self, range_ids: list[RangeId], first: RangeId | None) -> list[RangeId]:
         """Choose some of very many dirty ranges in rotation, and always the system range and `first`.  The others stay dirty."""
@@ -428,6 +444,9 @@ class RaftLoop:
                 self._stall(error)
                 return False
             self._unsynced_bytes += self._batch.size_bytes
+            self._memory.room_bytes -= self._batch.size_bytes
+            if self._memory.room_bytes < 0:
+                self._memory.trim_logs([replica.raft.log for replica in self._replicas.values()])
             self._batch = context.engine.new_batch()
         context.disk_health.accept()
         self.is_stalled = False
@@ -449,7 +468,9 @@ class RaftLoop:
             return
         raft, range_id = replica.raft, replica.range_id
         if raft.has_ready:
-            ready = raft.ready()
+            # Entries that cannot be applied yet stay in the log, or a store that catches up would hold all of them in memory.
+            is_queued = range_id in self._to_apply and self._to_apply[range_id]
+            ready = raft.ready(not is_queued and self._batch.size_bytes <= TURN_BYTES)
             if ready.role_change or ready.snapshot or ready.hard_state:
                 self._change_state(replica, ready)
             if ready.entries:
@@ -465,14 +486,15 @@ class RaftLoop:
                     self._held += self._addressed(replica, ready.messages_after_sync)
                 else:
                     self.outbox.add(self._addressed(replica, ready.messages_after_sync))
-            if ready.committed:
+            if ready.committed or raft.log.applying < raft.log.commit:
                 if raft.log.applied < raft.log.last_change:
                     # A membership change suspends the lease from its commit on, because followers may apply it first.
                     replica.recheck_lease()
                 if not replica.machine.is_damaged or replica.is_installing:
                     self._to_apply[range_id] += ready.committed
-                if raft.log.applying < raft.log.commit:
+                if raft.log.applying < raft.log.commit and not is_queued:
                     self._dirty.add(range_id)
+                    self._has_more = self._has_more or not ready.committed
         queue = self._to_apply.get(range_id)
         if queue and not replica.is_installing:
             context = self._context
@@ -576,7 +598,7 @@ class RaftLoop:
         self._context.note_applied(replica.range_id)
         replica.raft.applied(index)
         self._context.log_waits.reached(replica.range_id, index)
-        if (up_to := truncation_index(replica, self._context.config)) is not None:
+        if (up_to := truncation_index(replica, self._context)) is not None:
             self.truncate(replica, up_to)
         if replica.raft.has_ready:
             self._dirty.add(replica.range_id)

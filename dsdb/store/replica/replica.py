@@ -55,6 +55,7 @@ from dsdb.store.replica.replica_log import ReplicaLog
 from dsdb.store.replica.write_admission import has_writing_quorum, refusal_by_disks, successors_of
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.shared.messages import ReplicaNotice, SnapshotHeader
+from dsdb.store.shared.raft_memory import ReplicaWindows
 from dsdb.store.state.commands import (
     CARRIERS,
     ChangeReplicasCommand,
@@ -121,6 +122,7 @@ class Replica(Leaseholder):
         """Log index → the command that this store proposed there, in its current term or an earlier one."""
         self.stores: dict[ReplicaId, StoreId] = {}
         """The store of each replica of the range, including senders that our descriptor does not name yet."""
+        self.raft.windows = ReplicaWindows(context.raft_memory, self.range_id, self.stores)
         self.lease_term = 0
         """The term in which our first entry was applied.  Without a lease it is 0 or an old term."""
         self.low_water_term = 0
@@ -497,13 +499,19 @@ class Replica(Leaseholder):
         health = self.context.disk_health
         if health.full is not None or health.space or health.peer_states or health.peers:
             self._require_disks(command)
-        if len(self.pending) >= self.context.config.proposals_max:
+        if self.pending and len(self.pending) >= self.context.config.proposals_max:
             raise KvError(Unavailable(f"range {self.range_id} has too many commands in progress"))
-        if not (self.cleanups.queued and isinstance(command, CARRIERS)):
-            return self._await(self.raft.propose(encode_command(command)), command, latch)
-        command = replace(command, cleanup=self.cleanups.effects())
-        proposal = self._await(self.raft.propose(encode_command(command)), command, latch)
-        proposal.steps = self.cleanups.take()
+        carries_cleanup = False
+        if self.cleanups.queued and isinstance(command, CARRIERS):
+            command, carries_cleanup = replace(command, cleanup=self.cleanups.effects()), True
+        data = encode_command(command)
+        if is_large := len(data) > self.raft.config.small_bytes_max:
+            self.context.raft_memory.admit(len(data))
+        proposal = self._await(self.raft.propose(data), command, latch)
+        if is_large:
+            self.context.raft_memory.count(proposal, len(data))
+        if carries_cleanup:
+            proposal.steps = self.cleanups.take()
         return proposal
 
     def _require_disks(self, command: Command) -> None:

@@ -30,7 +30,9 @@ class ReplicaLog:
         last = engine.last(RAFT, self._key(self._start.index + 1), self._prefix + b"\xff" * 8)
         self._last = self._start.index if last is None else int.from_bytes(last[0][8:], "big")
         self.bytes = 0
-        """Bytes appended since the store started or the log was last truncated; decides when to truncate next."""
+        """Bytes appended since the store started or a truncation was last made or put off; decides when to truncate next."""
+        self.put_off_at = 0
+        """The applied index when one was last put off."""
         self._parts: list[tuple[int, int]] = []
         """Last index and bytes of consecutive parts of the log.  Replaced entries may still count."""
         self._parted_bytes = 0
@@ -77,7 +79,7 @@ class ReplicaLog:
         """Return entries [low, high) up to `bytes_max` bytes of data, but at least one."""
         found: list[Entry] = []
         taken = 0
-        for _keys, values in self._engine.scan(RAFT, self._key(low), self._key(high), chunk_rows=256):
+        for _keys, values in self._engine.scan(RAFT, self._key(low), self._key(high), chunk_rows=8):
             for stored in values:
                 entry = self._decode(stored, low + len(found))
                 taken += len(entry.data)
@@ -102,6 +104,10 @@ class ReplicaLog:
     def bytes_up_to(self, index: int) -> int:
         """Return about how many bytes the entries up to an index take."""
         return sum(size for last, size in self._parts if last <= index)
+
+    def put_off_truncation(self, applied: int) -> None:
+        """Count the growth of the log from here."""
+        self.put_off_at, self.bytes, self._parted_bytes = applied, self.bytes - self._parted_bytes, 0
 
     def note_freed(self, batch: WriteBatch, index: int) -> None:
         """Tell a batch that it deletes the entries up to an index."""

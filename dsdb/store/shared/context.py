@@ -38,6 +38,7 @@ from dsdb.store.shared.disk_reads import DiskReads
 from dsdb.store.shared.liveness import Liveness
 from dsdb.store.shared.merges_ahead import MergesAhead
 from dsdb.store.shared.messages import TimestampSource, TxnPusher
+from dsdb.store.shared.raft_memory import RaftMemory
 from dsdb.store.shared.snapshot_scan import SnapshotScan
 from dsdb.store.store_config import StoreConfig
 
@@ -101,6 +102,7 @@ class StoreContext:
         self.chance = chance
         self.timestamps = timestamps
         self.liveness = liveness
+        self.raft_memory = RaftMemory(config, liveness)
         self._add_caches()
         self.deadlines, self.commit_latency = Deadlines(), CommitLatency()
         self.waits = WaitGraph()

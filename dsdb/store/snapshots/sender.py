@@ -16,6 +16,7 @@ import trio
 
 from dsdb.kv.ids import RangeId, StoreId
 from dsdb.raft.messages import NO_REPLICA, ReplicaId, SnapshotMetadata
+from dsdb.raft.status import ProgressState
 from dsdb.scheduler import turn
 from dsdb.storage.errors import CorruptionError
 from dsdb.store.concurrency.waiter import Waiter
@@ -84,12 +85,26 @@ class SnapshotSender:
         member = replica.descriptor.replica(replica_id)
         if member is None or member.store_id != sender:
             return
+        if self._is_replaying_to_split(replica, replica_id):
+            return
         now = self._context.clock.now()
         since = self._missing_since.setdefault((range_id, replica_id), now)
         config = self._context.config
         if now - since >= (config.split_patience_s if self._is_split_awaited(replica, replica_id) else config.snapshot_retry_s):
             del self._missing_since[range_id, replica_id]
             self.want(range_id, replica_id, as_candidate=notice.answers_vote)
+
+    def _is_replaying_to_split(self, replica: Replica, missing: ReplicaId) -> bool:
+        """Return whether this store is sending a member the log that leads to the split which creates its missing replica."""
+        if replica.split_from is None or (parent := self._replicas.get(replica.split_from[0])) is None:
+            return False
+        return any(
+            peer.replica == missing
+            and peer.state is ProgressState.REPLICATE
+            and peer.is_recently_active
+            and peer.match < replica.split_from[1]
+            for peer in parent.raft.status().progress
+        )
 
     def _is_split_awaited(self, replica: Replica, missing: ReplicaId) -> bool:
         """Return whether a missing replica will probably be created by a split that its store has yet to apply.

@@ -248,7 +248,7 @@ PLANTED: dict[Scenario, Callable[[pytest.MonkeyPatch], None]] = {
 
 
 def run(scenario: Scenario) -> None:
-    simulate(3, scenario, config=StoreConfig(log_keep_entries=4))
+    simulate(3, scenario, config=StoreConfig(log_keep_entries=4, log_absence_s=0.01))
 
 
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.__name__)
@@ -329,7 +329,7 @@ def test_a_merged_range_is_not_split_while_a_replica_installs_the_raft_snapshot_
         assert holder_of(cluster, 3) == later
         assert cluster.engines[StoreId(3)].first(Family.DELTA, *cleared) is None
 
-    simulate(3, body, config=StoreConfig(log_keep_entries=8))
+    simulate(3, body, config=StoreConfig(log_keep_entries=8, log_absence_s=0.01))
 
 
 def test_an_unfreeze_at_the_log_index_of_a_lost_command_releases_its_latch() -> None:

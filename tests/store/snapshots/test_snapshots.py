@@ -308,6 +308,7 @@ def test_a_right_side_whose_split_will_never_come_is_sent_at_last(right_leader: 
         await cluster.eventually(lambda: cluster.store(right_leader).holds_lease(RangeId(100)))
         before = sum(wire.snapshots for wire in cluster.wires.values())
         # The log before the split is truncated, so a Raft snapshot of the left side skips the split.
+        await trio.sleep(1)
         for number in range(40):
             await cluster.put(key(number), bytes(64 << 10))
         await cluster.restart(StoreId(3))
@@ -316,7 +317,7 @@ def test_a_right_side_whose_split_will_never_come_is_sent_at_last(right_leader: 
         assert trio.current_time() - began < 8.0
         assert sum(wire.snapshots for wire in cluster.wires.values()) - before >= 2
 
-    simulate(3, body, config=StoreConfig(log_bytes_max=256 << 10))
+    simulate(3, body, config=StoreConfig(log_bytes_max=256 << 10, log_absence_s=0.01))
 
 
 async def break_once(send: Callable[..., Awaitable[None]], parts: list[int], to: StoreId, header: SnapshotHeader, chunks: Chunks) -> None:
@@ -328,7 +329,7 @@ async def break_once(send: Callable[..., Awaitable[None]], parts: list[int], to:
     await send(to, header, chunks)
 
 
-SHORT_LOGS = msgspec.structs.replace(SMALL, log_bytes_max=256 << 10, snapshot_bytes_per_s=64 << 20)
+SHORT_LOGS = msgspec.structs.replace(SMALL, log_bytes_max=256 << 10, log_absence_s=0.01, snapshot_bytes_per_s=64 << 20)
 
 
 async def split_without_the_last_store(cluster: Cluster, count: int) -> None:
@@ -339,6 +340,7 @@ async def split_without_the_last_store(cluster: Cluster, count: int) -> None:
     cluster.kill(StoreId(count))
     await cluster.call(lambda range_id: SplitRequest(range_id, key(200), RangeId(100)), key(200))
     await cluster.put(key(300), b"after the split")
+    await trio.sleep(1)
     for number in range(40):
         await cluster.put(key(number), bytes(64 << 10))
     for number in range(count // 2):
@@ -460,4 +462,4 @@ def test_a_returned_store_is_not_up_to_date_until_it_has_the_data() -> None:
         assert has is not None
         assert has.applied >= last.applied - LAG_MAX
 
-    simulate(3, body, config=msgspec.structs.replace(SMALL, log_keep_entries=10))
+    simulate(3, body, config=msgspec.structs.replace(SMALL, log_keep_entries=10, log_absence_s=0.01))

@@ -21,7 +21,9 @@ from dsdb.store.state.stored_state import Installing, ReplicaKeys, encode, read_
 from tests.store.snapshots.test_snapshots import TABLES, become_alike, key, staged
 from tests.store.store_cluster import Cluster, simulate
 
-FILES = StoreConfig(snapshot_chunk_bytes=2_000, snapshot_file_bytes_min=3_000, snapshot_file_bytes_max=7_000, log_bytes_max=2_000)
+FILES = StoreConfig(
+    snapshot_chunk_bytes=2_000, snapshot_file_bytes_min=3_000, snapshot_file_bytes_max=7_000, log_bytes_max=2_000, log_absence_s=0.01
+)
 THIRD, KEYS = StoreId(3), ReplicaKeys(TABLES)
 
 
