@@ -39,8 +39,8 @@ from dsdb.storage.encoding.row_codec import decode_batches, decode_datum
 from dsdb.storage.timestamp import Timestamp
 
 CHANGE_COLUMNS = (ResultColumn(KEY, BYTEA), ResultColumn(WRITTEN_AT, BIGINT), ResultColumn(IS_DELETED, BOOL))
-FILE_ROWS = 1_000_000
-"""Versions of a table after which the next file begins."""
+FILE_ROWS, FILE_BYTES = 1_000_000, 128 << 20
+"""Versions of a table, or their bytes, after which the next file begins."""
 _GONE = "their versions were no longer kept"
 _replace = msgspec.structs.replace
 
@@ -149,7 +149,7 @@ class IncrementalBackup(Backup):
         versions = _Versions(table)
         files: list[TableFile] = []
         writer: TableFileWriter | None = None
-        rows = 0
+        rows = size = 0
         pieces: AsyncIterator[VersionBatch] = self._services.begin().changes(rows_of(table).span, since, until)
         async with aclosing(pieces) as stream:  # type: ignore[type-var]
             async for piece in stream:
@@ -157,20 +157,20 @@ class IncrementalBackup(Backup):
                     name = f"changes-{number}-{len(files) + 1:04}.parquet"
                     writer = await in_thread(TableFileWriter, self._folder, TableFile(name=name, start="", end=""), versions.columns)
                 await turn(is_long=True)
-                await in_thread(writer.write, [await in_thread(versions.batch, piece)])
+                await in_thread(writer.write, [batch := await in_thread(versions.batch, piece)])
                 job.note(len(piece.keys))
-                rows += len(piece.keys)
-                if rows >= FILE_ROWS:
+                rows, size = rows + len(piece.keys), size + batch.nbytes
+                if rows >= FILE_ROWS or size >= FILE_BYTES:
                     files.append(await in_thread(writer.finish))
-                    writer, rows = None, 0
+                    writer, rows, size = None, 0, 0
         if writer is not None:
             files.append(await in_thread(writer.finish))
         return files
 
     async def _count(self, table: TableDescriptor, until: Timestamp) -> int:
         """Return the number of rows at a timestamp, with which a restore compares its own."""
-        scan = rows_of(table).scan([0], ["c0"])
-        stage = LeafStage(scan=scan, sql="SELECT count(*) AS rows FROM input", is_rowwise=False, is_partial=True)
+        scan = rows_of(table).scan(rows_of(table).key_positions[:1], ["c0"])
+        stage = LeafStage(scan=scan, sql="SELECT count(*) AS rows FROM input", is_partial=True)
         count = 0
         txn: Transaction = self._services.begin(read_ts=until)
         async with aclosing(self._services.runner.run(stage, txn)) as batches:  # type: ignore[type-var]

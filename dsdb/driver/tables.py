@@ -22,7 +22,7 @@ from dsdb.large_imports import deferrable_imports
 from dsdb.sql.types.sql_type import DATE, TIME, TIMESTAMP
 
 with deferrable_imports():
-    from dsdb.files.batch_pieces import cut
+    from dsdb.storage import batch_sizes
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -93,7 +93,7 @@ class TableSource:
         self._schema = _selected(self._schema, kept)
 
     def pieces(self) -> "Iterator[pa.RecordBatch]":
-        """Yield the rows as batches of about PIECE_BYTES, with the exact Arrow types of the columns.  Raises DatabaseError."""
+        """Yield the rows as batches of the size of a message, with the exact Arrow types of the columns.  Raises DatabaseError."""
         import pyarrow as pa
 
         from dsdb.sql.rows.arrow_input import convert_batch
@@ -102,11 +102,11 @@ class TableSource:
         batches = self._reader if self._table is None else self._table.to_batches()
         try:
             for batch in batches:
-                for part in cut(batch):
+                for part in batch_sizes.cut(batch, batch_sizes.MESSAGE_BYTES):
                     with translating_sql_errors():
                         plain = convert_batch(part, self.columns, self._schema, first_row=self.rows_sent + 1, what=self.what)
                     # Converting dictionaries to plain text may have enlarged the batch.
-                    yield from cut(plain)
+                    yield from batch_sizes.cut(plain, batch_sizes.MESSAGE_BYTES)
                     self.rows_sent += part.num_rows
         except (pa.ArrowException, OSError) as error:
             raise DataError(f"{self.what} cannot be read behind row {self.rows_sent}: {error}", sqlstate="22000") from error

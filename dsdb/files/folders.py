@@ -6,6 +6,8 @@ Invariants:
 """
 
 import contextlib
+import io
+import shutil
 from collections.abc import Callable
 from functools import partial
 from typing import Any, TypeVar
@@ -15,6 +17,9 @@ from dsdb.files.object_stores import Download, Retries, upload
 from dsdb.files.writing import created
 
 T = TypeVar("T")
+W = TypeVar("W", bound=io.RawIOBase)
+
+PIECE_BYTES = 8 << 20
 
 
 class Folder:
@@ -72,6 +77,16 @@ class Folder:
     def read(self, name: str) -> bytes:
         """Return the contents of a file.  Raises OperationalError with 58P01 if it does not exist."""
         return self._run(self.file(name, retries=False), _contents)
+
+    def read_into(self, name: str, begin: Callable[[], W]) -> W:
+        """Do the same in pieces, and return the stream that has got them.  begin: opens one, for each attempt."""
+
+        def copy(where: Location) -> W:
+            with contextlib.nullcontext(Download(where.system, where.path)) if where.is_object else where.open() as file:
+                shutil.copyfileobj(file, out := begin(), PIECE_BYTES)
+            return out
+
+        return self._run(self.file(name, retries=False), copy)
 
     def write(self, name: str, data: bytes | memoryview) -> None:
         """Create or replace a file.  It has either its old contents or all of the new ones."""

@@ -8,7 +8,6 @@ from collections.abc import Iterable, Iterator, Sequence
 import pyarrow as pa
 
 from dsdb.errors import translating_sql_errors
-from dsdb.files.batch_pieces import cut
 from dsdb.files.containers import text_of
 from dsdb.files.locations import Location
 from dsdb.files.writing import Sink
@@ -19,6 +18,7 @@ from dsdb.sql.rows.client_tables import Columns
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.types.sql_type import UNKNOWN
 from dsdb.sql.types.text_format import format_text
+from dsdb.storage.batch_sizes import MESSAGE_BYTES, cut
 
 
 class PostgresRows:
@@ -39,7 +39,7 @@ class PostgresRows:
         with translating_sql_errors():
             for batch in self._batches():
                 if batch is not None:
-                    yield from cut(batch.rename_columns(list(self._names)))
+                    yield from cut(batch.rename_columns(list(self._names)), MESSAGE_BYTES)
                     self.rows_sent += batch.num_rows
 
     def _batches(self) -> Iterator[pa.RecordBatch | None]:

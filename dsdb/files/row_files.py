@@ -20,6 +20,7 @@ from dsdb.files.locations import Location, known_fault
 from dsdb.files.options import FORMATS, TEXT_FORMATS, FileOptions, format_of, options_of
 from dsdb.files.predicate_pushdown import filter_of
 from dsdb.files.type_inference import ColumnType
+from dsdb.storage.batch_sizes import fitting_rows
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -179,14 +180,21 @@ def _parquet(
 
         fragment = dataset.ParquetFileFormat().make_fragment(source)
         groups = [group.id for group in fragment.subset(chosen).row_groups if group.id >= first]
-    batches = parquet.iter_batches(row_groups=groups, columns=None if wanted == whole.names else wanted)
+    rows_max = parquet_batch_rows(parquet)
+    batches = parquet.iter_batches(rows_max, row_groups=groups, columns=None if wanted == whole.names else wanted)
     columns_96 = [found.path for found in map(parquet.schema.column, range(len(parquet.schema))) if found.physical_type == "INT96"]
     if stamps := [name for name in wanted if name in columns_96]:
         exact = pq.ParquetFile(seekable(file))
-        batches = _without_nanoseconds(batches, exact.iter_batches(row_groups=groups, columns=stamps), stamps)
+        batches = _without_nanoseconds(batches, exact.iter_batches(rows_max, row_groups=groups, columns=stamps), stamps)
     schema = pa.schema([whole.field(name) for name in wanted]) if wanted != whole.names else whole
     rows = batches if chosen is None else (batch.filter(chosen) for batch in batches)
     return pa.RecordBatchReader.from_batches(schema, rows), before
+
+
+def parquet_batch_rows(parquet: Any) -> int:
+    """Return the rows in a batch of a Parquet file, by the size of the rows in its widest row group."""
+    groups = map(parquet.metadata.row_group, range(parquet.num_row_groups))
+    return fitting_rows(1, max([each.total_byte_size / each.num_rows for each in groups if each.num_rows], default=0), 65_536)
 
 
 def _without_nanoseconds(

@@ -16,7 +16,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from dsdb.errors import DataError, ProgrammingError
-from dsdb.files.batch_pieces import cut
 from dsdb.files.local_formats import dates, grouped, numbers
 from dsdb.files.locations import Location
 from dsdb.files.options import FileOptions
@@ -27,6 +26,7 @@ from dsdb.files.text_values import NOT_NULL, WantedColumn, parse_column
 from dsdb.files.type_inference import ColumnType
 from dsdb.sql.text.plurals import counted
 from dsdb.sql.types.sql_type import TEXT
+from dsdb.storage.batch_sizes import MESSAGE_BYTES, cut
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -135,7 +135,7 @@ class TextSource:
             self._empty_rows = self._first_empty_line = 0
             for batch, piece, kept in self._of_file(file):
                 self.warnings += [f"{file.name}, {warning}" for warning in piece.warnings]
-                yield from cut(batch)
+                yield from cut(batch, MESSAGE_BYTES)
                 self.rows_sent += batch.num_rows
                 has_last = kept is None or piece.rows - 1 in kept[-1:]
                 doubt = last_row_warning(piece) if has_last and self._options.is_csv else None

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     import pyarrow as pa
 
 _GROUP_ROWS = 131_072
-_GROUP_BYTES = 64 << 20
+_GROUP_BYTES = 32 << 20
 PARTIAL = ".partial"
 """Ends the name of a local file while it is written."""
 

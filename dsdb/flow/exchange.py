@@ -41,6 +41,7 @@ from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.stages import FragmentCounts, PartitionOrder, SideTable
 from dsdb.sql.python.vector_functions import VectorFunction
+from dsdb.storage.batch_sizes import cut_all
 
 with deferrable_imports():
     import pyarrow.compute as pc
@@ -49,8 +50,6 @@ BUFFERED_S = 60.0
 """How long buffered rows wait to be fetched."""
 BUFFER_SHARE = 4
 """A fragment buffers this part (1 / BUFFER_SHARE) of a query's memory limit in memory, and the rest in files."""
-CHUNK_BYTES_MAX = 16 << 20
-"""A larger batch is sent in parts, because it must fit into an RPC frame.  The engine limits only the rows of its batches."""
 _MIXER = np.uint64(0x9E3779B97F4A7C15)
 """2⁶⁴ divided by the golden ratio [Knuth, "The Art of Computer Programming", volume 3, section 6.4]."""
 
@@ -112,15 +111,6 @@ JOIN_PARTS: Method[PartJoinRequest, None] = Method(
 
 Partitioner = Callable[[pa.Array], npt.NDArray[np.int64]]
 """Returns the part number of each value of a column."""
-
-
-def bounded_batches(batches: Sequence[pa.RecordBatch]) -> list[pa.RecordBatch]:
-    """Halve batches until each has at most CHUNK_BYTES_MAX, or one row."""
-    found: list[pa.RecordBatch] = []
-    for batch in batches:
-        half = batch.num_rows // 2
-        found += bounded_batches([batch.slice(0, half), batch.slice(half)]) if half and batch.nbytes > CHUNK_BYTES_MAX else [batch]
-    return found
 
 
 def partition_rows(batch: pa.RecordBatch, cut: Cut, parts_of: Partitioner) -> list[pa.RecordBatch]:
@@ -220,7 +210,7 @@ class ExchangeBuffers:
 
     async def serve(self, request: PartRequest) -> AsyncIterator[bytes]:
         """Return a part as chunks for RPC, and remove it.  Raises KvError."""
-        for batch in bounded_batches(self.take(request).to_batches()):
+        for batch in cut_all(self.take(request).to_batches()):
             yield batch.serialize().to_pybytes()
 
     async def drop_old(self) -> None:
@@ -279,5 +269,5 @@ class PartJoiner:
         except RpcError as error:
             raise KvError(Unavailable(f"a node with buffered rows of an exchange does not answer: {error}")) from error
         yield msgspec.msgpack.encode(JoinedHeader(counts, table.schema.serialize().to_pybytes()))
-        for batch in bounded_batches(table.to_batches()):
+        for batch in cut_all(table.to_batches()):
             yield batch.serialize().to_pybytes()

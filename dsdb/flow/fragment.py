@@ -18,7 +18,7 @@ from typing import NamedTuple
 import msgspec
 import pyarrow as pa
 
-from dsdb.flow.exchange import Cut, ExchangeBuffers, bounded_batches
+from dsdb.flow.exchange import Cut, ExchangeBuffers
 from dsdb.flow.failures import FailureDetail, FragmentError, failure
 from dsdb.flow.scanning import Piece, Scanner, ScanSource, input_table
 from dsdb.kv.ids import AttemptId, RangeId
@@ -27,6 +27,8 @@ from dsdb.rpc import Method, MethodKind
 from dsdb.sql.duckdb.engine.query_engine import QueryEngine
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.stages import FragmentCounts, LeafStage
+from dsdb.sql.resources.memory_budget import BufferSize
+from dsdb.storage.batch_sizes import cut_all, fitting_rows
 from dsdb.storage.timestamp import Timestamp
 from dsdb.txn import Overlay
 
@@ -40,6 +42,7 @@ QUERY_ROWS = 1_048_576
 QUERY_ROWS_STEP = 4
 """Factor by which the number of rows grows from run to run, up to QUERY_ROWS."""
 QUERY_BYTES = 64 << 20
+"""The same in bytes, of the input and of the output.  A node with little memory takes fewer."""
 ENGINE_INPUT = "input"
 """The name of the scan in a stage's query."""
 
@@ -208,20 +211,23 @@ class FragmentRunner:
         the slices start with the largest.
         """
         batches: list[pa.RecordBatch] = []
-        rows = size = 0
+        bytes_max = min(QUERY_BYTES, 2 * self._engine.long_bytes_max)
+        rows, size = 0, BufferSize(bytes_max, times=2)
         enough, has_run = QUERY_ROWS if request.stage.is_partial else FIRST_QUERY_ROWS, False
         async with aclosing(meter.scanner.read(request.pieces)) as chunks:
             async for number, (batch, size_bytes, end) in chunks:
                 if batch is not None:
                     batches.append(batch)
                     rows += batch.num_rows
-                    size += size_bytes
-                if rows < enough and size < QUERY_BYTES:
+                if batch is None or not (size.add(size_bytes) or rows >= enough):
                     continue
-                for part in await self._query(sql, request, batches, meter):
-                    yield FragmentOutput(part, number, None)
+                parts, batches = await self._query(sql, request, batches, meter), []
+                enough = fitting_rows(rows or 1, sum([part.nbytes for part in parts]), min(enough * QUERY_ROWS_STEP, QUERY_ROWS), bytes_max)
+                while parts:
+                    yield FragmentOutput(parts.pop(0), number, None)
                 yield FragmentOutput(None, number, end)
-                batches, rows, size, has_run, enough = [], 0, 0, True, min(enough * QUERY_ROWS_STEP, QUERY_ROWS)
+                size.clear()
+                rows, has_run = 0, True
         if batches or not has_run:
             for part in await self._query(sql, request, batches, meter):
                 yield FragmentOutput(part, len(request.pieces) - 1, None)
@@ -242,7 +248,7 @@ class FragmentRunner:
         # The slices of a row-wise query are bounded, and so are the tables that it joins.
         table = await self._engine.run(sql, inputs, is_bounded=request.stage.is_rowwise, functions=request.stage.functions)
         meter.engine_s += time.perf_counter() - begun
-        return bounded_batches(table.to_batches()) or [pa.RecordBatch.from_pylist([], schema=table.schema)]
+        return [*cut_all(table.to_batches())] or [pa.RecordBatch.from_pylist([], schema=table.schema)]
 
 
 def decode_chunk(chunk: bytes, schema: pa.Schema | None) -> tuple[FragmentOutput, pa.Schema | None]:

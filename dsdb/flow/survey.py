@@ -47,8 +47,8 @@ from dsdb.txn import Overlay
 
 COUNTED_STEP = 8
 """Outside blocks, distinct values are counted in as many batches as blocks, then in one of this many."""
-FEW_ROWS = 2_048
-"""Rows of small ranges are combined up to this number, because each call of the worker thread has a cost."""
+FEW_ROWS, FEW_BYTES = 2_048, 1 << 20
+"""Rows of small ranges are combined up to this number or size, because each call of the worker thread has a cost."""
 TRIES = 150
 """Rounds without any progress before a survey fails.  A range has a leader again after a second or two, very many ranges later."""
 PAUSE_S = 0.1
@@ -149,11 +149,14 @@ class SurveyRunner:
             rest = await self._read(segment.piece, 1.0, request, gathering, is_counted=True, few=few)
             if rest is not None:
                 left.append(rest)
-            if few and (sum(batch.num_rows for batch in few) >= FEW_ROWS or segment is loose[-1]):
-                await self._worker.run(partial(gathering.add, pa.concat_batches(few), 1.0))
-                few.clear()
+        await self._add_together(few, gathering)
         part = await self._worker.run(gathering.part)
         return SurveyReply(part, tuple([piece for piece, _ in left]), left[-1].reason if left else None)
+
+    async def _add_together(self, few: list[pa.RecordBatch], gathering: Gathering) -> None:
+        if few:
+            await in_turn(self._worker.run, partial(gathering.add, pa.concat_batches(few), 1.0))
+            few.clear()
 
     async def _segments(self, piece: Piece, request: SurveyRequest, gathering: Gathering) -> list[_Segment]:
         """Split a piece after each block, and record the blocks' bounds."""
@@ -183,7 +186,7 @@ class SurveyRunner:
     ) -> _Left | None:
         """Add a piece's rows to the statistics.  Return the part that could not be read.
 
-        few: collects small batches, which the caller adds together.
+        few: collects small batches, which are added together; the last ones by the caller.
         """
         scanner = Scanner(self._source, request.scan, request.ts, None, Overlay())
         begun = self._traffic.now()
@@ -196,6 +199,8 @@ class SurveyRunner:
                     is_looked_into = is_counted and (number < request.counted_max or number % COUNTED_STEP == 0)
                     if few is not None and batch.num_rows < FEW_ROWS:
                         few.append(batch)
+                        if sum(map(len, few)) >= FEW_ROWS or sum(map(pa.RecordBatch.get_total_buffer_size, few)) >= FEW_BYTES:
+                            await self._add_together(few, gathering)
                     else:
                         for step in gathering.steps(batch, weight, is_counted=is_looked_into):
                             await in_turn(self._worker.run, step)

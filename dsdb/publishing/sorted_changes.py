@@ -18,7 +18,8 @@ from typing import IO, Self, TypeAlias
 
 import msgspec
 
-from dsdb.sql.resources.temporary_files import temporary_file_error
+from dsdb.sql.resources.memory_budget import BufferSize
+from dsdb.sql.resources.temporary_files import check_room, temporary_file_error
 
 RUN_BYTES = 16 << 20
 """Memory of the changes that are sorted at once, which takes some ten milliseconds."""
@@ -71,7 +72,7 @@ class SortedChanges:
     def __init__(self, directory: Path) -> None:
         self._directory = directory
         self._changes: list[Change] = []
-        self._bytes = 0
+        self._size = BufferSize(RUN_BYTES)
         self._file: IO[bytes] | None = None
         self._runs: list[list[tuple[int, int]]] = []
         """Offset and length of each chunk."""
@@ -95,16 +96,16 @@ class SortedChanges:
     def add(self, change: Change) -> None:
         """Add a change.  Raises DiskFullError and its like."""
         self._changes.append(change)
-        self._bytes += _size(change)
-        if self._bytes >= RUN_BYTES:
+        if self._size.add(_size(change)):
             try:
                 self._spill()
             except OSError as error:
                 raise temporary_file_error("for sorting changes", error) from error
 
     def _spill(self) -> None:
-        changes, self._changes, self._bytes = sorted(self._changes, key=_order), [], 0
+        changes, self._changes = sorted(self._changes, key=_order), []
         file = self._file = self._file or tempfile.TemporaryFile(dir=self._directory, prefix="changes-")  # noqa: SIM115  # see `close`
+        check_room(self._directory, file.tell(), self._size.clear())
         run, begin, size = [], 0, 0
         for end, change in enumerate(changes, start=1):
             size += _size(change)
@@ -127,7 +128,7 @@ class SortedChanges:
         """Forget all changes."""
         if self._file is not None:
             self._file.close()
-        self._changes, self._bytes, self._file, self._runs = [], 0, None, []
+        self._changes, self._size, self._file, self._runs = [], BufferSize(RUN_BYTES), None, []
 
 
 def _size(change: Change) -> int:

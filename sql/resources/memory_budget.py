@@ -5,10 +5,12 @@
                              less with the settings session_memory and, for what its running statement adds, statement_memory
       Holding    statement   the rows of a spool, the tables given with a statement, a transaction's buffer, a request …
 
-A holding that cannot grow puts its rows into a file, writes them out earlier, or fails its statement with 53200.
+A holding that cannot grow puts its rows into a file, writes them out earlier, or fails its statement with 53200.  A `BufferSize`
+tells a buffer of a statement or job when to pass its rows on.
 
 Invariants:
 - What a holding has taken returns to the budget when it is closed or garbage-collected, also if its statement fails or is cancelled.
+- A spool leaves a part of its session's memory to the steps that read it.
 - Small things cost nothing: a holding takes memory in steps, from FREE_BYTES on.
 
 A session's task sets `ACCOUNT`.  All tasks and threads that it starts inherit it, so that no function has to pass it on.  A job keeps the
@@ -23,6 +25,7 @@ from collections import deque
 from collections.abc import Sequence
 from contextvars import ContextVar
 from itertools import chain
+from pathlib import Path
 from threading import Lock
 from typing import TypeVar
 
@@ -46,6 +49,10 @@ TOKEN_BYTES = 1_500
 """Memory for each token of a statement: of its parsed tree, its bound tree and its plan."""
 SAMPLED_ROWS = 50
 """Rows whose size is determined, of each part."""
+BUFFER_BYTES_MIN = 1 << 20
+"""A buffer may have so many bytes even if the budget is used up, so that its work goes on."""
+BUFFER_SPARE = 1 / 16
+"""Buffers can do with less, so they leave this share to holdings that would fail."""
 
 
 MORE_MEMORY = "Start the node with more --query-memory, or select fewer rows."
@@ -57,6 +64,8 @@ class MemoryBudget:
 
     def __init__(self, bytes_max: int) -> None:
         self.bytes_max = bytes_max
+        self.directory: Path | None = None
+        """For files with what does not fit; None: the system's."""
         self.refused = 0
         """Times since the start that a holding could not grow."""
         self._lock = Lock()
@@ -75,11 +84,15 @@ class MemoryBudget:
         with self._lock:
             self._settle()
 
-    def take(self, account: "Account", size: int) -> bool:
-        """Take memory for an account, unless it exceeds a limit of the account, or leaves less for the others than the account then has."""
+    def take(self, account: "Account", size: int, spare: float = 0) -> bool:
+        """Take memory for an account, unless it exceeds a limit of the account, or leaves less for the others than the account then has.
+
+        spare: the account must then be able to grow by this share.
+        """
         with self._lock:
             self._settle()
-            if account.exceeded(size) is not None or account.taken_bytes + size > self.bytes_max - self._taken - size:
+            room = size + int(spare * (account.taken_bytes + size))
+            if account.exceeded(room) is not None or account.taken_bytes + room > self.bytes_max - self._taken - room:
                 return False
             self._taken += size
             account.taken_bytes += size
@@ -141,12 +154,15 @@ class Holding:
         self.size = 0
         """Bytes taken."""
 
-    def cover(self, size: int) -> bool:
-        """Take more memory, in steps, until it is at least `size`.  Return False if there is not enough; nothing changes then."""
+    def cover(self, size: int, spare: float = 0) -> bool:
+        """Take more memory, in steps, until it is at least `size`.  Return False if there is not enough; nothing changes then.
+
+        spare: as for `MemoryBudget.take`.
+        """
         if size <= self.size or size <= FREE_BYTES:
             return True
         for more in (max(size - self.size, STEP_BYTES), size - self.size):
-            if self._account.budget.take(self._account, more):
+            if self._account.budget.take(self._account, more, spare):
                 self.size += more
                 return True
         self._account.budget.refused += 1
@@ -172,6 +188,12 @@ class Holding:
             hint="Try again when fewer sessions are busy, or start the node with more --query-memory.",
         )
 
+    def shrink(self, size: int) -> None:
+        """Return the memory beyond a size."""
+        if (freed := self.size - size) > 0:
+            self.size = size
+            self._account.budget.give_back(self._account, freed)
+
     def close(self) -> None:
         """Return all memory."""
         if self.size:
@@ -179,6 +201,34 @@ class Holding:
             self._account.budget.give_back(self._account, size)
 
     __del__ = close
+
+
+class BufferSize:
+    """Counts the bytes that a buffer gathers, and holds their memory.  times: its owner needs so many times these bytes, for copies."""
+
+    def __init__(self, bytes_max: int, times: int = 1) -> None:
+        self._bytes_max, self._times = bytes_max, times
+        self.holding = Holding()
+        self.size = 0
+
+    def add(self, size: int) -> bool:
+        """Count more bytes.  Return whether the buffer is full, by its own limit or by the budget."""
+        self.size += size
+        return not self._fits(self.size) or self.size >= self._bytes_max
+
+    def clear(self) -> int:
+        """Begin again, and return the size so far.  The memory stays, because the rows are still on their way."""
+        size, self.size = self.size, 0
+        return size
+
+    def reserve(self, size: int) -> int:
+        """Take the memory for so many bytes, or for as large a part as there is.  Return the bytes that it may have."""
+        while not self._fits(size):
+            size //= 2
+        return size
+
+    def _fits(self, size: int) -> bool:
+        return self.holding.cover(self._times * size, BUFFER_SPARE) or size <= BUFFER_BYTES_MIN
 
 
 def hold_items(count: int) -> Holding:
@@ -246,4 +296,6 @@ def size_of_rows(rows: Sequence[tuple[object, ...]]) -> int:
     """Estimate the memory of rows."""
     sample = rows[:: len(rows) // SAMPLED_ROWS + 1]
     size = sum([sys.getsizeof(row) + sum(map(sys.getsizeof, row)) for row in sample])
+    if tuple in map(type, values := [*chain(*sample)]):
+        size += sum([len(value) * sys.getsizeof(value[len(value) // 2]) for value in values if type(value) is tuple and value])
     return size * len(rows) // max(len(sample), 1)

@@ -1,6 +1,7 @@
 """Columns of a result, and conversions of its rows between datums and Arrow record batches."""
 
 import itertools
+import sys
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
@@ -13,6 +14,7 @@ from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import SqlType
+from dsdb.storage.batch_sizes import cut
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding import row_arrow
 
@@ -87,4 +89,4 @@ def rows_of_batch(batch: pa.RecordBatch, columns: Sequence[ResultColumn]) -> lis
 def rows_in_parts(batch: pa.RecordBatch, columns: Sequence[ResultColumn]) -> Iterator[list[Row]]:
     """Convert a record batch in parts, each of which takes a millisecond or two."""
     size = max(CONVERTED_VALUES // max(len(columns), 1), CONVERTED_ROWS_MIN)
-    return (rows_of_batch(batch.slice(at, size), columns) for at in range(0, batch.num_rows, size))
+    return (rows_of_batch(part, columns) for whole in cut(batch) for part in cut(whole, sys.maxsize, size))

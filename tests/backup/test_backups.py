@@ -183,9 +183,9 @@ class FailingFile:
         self._count()
         return self._file.write(data)
 
-    def read(self) -> Any:
+    def read(self, *size: int) -> Any:
         self._count()
-        return self._file.read()
+        return self._file.read(*size)
 
     def __enter__(self) -> "FailingFile":
         return self

@@ -21,6 +21,7 @@ from dsdb.sql.session.state.result import Result
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import TEXT, TypeName, array_of, plain_type
 from dsdb.storage.arrays import ShapedArray
+from dsdb.storage.batch_sizes import cut
 from dsdb.storage.encoding.array_lists import headers_in
 
 LAST_TYPE = int(max(TypeName))
@@ -130,12 +131,8 @@ class ArrowMessages:
 
     def of(self, batch: pa.RecordBatch, bytes_max: int) -> Iterator[list[bytes | pa.Buffer]]:
         """Encode a batch as one or more messages.  bytes_max: approximate size of a message, which has at least one row."""
-        if not batch.num_rows:
-            return
-        count = min(batch.num_rows, -(-batch.nbytes // max(bytes_max, 1)) or 1)
-        rows = -(-batch.num_rows // count)
-        for start in range(0, batch.num_rows, rows):
-            self._writer.write_batch(batch.slice(start, rows))
+        for piece in cut(batch, max(bytes_max, 1)):
+            self._writer.write_batch(piece)
             parts, self._parts = self._parts, []
             yield parts
 

@@ -31,6 +31,7 @@ from dsdb.sql.session.state.client_inputs import inputs_of
 from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.sql_type import UNKNOWN
+from dsdb.storage.batch_sizes import cut
 
 SMALL_BYTES = 64 << 10
 """Rows up to this size are parsed without a thread."""
@@ -136,9 +137,7 @@ async def _of_batches(
     batches: AsyncIterator[pa.RecordBatch], encode: Callable[[pa.RecordBatch], list[Messages]]
 ) -> AsyncGenerator[Messages, None]:
     async for batch in batches:
-        rows = min(PART_ROWS, PART_BYTES * batch.num_rows // (batch.nbytes + 1) + 1)
-        for begin in range(0, batch.num_rows, rows):
-            part = batch.slice(begin, rows)
+        for part in cut(batch, PART_BYTES, PART_ROWS):
             is_small = part.num_rows <= SMALL_ROWS and part.nbytes < SMALL_BYTES
             for messages in encode(part) if is_small else await evaluate_in_thread(encode, part):
                 yield messages

@@ -12,8 +12,7 @@ Invariants:
   ABANDON_SECONDS the caller returns, and a new connection replaces the busy one.  At most ABANDONED_MAX such threads exist.
 - The engine's database is opened in a worker thread when a query first needs it, because that takes some 60 ms.
 - An internal error makes the engine's database unusable.  It is replaced, and other queries that ran on it are repeated.
-- Memory is limited: the engine's own by `memory_bytes_max`, the inputs and the result by `exchange_bytes_max` each.  More goes to files, up
-  to `spill_bytes_max` for each kind, and beyond that the query fails with OutOfMemoryError.
+- Memory is limited: the engine's own by `memory_bytes_max`, the inputs and the result by `exchange_bytes_max` each.  More goes to files.
 
 Not here: the functions of the dialect (`dsdb.sql.functions`), the meaning of the engine's errors (`engine_errors`).
 """
@@ -38,6 +37,7 @@ from dsdb.sql.duckdb.engine.spool import Spool
 from dsdb.sql.errors import OutOfMemoryError, SqlError
 from dsdb.sql.python.vector_functions import VectorFunction, functions_in
 from dsdb.sql.resources.memory_budget import MORE_MEMORY, tied
+from dsdb.storage.batch_sizes import fitting_rows
 
 with deferrable_imports():
     import duckdb
@@ -67,7 +67,9 @@ _CLOSED = "already closed"
 THREAD_BYTES = 128 << 20
 """Memory that the engine needs for each thread or query.  With less, joins and sorts may fail although they can use files."""
 
-RESULT_BATCH_ROWS = 65_536
+RESULT_BATCH_ROWS, RESULT_BATCH_BYTES = 65_536, 16 << 20
+LONG_PART = 16
+"""The engine copies values several times, and cannot spill long ones.  So these may take only this part of its memory."""
 PARALLEL_ROWS_MIN = 100_000
 """A query with fewer rows takes one worker for its functions in Python."""
 STEPS_ROWS_MIN = 30_000
@@ -77,6 +79,8 @@ _KEPT_IN_ARROW = {
     *("DATE", "TIME", "TIMESTAMP", "TIMESTAMP WITH TIME ZONE"),
 }
 """The engine's types that come back from Arrow unchanged."""
+_OF_ANY_LENGTH = frozenset({"varchar", "blob", "list"})
+_STRINGS = (pa.string(), pa.binary())
 _Calls: TypeAlias = tuple[Sequence[VectorFunction], "EngineWorkers"] | None
 
 _SETTINGS: tuple[tuple[str, bool | str], ...] = (
@@ -103,11 +107,12 @@ _SETTINGS: tuple[tuple[str, bool | str], ...] = (
 class EngineLimits(msgspec.Struct, frozen=True, kw_only=True):
     """Limits of a node's query engine.
 
-    connections: queries at a time, others wait; threads: of the engine, for all queries together.
+    connections: queries at a time, others wait; threads: of the engine, for all queries together; spill_bytes_max: of each kind of
+    files, None while the disk has room.
     """
 
     memory_bytes_max: int = 1 << 30
-    spill_bytes_max: int = 8 << 30
+    spill_bytes_max: int | None = None
     exchange_bytes_max: int = 1 << 30
     connections: int = 4
     threads: int = 2
@@ -148,6 +153,11 @@ class QueryEngine:
     def exchange_bytes_max(self) -> int:
         """Most bytes of a query's inputs together, and of its result."""
         return self._limits.exchange_bytes_max
+
+    @property
+    def long_bytes_max(self) -> int:
+        """Most bytes of long values that one query should sort, join or group."""
+        return self._limits.memory_bytes_max // LONG_PART
 
     @property
     def threads(self) -> int:
@@ -259,7 +269,7 @@ class QueryEngine:
             with with_functions(connection, step.sql, functions, workers) as text, _relation(connection, text, tables) as relation:
                 if not all(_is_kept_in_arrow(type_) for type_ in relation.types[: step.kept]):
                     return None
-                with relation.to_arrow_reader(RESULT_BATCH_ROWS) as reader:
+                with relation.to_arrow_reader(_batch_rows(relation, tables)) as reader:
                     batches = with_results(_batches(reader), step, workers)
                     try:
                         if (first := next(batches, None)) is None:
@@ -360,7 +370,7 @@ def _open(limits: EngineLimits, spill_directory: str) -> "duckdb.DuckDBPyConnect
     limit_settings = (
         ("memory_limit", _size(limits.memory_bytes_max)),
         ("temp_directory", spill_directory),
-        ("max_temp_directory_size", _size(limits.spill_bytes_max)),
+        *([] if limits.spill_bytes_max is None else [("max_temp_directory_size", _size(limits.spill_bytes_max))]),
     )
     for name, value in (*limit_settings, *_SETTINGS):
         quoted = "'" + str(value).replace("'", "''") + "'"
@@ -373,8 +383,25 @@ def _size(size_bytes: int) -> str:
 
 
 def _select(connection: "duckdb.DuckDBPyConnection", sql: str, inputs: Mapping[str, pa.Table], spool: Spool) -> pa.Table:
-    with _relation(connection, sql, inputs) as relation, relation.to_arrow_reader(RESULT_BATCH_ROWS) as reader:
+    with _relation(connection, sql, inputs) as relation, relation.to_arrow_reader(_batch_rows(relation, inputs)) as reader:
         return _without_uuids(_read_all(reader.schema, _batches(reader), spool))
+
+
+def _batch_rows(relation: "duckdb.DuckDBPyRelation", inputs: Mapping[str, pa.Table]) -> int:
+    """Return the rows in a batch of a result, which may be as wide as all inputs together.  The engine does not limit its bytes."""
+    if _OF_ANY_LENGTH.isdisjoint([type_.id for type_ in relation.types]):
+        return RESULT_BATCH_ROWS
+    return fitting_rows(1, sum([sum(mean_lengths(table).values()) for table in inputs.values()]), RESULT_BATCH_ROWS, RESULT_BATCH_BYTES)
+
+
+def mean_lengths(table: pa.Table) -> dict[str, float]:
+    """Estimate the bytes of a value for each column whose values may have any length, without reading them."""
+    found = {}
+    for name, column in zip(table.column_names, table.columns) if table.num_rows else ():
+        if isinstance(type_ := column.type, pa.DictionaryType | pa.ListType) or type_ in _STRINGS:
+            values = column.chunk(0).dictionary if isinstance(type_, pa.DictionaryType) else column
+            found[name] = values.get_total_buffer_size() / (len(values) or 1)
+    return found
 
 
 @contextlib.contextmanager

@@ -23,6 +23,7 @@ from dsdb.sql.session.context.counts import ScanCounter
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Result, as_batches
 from dsdb.sql.table.table_rows import Row
+from dsdb.storage.batch_sizes import cut
 from dsdb.timeline import Purpose, spending
 
 with deferrable_imports():
@@ -140,11 +141,9 @@ async def row_parts(found: pa.Table, columns: Sequence[ResultColumn]) -> AsyncGe
     batches = found.to_batches()[::-1]
     del found
     while batches:
-        batch = batches.pop()
-        for begin in range(0, batch.num_rows, PART_ROWS_MAX):
+        for batch in cut(batches.pop(), rows_max=PART_ROWS_MAX):
             part: list[Row] = []
-            for at in range(begin, min(begin + PART_ROWS_MAX, batch.num_rows), SLICE_ROWS_MAX):
-                size = min(SLICE_ROWS_MAX, begin + PART_ROWS_MAX - at)
-                part += rows_of_batch(batch.slice(at, size), columns)
+            for at in range(0, batch.num_rows, SLICE_ROWS_MAX):
+                part += rows_of_batch(batch.slice(at, SLICE_ROWS_MAX), columns)
                 await turn()
             yield part

@@ -27,7 +27,7 @@ from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.operators.engine_runs import row_parts
 from dsdb.sql.execute.operators.run import begin_run
 from dsdb.sql.execute.plans.compiler import compile_operator
-from dsdb.sql.execute.writes.bulk_changes import batches_of, open_changes
+from dsdb.sql.execute.writes.bulk_changes import batches_of, is_large, open_changes
 from dsdb.sql.execute.writes.column_casts import BatchConverter, of_row
 from dsdb.sql.execute.writes.column_values import ColumnValues
 from dsdb.sql.execute.writes.step_forms import Phase, WriteSteps
@@ -106,7 +106,9 @@ class Load:
                     raise
                 row += batch.num_rows
 
-        return await Loading(self, execution, are_new=are_new).write(batches(), is_many=found.num_rows > bulk_limits.BLOCK_ROWS_MIN)
+        return await Loading(self, execution, are_new=are_new).write(
+            batches(), is_many=found.num_rows > bulk_limits.BLOCK_ROWS_MIN or is_large(found)
+        )
 
 
 class Loading:

@@ -28,15 +28,14 @@ from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.writes.ordered_rows import Ordered, add_run, in_order, of_span
 from dsdb.sql.execute.writes.sorted_runs import Runs
 from dsdb.sql.ports.transactions import BlockWriter, PortError
-from dsdb.sql.resources.memory_budget import FREE_BYTES, Holding
+from dsdb.sql.resources.memory_budget import FREE_BYTES, BufferSize
 from dsdb.sql.resources.temporary_files import temporary_file_error
 from dsdb.sql.table.table_rows import TableRows
+from dsdb.storage.batch_sizes import cut
 from dsdb.storage.columnar.blocks.provisional import RowAction
 
 T = TypeVar("T")
 
-RUNS_BYTES_MAX = 8 << 30
-"""Most Arrow data of unsorted new rows in the file.  Beyond that, the file is written, and later rows are written as they come."""
 BLOCKS_IN_FLIGHT_MAX = 4
 """Blocks that are encoded or sent at a time.  They take some 30 MB."""
 GATHERED_TIMES = 4
@@ -73,11 +72,13 @@ class BlockIngest:
         self._singles = singles
         self._is_unique, self._deletes = is_unique, deletes
         self._block_slots = trio.Semaphore(BLOCKS_IN_FLIGHT_MAX)
-        self._holding = Holding()
+        self._size = BufferSize(bulk_limits.GATHER_BYTES, GATHERED_TIMES)
+        self._may_refuse = times_gathered == 1
+        """Whether it fails without the least memory.  The ingest of a table's rows decides for those of its indexes."""
         self._gathered: list[pa.RecordBatch] = []
         self._actions: list[RowAction] = []
         """The action for all rows of each gathered batch."""
-        self._gathered_rows = self._gathered_bytes = 0
+        self._gathered_rows = 0
         self._left_out: list[Ordered] = []
         """Rows that blocks could not take."""
         self._failure: Exception | None = None
@@ -106,21 +107,16 @@ class BlockIngest:
         """Gather rows.  Write them when there are enough for some blocks.  Raises SqlErrors, PortError."""
         begin = 0
         while begin < rows.num_rows:
-            part = rows.slice(begin, self._gather_rows_max - self._gathered_rows)
+            part = next(cut(rows.slice(begin, self._gather_rows_max - self._gathered_rows), bulk_limits.GATHER_BYTES))
             self._gathered.append(part)
             self._actions.append(action)
             self._gathered_rows += part.num_rows
-            self._gathered_bytes += part.nbytes
             begin += part.num_rows
-            if self._gathered_rows >= self._gather_rows_max or self._gathered_bytes >= bulk_limits.GATHER_BYTES or not self._has_memory():
+            is_full = self._size.add(part.nbytes)
+            if self._may_refuse and GATHERED_TIMES * self._size.size > FREE_BYTES:
+                self._size.holding.cover_or_fail(GATHERED_TIMES * bulk_limits.BLOCK_BYTES_MIN, "writing many rows needs")
+            if is_full or self._gathered_rows >= self._gather_rows_max:
                 await self._write_gathered()
-
-    def _has_memory(self) -> bool:
-        """Return whether more rows may be gathered.  Raises OutOfMemoryError at the beginning if even the least memory is missing."""
-        size = GATHERED_TIMES * self._gathered_bytes
-        if size > FREE_BYTES:
-            self._holding.cover_or_fail(GATHERED_TIMES * bulk_limits.BLOCK_BYTES_MIN, "writing many rows needs")
-        return self._holding.cover(size)
 
     async def finish(self) -> None:
         """Write all remaining rows.  Raises SqlErrors, PortError."""
@@ -128,14 +124,16 @@ class BlockIngest:
         await self._write_gathered()
         await self._write_runs()
         await self.wait_for_blocks()
+        self._size.holding.close()
 
     async def _write_gathered(self) -> None:
-        gathered, actions, rows, size = self._gathered, self._actions, self._gathered_rows, self._gathered_bytes
-        self._gathered, self._actions, self._gathered_rows, self._gathered_bytes = [], [], 0, 0
+        gathered, actions, rows, size = self._gathered, self._actions, self._gathered_rows, self._size.clear()
+        self._gathered, self._actions, self._gathered_rows = [], [], 0
         if not rows:
             return
         sort = partial(in_order, self._rows, gathered, actions, drops_duplicates=not self._is_unique)
         ordered = sort() if _are_few(rows, size) else await self._in_thread(sort)
+        gathered.clear()
         must_wait = self._runs is not None or not ordered.was_ordered or (self._deletes and RowAction.INSERT in actions)
         if not (self._may_spill and must_wait):
             await self._write_sorted(ordered, size)
@@ -143,15 +141,13 @@ class BlockIngest:
         if self._runs is None:
             self._runs = await self._run_file_work(partial(Runs, self._spill_directory))
         await self._run_file_work(partial(add_run, self._runs, ordered))
-        if self._runs.size > RUNS_BYTES_MAX and not self._deletes:
-            self._may_spill = False
-            await self._write_runs()
 
     async def _write_runs(self) -> None:
         """Merge the unsorted rows from the file, and write them."""
         if self._runs is None:
             return
-        for span in self._runs.spans(bulk_limits.SPAN_BYTES):
+        # A span is copied half as often as gathered rows are.
+        for span in self._runs.spans(2 * self._size.reserve(min(bulk_limits.SPAN_BYTES, self._runs.size) // 2)):
             ordered = await self._run_file_work(partial(of_span, self._rows, self._runs, span, drops_duplicates=not self._is_unique))
             if ordered.keys:
                 await self._write_sorted(ordered, sum(column.nbytes for column in ordered.columns))
@@ -184,19 +180,18 @@ class BlockIngest:
         if self._deletes and (ordered.actions == RowAction.INSERT).any():
             # A block in flight may delete a key that these rows take.
             await self.wait_for_blocks()
-        await self.write_ordered(ordered, size)
+        await self.write_ordered(ordered)
 
-    async def write_ordered(self, ordered: Ordered, size: int) -> None:
-        """Write at least one row as blocks, in key order.  size: bytes of Arrow data.  Raises SqlErrors, PortError."""
-        rows, writer = len(ordered.keys), self._block_writer
+    async def write_ordered(self, ordered: Ordered) -> None:
+        """Write at least one row as blocks, in key order.  Raises SqlErrors, PortError."""
+        writer = self._block_writer
         assert writer is not None, "the caller has checked that"
         await writer.begin(ordered.keys[0], ordered.keys[-1])
-        blocks = min(max(-(-rows // bulk_limits.BLOCK_ROWS_MAX), -(-size // bulk_limits.BLOCK_BYTES_MAX)), rows)
-        for number in range(blocks):
+        for part in ordered.parts(bulk_limits.BLOCK_BYTES_MAX, bulk_limits.BLOCK_ROWS_MAX):
             await self._block_slots.acquire()
             self._raise_failure()
             # The block must have begun before the next call of `begin`.
-            await self._nursery.start(self._write_block, writer, ordered.part(number * rows // blocks, (number + 1) * rows // blocks))
+            await self._nursery.start(self._write_block, writer, part)
         if self._left_out:
             await self.wait_for_blocks()
 

@@ -27,6 +27,7 @@ from dsdb.sql.table.column_changes import differing, only_columns
 from dsdb.sql.table.skipped_rows import check_not_missed
 from dsdb.sql.table.table_rows import TableRows
 from dsdb.sql.table.writer import IndexEntries, TableWriter
+from dsdb.storage.batch_sizes import cut_all
 from dsdb.storage.columnar.blocks.provisional import RowAction
 
 with deferrable_imports():
@@ -38,12 +39,17 @@ SLICE_ROWS = 2_048
 """Single rows that are encoded and buffered between two checkpoints: some milliseconds of work."""
 
 
+def is_large(rows: pa.Table) -> bool:
+    """Tell whether rows are written as columns for their size, however few they are."""
+    return bool(rows.nbytes > bulk_limits.GATHER_BYTES)
+
+
 def batches_of(rows: pa.Table) -> Iterator[pa.RecordBatch]:
     """Yield the rows of a table in batches of the size that is worth computing and sorting together."""
     gathered: list[pa.RecordBatch] = []
     count = size = 0
-    for batch in rows.to_batches(max_chunksize=bulk_limits.GATHER_ROWS):
-        if count and (count + batch.num_rows > bulk_limits.GATHER_ROWS or size >= bulk_limits.GATHER_BYTES):
+    for batch in cut_all(rows.to_batches(), bulk_limits.GATHER_BYTES, bulk_limits.GATHER_ROWS):
+        if count and (count + batch.num_rows > bulk_limits.GATHER_ROWS or size + batch.nbytes > bulk_limits.GATHER_BYTES):
             yield gathered[0] if len(gathered) == 1 else pa.concat_batches(gathered)
             gathered, count, size = [], 0, 0
         gathered.append(batch)
@@ -157,8 +163,7 @@ class _IndexChanges:
 
 async def _write_singles(index: IndexEntries, execution: Execution, reads_first: bool, rows: Ordered) -> None:
     """Write changes through the transaction's buffer.  Flush it, so that a duplicate key is found now and not at the commit."""
-    for begin in range(0, len(rows.keys), SLICE_ROWS):
-        part = rows.part(begin, min(begin + SLICE_ROWS, len(rows.keys)))
+    for part in rows.parts(bulk_limits.BLOCK_BYTES_MAX, SLICE_ROWS):
         is_checked = not index.is_unique
         if not is_checked and (reads_first or _must_read_keys(index.rows, execution)):
             await _check_absent(index.rows, part, execution)

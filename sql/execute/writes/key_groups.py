@@ -7,7 +7,6 @@ Invariants:
 - The rows of one key keep the order in which they were added.
 """
 
-from bisect import bisect_left
 from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import aclosing
 from pathlib import Path
@@ -21,14 +20,14 @@ from dsdb.large_imports import deferrable_imports
 from dsdb.scheduler import turn
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.writes.ordered_rows import PIECE_ROWS
-from dsdb.sql.execute.writes.sorted_runs import Runs, Span
-from dsdb.sql.resources.memory_budget import Holding
+from dsdb.sql.resources.memory_budget import BufferSize
 from dsdb.sql.resources.worker_thread import evaluate_in_thread
 from dsdb.sql.table.table_rows import TableRows
 
 with deferrable_imports():
     import pyarrow.compute as pc
 
+    from dsdb.sql.execute.writes.sorted_runs import Runs, Span
     from dsdb.sql.resources.temporary_files import temporary_file_error
 
 T = TypeVar("T")
@@ -64,8 +63,7 @@ class KeySorter:
         self._spill_directory = spill_directory
         self._gathered: list[pa.RecordBatch] = []
         """The rows that are in no run, with their keys as the last column."""
-        self._gathered_bytes = 0
-        self._holding = Holding()
+        self._size = BufferSize(bulk_limits.SPAN_BYTES, SORTED_TIMES)
         self._runs: Runs | None = None
 
     async def add(self, keys: Sequence[bytes], columns: Sequence[pa.Array]) -> None:
@@ -74,13 +72,13 @@ class KeySorter:
             return
         batch = pa.RecordBatch.from_arrays([*columns, pa.array(keys, pa.large_binary())], names=[""] * (len(columns) + 1))
         self._gathered.append(batch)
-        self._gathered_bytes += batch.nbytes
-        if self._gathered_bytes > bulk_limits.SPAN_BYTES or not self._holding.cover(SORTED_TIMES * self._gathered_bytes):
+        if self._size.add(batch.nbytes):
             await self._spill()
 
     async def _spill(self) -> None:
-        gathered, self._gathered, self._gathered_bytes = self._gathered, [], 0
-        runs = self._runs = self._runs or await _file_work(Runs, self._spill_directory)
+        gathered, self._gathered = self._gathered, []
+        self._size.clear()
+        runs = self._runs = self._runs or await _file_work(lambda: Runs(self._spill_directory))
         if gathered:
             await _file_work(_add_run, runs, gathered)
 
@@ -88,7 +86,7 @@ class KeySorter:
         """Yield all groups, with at most this many keys at a time.  Raises DiskFullError."""
         if self._runs is not None:
             await self._spill()
-        for span in [None] * bool(self._gathered) if self._runs is None else self._runs.spans(bulk_limits.SPAN_BYTES):
+        for span in [None] * bool(self._gathered) if self._runs is None else self._runs.spans(self._size.reserve(bulk_limits.SPAN_BYTES)):
             *columns, keys = await _file_work(self._sorted_span, span)
             is_first = pc.not_equal(keys[1:], keys[:-1]).to_numpy(zero_copy_only=False)
             starts = np.flatnonzero(np.concatenate([[True], is_first, [True]])) if len(keys) else np.zeros(1, np.int64)
@@ -103,11 +101,7 @@ class KeySorter:
                 yield groups.keys
 
     def _sorted_span(self, span: Span | None) -> list[pa.Array]:
-        if span is None or self._runs is None:
-            return _sorted(self._gathered)
-        columns = _sorted(self._runs.read(span))
-        begin, end = (len(columns[-1]) if key is None else bisect_left(columns[-1], key, key=lambda each: each.as_py()) for key in span)
-        return [column[begin:end] for column in columns]
+        return _sorted(self._gathered if span is None or self._runs is None else self._runs.read(span))
 
     def close(self) -> None:
         """Delete the file, if there is one."""
@@ -134,9 +128,7 @@ def _sorted(batches: Sequence[pa.RecordBatch]) -> list[pa.Array]:
 
 
 def _add_run(runs: Runs, batches: Sequence[pa.RecordBatch]) -> None:
-    columns = _sorted(batches)
-    keys = columns[-1]
-    runs.add([key for begin in range(0, len(keys), PIECE_ROWS) for key in keys.slice(begin, PIECE_ROWS).to_pylist()], columns)
+    runs.add(_sorted(batches))
 
 
 async def _file_work(work: Callable[..., T], *arguments: object) -> T:

@@ -18,6 +18,7 @@ from dsdb.scheduler import turn
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.writes.referring_rows import referring_rows
 from dsdb.sql.ports.stages import LeafStage
+from dsdb.sql.resources.memory_budget import BufferSize
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table.column_changes import datum_rows
@@ -142,12 +143,12 @@ class RemovedJoin:
                     await part.add(rows)
                 parts.append(part.table())
 
-        size = 0
+        size = BufferSize(min(JOINED_BYTES, 2 * services.engine.long_bytes_max), times=2)
         async with aclosing(services.runner.run(LeafStage(scan=scan), self._execution.txn)) as batches:  # type: ignore[type-var]
             async for batch in batches:
-                size = batch.nbytes + (size if gathered else 0)
                 gathered.append(batch)
-                if size >= JOINED_BYTES:
+                if size.add(batch.nbytes):
+                    size.clear()
                     await join()
         if gathered:
             await join()

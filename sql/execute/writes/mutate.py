@@ -37,7 +37,7 @@ from dsdb.sql.execute.operators.engine_runs import row_parts, table_of
 from dsdb.sql.execute.operators.pipeline import Batch, Compiler, Flow, Pipeline
 from dsdb.sql.execute.operators.run import ALL, Run, with_counted
 from dsdb.sql.execute.operators.steps import projecting
-from dsdb.sql.execute.writes.bulk_changes import batches_of
+from dsdb.sql.execute.writes.bulk_changes import batches_of, is_large
 from dsdb.sql.execute.writes.key_groups import KeySorter, keys_in_pieces
 from dsdb.sql.execute.writes.many_upserts import ManyUpserts, MovedKeyError
 from dsdb.sql.execute.writes.source_rows import SourceRows, is_in_memory
@@ -193,6 +193,7 @@ class _Mutation:
         found, columns = await source.read(writing.run), self._given
         # New rows that are tuples already can go with the commit, where blocks would need requests of their own.
         is_many = len(found) > bulk_limits.ROWS_ONE_BY_ONE_MAX and (isinstance(found, pa.Table) or not self._only_inserts)
+        is_many = is_many or (isinstance(found, pa.Table) and is_large(found))
         if is_many and self._has_columns and not writing.is_disturbed:
             if not isinstance(found, pa.Table):
                 found = await table_of(Result("", columns=columns, rows=list(found)), writing.run.execution)

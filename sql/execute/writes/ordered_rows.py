@@ -6,8 +6,9 @@ All functions may take milliseconds for thousands of rows, so call them in a wor
 work on them without the interpreter's lock.
 """
 
-from collections.abc import Sequence
-from functools import reduce
+import sys
+from collections.abc import Iterator, Sequence
+from functools import partial, reduce
 from typing import NamedTuple, TypeAlias
 
 import numpy as np
@@ -15,10 +16,10 @@ import numpy.typing as npt
 import pyarrow as pa
 
 from dsdb.large_imports import deferrable_imports
-from dsdb.sql.execute.writes.sorted_runs import Runs, Span
 from dsdb.sql.resources.limits import ROW_BYTES_MAX
 from dsdb.sql.table.table_rows import TableRows, out_of_range
 from dsdb.sql.table.violations import unique_violation
+from dsdb.storage.batch_sizes import bytes_of, pieces
 from dsdb.storage.columnar.blocks.provisional import RowAction
 from dsdb.storage.columnar.format.packed_keys import PackedKeys
 from dsdb.storage.encoding.row_arrow import array_to_datums
@@ -27,6 +28,8 @@ from dsdb.storage.errors import ValueRangeError
 
 with deferrable_imports():
     import pyarrow.compute as pc
+
+    from dsdb.sql.execute.writes.sorted_runs import Runs, Span
 
 PIECE_ROWS = 8_192
 """Rows whose keys are encoded together.  Some types need a Python object for each value, and making these keeps the lock."""
@@ -73,6 +76,11 @@ class Ordered(NamedTuple):
     def part(self, begin: int, end: int) -> "Ordered":
         """Return some adjacent rows."""
         return Ordered(self.keys[begin:end], [column[begin:end] for column in self.columns], self.actions[begin:end], self.was_ordered)
+
+    def parts(self, bytes_max: int, rows_max: int = sys.maxsize) -> "Iterator[Ordered]":
+        """Cut the rows into parts of bounded size."""
+        for rows in pieces(range(len(self.keys)), partial(bytes_of, self.batch()), bytes_max, rows_max):
+            yield self.part(rows.start, rows.stop)
 
     def take(self, places: npt.NDArray[np.int64]) -> "Ordered":
         """Return the rows at some ascending places."""
@@ -163,15 +171,10 @@ def key_order(keys: Sequence[bytes]) -> pa.Array:
 
 def add_run(runs: Runs, ordered: Ordered) -> None:
     """Add a run, with the actions and the keys as its last columns."""
-    runs.add(ordered.keys, [*ordered.columns, pa.array(ordered.actions), ordered.keys.array])
+    runs.add([*ordered.columns, pa.array(ordered.actions), ordered.keys.array])
 
 
 def of_span(rows: TableRows, runs: Runs, span: Span, *, drops_duplicates: bool = False) -> Ordered:
     """Return the sorted rows of a span of runs that `add_run` has added.  Raises SqlErrors."""
-    whole = pa.concat_batches(runs.read(span))
-    # Each run adds rows next to the span.  Of a very large table, these are most rows.
-    is_inside = pc.greater_equal(whole.columns[-1], pa.scalar(span.begin, pa.large_binary()))
-    if span.end is not None:
-        is_inside = pc.and_(is_inside, pc.less(whole.columns[-1], pa.scalar(span.end, pa.large_binary())))
-    *columns, actions, keys = whole.filter(is_inside).columns
+    *columns, actions, keys = pa.concat_batches(runs.read(span)).columns
     return _sorted(rows, keys, columns, actions.to_numpy(), drops_duplicates=drops_duplicates)

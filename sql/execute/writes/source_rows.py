@@ -33,6 +33,7 @@ from dsdb.sql.execute.operators.next_values import with_nextval, without_nextval
 from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.run import ALL, Collected, Producer, Run
 from dsdb.sql.execute.operators.steps import Step
+from dsdb.sql.execute.writes.bulk_changes import is_large
 from dsdb.sql.execute.writes.key_groups import KeySorter
 from dsdb.sql.execute.writes.scan_filters import ScanFilters
 from dsdb.sql.plan.operators import Adaptive, EngineQuery, Locking, Mutate
@@ -130,7 +131,7 @@ class SourceRows:
                 raise
             # A number has more digits than the engine supports.  The evaluator supports them all.
             return await gathered(self._trials.by_rows, run, self.columns)
-        if len(found) > FOUND_ROWS_LOCKED_MAX:
+        if len(found) > FOUND_ROWS_LOCKED_MAX or is_large(found):
             return found
         return [row for batch in found.to_batches() for row in rows_of_batch(batch, self.columns)]
 

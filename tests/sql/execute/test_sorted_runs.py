@@ -1,6 +1,5 @@
 """Sorted runs in a file are read back by spans of keys that together have each row once."""
 
-from bisect import bisect_left
 from itertools import pairwise
 from pathlib import Path
 
@@ -23,7 +22,7 @@ def test_every_row_is_in_exactly_one_span(tmp_path: Path, order: str) -> None:
     runs = Runs(tmp_path)
     for begin in range(0, count, run):
         part = np.sort(numbers[begin : begin + run])
-        runs.add([b"%08d" % number for number in part], [pa.array(part), pa.array([f"word {number}" for number in part])])
+        runs.add([pa.array(part), pa.array([f"word {number}" for number in part]), pa.array([b"%08d" % number for number in part])])
     wanted = runs.size // 8
     spans = runs.spans(wanted)
     assert (spans[0].begin, spans[-1].end) == (b"", None)
@@ -32,28 +31,34 @@ def test_every_row_is_in_exactly_one_span(tmp_path: Path, order: str) -> None:
     found: list[int] = []
     for span in spans:
         read = pa.Table.from_batches(runs.read(span))
-        # Each span reads at most one more slice of each run at either bound.
-        assert read.nbytes <= 2 * wanted + 2 * (count // run + 1) * (runs.size // count * SLICE_ROWS)
+        assert read.nbytes <= 2 * wanted
         assert read.column(1).to_pylist() == [f"word {number}" for number in read.column(0).to_pylist()]
-        ids = sorted(read.column(0).to_pylist())
-        keys = [b"%08d" % number for number in ids]
-        found += ids[bisect_left(keys, span.begin) : len(keys) if span.end is None else bisect_left(keys, span.end)]
+        found += sorted(read.column(0).to_pylist())
     assert found == list(range(count))
     assert list(tmp_path.iterdir()) == []
     runs.close()
 
 
+@pytest.mark.parametrize(("rows", "width"), [(12, 30_000), (400, 1_000)])
+def test_a_span_does_not_grow_with_the_number_of_runs(tmp_path: Path, rows: int, width: int) -> None:
+    chance, runs, wanted = np.random.default_rng(7), Runs(tmp_path), 2 << 20
+    for _ in range(80):
+        runs.add([pa.repeat("x" * width, rows), pa.array(sorted(b"%09d" % key for key in chance.integers(0, 10**9, rows)))])
+    assert max(sum(batch.get_total_buffer_size() for batch in runs.read(span)) for span in runs.spans(wanted)) <= 3 * wanted
+    runs.close()
+
+
 def test_a_single_run_is_one_span(tmp_path: Path) -> None:
     runs = Runs(tmp_path)
-    runs.add([b"a", b"b"], [pa.array([1, 2])])
+    runs.add([pa.array([b"a", b"b"])])
     assert runs.spans(1 << 20) == [Span(b"", None)]
-    assert [batch.to_pydict() for batch in runs.read(Span(b"", None))] == [{"c0": [1, 2]}]
+    assert [batch.to_pydict() for batch in runs.read(Span(b"", None))] == [{"c0": [b"a", b"b"]}]
     runs.close()
 
 
 def test_no_span_is_empty_if_runs_begin_with_the_same_key(tmp_path: Path) -> None:
     runs = Runs(tmp_path)
     for _ in range(2):
-        runs.add([b"a", b"b"], [pa.array([1, 2])])
-    assert [len(runs.read(span)) for span in runs.spans(1)] == [2]
+        runs.add([pa.array([b"a", b"b"])])
+    assert [sum(map(len, runs.read(span))) for span in runs.spans(1)] == [2, 2]
     runs.close()

@@ -25,9 +25,12 @@ from dsdb.sql.ddl.tables.online.violations import error_of_old_row
 from dsdb.sql.errors import UniqueViolationError
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.writes.block_ingest import BlockIngest
+from dsdb.sql.execute.writes.key_groups import SORTED_TIMES
 from dsdb.sql.execute.writes.ordered_rows import Ordered, add_run, in_order, of_span
 from dsdb.sql.execute.writes.sorted_runs import Runs
 from dsdb.sql.ports.transactions import Transaction
+from dsdb.sql.resources.memory_budget import BufferSize
+from dsdb.sql.resources.temporary_files import temporary_file_error
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.table.table_rows import TableRows
 from dsdb.sql.table.writer import IndexEntries
@@ -52,17 +55,12 @@ async def load_index(target: WriteTarget, index_id: int, binder: StatementBinder
     try:
         async with aclosing(_sorted_entries(entries, target, services, runner)) as spans:
             async for ordered in spans:
-                count, size = len(ordered.keys), _size(ordered)
-                pieces = min(count, max(round(size / CHUNK_BYTES), 1))
-                for at in range(pieces):
-                    piece = ordered.part(at * count // pieces, (at + 1) * count // pieces)
+                for piece in ordered.parts(CHUNK_BYTES * 3 // 2):
                     await runner.run(partial(_write_span, rows=entries.rows, ordered=piece, services=services, is_block=runner.is_block))
     except UniqueViolationError as error:
         raise error_of_old_row(error) from error
-
-
-def _size(ordered: Ordered) -> int:
-    return sum(column.nbytes for column in ordered.columns)
+    except OSError as error:
+        raise temporary_file_error("for sorting rows", error) from error
 
 
 async def _sorted_entries(
@@ -70,18 +68,20 @@ async def _sorted_entries(
 ) -> AsyncGenerator[Ordered, None]:
     """Yield the entries of all rows in key order, some at a time, after all have been read."""
     rows, txn, is_online = entries.rows, runner.reader(), not runner.is_block
-    gathered, count, size, runs = list[pa.RecordBatch](), 0, 0, None
+    gathered, count, runs = list[pa.RecordBatch](), 0, None
+    size, is_full = BufferSize(bulk_limits.SPAN_BYTES, SORTED_TIMES), False
     sort = partial(in_order, rows, gathered, drops_duplicates=is_online)
     with ExitStack() as files:
         async with aclosing(_entries_of(entries, read_rows(target.rows, entries.inputs, services, runner))) as batches:
             async for batch in batches:
-                if count >= bulk_limits.GATHER_ROWS * bulk_limits.ENTRIES_GATHERED or size >= bulk_limits.SPAN_BYTES:
+                if count >= bulk_limits.GATHER_ROWS * bulk_limits.ENTRIES_GATHERED or is_full:
                     runs = runs or files.enter_context(closing(await in_thread(txn, rows, partial(Runs, services.engine.spill_directory))))
                     await in_thread(txn, rows, partial(add_run, runs, await in_thread(txn, rows, sort)))
                     gathered.clear()
-                    count = size = 0
+                    size.clear()
+                    count = 0
                 gathered.append(batch)
-                count, size = count + gathered[-1].num_rows, size + gathered[-1].nbytes
+                count, is_full = count + batch.num_rows, size.add(batch.nbytes)
         if runs is None:
             if count:
                 yield await in_thread(txn, rows, sort)
@@ -114,7 +114,7 @@ async def _write_span(txn: Transaction, *, rows: TableRows, ordered: Ordered, se
         await singly(ordered)
         return
     async with BlockIngest(rows, writer, singly if is_block else _leave_out, txn.flush, services.engine.spill_directory).opened() as blocks:
-        await blocks.write_ordered(ordered, _size(ordered))
+        await blocks.write_ordered(ordered)
         await blocks.finish()
 
 

@@ -1,0 +1,63 @@
+"""Maps temporary files into memory, and keeps their pages from adding up there.
+
+A page that was read stays in the process's resident memory, so a reader of a large file would seem to need its size.  The engine's threads
+read wherever they like.  So a thread drops the pages of all mappings whenever enough have gathered.  They stay in the system's cache.
+
+Invariants:
+- The thread runs only while a mapping exists.
+"""
+
+import mmap
+import threading
+from contextlib import suppress
+from pathlib import Path
+from typing import IO
+from weakref import WeakSet
+
+LOOK_S = 0.01
+RESIDENT_BYTES_MAX = 16 << 20
+"""Growth of the resident pages of files from which they are dropped.  A smaller file is left alone."""
+_PAGES_FILE = Path("/proc/self/statm")
+
+_changed = threading.Condition()
+_mappings: WeakSet[mmap.mmap] = WeakSet()
+_watcher: threading.Thread | None = None
+
+
+def mapped(file: IO[bytes]) -> mmap.mmap:
+    """Map a file that is not empty, for reading.  The mapping outlives the file's name and handle.  Raises OSError."""
+    global _watcher
+    mapping = mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ)
+    if len(mapping) > RESIDENT_BYTES_MAX and (resident := _resident_bytes()):
+        with _changed:
+            _mappings.add(mapping)
+            if _watcher is None or not _watcher.is_alive():
+                _watcher = threading.Thread(target=_watch, args=(resident,), name="dsdb-mapped-files", daemon=True)
+                _watcher.start()
+    return mapping
+
+
+def _watch(least: int) -> None:
+    global _watcher
+    with _changed:
+        while _mappings:
+            _changed.wait(LOOK_S)
+            least = min(least, resident := _resident_bytes())
+            if resident - least >= RESIDENT_BYTES_MAX:
+                _drop_pages()
+                least = _resident_bytes()
+        _watcher = None
+
+
+def _drop_pages() -> None:
+    for mapping in _mappings:
+        with suppress(OSError):  # the process has locked its memory
+            mapping.madvise(mmap.MADV_DONTNEED)
+
+
+def _resident_bytes() -> int:
+    """Return the size of the resident pages of all files; 0 if the system does not tell."""
+    try:
+        return int(_PAGES_FILE.read_bytes().split()[2]) * mmap.PAGESIZE
+    except OSError:
+        return 0

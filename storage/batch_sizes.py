@@ -1,0 +1,63 @@
+"""Bounds batches of rows in bytes: cuts those that exist, and chooses the number of rows for those that are yet to be read or made.
+
+Invariants:
+- A piece exceeds its limit only if it is a single row, however skewed the sizes of the rows are.
+"""
+
+import sys
+from collections.abc import Callable, Iterable, Iterator
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    import pyarrow as pa
+
+MESSAGE_BYTES = 1 << 20
+"""Rows in a message between a client and a node."""
+BATCH_BYTES = 4 << 20
+"""Rows that one step of a statement or job hands to the next."""
+PROBE_ROWS = 32
+"""Rows that are read or made while their size is unknown."""
+
+
+def pieces(rows: range, size_of: Callable[[range], int], bytes_max: int, rows_max: int = sys.maxsize) -> Iterator[range]:
+    """Cut rows into pieces of equal length, and cut again those that are too large.  size_of: returns the bytes of some rows."""
+    count = len(rows)
+    number = count if count <= 1 else min(count, max(-(-count // rows_max), -(-size_of(rows) // bytes_max)))
+    if number == 1:
+        yield rows
+        return
+    for at in range(number):
+        yield from pieces(rows[at * count // number : (at + 1) * count // number], size_of, bytes_max)
+
+
+def bytes_of(batch: "pa.RecordBatch", rows: range) -> int:
+    """Return the size of some rows of a batch."""
+    return int(batch.slice(rows.start, len(rows)).nbytes)
+
+
+def cut(batch: "pa.RecordBatch", bytes_max: int = 0, rows_max: int = sys.maxsize) -> "Iterator[pa.RecordBatch]":
+    """Cut a batch into slices; an empty one gives none.  bytes_max: by default BATCH_BYTES."""
+    bytes_max, count = bytes_max or BATCH_BYTES, batch.num_rows
+    # This size is an upper bound, and much cheaper than the exact one.
+    is_small = batch.get_total_buffer_size() <= bytes_max
+    # Each slice refers to the whole of a dictionary, but needs only its share.
+    shared = 0 if is_small else batch.slice(0, 0).nbytes
+
+    def size_of(rows: range) -> int:
+        return bytes_of(batch, rows) - shared + shared * len(rows) // count
+
+    for begin in range(0, count, rows_max):
+        some = range(begin, min(begin + rows_max, count))
+        for rows in (some,) if is_small else pieces(some, size_of, bytes_max):
+            yield batch if len(rows) == count else batch.slice(rows.start, len(rows))
+
+
+def cut_all(batches: "Iterable[pa.RecordBatch]", bytes_max: int = 0, rows_max: int = sys.maxsize) -> "Iterator[pa.RecordBatch]":
+    """Cut each of some batches."""
+    for batch in batches:
+        yield from cut(batch, bytes_max, rows_max)
+
+
+def fitting_rows(rows: int, size: float, rows_max: int, bytes_max: int = 0) -> int:
+    """Return the number of rows for the next batch, if so many earlier ones had this size.  bytes_max: as for `cut`."""
+    return max(1, min(rows_max, int((bytes_max or BATCH_BYTES) * rows / max(size, 1))))
