@@ -22,9 +22,10 @@ import msgspec
 import pyarrow as pa
 import trio
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.duckdb.engine.column_calls import with_calls
-from dsdb.sql.duckdb.engine.query_engine import QueryEngine
+from dsdb.sql.duckdb.engine.query_engine import QueryEngine, mean_lengths
 from dsdb.sql.duckdb.large_values import large_values_as_tables
 from dsdb.sql.errors import NumericOutOfRangeError
 from dsdb.sql.execute.engine_queries.leaves import Gathering
@@ -35,6 +36,7 @@ from dsdb.sql.plan.engine.select import GivenInput, LeafPlan, SelectPlan, stream
 from dsdb.sql.plan.estimates.estimate import nothing_known
 from dsdb.sql.plan.estimates.selectivity import StatisticsOf
 from dsdb.sql.plan.explain.report import QueryReport
+from dsdb.sql.plan.runs import distributed_joins
 from dsdb.sql.plan.runs.late_materialisation import KeysFirst
 from dsdb.sql.plan.runs.stages import gateway_sql, leaf_schema, local_sql, scan_name
 from dsdb.sql.plan.runs.strategy import BroadcastTooLargeError, GatherLeaves, RunLocally, Strategy, StreamLeaf, choose_strategy, fallback
@@ -47,10 +49,14 @@ from dsdb.sql.rows.client_tables import GivenTable
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, batch_of_rows
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.table.table_rows import Row, rows_of
+from dsdb.storage.batch_sizes import cut_all
 from dsdb.storage.columnar.scans.engine_scan import SELECTED
 from dsdb.storage.datum import Datum
 from dsdb.storage.keys import point_span
 from dsdb.timeline import Purpose, spending
+
+with deferrable_imports():
+    from dsdb.sql.execute.engine_queries.numbered_values import NumberedValues
 
 STREAMED_BATCH_ROWS = 16_384
 """Rows of a batch of a result that the gateway computed."""
@@ -88,8 +94,8 @@ class QueryRun(msgspec.Struct, eq=False):
             return Result("SELECT", columns=plan.columns, batches=self._streamed(strategy))
         if (use := streamed_changes(plan)) is not None and self.changes is not None:
             return Result("SELECT", columns=plan.columns, batches=self.changes.batches(use))
-        table = await self._table(plan, strategy)
-        return Result("SELECT", columns=plan.columns, batches=batches_of(table), row_count=table.num_rows)
+        batches, row_count = await self._computed(plan, strategy)
+        return Result("SELECT", columns=plan.columns, batches=batches, row_count=row_count)
 
     async def _streamed(self, strategy: StreamLeaf) -> AsyncIterator[pa.RecordBatch]:
         """Yield the batches of a leaf that computes the result, cut to LIMIT and OFFSET."""
@@ -131,7 +137,8 @@ class QueryRun(msgspec.Struct, eq=False):
         spans = tuple([point_span(key) for key in sorted(found)])
         return msgspec.structs.replace(stage, scan=msgspec.structs.replace(stage.scan, spans=spans, bounds=()))
 
-    async def _table(self, plan: SelectPlan, strategy: RunLocally | GatherLeaves) -> pa.Table:
+    async def _computed(self, plan: SelectPlan, strategy: RunLocally | GatherLeaves) -> tuple[AsyncIterator[pa.RecordBatch], int]:
+        """Run the gateway's query.  Return its batches, and the number of their rows."""
         inputs = await self._virtual_inputs(plan)
         inputs |= {use.input_name: _given_rows(use, self.given[use.place]) for use in plan.given}
         for changes in plan.changes:
@@ -149,11 +156,18 @@ class QueryRun(msgspec.Struct, eq=False):
                 for leaf in strategy.plan.leaves:
                     if calls := strategy.calls.get(leaf.input_name):
                         inputs[scan_name(leaf)] = await with_calls(inputs[scan_name(leaf)], calls, self.engine.threads)
-                printed = partial(local_sql, strategy.printed, self.parameters, encoded.tables, SELECTED, encoded=tuple(encoded.texts))
         if isinstance(strategy, GatherLeaves):
             strategy, gathered = await self._gather(strategy, plan)
             inputs |= gathered
-            printed = partial(gateway_sql, strategy.plan, self.parameters)
+        query, numbered = strategy.printed if isinstance(strategy, RunLocally) else strategy.plan, None
+        if candidates := _maybe_long(inputs, self.engine.long_bytes_max):
+            await (numbered := NumberedValues(query, inputs, self.engine)).number(candidates)
+            query, inputs = numbered.plan, numbered.inputs
+        places = (*encoded.texts, *(numbered.places if numbered else ()))
+        if isinstance(strategy, RunLocally):
+            printed = partial(local_sql, query, self.parameters, encoded.tables, SELECTED, encoded=places)
+        else:
+            printed = partial(gateway_sql, query, self.parameters, encoded=places)
         for leaf in strategy.plan.leaves:
             self.count(leaf, self.report.stage(leaf.input_name).rows_read)
         begun = time.perf_counter()
@@ -164,10 +178,12 @@ class QueryRun(msgspec.Struct, eq=False):
             self.report.gathered_rows = {name: rows.num_rows for name, rows in inputs.items()}
             self.report.gathered_bytes = sum(rows.nbytes for rows in inputs.values())
         if not plan.columns:
-            return table.select([])
+            return batches_of(table.select([])), table.num_rows
         schema = arrow_schema(plan.columns)
         arrays = [encoded.result(place, array) for place, array in enumerate(table.columns)]
-        return tied(pa.Table.from_arrays(_as_result(arrays, schema), schema=schema), table)
+        if numbered and numbered.places:
+            return numbered.batches(tied(pa.table(arrays, schema.names), table), schema), table.num_rows
+        return batches_of(tied(pa.Table.from_arrays(_as_result(arrays, schema), schema=schema), table)), table.num_rows
 
     async def _scan(self, strategy: RunLocally) -> dict[str, pa.Table] | None:
         """Scan the tables of a query at this node; None if they are too large, or it has not all of them any more."""
@@ -201,6 +217,17 @@ class QueryRun(msgspec.Struct, eq=False):
         return inputs
 
 
+def _maybe_long(inputs: Mapping[str, pa.Table], bytes_max: int) -> list[str]:
+    """Return the columns that may have more than some bytes of long values, also after a join has repeated them."""
+    rows_max = max(map(len, inputs.values()), default=0)
+    return [
+        name
+        for table in inputs.values()
+        for name, length in mean_lengths(table).items()
+        if length * (rows_max if length >= distributed_joins.WIDE_BYTES else len(table)) >= bytes_max
+    ]
+
+
 def _as_result(arrays: list[pa.Array | pa.ChunkedArray], schema: pa.Schema) -> list[pa.Array | pa.ChunkedArray]:
     """Cast the engine's arrays to the types of the result; they differ in width at most."""
     return [array if array.type == field.type else array.cast(field.type) for array, field in zip(arrays, schema)]
@@ -213,7 +240,7 @@ def _given_rows(use: GivenInput, given: GivenTable) -> pa.Table:
 
 async def batches_of(table: pa.Table) -> AsyncIterator[pa.RecordBatch]:
     """Yield the rows of a table as a result's batches."""
-    for batch in table.to_batches(max_chunksize=STREAMED_BATCH_ROWS):
+    for batch in cut_all(table.to_batches(), rows_max=STREAMED_BATCH_ROWS):
         yield batch
 
 

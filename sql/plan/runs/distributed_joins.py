@@ -36,6 +36,8 @@ EXCHANGED_BYTES_MIN = 64 << 20
 """Joining fewer rows at the gateway is as fast."""
 PARTITION_VALUES_MIN = 100
 """A column with fewer different values does not spread rows well."""
+WIDE_BYTES = 1 << 10
+"""Rows of this size are not repartitioned, because only the gateway keeps values of this size out of the engine (`passed_columns`)."""
 EXCHANGE_MACHINES_MIN = 2
 """On one machine the same processors would do the same work, and the repartition besides."""
 
@@ -67,6 +69,7 @@ def plan_distributed(plan: SelectPlan, parameters: Sequence[Datum], runner: Stag
     edge = next((edge for edge in leaf.partial.edges if edge.source == heaviest), None)
     rest = [known for name, known in beside.items() if name != heaviest]
     is_worth_it = _bytes_of(found[driver]) + _bytes_of(beside[heaviest]) >= EXCHANGED_BYTES_MIN
+    is_worth_it &= max(found[driver].width_bytes, beside[heaviest].width_bytes) < WIDE_BYTES
     if edge is None or not is_worth_it or runner.machines() < EXCHANGE_MACHINES_MIN or not _can_broadcast(rest):
         return plan
     return with_hash_join(driven, driver, edge)
@@ -84,7 +87,7 @@ def _plan_repartitioned(
         if leaf.partial is not None and leaf.partial.partitioning is not None:
             known = estimate_leaf(leaf, parameters, statistics_of(leaf.table), runner.seen_rows(leaf.spans(parameters)))
             partitioning = _refined_partitioning(leaf.partial.partitioning, known)
-            if partitioning is None:
+            if partitioning is None or known.width_bytes >= WIDE_BYTES:
                 return None
             moved_bytes += _bytes_of(known)
             leaf = msgspec.structs.replace(leaf, partial=msgspec.structs.replace(leaf.partial, partitioning=partitioning))

@@ -193,15 +193,15 @@ def _tail_sql(tail: LeafTail | None, parameters: Sequence[Datum]) -> str:
     return f"{order and f' ORDER BY {order}'} LIMIT {limit + (row_count(tail.offset, parameters, 'OFFSET') or 0)}"
 
 
-def gateway_sql(plan: SelectPlan, parameters: Sequence[Datum], *, is_narrow: bool = False) -> str:
-    """Return the gateway's query for these parameters.  is_narrow: as of `local_sql`.  Raises SqlErrors about a parameter's value."""
+def gateway_sql(plan: SelectPlan, parameters: Sequence[Datum], *, encoded: Collection[int] = (), is_narrow: bool = False) -> str:
+    """Return the gateway's query for these parameters.  encoded, is_narrow: as of `local_sql`.  Raises SqlErrors about a value."""
     assert plan.gateway is not None, "a streaming plan has no query at the gateway"
-    name = f"{GATEWAY}, {is_narrow}"
+    name = f"{GATEWAY}, {is_narrow}, {encoded}"
     kept = plan.texts.get(name)
     if kept is not None:
         return kept
     with decimals.in_64_bits() if is_narrow else nullcontext():
-        text = _query_sql(plan.gateway, parameters, {})
+        text = _query_sql(plan.gateway, parameters, {}, encoded)
     if not _has_parameters([plan.gateway]):
         plan.texts[name] = text
     return text
@@ -219,7 +219,7 @@ def local_sql(
     """Return a whole query over scans: the gateway's, with the query of each leaf in place of its name.
 
     selected: the column that marks the visible rows, in scans that have it; encoded: positions of outputs that come as numbers in place of
-    texts (`dsdb.sql.plan.runs.text_codes`); is_narrow: compute decimals in 64 bits where possible, which fails if they overflow
+    values (`text_codes`, `passed_columns`); is_narrow: compute decimals in 64 bits where possible, which fails if they overflow
     (`decimals.in_64_bits`).  Raises SqlErrors about a parameter's value.
     """
     assert plan.gateway is not None, "a streaming plan has no query at the gateway"

@@ -1,0 +1,69 @@
+"""Queries give the same rows if the engine gets numbers in place of their long values."""
+
+from collections.abc import Iterator
+
+import pytest
+
+import dsdb
+from dsdb.driver.connection import Connection
+from dsdb.flow.local_scan import LocalReader
+from dsdb.sql.duckdb.engine import query_engine
+from dsdb.sql.execute.engine_queries import numbered_values
+from dsdb.sql.plan.runs import distributed_joins
+from dsdb.storage import batch_sizes
+
+NUMBERED = (
+    "SELECT * FROM t ORDER BY k, id",
+    "SELECT doc, doc, length(doc) FROM t WHERE doc LIKE 'x%' ORDER BY right(doc, 1), id LIMIT 5 OFFSET 3",
+    "SELECT id, doc, raw FROM t ORDER BY doc DESC, raw NULLS FIRST, id",
+    "SELECT a.*, b.* FROM t a FULL JOIN t b ON a.k = b.id ORDER BY a.id, b.id",
+    "SELECT a.doc, b.raw FROM t a JOIN t b ON a.doc = b.doc ORDER BY a.id, b.id",
+    "SELECT a.*, count(*) FROM t a JOIN t b USING (k) GROUP BY a.id ORDER BY a.id",
+    "SELECT DISTINCT b.doc FROM t a LEFT JOIN t b ON a.k = b.id ORDER BY 1",
+    "SELECT DISTINCT ON (k) k, doc, tags FROM t ORDER BY k, id",
+    "SELECT doc FROM t WHERE id > 3 EXCEPT ALL SELECT doc FROM t WHERE k = 1 ORDER BY 1",
+    "SELECT * FROM (SELECT *, lag(doc) OVER w, rank() OVER w r FROM t WINDOW w AS (PARTITION BY k ORDER BY id)) q WHERE r < 3 ORDER BY id",
+    "WITH w AS MATERIALIZED (SELECT id, j FROM t) SELECT * FROM w UNION ALL SELECT * FROM w ORDER BY id",
+    "SELECT doc, tag FROM t, unnest(tags) tag ORDER BY id, tag",
+)
+OTHERS = (
+    "SELECT doc FROM t UNION SELECT 'other' ORDER BY 1",
+    "SELECT doc, length(doc), count(*) FROM t GROUP BY doc ORDER BY 1",
+    "SELECT doc, k, count(*) FROM t GROUP BY ROLLUP (doc, k) ORDER BY 1, 2, 3",
+    "SELECT d, upper(d) FROM (SELECT id, doc AS d FROM t ORDER BY k, id LIMIT 9) q ORDER BY id",
+    "SELECT doc, (SELECT b.doc FROM t b WHERE b.id = a.k) FROM t a WHERE doc IN (SELECT doc FROM t WHERE k = 1) ORDER BY k, id",
+    "SELECT d FROM t a, LATERAL (SELECT a.doc AS d FROM t b WHERE b.k = a.id LIMIT 2) q ORDER BY a.id",
+    "SELECT DISTINCT j, tags FROM t ORDER BY 1, 2",
+    "SELECT id, amount FROM t ORDER BY amount, id",
+    "SELECT id, doc || 'x', j::text, coalesce(doc, 'none') || k, to_jsonb(t) FROM t ORDER BY k, id LIMIT 20",
+    "SELECT a.id, coalesce(b.doc, 'none') FROM t a LEFT JOIN t b ON a.k = b.id ORDER BY a.k, a.id",
+    "WITH RECURSIVE r AS (SELECT id, doc FROM t WHERE id = 1 UNION SELECT t.id, r.doc FROM t JOIN r ON t.k = r.id) TABLE r ORDER BY 1",
+)
+
+
+@pytest.fixture(scope="module")
+def connection() -> Iterator[Connection]:
+    with dsdb.connect(autocommit=True) as opened:
+        opened.execute("CREATE TABLE t (id int PRIMARY KEY, k int, doc text, raw bytea, j jsonb, tags text[], amount numeric)")
+        opened.execute(
+            "INSERT INTO t SELECT g, g * 7 % 5, d, convert_to(d, 'utf8'), to_jsonb(d), CASE WHEN g > 2 THEN ARRAY[d, 'a'] END, g % 12 "
+            "FROM generate_series(1, 30) g, LATERAL (SELECT repeat('x', g % 3 * 70) || (ARRAY['', 'é', 'z'])[g % 4] AS d) q"
+        )
+        opened.execute("SET executor = 'engine'")
+        yield opened
+
+
+@pytest.mark.parametrize("is_local", [True, False])
+@pytest.mark.parametrize("query", [*NUMBERED, *OTHERS])
+def test_numbers_change_no_row(connection: Connection, monkeypatch: pytest.MonkeyPatch, query: str, is_local: bool) -> None:
+    async def has(*_: object) -> bool:
+        return is_local
+
+    expected, numbered, with_numbers = connection.execute(query).fetchall(), [], numbered_values.with_numbers
+    monkeypatch.setattr(LocalReader, "has", has)
+    monkeypatch.setattr(query_engine, "LONG_PART", 1 << 30)
+    monkeypatch.setattr(distributed_joins, "WIDE_BYTES", 1)
+    monkeypatch.setattr(batch_sizes, "BATCH_BYTES", 10_000)
+    monkeypatch.setattr(numbered_values, "with_numbers", lambda *given: numbered.append(given) or with_numbers(*given))
+    assert connection.execute(query).fetchall() == expected
+    assert numbered or query in OTHERS
