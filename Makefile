@@ -130,6 +130,9 @@ sessions: $(STAMP) ## the state of sessions after Ctrl-C, a restart or a fail-ov
 growth: $(STAMP) ## deeply nested calls, whose cost must grow linearly
 	$(RUN) tests.growth $(SEARCH)
 
+peaks: $(STAMP) ## statements and jobs on four times the rows, whose memory must not grow
+	$(RUN) tests.peaks $(SEARCH)
+
 fuzz-wire: $(STAMP) ## malformed input at a node's port
 	$(RUN) tests.wire.fuzz $(ARGS)
 

@@ -95,6 +95,7 @@ CHECKS = (
     Check("upgrade", "upgrade", "tests.released.rolling_upgrade", 2),
     Check("faults", "sessions", f"tests.continuity {SEARCH}"),
     Check("faults", "growth", f"tests.growth {SEARCH}"),
+    Check("faults", "peaks", f"tests.peaks {SEARCH}"),
     Check("faults", "chaos", f"tests.faults.chaos {SEARCH}", 1),
     Check("faults", "crash", f"tests.faults.crash_loop {SEARCH}", 1),
     Check("faults", "damage", "tests.faults.damage --bits 4 --seed {seed}", 1),

@@ -1,0 +1,1 @@
+"""The search for statements and jobs whose memory grows with their rows."""

@@ -1,0 +1,45 @@
+"""`python -m tests.peaks.small_budgets start …`: a node whose budgets in bytes are small, so that a few MiB of rows exceed them.
+
+Limits in rows stay as they are, because the search looks for buffers that have only those.  The node may run an earlier version's code.
+"""
+
+import importlib
+import sys
+from contextlib import suppress
+from functools import partial
+
+import msgspec
+
+from dsdb.cli.main import main
+from dsdb.node import parts
+from dsdb.storage.engine.rocksdb import RocksEngine
+
+PART = 8
+"""The budgets are this part of their usual size."""
+BUDGETS = {
+    "backup.incremental": "FILE_BYTES",
+    "backup.table_files": "MEMORY_BYTES",
+    "backup.writing": "GATHER_BYTES",
+    "files.writing": "_GROUP_BYTES",
+    "flow.fragment": "QUERY_BYTES",
+    "jobs.change_feeds.sinks": "FILE_BYTES",
+    "publishing.sorted_changes": "RUN_BYTES",
+    "sql.duckdb.engine.query_engine": "RESULT_BATCH_BYTES",
+    "sql.execute.operators.bulk_limits": "GATHER_BYTES BLOCK_BYTES_MAX BLOCK_BYTES_MIN SPAN_BYTES",
+    "sql.execute.operators.engine_runs": "PART_BYTES_MAX",
+    "sql.execute.writes.many_references": "JOINED_BYTES",
+    "sql.resources.mapped_files": "RESIDENT_BYTES_MAX LOOK_S",
+    "sql.session.state.cursors": "KEPT_BYTES_MAX",
+    "storage.batch_sizes": "BATCH_BYTES",
+}
+SESSION_BYTES, ROCKSDB_BYTES = 16 << 20, 4 << 20
+
+if __name__ == "__main__":
+    for module_name, names in BUDGETS.items():
+        with suppress(ModuleNotFoundError):
+            values = vars(importlib.import_module(f"dsdb.{module_name}"))
+            values.update({name: type(values[name])(values[name] / PART) for name in names.split() if name in values})
+    usual = parts.limits_of_node
+    parts.limits_of_node = lambda size: msgspec.structs.replace(usual(size), memory_bytes_max=2 * SESSION_BYTES)
+    RocksEngine.open = partial(RocksEngine.open, cache_bytes=ROCKSDB_BYTES, write_buffer_bytes=ROCKSDB_BYTES)
+    main(sys.argv[1:], prog_name="dsdb")
