@@ -36,6 +36,8 @@ from bench.wide_schema import WideSchema
 RUNS, TURNS, SECONDS = 30, 3, 2
 SKEWED_ROWS = (300_000, 3_000_000)
 """The sizes whose figures are kept."""
+WIDE_REST_S = 20
+"""After a load, idle nodes write the row pages of wide tables."""
 NAMES = [*recording.NAMES, *tools.LOADS, *ordinary.NAMES, *wide.NAMES]
 
 
@@ -177,6 +179,7 @@ def wide_statements(databases: Databases, names: Sequence[str], scale: float, ti
     databases.execute(wide.AUDIT)
     tools.execute(databases.postgres.address, ["CHECKPOINT"])
     click.echo(f"\n{sum(data.sizes.values()):,} wide rows loaded in {time.monotonic() - begun:.0f} s\n")
+    time.sleep(WIDE_REST_S * scale)
     runs = {name: wide.runs(name, data, 2 * (WARM_UP + timing.runs)) for name in names}
     measured = _measured(databases, runs, list(data.sizes), timing)
     return list(report.ratio_figures("statements on wide rows", measured, databases.peers, report.WIDE_GOALS))
