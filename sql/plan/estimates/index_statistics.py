@@ -16,11 +16,12 @@ from dsdb.sql.errors import SqlError
 from dsdb.sql.ir.evaluate import compile_scalar
 from dsdb.sql.ir.rewriting import column_names
 from dsdb.sql.plan.access.index_paths import IndexPath
+from dsdb.sql.plan.estimates.sampled import UnclearError, valid_datums
 from dsdb.sql.statistics.distinct import DistinctValues
 from dsdb.sql.statistics.table import ColumnStatistics, TableStatistics, common_values, serialize_table
 from dsdb.sql.table.index_table import expression_columns
 from dsdb.storage.datum import Datum
-from dsdb.storage.encoding.row_arrow import array_to_datums, datums_to_arrow, field_name
+from dsdb.storage.encoding.row_arrow import datums_to_arrow, field_name
 from dsdb.storage.errors import ValueRangeError
 
 ROWS_MAX = 2_000
@@ -35,7 +36,7 @@ def index_statistics(table: TableStatistics, path: IndexPath) -> TableStatistics
     if found is None:
         try:
             found = _computed(table, path)
-        except (SqlError, ValueRangeError, KeyError, pa.ArrowException):
+        except (SqlError, UnclearError, ValueRangeError, KeyError, pa.ArrowException):
             found = table  # a text in the sample may be cut, or a column be newer
         table.of_indexes[path.index.index_id] = found
     return found
@@ -72,7 +73,7 @@ def _computed(table: TableStatistics, path: IndexPath) -> TableStatistics:
 
 
 def _datums(sample: pa.Table, column: ColumnDescriptor) -> Sequence[Datum]:
-    return array_to_datums(layout_column(0, column.type), sample.column(field_name(column.column_id)).combine_chunks())
+    return valid_datums(column.type, sample.column(field_name(column.column_id)).combine_chunks())
 
 
 def _described(column: ColumnDescriptor, values: pa.ChunkedArray, share: float) -> ColumnStatistics:

@@ -33,7 +33,8 @@ from dsdb.sql.ir.scalars import (
     constant_of,
     is_constant,
 )
-from dsdb.sql.types.sql_type import NUMERIC, TypeName
+from dsdb.sql.statistics.gathering import VALUE_BYTES
+from dsdb.sql.types.sql_type import NUMERIC, SqlType, TypeName
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import array_to_datums, arrow_type, datums_to_arrow, field_name
 from dsdb.storage.errors import ValueRangeError
@@ -137,13 +138,20 @@ class SampledRows:
         # The sample is in key order: take rows at equal distances.
         places = pa.array([number * self.row_count // rows for number in range(rows)])
         try:
-            layouts = [layout_column(0, self._columns[self._positions[name]].type) for name in names]
-            columns = [array_to_datums(layout, self.column(name).take(places)) for layout, name in zip(layouts, names)]
+            columns = [valid_datums(self._columns[self._positions[name]].type, self.column(name).take(places)) for name in names]
             test = compile_scalar(condition, {name: at for at, name in enumerate(names)})
             passed = sum(test(row, self._parameters) is True for row in zip(*columns))
         except (SqlError, ValueRangeError, KeyError) as error:
             raise UnclearError(str(error)) from error
         return max(passed, 0.5) / rows
+
+
+def valid_datums(type_: SqlType, sampled: pa.Array) -> list[Datum]:
+    """Return sampled values.  Raises UnclearError if one may have been cut, unless the beginning of a value is a value too."""
+    values = array_to_datums(layout_column(0, type_), sampled)
+    if not type_.is_text and [value for value in values if isinstance(value, str | bytes) and len(value) == VALUE_BYTES]:
+        raise UnclearError(f"a cut value of type {type_}")
+    return values
 
 
 def constant_value(node: Scalar, parameters: Sequence[Datum]) -> Datum:
