@@ -30,8 +30,7 @@ from dsdb.sql.parse.stored_escapes import with_stored_escapes
 from dsdb.sql.parse.tokenizer import check_text, split_statements, tokenize
 from dsdb.sql.parse.trees import CHAIN_POSITION, START, least_position, own_position
 from dsdb.sql.parse.values_cells import attach_cells, read_cells, without_rows
-from dsdb.sql.text.assigned_literals import AssignedLiterals
-from dsdb.sql.text.fingerprint import Literals
+from dsdb.sql.text.fingerprint import AssignedLiterals, Literals
 from dsdb.sql.text.keywords import word_set
 
 T = TypeVar("T")

@@ -27,7 +27,7 @@ from dsdb.sql.parse.trees import find_all
 from dsdb.sql.parse.values_cells import CELLS
 from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.statements.plan_cache import CachedPlan, untyped_reader
-from dsdb.sql.text.assigned_literals import AssignedLiterals
+from dsdb.sql.text.fingerprint import AssignedLiterals
 from dsdb.sql.text.scanner import unquoted
 from dsdb.sql.types.builtin.integers import NUMBERS
 from dsdb.sql.types.builtin.strings import PLAIN_TEXTS

@@ -80,8 +80,7 @@ from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.discard import DiscardPlan
 from dsdb.sql.statements.plan_cache import CachedPlan, parameter_converter
 from dsdb.sql.statements.prepared import DeallocatePlan, PreparePlan
-from dsdb.sql.text.assigned_literals import ROW_VALUES_MIN, AssignedLiterals, split_assigned
-from dsdb.sql.text.fingerprint import SCANNED_CHARS_MAX
+from dsdb.sql.text.fingerprint import ROW_VALUES_MIN, SCANNED_CHARS_MAX, AssignedLiterals
 from dsdb.sql.text.plurals import counted
 from dsdb.sql.text.trace_comments import TRACE_KEY, split_trace
 from dsdb.sql.types.sql_type import UNKNOWN, SqlType
@@ -107,6 +106,7 @@ with deferrable_imports():
     from dsdb.sql.statements.general_plans import UNTYPED, OpenParameters, with_literals
     from dsdb.sql.statements.nested.computed import compile_call
     from dsdb.sql.statements.scripts import parse_script
+    from dsdb.sql.text.assigned_literals import split_assigned
 
 PLANS_MAX = 2_048
 PLANS_BYTES_MAX = 64 << 20

@@ -10,14 +10,11 @@ Invariants:
 """
 
 import re
-from typing import NamedTuple
 
 from dsdb.large_imports import deferrable_pattern
-from dsdb.sql.text.fingerprint import SCANNED_CHARS_MAX
+from dsdb.sql.text.fingerprint import ROW_VALUES_MIN, SCANNED_CHARS_MAX, AssignedLiterals
 from dsdb.sql.text.scanner import after_comments
 
-ROW_VALUES_MIN = 8
-"""Narrower rows have few combinations of NULLs and types."""
 VALUES_MAX, CHARS_MAX = 1_024, 64 << 10
 """The event loop reads the values, and more would hold it up."""
 
@@ -39,16 +36,6 @@ _CELL = deferrable_pattern(rf"(?:,|(?P<row>\(|\)\s*,\s*\()) \s*+ (?:{_VALUE}|{_O
 _ASSIGNMENT = deferrable_pattern(
     rf"(?:,|(?P<row>set)) \s*+ {_NAME} \s*+ = \s*+ (?:{_VALUE}|{_OTHER}) \s*+ (?=[,;]|\Z|(?<=\s)(?:where|from|returning)\b)", _FLAGS
 )
-
-
-class AssignedLiterals(NamedTuple):
-    """A text, taken apart.  head, tail: the general text up to the end of its last parameter, and the rest."""
-
-    source: str
-    head: str
-    tail: str
-    values: list[tuple[str | None, ...]]
-    """Each as written: a string with its quotes, the type of its cast, a number, and a boolean.  NULL has none of them."""
 
 
 def split_assigned(text: str) -> AssignedLiterals | None:

@@ -24,6 +24,8 @@ SCANNED_CHARS_MAX = 16_384
 """Longest text whose literals are split off."""
 LITERALS_MAX = 256
 """The scan ends after so many literals."""
+ROW_VALUES_MIN = 8
+"""Writes of narrower rows have few fingerprints, and few combinations of types."""
 
 _WORD = or_non_ascii("A-Za-z0-9_$")
 _NUMBER = r"[0-9]{1,19}+(?:\.[0-9]{1,24}+)?(?:[eE]-[0-9]{1,3}+)?"
@@ -71,6 +73,16 @@ class Literals(msgspec.Struct, frozen=True):
     texts: tuple[str, ...]
     source: str
     index: int
+
+
+class AssignedLiterals(msgspec.Struct, frozen=True):
+    """A write that `assigned_literals` has taken apart.  head, tail: the general text up to its last parameter, and the rest."""
+
+    source: str
+    head: str
+    tail: str
+    values: list[tuple[str | None, ...]]
+    """Each as written: a string with its quotes, the type of its cast, a number, and a boolean.  NULL has none of them."""
 
 
 @lru_cache(128)
