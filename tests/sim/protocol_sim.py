@@ -36,6 +36,8 @@ from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId
 from dsdb.sql.errors import DataCorruptedError
 from dsdb.sql.ports.transactions import PortError
+from dsdb.storage.columnar.caches import column_cache
+from dsdb.storage.columnar.format import row_pages
 from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.txn import one_range_commit
 from tests.checkers.history import Violation
@@ -59,6 +61,8 @@ from tests.sim.rare_events import Hooks
 from tests.sim.rotting_engine import RottingEngine
 from tests.sim.simulated_time import EventHeap, run_simulation
 
+ROW_PAGES = 0.25
+"""Share of the seeds in which all blocks get row pages."""
 HOSTS = 3
 BACK_S = 6.0
 """Simulated time after the last fault in which every host must serve every range again."""
@@ -371,6 +375,9 @@ def simulate(
         split_soon(hooks)
     if WIDE in mix.faults:
         widen_rows(hooks)
+    if faults is None and random.Random(f"row pages {seed}").random() < ROW_PAGES:
+        hooks.wrap(column_cache, "WIDE_COLUMNS", lambda _: 1)
+        hooks.wrap(row_pages, "ROW_PAGE_BYTES", lambda _: 100)
     try:
         simulation = Simulation(seed, seconds, mix, hooks, counts, keep)
         run_simulation(simulation.heap, simulation.run, seed)

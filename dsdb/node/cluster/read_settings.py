@@ -150,7 +150,7 @@ class ClusterSettings:
             throttle.urgent_times = 1.0 if "snapshot_bytes_per_s" in values else REPAIR_TIMES
         self._store.loads.cold_ranges.rest_s = values.get("merge_after", CLUSTER_SETTINGS["merge_after"].default)
         self._store.folding.share = values.get("fold_percent", CLUSTER_SETTINGS["fold_percent"].default) / 100
-        self._store.folding.row_pages = RowPagePolicy(int(values.get("row_pages", CLUSTER_SETTINGS["row_pages"].default)))
+        self._store.folding.use_row_pages(RowPagePolicy(int(values.get("row_pages", CLUSTER_SETTINGS["row_pages"].default))))
         self._sessions().default_settings = _session_defaults(values)
         self._version_holds.age_s = values.get("version_age", CLUSTER_SETTINGS["version_age"].default)
         self._version_holds.limit_s = values.get("version_hold", CLUSTER_SETTINGS["version_hold"].default)

@@ -18,11 +18,13 @@ Invariants:
 - One write of `fold_batch_versions` versions and one block is the longest time that folding holds the event loop.
 - On a disk that is nearly full, a batch is written only if it frees at least as much as it writes.
 - Rows stay in the delta if the layout of their index is unknown, if they belong to the system range, or if their range is small.
-- Row pages are written only in a cluster whose nodes all know them, because Raft snapshots carry them.
+- Row pages are written only in a cluster whose nodes all know them, because Raft snapshots carry them.  And only while the disk
+  lets the store grow by half, so that reads cannot fill it.
 """
 
 import enum
 import logging
+import math
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from functools import partial
 from typing import NamedTuple, NoReturn, Protocol, TypeVar
@@ -53,7 +55,7 @@ from dsdb.store.store_config import StoreConfig
 with deferrable_imports():
     from dsdb.storage.columnar.folding.fold import fold
     from dsdb.storage.columnar.folding.foldable import FoldRegion, foldable
-    from dsdb.storage.columnar.folding.row_copies import add_row_pages
+    from dsdb.storage.columnar.folding.row_copies import add_row_pages, drop_row_pages
 
 log = logging.getLogger("dsdb.store")
 
@@ -71,6 +73,8 @@ HISTORIES_AT_ONCE = 2
 """Blocks whose old versions one batch collects."""
 COPYING_LOOKS = 4
 """Row pages are written for at most so many times `fold_look_s` in a row, so that folds do not wait for long."""
+COPY_BYTES_MAX = 32 << 20
+"""More than the row pages of one run take."""
 ROOM_RETRY_S = 30.0
 """Time for which a range is left alone after the disk had no room for one of its batches."""
 LAST_RESERVES = 0.25
@@ -158,7 +162,7 @@ class Folding:
         self.is_on = context.config.folds
         self.share = context.config.fold_share
         """Largest share of the time; 0 turns folding off.  Like `is_on`, it may change at any time."""
-        self.row_pages = RowPagePolicy.AHEAD
+        self._row_pages = RowPagePolicy.AHEAD
         self.layouts: LayoutSource = _NoLayouts()
         """Set by the node."""
         self._pending: dict[RangeId, _FoldCandidate] = {}
@@ -166,6 +170,8 @@ class Folding:
         """The current range has versions that can only be folded later."""
         self._next_sweep_at = 0.0
         """From this time on, another compaction stays within the share of the time."""
+        self._is_roomy, self._room_measured_at = False, -math.inf
+        """Whether the disk had room for row pages, and when."""
         self.batches = 0
         self.dropped = 0
         """Batches dropped because their range had changed."""
@@ -252,6 +258,8 @@ class Folding:
             pending.unswept += self.versions_folded - folded
             await self._sweep(replica, pending, at_rest=at_rest)
             await self._collect(replica, pending)
+            if self._row_pages is RowPagePolicy.OFF and replica.has_blocks:
+                await self._drop_row_pages(replica)
             if at_rest:
                 await self._merge_runs(replica)
                 await self._copy_wide_runs(replica, lambda: True)
@@ -379,8 +387,14 @@ class Folding:
 
     # ---- Row pages ----
 
+    def use_row_pages(self, policy: RowPagePolicy) -> None:
+        """Set the policy, and examine all ranges again if it has changed."""
+        if policy is not self._row_pages:
+            self._row_pages = policy
+            self._context.to_fold.update(self._replicas)
+
     def _allows(self, policy: RowPagePolicy) -> bool:
-        return self.row_pages >= policy and self._context.cluster_format.known >= formats.CLUSTER_WITH_ROW_PAGES
+        return self._row_pages >= policy and self._context.cluster_format.known >= formats.CLUSTER_WITH_ROW_PAGES
 
     async def _copy_rows(self) -> None:
         """Write row pages for a while: those that reads have asked for, and others if the cluster is idle."""
@@ -414,8 +428,7 @@ class Folding:
         if replica.has_blocks and self._allows(RowPagePolicy.AHEAD) and self._may_fold(replica):
             entries = context.blocks.entries(replica.descriptor.span)
             keys = [entry.last_key for entry in entries if any(is_wide(run) and run.row_pages is None for run in entry.each_run)]
-        # No read may ever need these pages, so they must leave the store room to double.
-        for key in keys if keys and context.disk_health.has_room(context.engine.disk_bytes() // 2) else ():
+        for key in keys if keys and self._has_room_for_copies() else ():
             if replica.range_id in context.to_fold or not may_go_on() or not await self._copy_block(replica, key):
                 return
         self._pending[replica.range_id].is_copied = True
@@ -426,12 +439,25 @@ class Folding:
             if not replica.descriptor.span.contains(entry.last_key) or all(run.row_pages for run in entry.each_run):
                 return True
             batches = self.batches
-            if self._context.disk_health.has_room(entry.chunk_bytes):
+            if self._has_room_for_copies():
                 # The step takes its engine snapshot before its first pause, so that has the same entry.
                 await self._step(replica, partial(_copy_some, entry=entry))
             if self.batches == batches:
                 break
         return False
+
+    def _has_room_for_copies(self) -> bool:
+        if (now := self._context.clock.now()) >= self._room_measured_at + self._context.config.fold_look_s:
+            stored_bytes = sum(replica.machine.applied.size_bytes for replica in self._replicas.values())
+            # `has_room` counts the bytes twice.
+            self._room_measured_at, self._is_roomy = now, self._context.disk_health.has_room(stored_bytes // 4 + COPY_BYTES_MAX)
+        return self._is_roomy
+
+    async def _drop_row_pages(self, replica: Replica) -> None:
+        start: bytes | None = replica.descriptor.start_key
+        while start is not None:
+            done = await self._step(replica, partial(_drop_some, span=Span(start, replica.descriptor.end_key)))
+            start = None if done is None else done.resume
 
     # ---- Steps ----
 
@@ -507,6 +533,13 @@ def _collect_some(blocks: SnapshotBlocks, batch: WriteBatch, _: Timestamp, thres
 
 def _copy_some(blocks: SnapshotBlocks, batch: WriteBatch, _: Timestamp, __: Timestamp, *, entry: BlockEntry) -> _StepResult:
     return _StepResult(0, add_row_pages(blocks, batch, entry), None)
+
+
+def _drop_some(blocks: SnapshotBlocks, batch: WriteBatch, _: Timestamp, __: Timestamp, *, span: Span) -> _StepResult:
+    for entry in blocks.entries(span):
+        if grown_bytes := drop_row_pages(batch, entry).stored_bytes - entry.stored_bytes:
+            return _StepResult(0, grown_bytes, entry.last_key)
+    return _StepResult(0, 0, None)
 
 
 def _merge_some(blocks: SnapshotBlocks, batch: WriteBatch, _: Timestamp, __: Timestamp, *, span: Span, rows_max: int) -> _StepResult:

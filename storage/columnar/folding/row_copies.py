@@ -10,7 +10,7 @@ Not here: which runs get them (`column_cache.PageMisses`), and when (`dsdb.store
 from msgspec.structs import replace
 
 from dsdb.storage.columnar.blocks.block import BLOCK, INDEX, Blocks
-from dsdb.storage.columnar.format.directory_entry import BlockEntry, chunk_key, encode_entry
+from dsdb.storage.columnar.format.directory_entry import BlockEntry, chunk_key, chunk_span, encode_entry
 from dsdb.storage.columnar.format.row_pages import encode_row_pages
 from dsdb.storage.engine.port import WriteBatch
 
@@ -41,6 +41,7 @@ def drop_row_pages(batch: WriteBatch, entry: BlockEntry) -> BlockEntry:
     """Remove the row pages of a block without reading them.  Returns its entry."""
     keys = [chunk_key(run.last_key, slot) for run in (*entry.each_run, *entry.past_runs) for slot in run.row_page_slots]
     if keys:
+        batch.note_freed(BLOCK, *chunk_span(entry), entry.stored_bytes - entry.chunk_bytes)
         runs, past_runs = (tuple([replace(run, row_pages=None) for run in some]) for some in (entry.runs, entry.past_runs))
         entry = replace(entry, row_pages=None, runs=runs, past_runs=past_runs)
         batch.delete_many(BLOCK, keys)

@@ -329,7 +329,7 @@ def copied_blocks(cluster: Cluster) -> list[int]:
 
 @small_pages()
 @mock.patch("dsdb.storage.columnar.caches.column_cache.WIDE_COLUMNS", 2)
-def test_row_pages_wait_for_the_version_and_for_a_read_if_they_are_on_demand() -> None:
+def test_row_pages_wait_for_the_version_and_follow_the_policy() -> None:
     async def body(cluster: Cluster) -> None:
         for store in cluster.network.stores.values():
             store.cluster_format.known = 5
@@ -338,11 +338,14 @@ def test_row_pages_wait_for_the_version_and_for_a_read_if_they_are_on_demand() -
         assert await cluster.get(key(3)) == row(3)
         await trio.sleep(1.0)
         assert copied_blocks(cluster) == [0, 0, 0]
-        leader.cluster_format.known, leader.folding.row_pages = 6, RowPagePolicy.ON_DEMAND
-        await cluster.put(key(0, 2), row(0))
+        leader.cluster_format.known = 6
+        leader.folding.use_row_pages(RowPagePolicy.ON_DEMAND)
         await trio.sleep(RESTED_S)
         assert sorted(copied_blocks(cluster)) == [0, 0, 1]
         assert [await cluster.get(key(number)) for number in range(40)] == list(map(row, range(40)))
+        leader.folding.use_row_pages(RowPagePolicy.OFF)
+        await trio.sleep(2.0)
+        assert copied_blocks(cluster) == [0, 0, 0]
         require_alike(cluster)
 
     simulate(3, body, config=CONFIG)
