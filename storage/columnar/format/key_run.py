@@ -20,7 +20,7 @@ Invariants:
 import struct
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Sequence
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from itertools import accumulate, chain, pairwise, repeat
 from operator import eq, itemgetter
 from typing import Any
@@ -28,6 +28,7 @@ from typing import Any
 import msgspec
 import numpy as np
 import numpy.typing as npt
+import pyarrow as pa
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.storage.columnar.format.chunk import decode_numbers, encode_numbers
@@ -160,12 +161,17 @@ class WantedKeys:
         self.matrix = _matrix_of(keys)
         self._words: dict[object, Words] = {}
 
+    @cached_property
+    def packed(self) -> PackedKeys:
+        """The same keys in one array."""
+        return PackedKeys.of(self.keys)
+
     def words(self, shared_bytes: int, differing: tuple[int, ...] | None) -> Words:
         """Return the words that the keys would have in a run; any number for a key that cannot be there."""
         words, matrix = self._words.get((shared_bytes, differing)), self.matrix
         if words is None:
             if differing is None:
-                words = next(PackedKeys.of(self.keys).words(shared_bytes))
+                words = next(self.packed.words(shared_bytes))
             elif matrix is not None and matrix.shape[1] == shared_bytes:
                 words = _words_of(matrix, differing)
             else:
@@ -249,11 +255,13 @@ class KeyRun:
             joined[place::length] = rests[at::step]
         return [*chain.from_iterable(struct.iter_unpack(f"{length}s", joined))]
 
-    def packed(self) -> PackedKeys:
-        """Return all keys."""
+    def packed(self, rows: Places | None = None) -> PackedKeys:
+        """Return the keys of some rows, or of all."""
         if self._ends is None:
-            return PackedKeys.of_buffers(np.arange(self.rows + 1) * len(self._shared), self._matrix(None).reshape(-1))
-        return PackedKeys(pc.binary_replace_slice(PackedKeys.of_buffers(self._ends, self._rests).array, 0, 0, self._shared))
+            matrix = self._matrix(rows)
+            return PackedKeys.of_buffers(np.arange(len(matrix) + 1) * len(self._shared), matrix.reshape(-1))
+        rests = PackedKeys.of_buffers(self._ends, self._rests).array
+        return PackedKeys(pc.binary_replace_slice(rests if rows is None else rests.take(rows), 0, 0, self._shared))
 
     def _matrix(self, rows: Places | None) -> npt.NDArray[np.uint8]:
         """Return some keys of one length, or all, as the rows of a matrix."""
@@ -322,8 +330,21 @@ class KeyRun:
             differs = self._foreign_bytes(wanted.matrix if len(places) == len(keys) else wanted.matrix.take(places, axis=0))
             places = places[~differs.any(axis=1)] if differs.any() else places
             return places, rows[places]
-        rows, found = self.find(keys if len(places) == len(keys) else list(map(list(keys).__getitem__, places.tolist())))
+        if len(places) <= _FEW_KEYS:
+            rows, found = self.find([keys[place] for place in places.tolist()])
+        else:
+            lasts = self.words.searchsorted(words[places], "right") - 1
+            rows, found = self._find_between(wanted.packed.array.take(places), rows[places], lasts)
         return places[found], rows[found]
+
+    def _find_between(self, keys: pa.Array, firsts: Places, lasts: Places) -> tuple[Places, npt.NDArray[np.bool_]]:
+        """Bisect for all keys together, each between a first and a last row.  Return the rows, and whether they have the keys."""
+        while len(undecided := np.flatnonzero(firsts < lasts)):
+            middles = (firsts[undecided] + lasts[undecided]) // 2
+            is_below = np.asarray(pc.less(self.packed(middles).array, keys.take(undecided)))
+            firsts[undecided[is_below]] = middles[is_below] + 1
+            lasts[undecided[~is_below]] = middles[~is_below]
+        return firsts, np.asarray(pc.equal(self.packed(firsts).array, keys))
 
     def find(self, keys: Sequence[bytes]) -> tuple[Places, npt.NDArray[np.bool_]]:
         """Return, for each key, the number of the block's keys below it, and whether the block has the key."""

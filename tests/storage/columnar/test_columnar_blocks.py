@@ -157,6 +157,16 @@ def test_keys_that_lack_the_common_bytes_are_placed_together(monkeypatch: pytest
     assert found.tolist() == [key in keys for key in asked]
 
 
+@pytest.mark.parametrize("shape", [b"%012d", b"%d"], ids=["one length", "several lengths"])
+@pytest.mark.parametrize("words", [2, 50, 10_000])
+def test_many_long_keys_are_matched_together(shape: bytes, words: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delattr(KeyRun, "find")
+    every = sorted({(number % words * 40_503 % 65_536).to_bytes(2) * 4 + shape % number**3 for number in range(600)})
+    keys, asked = every[1:-1:2], sorted([*every[::3], every[-1], every[7] + b"\x00", every[9][:-1]])
+    places, rows = key_run_of(keys).matches(WantedKeys(asked))
+    assert list(zip(places, rows)) == [(place, keys.index(key)) for place, key in enumerate(asked) if key in keys]
+
+
 def test_key_words_distinguish_all_rows_of_a_composite_key() -> None:
     keys = sorted(
         b"\x10\x01\x01\x01\x69\x01\x01\x81" + (order * 4).to_bytes(8, "big") + b"\x81" + line.to_bytes(8, "big")
