@@ -34,7 +34,7 @@ class ForegroundReport(msgspec.Struct, frozen=True, array_like=True):
     stands_for: int = 0
     """Further beats to which the report applies, unless its node sends another one."""
     is_alone: bool = False
-    """They fill the node, but all come from one session."""
+    """They are steady, but all come from one session."""
 
 
 class Traffic:
@@ -46,6 +46,8 @@ class Traffic:
         """That of the node's event loop, once the node runs."""
         self.is_steady = False
         """Some gateway has steady traffic.  Its writes queue behind large Raft commands, so these should be small."""
+        self.has_company = False
+        """Besides, several sessions run statements.  The only session of a cluster gains nothing if its own long work yields."""
         self._is_idle = True
         self.active_at = clock.now()
         """When some gateway was last known to run statements."""
@@ -78,10 +80,10 @@ class Traffic:
         if not self._is_idle:
             self.active_at = now
         self.is_steady = any(report.samples for report in reports)
+        gateways = sum(report.is_active for report in reports)
+        self.has_company = any(report.samples and (gateways > 1 or not report.is_alone) for report in reports)
         if self.scheduler is not None:
-            # The only session of a cluster would wait for its own long work.
-            has_company = sum(report.is_active for report in reports) > 1
-            is_full = any(report.slow and (has_company or not report.is_alone) for report in reports)
+            is_full = self.has_company and any(report.slow for report in reports)
             is_awaited = any(report.awaited for report in reports)
             self.scheduler.adapt(is_steady=self.is_steady, is_full=is_full, is_awaited=is_awaited)
 

@@ -5,6 +5,7 @@ or queue up.  The length of their queue does not depend on the speed of the mach
 
 Invariants:
 - Long work alone never makes a node full, whatever it causes in the event loop.
+- Traffic stays steady while long work delays it.  Otherwise that work would take larger steps, and delay it further.
 - A node without statements and waits sends nothing, and one whose state stays the same sends little.
 """
 
@@ -25,6 +26,8 @@ FOREGROUND: Method[ForegroundReport, None] = Method(91, "foreground", MethodKind
 
 TRAFFIC_MIN = 4
 """Statements that must end in each of two consecutive beats to count as steady traffic."""
+DELAYED_BEATS = 8
+"""Traffic stays steady for so many beats in which statements run but no short one ends."""
 FULL_PART = 0.4
 """Statements fill a node if its loop spends this part of the time on short work.  Most of the rest they spend at other nodes."""
 STATEMENT_MAX_S = 0.002
@@ -63,6 +66,8 @@ class Foreground:
         """The parties that waited for locks at the last beat."""
         self._measured: tuple[float, float] | None = None
         """The time of the last beat and the loop's short work until then, if that beat had steady traffic."""
+        self._steady_beats = 0
+        """What is left of DELAYED_BEATS; 0 without steady traffic."""
         self._standing: tuple[bool, ...] = ()
         """Which fields of the last report that was sent were set, …"""
         self._beats_left = 0
@@ -83,13 +88,19 @@ class Foreground:
     def _report(self) -> ForegroundReport:
         running, scheduler, before = self._sessions.running, self._traffic.scheduler, self._measured
         ended, self._statements, self._measured = running.ended - self._statements, running.ended, None
+        has_short, is_alone = running.short_swept > self._swept[1], len(running.sessions) < 2
         is_queued = self._note_queue(ended)
         if ended >= (1 if is_queued else TRAFFIC_MIN):
             now, short_s = self._measured = trio.current_time(), self._processor().busy_s - (scheduler.long_s if scheduler else 0.0)
             if before is not None:
+                self._steady_beats = DELAYED_BEATS
                 full_s = FULL_PART * (now - before[0])
                 is_full = short_s - before[1] >= full_s and (is_queued or ended * STATEMENT_MAX_S >= full_s)
-                return ForegroundReport(True, ended, ended * is_full, self._awaited(), is_alone=is_full and len(running.sessions) < 2)
+                return ForegroundReport(True, ended, ended * is_full, self._awaited(), is_alone=is_alone)
+        if self._steady_beats and running.sessions and (self._traffic.has_company or not is_alone):
+            self._steady_beats = DELAYED_BEATS if ended and has_short else self._steady_beats - 1
+            return ForegroundReport(True, max(ended, 1), awaited=self._awaited(), is_alone=is_alone)
+        self._steady_beats = 0
         return ForegroundReport(bool(ended or self._sessions.statistics().running), awaited=self._awaited())
 
     def _note_queue(self, ended: int) -> bool:

@@ -100,6 +100,24 @@ def test_a_light_load_that_keeps_its_rate_fills_no_node_even_if_it_queues_up(mon
     simulate(body)
 
 
+@pytest.mark.parametrize("has_job", [True, False])
+def test_traffic_that_a_job_delays_stays_steady(has_job: bool) -> None:
+    async def body(hosts: Hosts) -> None:
+        one, two = await two_nodes(hosts)
+        client, traffic = await open_session(one.node), two.parts.tasks.traffic
+        async with trio.open_nursery() as nursery:
+            if has_job:
+                nursery.start_soon((await open_session(one.node)).run, "SELECT pg_sleep(9)")
+            await send(client, 1, 0.01)
+            assert (traffic.is_steady, traffic.has_company) == (True, has_job)
+            await send(client, 4, 0, "SELECT pg_sleep(0.4)")
+            assert traffic.is_steady == traffic.has_company == has_job
+            await trio.sleep(1)
+            assert not traffic.is_steady
+
+    simulate(body)
+
+
 def test_a_limit_holds_only_beside_statements_and_a_silent_node_limits_nothing() -> None:
     async def body(hosts: Hosts) -> None:
         traffic = (await two_nodes(hosts))[0].parts.tasks.traffic
