@@ -236,6 +236,7 @@ class Store(LoopEvents):
                 tasks.start_vital(nursery, "raft steps", self._loop.run_stepper)
                 tasks.start_vital(nursery, "raft ticks", self._run_ticks)
                 tasks.start_vital(nursery, "raft batches", self._loop.append_batching.run)
+                tasks.start_vital(nursery, "large raft commands", self._loop.pacing.run)
                 tasks.start_soon(nursery, "low water of leases", self._low_waters.run)
                 tasks.start_soon(nursery, "fences of reads", self.read_fences.run)
                 tasks.start_soon(nursery, "read leases", self.read_leases.run)
@@ -591,6 +592,11 @@ class Store(LoopEvents):
         health = self._context.disk_health
         others = {store: health.peer_states.get(store, DiskState.UNREPORTED) for store in sorted(health.peers)}
         return {self.identity.store_id: health.state, **others} if self.refuses_writes else others
+
+    @property
+    def sync_times(self) -> tuple[int, float]:
+        """Return the number of syncs of the Raft log, and their seconds."""
+        return self._loop.syncs, self._loop.sync_s
 
     def statistics(self) -> dict[str, float]:
         """Return the metrics of the store and its engine.  May be called from another thread."""

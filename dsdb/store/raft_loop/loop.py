@@ -16,6 +16,7 @@ Invariants:
 - Groups are processed in the order of their range ids.
 - A turn applies a few thousand writes at most and leaves the rest to the next, so that other tasks can run in between.  A large commit
   takes several turns; later entries of its range wait until it is complete.
+  Beside steady traffic such turns are paced (`apply_pacing`).
 """
 
 import logging
@@ -41,6 +42,7 @@ from dsdb.sql.resources.memory_budget import Holding
 from dsdb.storage.engine.port import WriteBatch
 from dsdb.storage.errors import CorruptionError, DiskFullError, WriteStallError
 from dsdb.store.raft_loop.append_batching import AppendBatching
+from dsdb.store.raft_loop.apply_pacing import LARGE_ENTRY_BYTES, ApplyPacing
 from dsdb.store.raft_loop.large_commands import apply_part
 from dsdb.store.raft_loop.log_truncation import truncation_index
 from dsdb.store.raft_loop.peer_outbox import Addressed, Outbox
@@ -168,7 +170,10 @@ class RaftLoop:
         self._failure: Exception | None = None
         """The error that ended a turn in another task.  The flusher raises it, which stops the store."""
         self.syncs = 0
+        self.sync_s = 0.0
+        """The time for which writes have waited for these syncs."""
         self.turns = 0
+        self.pacing = ApplyPacing(context.traffic, self._turn_for)
         self.append_batching = AppendBatching(context, self.mark)
         context.on_dirty = self.mark
         context.on_proposal = self._note_proposal
@@ -241,6 +246,10 @@ class RaftLoop:
                     return
         self._wake_task()
 
+    def _turn_for(self, range_id: RangeId) -> None:
+        self._dirty.add(range_id)
+        self._turn_if_idle()
+
     def turn_first(self, range_id: RangeId) -> None:
         """Run a turn in the calling task, with the effects of a dirty range in the first batch."""
         try:
@@ -296,7 +305,7 @@ class RaftLoop:
 
     async def _sync(self) -> None:
         unsynced = self._take_unsynced()
-        self._is_syncing = True
+        self._is_syncing, began = True, self._context.clock.now()
         self._context.disk_health.begin_sync()
         try:
             await self._disk.run(self._context.engine.sync)
@@ -308,7 +317,7 @@ class RaftLoop:
         finally:
             self._is_syncing = False
             self._context.disk_health.end_sync()
-        self._synced(unsynced)
+        self._synced(unsynced, began)
         if self._held and not self._needs_sync:
             # Replies from during this sync depend on no later write, and no further sync is due.
             self.outbox.add(self._held)
@@ -320,13 +329,14 @@ class RaftLoop:
             return False
         if self._poller is not None:
             self._poller.send_now()
+        began = self._context.clock.now()
         try:
             if not self._disk.try_run_inline(self._context.engine.sync):
                 return False
         except DiskFullError as error:
             self._stall_sync(error)
             return False
-        self._synced(self._take_unsynced())
+        self._synced(self._take_unsynced(), began)
         return True
 
     def _stall_sync(self, error: DiskFullError) -> None:
@@ -350,9 +360,10 @@ class RaftLoop:
         self._needs_sync = False
         return unsynced
 
-    def _synced(self, unsynced: _Unsynced) -> None:
+    def _synced(self, unsynced: _Unsynced, began: float) -> None:
         marks, held = unsynced
         self.syncs += 1
+        self.sync_s += self._context.clock.now() - began
         for range_id, mark in sorted(marks.items()):
             if (replica := self._replicas.get(range_id)) is not None and replica.raft.synced(*mark):
                 self._dirty.add(range_id)
@@ -496,7 +507,7 @@ class RaftLoop:
                     self._dirty.add(range_id)
                     self._has_more = self._has_more or not ready.committed
         queue = self._to_apply.get(range_id)
-        if queue and not replica.is_installing:
+        if queue and not replica.is_installing and range_id not in self.pacing.waiting:
             context = self._context
             if range_id not in context.merges_ahead.waiting and range_id not in context.cuts_ahead.waiting:
                 self._apply(replica, queue)
@@ -536,6 +547,8 @@ class RaftLoop:
                 self._has_more = True
                 break
             entry = queue[0]
+            if len(entry.data) > LARGE_ENTRY_BYTES and not self.pacing.admit(replica.range_id):
+                break
             if entry.kind is _CONFIG:
                 self._apply_config(replica, entry)
             elif not entry.data:
@@ -549,7 +562,9 @@ class RaftLoop:
                 try:
                     must_wait = last > 0 and machine.needs_written_state(command)
                     if must_wait or apply_part(replica, batch, entry, command):
-                        self._has_more = self._has_more or not must_wait
+                        if not must_wait:
+                            self._has_more = True
+                            self.pacing.defer(replica.range_id)
                         if proposal is not None:
                             replica.pending[entry.index] = proposal
                         break
