@@ -54,7 +54,8 @@ def metrics(parts: "NodeParts | None") -> dict[str, tuple[str, float, bool]]:
     """Return metrics by name: help text, value, and whether it is a counter.  There are none before the store is open."""
     if parts is None:
         return {}
-    sessions = parts.sessions.statistics()
+    sessions, (syncs, sync_s) = parts.sessions.statistics(), parts.store.sync_times
+    oldest_s = parts.sessions.oldest_transaction_s(parts.services.now())
     found = {
         "loop_lag_p50_seconds": ("Median lag of the event loop over the last minute", parts.lag.quantile(0.5), False),
         "loop_lag_p99_seconds": ("99th percentile of the event loop's lag over the last minute", parts.lag.quantile(0.99), False),
@@ -66,6 +67,7 @@ def metrics(parts: "NodeParts | None") -> dict[str, tuple[str, float, bool]]:
         "background_share": ("Share of the time that background work may take now", parts.tasks.traffic.share, False),
         "background_paused_seconds": ("Time in which background work has yielded to statements", parts.tasks.traffic.paused_s, True),
         "sessions": ("Open sessions", float(sessions.sessions), False),
+        "oldest_transaction_seconds": ("Age of the oldest open transaction of this node's sessions", oldest_s, False),
         "statements_running": ("Statements running now", float(sessions.running), False),
         "statements_refused": ("Statements refused because of an overload", float(parts.sessions.slots.refused), True),
         "memory_held_bytes": ("Memory that sessions hold, of twice --query-memory", float(parts.sessions.memory.taken_bytes), False),
@@ -79,6 +81,8 @@ def metrics(parts: "NodeParts | None") -> dict[str, tuple[str, float, bool]]:
         "disk_reads": ("Reads of the store's files, without those of compactions", float(parts.store.disk_reads.times.reads), True),
         "disk_read_seconds": ("Time of these reads", parts.store.disk_reads.times.seconds, True),
         "disk_read_waits": ("Times that a request has waited for reads in threads", float(parts.store.disk_reads.loads), True),
+        "disk_syncs": ("Syncs of the Raft log", float(syncs), True),
+        "disk_sync_seconds": ("Time of these syncs", sync_s, True),
         **disk_space(parts.store_directory),
     }
     found["connections_refused"] = ("Connections refused for their certificates", float(parts.dispatcher.refused), True)

@@ -269,6 +269,32 @@ async def test_migrations_that_miss_tables_or_have_no_way_back(host: Host, tmp_p
 
 
 @on_one_node
+async def test_slow_disks_an_old_transaction_and_replicas_that_are_behind(host: Host, tmp_path: Path) -> None:
+    async def slow_run(call: Callable[[], None]) -> None:
+        await trio.sleep(0.1)
+        call()
+
+    session = await host.parts.sessions.open(user="root", database="defaultdb", settings={})
+    await host.parts.executor.run(session.state, host.parts.executor.prepare("BEGIN")[0], [])
+    prometheus = Prometheus([host])
+    await run(host, "INSERT INTO t VALUES (2)")
+    prometheus.scrape(minutes=16)
+    assert prometheus.firing() == {}
+    host.parts.store._loop._disk = SimpleNamespace(run=slow_run, try_run_inline=lambda _: False)
+    await run(host, "INSERT INTO t VALUES (3)")
+    vars(host.parts._clock)["wall_jump_ms"] = 3600 * 1000
+    prometheus.scrape(minutes=16)
+    assert prometheus.firing() == {"DsdbSyncsSlow": ["h1"], "DsdbOldTransaction": ["h1"]}
+    for seconds, expected in ((0.1, {}), (2, {"DsdbReadsSlow": ["h1"]})):
+        for _ in range(8):
+            prometheus.suppose("dsdb_disk_reads_total", 100, minutes=1)
+            prometheus.suppose("dsdb_disk_read_seconds_total", seconds, minutes=1)
+        assert prometheus.firing("DsdbReadsSlow") == expected
+    prometheus.suppose("dsdb_replicas_behind", 1, minutes=16)
+    assert prometheus.firing("DsdbReplicasBehind") == {"DsdbReplicasBehind": ["cluster"]}
+
+
+@on_one_node
 async def test_the_other_rules_fire_at_their_limits(host: Host, tmp_path: Path) -> None:
     """Other tests cause these troubles, and check their counters."""
     for alert, name, bearable, too_much in (

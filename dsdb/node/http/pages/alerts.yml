@@ -26,6 +26,24 @@ groups:
         annotations:
           summary: "{{ $value }} ranges are short of replicas"
           description: "Another failure may stop them. Start the node that is down, or add one. SHOW JOBS lists the repairs under way."
+      - alert: DsdbReplicasBehind
+        expr: max by (job) (dsdb_replicas_behind) > 0
+        for: 15m
+        annotations:
+          summary: "{{ $value }} replicas on live nodes are not up to date"
+          description: "Their ranges pause if another node fails. Stop no node, and look for a slow disk or link."
+      - alert: DsdbSyncsSlow
+        expr: rate(dsdb_disk_sync_seconds_total[5m]) / rate(dsdb_disk_syncs_total[5m]) > 0.05
+        for: 10m
+        annotations:
+          summary: "Syncs at {{ $labels.instance }} take more than 50 ms on average"
+          description: "Commits wait for them. The disk is failing, throttled or shared, or the node is overloaded."
+      - alert: DsdbReadsSlow
+        expr: rate(dsdb_disk_read_seconds_total[5m]) / rate(dsdb_disk_reads_total[5m]) > 0.01
+        for: 10m
+        annotations:
+          summary: "Reads from the disk of {{ $labels.instance }} take more than 10 ms on average"
+          description: "Statements that miss the caches wait for them. Check the disk, or give the node more memory."
       - alert: DsdbDiskSpaceLow
         expr: dsdb_disk_free_bytes / dsdb_disk_size_bytes < 0.15
         for: 5m
@@ -72,6 +90,12 @@ groups:
         annotations:
           summary: "More than 5% of the statements at {{ $labels.instance }} fail with a conflict"
           description: "Transactions compete for the same rows. Shorten them, or lock the rows first with SELECT … FOR UPDATE."
+      - alert: DsdbOldTransaction
+        expr: dsdb_oldest_transaction_seconds > 1800
+        for: 1m
+        annotations:
+          summary: "A transaction at {{ $labels.instance }} has been open for more than 30 minutes"
+          description: "It keeps its locks, and old versions of rows pile up in its database. system.transactions shows it, and CANCEL SESSION ends it."
       - alert: DsdbLeasesMove
         expr: rate(dsdb_store_lease_changes_total[10m]) > 0.5
         for: 30m
