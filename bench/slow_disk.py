@@ -18,6 +18,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
+from itertools import product
 from pathlib import Path
 from typing import NamedTuple
 
@@ -156,27 +157,28 @@ def _parameter(case: Case, data: WideSchema) -> bytes:
     return str(case.parameter(case.table, random.randrange(data.sizes[case.table]))).encode()
 
 
-def measure(url: str, name: str, shim: Shim, data: WideSchema, options: argparse.Namespace) -> None:
-    """Print a line for each delay of one case."""
-    with ExitStack() as stack:
-        count = 1 if name == "scan" else options.clients
-        probe, *clients = [stack.enter_context(psycopg.connect(url, autocommit=True)).pgconn for _ in range(count + 1)]
-        for link in (probe, *clients):
-            link.prepare(b"case", b"SELECT 1" if link is probe else CASES[name].statement.encode())
-        run, undelayed = partial(drive, probe, clients, partial(_parameter, CASES[name], data)), None
-        for delay_ms in (0, *options.delays_ms):
+def measure(url: str, shim: Shim, data: WideSchema, options: argparse.Namespace) -> None:
+    """Print a line for each delay and case.  All runs without a delay come first, because a node remembers a slow disk for a while."""
+    undelayed: dict[str, tuple[float, float]] = {}
+    for delay_ms, name in product((0, *options.delays_ms), options.cases):
+        with ExitStack() as stack:
+            count = 1 if name == "scan" else options.clients
+            probe, *clients = [stack.enter_context(psycopg.connect(url, autocommit=True)).pgconn for _ in range(count + 1)]
+            for link in (probe, *clients):
+                link.prepare(b"case", b"SELECT 1" if link is probe else CASES[name].statement.encode())
+            run = partial(drive, probe, clients, partial(_parameter, CASES[name], data))
             shim.numbers[0] = round(1000 * delay_ms)
             run(WARM_UP_S)
             shim.numbers[1] = shim.numbers[2] = 0
             statements, rate, latencies = run(options.seconds)
             shim.numbers[0], mean_s = 0, statistics.mean(latencies)
-            undelayed = undelayed or (rate, mean_s)
-            print(
-                f"  {name:9}{delay_ms:4g} ms {rate:8.1f}/s ({rate / undelayed[0]:.2f})  "
-                f"SELECT 1: {1000 * mean_s:6.2f} ms ({mean_s / undelayed[1]:.2f}), worst {1000 * max(latencies):4.0f}  "
-                f"reads: {shim.numbers[1] / statements:6.2f}, in the loop {shim.numbers[2] / statements:.3f}",
-                flush=True,
-            )
+        first_rate, first_s = undelayed.setdefault(name, (rate, mean_s))
+        print(
+            f"  {name:9}{delay_ms:4g} ms {rate:8.1f}/s ({rate / first_rate:.2f})  "
+            f"SELECT 1: {1000 * mean_s:6.2f} ms ({mean_s / first_s:.2f}), worst {1000 * max(latencies):4.0f}  "
+            f"reads: {shim.numbers[1] / statements:6.2f}, in the loop {shim.numbers[2] / statements:.3f}",
+            flush=True,
+        )
 
 
 def main() -> None:
@@ -199,8 +201,7 @@ def main() -> None:
         shim, data = Shim(Path(temporary)), WideSchema(options.orders, options.documents)
         for side in options.sides:
             with servers[side]((options.directory or Path(temporary)).resolve(), shim, data, options) as url:
-                for name in options.cases:
-                    measure(url, name, shim, data, options)
+                measure(url, shim, data, options)
 
 
 if __name__ == "__main__":
