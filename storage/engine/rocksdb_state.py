@@ -184,14 +184,15 @@ class State(msgspec.Struct, eq=False):
         self, idle: list[rocksdict.RdictIter], options: ReadOptions, family: Family, read: _Seek[T], start: bytes, argument: T
     ) -> Found | Literal[False]:
         """Read the first row with an iterator of a pool.  Return False if it has given up, as among deleted entries."""
-        if self._guard.is_on:
-            is_filtered = options is SAME_PREFIX and self._frozen is None
-            # A get of the key itself would end at a deleted intent.  The entries below and above that may lie in two blocks.
-            keys = (start[:-1], start + b"\x00") if is_filtered else seek_keys(family, start)
-            if options is not SKIPPING_FEW:
-                self._guard.check(family, keys)
-            elif not all(self._guard.is_cached(family, key) for key in keys):
-                return False  # this seek would read a block of each level, only to save reads that the filters mostly answer
+        if (guard := self._guard).is_on:
+            if options is SKIPPING_FEW:
+                if not all(guard.is_cached(family, key) for key in seek_keys(family, start)):
+                    return False  # this seek would read a block of each level, only to save reads that the filters mostly answer
+            elif options is not SAME_PREFIX or self._frozen is not None:
+                guard.check(family, seek_keys(family, start))
+            elif not guard.is_cached(family, start[:-1]):
+                # A get of the key itself would end at a deleted intent, and the entry after that may lie in the next block.
+                guard.check(family, (start[:-1], start + b"\x00"))
         iterator = None
         if idle:
             try:

@@ -10,7 +10,7 @@ import trio.testing
 
 from dsdb.storage.engine.cache_misses import DiskTimes, MissGuard, Place
 from dsdb.storage.engine.port import Family
-from dsdb.store.shared.disk_reads import HUNG_S, ROUNDS_MAX, UNUSED_S, DiskReads
+from dsdb.store.shared.disk_reads import HUNG_S, PLACES_FOR_THREAD, ROUNDS_MAX, UNUSED_S, DiskReads
 
 
 class Disk(MissGuard):
@@ -58,7 +58,7 @@ def test_a_disk_is_slow_while_its_reads_are() -> None:
 
 def test_the_misses_of_one_read_are_under_way_at_once() -> None:
     async def main() -> None:
-        with closing(DiskReads(disk := Disk(threading.Barrier(12, timeout=30).wait))) as reads, trio.fail_after(30):
+        with closing(DiskReads(disk := Disk(threading.Barrier(12 // PLACES_FOR_THREAD, timeout=30).wait))) as reads, trio.fail_after(30):
             assert await reads.run(disk.read, range(12)) == 66
             assert reads.loads == 1
 

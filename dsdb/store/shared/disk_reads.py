@@ -43,6 +43,8 @@ PIECES_AT_ONCE = 16
 """Pieces that are evaluated without a pause."""
 THREADS_FOR_LOAD = 16
 """So a long scan leaves most threads to others."""
+PLACES_FOR_THREAD = 2
+"""At least, because the two keys of a seek mostly name the same block."""
 
 
 class DiskReads:
@@ -93,11 +95,8 @@ class DiskReads:
 
         A read stops at its first miss.  To find the other misses, it is also called with pieces of the items, whose errors count too.
         """
-        loaded, may_divide = set[Place](), len(items) > 1
-
-        def try_piece(piece: Sequence[Item]) -> None:
-            read(piece)
-
+        loaded: set[Place] = set()
+        may_divide = len(items) > 1
         for _ in range(ROUNDS_MAX):
             try:
                 return self.guard.attempt(partial(read, items), loaded)
@@ -106,7 +105,7 @@ class DiskReads:
             # Blocks ask for the pages of many rows together, so one load often suffices.
             if may_divide and (loaded or places[0][0] is Family.DELTA):
                 may_divide, size = False, -(-len(items) // PIECES_MAX)
-                await self.gather([partial(try_piece, items[at : at + size]) for at in range(0, len(items), size)], loaded)
+                await self.gather([partial(_try_piece, read, items[at : at + size]) for at in range(0, len(items), size)], loaded)
             else:
                 await self.load(places, loaded)
         return read(items)
@@ -135,5 +134,10 @@ class DiskReads:
         distinct = [*dict.fromkeys(places)]
         loaded.update(distinct)
         self.loads += 1
-        size = -(-len(distinct) // THREADS_FOR_LOAD)
+        size = max(-(-len(distinct) // THREADS_FOR_LOAD), PLACES_FOR_THREAD)
         await self._threads.start([partial(self.guard.load, distinct[at : at + size]) for at in range(0, len(distinct), size)]).wait()
+
+
+def _try_piece(read: Callable[[Sequence[Item]], object], piece: Sequence[Item]) -> None:
+    """Read, and drop the result, which may be large."""
+    read(piece)
