@@ -8,6 +8,7 @@
 #include <stdint.h>
 #include <stdlib.h>
 #include <sys/mman.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/uio.h>
 #include <unistd.h>
@@ -21,21 +22,22 @@ __attribute__((constructor)) static void map_shared(void) {
     close(file);
 }
 
-static void delay(void) {
-    if (!shared) return;
+static void delay(int file) {
+    struct stat status;
+    if (!shared || fstat(file, &status) || !status.st_size) return; /* the files of /proc have no size */
     shared->reads++;
     shared->main_reads += syscall(SYS_gettid) == getpid();
     if (shared->delay_us) usleep(shared->delay_us);
 }
 
 ssize_t pread(int file, void *buffer, size_t size, off_t offset) {
-    delay();
+    delay(file);
     return syscall(SYS_pread64, file, buffer, size, offset);
 }
 
 ssize_t pread64(int file, void *buffer, size_t size, off64_t offset) { return pread(file, buffer, size, offset); }
 
 ssize_t preadv(int file, const struct iovec *parts, int count, off_t offset) {
-    delay();
+    delay(file);
     return syscall(SYS_preadv, file, parts, count, offset, 0);
 }

@@ -88,10 +88,19 @@ def dsdb_server(directory: Path, shim: Shim, data: WideSchema, options: argparse
             else:
                 time.sleep(options.rest_s)
             loader.terminate()
+        _fill_page_cache(store)
         memory = "--cache", str(CACHE_MIB), "--query-memory", str(QUERY_MEMORY_MIB)
         stack.callback((node := NodeProcess(store, launcher=(*shim.launcher, *LAUNCHER), options=memory)).terminate)
         print(f"dsdb: {directory_bytes(store) >> 20} MiB, {' '.join(memory)}")
         yield f"postgresql://root@{node.start().address}/defaultdb"
+
+
+def _fill_page_cache(directory: Path) -> None:
+    """Read all files, so that the machine's own disk adds no delay."""
+    for path in filter(Path.is_file, directory.rglob("*")):
+        with path.open("rb") as file:
+            while file.read(1 << 20):
+                pass
 
 
 def _unfold(url: str, data: WideSchema) -> None:
@@ -109,6 +118,7 @@ def postgres_server(directory: Path, shim: Shim, data: WideSchema, _: argparse.N
     """Run PostgreSQL with the tables, and yield its URL."""
     side, is_new = PostgresSide(directory, kv_rows=0, wide_rows=0), not (directory / "postgres").exists()
     side.launcher, side.options = shim.launcher, ("-c", f"shared_buffers={SHARED_BUFFERS_MIB}MB")
+    _fill_page_cache(directory / "postgres" / "base")
     try:
         side.start()
         if is_new:

@@ -24,8 +24,8 @@ from dsdb.storage.engine.rocksdb_reads import SKIPPED_MAX, bounded_by
 
 KEYS_AT_ONCE = 4
 """Keys of one get.  Their values are in memory together, and may be large."""
-_UNKNOWN = (True, None)
-"""The answer of `key_may_exist` if it would need the disk."""
+_UNKNOWN = ((True, None), (True, b""))
+"""The answers of `key_may_exist` if the cache lacks a block of data, and of an index."""
 _TIMES = re.compile(r"rocksdb\.(sst\.read|file\.read\.(?:flush|compaction|db\.open))\.micros .* COUNT : (\d+) SUM : (\d+)")
 """The first of these includes the others."""
 
@@ -51,8 +51,8 @@ class RocksGuard(MissGuard):
         try:
             may_exist = self._families[family].key_may_exist
             if isinstance(target, bytes):
-                return bool(may_exist(target, True) != _UNKNOWN)
-            return all(may_exist(key, True) != _UNKNOWN for key in self._walk(family, target))
+                return may_exist(target, True) not in _UNKNOWN
+            return all(may_exist(key, True) not in _UNKNOWN for key in self._walk(family, target))
         except Exception:  # rocksdict raises bare Exception; the read itself reports it
             return True
 
@@ -66,7 +66,7 @@ class RocksGuard(MissGuard):
                         keys.append(target)
                         continue
                     for key in self._walk(family, target):
-                        if source.key_may_exist(key, True) == _UNKNOWN:
+                        if source.key_may_exist(key, True) in _UNKNOWN:
                             source.get([key])
                 for at in range(0, len(keys), KEYS_AT_ONCE):
                     source.get([*keys[at : at + KEYS_AT_ONCE]])

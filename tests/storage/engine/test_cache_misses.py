@@ -3,6 +3,7 @@
 import random
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from functools import partial
 from pathlib import Path
 
@@ -115,3 +116,14 @@ def test_filters_hide_no_key(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, re
     assert engine.multi_get(DELTA, [key + SUFFIX for key in keys]) == values
     assert [engine.first(DELTA, key + bytes(8), key + END) for key in keys] == [(key + SUFFIX, key * 20) for key in keys]
     engine.close()
+
+
+def test_a_read_misses_if_the_cache_lacks_a_part_of_the_index(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(rocksdb_options, "META_PART_BYTES", 128)
+    monkeypatch.setattr(rocksdb, "block_cache", lambda _: cache)
+    cache = rocksdict.Cache(8 << 20)
+    fill(tmp_path, KEYS)
+    with closing(RocksEngine.open(tmp_path, create=False)) as engine:
+        engine.compact(BLOCK, b"", END)  # the indexes of the first level are pinned
+        cache.set_capacity(0)
+        assert not engine.guard.is_cached(BLOCK, KEYS[1_000] + SUFFIX)
