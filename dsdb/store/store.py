@@ -147,8 +147,8 @@ class Store(LoopEvents):
         self.changes = MembershipChanges(self._context, self._sender)
         self.recovering = QuorumRecovery(identity.node_id, self._context, self._replicas, self._loop)
         self._repairing = ReplicaRepair(self._context, self._replicas, self._loop, self.changes, self._sender)
-        self.consistency = ConsistencyChecker(self._context, self._replicas, self._leaseholders, self._loop, self._repairing)
         self._worker = disk if worker is None else worker
+        self.consistency = ConsistencyChecker(self._context, self._replicas, self._leaseholders, self._loop, self._repairing, self._worker)
         self.folding = Folding(self._context, self._replicas, self._loop, self._worker)
         self._reclaim = DiskReclaim(self._context, self._replicas, self._loop)
         self.old_versions = OldVersions(self._context, self._leaseholders)

@@ -16,17 +16,19 @@ Invariants:
 
 import logging
 from collections import deque
+from functools import partial
 from typing import NoReturn
 
 import msgspec
 import trio
 
+from dsdb.env.disk import Offload
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import KvError, RangeNotFound
 from dsdb.kv.ids import NodeId, RangeId, StoreId
 from dsdb.large_imports import deferrable_imports
 from dsdb.raft.messages import ReplicaId
-from dsdb.scheduler import turn
+from dsdb.scheduler import in_turn, turn
 from dsdb.storage.engine.port import EngineSnapshot
 from dsdb.storage.errors import StorageError
 from dsdb.store.concurrency.waiter import Waiter
@@ -136,7 +138,10 @@ class ConsistencyChecker:
         leaseholders: dict[RangeId, Replica],
         loop: RaftLoop,
         repairing: ReplicaRepair,
+        worker: Offload,
     ) -> None:
+        """worker: reads a slow disk."""
+        self._worker = worker
         self._context = context
         self._replicas = replicas
         self._leaseholders = leaseholders
@@ -217,7 +222,8 @@ class ConsistencyChecker:
     async def _checksum(self, job: _ChecksumTask) -> bytes:
         times = URGENT_TIMES if job.command.is_urgent else 1.0
         checksum = RangeChecksum(job.snapshot, job.replica.keys)
-        for size in checksum.slices():
+        disk, step = self._context.disk_reads, partial(next, checksum.slices(), None)
+        while (size := await in_turn(self._worker.run, step, holds_gil=True) if disk.is_slow else step()) is not None:
             await self.throttle.wait_for(size, times=times)
             await turn(is_long=True)
         return checksum.digest()
