@@ -33,6 +33,7 @@ from dsdb.sql.ports.stages import LeafStage
 from dsdb.sql.ports.transactions import AmbiguousCommitError, RangeUnavailableError, SpanScan, Transaction, TransactionRetryError
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.statements.discard import discard_rows
+from dsdb.sql.table.detaching import detach_writes
 from dsdb.sql.table.index_table import index_tables, is_inverted
 from dsdb.sql.table.table_rows import TableRows
 from dsdb.storage.keys import Span, index_prefix, prefix_span
@@ -193,7 +194,10 @@ class IndexCopies:
         keys = [target.prefix + key[len(source.prefix) :] for key, _ in found]
         # The copy knows only the present layout.
         values = [target.value(source.decode(value)) if source.table.layouts else value for _, value in found]
-        await _put(txn, keys, values)
+        writes: dict[bytes, bytes | None] = dict(zip(keys, values))
+        if txn.may_detach:
+            await detach_writes(target, writes)
+        await _put(txn, keys, [*filter(None, writes.values())])
         await turn()
         return len(found), sum(map(len, values))
 
@@ -204,7 +208,7 @@ class IndexCopies:
         stage = LeafStage(scan=source.scan(places, [f"c{at}" for at in places], spans=(span,)), ordered=True)
 
         async def singles(few: Ordered) -> None:
-            await _put(txn, few.keys, values_of(target, few.batch()))
+            await _put(txn, few.keys, values_of(target, few, txn.may_detach))
 
         out = BlockIngest(target, txn.block_writer(target.layout), singles, trio.lowlevel.checkpoint, services.engine.spill_directory)
         async with (

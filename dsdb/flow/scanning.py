@@ -24,13 +24,14 @@ from dsdb.kv.ids import AttemptId, RangeId
 from dsdb.large_imports import deferrable_imports
 from dsdb.scheduler import turn
 from dsdb.sql.ports.stages import ColumnBound, TableScan
+from dsdb.sql.table.placeholders import with_placeholders
 from dsdb.storage.columnar.format.directory_entry import Bounds
 from dsdb.storage.columnar.scans.engine_scan import SELECTED, selected_row_count
 from dsdb.storage.columnar.scans.merge import Columns, Step
 from dsdb.storage.columnar.scans.overlay import Layer
 from dsdb.storage.columnar.scans.regions import ScanCounts
 from dsdb.storage.datum import Datum
-from dsdb.storage.encoding.references import MARK, mark_of_row
+from dsdb.storage.encoding.references import MARK, REFERENCES, mark_of_row
 from dsdb.storage.encoding.row_codec import RowLayout, decode_batches, decode_datum
 from dsdb.storage.engine.cache_misses import CacheMiss, Place
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS
@@ -291,9 +292,13 @@ class Scanner:
         scan = self._scan
         writes = self._overlay.clipped([span])
         columns = Columns(scan.columns, self._layouts, self._initials, dictionaries=self._for_engine, as_narrow=self._for_engine)
+        if carried := scan.carried if snapshot.has_references or self._writes_references else ():
+            columns = columns._replace(target=(*scan.columns, REFERENCES), unexpanded=frozenset(carried))
         bounds = [_stored_bounds(bound) for bound in scan.bounds]
         read = partial(snapshot.nearest, self._search) if self._search else snapshot.batches if self._in_order else snapshot.tables
         for batch, end, size_bytes in read(columns, (list(writes.keys), list(writes.values)), bounds, self.tally):
+            if carried and batch is not None:
+                batch = with_placeholders(batch, scan.columns, carried, scan.placeholder_prefix)
             yield Chunk(batch, size_bytes, end)
 
 

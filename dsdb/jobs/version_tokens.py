@@ -9,6 +9,7 @@ from collections.abc import Callable
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.storage.keys import token_key
+from dsdb.storage.wanted_columns import NO_LARGE_VALUES
 
 with deferrable_imports():
     from dsdb.sql.history.table_changes import stored_pages
@@ -22,7 +23,7 @@ async def sweep_tokens(begin: Callable[[], Transaction], rows_prefix: bytes) -> 
     prefix = token_key(rows_prefix)
     async for page in stored_pages(prefix, begin):
         txn = begin()
-        for (key, _), row in zip(page, await txn.get([rows_prefix + key for key, _ in page])):
+        for (key, _), row in zip(page, await txn.get([rows_prefix + key for key, _ in page], NO_LARGE_VALUES)):
             if row is None:
                 txn.delete(prefix + key)
         await txn.commit()

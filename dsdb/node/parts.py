@@ -217,6 +217,7 @@ class NodeParts:
             counters=self.txn_counters,
             limits=self._config.transactions,
             worker=worker,
+            cluster_format=lambda: self.store.cluster_format.known,
             has_publications=lambda: self.leases.newest is not None and self.leases.newest.has_publications(),
             announce=self._announce,
         )

@@ -10,6 +10,7 @@ from dsdb.kv.ids import AttemptId, NodeId
 from dsdb.oracle import OracleClient
 from dsdb.ranges import Router
 from dsdb.sql.ports.guessing import PAUSE_RUNS_MAX, GuessRecord
+from dsdb.storage import formats
 from dsdb.storage.timestamp import Timestamp
 from dsdb.txn.cleanup.after_commit import TxnCleaner
 from dsdb.txn.counters import TxnCounters
@@ -47,6 +48,7 @@ class TransactionFactory:
         limits: TxnLimits | None = None,
         worker: Offload | None = None,
         has_publications: Callable[[], bool] = lambda: False,
+        cluster_format: Callable[[], int] = lambda: formats.CLUSTER,
         announce: Callable[[Announcement], None] = lambda _: None,
     ) -> None:
         """worker: a thread for long computations; without one they run on the event loop.  announce: tells all nodes of notifications."""
@@ -65,6 +67,7 @@ class TransactionFactory:
             limits=limits or TxnLimits(),
             worker=worker,
             has_publications=has_publications,
+            cluster_format=cluster_format,
             notifier=self.notifier,
             new_attempt=attempts.__next__,
         )

@@ -11,6 +11,7 @@ from typing import Any, Protocol
 
 from dsdb.sql.ports.transactions import SpanScan
 from dsdb.storage.keys import Span
+from dsdb.storage.wanted_columns import WantedColumns
 from dsdb.txn.buffer import Mark, Overlay
 from dsdb.txn.range_reads import ScanAsked
 
@@ -21,7 +22,7 @@ class ReadsAtMarks(Protocol):
     def overlay(self, spans: Sequence[Span], mark: Mark) -> Overlay:
         """Return the buffered writes in spans."""
 
-    async def get(self, keys: Sequence[bytes], mark: Mark) -> list[bytes | None]:
+    async def get(self, keys: Sequence[bytes], wanted: WantedColumns, mark: Mark) -> list[bytes | None]:
         """Read values by key."""
 
     async def scan_many(self, scans: Sequence[ScanAsked], mark: Mark) -> list[list[tuple[bytes, bytes]]]:
@@ -42,13 +43,13 @@ class MarkedReader:
         """Return the writes at the mark, for a leaf stage that reads disjoint, ascending spans."""
         return self._txn.overlay(spans, self._mark)
 
-    async def get(self, keys: Sequence[bytes]) -> list[bytes | None]:
+    async def get(self, keys: Sequence[bytes], wanted: WantedColumns = None) -> list[bytes | None]:
         """Read values by key."""
-        return await self._txn.get(keys, self._mark)
+        return await self._txn.get(keys, wanted, self._mark)
 
     async def scan(self, span: Span, *, limit: int | None = None, reverse: bool = False) -> list[tuple[bytes, bytes]]:
         """Read keys and values of a span, in ascending or descending key order."""
-        return (await self._txn.scan_many([(span, limit, reverse, False)], self._mark))[0]
+        return (await self._txn.scan_many([(span, limit, reverse, False, None)], self._mark))[0]
 
     async def scan_many(self, scans: Sequence[SpanScan]) -> list[list[tuple[bytes, bytes]]]:
         """Read several spans."""

@@ -34,6 +34,7 @@ from dsdb.scheduler import turn
 from dsdb.storage.encoding.lookups import Lookups
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
+from dsdb.storage.wanted_columns import NO_LARGE_VALUES, WantedColumns
 from dsdb.store.shared.disk_reads import DiskReads
 from dsdb.txn.buffer import Overlay
 from dsdb.txn.isolation.fenced_snapshot import FencedSnapshot
@@ -49,7 +50,7 @@ SCAN_ROWS_MAX = 10_000
 """Rows in one reply."""
 
 T = TypeVar("T")
-ScanAsked: TypeAlias = tuple[Span, int | None, bool, bool]
+ScanAsked: TypeAlias = tuple[Span, int | None, bool, bool, WantedColumns]
 """The arguments of a `Cursor` after its overlay."""
 _Read: TypeAlias = tuple[CachedRange, ReadRequest | ScanRequest]
 
@@ -60,18 +61,30 @@ class LocalRanges(Protocol):
     disk: DiskReads
     """While it is slow, reads and scans go through it."""
 
-    def read(self, keys: Sequence[bytes], ts: Timestamp, attempt: AttemptId | None, sequence: int | None) -> list[bytes | None] | None:
+    def read(
+        self, keys: Sequence[bytes], ts: Timestamp, attempt: AttemptId | None, sequence: int | None, wanted: WantedColumns
+    ) -> list[bytes | None] | None:
         """Read a few keys, as a ReadRequest does."""
 
     def scan(
-        self, span: Span, ts: Timestamp, attempt: AttemptId | None, sequence: int | None, rows_max: int, reverse: bool, only_keys: bool
+        self,
+        span: Span,
+        ts: Timestamp,
+        attempt: AttemptId | None,
+        sequence: int | None,
+        rows_max: int,
+        reverse: bool,
+        only_keys: bool,
+        wanted: WantedColumns,
     ) -> ScanReply | None:
         """Read the first rows of a span, as a ScanRequest does."""
 
-    def read_fenced(self, keys: Sequence[bytes], known_ts: Timestamp) -> ReadReply | None:
+    def read_fenced(self, keys: Sequence[bytes], known_ts: Timestamp, wanted: WantedColumns) -> ReadReply | None:
         """Read a few keys without a timestamp (rule 62)."""
 
-    def scan_fenced(self, span: Span, known_ts: Timestamp, rows_max: int, reverse: bool, only_keys: bool) -> ScanReply | None:
+    def scan_fenced(
+        self, span: Span, known_ts: Timestamp, rows_max: int, reverse: bool, only_keys: bool, wanted: WantedColumns
+    ) -> ScanReply | None:
         """Read the first rows of a span without a timestamp."""
 
     def serves(self, key: bytes) -> bool:
@@ -81,7 +94,14 @@ class LocalRanges(Protocol):
         """Wait for a slow disk, so that `lock` need not."""
 
     def lock(
-        self, keys: Sequence[bytes], ts: Timestamp, attempt: AttemptId, start_ts: Timestamp, mode: LockMode, savepoint: int
+        self,
+        keys: Sequence[bytes],
+        ts: Timestamp,
+        attempt: AttemptId,
+        start_ts: Timestamp,
+        mode: LockMode,
+        savepoint: int,
+        wanted: WantedColumns,
     ) -> list[bytes | None] | None:
         """Lock and read a few keys (ascending), as a LockedReadRequest does."""
 
@@ -94,6 +114,7 @@ class Cursor(msgspec.Struct, eq=False):
     limit: int | None
     reverse: bool
     only_keys: bool = False
+    wanted: WantedColumns = None
     rows: list[tuple[bytes, bytes]] = []
     reached: bytes | None = None
     """The bound up to which the span is read; None before the first reply."""
@@ -142,8 +163,8 @@ class RangeReads(msgspec.Struct, eq=False):
     _cuts: int = 0
     """The last so many rounds have met a split."""
 
-    async def get(self, keys: Sequence[bytes]) -> dict[bytes, bytes | None]:
-        """Return the values of some keys, at least one.  Raises KvError."""
+    async def get(self, keys: Sequence[bytes], wanted: WantedColumns = None, *, is_large: bool = False) -> dict[bytes, bytes | None]:
+        """Return the values of some keys, at least one.  is_large: as in `ReadRequest`.  Raises KvError."""
         sender, owner, is_many, keys_max = self._sender, self._owner, len(keys) > FEW_ITEMS, READ_KEYS_MAX
         found = self.ahead.values_of(keys) if self.ahead is not None and (self.ts or MIN_TIMESTAMP) == self.ahead.ts else {}
         rest = sorted(set(keys).difference(found))
@@ -156,7 +177,7 @@ class RangeReads(msgspec.Struct, eq=False):
                     group, local_keys = group[:local_keys], max(local_keys - len(group), 0)
                 if group:
                     lookups = None if self._expected is None or is_many else self._lookups(entry)
-                    terms = self.ts, owner, owner is None, True, self._sequence, lookups, self._known_ts
+                    terms = self.ts, owner, owner is None, True, self._sequence, lookups, self._known_ts, wanted, is_large
                     reads.append((entry, ReadRequest(entry.desc.range_id, group[:keys_max], *terms)))
             for (_, asked), reply in zip(reads, await self._round(reads)):
                 if reply is not None:
@@ -196,14 +217,16 @@ class RangeReads(msgspec.Struct, eq=False):
     def _scan_of(self, group: tuple[CachedRange, dict[Cursor, Span]]) -> _Read:
         """Return the request for the pieces of some scans in one range."""
         (entry, pieces), owner, scans, only_keys = group, self._owner, [], True
+        wanted: WantedColumns = NO_LARGE_VALUES
         for cursor, piece in pieces.items():
+            wanted = None if wanted is None or cursor.wanted is None else wanted | cursor.wanted
             rows_max = SCAN_ROWS_MAX if cursor.limit is None else min(cursor.limit - len(cursor.rows), SCAN_ROWS_MAX)
             scans.append((piece, rows_max, cursor.reverse))
             only_keys = only_keys and cursor.only_keys
         (span, rows_max, reverse), more, range_id = scans[0], tuple(scans[1:]), entry.desc.range_id
         lookups = None if self._expected is None else self._lookups(entry)
         only_keys = only_keys and lookups is None  # the leaseholder follows lookups by the values
-        terms = owner, owner is None, self._sequence, more, only_keys, lookups, self._known_ts
+        terms = owner, owner is None, self._sequence, more, only_keys, lookups, self._known_ts, wanted
         return entry, ScanRequest(range_id, span, self.ts, rows_max, SCAN_BYTES_MAX, reverse, *terms)
 
     def _lookups(self, entry: CachedRange) -> Lookups | None:

@@ -11,6 +11,7 @@ Invariants:
   in the timestamp cache, and lies below an issued timestamp (rule 3).
 - A read sees all writes so far, and must end before the next flush.  A read through `reader` sees the writes before its mark, whatever is
   written or flushed meanwhile (rule 35).
+- Buffered and cached rows may have references in place of any large values.  A read expands those that it wants before it returns them.
 
 Not here: what a commit checks below SERIALIZABLE (`isolation.weak_level`).
 """
@@ -20,7 +21,7 @@ from collections.abc import AsyncGenerator, Iterator, Sequence
 from contextlib import AbstractContextManager
 from functools import partial
 from itertools import compress, filterfalse, repeat
-from operator import call
+from operator import call, itemgetter
 from typing import Self, TypeAlias
 
 import msgspec
@@ -28,6 +29,7 @@ import msgspec
 from dsdb.kv.errors import BelowThreshold, Conflict, KvError
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.lock_requests import EARLIER_KEYS_MAX, PASSED_KEYS_MAX, LockedReadReply, LockMode, LockWait, NewerReply
+from dsdb.scheduler import turn
 from dsdb.sql.errors import InvalidTransactionStateError, SqlError
 from dsdb.sql.ports.transactions import (
     ConcurrentUpdateError,
@@ -40,8 +42,10 @@ from dsdb.sql.ports.transactions import (
     TransactionRetryError,
     VersionBatch,
 )
-from dsdb.storage.keys import Span, point_span
+from dsdb.storage.encoding.references import MARK, expand, has_references, mark_of_row, missing_names
+from dsdb.storage.keys import TABLE_PREFIX, Span, point_span
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
+from dsdb.storage.wanted_columns import NO_LARGE_VALUES, WantedColumns
 from dsdb.txn.buffer import Mark, Overlay
 from dsdb.txn.change_reads import ChangesQuery, read_changes
 from dsdb.txn.commit_plan import CommitPlan, refresh
@@ -60,10 +64,13 @@ from dsdb.txn.writes import TxnWrites
 
 MOVES_MAX = 20
 """Times that one locking read may move the read timestamp before the transaction must run again."""
+EXPANDED_BYTES_MAX = 2 << 20
+"""Bytes of rows that are expanded without a pause."""
 
 _WAITS = {wait: LockWait(wait.value) for wait in RowWait}
 _MODES = {strength: LockMode(strength) for strength in LockStrength}
 _KEY_SHARE, _SKIP, _READ_COMMITTED = LockStrength.KEY_SHARE, RowWait.SKIP, Isolation.READ_COMMITTED
+_value_of = itemgetter(1)
 _NO_CONTEXT = contextlib.nullcontext()
 _Locked: TypeAlias = dict[bytes, tuple[bool, bytes | None]]
 """For each key whether it is locked, and its value."""
@@ -75,6 +82,7 @@ class _LockOptions(msgspec.Struct, frozen=True, gc=False):
     wait: RowWait
     timeout_s: float | None
     strength: LockStrength
+    wanted: WantedColumns
 
 
 class TxnReads(TxnWrites, eq=False):
@@ -202,7 +210,9 @@ class TxnReads(TxnWrites, eq=False):
         await self._undo_flushed()
         return await self.read_timestamp()
 
-    async def get(self, keys: Sequence[bytes], mark: Mark | None = None, *, is_recorded: bool = True) -> list[bytes | None]:
+    async def get(
+        self, keys: Sequence[bytes], wanted: WantedColumns = None, mark: Mark | None = None, *, is_recorded: bool = True
+    ) -> list[bytes | None]:
         """Read values by key.  mark: see only the writes up to it.  is_recorded: the reads join those of the snapshot."""
         if self._flushed is not None or self._past is not None:
             await (self._undo_flushed() if self._past is None else self.read_timestamp())
@@ -212,7 +222,8 @@ class TxnReads(TxnWrites, eq=False):
             found = self._known_values(keys, mark)
             asked = list(filterfalse(found.__contains__, keys)) if found else keys
         if not asked:
-            return list(map(found.__getitem__, keys)) if found else []
+            known = list(map(found.__getitem__, keys)) if found else []
+            return await self._expanded(keys, known, wanted) if MARK in map(mark_of_row, filter(None, known)) else known
         if self._sample is not None:
             self._sample.note_read(asked, expected is not None, is_lookup=True)
         if (ts := snapshot.ts) is None and (ts := self._sender.oracle.fresh_nowait()) is not None:
@@ -222,31 +233,66 @@ class TxnReads(TxnWrites, eq=False):
         values: list[bytes | None] | None = None
         if len(asked) <= FEW_ITEMS:
             if fenced is not None:
-                read_fenced = partial(local.read_fenced, known_ts=fenced.high)
+                read_fenced = partial(local.read_fenced, known_ts=fenced.high, wanted=wanted)
                 if (reply := await local.disk.run(read_fenced, asked) if local.disk.is_slow else read_fenced(asked)) is not None:
                     fenced.add(reply)
                     values = list(reply.values)
             elif ts or local.serves(asked[0]):
                 ts = ts or await self._take_timestamp(snapshot)
                 if local.disk.is_slow:
-                    values = await local.disk.run(partial(local.read, ts=ts, attempt=owner, sequence=sequence), asked)
+                    values = await local.disk.run(partial(local.read, ts=ts, attempt=owner, sequence=sequence, wanted=wanted), asked)
                 else:
-                    values = local.read(asked, ts, owner, sequence)
+                    values = local.read(asked, ts, owner, sequence, wanted)
         if values is None:
             reads = RangeReads(self._sender, owner, ts, sequence, expected, self._ahead if self._flushed is None else None, fenced)
             try:
-                stored = await reads.get(asked)
+                stored = await reads.get(asked, wanted)
             except KvError as error:
                 raise self.port_error(error) from error
             if self._adopt(reads, snapshot):
                 values = list(map(stored.__getitem__, asked))
             else:
-                values, is_recorded = await self.get(asked, mark, is_recorded=is_recorded), False
+                values, is_recorded = await self.get(asked, wanted, mark, is_recorded=is_recorded), False
         if is_recorded:
             snapshot.reads.add_rows(asked, values)
             if mark is not None and self._flushed is not None:
                 snapshot.reads.values.clear()
-        return list(map((found | dict(zip(asked, values))).__getitem__, keys)) if found else values
+        if found:
+            values = list(map((found | dict(zip(asked, values))).__getitem__, keys))
+        if (found or self._ahead) and MARK in map(mark_of_row, filter(None, values)):
+            return await self._expanded(keys, values, wanted)
+        return values
+
+    async def _expanded(self, keys: Sequence[bytes], values: Sequence[bytes | None], wanted: WantedColumns) -> list[bytes | None]:
+        """Return the rows at some keys with their wanted large values.  These never change, so no timestamp matters.  Raises PortError."""
+        found = list(values)
+        if wanted == NO_LARGE_VALUES:
+            return found
+        rows = {at: row for at, row in enumerate(values) if row and keys[at] >= TABLE_PREFIX and has_references(row)}
+        names = [name for row in rows.values() for name in missing_names(row, wanted)]
+        try:
+            stored = await RangeReads(self._sender, self.owner, self._past or MIN_TIMESTAMP).get(names, is_large=True) if names else {}
+        except KvError as error:
+            raise self.port_error(error) from error
+        payloads, size = {name: payload for name, payload in stored.items() if payload is not None}, 0
+        if len(payloads) < len(stored):
+            self.stop_guessing()
+            raise TransactionRetryError("garbage collection has removed a large value of a row that this transaction had read")
+        for at, row in rows.items():
+            found[at] = whole = expand(row, payloads, wanted)
+            if (size := size + len(whole)) > EXPANDED_BYTES_MAX:
+                size = 0
+                await turn()
+        return found
+
+    async def _expand_rows(self, cursor: Cursor) -> None:
+        """Do the same for the rows of a finished scan."""
+        if not cursor.only_keys:
+            keys, values = zip(*cursor.rows)
+            cursor.rows[:] = [(key, value or b"") for key, value in zip(keys, await self._expanded(keys, values, cursor.wanted))]
+
+    def stop_guessing(self) -> None:
+        """Do nothing, because this attempt does not guess."""
 
     def _known_values(self, keys: Sequence[bytes], mark: Mark | None) -> dict[bytes, bytes | None]:
         """Return the values of those keys that the transaction has written, or has read at its timestamp."""
@@ -293,14 +339,14 @@ class TxnReads(TxnWrites, eq=False):
         """Tell which keys have rows.  The commit checks that these still have one, and that the others are unchanged (rule 38)."""
         if self._flushed is not None and self._weak is None:
             # A row may be one of its own, which a rollback to a savepoint removes.
-            return [value is not None for value in await self.get(keys)]
+            return [value is not None for value in await self.get(keys, NO_LARGE_VALUES)]
         with self.checked():
             if self._flushed is not None:
                 await self._undo_flushed()
             snapshot, own = self._snapshot, self._buffer.by_key
             found = {key: snapshot.reads.values[key] is not None for key in keys if key in snapshot.reads.values}
             asked = [key for key in keys if key not in own and key not in found and key not in snapshot.reads.present]
-            found.update(zip(asked, [value is not None for value in await self.get(asked, is_recorded=False)]))
+            found.update(zip(asked, [value is not None for value in await self.get(asked, NO_LARGE_VALUES, is_recorded=False)]))
             snapshot.reads.add_present([key for key in asked if found[key]])
             snapshot.reads.add_keys([key for key in asked if not found[key]])
         return [own[key].value is not None if key in own else found.get(key, True) for key in keys]
@@ -312,13 +358,14 @@ class TxnReads(TxnWrites, eq=False):
         wait: RowWait = RowWait.WAIT,
         timeout_s: float | None = None,
         strength: LockStrength = LockStrength.UPDATE,
+        wanted: WantedColumns = None,
     ) -> list[tuple[bool, bytes | None]]:
         """Lock keys, then read them.  A key that this transaction has written is only locked to strengthen a lock that it may have."""
         if self._past is not None:
             raise InvalidTransactionStateError("a transaction that reads the past cannot lock rows")
         if self._flushed is not None:
             await self._undo_flushed()
-        weak, written, ask = self._weak, self._buffer.by_key, _LockOptions(wait, timeout_s, strength)
+        weak, written, ask = self._weak, self._buffer.by_key, _LockOptions(wait, timeout_s, strength, wanted)
         rest = sorted(set(keys).difference(written))
         try:
             if not rest and strength is _KEY_SHARE:
@@ -333,7 +380,11 @@ class TxnReads(TxnWrites, eq=False):
             raise self.port_error(error) from error
         if wait is _SKIP:
             self.note_skipping()
-        return list(map(found.__getitem__, keys))
+        rows = list(map(found.__getitem__, keys))
+        if wanted != NO_LARGE_VALUES and MARK in map(mark_of_row, filter(None, map(_value_of, rows))):
+            are_locked, values = zip(*rows)
+            return list(zip(are_locked, await self._expanded(keys, values, wanted)))
+        return rows
 
     async def _lock_written(self, keys: Sequence[bytes], ask: _LockOptions, found: _Locked) -> None:
         """Add keys that the transaction has written to the result of a locking read.  Raises KvError."""
@@ -354,7 +405,7 @@ class TxnReads(TxnWrites, eq=False):
                 locks, mode = self._own_locks(), _MODES[strength]
                 found = await locks.lock_many(keys, ts, _WAITS[wait], timeout_s, mode, self._latest_savepoint)
                 if found is None:
-                    await self.get_locked(keys, wait=wait, timeout_s=timeout_s, strength=strength)
+                    await self.get_locked(keys, wait=wait, timeout_s=timeout_s, strength=strength, wanted=NO_LARGE_VALUES)
                     continue
                 if found > newest:
                     newest, newer_key = found, keys[0]
@@ -412,7 +463,9 @@ class TxnReads(TxnWrites, eq=False):
                 # For a constraint, the leaseholder reports a row that was created or removed since the statement began.
                 current.ts = None if self._snapshot is weak.statement else weak.statement.ts
             ts = current.ts or self._sender.oracle.fresh_nowait()
-            values = locks.read_free(self._services.local, rest, ts, _MODES[ask.strength], self._latest_savepoint) if ts else None
+            values = (
+                locks.read_free(self._services.local, rest, ts, _MODES[ask.strength], self._latest_savepoint, ask.wanted) if ts else None
+            )
             if ts and values is not None:
                 if current.ts is None:
                     self._set_read_ts(current, ts)
@@ -448,7 +501,7 @@ class TxnReads(TxnWrites, eq=False):
             ts = snapshot.ts
             earlier = snapshot.reads.few_keys(EARLIER_KEYS_MAX) if weak is None and ts is not None else None
             wait, mode = _WAITS[ask.wait], _MODES[ask.strength]
-            reply = await locks.read(keys, ts, wait, ask.timeout_s, mode, self._latest_savepoint, may_borrow, earlier)
+            reply = await locks.read(keys, ts, wait, ask.timeout_s, mode, self._latest_savepoint, may_borrow, earlier, ask.wanted)
             if isinstance(reply, NewerReply) or reply.ts == ts:
                 return reply
             if earlier is not None and (snapshot.ts != ts or snapshot.reads.few_keys(EARLIER_KEYS_MAX) != earlier):
@@ -483,7 +536,7 @@ class TxnReads(TxnWrites, eq=False):
                 kept = [key for key, (_, value) in found.items() if value is not None] if is_repeatable else []
                 gone = [key for key, (is_locked, value) in found.items() if is_locked and value is None]
                 found |= await self._lock(gone, ask, statement)
-                found.update(zip(kept, [(True, value) for value in await self.get(kept)]))
+                found.update(zip(kept, [(True, value) for value in await self.get(kept, ask.wanted)]))
             return found
         if is_repeatable:
             return await self._lock(keys, ask, current)
@@ -569,7 +622,7 @@ class TxnReads(TxnWrites, eq=False):
 
     async def scan(self, span: Span, *, limit: int | None = None, reverse: bool = False) -> list[tuple[bytes, bytes]]:
         """Read keys and values of a span, in ascending or descending key order."""
-        return (await self.scan_many([(span, limit, reverse, False)]))[0]
+        return (await self.scan_many([(span, limit, reverse, False, None)]))[0]
 
     async def scan_many(self, scans: Sequence[ScanAsked], mark: Mark | None = None) -> list[list[tuple[bytes, bytes]]]:
         """Read spans, each with a limit and a direction.  mark: see only the writes up to it."""
@@ -590,7 +643,7 @@ class TxnReads(TxnWrites, eq=False):
                 ts = await self._take_timestamp(snapshot)
         calls = []
         for cursor in wanted:
-            terms = cursor.limit or SCAN_ROWS_MAX, cursor.reverse, cursor.only_keys
+            terms = cursor.limit or SCAN_ROWS_MAX, cursor.reverse, cursor.only_keys, cursor.wanted
             if fenced is not None:
                 calls.append(partial(local.scan_fenced, cursor.span, fenced.high, *terms))
             elif ts:
@@ -612,6 +665,9 @@ class TxnReads(TxnWrites, eq=False):
                 return await self.scan_many(scans, mark)
         for cursor in wanted:
             snapshot.reads.add(cursor.covered())
+        for cursor in wanted:
+            if (cursor.overlay.keys or self._ahead) and MARK in map(mark_of_row, map(_value_of, cursor.rows)):
+                await self._expand_rows(cursor)
         if self._sample is not None and wanted:
             self._sample.note_read([row[0] for rows in found for row in rows] or [scans[0][0].start], expected is not None)
         return found

@@ -88,11 +88,8 @@ class KvTransaction(TxnReads, eq=False):
     has_guesses: bool = False
     """Whether it has guessed rows that no check has confirmed."""
 
-    def stop_guessing(self) -> None:
-        """Do nothing, because this attempt does not guess."""
-
     async def confirm_guesses(self) -> None:
-        """Do nothing, for the same reason."""
+        """Do nothing, because this attempt does not guess."""
 
     def describe(self) -> TransactionState:
         """Return the state of the transaction, for system tables and logs."""
@@ -207,7 +204,8 @@ class KvTransaction(TxnReads, eq=False):
 
     def block_writer(self, layout: RowLayout) -> BlockWriter:
         """Return a writer that lays many rows at once, as columnar blocks."""
-        return BlockWriter(layout, self._begin_blocks, self.port_error, self._services.worker, self._services.cleaner.traffic)
+        services = self._services
+        return BlockWriter(layout, self._begin_blocks, self.port_error, services.worker, services.cleaner.traffic, self.may_detach)
 
     async def _begin_blocks(self, first_key: bytes, last_key: bytes) -> BlockPlace:
         if self._past is not None:

@@ -35,6 +35,8 @@ from dsdb.txn.sender import BUDGET_S, Sender
 
 WRITE_BYTES = 400
 """Memory that a buffered write takes beside its key and value."""
+REFERENCES_SINCE = 6
+"""The first version of the cluster that stores large values apart."""
 STEP_KEYS = 512
 """Keys that one call of `write` adds at most, in about a millisecond."""
 
@@ -49,6 +51,7 @@ class TxnServices(msgspec.Struct, frozen=True, kw_only=True):
     limits: TxnLimits
     worker: Offload | None
     has_publications: Callable[[], bool]
+    cluster_format: Callable[[], int]
     notifier: NotificationSender
     new_attempt: Callable[[], AttemptId]
     recent_writes: RecentWrites = msgspec.field(default_factory=RecentWrites)
@@ -102,6 +105,11 @@ class TxnWrites(msgspec.Struct, eq=False):
         return port_error(error)
 
     # ---- Writing ----
+
+    @property
+    def may_detach(self) -> bool:
+        """Whether all nodes know rows with references."""
+        return self._services.cluster_format() >= REFERENCES_SINCE
 
     def put(self, key: bytes, value: bytes) -> None:
         """Buffer a write."""

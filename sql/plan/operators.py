@@ -152,6 +152,8 @@ class Scan(Operator, frozen=True, kw_only=True, eq=False):
     conditions: tuple[Scalar, ...]
     wanted: frozenset[int]
     in_engine: EngineWork
+    carried: frozenset[int] = frozenset()
+    """As of `BaseSource`."""
     share: float = 1.0
     index: IndexPath | None = None
     is_covering: bool = False

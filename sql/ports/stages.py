@@ -45,6 +45,9 @@ class TableScan(msgspec.Struct, frozen=True, kw_only=True):
     """(column id, encoded value) of columns that are not NULL in rows whose layout lacks them (`row_codec.encode_datum`)."""
     nearest: Nearest | None = None
     """Set by a scan of a vector index."""
+    carried: tuple[int, ...] = ()
+    placeholder_prefix: bytes = b""
+    """Ids of columns that may have placeholders in place of large values, and the prefix of these (`dsdb.sql.table.placeholders`)."""
 
 
 class ColumnCall(msgspec.Struct, frozen=True, array_like=True):

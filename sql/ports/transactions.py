@@ -29,6 +29,7 @@ from dsdb.storage.encoding.lookups import Lookups
 from dsdb.storage.encoding.row_codec import RowLayout
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
+from dsdb.storage.wanted_columns import WantedColumns
 
 T = TypeVar("T")
 
@@ -86,12 +87,13 @@ class SpanScan(NamedTuple):
     limit: int | None
     reverse: bool = False
     only_keys: bool = False
+    wanted: WantedColumns = None
 
 
 class Reader(Protocol):
     """The reads of a transaction."""
 
-    def get(self, keys: Sequence[bytes]) -> Awaitable[list[bytes | None]]:
+    def get(self, keys: Sequence[bytes], wanted: WantedColumns = None) -> Awaitable[list[bytes | None]]:
         """See `Transaction.get`."""
 
     def scan_many(self, scans: Sequence[SpanScan]) -> Awaitable[list[list[tuple[bytes, bytes]]]]:
@@ -210,8 +212,8 @@ class Transaction(Protocol):
     async def advance(self) -> None:
         """Under SERIALIZABLE, let later reads see all that is committed now.  Raises TransactionRetryError if a row read has changed."""
 
-    async def get(self, keys: Sequence[bytes]) -> list[bytes | None]:
-        """Read row values by key; None for a key without a row."""
+    async def get(self, keys: Sequence[bytes], wanted: WantedColumns = None) -> list[bytes | None]:
+        """Read row values by key; None for a key without a row.  They may lack the large values of columns that are not wanted."""
 
     async def get_locked(
         self,
@@ -220,6 +222,7 @@ class Transaction(Protocol):
         wait: RowWait = RowWait.WAIT,
         timeout_s: float | None = None,
         strength: LockStrength = LockStrength.UPDATE,
+        wanted: WantedColumns = None,
     ) -> list[tuple[bool, bytes | None]]:
         """Lock rows until the transaction ends, then read them.  Return for each key whether it is locked, and the value.
 
@@ -298,6 +301,10 @@ class Transaction(Protocol):
 
         It ignores the transaction's own writes, and records no read.
         """
+
+    @property
+    def may_detach(self) -> bool:
+        """Whether the cluster's version allows rows whose large values are stored apart."""
 
     def put(self, key: bytes, value: bytes) -> None:
         """Buffer a write."""
@@ -401,6 +408,9 @@ class Transaction(Protocol):
 
 class BlockWriter(Protocol):
     """Writes many rows at once, as columnar blocks that no other transaction sees before the commit.  Not while the transaction reads."""
+
+    may_detach: bool
+    """As of `Transaction`."""
 
     async def run_in_thread(self, work: Callable[[], T]) -> T:
         """Call a function in a worker thread; at once where there are no threads, as in simulations."""

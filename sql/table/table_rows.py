@@ -12,10 +12,10 @@ Invariants:
 - The bytes depend only on the descriptor, so they are the same on every node.
 """
 
-from collections.abc import Callable, Collection, Sequence
-from functools import cached_property, partial, reduce
+from collections.abc import Callable, Collection, Iterable, Sequence, Set
+from functools import cached_property, reduce
 from operator import itemgetter
-from typing import Any, NoReturn, TypeAlias, TypeVar
+from typing import Any, NamedTuple, NoReturn, TypeAlias, TypeVar
 
 import numpy as np
 import pyarrow as pa
@@ -30,21 +30,36 @@ from dsdb.sql.errors import DatetimeOverflowError, NumericOutOfRangeError, Progr
 from dsdb.sql.ports.stages import ColumnBound, TableScan
 from dsdb.sql.resources.limits import KEY_BYTES_MAX, ROW_BYTES_MAX
 from dsdb.sql.table.key_buckets import KeyBuckets
+from dsdb.sql.table.placeholders import ARROW_KINDS, PREFIX, is_placeholder, placeholder, reference_of, with_placeholders
+from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.key_forms import key_form
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.columnar.format.packed_keys import PackedKeys
-from dsdb.storage.datum import Datum
+from dsdb.storage.datum import Datum, Kind
+from dsdb.storage.encoding import references
 from dsdb.storage.encoding.key_batches import joined
 from dsdb.storage.encoding.key_codec import KeyCodec, KeyColumn, key_codec
+from dsdb.storage.encoding.references import MARK, mark_of_row
 from dsdb.storage.encoding.row_arrow import parts_of
-from dsdb.storage.encoding.row_codec import codec_for, decode_batches, decode_datum, row_decoder
+from dsdb.storage.encoding.row_codec import Decode, codec_for, decode_batches, decode_datum, row_decoder
 from dsdb.storage.errors import TimeRangeError, ValueRangeError
 from dsdb.storage.keys import Span, index_prefix, prefix_span
+from dsdb.storage.wanted_columns import WantedColumns
 
 with deferrable_imports():
     import pyarrow.compute as pc
 
 Row: TypeAlias = tuple[Datum, ...]
+
+SHORT_LENGTH_MAX = 255
+"""The values of a type with such a limit, as VARCHAR(255), always stay in their rows."""
+
+
+class RowReading(NamedTuple):
+    """How to read some columns: what to ask the transaction for, and the function that decodes its rows."""
+
+    wanted: WantedColumns
+    decode: Decode
 
 
 def picker(positions: Sequence[int]) -> Callable[[Sequence[Datum]], Row]:
@@ -86,7 +101,7 @@ class TableRows:
         self.table = table
         self.prefix = index_prefix(table.database_id, table.table_id, table.primary.index_id)
         self.span: Span = prefix_span(self.prefix)
-        positions = {column.column_id: position for position, column in enumerate(table.columns)}
+        self._positions = positions = {column.column_id: position for position, column in enumerate(table.columns)}
         self.key_positions = tuple(positions[part.column_id] for part in table.primary.columns)
         self.key_codec = key_codec(_key_columns(table, table.primary.columns))
         primary = table.primary
@@ -104,7 +119,7 @@ class TableRows:
             by_id = {column.column_id: column for column in self.layout.columns}
             initials = {column_id: decode_datum(by_id[column_id], stored) for column_id, stored in self._initials}
             self.decode = row_decoder(layouts, self.layout.columns, initials)
-        self.decode_batch = partial(decode_batches, layouts=layouts, target=self.layout.columns, defaults=initials)
+        self._layouts, self._defaults = layouts, initials
         self._key_values = picker(self.key_positions)
         self._suffix_positions = tuple(positions[part.column_id] for part in table.primary.null_suffix)
         self._suffix_codec = key_codec(_key_columns(table, table.primary.null_suffix))
@@ -123,11 +138,71 @@ class TableRows:
         """Whether keys hold bytes from which their values cannot be decoded."""
         return any(not key_form(column.type).has_value for column in self.key_columns())
 
-    def decoder(self, wanted: Collection[int]) -> Callable[[bytes], Row]:
-        """Return a function like `decode`, which may leave NULL in the columns at other positions than the wanted ones."""
+    @cached_property
+    def detachable(self) -> frozenset[int]:
+        """Positions of the columns whose large values are stored apart.  A search for the nearest vectors reads these from blocks."""
+        found = set[int]()
+        for at in () if self.table.primary.rows_id else self._codec.shape.variable:
+            type_ = self.table.columns[at].type
+            is_short = type_.labels is not None or (type_.length is not None and type_.length <= SHORT_LENGTH_MAX)
+            if not is_short and references.may_detach(self.layout.columns[at]) and vector_type(type_) is None:
+                found.add(at)
+        return frozenset(found.difference(self.key_positions))
+
+    @cached_property
+    def inline_ids(self) -> frozenset[int]:
+        """Ids of the other columns."""
+        return frozenset([column.column_id for at, column in enumerate(self.layout.columns) if at not in self.detachable])
+
+    def in_arrow(self, carried: Iterable[int]) -> frozenset[int]:
+        """Return those of some positions whose columns can have placeholders in Arrow form too."""
+        return frozenset([at for at in carried if self.layout.columns[at].kind in ARROW_KINDS])
+
+    def wanted_ids(self, positions: Set[int]) -> WantedColumns:
+        """Return what a read of the columns at some positions names.  Rows of older layouts may have large values of dropped columns."""
+        if self.detachable <= positions and not self.table.layouts:
+            return None
+        return frozenset([self.layout.columns[at].column_id for at in self._codec.shape.variable if at in positions])
+
+    def decoder(self, wanted: Collection[int], carried: Collection[int] = ()) -> Decode:
+        """Return a function like `decode`, which may leave NULL in the columns at other positions than the wanted ones.
+
+        It also takes rows that lack the large values of those columns.  carried: wanted columns that get placeholders for such values.
+        """
+
+        def referring(value: bytes) -> Row:
+            plain, found = references.split(value)
+            # The range does not have the values of buffered writes yet.
+            if unsent := [item.column_id for item in found.items if item.payload and self._positions.get(item.column_id) in wanted]:
+                return decode(references.expand(value, {}, unsent))
+            row = list(decode(plain))
+            for item in found.items:
+                if (at := self._positions.get(item.column_id, -1)) in wanted:
+                    assert at in carried, f"the read has not named column {item.column_id}"
+                    row[at] = placeholder(item) if self.layout.columns[at].kind is Kind.BYTES else placeholder(item).decode()
+            return tuple(row)
+
+        decode: Decode
         if self.table.layouts:
-            return self.decode
-        return self._codec.decoder([at if at in wanted else None for at in range(len(self.layout.columns))])
+            decode = row_decoder(self._layouts, self.layout.columns, self._defaults, referring)
+        else:
+            decode = self._codec.decoder([at if at in wanted else None for at in range(len(self.layout.columns))], referring)
+        return decode
+
+    def decode_batch(self, values: Sequence[bytes], carried: Collection[int] | None = None) -> pa.RecordBatch:
+        """Decode many rows.  carried: if given, they may have references, which become placeholders at these positions, and else NULL."""
+        columns = self.layout.columns
+        if carried is None or MARK not in map(mark_of_row, values):
+            return decode_batches(values, self._layouts, columns, self._defaults)
+        rows = decode_batches(values, references.with_referring(self._layouts), (*columns, references.REFERENCES), self._defaults)
+        return with_placeholders(rows, columns, [columns[at].column_id for at in carried], PREFIX)
+
+    def carrying(self, carried: Set[int]) -> RowReading:
+        """Return how to read whole rows, with placeholders for the large values at some positions."""
+        if not carried:
+            return RowReading(None, self.decode)
+        every = frozenset(range(len(self.layout.columns)))
+        return RowReading(self.wanted_ids(every - carried), self.decoder(every, carried))
 
     def key_decoder(self, wanted: Collection[int]) -> Callable[[bytes], Row] | None:
         """Return a function like that of `decoder` for a row's key; None unless keys hold the wanted columns exactly."""
@@ -144,8 +219,10 @@ class TableRows:
         spans: tuple[Span, ...] | None = None,
         limit: int | None = None,
         bounds: tuple[ColumnBound, ...] = (),
+        carried: Set[int] = frozenset(),
     ) -> TableScan:
-        """Return a scan of the columns at some positions, which it calls `names`.  spans: None for all rows."""
+        """Return a scan of the columns at some positions, which it calls `names`.  spans: None for all rows; carried: as for `decoder`."""
+        ids = tuple([self.layout.columns[at].column_id for at in sorted(self.in_arrow(carried)) if at in positions]) if carried else ()
         return TableScan(
             spans=(self.span,) if spans is None else spans,
             layouts=(self.layout, *self.table.layouts),
@@ -154,6 +231,8 @@ class TableRows:
             limit=limit,
             bounds=bounds,
             initials=self._initials,
+            carried=ids,
+            placeholder_prefix=PREFIX if ids else b"",
         )
 
     def is_checked(self, row: Sequence[Datum]) -> bool:
@@ -265,7 +344,36 @@ class TableRows:
         """
         return self._codec.encoder(self._refuse_row, ROW_BYTES_MAX)
 
-    def _refuse_row(self, row: Sequence[Datum]) -> NoReturn:
+    def detached(self, key: bytes, value: bytes, kept: Sequence[references.Reference] = ()) -> bytes:
+        """Return a result of `value` with references in place of its large values."""
+        return references.detach(self.layout, key, value, references.ROW_BYTES_MIN, kept, inline=self.inline_ids)
+
+    def carrying_value(self, row: Sequence[Datum]) -> bytes:
+        """Return the stored value of a row that has placeholders.  Raises as `value` does."""
+        values, kept = list(row), []
+        for at in self.detachable:
+            if is_placeholder(row[at]):
+                kept.append(reference_of(row[at], self.layout.columns[at].column_id))
+                values[at] = None
+        plain = self.value(values)
+        assert PREFIX not in plain, "an expression has read a placeholder"
+        if (size := len(plain) + sum([item.size for item in kept])) > ROW_BYTES_MAX:
+            raise self.too_large(size)
+        return self.detached(self.key(row), plain, kept)
+
+    def is_stored_as(self, row: Row, stored: bytes) -> bool:
+        """Tell whether a row, which may have placeholders, equals a stored one without references."""
+        value = self.value(self.decode(stored))
+        if not (carried := [at for at in self.detachable if is_placeholder(row[at])]):
+            return value == self.value(row)
+        inline = [column.column_id for at, column in enumerate(self.layout.columns) if at not in carried]
+        detached = references.stored_form(references.detach(self.layout, self.key(row), value, 0, inline=inline))
+        return self.value(self.decoder(range(len(row)), carried)(detached)) == self.value(row)
+
+    def _refuse_row(self, row: Sequence[Datum]) -> bytes:
+        """Raise the error for a row that the encoder refuses, unless placeholders were the reason."""
+        if any(is_placeholder(row[at]) for at in self.detachable):
+            return self.carrying_value(row)
         try:
             value = self._codec.encode(row)
         except ValueRangeError as error:

@@ -14,7 +14,9 @@ import msgspec
 
 from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.encoding.key_codec import KeyCodec, KeyColumn, key_codec
+from dsdb.storage.encoding.references import with_referring
 from dsdb.storage.encoding.row_codec import LayoutColumn, RowLayout, row_decoder
+from dsdb.storage.wanted_columns import WantedColumns
 
 CHAINS_MAX = 4_096
 """Compiled chains that a process keeps."""
@@ -37,6 +39,7 @@ class Step(msgspec.Struct, frozen=True, array_like=True):
     columns: tuple[LayoutColumn, ...]
     is_scan: bool
     """`key` has only the first columns, and the step reads all rows that begin with them."""
+    wanted: WantedColumns = None
 
 
 class Chain(msgspec.Struct, frozen=True, array_like=True):
@@ -62,6 +65,7 @@ class CompiledStep(NamedTuple):
     decode: Callable[[bytes], tuple[Datum, ...]]
     nulls: tuple[None, ...]
     is_scan: bool
+    wanted: WantedColumns
 
 
 def given_codec(kinds: Sequence[Kind]) -> KeyCodec:
@@ -75,7 +79,7 @@ def compile_chain(encoded: bytes) -> tuple[KeyCodec, list[CompiledStep]]:
     chain, steps = msgspec.msgpack.decode(encoded, type=Chain), []
     for step in chain.steps:
         codec = key_codec(tuple([KeyColumn(kind=part.kind, descending=part.descending) for part in step.key]))
-        decode = row_decoder({layout.layout_id: layout for layout in step.layouts}, step.columns, {})
+        decode = row_decoder(with_referring({layout.layout_id: layout for layout in step.layouts}), step.columns, {})
         positions, nulls = [part.position for part in step.key], (None,) * len(step.columns)
-        steps.append(CompiledStep(step.prefix, positions, codec.encode, decode, nulls, step.is_scan))
+        steps.append(CompiledStep(step.prefix, positions, codec.encode, decode, nulls, step.is_scan, step.wanted))
     return given_codec(chain.given), steps

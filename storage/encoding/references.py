@@ -35,6 +35,7 @@ from dsdb.storage.datum import INT32_MAX, Kind
 from dsdb.storage.encoding.row_arrow import LayoutColumn
 from dsdb.storage.encoding.row_codec import RowLayout, codec_for
 from dsdb.storage.encoding.row_head import LAYOUT_ID_BYTES, HeadShape
+from dsdb.storage.encoding.row_head import MARK as MARK
 from dsdb.storage.errors import CorruptionError
 
 ROW_BYTES_MIN = 4096
@@ -44,8 +45,6 @@ VALUE_BYTES_MIN = 40
 DIGEST_BYTES = 32
 FLAG = 0x80 << 24
 """Added to the id of a layout for its referring rows.  Other ids are below 2²⁴."""
-MARK = b"\x80"
-"""The fourth byte of a referring row."""
 mark_of_row = itemgetter(slice(3, 4))
 """With `map`, this rules out references in many rows without a call in Python."""
 REFERENCES_ID = INT32_MAX

@@ -31,7 +31,7 @@ import struct
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property
-from typing import Any, NoReturn, cast
+from typing import Any, NoReturn, TypeAlias, cast
 
 import msgspec
 import pyarrow as pa
@@ -41,10 +41,10 @@ from dsdb.storage.encoding import row_batches
 from dsdb.storage.encoding.array_encoding import array_decoder, array_encoder
 from dsdb.storage.encoding.datum_terms import DECODER_SCOPE, ENCODER_SCOPE, fixed_terms, fixed_value, tail_term, tail_value
 from dsdb.storage.encoding.row_arrow import LayoutColumn, arrow_type, check_kinds, field_name, rows_to_batch
-from dsdb.storage.encoding.row_head import LAYOUT_ID_BYTES, HeadShape
+from dsdb.storage.encoding.row_head import LAYOUT_ID_BYTES, MARK, HeadShape
 from dsdb.storage.errors import CorruptionError, TimeRangeError, UnknownLayoutError, ValueRangeError
 
-__all__ = ["LayoutColumn", "RowCodec", "RowLayout", "codec_for", "decode_batches", "decode_datum", "encode_datum", "row_decoder"]
+__all__ = ["Decode", "LayoutColumn", "RowCodec", "RowLayout", "codec_for", "decode_batches", "decode_datum", "encode_datum", "row_decoder"]
 
 
 class RowLayout(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
@@ -53,6 +53,8 @@ class RowLayout(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
     layout_id: int
     columns: tuple[LayoutColumn, ...]
 
+
+Decode: TypeAlias = Callable[[bytes], tuple[Datum, ...]]
 
 _REFUSALS = (TypeError, ValueError, AttributeError, LookupError, ArithmeticError, struct.error)
 """Exceptions that an encoder's expressions raise for a value that does not fit its column."""
@@ -66,7 +68,7 @@ class RowCodec:
         self.layout = layout
         self.shape = HeadShape(layout.layout_id, layout.columns)
         self._positions = {column.column_id: position for position, column in enumerate(layout.columns)}
-        self._decoders: dict[tuple[int | None, ...], Callable[[bytes], tuple[Datum, ...]]] = {}
+        self._decoders: dict[tuple[int | None, ...], Callable[[Decode | None], Decode]] = {}
 
     # These are compiled at their first use: a series of migrations makes many layouts that never have a row.
     @cached_property
@@ -96,15 +98,18 @@ class RowCodec:
                 raise kind(f"column {position + 1} cannot hold {value!r} as {_spelled(column)}: {error}") from error
         raise ValueRangeError("a row above 4 GiB")
 
-    def decoder(self, positions: Sequence[int | None]) -> Callable[[bytes], tuple[Datum, ...]]:
-        """Return a function that decodes the columns at some positions of the layout, and gives NULL for None.  It raises as `decode`."""
+    def decoder(self, positions: Sequence[int | None], referring: Decode | None = None) -> Decode:
+        """Return a function that decodes the columns at some positions of the layout, and gives NULL for None.  It raises as `decode`.
+
+        referring: decodes the rows that have references (`references`).
+        """
         key = tuple(positions)
         decoder = self._decoders.get(key)
         if decoder is None:
             if len(self._decoders) >= _DECODERS_MAX:
                 self._decoders.clear()
             decoder = self._decoders[key] = _compile_decoder(self.shape, key)
-        return decoder
+        return decoder(referring)
 
     def position_of(self, column: LayoutColumn) -> int | None:
         """Return the position of a column, by its id; None if the layout lacks it.  Raises ValueRangeError if the kinds differ."""
@@ -150,8 +155,8 @@ def decode_batches(
 
 
 def row_decoder(
-    layouts: Mapping[int, RowLayout], target: Sequence[LayoutColumn], defaults: Mapping[int, Datum]
-) -> Callable[[bytes], tuple[Datum, ...]]:
+    layouts: Mapping[int, RowLayout], target: Sequence[LayoutColumn], defaults: Mapping[int, Datum], referring: Decode | None = None
+) -> Decode:
     """Return a function that decodes the columns of `target` from a row value of any of the layouts, as `decode_batches` does."""
     readers: dict[bytes, Callable[[bytes], tuple[Datum, ...]]] = {}
 
@@ -163,6 +168,8 @@ def row_decoder(
             if len(head) < LAYOUT_ID_BYTES:
                 raise CorruptionError(f"a row value of less than 4 bytes: {value[:64].hex()}")
             if layout_id not in layouts:
+                if referring is not None and head[3:] == MARK:
+                    return referring(value)
                 raise UnknownLayoutError(f"a row of the unknown layout {layout_id}: {value[:64].hex()}")
             reader = readers[head] = _row_reader(codec_for(layouts[layout_id]), target, defaults)
         return reader(value)
@@ -261,7 +268,7 @@ def encoder(refuse_row, bytes_max):
 # ---- Compiled decoders ------------------------------------------------------------------------------------------------------------
 
 
-def _compile_decoder(shape: HeadShape, positions: Sequence[int | None]) -> Callable[[bytes], tuple[Datum, ...]]:
+def _compile_decoder(shape: HeadShape, positions: Sequence[int | None]) -> Callable[[Decode | None], Decode]:
     """Compile `decode(value)`: one struct unpack of the wanted parts of the head, a check of the tail's length, and their expressions."""
     head, start = shape.head_bytes, shape.layout_id.to_bytes(LAYOUT_ID_BYTES, "little")
     letters, names, ends, terms, wanted = [f"<{LAYOUT_ID_BYTES + shape.bitmap_bytes}s"], ["start"], list[str](), {}, set(positions)
@@ -280,18 +287,22 @@ def _compile_decoder(shape: HeadShape, positions: Sequence[int | None]) -> Calla
     plain = "".join("None, " if at is None else f"{terms[at]}, " for at in positions)
     nullable = "".join("None, " if at is None else f"None if bits & {1 << at} else {terms[at]}, " for at in positions)
     source = f"""
-def decode(value):
-    try:
-        [{", ".join(names + ends)}] = unpack(value)
-        if {f"{' <= '.join(ends)} == len(value) - {head}" if ends else f"len(value) == {head}"}:
-            if start == {start + bytes(shape.bitmap_bytes)!r}:
-                return ({plain})
-            if start[:{LAYOUT_ID_BYTES}] == {start!r}:
-                bits = from_bytes(start, "little") >> {8 * LAYOUT_ID_BYTES}
-                return ({nullable})
-        fail("layout or length")
-    except malformed as error:
-        raise corruption(value, error) from error
+def decoder(referring):
+    def decode(value):
+        try:
+            [{", ".join(names + ends)}] = unpack(value)
+            if {f"{' <= '.join(ends)} == len(value) - {head}" if ends else f"len(value) == {head}"}:
+                if start == {start + bytes(shape.bitmap_bytes)!r}:
+                    return ({plain})
+                if start[:{LAYOUT_ID_BYTES}] == {start!r}:
+                    bits = from_bytes(start, "little") >> {8 * LAYOUT_ID_BYTES}
+                    return ({nullable})
+            fail("layout or length")
+        except malformed as error:
+            if referring is None or value[3:4] != {MARK!r}:
+                raise corruption(value, error) from error
+        return referring(value)
+    return decode
 """
     scope = {
         **DECODER_SCOPE,
@@ -300,4 +311,4 @@ def decode(value):
     }
     scope |= {"malformed": (struct.error, ValueError, ArithmeticError), "corruption": functools.partial(_corruption, shape)}
     exec(source, scope)
-    return cast(Callable[[bytes], tuple[Datum, ...]], scope["decode"])
+    return cast(Callable[[Decode | None], Decode], scope["decoder"])

@@ -16,6 +16,8 @@ from dsdb.storage.encoding.row_arrow import LayoutColumn, arrow_type
 
 Matrix = npt.NDArray[np.uint8]
 LAYOUT_ID_BYTES = 4
+MARK = b"\x80"
+"""The fourth byte of a referring row (`references`)."""
 
 
 class HeadShape:

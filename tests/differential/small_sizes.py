@@ -1,6 +1,7 @@
 """Nodes whose size limits are so small that a few rows count as many.
 
 Blocks have eight rows in several pages and runs, record batches a few rows, writes of four rows are large, and semi-joins always apply.
+Values of 40 bytes are stored apart from their rows.
 Equal queries run in different ways: locally, as broadcast or hash joins, repartitioned, gathered, and with late materialisation.
 Indexes are intersected if that spares any lookup.
 
@@ -31,6 +32,7 @@ from dsdb.sql.ports.stages import TableScan
 from dsdb.storage.columnar.format import chunk
 from dsdb.storage.columnar.nearest import search
 from dsdb.storage.columnar.scans import merge
+from dsdb.storage.encoding import references
 from dsdb.store.requests import column_refresh
 from dsdb.store.store_config import StoreConfig
 from tests.storage.small_pages import SMALL_LIMITS
@@ -99,6 +101,7 @@ def small_sizes() -> Iterator[None]:
             *SMALL_LIMITS,
             (parts, "StoreConfig", _FOLDS_SOON),
             (table_change, "SMALL_ROWS_MAX", 2 * BLOCK_ROWS),
+            (references, "ROW_BYTES_MIN", 64),
             (fragment, "FIRST_QUERY_ROWS", 3),
             (fragment, "QUERY_ROWS", 12),
             (scanning, "BATCH_ROWS", 5),

@@ -30,7 +30,7 @@ for _family in pkgutil.iter_modules(families.__path__):
 RULES = 150
 """Rules of one life.  Most take one step."""
 SESSIONS = "abc"
-YOUTH = ("create_schema", "create_enum", "create_role", "create_role", "create_table", "create_table", "create_table")
+YOUTH = ("create_schema", "create_enum", "create_role", "create_role", "create_table", "create_table", "create_wide_table")
 """The first kinds of every life, so that the others find something to work on."""
 OLD_AGE = ("compare_rows", "move_by_pg_dump", "check_cluster")
 """The last ones."""

@@ -23,6 +23,8 @@ COPIES = r"""
 a> CREATE TYPE mood AS ENUM ('calm', 'open')
 a> CREATE TABLE "Order" (id serial PRIMARY KEY, m mood DEFAULT 'open', at timestamptz CHECK (at < now()))
 b> INSERT INTO "Order" (id, at) SELECT i, '2020-03-01' FROM generate_series(1, 20) AS series (i)
+a> ALTER TABLE "Order" ADD body text, ADD data bytea
+b> UPDATE "Order" SET body = repeat(md5(id::text), 150 * id), data = repeat('ab', 20 * id)::bytea
 a> SELECT lo_from_bytea(1, 'large')
 \bounds SPLIT 2
 \place 0 three
@@ -33,6 +35,8 @@ a> SELECT lo_from_bytea(1, 'large')
 \moment
 \subscribe
 b> DELETE FROM "Order" WHERE id % 2 = 0
+a> UPDATE "Order" SET m = 'calm' WHERE id < 12
+b> UPDATE "Order" SET body = body || 'x' WHERE id = 3
 \subscribed_copy
 \bounds UNSPLIT 2
 \feed_copy
@@ -40,6 +44,8 @@ b> DELETE FROM "Order" WHERE id % 2 = 0
 \increment
 \restore_moment
 \restore_cluster
+a> ALTER TABLE "Order" ADD size int GENERATED ALWAYS AS (length(body)) STORED
+\clone
 \dump parquet
 \pg_dump out ""
 \health

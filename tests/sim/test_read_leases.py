@@ -145,10 +145,10 @@ def test_a_fenced_query_that_a_schema_change_has_left_behind_runs_again() -> Non
     query, rows, may_read = "SELECT (SELECT v FROM rates WHERE id = 1), (SELECT v FROM orders WHERE id = 1)", [], trio.Event()
     get, late_tasks = RangeReads.get, []
 
-    async def late_get(self: RangeReads, keys: list[bytes]) -> dict:
+    async def late_get(self: RangeReads, *asked) -> dict:
         if trio.lowlevel.current_task() in late_tasks:
             await may_read.wait()
-        return await get(self, keys)
+        return await get(self, *asked)
 
     async def read(reader: Session) -> None:
         late_tasks.append(trio.lowlevel.current_task())

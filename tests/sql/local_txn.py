@@ -60,6 +60,7 @@ from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.keys import EVERYTHING, Span, point_span
 from dsdb.storage.timestamp import Timestamp, from_milliseconds
 from dsdb.storage.versions import View, decode_version
+from dsdb.storage.wanted_columns import WantedColumns
 
 BATCH_ROWS = 16_384
 
@@ -178,7 +179,7 @@ class LocalTransaction:
             self._read_ts = self.store.timestamp()
         return self._read_ts
 
-    async def get(self, keys: Sequence[bytes]) -> list[bytes | None]:
+    async def get(self, keys: Sequence[bytes], wanted: WantedColumns = None) -> list[bytes | None]:
         ts = await self.read_timestamp()
         self._read_spans.extend(map(point_span, keys))
         stored = mvcc.get_many(self.store.engine, keys, View(ts))
@@ -196,6 +197,7 @@ class LocalTransaction:
         wait: RowWait = RowWait.WAIT,
         timeout_s: float | None = None,
         strength: LockStrength = LockStrength.UPDATE,
+        wanted: WantedColumns = None,
     ) -> list[tuple[bool, bytes | None]]:
         locks = self.store.locks
         locked = [locks.get(key, self) is self for key in keys]
@@ -232,7 +234,7 @@ class LocalTransaction:
                 raise error("a row that was read has changed", *changed)
         self._read_ts = newer
 
-    is_full = False
+    is_full = may_detach = False
     has_flushed = has_waited_long = False
 
     async def wait_for_large(self) -> None:

@@ -48,7 +48,7 @@ async def check(cluster: Cluster, chance: random.Random, reader: Any, rows: Rows
     elif way == 1:
         spans = [Span(*sorted(chance.choices([*KEYS, SPAN.end], k=2))) for _ in range(5)]
         scans = [SpanScan(span, chance.choice((0, 1, 2, 99)), chance.random() < 0.5) for span in spans]
-        wanted = [sorted((row for row in values.items() if span.contains(row[0])), reverse=back)[:limit] for span, limit, back, _ in scans]
+        wanted = [sorted((row for row in values.items() if span.contains(row[0])), reverse=back)[:limit] for span, limit, back, *_ in scans]
         assert await reader.scan_many(scans) == wanted
     else:
         keys = chance.sample(KEYS, chance.choice((1, 6)))

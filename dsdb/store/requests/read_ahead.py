@@ -24,6 +24,7 @@ from dsdb.storage.engine.cache_misses import CacheMiss
 from dsdb.storage.errors import CorruptionError, ValueRangeError
 from dsdb.storage.keys import prefix_span
 from dsdb.storage.timestamp import Timestamp
+from dsdb.storage.wanted_columns import WantedColumns
 from dsdb.store.evaluation.evaluate import Started
 from dsdb.store.requests.cold_requests import run_read
 from dsdb.store.requests.local_reads import LocalReads
@@ -102,6 +103,8 @@ class _Reader(msgspec.Struct):
     fenced_to: Timestamp
     """Both of that reply.  If it is fenced, newer rows raise them."""
     needs_timestamp: bool = False
+    _wanted: WantedColumns = None
+    """Of the present step."""
 
     def follow(self, lookups: Lookups, first_rows: Iterable[tuple[bytes, bytes | None]]) -> ReadAhead | None:
         """Return the rows that some lookups lead to."""
@@ -109,7 +112,7 @@ class _Reader(msgspec.Struct):
         given = codec.decode(lookups.given) if lookups.given else ()
         rows = [given + (first.decode(value) if first.nulls else ()) for key, value in first_rows if value and key.startswith(first.prefix)]
         found = ReadAhead()
-        for prefix, positions, encode_key, decode, nulls, is_scan in steps:
+        for prefix, positions, encode_key, decode, nulls, is_scan, self._wanted in steps:
             columns = [map(itemgetter(at), rows) for at in positions]
             keys = [b"" if None in values else encode_key(values, prefix) for values in zip(*columns)]
             if wanted := sorted(set(filter(None, keys))):
@@ -133,8 +136,8 @@ class _Reader(msgspec.Struct):
     def _read(self, keys: list[bytes], found: ReadAhead) -> None:
         """Read ascending keys, if this store can serve them without a wait."""
         if not self.fenced_to:
-            found.values.update(zip(keys, self._local.read(keys, self.ts, self._attempt, None) or ()))
-        elif (reply := self._local.read_fenced(keys, self.ts)) is not None:
+            found.values.update(zip(keys, self._local.read(keys, self.ts, self._attempt, None, self._wanted) or ()))
+        elif (reply := self._local.read_fenced(keys, self.ts, self._wanted)) is not None:
             self.ts, self.fenced_to = reply.ts, max(self.fenced_to, reply.fenced_to)
             found.values.update(zip(keys, reply.values))
         elif (desc := next(self._local.descriptors_from(keys[0]), None)) and (count := bisect_left(keys, desc.end_key)) < len(keys):
@@ -148,8 +151,8 @@ class _Reader(msgspec.Struct):
         rows_max, size_bytes = min(ROWS_MAX, SCANNED_ROWS_MAX // len(prefixes)), 0
         for span in map(prefix_span, prefixes):
             if not self.fenced_to:
-                reply = self._local.scan(span, self.ts, self._attempt, None, rows_max, False, False)
-            elif (reply := self._local.scan_fenced(span, self.ts, rows_max, False, False)) is not None:
+                reply = self._local.scan(span, self.ts, self._attempt, None, rows_max, False, False, self._wanted)
+            elif (reply := self._local.scan_fenced(span, self.ts, rows_max, False, False, self._wanted)) is not None:
                 self.ts, self.fenced_to = reply.ts, max(self.fenced_to, reply.fenced_to)
             else:
                 self.needs_timestamp |= self._local.serves(span.start, span.end)

@@ -54,6 +54,7 @@ from dsdb.ranges import CachedRange, Router
 from dsdb.scheduler import turn
 from dsdb.sql.ports.transactions import DeadlockError, RowLockedError
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
+from dsdb.storage.wanted_columns import NO_LARGE_VALUES, WantedColumns
 from dsdb.timeline import Purpose, spending
 from dsdb.txn.range_reads import LocalRanges
 from dsdb.txn.sender import CUTS_MAX, Groups, Sender, run_all
@@ -263,13 +264,13 @@ class TxnLocks(msgspec.Struct, eq=False):
         return bool(self._noted) or self.has_laid
 
     def read_free(
-        self, local: LocalRanges, keys: Sequence[bytes], ts: Timestamp, mode: LockMode, savepoint: int
+        self, local: LocalRanges, keys: Sequence[bytes], ts: Timestamp, mode: LockMode, savepoint: int, wanted: WantedColumns
     ) -> list[bytes | None] | None:
         """Lock and read keys (ascending) at this node's own store, if nothing is in their way.  None: they need `read`."""
         if self._unlocking or len(self._noted) + len(keys) > PASSED_KEYS_MAX:
             return None
         start_ts = self.start_ts or ts
-        if (values := local.lock(keys, ts, self.attempt, start_ts, mode, savepoint)) is not None:
+        if (values := local.lock(keys, ts, self.attempt, start_ts, mode, savepoint, wanted)) is not None:
             self.start_ts = start_ts
             self._note(keys, mode, savepoint)
         return values
@@ -284,6 +285,7 @@ class TxnLocks(msgspec.Struct, eq=False):
         savepoint: int = 0,
         may_borrow: bool = False,
         earlier: Sequence[bytes] | None = None,
+        wanted: WantedColumns = NO_LARGE_VALUES,
     ) -> LockedReadReply | NewerReply:
         """Lock and read the first keys (ascending) at `ts`, or at a fresh timestamp if None.
 
@@ -294,9 +296,9 @@ class TxnLocks(msgspec.Struct, eq=False):
             await turn()  # this node's own store answers without a wait
         if ts is not None and len(keys) > 1 and not self._is_contended and len(groups := self._groups_of_round(keys)) > 1:
             await self._before_locking(ts)
-            if (reply := await self._lock_free(groups, ts, wait, mode, savepoint)).values:
+            if (reply := await self._lock_free(groups, ts, wait, mode, savepoint, wanted)).values:
                 return reply
-        return (await self._lock_first(keys, ts, wait, timeout_s, mode, savepoint, (), (), may_borrow, earlier))[1]
+        return (await self._lock_first(keys, ts, wait, timeout_s, mode, savepoint, (), (), may_borrow, earlier, wanted))[1]
 
     def _groups_of_round(self, keys: Sequence[bytes]) -> Groups[bytes]:
         """Return the first keys by range, as far as one round may ask for them; none if this node serves them all.
@@ -312,14 +314,16 @@ class TxnLocks(msgspec.Struct, eq=False):
         groups[1:] = takewhile(lambda group: not any(map(group[0].desc.span.contains, noted)), groups[1:])
         return [] if all(self._sender.is_led_locally(entry) for entry, _ in groups) else groups
 
-    async def _lock_free(self, groups: Groups[bytes], ts: Timestamp, wait: LockWait, mode: LockMode, savepoint: int) -> LockedReadReply:
+    async def _lock_free(
+        self, groups: Groups[bytes], ts: Timestamp, wait: LockWait, mode: LockMode, savepoint: int, wanted: WantedColumns
+    ) -> LockedReadReply:
         """Lock and read keys in several ranges at once, without a wait for other holders.  Return the first keys that this has read."""
         assert self.start_ts is not None
         wait = wait if wait is LockWait.SKIP else LockWait.NOWAIT
         asks = []
         for entry, group in groups:
             request = LockedReadRequest(
-                entry.desc.range_id, group, ts, self.attempt, self.start_ts, wait, True, WAIT_S, True, mode, savepoint
+                entry.desc.range_id, group, ts, self.attempt, self.start_ts, wait, True, WAIT_S, True, mode, savepoint, wanted=wanted
             )
             if not self._note_range(entry, group, mode, savepoint):
                 request = replace(request, is_noted=False)
@@ -392,6 +396,7 @@ class TxnLocks(msgspec.Struct, eq=False):
         further: Sequence[bytes] = (),
         may_borrow: bool = False,
         earlier: Sequence[bytes] | None = None,
+        wanted: WantedColumns = NO_LARGE_VALUES,
         *,
         is_reading: bool = True,
     ) -> tuple[int, LockedReadReply | NewerReply]:
@@ -424,6 +429,7 @@ class TxnLocks(msgspec.Struct, eq=False):
                 earlier=None if earlier is None else self._at_node_of(entry, earlier),
                 is_noted=self._note_range(entry, group, mode, savepoint),
                 fails_if_newer=ts is not None and ts == self.final_ts and mode is not _KEY_SHARE and is_reading,
+                wanted=wanted,
             )
             try:
                 reply = await self._ask(entry, request, timeout_s)

@@ -13,6 +13,7 @@ Invariants:
 
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import filterfalse, repeat
+from operator import itemgetter
 from typing import NoReturn
 
 import msgspec
@@ -21,8 +22,10 @@ from dsdb.kv.errors import KvError
 from dsdb.kv.requests import NODE_COMMIT_ITEMS_MAX, guessed_scan
 from dsdb.sql.ports.guessing import GuessFailedError, GuessOutcome, GuessRecord
 from dsdb.sql.ports.transactions import AmbiguousCommitError, LockStrength, RowLockedError, RowWait, TransactionRetryError
+from dsdb.storage.encoding.references import MARK, mark_of_row
 from dsdb.storage.encoding.row_codec import RowLayout
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
+from dsdb.storage.wanted_columns import NO_LARGE_VALUES, WantedColumns
 from dsdb.txn.block_writer import BlockWriter
 from dsdb.txn.buffer import Mark, WriteBuffer
 from dsdb.txn.isolation.checks import Check, Checks
@@ -96,9 +99,14 @@ class OptimisticTransaction(KvTransaction, eq=False, kw_only=True):
                 self._sample.note_read(asked)
         return list(map(found.__getitem__, keys))
 
-    async def get(self, keys: Sequence[bytes], mark: Mark | None = None, *, is_recorded: bool = True) -> list[bytes | None]:
+    async def get(
+        self, keys: Sequence[bytes], wanted: WantedColumns = None, mark: Mark | None = None, *, is_recorded: bool = True
+    ) -> list[bytes | None]:
         """Read values by key."""
-        return self._guess(keys, mark) if self._will_guess(keys) else await super().get(keys, mark, is_recorded=is_recorded)
+        if not self._will_guess(keys):
+            return await super().get(keys, wanted, mark, is_recorded=is_recorded)
+        values = self._guess(keys, mark)
+        return await self._expanded(keys, values, wanted) if MARK in map(mark_of_row, filter(None, values)) else values
 
     async def exist(self, keys: Sequence[bytes]) -> list[bool]:
         """Tell which keys have rows."""
@@ -113,22 +121,31 @@ class OptimisticTransaction(KvTransaction, eq=False, kw_only=True):
         wait: RowWait = RowWait.WAIT,
         timeout_s: float | None = None,
         strength: LockStrength = LockStrength.UPDATE,
+        wanted: WantedColumns = None,
     ) -> list[tuple[bool, bytes | None]]:
         """Read keys, and note their locks for the commit."""
         if wait is RowWait.SKIP:
             self.stop_guessing()  # it expects to meet locks
         if not self._will_guess(keys):
-            return await super().get_locked(keys, wait=wait, timeout_s=timeout_s, strength=strength)
+            return await super().get_locked(keys, wait=wait, timeout_s=timeout_s, strength=strength, wanted=wanted)
         locks, is_constraint = self._guesses.locks, self._weak is not None and self._snapshot is not self._weak.statement
         for key in keys:
             locks[key] = max(strength, locks.get(key, strength))
-        return list(zip(repeat(True), self._guess(keys, only_existence=is_constraint and strength is LockStrength.KEY_SHARE)))
+        values = self._guess(keys, only_existence=is_constraint and strength is LockStrength.KEY_SHARE)
+        if MARK in map(mark_of_row, filter(None, values)):
+            values = await self._expanded(keys, values, wanted)
+        return list(zip(repeat(True), values))
 
     async def scan_many(self, scans: Sequence[ScanAsked], mark: Mark | None = None) -> list[list[tuple[bytes, bytes]]]:
         """Read spans, each with a limit and a direction."""
         if not self._will_guess([scan[0].start for scan in scans]):
             return await super().scan_many(scans, mark)
-        return [self._guess_scan(Cursor(self._buffer.overlay(scan[:1], mark), *scan)) for scan in scans]
+        found = []
+        for scan in scans:
+            found.append(self._guess_scan(cursor := Cursor(self._buffer.overlay(scan[:1], mark), *scan)))
+            if MARK in map(mark_of_row, map(itemgetter(1), cursor.rows)):
+                await self._expand_rows(cursor)
+        return found
 
     def _guess_scan(self, cursor: Cursor) -> list[tuple[bytes, bytes]]:
         if cursor.limit == 0 or cursor.span.is_empty:
@@ -248,8 +265,10 @@ class OptimisticTransaction(KvTransaction, eq=False, kw_only=True):
 
     async def _are_right(self, guesses: Guesses) -> bool:
         for strength in sorted(set(guesses.locks.values()), reverse=True):
-            await self.get_locked([key for key, each in guesses.locks.items() if each is strength], wait=RowWait.NOWAIT, strength=strength)
-        if await self.get(list(guesses.values)) != list(guesses.values.values()) or not all(await self.exist(list(guesses.present))):
+            keys = [key for key, each in guesses.locks.items() if each is strength]
+            await self.get_locked(keys, wait=RowWait.NOWAIT, strength=strength, wanted=NO_LARGE_VALUES)
+        stored = await self.get(list(guesses.values), NO_LARGE_VALUES)
+        if stored != list(guesses.values.values()) or not all(await self.exist(list(guesses.present))):
             return False
-        found = await self.scan_many([(scan.span, scan.rows + 1, False, scan.only_keys) for scan in guesses.scans])
+        found = await self.scan_many([(scan.span, scan.rows + 1, False, scan.only_keys, NO_LARGE_VALUES) for scan in guesses.scans])
         return all(guessed_scan(scan.span, rows, scan.only_keys) == scan for scan, rows in zip(guesses.scans, found))

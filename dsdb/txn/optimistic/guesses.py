@@ -2,6 +2,7 @@
 
 Invariants:
 - Correctness never depends on a source.  A wrong guess only costs another attempt.
+- A guess is a row as it is stored, with references in place of its large values.
 - A guess is never changed or removed, not even by a rollback to a savepoint.
 """
 
@@ -15,7 +16,8 @@ from dsdb.env.pending import Pending
 from dsdb.kv.ids import AttemptId, StoreId
 from dsdb.kv.requests import GuessedScan, Reply, ScanReply, Write
 from dsdb.sql.ports.transactions import LockStrength
-from dsdb.storage.keys import Span
+from dsdb.storage.encoding.references import MARK, stored_form
+from dsdb.storage.keys import TABLE_PREFIX, Span
 from dsdb.storage.timestamp import Timestamp
 
 RECENT_COMMITS, RECENT_KEYS = 64, 512
@@ -73,7 +75,10 @@ class RecentWrites:
                 self._old, self._young = self._young, {}
             ts, writes = self.commits.popleft()
             for write in writes:
-                self._young[write.key] = ts, write.value
+                value = write.value
+                if value and value[3:4] == MARK and write.key >= TABLE_PREFIX:
+                    value = stored_form(value)
+                self._young[write.key] = ts, value
         values = {}
         for key in keys:
             if (stored := replicas.newest(key)) is None:

@@ -214,6 +214,9 @@ class BaseSource:
     virtual: Mapping[str, int] = {}
     """The engine names that the statement has for the values of virtual columns, and the positions of these."""
 
+    carried: frozenset[int] = frozenset()
+    """Of the table that a write changes: positions of the columns that may have placeholders in place of large values."""
+
     has_unique_key = True
     """Whether the primary key of `table` identifies its rows."""
 

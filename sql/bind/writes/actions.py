@@ -4,6 +4,7 @@ Invariants:
 - Stored expressions are bound with the statement, so an invalid one fails before any row is written.
 """
 
+import dataclasses
 from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Any
@@ -34,8 +35,8 @@ from dsdb.sql.catalog.search_path import schema_name
 from dsdb.sql.catalog.stored.domain_defaults import with_domain_defaults
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.errors import InsufficientPrivilegeError, SqlError
-from dsdb.sql.ir.relational import Modify, Output, Query, Select, ValuesList
-from dsdb.sql.ir.rewriting import column_names, with_columns, with_scalars_rewritten
+from dsdb.sql.ir.relational import Modify, Output, Query, Select, TableInput, ValuesList
+from dsdb.sql.ir.rewriting import Tree, column_names, with_columns, with_scalars_rewritten
 from dsdb.sql.ir.scalars import Comparator, Parameter, Scalar, call_by_key, case_of, column, constant
 from dsdb.sql.parse.dialect.nodes import ROW_VERSIONS
 from dsdb.sql.parse.trees import find_all
@@ -43,6 +44,7 @@ from dsdb.sql.types.builtin.numeric import with_nan
 from dsdb.sql.types.sql_type import BIGINT, TEXT
 
 with deferrable_imports():
+    from dsdb.sql.bind.writes.carried_columns import carried_columns
     from dsdb.sql.bind.writes.rules import with_rules
 
 _NO_COLUMNS = QueryScope((), ())
@@ -92,7 +94,7 @@ class WriteBinder:
 
     def used_names(self) -> set[str]:
         """Return the engine names of the columns that RETURNING and the scalars so far use."""
-        return column_names([*self.scalars, *(value for _, value in self.outputs)]) | self._read_versions
+        return column_names([*self.scalars, *[value for _, value in self.outputs]]) | self._read_versions
 
     # ---- Values ----
 
@@ -197,6 +199,9 @@ class WriteBinder:
         )
         if self.table.rules and not self.state.is_definition:
             write = with_rules(write, self.binder)
+        if (command != INSERT or positions) and not self.table.is_view and self.target.rows.detachable:
+            self.relation.source.carried = carried_columns(write, self._read_names(None if command == INSERT else source))
+            write = msgspec.structs.replace(write, carried=self.relation.source.carried)
         outputs = tuple([Output(column.engine_name, value) for column, value in self.outputs])
         modify = Modify(write, source, tuple(self.scalars), (*names, *others, *self._versions))
         modify, outputs = in_sequence_order(modify, outputs, self.binder.names)
@@ -204,6 +209,19 @@ class WriteBinder:
         if self.relation.computed:
             tree = with_scalars_rewritten(tree, self.relation.expanded)
         return BoundQuery(tree=tree, columns=tuple([column for column, _ in self.outputs]))
+
+    def _read_names(self, source: Query | ValuesList | None) -> set[str]:
+        """Return the engine names that any expression of the statement reads.  source: gives the old rows; None for an INSERT."""
+        own = self.relation.source
+        trees: list[Tree] = [scalar for each in self.state.sources if each is not own for scalar in each.scalars()]
+        trees += filter(None, (own.policy, *own.filters))
+        if source is not None:
+            assert isinstance(source, Select), source
+            further = source.outputs[len(own.columns) :]
+            if further or source.joins or source.where or not isinstance(source.first, TableInput):
+                trees.append(dataclasses.replace(source, outputs=further))
+        used = self.used_names() | column_names(trees)
+        return used | column_names([value for name, value in self.relation.computed.items() if name in used])
 
 
 # ---- OLD and NEW in RETURNING ----

@@ -134,6 +134,8 @@ class Write(msgspec.Struct, frozen=True, kw_only=True):
     """Whether its source has such uses too."""
     row_outputs: tuple[int, ...] = ()
     """The scalars of RETURNING with such uses.  Their values are the last columns of `Modify`."""
+    carried: frozenset[int] = frozenset()
+    """Positions of the columns whose old values it does not need (`carried_columns`)."""
 
     @property
     def table(self) -> TableDescriptor:

@@ -29,7 +29,7 @@ from dsdb.sql.errors import DuplicateAliasError, FeatureNotSupportedError, SqlSy
 from dsdb.sql.functions.casts import CastContext
 from dsdb.sql.functions.sessions.effects import CURSOR_KEY
 from dsdb.sql.ir.properties import has_effects
-from dsdb.sql.ir.relational import Output, Quantified, Select, SubQuery, filler
+from dsdb.sql.ir.relational import Output, Quantified, Select, SubQuery, TableInput, filler
 from dsdb.sql.ir.rewriting import Tree, column_names, has_query, rewritten
 from dsdb.sql.ir.scalars import (
     And,
@@ -89,7 +89,10 @@ def _joins(first: exp.Expr) -> list[exp.Join]:
 
 def _conditions_of(write: WriteBinder, item: FromItem) -> list[Tree]:
     """Return all bound parts of a FROM that may name columns of the written table."""
-    return [Select((), item.tree, item.joins, is_star=True), *write.relation.source.filters]
+    filters = write.relation.source.filters
+    return (
+        [*filters] if isinstance(item.tree, TableInput) and not item.joins else [Select((), item.tree, item.joins, is_star=True), *filters]
+    )
 
 
 def _lift_queries(write: WriteBinder) -> list[Output]:
@@ -114,7 +117,7 @@ def _lift_queries(write: WriteBinder) -> list[Output]:
 def _source(write: WriteBinder, item: FromItem, conditions: Sequence[Scalar], more: Sequence[Output]) -> tuple[Select, Sequence[str]]:
     """Return the query of the old rows with the other columns that the write uses and some more outputs, and the names after the row."""
     own, used = write.relation.source, write.used_names() - write.relation.computed.keys()
-    known = {each.engine_name: each for each in (*item.visible, *(each for relation in item.relations for each in relation.columns))}
+    known = {each.engine_name: each for each in (*item.visible, *[each for relation in item.relations for each in relation.columns])}
     others = [each for name, each in known.items() if name in used and name not in own.positions]
     columns = [column(each.engine_name, each.type, nullable=True) for each in (*own.columns, *others)]
     select = Select((*[Output(each.name, each) for each in columns], *more), item.tree, item.joins, where=conjunction(conditions))

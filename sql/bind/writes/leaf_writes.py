@@ -56,6 +56,7 @@ def bind_leaf_write(write: Write, tree: PartitionTree, leaf: TableDescriptor, bi
         triggers=bind_triggers(leaf, binder, commands, assigned, only_rows=True),
         partitions=None,
         bounds=None,
+        carried=frozenset([own[at] for at in write.carried if at in own]),
     )
 
 

@@ -56,6 +56,7 @@ from dsdb.sql.parse.trees import find
 from dsdb.sql.table.exclusion.entries import ExclusionEntries
 from dsdb.sql.table.index_table import is_inverted
 from dsdb.sql.table.inverted_entries import InvertedEntries
+from dsdb.sql.table.placeholders import is_placeholder
 from dsdb.sql.table.references import references_of
 from dsdb.sql.table.table_rows import Row, TableRows, rows_of
 from dsdb.sql.table.writer import IndexEntries, RowFunction, TableWriter
@@ -107,7 +108,7 @@ class WriteTarget:
         self.relation = _relation(table, (database, schema))
         self.scope = QueryScope((self.relation,), self.relation.columns)
         self.stored_scope = self.scope
-        if any(column.hidden for column in table.columns):
+        if True in [column.hidden for column in table.columns]:
             whole = _relation(table, (database, schema), unhide=True)
             self.stored_scope = QueryScope((whole,), whole.columns)
         self.columns: Mapping[str, int] = {column.engine_name: column.ordinal for column in self.relation.columns}
@@ -266,7 +267,7 @@ class RowConstraints:
             if (test := bind_test(column.type, binder)) is not None
         ]
         self._domains = tuple([rule.compiled for rule in domains])
-        self._table = table
+        self._table, self._positions = table, target.columns
         self._shown = _readable(table, binder)
         becoming = {check.not_null for check in table.checks}
         required = [at for at, column in enumerate(table.columns) if not column.nullable or column.column_id in becoming]
@@ -289,8 +290,19 @@ class RowConstraints:
         """The expressions of the stored generated columns, by position."""
 
     def with_generated(self, positions: Iterable[int]) -> frozenset[int]:
-        """Return the positions of columns that a statement sets, with those of the generated columns."""
-        return frozenset([*positions, *self.generators])
+        """Return the positions of columns that an update sets, with those of the generated columns that it must compute."""
+        assigned, table = frozenset(positions), self._table
+        # A trigger may change any column, and a schema change may not have reached the row.
+        if not self.generators or table.triggers or table.pending:
+            return assigned.union(self.generators)
+        return assigned.union([at for at, rule in self.generators.items() if table.columns[at].hidden or assigned & self._read_by([rule])])
+
+    def inputs(self, changed: Container[int]) -> set[int]:
+        """Return the positions of the columns that the checks read, and the generated ones among some changed columns."""
+        return self._read_by([*self.conditions, *[rule for at, rule in self.generators.items() if at in changed]])
+
+    def _read_by(self, rules: Sequence[CompiledExpression]) -> set[int]:
+        return {self._positions[name] for name in column_names([rule.bound for rule in rules]) if name in self._positions}
 
     def emit(self, source: Source, changeable: Container[int]) -> None:
         """Write the statements that check the variable `row`, with `parameters`.  They raise NotNullViolationError, CheckViolationError.
@@ -325,14 +337,17 @@ class RowConstraints:
         if not self._shown:
             return None
         columns = self._table.columns
-        texts = [
-            "virtual" if columns[at].is_virtual else "null" if row[at] is None else format_text(row[at], columns[at].type)
-            for at in self._shown
-        ]
+        texts = [_spelled_value(row[at], columns[at]) for at in self._shown]
         shown = ", ".join([text if len(text) <= SHOWN_CHARS_MAX else f"{text[:SHOWN_CHARS_MAX]}..." for text in texts])
         if len(self._shown) == sum(not column.hidden for column in columns):
             return f"Failing row contains ({shown})."
         return f"Failing row contains ({', '.join([columns[at].name for at in self._shown])}) = ({shown})."
+
+
+def _spelled_value(value: Datum, column: ColumnDescriptor) -> str:
+    if column.is_virtual:
+        return "virtual"
+    return "null" if value is None else "..." if is_placeholder(value) else format_text(value, column.type)
 
 
 def _readable(table: TableDescriptor, binder: TableBinder) -> list[int]:

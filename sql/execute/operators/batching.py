@@ -25,6 +25,7 @@ import msgspec
 from dsdb.sql.execute.operators.run import Run
 from dsdb.sql.ports.transactions import SpanScan
 from dsdb.sql.table.table_rows import Row
+from dsdb.storage.wanted_columns import WantedColumns
 
 RUNS_MAX = 64
 """Runs that are in lockstep."""
@@ -55,8 +56,13 @@ def suspend(message: object) -> Generator[object, Any, Any]:
     return (yield message)
 
 
-def _get(keys: Sequence[bytes], run: Run) -> Awaitable[Sequence[Any]]:
-    return run.reader.get(keys)
+class _Get(msgspec.Struct, frozen=True):
+    """An `Answer`.  Reads that want the same columns have equal ones, and so share a request."""
+
+    wanted: WantedColumns
+
+    def __call__(self, keys: Sequence[bytes], run: Run) -> Awaitable[Sequence[Any]]:
+        return run.reader.get(keys, self.wanted)
 
 
 def _scan(scans: Sequence[SpanScan], run: Run) -> Awaitable[Sequence[Any]]:
@@ -77,9 +83,9 @@ class Lockstep:
         return Run(run.execution, run.values, self, run.meter, run.shared, run.ctes, run.local)
 
     @types.coroutine
-    def get(self, keys: Sequence[bytes]) -> Generator[object, Any, Any]:
+    def get(self, keys: Sequence[bytes], wanted: WantedColumns = None) -> Generator[object, Any, Any]:
         """See `Reader`."""
-        return (yield _Request(self, _get, keys))
+        return (yield _Request(self, _Get(wanted), keys))
 
     @types.coroutine
     def scan_many(self, scans: Sequence[SpanScan]) -> Generator[object, Any, Any]:

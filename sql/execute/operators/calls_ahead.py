@@ -12,6 +12,7 @@ Invariants:
 
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import nullcontext
+from functools import partial
 from itertools import repeat
 from typing import Any
 
@@ -32,6 +33,7 @@ from dsdb.sql.session.locks.tables import TableChangedError
 from dsdb.sql.session.state.attempt import Nesting, OutOfStepError
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.table.table_rows import Row
+from dsdb.storage.wanted_columns import WantedColumns
 
 STEPS_PER_CALL_MAX = 32
 """Statements and turns of loops for each call of a batch.  A function that polls a table must get to a new snapshot."""
@@ -128,8 +130,8 @@ class _CallReader:
         self._session, self._nesting, self._lockstep = session, nesting, lockstep
         self._outer = nesting.depth, nesting.atomic, nesting.innermost, session.inputs, session.next_runs, session.caller.reader
 
-    def get(self, keys: Sequence[bytes]) -> Awaitable[Any]:
-        return self._read(self._lockstep.get, keys)
+    def get(self, keys: Sequence[bytes], wanted: WantedColumns = None) -> Awaitable[Any]:
+        return self._read(partial(self._lockstep.get, wanted=wanted), keys)
 
     def scan_many(self, scans: Sequence[SpanScan]) -> Awaitable[Any]:
         return self._read(self._lockstep.scan_many, scans)

@@ -32,6 +32,7 @@ from dsdb.sql.resources.worker_thread import BYTES_MAX, run_in_thread
 from dsdb.sql.table.table_rows import Row, picker
 from dsdb.storage.datum import Datum
 from dsdb.storage.python_source import Source
+from dsdb.storage.wanted_columns import WantedColumns
 
 MATCHES_MIN = 128
 """If few rows are wanted, a row with this many matches is joined on its own, so that its inner plan can stop early."""
@@ -122,11 +123,11 @@ class _Lookup:
         return wanted
 
     async def _by_keys(self, rows: Sequence[Row], keys: Sequence[bytes | None], run: Run) -> list[Any]:
-        reader, stored = self._reader, await _values_at(keys, run)
+        reader, stored = self._reader, await _values_at(keys, self._reader.wanted, run)
         reader.counter.note(run.execution, len(keys) - keys.count(None), len(stored) - stored.count(None))
         if reader.looks_up:
             row_keys = iter(reader.row_keys(filter(None, stored), run.values))
-            stored = await _values_at([entry and next(row_keys) for entry in stored], run)
+            stored = await _values_at([entry and next(row_keys) for entry in stored], reader.wanted, run)
         if sum(map(len, filter(None, stored))) > BYTES_MAX:
             note_large(list(filter(None, stored)), run)
         return [*zip(rows, stored)]
@@ -153,17 +154,17 @@ class _Lookup:
         stored: list[Any] = [*map(reader.stored_of, entries)]
         if reader.looks_up and entries:
             run.meter.spend(int((len(entries) - 1) * LOOKUP_COST))
-            stored = await run.reader.get(reader.keys_of_rows(entries, run))
+            stored = await run.reader.get(reader.keys_of_rows(entries, run), reader.wanted)
         if sum(map(len, filter(None, stored))) > BYTES_MAX:
             note_large(list(filter(None, stored)), run)
         values = iter(stored)
         return [(row, pair and next(values)) for row, pairs in joined for pair in pairs or (None,)]
 
 
-async def _values_at(keys: Sequence[bytes | None], run: Run) -> list[bytes | None]:
+async def _values_at(keys: Sequence[bytes | None], wanted: WantedColumns, run: Run) -> list[bytes | None]:
     """Read each distinct key once.  A key that is None has no value."""
     distinct = [*dict.fromkeys(filter(None, keys))]
-    values = await run.reader.get(distinct) if distinct else []
+    values = await run.reader.get(distinct, wanted) if distinct else []
     found: Any = zip(distinct, values)
     return values if len(values) == len(keys) else [*map(dict(found).get, keys)]
 

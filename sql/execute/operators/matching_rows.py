@@ -16,6 +16,7 @@ from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.transactions import ConcurrentUpdateError, Isolation, LockStrength, RowLockedError, RowWait
 from dsdb.sql.session.context.execution import Execution
 from dsdb.storage.datum import Datum
+from dsdb.storage.wanted_columns import NO_LARGE_VALUES, WantedColumns
 
 Match: TypeAlias = Callable[[dict[bytes, bytes]], Awaitable[dict[bytes, bytes]]] | None
 """Takes stored rows by their keys, and returns those that satisfy the conditions, in the same order; None without conditions."""
@@ -23,23 +24,23 @@ _value_of = itemgetter(1)
 
 
 async def lock_matching(
-    execution: Execution, keys: Sequence[bytes], match: Match, strength: LockStrength, wait: RowWait = RowWait.WAIT
+    execution: Execution, keys: Sequence[bytes], wanted: WantedColumns, match: Match, strength: LockStrength, wait: RowWait = RowWait.WAIT
 ) -> dict[bytes, bytes]:
     """Lock the matching rows among some keys, and return them.  Raises PortError, and what `match` raises."""
     ahead, strength_ahead = execution.locked_ahead
     txn = execution.txn
     if ahead and strength_ahead >= strength and ahead.issuperset(keys):
-        return await _matching(present(keys, await txn.get(keys)), match)
+        return await _matching(present(keys, await txn.get(keys, wanted)), match)
     # Without a snapshot and conditions, any row at the key matches.  So the wait for a hot row needs no further requests.
     is_certain = match is None and wait is RowWait.WAIT and len(keys) == 1 and txn.read_ts is None
     first_wait = RowWait.IF_PRESENT if is_certain and txn.isolation is Isolation.READ_COMMITTED else RowWait.NOWAIT
     mark = txn.savepoint()
     try:
         try:
-            locked = await execution.lock(keys, first_wait, strength)
+            locked = await execution.lock(keys, first_wait, strength, wanted)
         except (RowLockedError, ConcurrentUpdateError):
             await txn.unlock(keys, mark)
-            return await _wait_for_matching(execution, keys, match, strength, wait)
+            return await _wait_for_matching(execution, keys, wanted, match, strength, wait)
         matching = present(keys, map(_value_of, locked))
         if match is not None:
             matching = await match(matching)
@@ -52,15 +53,15 @@ async def lock_matching(
 
 
 async def _wait_for_matching(
-    execution: Execution, keys: Sequence[bytes], match: Match, strength: LockStrength, wait: RowWait
+    execution: Execution, keys: Sequence[bytes], wanted: WantedColumns, match: Match, strength: LockStrength, wait: RowWait
 ) -> dict[bytes, bytes]:
     txn = execution.txn
     # If the statement has no timestamp yet, it takes one with the lock.  An earlier one would cost a request while others wait.
     with txn.nested_statement() if txn.read_ts is None else nullcontext(), txn.unrecorded():
-        stored = await txn.get(keys)
-    wanted = list(await _matching(present(keys, stored), match))
+        stored = await txn.get(keys, wanted)
+    chosen = list(await _matching(present(keys, stored), match))
     # SKIP LOCKED gives no value for rows that others have locked.
-    return await _matching(present(wanted, map(_value_of, await execution.lock(wanted, wait, strength))), match) if wanted else {}
+    return await _matching(present(chosen, map(_value_of, await execution.lock(chosen, wait, strength, wanted))), match) if chosen else {}
 
 
 async def lock_ahead(
@@ -79,7 +80,7 @@ async def lock_ahead(
             keys += keys_of(parameters)
     strength = execution.write_strength(deletes=deletes)
     if execution.is_weak and not inserts:
-        keys = list(await lock_matching(execution, keys, None, strength))
+        keys = list(await lock_matching(execution, keys, NO_LARGE_VALUES, None, strength))
     else:
         await execution.lock(keys, strength=strength)
     execution.locked_ahead = frozenset(keys), strength

@@ -27,6 +27,7 @@ from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.key_codec import KeyCodec
 from dsdb.storage.encoding.lookups import Chain, KeyPart, Lookups, Step, given_codec
 from dsdb.storage.errors import ValueRangeError
+from dsdb.storage.wanted_columns import WantedColumns
 
 SPAN_ROWS_MAX = 24
 """An inner scan is read ahead if its span is expected to have at most this many rows."""
@@ -101,6 +102,8 @@ class _LookupPlan:
         self._first, self._joins = first, joins
         self._steps: list[tuple[TableRows, Sequence[_Source]]] = []
         """The index that each step reads, and the sources of its key."""
+        self._wanted: dict[int, WantedColumns] = {}
+        """By the number of the step."""
         self._columns: dict[str, _Column] = {}
         """By their engine names."""
 
@@ -127,7 +130,9 @@ class _LookupPlan:
             parts = tuple([KeyPart(places.index(source), column.kind, column.descending) for source, column in key])
             needed = tuple([rows.layout.columns[position] for step, position in columns if step == number])
             is_scan = len(parts) < len(rows.key_codec.columns)
-            steps.append(Step(rows.prefix, parts, (rows.layout, *rows.table.layouts) if needed else (), needed, is_scan))
+            steps.append(
+                Step(rows.prefix, parts, (rows.layout, *rows.table.layouts) if needed else (), needed, is_scan, self._wanted.get(number))
+            )
         kinds = tuple(given.values())
         return msgspec.msgpack.encode(Chain(kinds, tuple(steps))), given_codec(kinds), list(given)
 
@@ -153,6 +158,7 @@ class _LookupPlan:
             if not _has_plain_keys(rows := rows_of(scan.table)):
                 return
             self._steps.append((rows, [_Column(len(self._steps) - 1, position) for position in scan.index.row_key]))
+        self._wanted[len(self._steps) - 1] = self._steps[-1][0].wanted_ids(scan.wanted - scan.carried)
         self._columns |= {name: _Column(len(self._steps) - 1, position) for position, name in enumerate(scan.columns)}
 
     def _source_of(self, value: Evaluator, arguments: Arguments | None) -> _Source | None:

@@ -43,6 +43,7 @@ from dsdb.sql.table.table_rows import Row, picker, rows_of
 from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.python_source import Source
+from dsdb.storage.wanted_columns import NO_LARGE_VALUES
 
 with deferrable_imports():
     from dsdb.sql.execute.operators.inverted_search import InvertedSearch
@@ -122,7 +123,7 @@ def _write_keys(reader: ScanReader, pipeline: Pipeline, flow: Flow) -> None:
 
     with source.block(f"if {(keys := source.assign(_located(reader, own, source), 'keys'))}"):
         if reader.scan.lock is None:
-            stored = source.assign(f"[*filter(None, await run.reader.get({keys}))]", "stored")
+            stored = source.assign(f"[*filter(None, await run.reader.get({keys}, {own}.wanted))]", "stored")
             source.line(f"{own}.counter.note(run.execution, 1, len({stored}))")
         else:
             stored = source.assign(f"await {source.bind(_LockingScan(reader, pipeline.compile).stored, 'lock')}({keys}, run)", "stored")
@@ -177,9 +178,12 @@ class ScanReader:
         """The codec of the rows or entries in the spans."""
         self._rows, self.counter = rows_of(scan.table), _counter_of(scan)
         self.looks_up = scan.index is not None and not scan.is_covering and not only_counts
-        codec, wanted = self._entries if scan.is_covering else self._rows, () if only_counts else scan.wanted
+        codec, wanted = self._entries if scan.is_covering else self._rows, frozenset[int]() if only_counts else scan.wanted
         of_key = None if self.looks_up or access.is_point or scan.search is not None else codec.key_decoder(wanted)
-        self.decode: Callable[[bytes], Row] = of_key or codec.decoder(wanted)
+        # Only the rows that a write locks by their keys certainly stay tuples.
+        carried = codec.in_arrow(scan.carried) if scan.carried and not scan.is_for_write else scan.carried
+        self.wanted = codec.wanted_ids(wanted - carried)
+        self.decode: Callable[[bytes], Row] = of_key or codec.decoder(wanted, carried)
         self.stored_of: Callable[[tuple[bytes, bytes]], bytes] = _value_of if of_key is None else _key_of
         """Picks the argument of `decode` from a key and its value."""
         self._key_bytes = self._bytes_of_row_key() if self.looks_up else 0
@@ -281,7 +285,7 @@ class ScanReader:
 
     async def read(self, spans: Sequence[Span], limit: int, run: Run, only_keys: bool = False) -> Sequence[Pairs]:
         """Read the first rows or entries of each span."""
-        how = limit, self.scan.is_backwards, only_keys or self.stored_of is _key_of or self._key_bytes > 0
+        how = limit, self.scan.is_backwards, only_keys or self.stored_of is _key_of or self._key_bytes > 0, self.wanted
         found = await run.reader.scan_many([*map(_span_scan, map(add, zip(spans), repeat(how)))])
         count = sum(map(len, found))
         if self._count_read is not None:
@@ -354,7 +358,7 @@ class ScanReader:
                 keys, found, count = list(map(table.key_with_columns, found[:count])), found[count:], 4 * count
                 if run.meter.spend(int(len(keys) * LOOKUP_COST)):
                     await run.pause()
-                stored = list(filter(None, await run.reader.get(keys)))
+                stored = list(filter(None, await run.reader.get(keys, self.wanted)))
                 self.counter.note(run.execution, 0, len(stored))
                 wanted = await consume(stored)
         return wanted
@@ -362,14 +366,15 @@ class ScanReader:
     async def _skipped_values(self, run: Run) -> list[Datum]:
         """Return the distinct values of the skipped column, among the keys that begin with the values of the columns before it."""
         access, entries, values = self.scan.access, self._entries, []
+        how, decode = (1, self.scan.is_backwards, False, NO_LARGE_VALUES), entries.decoder(entries.key_positions)
         for prefix in access.prefixes(run.values):
             position, left = entries.key_positions[len(prefix)], entries.key_codec.span_of_prefix(prefix, entries.prefix)
-            while not left.is_empty and (pairs := (await run.reader.scan_many([SpanScan(left, 1, self.scan.is_backwards)]))[0]):
+            while not left.is_empty and (pairs := (await run.reader.scan_many([SpanScan(left, *how)]))[0]):
                 if self._count_read is not None:
                     self._count_read(1)
                 if run.meter.spend(int(SKIP_COST) + 1):
                     await run.pause()
-                values.append(entries.decode(pairs[0][1])[position])
+                values.append(decode(pairs[0][1])[position])
                 own = entries.key_codec.span_of_prefix((*prefix, values[-1]), entries.prefix)
                 left = Span(left.start, own.start) if self.scan.is_backwards else Span(own.end, left.end)
         return values
@@ -379,7 +384,7 @@ class ScanReader:
         if not keys:
             return []
         run.meter.spend(int((len(keys) - 1) * LOOKUP_COST))
-        return [*filter(None, await run.reader.get(keys))]
+        return [*filter(None, await run.reader.get(keys, self.wanted))]
 
 
 class _LockingScan:
@@ -393,18 +398,18 @@ class _LockingScan:
 
     async def stored(self, keys: Sequence[bytes], run: Run) -> list[bytes]:
         """Return the stored rows that satisfy the conditions."""
-        scan, execution = self._scan, run.execution
+        scan, execution, wanted = self._scan, run.execution, self._reader.wanted
         match = None if self._passing is None else partial(self._matching, self._passing, run)
         if execution.next_parameters and scan.is_for_write and not (match and execution.is_weak):
             await lock_ahead(execution, self._reader.find, deletes=scan.strength is LockStrength.UPDATE)
         if execution.is_weak:
-            locked = found = await lock_matching(execution, keys, match, scan.strength, self._wait)
+            locked = found = await lock_matching(execution, keys, wanted, match, scan.strength, self._wait)
         else:
             if scan.is_for_write:
-                locked = present(keys, await execution.get_for_update(keys, deletes=scan.strength is LockStrength.UPDATE))
+                locked = present(keys, await execution.get_for_update(keys, wanted, deletes=scan.strength is LockStrength.UPDATE))
             else:
                 # SKIP LOCKED gives no value for rows that others have locked.
-                locked = present(keys, map(_value_of, await execution.lock(keys, self._wait, scan.strength)))
+                locked = present(keys, map(_value_of, await execution.lock(keys, self._wait, scan.strength, wanted)))
             found = locked if match is None else await match(locked)
         if not scan.is_for_write:
             execution.txn.rely_on_locks(locked, scan.strength)

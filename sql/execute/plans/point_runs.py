@@ -54,6 +54,7 @@ class PointRuns:
         write = compiled.write
         self._write_rows = steps.rows
         self._compiled, self._target, self._deletes = compiled, write.target, write.deletes
+        self._wanted, self._decode = write.target.rows.carrying(write.carried)
         self._keys_of = access.finder()
         self._filters = [compile_scalar(condition, positions_of(write.names)) for condition in access.residual]
         """The conditions that the keys do not decide."""
@@ -71,9 +72,9 @@ class PointRuns:
         stored: dict[bytes, bytes | None] = dict.fromkeys(keys)
         if execution.is_weak:
             strength = execution.write_strength(deletes=self._deletes)
-            stored.update(await lock_matching(execution, list(stored), partial(self._matching, runs), strength))
+            stored.update(await lock_matching(execution, list(stored), self._wanted, partial(self._matching, runs), strength))
         else:
-            stored.update(zip(keys, await execution.get_for_update(keys, deletes=self._deletes)))
+            stored.update(zip(keys, await execution.get_for_update(keys, self._wanted, deletes=self._deletes)))
         txn, done, count = execution.txn, 0, 0
         writing = self._compiled.beginning()(begin_run(execution))
         while done < len(runs):
@@ -92,14 +93,14 @@ class PointRuns:
             done, count = done + evaluated, writing.count
             if len(stored) < len(keys):
                 # Later slices may name the same rows.
-                stored.update(zip(changed, await txn.get(changed)))
+                stored.update(zip(changed, await txn.get(changed, self._wanted)))
         self._counter.note(execution, done, count)
         count_changes(execution, self._target.table, count, deleted=count if self._deletes else 0)
         return done, count
 
     async def _matching(self, runs: Sequence[Run], stored: dict[bytes, bytes]) -> dict[bytes, bytes]:
         """Return the stored rows that satisfy the conditions of some run, or make them fail.  No run changes any other."""
-        decode, filters, missed = self._target.rows.decode, self._filters, set(stored)
+        decode, filters, missed = self._decode, self._filters, set(stored)
         for part in slices(runs, len(self._target.table.columns)) if filters else ():
             for parameters, keys in part:
                 for key in missed.intersection(keys):
@@ -113,7 +114,7 @@ class PointRuns:
 
     async def _take_steps(self, runs: Sequence[Run], stored: Mapping[bytes, bytes | None], writing: Writing) -> tuple[int, list[bytes]]:
         """Give the rows of the first runs to the steps, as one slice.  Return the number of these runs, and the changed keys."""
-        decode, filters, has_parents = self._target.rows.decode, self._filters, bool(self._target.table.foreign_keys)
+        decode, filters, has_parents = self._decode, self._filters, bool(self._target.table.foreign_keys)
         changed: dict[bytes, Row | None] = {}
         now = trio.lowlevel.current_clock().current_time
         until, count = now() + SLICE_S, 0

@@ -14,7 +14,7 @@ Invariants:
 Not here: the entries that a row has in each index (`dsdb.sql.execute.writes.bulk_changes`).
 """
 
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
 from pathlib import Path
@@ -30,6 +30,7 @@ from dsdb.sql.execute.writes.sorted_runs import Runs
 from dsdb.sql.ports.transactions import BlockWriter, PortError
 from dsdb.sql.resources.memory_budget import FREE_BYTES, BufferSize
 from dsdb.sql.resources.temporary_files import temporary_file_error
+from dsdb.sql.table.detaching import detached_columns
 from dsdb.sql.table.table_rows import TableRows
 from dsdb.storage.batch_sizes import cut
 from dsdb.storage.columnar.blocks.provisional import RowAction
@@ -188,17 +189,22 @@ class BlockIngest:
         assert writer is not None, "the caller has checked that"
         await writer.begin(ordered.keys[0], ordered.keys[-1])
         for part in ordered.parts(bulk_limits.BLOCK_BYTES_MAX, bulk_limits.BLOCK_ROWS_MAX):
+            columns: Sequence[pa.Array] = () if part.are_all(RowAction.DELETE) else part.columns
+            if columns and self._rows.detachable:
+                columns = await writer.run_in_thread(partial(detached_columns, self._rows, part.keys, columns, writer.may_detach))
             await self._block_slots.acquire()
             self._raise_failure()
             # The block must have begun before the next call of `begin`.
-            await self._nursery.start(self._write_block, writer, part)
+            await self._nursery.start(self._write_block, writer, part, columns)
         if self._left_out:
             await self.wait_for_blocks()
 
-    async def _write_block(self, writer: BlockWriter, part: Ordered, *, task_status: trio.TaskStatus[None]) -> None:
+    async def _write_block(
+        self, writer: BlockWriter, part: Ordered, columns: Sequence[pa.Array], *, task_status: trio.TaskStatus[None]
+    ) -> None:
         task_status.started()
         try:
-            if len(places := await writer.change(part.keys, () if part.are_all(RowAction.DELETE) else part.columns, part.actions)):
+            if len(places := await writer.change(part.keys, columns, part.actions)):
                 self._left_out.append(part.take(places))
         except (SqlError, PortError) as error:
             self._failure = self._failure or error

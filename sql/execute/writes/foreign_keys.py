@@ -60,9 +60,12 @@ from dsdb.sql.table.skipped_rows import check_not_missed
 from dsdb.sql.table.table_rows import Row, rows_of
 from dsdb.sql.table.violations import missing_parent, referenced_row
 from dsdb.storage.keys import Span, key_after
+from dsdb.storage.wanted_columns import NO_LARGE_VALUES
 
 with deferrable_imports():
     import pyarrow.compute as pc
+
+    from dsdb.sql.bind.writes.carried_columns import carried_columns
 
 PARENTS_KEPT_MAX, PARENT_KEY_BYTES_MAX = 100_000, 100
 """Keys that the validation of a foreign key remembers, so that it reads a parent once for all its children."""
@@ -328,7 +331,7 @@ async def _absent(reference: Reference, keys: Mapping[bytes, RemovedKey], execut
     absent: dict[bytes, RemovedKey] = {}
     for begin in range(0, len(listed), KEYS_READ_MAX):
         some = listed[begin : begin + KEYS_READ_MAX]
-        absent.update({key: keys[key] for key, value in zip(some, await execution.txn.get(some)) if value is None})
+        absent.update({key: keys[key] for key, value in zip(some, await execution.txn.get(some, NO_LARGE_VALUES)) if value is None})
     return absent
 
 
@@ -373,6 +376,8 @@ class _Action:
             raise FeatureNotSupportedError(message, hint="Rows could be left without the rows that they refer to.")
         self._compiled, self._deletes = CompiledWrite(write, scalars, no_query), write.command == DELETE
         self._steps = self._compiled.steps(write.actions[0], given)
+        self._carried = carried_columns(write, frozenset()) if target.rows.detachable else frozenset()
+        self._reading = target.rows.carrying(self._carried)
         self._beginning = self._compiled.beginning(reads_first=True)
         self._lock = table_lock(reference.child, LockMode.ROW_EXCLUSIVE, is_implicit=True)
         self.may_call_functions = not self._deletes or write.triggers is not None or bool(write.table_rules)
@@ -381,7 +386,8 @@ class _Action:
     async def run(self, reference: Reference, keys: Mapping[bytes, RemovedKey], execution: Execution) -> None:
         """Change the rows that refer to removed keys."""
         writing = await self._begin(execution)
-        olds = await referring_rows(reference).of_removed(keys, execution, strength=execution.write_strength(deletes=self._deletes))
+        strength = execution.write_strength(deletes=self._deletes)
+        olds = await referring_rows(reference).of_removed(keys, execution, None, strength, self._reading)
         if self._deletes:
             await self._steps.all_rows(olds, olds, writing)
         for part in () if self._deletes else slices(olds, len(reference.child.columns)):
@@ -393,7 +399,8 @@ class _Action:
         leaves, writing, rows = self._compiled.leaves, await self._begin(execution), list[Row]()
         assert leaves is not None, "the child is partitioned"
         for reference, keys in lost.items():
-            for old in await referring_rows(reference).of_removed(keys, execution, strength=execution.write_strength(deletes=True)):
+            whole = rows_of(reference.child).carrying(frozenset())
+            for old in await referring_rows(reference).of_removed(keys, execution, None, execution.write_strength(deletes=True), whole):
                 rows.append(leaves.of(reference.child, execution).whole_row(old) + _with_new_key(reference, old, keys)[len(old) :])
         await self._steps.all_rows([row[: len(self._compiled.columns)] for row in rows], rows, writing)
         await writing.finish()
@@ -403,7 +410,7 @@ class _Action:
         if not self._steps.has_columns:
             return False
         writing = await self._begin(execution)
-        found, child = await join.children(), writing.writer.rows
+        found, child = await join.children(self._carried), writing.writer.rows
         async with writing.by_columns(deletes=self._deletes):
             for batch in () if found is None else batches_of(found):
                 await self._steps.columns(table_batch(child, batch.columns[: len(child.table.columns)]), batch, writing)

@@ -86,14 +86,14 @@ class RemovedJoin:
             begin += olds.num_rows
         return found
 
-    async def children(self) -> pa.Table | None:
+    async def children(self, carried: frozenset[int]) -> pa.Table | None:
         """Return the whole rows of the child that refer to the keys, if there are any.  After an update, the new key follows each."""
         index, span = await self._index_span()
         if index is not self._child:
             span = await self._span_of_rows(index, span)
         positions = range(len(self._child.table.columns))
         outputs = [f"c{at}" for at in positions] + [name for name in self._keys.column_names if name.startswith("new")]
-        return await self._joined(self._child, span, positions, self._keys, ", ".join(outputs))
+        return await self._joined(self._child, span, positions, self._keys, ", ".join(outputs), carried)
 
     async def _span_of_rows(self, index: TableRows, span: Span | None) -> Span | None:
         """Return the span of the child's primary index with all rows that refer to the keys, given that of a secondary index."""
@@ -123,14 +123,23 @@ class RemovedJoin:
             return search.index, search.index.span
         return search.index, Span(min(span.start for span in spans), max(span.end for span in spans))
 
-    async def _joined(self, index: TableRows, span: Span | None, positions: Sequence[int], keys: pa.Table, outputs: str) -> pa.Table | None:
+    async def _joined(
+        self,
+        index: TableRows,
+        span: Span | None,
+        positions: Sequence[int],
+        keys: pa.Table,
+        outputs: str,
+        carried: frozenset[int] = frozenset(),
+    ) -> pa.Table | None:
         """Join a span of an index with the keys; None if no row matches.  positions: of the child's columns that `outputs` call c0, …"""
         if span is None:
             return None
         reference, services = self._reference, self._execution.services
         read = sorted({*positions, *reference.child_positions})
         within = {column.column_id: position for position, column in enumerate(index.table.columns)}
-        scan = index.scan([within[reference.child.columns[at].column_id] for at in read], [f"c{at}" for at in read], spans=(span,))
+        places = [within[reference.child.columns[at].column_id] for at in read]
+        scan = index.scan(places, [f"c{at}" for at in read], spans=(span,), carried=carried)
         equal = " AND ".join([f"c{position} = old_{at}" for at, position in enumerate(reference.child_positions)])
         sql = f"SELECT {outputs} FROM child JOIN removed ON {equal}"
         spool, parts, gathered = services.engine.spool(), list[pa.Table](), list[pa.RecordBatch]()

@@ -15,7 +15,7 @@ Invariants:
 - Below SERIALIZABLE, keys and rows are locked as by `on_conflict`, in key order.  So writers of the same keys wait for each other.
 """
 
-from collections.abc import AsyncGenerator, Iterator, Sequence
+from collections.abc import AsyncGenerator, Iterator, Sequence, Set
 from contextlib import aclosing, closing
 from functools import reduce
 from itertools import compress, repeat
@@ -65,7 +65,13 @@ class StoredRows(NamedTuple):
 
 
 async def stored_rows(
-    table: TableRows, keys: Sequence[bytes], runner: StageRunner, txn: Transaction, *, keys_only: bool = False
+    table: TableRows,
+    keys: Sequence[bytes],
+    runner: StageRunner,
+    txn: Transaction,
+    *,
+    keys_only: bool = False,
+    carried: Set[int] = frozenset(),
 ) -> AsyncGenerator[StoredRows, None]:
     """Yield the rows at some distinct, ascending keys, in any order.  keys_only: only the columns of the key.  Raises PortError.
 
@@ -76,13 +82,14 @@ async def stored_rows(
         return
     span, positions = Span(keys[0], key_after(keys[-1])), table.key_positions if keys_only else range(len(table.layout.columns))
     if len(keys) <= bulk_limits.LOOKED_UP_KEYS_MAX or await _has_more_rows(table, span, SCANNED_ROWS_PER_KEY * len(keys), runner, txn):
+        carried = table.in_arrow(carried)
         for begin in range(0, len(keys), CHECKED_KEYS_MAX):
-            values = await txn.get(keys[begin : begin + CHECKED_KEYS_MAX])
+            values = await txn.get(keys[begin : begin + CHECKED_KEYS_MAX], table.wanted_ids(frozenset(positions) - carried))
             if found := {at: value for at, value in enumerate(values, begin) if value is not None}:
-                yield StoredRows(np.array(list(found), np.int64), table.decode_batch(list(found.values())).select(positions))
+                yield StoredRows(np.array(list(found), np.int64), table.decode_batch(list(found.values()), carried).select(positions))
         return
     schema = pa.schema([pa.field(f"c{at}", arrow_type(table.layout.columns[at])) for at in positions])
-    place_of, stage = dict(zip(keys, range(len(keys)))), LeafStage(scan=table.scan(positions, schema.names, spans=(span,)))
+    place_of, stage = dict(zip(keys, range(len(keys)))), LeafStage(scan=table.scan(positions, schema.names, spans=(span,), carried=carried))
     async with aclosing(runner.run(stage, txn)) as batches:  # type: ignore[type-var]
         async for batch in batches:
             for begin in range(0, batch.num_rows, MATCHED_ROWS_MAX):
@@ -193,7 +200,8 @@ class ManyUpserts:
     async def _existing(self, arbiter: IndexEntries, keys: list[bytes]) -> AsyncGenerator[StoredRows, None]:
         """Yield the rows that have some keys of an arbiter.  For DO NOTHING, only their places count."""
         txn, runner = self._execution.txn.unmarked, self._execution.services.runner
-        async with aclosing(stored_rows(arbiter.rows, keys, runner, txn, keys_only=self._update is None)) as parts:
+        carried = self._write.carried if arbiter.is_primary else frozenset()
+        async with aclosing(stored_rows(arbiter.rows, keys, runner, txn, keys_only=self._update is None, carried=carried)) as parts:
             if arbiter.is_primary or self._update is None:
                 async for stored in parts:
                     yield stored
@@ -201,7 +209,7 @@ class ManyUpserts:
             places = {key: place async for stored in parts for key, place in zip(arbiter.row_keys(stored.rows), stored.places.tolist())}
         row_keys = sorted(places)
         in_order = np.array([places[key] for key in row_keys], np.int64)
-        async with aclosing(stored_rows(self._rows, row_keys, runner, txn)) as parts:
+        async with aclosing(stored_rows(self._rows, row_keys, runner, txn, carried=self._write.carried)) as parts:
             async for stored in parts:
                 yield StoredRows(in_order[stored.places], stored.rows)
 

@@ -45,6 +45,7 @@ from dsdb.sql.table.violations import spelled_key
 from dsdb.sql.table.writer import IndexEntries, RowFunction
 from dsdb.storage.datum import Datum
 from dsdb.storage.python_source import Source
+from dsdb.storage.wanted_columns import NO_LARGE_VALUES
 
 UPSERTED_ROWS_LOCKED_MAX = 64
 """A serializable DO UPDATE locks up to this many rows, as for a counter.  For a bulk load, locks would cost more than they save."""
@@ -81,6 +82,7 @@ class OnConflict:
         self.update = None if update is None else compiled.steps(update, both)
         self.condition = compiled.condition(update or write.actions[0], both)
         self._update_rows = None if self.update is None else self.update.rows
+        self._wanted, self._decode = write.target.rows.carrying(write.target.rows.detachable if update is None else write.carried)
         self._keys_of = _key_finder(self.arbiters)
         self._is_by_primary = self.arbiters == (write.writer.primary,)
         self.is_row_by_row = self.update is not None and self.update.is_row_by_row
@@ -191,10 +193,10 @@ class OnConflict:
 
     async def _rows_at(self, keys: list[bytes], execution: Execution, is_locking: bool, absent: Sequence[bytes] = ()) -> dict[bytes, Row]:
         """Return the newest rows at some primary keys.  absent: further keys to lock."""
-        txn, stored = execution.txn.unmarked, await execution.get_for_update([*keys, *absent]) if is_locking else None
+        txn, stored = execution.txn.unmarked, await execution.get_for_update([*keys, *absent], self._wanted) if is_locking else None
         if stored is None or txn is not execution.txn:
-            stored = await txn.get(keys)
-        return dict(zip(compress(keys, stored), map(self._target.rows.decode, filter(None, stored))))
+            stored = await txn.get(keys, self._wanted)
+        return dict(zip(compress(keys, stored), map(self._decode, filter(None, stored))))
 
     async def _locked(
         self, keys: Sequence[Mapping[bytes, IndexEntries]], wanted: Mapping[bytes, IndexEntries], execution: Execution
@@ -229,8 +231,8 @@ def _key_finder(arbiters: Sequence[IndexEntries]) -> Callable[[Row], dict[bytes,
 
 async def _owners(keys: Mapping[bytes, IndexEntries], txn: Transaction) -> dict[bytes, bytes | None]:
     """Return the primary key of the row that has each of some keys of indexes, if there is one."""
-    stored = zip(keys.items(), await txn.get(list(keys)))
-    return {key: None if value is None else index.row_key(index.rows.decode(value)) for (key, index), value in stored}
+    stored = zip(keys.items(), await txn.get(list(keys), NO_LARGE_VALUES))
+    return {key: value and (key if index.is_primary else index.row_key(index.rows.decode(value))) for (key, index), value in stored}
 
 
 def _listed_keys(mutate: Mutate) -> list[list[RowFunction]]:

@@ -30,6 +30,8 @@ with deferrable_imports():
     import pyarrow.compute as pc
 
     from dsdb.sql.execute.writes.sorted_runs import Runs, Span
+    from dsdb.sql.table.detaching import detached_columns
+    from dsdb.storage.encoding.reference_batches import encode_detached
 
 PIECE_ROWS = 8_192
 """Rows whose keys are encoded together.  Some types need a Python object for each value, and making these keeps the lock."""
@@ -51,10 +53,10 @@ def _check_sizes(rows: TableRows, columns: Sequence[pa.Array]) -> None:
         raise rows.too_large(largest)
 
 
-def values_of(rows: TableRows, whole: pa.RecordBatch) -> list[bytes]:
-    """Return the stored values of complete rows.  Raises NumericOutOfRangeError."""
+def values_of(rows: TableRows, ordered: "Ordered", may_detach: bool) -> list[bytes]:
+    """Return the stored values of complete rows.  may_detach: as of `Transaction`.  Raises SqlErrors about values."""
     try:
-        return rows.encode_batch(whole)
+        return encode_detached(rows.layout, detached_columns(rows, ordered.keys, ordered.columns, may_detach))
     except ValueRangeError as error:
         raise out_of_range(f'a value of table "{rows.table.name}"', error) from error
 

@@ -32,11 +32,12 @@ from dsdb.sql.session.context.counts import ScanCounter
 from dsdb.sql.session.context.execution import LOCKED_ROWS_MAX, Execution
 from dsdb.sql.table.index_table import index_table
 from dsdb.sql.table.references import Reference, RemovedKey, is_exact
-from dsdb.sql.table.table_rows import Row, TableRows, picker, rows_of
+from dsdb.sql.table.table_rows import Row, RowReading, TableRows, picker, rows_of
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import datums_to_arrow
 from dsdb.storage.errors import ValueRangeError
 from dsdb.storage.keys import Span, joined_spans
+from dsdb.storage.wanted_columns import WantedColumns
 
 with deferrable_imports():
     import pyarrow.compute as pc
@@ -76,6 +77,7 @@ class ReferringRows:
         within = {column.column_id: at for at, column in enumerate((self.index or self._rows).table.columns)}
         self._key_positions = [within[part.column_id] for part in child.primary.columns]
         self._key_values = picker(self._key_positions)
+        self._for_checks = self._rows.carrying(self._rows.detachable.difference(reference.child_positions))
         self.actions = LateWrites[Any]()
         """The compiled actions of the cascades that begin with this foreign key."""
 
@@ -85,9 +87,10 @@ class ReferringRows:
         execution: Execution,
         rows_max: int | None = None,
         strength: LockStrength = LockStrength.KEY_SHARE,
+        reading: RowReading | None = None,
     ) -> Awaitable[list[Row]]:
         """Do what `find` does for keys that rows of the parent have lost."""
-        return self.find(keys, [*map(self._reference.parent_values, map(_OLD, keys.values()))], execution, rows_max, strength)
+        return self.find(keys, [*map(self._reference.parent_values, map(_OLD, keys.values()))], execution, rows_max, strength, reading)
 
     async def find(
         self,
@@ -96,28 +99,30 @@ class ReferringRows:
         execution: Execution,
         rows_max: int | None = None,
         strength: LockStrength = LockStrength.KEY_SHARE,
+        reading: RowReading | None = None,
     ) -> list[Row]:
         """Return the newest rows that refer to some keys, at most `rows_max`.
 
-        values: of each key, as in the parent's index; strength: of the locks on these rows, which is higher if they will be changed.
+        values: of each key, as in the parent's index; strength: of the locks on these rows, which is higher if they will be changed;
+        reading: by default, the rows have placeholders for all large values but those of the foreign key.
         """
         if not values:
             return []
-        txn, changes = execution.txn, strength is not LockStrength.KEY_SHARE
+        txn, changes, reading = execution.txn, strength is not LockStrength.KEY_SHARE, reading or self._for_checks
         if not execution.is_weak:
-            row_keys, stored = await self._candidates(values, execution, rows_max)
+            row_keys, stored = await self._candidates(values, execution, rows_max, reading.wanted)
             if changes and 0 < len(row_keys) <= CHILDREN_LOCKED_MAX:
-                stored = await execution.get_for_update(row_keys)
-            return await self._rows_referring_to(keys, row_keys, stored, txn, rows_max)
+                stored = await execution.get_for_update(row_keys, reading.wanted)
+            return await self._rows_referring_to(keys, row_keys, stored, txn, rows_max, reading)
         locked, mark = set[bytes](), txn.savepoint()
         try:
             for _ in range(SEARCHES_MAX):
                 # Under READ COMMITTED, a lock on a row that is newer than the statement's timestamp moves that timestamp.
                 read_ts = txn.read_ts if changes and txn.isolation is Isolation.READ_COMMITTED else None
                 with txn.checked():
-                    row_keys, stored = await self._candidates(values, execution, rows_max)
+                    row_keys, stored = await self._candidates(values, execution, rows_max, reading.wanted)
                     is_read_by_locks = read_ts is not None and self._is_exact and not locked and 0 < len(row_keys) <= KEYS_READ_MAX
-                    rows = [] if is_read_by_locks else await self._rows_referring_to(keys, row_keys, stored, txn, rows_max)
+                    rows = [] if is_read_by_locks else await self._rows_referring_to(keys, row_keys, stored, txn, rows_max, reading)
                 new = row_keys if is_read_by_locks else sorted(set(map(self._rows.key, rows)) - locked)
                 if not new or (len(rows) > LOCKED_ROWS_MAX and not changes):
                     return rows
@@ -125,9 +130,9 @@ class ReferringRows:
                     await execution.lock_many(in_parts(new), strength)
                 else:
                     for begin in range(0, len(new), KEYS_READ_MAX):
-                        stored = await execution.get_unique(new[begin : begin + KEYS_READ_MAX], strength)
+                        stored = await execution.get_unique(new[begin : begin + KEYS_READ_MAX], strength, reading.wanted)
                 if read_ts is not None and txn.read_ts == read_ts:
-                    return await self._rows_referring_to(keys, new, stored, txn, rows_max) if is_read_by_locks else rows
+                    return await self._rows_referring_to(keys, new, stored, txn, rows_max, reading) if is_read_by_locks else rows
                 # The holders of their locks may have changed these rows, so the commit must not check this search.
                 txn.rollback_to(mark)
                 locked.update(new)
@@ -136,13 +141,19 @@ class ReferringRows:
         raise StatementRetryError("other transactions changed the referring rows too often")
 
     async def _rows_referring_to(
-        self, keys: Container[object], row_keys: Sequence[bytes], stored: Sequence[bytes | None], txn: Transaction, rows_max: int | None
+        self,
+        keys: Container[object],
+        row_keys: Sequence[bytes],
+        stored: Sequence[bytes | None],
+        txn: Transaction,
+        rows_max: int | None,
+        reading: RowReading,
     ) -> list[Row]:
         """Return those of some candidates that refer to some keys.  stored: their values; empty if they have yet to be read."""
         found: list[Row] = []
         for begin in range(0, len(row_keys), KEYS_READ_MAX):
-            some = stored[begin : begin + KEYS_READ_MAX] or await txn.get(row_keys[begin : begin + KEYS_READ_MAX])
-            rows = [*map(self._rows.decode, filter(None, some))]
+            some = stored[begin : begin + KEYS_READ_MAX] or await txn.get(row_keys[begin : begin + KEYS_READ_MAX], reading.wanted)
+            rows = [*map(reading.decode, filter(None, some))]
             found += compress(rows, map(keys.__contains__, map(self._reference.key_in_child, rows)))
             if rows_max is not None and len(found) >= rows_max:
                 return found[:rows_max]
@@ -151,7 +162,7 @@ class ReferringRows:
         return found
 
     async def _candidates(
-        self, values: Sequence[Row], execution: Execution, rows_max: int | None
+        self, values: Sequence[Row], execution: Execution, rows_max: int | None, wanted: WantedColumns
     ) -> tuple[list[bytes], list[bytes | None]]:
         """Return the primary keys of the rows that may refer to some values.  Also return these rows, if the search has read them."""
         index, limit = self.index, rows_max if self._is_exact else None
@@ -159,7 +170,7 @@ class ReferringRows:
         pairs: list[tuple[bytes, bytes]] | None = None
         if spans is not None and len(spans) <= SPANS_SCANNED_MAX:
             share = limit or KEYS_READ_MAX // (len(spans) or 1)
-            scanned = await execution.txn.scan_many([*map(SpanScan, spans, repeat(share))])
+            scanned = await execution.txn.scan_many([*map(SpanScan, spans, repeat(share), repeat(False), repeat(False), repeat(wanted))])
             pairs = [*chain.from_iterable(scanned)] if limit or share not in map(len, scanned) else None
         stored: list[bytes | None] = []
         if index is None or pairs is None:

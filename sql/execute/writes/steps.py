@@ -13,7 +13,7 @@ Not here: the interface of a step (`step_forms`), and the work that steps queue 
 """
 
 from abc import abstractmethod
-from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property, partial, reduce
 
 import numpy as np
@@ -39,6 +39,7 @@ from dsdb.sql.session.commands.sequences import draw_values, take_values
 from dsdb.sql.table.column_changes import datum_rows, differing, table_batch
 from dsdb.sql.table.exclusion.entries import ExclusionEntries
 from dsdb.sql.table.exclusion.rule import NewRows
+from dsdb.sql.table.placeholders import PREFIX
 from dsdb.sql.table.references import ChangedKeys, Reference, TableReferences
 from dsdb.sql.table.table_rows import TableRows, picker
 from dsdb.sql.table.writer import IndexEntries, TableWriter
@@ -131,7 +132,9 @@ class CompiledWrite:
             yield Phase.COMPLETE, _BeforeTriggers(triggers, command)
         # Generated columns depend on the final values, and checks may read them.
         if command != DELETE and write.rules.generators:
-            yield Phase.COMPLETE, _Generate(write.rules, write.target)
+            generators = {at: rule for at, rule in write.rules.generators.items() if command == INSERT or at in changeable}
+            if generators:
+                yield Phase.COMPLETE, _Generate(write.rules, generators, write.target)
         # Policies precede constraints, whose errors show values.
         for check in action.new_checks:
             yield Phase.CHECK, _Require(self.scalars([check.scalar], self.columns), check.error)
@@ -258,17 +261,18 @@ class _OfRules(ColumnStep):
 class _Generate(_OfRules):
     """Computes the generated columns, also those that a schema change is filling."""
 
-    def __init__(self, rules: RowConstraints, target: WriteTarget) -> None:
-        super().__init__(rules, rules.generators.values(), target)
+    def __init__(self, rules: RowConstraints, generators: Mapping[int, CompiledExpression], target: WriteTarget) -> None:
+        super().__init__(rules, generators.values(), target)
+        self._generators = generators
 
     def emit(self, code: RowCode) -> None:
-        generators, width = self._rules.generators, len(self._target.columns)
+        generators, width = self._generators, len(self._target.columns)
         source, numbers = code.for_each_row(len(generators)), {at: width + number for number, at in enumerate(generators)}
         values = [f"{source.bind(rule.compiled, 'generate')}(row, parameters)" for rule in generators.values()]
         code.replace_row(f"{source.bind(picker([numbers.get(at, at) for at in range(width)]), 'pick')}(row + {tuple_of(values)})")
 
     async def columns(self, olds: Batch | None, rows: Batch, writing: Writing) -> Batch:
-        values = dict(zip(self._rules.generators, await self._values.of(rows, writing.run)))
+        values = dict(zip(self._generators, await self._values.of(rows, writing.run)))
         return table_batch(self._target.rows, [values.get(at, array) for at, array in enumerate(rows.columns)])
 
 
@@ -375,6 +379,9 @@ class _Store(_StoreEntries):
         source, may_store = code.for_each_row(), " and not writing.claimed" if self._frees_keys else ""
         source.line(f"if writing.size_bytes > {PENDING_BYTES_MAX}{may_store}: await writing.store()")
         super().emit(code)
+        if self._command == UPDATE and (rows := self._index.rows).detachable:
+            carry = f"writes[{source.bind(rows.key, 'key')}(row)] = value = {source.bind(rows.carrying_value, 'carrying_value')}(row)"
+            source.line(f"if {source.bind(PREFIX, 'placeholder')} in value: {carry}")
         source.line("writing.count += 1")
         if self._command != DELETE:
             source.line("writing.size_bytes += len(value)")

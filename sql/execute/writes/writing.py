@@ -27,6 +27,7 @@ import msgspec
 import numpy as np
 import pyarrow as pa
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.scheduler import turn
 from dsdb.sql.duckdb.engine.spool import Spool, SpoolPart
 from dsdb.sql.errors import SqlError, TriggeredChangeError
@@ -44,6 +45,10 @@ from dsdb.sql.table.references import ChangedKeys, Reference
 from dsdb.sql.table.skipped_rows import check_not_missed
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.table.writer import CHECKED_KEYS_MAX, IndexEntries, TableWriter
+from dsdb.storage.encoding import references
+
+with deferrable_imports():
+    from dsdb.sql.table.detaching import detach_writes
 
 MOVING = 0
 """Replaces the id of a leaf for the rows that an UPDATE moves to another leaf."""
@@ -197,6 +202,8 @@ class Writing(msgspec.Struct, eq=False):
                     await execution.get_unique(locked[begin : begin + CHECKED_KEYS_MAX], LockStrength.UPDATE)
             # All keys are read before any is written, because a read would also find these writes.
             unread = await self._check_claims(known) if self.claimed else ()
+            if self.size_bytes > references.ROW_BYTES_MIN and execution.txn.may_detach:
+                await detach_writes(self.writer.rows, self.writes)
             await write_keys(iter(self.writes.items()), unread, execution)
             self.writes.clear()
             self.freed.clear()
@@ -290,7 +297,7 @@ class Writing(msgspec.Struct, eq=False):
         for begin in range(0, len(olds), CHECKED_KEYS_MAX):
             some = olds[begin : begin + CHECKED_KEYS_MAX]
             for old, stored in zip(some, await self.run.execution.txn.unmarked.get(list(map(rows.key, some)))):
-                if stored is None or rows.value(rows.decode(stored)) != rows.value(old):
+                if stored is None or not rows.is_stored_as(old, stored):
                     verb = "deleted" if self.deleted_count and self.writes.get(rows.key(old), b"") is None else "updated"
                     raise TriggeredChangeError(
                         f"tuple to be {verb} was already modified by an operation triggered by the current command",

@@ -78,6 +78,7 @@ def leaf_source(source: BaseSource, leaf: TableDescriptor) -> tuple[BaseSource, 
     names, places = {position: name for name, position in source.positions.items()}, source.tree.places(leaf)
     own = BaseSource(source.input_name, leaf, {names[place]: at for at, place in enumerate(places)})
     own.names, own.is_in_policy = source.names, source.is_in_policy
+    own.carried = frozenset([at for at, place in enumerate(places) if place in source.carried])
     return own, {names[at]: constant(value, source.table.columns[at].type.evaluated) for at, value in source.tree.absent(leaf).items()}
 
 
@@ -120,5 +121,5 @@ def _of_group(source: BaseSource, group: PartitionGroup, model: TableDescriptor,
     own = GroupSource(source.input_name + suffix, model, {name + suffix: at for name, at in alone.positions.items()})
     values |= {name: column(name + suffix, model.columns[at].type.evaluated, nullable=True) for name, at in alone.positions.items()}
     own.group, own.filters = group, [with_columns(each, values) for each in source.filters]
-    own.policy = source.policy and with_columns(source.policy, values)
+    own.policy, own.carried = source.policy and with_columns(source.policy, values), alone.carried
     return own, values

@@ -82,6 +82,8 @@ class LeafPlan(msgspec.Struct, frozen=True, kw_only=True):
     """The partitions that it reads in place of its table, which is one of them."""
     positions: Mapping[str, int] = {}
     """Position of each column of the table, by engine name, also of those that it does not read."""
+    carried: frozenset[int] = frozenset()
+    """As of `BaseSource`."""
 
     @property
     def table_name(self) -> str:
@@ -326,6 +328,7 @@ def _leaf_of(
         outputs=outputs,
         shipped=shipped if outputs is None else (),
         positions=positions,
+        carried=source.carried if table is source.table else frozenset(),
     )
 
 

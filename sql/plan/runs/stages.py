@@ -81,6 +81,7 @@ def leaf_scan(leaf: LeafPlan, parameters: Sequence[Datum], *, limit: int | None 
         spans=leaf.spans(parameters),
         limit=limit,
         bounds=leaf.access.bounds(parameters),
+        carried=leaf.carried,
     )
 
 

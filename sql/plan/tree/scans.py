@@ -319,6 +319,7 @@ class _TableReads:
             is_backwards=order is not None and order.is_backwards,
             merged=0 if order is None else order.merged,
             in_engine=work,
+            carried=frozenset() if is_covering else source.carried,
         )
 
     def _intersections(self, scan: Scan, paths: Sequence[_Path]) -> Iterator[Scan]:

@@ -41,6 +41,7 @@ from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.session.state.trigger_queue import StatementQueue, TriggerEvent
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.datum import Datum
+from dsdb.storage.wanted_columns import NO_LARGE_VALUES, WantedColumns
 
 T = TypeVar("T")
 LOCKED_ROWS_MAX = 100_000
@@ -175,11 +176,15 @@ class Execution(msgspec.Struct, eq=False):
         return self.txn.isolation is not Isolation.SERIALIZABLE
 
     async def lock(
-        self, keys: Sequence[bytes], wait: RowWait = RowWait.WAIT, strength: LockStrength = LockStrength.UPDATE
+        self,
+        keys: Sequence[bytes],
+        wait: RowWait = RowWait.WAIT,
+        strength: LockStrength = LockStrength.UPDATE,
+        wanted: WantedColumns = NO_LARGE_VALUES,
     ) -> list[tuple[bool, bytes | None]]:
         """Lock and read rows.  A wait ends after the session's lock_timeout, if it is set."""
         wait, timeout_s = self.begin_locking(wait)
-        return await self.wait_without_catalog(self.txn.get_locked(keys, wait=wait, timeout_s=timeout_s, strength=strength))
+        return await self.wait_without_catalog(self.txn.get_locked(keys, wait=wait, timeout_s=timeout_s, strength=strength, wanted=wanted))
 
     async def lock_many(self, parts: KeyParts, strength: LockStrength, wait: RowWait = RowWait.WAIT, *, is_checked: bool = False) -> None:
         """Lock any number of rows without reading them, as `Transaction.lock_many` does."""
@@ -221,15 +226,15 @@ class Execution(msgspec.Struct, eq=False):
         """Return the lock that a write takes on its rows.  A serializable holder of KEY SHARE would fail after any change of the row."""
         return LockStrength.NO_KEY_UPDATE if self.is_weak and not deletes else LockStrength.UPDATE
 
-    async def get_for_update(self, keys: Sequence[bytes], *, deletes: bool = False) -> list[bytes | None]:
+    async def get_for_update(self, keys: Sequence[bytes], wanted: WantedColumns = None, *, deletes: bool = False) -> list[bytes | None]:
         """Lock and read rows that the statement will change, so that it queues behind other transactions instead of conflicting with them.
 
         A serializable transaction locks no rows that it has read before: if they have changed since, it fails anyway.  A replay does
         lock them, so that the next one reads them under the lock.
         """
         if self.is_in_block and self.needs_no_lock(keys, deletes=deletes):
-            return await self.txn.get(keys)
-        return [value for _, value in await self.lock(keys, strength=self.write_strength(deletes=deletes))]
+            return await self.txn.get(keys, wanted)
+        return [value for _, value in await self.lock(keys, strength=self.write_strength(deletes=deletes), wanted=wanted)]
 
     def needs_no_lock(self, keys: Sequence[bytes], *, deletes: bool) -> bool:
         """Tell whether a write can take rows from the transaction's cache."""
@@ -238,15 +243,17 @@ class Execution(msgspec.Struct, eq=False):
         ahead, strength = self.locked_ahead
         return strength >= self.write_strength(deletes=deletes) and ahead.issuperset(keys)
 
-    async def get_unique(self, keys: Sequence[bytes], strength: LockStrength = LockStrength.NO_KEY_UPDATE) -> list[bytes | None]:
+    async def get_unique(
+        self, keys: Sequence[bytes], strength: LockStrength = LockStrength.NO_KEY_UPDATE, wanted: WantedColumns = NO_LARGE_VALUES
+    ) -> list[bytes | None]:
         """Read keys of unique indexes for a constraint.  Below SERIALIZABLE, lock them first, and return the newest rows."""
         if not self.is_weak:
-            return await self.txn.unmarked.get(keys)
+            return await self.txn.unmarked.get(keys, wanted)
         self.unique_keys_locked += len(keys)
         with self.txn.checked():
             if self.unique_keys_locked > LOCKED_ROWS_MAX:
-                return await self.txn.unmarked.get(keys)
-            return [value for _, value in await self.lock(keys, strength=strength)]
+                return await self.txn.unmarked.get(keys, wanted)
+            return [value for _, value in await self.lock(keys, strength=strength, wanted=wanted)]
 
     def note_edited(self, editor: CatalogEditor) -> None:
         """Add a statement's schema changes to the open transaction's draft."""

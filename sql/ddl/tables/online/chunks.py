@@ -39,6 +39,7 @@ from dsdb.sql.session.context.counts import note_job_rows
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.table.column_changes import datum_rows
+from dsdb.sql.table.detaching import detached_columns
 from dsdb.sql.table.table_rows import Row, TableRows
 from dsdb.storage.columnar.blocks.provisional import RowAction
 from dsdb.storage.datum import Datum
@@ -239,7 +240,8 @@ async def write_chunk(txn: Transaction, rows: TableRows, ordered: Ordered, runne
     keys = ordered.keys
     if len(keys) >= bulk_limits.PART_BLOCK_ROWS_MIN and (writer := txn.block_writer(rows.layout)) is not None:
         await writer.begin(keys[0], keys[-1])
-        ordered = ordered.take(await writer.change(keys, ordered.columns, ordered.actions))
+        columns = await writer.run_in_thread(partial(detached_columns, rows, keys, ordered.columns, txn.may_detach))
+        ordered = ordered.take(await writer.change(keys, columns, ordered.actions))
         if ordered.keys and not runner.is_block:
             raise TransactionRetryError("another transaction has locked a row of the table", ordered.keys[0])
     await write_singly(txn, rows, ordered)
@@ -249,7 +251,7 @@ async def write_singly(txn: Transaction, rows: TableRows, ordered: Ordered) -> N
     """Write rows through the transaction's buffer, whether or not their keys exist."""
     for places in slices(range(len(ordered.keys)), 1) if ordered.keys else ():
         chunk = ordered.part(places.start, places.stop)
-        for key, value, action in zip(chunk.keys, values_of(rows, chunk.batch()), chunk.actions.tolist()):
+        for key, value, action in zip(chunk.keys, values_of(rows, chunk, txn.may_detach), chunk.actions.tolist()):
             if action == RowAction.DELETE:
                 txn.delete(key)
             else:

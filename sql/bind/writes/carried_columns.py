@@ -1,0 +1,101 @@
+"""Finds the columns that a write *carries*: it needs none of their old values, so it does not read their large ones.
+
+    UPDATE documents SET views = views + 1 WHERE id = 7        carries title and body, unless a CHECK or a trigger reads them
+
+The old rows then have placeholders in these columns (`dsdb.sql.table.placeholders`).  An UPDATE keeps or overwrites them.
+
+Invariants:
+- No step of the write, and no check at the end of its statement, looks at more than whether a carried value is NULL or unchanged.
+- A write that may change the key or the partition of a row carries nothing, because a large value is stored under its row's key.
+"""
+
+import re
+from collections.abc import Set
+
+from dsdb.sql.bind.writes.bound_write import Write
+from dsdb.sql.bind.writes.triggers import BoundTrigger, BoundTriggers
+from dsdb.sql.catalog.code.triggers import BEFORE
+from dsdb.sql.catalog.descriptors import IndexState, TableDescriptor
+from dsdb.sql.catalog.policies import INSERT, UPDATE
+from dsdb.sql.ir.rewriting import column_names
+from dsdb.sql.table.partitions.tree import PartitionTree
+
+_ROW_USE = r"""(?ix) \b return [ \t]+ (?:new|old) \s* ; | ( \b (?:new|old) \b (?: \. ( [\w$\x80-\U0010ffff]+ | (?:"[^"]*")+ ) )? | u&" )"""
+"""Matches each possible mention of a trigger's rows, also in strings and comments.  Its groups: any use but RETURN, and the field."""
+
+
+def carried_columns(write: Write, used: Set[str]) -> frozenset[int]:
+    """Return the positions of the carried columns.  used: the engine names in the statement's expressions."""
+    rows, rules, conflict, deletes = write.target.rows, write.rules, write.conflict, write.deletes
+    if write.table_rules or (write.partitions is not None and not write.partitions.tree.memo(_is_uniform)):
+        return frozenset()
+    updates = [each for each in (*write.actions, conflict and conflict.update) if each and each.command == UPDATE]
+    needed, changed = (set[int](), set[int]()) if write.triggers is None else _used_by_triggers(write.triggers)
+    changed |= rules.with_generated([at for each in updates for at in each.assigned]) if updates else set()
+    placing = set(rows.key_positions if write.partitions is None else write.partitions.tree.key_positions)
+    placing.update(*[keys.positions for keys in (write.partitions, write.bounds) if keys is not None])
+    if not placing.isdisjoint(changed):
+        return frozenset()
+    if updates:
+        needed |= rules.inputs(changed)
+    for index in write.writer.secondary:
+        if deletes or index.moved_by(changed) or index.index.is_deferrable or index.index.exclusion:
+            needed |= index.inputs
+        elif index.index.unique:
+            # Foreign keys may refer to its columns, and ON CONFLICT computes its keys.
+            needed.update(index.positions if conflict is None else index.inputs)
+    referring = {column_id for key in rows.table.foreign_keys for column_id in key.columns}
+    left = rows.detachable - needed - placing
+    carried = frozenset([at for at in left if write.names[at] not in used and rows.table.columns[at].column_id not in referring])
+    # The query engine may compute RETURNING, from whole rows.
+    return rows.in_arrow(carried) if write.is_returning else carried
+
+
+def _used_by_triggers(bound: BoundTriggers) -> tuple[set[int], set[int]]:
+    """Return the positions of the columns that triggers may read in an updated or deleted row, and of those that they may change."""
+    read, changed, width = set[int](), set[int](), len(bound.table.columns)
+    for trigger in [each for each in bound.triggers if each.command != INSERT]:
+        named = _named_fields(trigger, bound.table)
+        read |= named
+        if trigger.command == UPDATE and trigger.descriptor.timing == BEFORE:
+            changed |= named
+        if trigger.condition is not None:
+            names = column_names([trigger.condition])
+            read.update([at % width for at, name in enumerate(bound.columns) if name in names])
+    return read, changed
+
+
+def _named_fields(trigger: BoundTrigger, table: TableDescriptor) -> set[int]:
+    """Return the positions of the fields of NEW and OLD that a trigger's function names; all if it may use a row in another way."""
+    descriptor, every = trigger.descriptor, set(range(len(table.columns)))
+    # A deferred trigger runs the function as it is at the commit.
+    if descriptor.old_table or descriptor.new_table or descriptor.is_deferrable:
+        return every
+    if not descriptor.is_row:
+        return set()
+    if trigger.call is None or trigger.call.routine.language != "plpgsql":
+        return every
+    positions = {column.name: at for at, column in enumerate(table.columns) if not (column.hidden or column.is_virtual)}
+    fields = [field for use, field in re.findall(_ROW_USE, trigger.call.routine.body) if use]
+    names = {field[1:-1].replace('""', '"') if field.startswith('"') else field.encode().lower().decode() for field in fields}
+    return {positions[name] for name in names} if names <= positions.keys() else every
+
+
+def _is_uniform(tree: PartitionTree) -> bool:
+    """Tell whether writes to the leaves read no other columns than the definitions of the partitioned table show."""
+    for table in tree.members:
+        if table.pending or any(each.is_row for each in table.triggers) or any(each.generated for each in table.columns):
+            return False
+        if table is tree.table:
+            continue
+        if table.partition_of is None:
+            return False
+        parent = tree.by_id[table.partition_of.parent_id]
+        indexes = {each.name for each in parent.indexes if each.state is not IndexState.ABSENT}
+        if not (
+            all(each.parent_index in indexes for each in table.indexes)
+            and all(each.parent_key for each in table.foreign_keys)
+            and {each.expression for each in table.checks} <= {each.expression for each in parent.checks}
+        ):
+            return False
+    return True
