@@ -353,7 +353,7 @@ def found(engine: MemoryEngine, node_id: int, nodes: int, boundaries: list[bytes
 def elastic(config: StoreConfig, faults: tuple[str, ...]) -> StoreConfig:
     """Return a configuration that sends small Raft snapshots in several parts, and checks replicas often."""
     config = msgspec.structs.replace(
-        config, snapshot_chunk_bytes=300, snapshot_part_bytes=600, snapshot_retry_s=0.3, snapshot_patience_s=5.0, change_timeout_s=30.0
+        config, snapshot_chunk_bytes=100, snapshot_part_bytes=600, snapshot_retry_s=0.3, snapshot_patience_s=5.0, change_timeout_s=30.0
     )
     config = msgspec.structs.replace(config, snapshot_file_bytes_min=400, snapshot_file_bytes_max=2_000)
     if "snapshots" in faults:
