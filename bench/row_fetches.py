@@ -35,6 +35,8 @@ from tests.storage.merged_rows import merge_rows
 SPAN, NOW = prefix_span(index_prefix(1, 2, 1)), View(Timestamp(1 << 32))
 BATCHES, SCANNED_ROWS = (1, 5, 250, 720), 50
 MEASURED_S, LARGE_CACHE_BYTES = 0.2, 1 << 30
+WRITE_BUFFER_BYTES = 1 << 30
+"""Enough for all writes between two flushes, so that none is refused."""
 
 
 class CountingReader:
@@ -111,7 +113,7 @@ def measure(directory: Path, keys: list[bytes], cache_bytes: int) -> str:
 def main(table: str, rows: int, columns: int) -> None:
     """Print the microseconds, and in brackets the pages, that one row costs."""
     with tempfile.TemporaryDirectory() as parent:
-        with closing(RocksEngine.open(directory := Path(parent) / "store", create=True)) as engine:
+        with closing(RocksEngine.open(directory := Path(parent) / "store", create=True, write_buffer_bytes=WRITE_BUFFER_BYTES)) as engine:
             keys, written = load(engine, table, rows, columns)
             size = sum(entry.stored_bytes for entry in Blocks(engine).entries(SPAN))
         click.echo(f"The columns take {size / 1e6:.0f} MB, and the load wrote them {written / size:.1f} times.")
@@ -119,7 +121,7 @@ def main(table: str, rows: int, columns: int) -> None:
         caches = {"large caches": LARGE_CACHE_BYTES, "small caches": size // 10}
         for name, cache_bytes in caches.items():
             click.echo(f"columns,   {name} {measure(directory, keys, cache_bytes)}")
-        with closing(RocksEngine.open(directory, create=False)) as engine:
+        with closing(RocksEngine.open(directory, create=False, write_buffer_bytes=WRITE_BUFFER_BYTES)) as engine:
             began = time.thread_time()
             added, spent_s = copy_rows(engine), time.thread_time() - began
         for name, cache_bytes in caches.items():
