@@ -37,6 +37,8 @@ REGIONS_AT_ONCE_MAX = 32
 """Regions whose rows from the delta are decoded together.  Each call costs some 0.4 ms for any number of rows."""
 OVERLAY_ROWS_MAX = 16_384
 """Rows from the delta that are decoded together.  The last region may exceed this."""
+STEP_BYTES = 1 << 20
+"""Stored bytes of a block that one step decodes, as far as whole columns allow: some milliseconds."""
 FEW_ROWS_MAX = 64
 """Up to this number of rows of a block are read one by one, if the block is large enough (FEW_ROWS_SHARE)."""
 FEW_ROWS_SHARE = 32
@@ -77,16 +79,40 @@ def scan_steps(blocks: Blocks, request: Request, columns: Columns, *, at_once_ma
     CorruptionError.
     """
     dictionaries = _dictionaries(blocks, request, columns)
-    form, forms = 0, list[int]()
-    if blocks.scan_cache is not None:
-        form = blocks.scan_cache.form((tuple(columns.target), columns.as_narrow, dictionaries, tuple(columns.defaults.items())))
-        forms = forms_of(blocks, columns, dictionaries)
+    forms, reached = _scan_forms(blocks, columns, dictionaries), request.span.start
     for chosen in region_groups(regions(blocks, request), at_once_max):
         for region, over in zip(chosen, decode_overlays(chosen, columns, dictionaries)):
-            if region.row_count:
-                batch, size_bytes = _cached_batch(blocks, region, over, columns, dictionaries, form, forms)
+            if region.entry is not None and region.entry.stored_bytes > 2 * STEP_BYTES and region.block_row_count > FEW_ROWS_MAX:
+                yield from _wide_steps(blocks, region, over, columns, dictionaries, reached)
+            elif region.row_count:
+                batch, size_bytes = _cached_batch(blocks, region, over, columns, dictionaries, *forms)
                 yield Step(batch, region.end, size_bytes)
-        yield Step(None, chosen[-1].end)
+            reached = region.end
+        yield Step(None, reached)
+
+
+def _wide_steps(
+    blocks: Blocks, region: Region, over: Sequence[Patch], columns: Columns, dictionaries: frozenset[int], start: bytes
+) -> Iterator[Step]:
+    """Read the region of a large block, some columns in each step."""
+    assert region.entry is not None
+    width, arrays, size_bytes = len(region.entry.zones) * STEP_BYTES // region.entry.stored_bytes + 1, list[pa.Array](), 0
+    for at in range(0, len(columns.target), width):
+        if at:
+            yield Step(None, start)
+        part = columns._replace(target=columns.target[at : at + width])
+        batch, size = _cached_batch(blocks, region, over[at : at + width], part, dictionaries, *_scan_forms(blocks, part, dictionaries))
+        arrays += batch.columns
+        size_bytes += size
+    yield Step(batch_of(arrays, [field_name(column.column_id) for column in columns.target], region.row_count), region.end, size_bytes)
+
+
+def _scan_forms(blocks: Blocks, columns: Columns, dictionaries: frozenset[int]) -> tuple[int, list[int]]:
+    """Return the cache's numbers for all columns together, and for each."""
+    if blocks.scan_cache is None:
+        return 0, []
+    form = blocks.scan_cache.form((tuple(columns.target), columns.as_narrow, dictionaries, tuple(columns.defaults.items())))
+    return form, forms_of(blocks, columns, dictionaries)
 
 
 def forms_of(blocks: Blocks, columns: Columns, dictionaries: frozenset[int]) -> list[int]:

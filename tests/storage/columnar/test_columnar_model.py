@@ -4,6 +4,7 @@ import random
 from collections.abc import Callable, Iterator, Mapping
 from itertools import chain
 from typing import NamedTuple
+from unittest import mock
 
 import hypothesis.strategies as st
 import pyarrow as pa
@@ -334,7 +335,10 @@ def ask(history: History, question: Question) -> None:
 
 def _go_on_after_each_step(world: World, request: Request, columns: Columns, expected: list[tuple[bytes, bytes]]) -> None:
     """Check that each step returns exactly the rows up to its end, so that a scan can resume there."""
-    at, steps = request.span.start, merge.scan_steps(world.blocks(), request, columns, at_once_max=2)
+    whole = [row for batch in merge.scan(world.blocks(), request, columns) for row in batch.to_pylist()]
+    with mock.patch.multiple(merge, STEP_BYTES=1, FEW_ROWS_MAX=1):
+        at, steps = request.span.start, list(merge.scan_steps(world.blocks(), request, columns, at_once_max=2))
+    assert [row for batch, _, _ in steps if batch is not None for row in batch.to_pylist()] == whole
     given = 0
     for batch, end, _ in steps:
         assert at <= end
