@@ -12,9 +12,9 @@ Not here: measuring and sending the reports (`dsdb.node.foreground`).
 import msgspec
 import trio
 
-from dsdb.env.beats import BEAT_S
+from dsdb.env.beats import BEAT_S, sleep
 from dsdb.env.clock import Clock
-from dsdb.scheduler import Scheduler, turn
+from dsdb.scheduler import SLICE_S, Scheduler, turn
 
 VALID_S = 3 * BEAT_S
 """A report counts for so long, unless its node sends another one."""
@@ -66,6 +66,11 @@ class Traffic:
         """Return the time in which long work has yielded to statements."""
         return self._limited_s + (self.scheduler.waited_s if self.scheduler else 0.0)
 
+    @property
+    def gates_writers(self) -> bool:
+        """Return whether the threads of large changes pause for the loop.  Not on a full cluster, where commits would wait long for them."""
+        return self.has_company and self.share == 1
+
     def hear(self, node_id: int, report: ForegroundReport) -> None:
         """Take the report of this node or of another one."""
         self._reports[node_id] = self.now() + VALID_S + report.stands_for * BEAT_S, report
@@ -86,6 +91,11 @@ class Traffic:
             is_full = self.has_company and any(report.slow for report in reports)
             is_awaited = any(report.awaited for report in reports)
             self.scheduler.adapt(is_steady=self.is_steady, is_full=is_full, is_awaited=is_awaited)
+
+    async def rest(self, began: float, rest_max_s: float) -> None:
+        """Rest for as long as a step has taken, so that the statements of other sessions catch up.  It never waits for an idle loop."""
+        if self.has_company and self.scheduler is not None and (step_s := self.now() - began) > SLICE_S:
+            await sleep(min(step_s, rest_max_s))
 
     async def limit(self, began: float, share_max: float) -> float:
         """End a step of work that takes at most a share of the time, unless the cluster is idle.  Return when the next step begins."""

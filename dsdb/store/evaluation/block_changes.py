@@ -11,6 +11,7 @@ Invariants:
 - A block intent is laid even if all its rows are left out, so that a late copy of the request finds it.
 """
 
+from bisect import bisect_right
 from collections.abc import Collection, Generator, Sequence
 from itertools import compress
 from typing import NamedTuple
@@ -79,8 +80,13 @@ def lay(
     yield
     found = _Lookup(replica, request, keys := laid.keys(), running)
     found.meet_foreign_blocks()
-    for begin in range(0, len(keys), LOOKED_UP_KEYS):
-        found.add(begin, begin + LOOKED_UP_KEYS)
+    end = 0
+    while end < len(keys):
+        begin, end = end, min(end + LOOKED_UP_KEYS, len(keys))
+        # Scattered keys lie in many blocks, and reading the keys of each takes a millisecond or more.
+        if replica.context.traffic.has_company and (entry := replica.context.blocks.entry_at(keys[begin])) is not None:
+            end = bisect_right(keys, entry.last_key, begin + 1, end)
+        found.add(begin, end)
         yield
         replica.require_writable()
         if replica.lease_term != term:

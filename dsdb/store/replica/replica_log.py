@@ -29,6 +29,8 @@ class ReplicaLog:
         self._start: LogStart = read_log_start(engine, keys)
         last = engine.last(RAFT, self._key(self._start.index + 1), self._prefix + b"\xff" * 8)
         self._last = self._start.index if last is None else int.from_bytes(last[0][8:], "big")
+        self._last_term = self._last_term_from = 0
+        """All entries from that index on have this term, unless it is 0.  Reading a large entry for its term takes milliseconds."""
         self.bytes = 0
         """Bytes appended since the store started or a truncation was last made or put off; decides when to truncate next."""
         self.put_off_at = 0
@@ -71,6 +73,8 @@ class ReplicaLog:
         """Return the term of an entry, or of the last truncated one."""
         if index == self._start.index:
             return self._start.term
+        if self._last_term and self._last_term_from <= index <= self._last:
+            return self._last_term
         if (stored := self._engine.get(RAFT, self._key(index))) is None:
             raise CorruptionError(f"log entry {index} is missing")
         return self._decode(stored, index).term
@@ -124,6 +128,8 @@ class ReplicaLog:
             batch.put(RAFT, self._key(entry.index), encode(entry))
             self.bytes += len(entry.data) + ENTRY_OVERHEAD_BYTES
         self._last = entries[-1].index
+        if entries[-1].term != self._last_term or entries[0].term != self._last_term:
+            self._last_term, self._last_term_from = entries[-1].term, self._last
         if self.bytes - self._parted_bytes >= _PART_BYTES:
             self._parts.append((self._last, self.bytes - self._parted_bytes))
             self._parted_bytes = self.bytes
@@ -142,5 +148,5 @@ class ReplicaLog:
         self._start = LogStart(index, term)
         batch.put(META, self._keys.log_start, encode(self._start))
         self.note_freed(batch, max(self._last, index))
-        self._last = index
+        self._last, self._last_term = index, 0
         self.bytes = self._parted_bytes = self._unmeasured = 0

@@ -107,7 +107,7 @@ class MergesAhead:
             while True:
                 merge = await self._receive.receive()
                 try:
-                    await in_turn(worker.run, merge.merging.compute)
+                    await in_turn(worker.run, merge.merging.compute, holds_gil=self._traffic.gates_writers)
                     merge.is_computed = True
                 except StorageError:
                     pass  # as in `begin`

@@ -40,6 +40,8 @@ READ_THROUGH_MIN = 64
 that many in its first chunk."""
 PUSHED_AT_ONCE = 32
 """Attempts that one request pushes concurrently."""
+LATCHED_REST_S = 0.001
+"""Rest between two steps under a latch: enough for the turns of a small request, which would else each wait for a step."""
 
 R = TypeVar("R")
 _Lane: TypeAlias = tuple[AttemptId, bool]
@@ -62,7 +64,9 @@ async def evaluate_in_steps(replica: Replica, span: Span, steps: Generator[None,
     await replica.wait_latch(latch)
     try:
         while True:
+            began = replica.context.clock.now()
             next(steps)
+            await replica.context.traffic.rest(began, LATCHED_REST_S)
             await turn(is_urgent=True)
     except StopIteration as end:
         decided: IntentCommand | R = end.value

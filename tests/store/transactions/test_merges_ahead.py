@@ -27,7 +27,7 @@ COMPUTING_S = 0.4
 
 @pytest.fixture(autouse=True)
 def slow_worker(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def run(_run: object, work: Callable[[], object]) -> object:
+    async def run(_run: object, work: Callable[[], object], **_: object) -> object:
         await trio.sleep(COMPUTING_S)
         return work()
 
