@@ -68,7 +68,7 @@ class Traffic:
 
     @property
     def gates_writers(self) -> bool:
-        """Return whether the threads of large changes pause for the loop.  Not on a full cluster, where commits would wait long for them."""
+        """Return whether the threads of large changes pause for the loop.  Not on a full cluster, where commits would wait for them."""
         return self.has_company and self.share == 1
 
     def hear(self, node_id: int, report: ForegroundReport) -> None:

@@ -47,8 +47,10 @@ YIELDING_BYTES = 1 << 20
 """Arrow data and keys of a block beside steady traffic.  Small writes queue behind its Raft entry."""
 REFERRING_ROWS_MAX = 1_024
 """Rows of a block that refer to large values.  The leaseholder checks them without a pause."""
-SEQUENCE_WAIT_S = 0.2
-"""Longest wait for an earlier block.  Otherwise the time limits of the blocks would add up while a range is unavailable."""
+REST_MAX_S = 0.02
+"""Longest rest after such a block, in which links, logs and disks carry only small commits."""
+SEQUENCE_WAIT_S = 1.0
+"""Longest wait for the earlier blocks.  Otherwise the time limits of the blocks would add up while a range is unavailable."""
 
 T = TypeVar("T")
 
@@ -102,7 +104,7 @@ class BlockWriter:
 
     async def run_in_thread(self, work: Callable[[], T]) -> T:
         """Run a computation in the worker thread, or at once if there is none."""
-        return work() if self._worker is None else await in_turn(self._worker.run, work)
+        return work() if self._worker is None else await in_turn(self._worker.run, work, holds_gil=self._traffic.gates_writers)
 
     async def begin(self, first_key: bytes, last_key: bytes) -> None:
         """Announce rows between two keys.  Must precede `change`.  Raises PortError, SqlError."""
@@ -192,7 +194,9 @@ class BlockWriter:
             if self._traffic.is_steady and earlier is not None and not earlier.is_set():
                 with trio.move_on_after(SEQUENCE_WAIT_S):
                     await earlier.wait()
+            began = self._traffic.now()
             await send()
+            await self._traffic.rest(began, REST_MAX_S)
         finally:
             answered.set()
 

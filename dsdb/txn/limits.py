@@ -10,6 +10,8 @@ class TxnLimits(msgspec.Struct, frozen=True, kw_only=True):
 
     flush_bytes: int = 8 * 1024 * 1024
     """A buffer with more bytes is flushed as intents.  Counts keys and values, also replaced ones."""
+    yielding_flush_bytes: int = 2 * 1024 * 1024
+    """The same at the commit, beside the small statements of other sessions, which would wait behind one command of that size."""
     flush_keys: int = 32_768
     """A buffer with more keys is flushed.  So many can be sorted and sent without a noticeable pause."""
     transaction_bytes_max: int = 16 * 1024**3

@@ -46,7 +46,7 @@ from dsdb.txn.block_writer import BlockPlace, BlockWriter
 from dsdb.txn.buffered_commit import BufferedCommit, finish_commit
 from dsdb.txn.commit_plan import refresh
 from dsdb.txn.flushed_commit import FlushedCommit
-from dsdb.txn.flushing import BLOCKED_MAX, FlushedWrites
+from dsdb.txn.flushing import BLOCKED_MAX, MARKS_MAX, FlushedWrites
 from dsdb.txn.isolation.checks import Check, Checks
 from dsdb.txn.isolation.read_snapshot import ReadSnapshot
 from dsdb.txn.isolation.weak_level import WeakLevel
@@ -268,6 +268,8 @@ class KvTransaction(TxnReads, eq=False):
             await self._before_commit(self._raise_commit_ts())
         if len(self._buffer.by_key) >= MANY_WRITES:
             await self.wait_for_large()
+        if self._buffer.size_bytes >= self._services.limits.yielding_flush_bytes and may_wait and self._should_commit_in_parts():
+            await self._before_commit(self._flush())
         if (self._flushed is not None or len(self._buffer.by_key) > SPACED_WRITES_MAX) and self._services.has_publications():
             await self._before_commit(self._take_room())
         while self._flushed is None:
@@ -302,6 +304,12 @@ class KvTransaction(TxnReads, eq=False):
         await self.wait_unlocked()
         await self._flushed.wait_merged()
         return committed_at
+
+    def _should_commit_in_parts(self) -> bool:
+        """Return whether small commits would wait behind a large buffer, and a flush can divide it."""
+        # The deadline of notifications was chosen for a buffered commit.
+        may_flush = self.channel_commands is None and len(self._marks) + len(self._buffer.marks) <= MARKS_MAX
+        return may_flush and len(self._buffer.by_key) > 1 and self._services.cleaner.traffic.has_company
 
     async def _commit_notifying(self, notifications: list[Notification], deadline: Timestamp | None, may_wait: bool) -> Timestamp:
         limit_ms = FIRST_TRY_MS if self._flushed is None else COMMIT_MS
