@@ -29,6 +29,7 @@ from dsdb.sql.plan.engine.select import BroadcastPlans, SelectPlan
 from dsdb.sql.plan.runs import distributed_joins, late_materialisation, semi_joins, strategy, text_codes
 from dsdb.sql.plan.tree import scans as planned_scans
 from dsdb.sql.ports.stages import TableScan
+from dsdb.storage.columnar.caches import column_cache
 from dsdb.storage.columnar.format import chunk
 from dsdb.storage.columnar.nearest import search
 from dsdb.storage.columnar.scans import merge
@@ -106,6 +107,7 @@ def small_sizes() -> Iterator[None]:
             (fragment, "QUERY_ROWS", 12),
             (scanning, "BATCH_ROWS", 5),
             (scanning, "ALONE_ROWS", 3),
+            (column_cache, "WIDE_COLUMNS", 5),
             (chunk, "DICTIONARY_SHARE", 1),
             (merge, "FEW_ROWS_SHARE", 2),
             (search, "EXACT_ROWS_MAX", 2),
