@@ -19,13 +19,17 @@ from operator import itemgetter
 import msgspec
 import trio
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.errors import SqlError
 from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.ports.cluster import StatementInfo
 from dsdb.sql.session.state.result import Parameter
-from dsdb.sql.text.fingerprint import SCANNED_CHARS_MAX, Fingerprint, scan
+from dsdb.sql.text.fingerprint import ROW_VALUES_MIN, SCANNED_CHARS_MAX, Fingerprint, scan
 from dsdb.sql.text.scanner import MASKED_STRING, Kind, masked, replaced, written
 from dsdb.sql.types.text_format import format_text
+
+with deferrable_imports():
+    from dsdb.sql.text.assigned_literals import split_assigned
 
 ENTRIES_MAX = 1_000
 FORM_CHARS_MAX = 2_000
@@ -54,6 +58,14 @@ _known_form = lru_cache(ENTRIES_MAX)(form_of)
 @lru_cache(ENTRIES_MAX)
 def _form_of(fingerprint: Fingerprint) -> str:
     text = fingerprint.text()
+    # The writes of wide rows have one form, whatever their NULLs, signs and booleans.
+    if text.count(",") >= ROW_VALUES_MIN and (general := split_assigned(text.replace(" -0", " 0"))) is not None:
+        text = re.sub(r"\$\d+", "0", general.head) + general.tail
+    return _without_constants(text)
+
+
+@lru_cache(ENTRIES_MAX)
+def _without_constants(text: str) -> str:
     found = _CONSTANT.sub(lambda match: written(text, match) if match["kept"] else "?", masked(text[:FORM_CHARS_MAX]))
     found = _ROWS.sub(r"\1, …", _LIST.sub("?, …", found))
     return _SPACE.sub(" ", found).strip().rstrip(";")

@@ -55,6 +55,11 @@ def are_heavy(values: Sequence[Any]) -> bool:
     return any(len(each) > ITEMS_MAX for each in values if type(each) in _NESTED) or has_long_items(values)
 
 
+def are_light_once_converted(values: Sequence[Any]) -> bool:
+    """Tell whether only the conversion of some parameters is heavy: they are small, and a few times VALUES_MAX at most."""
+    return len(values) <= 4 * VALUES_MAX and not any(are_heavy(values[at : at + VALUES_MAX]) for at in range(0, len(values), VALUES_MAX))
+
+
 def has_long_items(items: Iterable[Any]) -> bool:
     """Tell whether some values, with those within them at any depth, include a large one, or are very large together."""
     level, total = [*items], 0

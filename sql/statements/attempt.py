@@ -29,7 +29,7 @@ from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.pg_catalog.functions.reader import StatementReader
 from dsdb.sql.ports.transactions import DeadlineExceededError, TimestampNeededError, TransactionRetryError
 from dsdb.sql.resources.memory_budget import hold_items
-from dsdb.sql.resources.worker_thread import are_heavy, mark_statement, run_in_thread
+from dsdb.sql.resources.worker_thread import VALUES_MAX, are_heavy, are_light_once_converted, mark_statement, run_in_thread
 from dsdb.sql.session.commands.settings import MissingRoleError
 from dsdb.sql.session.context.counts import undo_tentative_counts
 from dsdb.sql.session.context.epochs import begin_epoch
@@ -147,6 +147,8 @@ async def _heavy_values(cached: CachedPlan, parameters: Sequence[Parameter], las
     """Convert many or large parameters in a thread, and count the memory of their arrays.  Raises SqlErrors."""
     values = await run_in_thread(cached.values, parameters, last)
     execution.attempt.enter(_holding_arrays(values))
+    if len(parameters) > VALUES_MAX and not cached.is_long and are_light_once_converted(values):
+        mark_statement(False)
     return values
 
 

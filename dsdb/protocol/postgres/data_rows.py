@@ -46,7 +46,7 @@ def rows_encoder(encoders: Sequence[Callable[[Any], bytes]], printers: Sequence[
 def _by_columns(encoders: Sequence[Callable[[Any], bytes]], printers: Sequence[ListPrinter | None], rows: Sequence[Sequence[Any]]) -> bytes:
     pieces: list[Iterable[bytes]] = []
     for encode, print_list, column in zip(encoders, printers, zip(*rows)):
-        values = [value for value in column if value is not None]
+        values = column if all(column) else [value for value in column if value is not None]
         data = (print_list(values) if print_list and values else None) or list(map(encode, values))
         lengths = map(_LENGTH.pack, map(len, data))
         if len(values) == len(column):

@@ -88,6 +88,11 @@ class Fields:
         """Take a number of things, up to 65,535."""
         return int.from_bytes(self.take(2), "big")
 
+    def numbers(self, letter: str) -> tuple[int, ...]:
+        """Take a count, and so many integers.  letter: their format in `struct`."""
+        form = f">{self.count()}{letter}"
+        return struct.unpack(form, self.take(struct.calcsize(form)))
+
     def int32(self) -> int:
         """Take a 32-bit integer."""
         return int.from_bytes(self.take(4), "big", signed=True)

@@ -344,7 +344,7 @@ _decode_repeated = lru_cache(CACHED_MAX)(_decode)
 
 
 def _parse(fields: Fields) -> Parse:
-    return Parse(name=fields.text(), text=fields.text(), types=tuple([fields.int32() & 0xFFFFFFFF for _ in range(fields.count())]))
+    return Parse(name=fields.text(), text=fields.text(), types=fields.numbers("I"))
 
 
 def _bind(data: bytes) -> Bind:
@@ -375,7 +375,7 @@ def _bind_head(data: bytes) -> tuple[str, str, tuple[bool, ...], range]:
 def _formats(data: bytes) -> tuple[bool, ...]:
     """Decode a number of format codes, and the codes."""
     fields = Fields(data)
-    codes = [fields.count() for _ in range(fields.count())]
+    codes = fields.numbers("H")
     fields.end()
     if max(codes, default=0) > 1:
         raise ProtocolError("a format code is neither 0 (text) nor 1 (binary)")

@@ -33,6 +33,8 @@ SPAN_ROWS_MAX = 24
 """An inner scan is read ahead if its span is expected to have at most this many rows."""
 LIMITED_ROWS_MAX = 4
 """The same for a scan without conditions that may stop at its first rows."""
+FIRST_ROWS_MAX = 200
+"""A leaseholder adds no rows to so many entries, but would build and send their values."""
 SHARE_MIN = 0.25
 """If a scan's conditions are expected to keep a smaller share of several rows, the joins after it are not read ahead."""
 
@@ -76,6 +78,8 @@ def compile_lookups(operator: Operator) -> Callable[[Sequence[Datum]], Lookups |
     elif isinstance(first, Limit) and first.offset is None:
         first = first.source  # a scan below it reads about as many rows as it gives
     if not isinstance(first, Scan) or not is_plain(first) or not (joins or (first.index is not None and not first.is_covering)):
+        return None
+    if not joins and not first.first_rows and first.estimate.rows > FIRST_ROWS_MAX * first.share:
         return None
     return _LookupPlan(first, joins).lookups_for
 
