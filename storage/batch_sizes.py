@@ -61,3 +61,21 @@ def cut_all(batches: "Iterable[pa.RecordBatch]", bytes_max: int = 0, rows_max: i
 def fitting_rows(rows: int, size: float, rows_max: int, bytes_max: int = 0) -> int:
     """Return the number of rows for the next batch, if so many earlier ones had this size.  bytes_max: as for `cut`."""
     return max(1, min(rows_max, int((bytes_max or BATCH_BYTES) * rows / max(size, 1))))
+
+
+class BatchRows:
+    """Divides rows whose size shows only when they are read or made.  first: the rows of the first batch.  bytes_max: as for `cut`."""
+
+    def __init__(self, first: int, rows_max: int, bytes_max: int = 0) -> None:
+        self._rows, self._rows_max, self._bytes_max = first, rows_max, bytes_max
+
+    def of(self, count: int) -> Iterator[slice]:
+        """Yield the places of each batch among so many rows.  The caller notes its size before it asks for the next."""
+        end = 0
+        while end < count:
+            begin, end = end, min(end + self._rows, count)
+            yield slice(begin, end)
+
+    def note(self, rows: int, size: int) -> None:
+        """Note the bytes of the last rows."""
+        self._rows = fitting_rows(rows, size, self._rows_max, self._bytes_max) if rows else min(4 * self._rows, self._rows_max)

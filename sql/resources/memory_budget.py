@@ -51,10 +51,14 @@ SAMPLED_ROWS = 50
 """Rows whose size is determined, of each part."""
 BUFFER_BYTES_MIN = 1 << 20
 """A buffer may have so many bytes even if the budget is used up, so that its work goes on."""
-BUFFER_SPARE = 1 / 16
+RESERVED_PART = 4
+"""The same for a merge: it may have this part of what it wants, because smaller steps would read its file many times."""
+BUFFER_SPARE = 1 / 3
 """Buffers can do with less, so they leave this share to holdings that would fail."""
 
 
+TEXTS_TOO_LONG, RESULTS_NEED = "the texts that a function gives are too long together", "the results of a function need"
+"""Begin the errors for the values that a function makes in one call of the engine."""
 MORE_MEMORY = "Start the node with more --query-memory, or select fewer rows."
 """Hint for queries that need too much."""
 
@@ -223,7 +227,8 @@ class BufferSize:
 
     def reserve(self, size: int) -> int:
         """Take the memory for so many bytes, or for as large a part as there is.  Return the bytes that it may have."""
-        while not self._fits(size):
+        least = size // RESERVED_PART
+        while not self._fits(size) and size > least:
             size //= 2
         return size
 

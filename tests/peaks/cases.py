@@ -9,6 +9,7 @@ from typing import NamedTuple
 import numpy as np
 import psycopg
 import pyarrow as pa
+import pyarrow.parquet as pq
 
 import dsdb
 from dsdb.driver.connection import Connection
@@ -32,9 +33,9 @@ class Scene:
         with self.connect("defaultdb") as first:
             first.execute(f"CREATE DATABASE {self.name}")
         self.native = self.connect(self.name)
-        self.run(f"CREATE TABLE t ({COLUMNS})")
+        self.run(f"CREATE TABLE t ({COLUMNS}, UNIQUE (n))")
         self.ingest("t")
-        self.run("CREATE INDEX ON t (n); ANALYZE t")
+        self.run("ANALYZE t")
 
     def connect(self, database: str) -> Connection:
         return dsdb.connect(f"dsdb://{self._address}/{database}", autocommit=True)
@@ -44,7 +45,8 @@ class Scene:
         for begin in range(0, self.rows, step):
             numbers = np.arange(begin, min(begin + step, self.rows))
             ends = np.append(0, np.array(self._lengths)[numbers * len(self._lengths) // self.rows].cumsum()).astype(np.int32)
-            letters = np.frombuffer(chance.bytes(ends[-1]), np.uint8) % 16 + ord("a")
+            # Repeated pieces spare the disk, and take as much memory.
+            letters = np.tile(chance.integers(ord("a"), ord("z"), (ends[-1] // 512 + 1, 32), np.uint8), 16)
             docs = pa.StringArray.from_buffers(len(numbers), pa.py_buffer(ends), pa.py_buffer(letters))
             ids = pa.Array.from_buffers(pa.uuid(), len(numbers), [None, pa.py_buffer(chance.bytes(16 * len(numbers)))])
             yield pa.record_batch({"id": ids, "n": numbers, "k": chance.integers(0, self.rows, len(numbers)), "doc": docs})
@@ -101,11 +103,15 @@ def _over_postgres(script: str) -> Callable[[Scene], None]:
     return run
 
 
+def _rows_in(file: Path) -> int:
+    return pq.read_metadata(file).num_rows if file.suffix == ".parquet" else file.read_bytes().count(b"\n")
+
+
 def _feed(format_: str) -> Callable[[Scene], None]:
     def run(scene: Scene) -> None:
         scene.run(f"CREATE CHANGEFEED f FOR TABLE t INTO '{{folder}}' WITH (format '{format_}')")
         try:
-            _wait_for(lambda: scene.native.execute("SHOW CHANGEFEEDS").fetch_arrow_table()["resolved"].null_count == 0)
+            _wait_for(lambda: sum(map(_rows_in, scene.folder.glob(f"*.{format_}"))) == scene.rows)
         finally:
             scene.run("DROP CHANGEFEED f")
 

@@ -2,6 +2,7 @@
 
 import re
 import shutil
+import signal
 import sys
 from pathlib import Path
 from typing import NamedTuple
@@ -17,8 +18,8 @@ TIMES = 4
 ENGINE_MIB = 64
 GROWTH_SHARE_MAX = 0.5
 """Of the added rows' size.  Memtables and allocators vary, but a buffer that keeps the rows grows by all of it."""
-_ALLOCATORS = ("ARROW_DEFAULT_MEMORY_POOL=system", "MALLOC_MMAP_THRESHOLD_=65536", "MALLOC_TRIM_THRESHOLD_=1048576")
-"""With these, freed memory leaves the process."""
+_ALLOCATOR = "ARROW_DEFAULT_MEMORY_POOL=system"
+"""Arrow's own allocator keeps freed memory for a while, which would hide growth."""
 
 
 class Outcome(NamedTuple):
@@ -30,7 +31,14 @@ class Peaks:
     """Nodes, and their databases.  mebibytes: of the smaller table.  source: the tree whose code the nodes run."""
 
     def __init__(self, directory: Path, mebibytes: int, nodes: int = 1, source: Path = ROOT) -> None:
-        launcher = ("env", *_ALLOCATORS, f"PYTHONPATH={source}", sys.executable, str(Path(__file__).with_name("small_budgets.py")))
+        launcher = (
+            "env",
+            _ALLOCATOR,
+            "MALLOC_ARENA_MAX=1",
+            f"PYTHONPATH={source}",
+            sys.executable,
+            str(Path(__file__).with_name("small_budgets.py")),
+        )
         self._cluster = ProcessCluster(directory, nodes=nodes, launcher=launcher, options=("--cache=2", f"--query-memory={ENGINE_MIB}"))
         self._directory, self._mebibytes = directory, mebibytes
         self._scenes: dict[str, list[Scene]] = {}
@@ -55,6 +63,9 @@ class Peaks:
         processes = [Path(f"/proc/{node.pid}") for node in self._cluster.nodes]
         try:
             scene.run(case.before)
+            for node in self._cluster.nodes:
+                node.send_signal(signal.SIGUSR1)
+            scene.run("SELECT 1")
             for process in processes:
                 (process / "clear_refs").write_text("5")  # resets the peak
             if isinstance(case.measured, str):

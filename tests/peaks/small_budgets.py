@@ -1,15 +1,18 @@
 """`python -m tests.peaks.small_budgets start …`: a node whose budgets in bytes are small, so that a few MiB of rows exceed them.
 
 Limits in rows stay as they are, because the search looks for buffers that have only those.  The node may run an earlier version's code.
+At SIGUSR1 it returns its free memory to the system.
 """
 
 import importlib
+import signal
 import sys
 from contextlib import suppress
 from functools import partial
 
 import msgspec
 
+from dsdb.cli.free_memory import release_free_memory
 from dsdb.cli.main import main
 from dsdb.node import parts
 from dsdb.storage.engine.rocksdb import RocksEngine
@@ -42,4 +45,5 @@ if __name__ == "__main__":
     usual = parts.limits_of_node
     parts.limits_of_node = lambda size: msgspec.structs.replace(usual(size), memory_bytes_max=2 * SESSION_BYTES)
     RocksEngine.open = partial(RocksEngine.open, cache_bytes=ROCKSDB_BYTES, write_buffer_bytes=ROCKSDB_BYTES)
+    signal.signal(signal.SIGUSR1, lambda *_: release_free_memory())
     main(sys.argv[1:], prog_name="dsdb")

@@ -29,7 +29,7 @@ from dsdb.sql.errors import ProgramLimitError, SqlError
 from dsdb.sql.functions.arrays.engine import ARRAY_MACROS
 from dsdb.sql.functions.decimals import ENGINE_MACROS
 from dsdb.sql.functions.python_udfs import PYTHON_UDFS, PythonUdf, engine_message
-from dsdb.sql.resources.memory_budget import ACCOUNT, Account, Holding
+from dsdb.sql.resources.memory_budget import ACCOUNT, RESULTS_NEED, TEXTS_TOO_LONG, Account, Holding
 from dsdb.sql.resources.stoppable_work import StoppableWork, WorkStopped
 from dsdb.sql.types.builtin.times import TIME_MACROS
 from dsdb.sql.types.sql_type import SqlType, TypeName
@@ -232,8 +232,8 @@ def _long_array(values: Iterator[Any], type_: SqlType) -> pa.Array:
                 arrays.append(_array(part, type_))
                 part, length, size = [], 0, sum([array.nbytes for array in arrays])
                 if size > BATCH_LENGTH_MAX and (type_.is_text or type_.name is TypeName.BYTEA):
-                    raise ProgramLimitError("the texts that a function gives are too long together")
-                holding.cover_or_fail(size, "the results of a function need")
+                    raise ProgramLimitError(TEXTS_TOO_LONG)
+                holding.cover_or_fail(size, RESULTS_NEED)
         return pa.concat_arrays([*arrays, _array(part, type_)]) if arrays else _array(part, type_)
 
 

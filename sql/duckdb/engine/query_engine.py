@@ -35,6 +35,7 @@ from dsdb.scheduler import charged, turn
 from dsdb.sql.duckdb.engine.python_pool import WorkerPool
 from dsdb.sql.duckdb.engine.spool import Spool
 from dsdb.sql.errors import OutOfMemoryError, SqlError
+from dsdb.sql.plan.assumptions import LENGTHENING
 from dsdb.sql.python.vector_functions import VectorFunction, functions_in
 from dsdb.sql.resources.memory_budget import MORE_MEMORY, tied
 from dsdb.storage.batch_sizes import fitting_rows
@@ -68,6 +69,8 @@ THREAD_BYTES = 128 << 20
 """Memory that the engine needs for each thread or query.  With less, joins and sorts may fail although they can use files."""
 
 RESULT_BATCH_ROWS, RESULT_BATCH_BYTES = 65_536, 16 << 20
+LENGTHENED_BATCH_ROWS = 2_048
+"""For a query that may make long values of short ones: the rows of one call, whose results are limited (`python_functions`)."""
 LONG_PART = 16
 """The engine copies values several times, and cannot spill long ones.  So these may take only this part of its memory."""
 PARALLEL_ROWS_MIN = 100_000
@@ -269,7 +272,7 @@ class QueryEngine:
             with with_functions(connection, step.sql, functions, workers) as text, _relation(connection, text, tables) as relation:
                 if not all(_is_kept_in_arrow(type_) for type_ in relation.types[: step.kept]):
                     return None
-                with relation.to_arrow_reader(_batch_rows(relation, tables)) as reader:
+                with relation.to_arrow_reader(_batch_rows(relation, text, tables)) as reader:
                     batches = with_results(_batches(reader), step, workers)
                     try:
                         if (first := next(batches, None)) is None:
@@ -383,15 +386,16 @@ def _size(size_bytes: int) -> str:
 
 
 def _select(connection: "duckdb.DuckDBPyConnection", sql: str, inputs: Mapping[str, pa.Table], spool: Spool) -> pa.Table:
-    with _relation(connection, sql, inputs) as relation, relation.to_arrow_reader(_batch_rows(relation, inputs)) as reader:
+    with _relation(connection, sql, inputs) as relation, relation.to_arrow_reader(_batch_rows(relation, sql, inputs)) as reader:
         return _without_uuids(_read_all(reader.schema, _batches(reader), spool))
 
 
-def _batch_rows(relation: "duckdb.DuckDBPyRelation", inputs: Mapping[str, pa.Table]) -> int:
+def _batch_rows(relation: "duckdb.DuckDBPyRelation", sql: str, inputs: Mapping[str, pa.Table]) -> int:
     """Return the rows in a batch of a result, which may be as wide as all inputs together.  The engine does not limit its bytes."""
     if _OF_ANY_LENGTH.isdisjoint([type_.id for type_ in relation.types]):
         return RESULT_BATCH_ROWS
-    return fitting_rows(1, sum([sum(mean_lengths(table).values()) for table in inputs.values()]), RESULT_BATCH_ROWS, RESULT_BATCH_BYTES)
+    rows_max = LENGTHENED_BATCH_ROWS if any(f'"py {name}(' in sql for name in LENGTHENING) else RESULT_BATCH_ROWS
+    return fitting_rows(1, sum([sum(mean_lengths(table).values()) for table in inputs.values()]), rows_max, RESULT_BATCH_BYTES)
 
 
 def mean_lengths(table: pa.Table) -> dict[str, float]:

@@ -107,6 +107,10 @@ class SpoolPart:
         self._spool.note_moved(sum([batch.nbytes for batch in self._batches]))
         self._batches = []
 
+    async def finish(self) -> pa.Table:
+        """Do the same as `table`; for a file in a worker thread, because that reads the head of each batch."""
+        return self.table() if self._path is None else await trio.to_thread.run_sync(self.table)
+
     def table(self) -> pa.Table:
         """Return all rows.  No batch can be added afterwards.  Raises DiskFullError."""
         batches = self._batches

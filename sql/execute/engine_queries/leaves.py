@@ -117,7 +117,7 @@ class Gathering(msgspec.Struct, eq=False):
                 async with contextlib.aclosing(self.runner.run(stage, self.txn, told)) as stream:  # type: ignore[type-var]
                     async for batch in stream:
                         await take(batch)
-            self._gathered[name] = part.table()
+            self._gathered[name] = await part.finish()
 
 
 def _hash_joined(leaf: LeafPlan) -> str | None:

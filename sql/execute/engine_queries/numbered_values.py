@@ -24,12 +24,15 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from dsdb.sql.duckdb.engine.query_engine import QueryEngine
+from dsdb.sql.duckdb.printer import engine_output, engine_sql
+from dsdb.sql.ir.rewriting import column_names, substitute_parameters
 from dsdb.sql.plan.engine.select import SelectPlan
 from dsdb.sql.plan.runs import distributed_joins
-from dsdb.sql.plan.runs.passed_columns import PassedColumn, number_name, passed_columns, with_numbers
+from dsdb.sql.plan.runs.passed_columns import PassedColumn, number_name, passed_columns, with_early_values, with_numbers
 from dsdb.sql.resources.memory_budget import Holding
 from dsdb.sql.resources.worker_thread import evaluate_in_thread
 from dsdb.storage import batch_sizes
+from dsdb.storage.datum import Datum
 
 Numbers: TypeAlias = npt.NDArray[np.int64]
 
@@ -100,10 +103,22 @@ class NumberedValues:
         self.plan, self.inputs = plan, dict(inputs)
         self.places: dict[int, _Values] = {}
         """The columns of the result that come as numbers."""
-        self._given = inputs
+        self._engine = engine
+        self._given = list(inputs.values())
         """Their memory counts as long as they exist."""
         self._owners = {column: name for name, table in inputs.items() for column in table.column_names}
         self._spool, self._kept_bytes_max = engine.spool(), engine.long_bytes_max
+
+    async def compute_early(self, candidates: Sequence[str], parameters: Sequence[Datum]) -> list[str]:
+        """Add the expressions over those of some columns that are long to the inputs, and return their names.  Raises their errors."""
+        long = {name for name in candidates if await evaluate_in_thread(self._is_long, self.inputs[self._owners[name]].column(name))}
+        self.plan, outputs = with_early_values(self.plan, long, self._owners)
+        for output in outputs:
+            owner = self._owners[output.name] = self._owners[min(column_names([output.value]))]
+            sql = f"SELECT {engine_output(engine_sql(substitute_parameters(output.value, parameters)), output.value.type)} FROM {owner}"
+            self._given.append(await self._engine.run(sql, {owner: self.inputs[owner]}, is_bounded=True))
+            self.inputs[owner] = self.inputs[owner].append_column(output.name, self._given[-1].column(0))
+        return [output.name for output in outputs]
 
     async def number(self, candidates: Sequence[str]) -> None:
         """Number those of some columns that have many long values, as far as the query allows.  Raises DiskFullError."""
@@ -150,7 +165,7 @@ class NumberedValues:
                 arrays = batch.slice(rows.start, len(rows)).columns
                 for place, values in self.places.items():
                     arrays[place] = await evaluate_in_thread(values.take, addresses[place][rows.start : rows.stop])
-                yield pa.RecordBatch.from_arrays(arrays, schema=schema)
+                yield pa.RecordBatch.from_arrays([array.cast(field.type) for array, field in zip(arrays, schema)], schema=schema)
 
 
 def _pieces(addresses: Sequence[Numbers]) -> Iterator[range]:

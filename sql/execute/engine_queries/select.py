@@ -14,7 +14,7 @@ Invariants:
 
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from functools import partial
 from typing import TypeAlias
 
@@ -27,7 +27,7 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.duckdb.engine.column_calls import with_calls
 from dsdb.sql.duckdb.engine.query_engine import QueryEngine, mean_lengths
 from dsdb.sql.duckdb.large_values import large_values_as_tables
-from dsdb.sql.errors import NumericOutOfRangeError
+from dsdb.sql.errors import NumericOutOfRangeError, OutOfMemoryError, SqlError
 from dsdb.sql.execute.engine_queries.leaves import Gathering
 from dsdb.sql.execute.engine_queries.local_semi_joins import reduce_scans
 from dsdb.sql.execute.engine_queries.query_inputs import ChangeInputs
@@ -159,19 +159,10 @@ class QueryRun(msgspec.Struct, eq=False):
         if isinstance(strategy, GatherLeaves):
             strategy, gathered = await self._gather(strategy, plan)
             inputs |= gathered
-        query, numbered = strategy.printed if isinstance(strategy, RunLocally) else strategy.plan, None
-        if candidates := _maybe_long(inputs, self.engine.long_bytes_max):
-            await (numbered := NumberedValues(query, inputs, self.engine)).number(candidates)
-            query, inputs = numbered.plan, numbered.inputs
-        places = (*encoded.texts, *(numbered.places if numbered else ()))
-        if isinstance(strategy, RunLocally):
-            printed = partial(local_sql, query, self.parameters, encoded.tables, SELECTED, encoded=places)
-        else:
-            printed = partial(gateway_sql, query, self.parameters, encoded=places)
         for leaf in strategy.plan.leaves:
             self.count(leaf, self.report.stage(leaf.input_name).rows_read)
         begun = time.perf_counter()
-        table = await _run(self.engine, printed, inputs)
+        table, numbered = await self._run_query(strategy, inputs, encoded)
         if self.is_explained:
             self.report.is_local = isinstance(strategy, RunLocally)
             self.report.engine_s = time.perf_counter() - begun
@@ -184,6 +175,33 @@ class QueryRun(msgspec.Struct, eq=False):
         if numbered and numbered.places:
             return numbered.batches(tied(pa.table(arrays, schema.names), table), schema), table.num_rows
         return batches_of(tied(pa.Table.from_arrays(_as_result(arrays, schema), schema=schema), table)), table.num_rows
+
+    async def _run_query(
+        self, strategy: RunLocally | GatherLeaves, inputs: Mapping[str, pa.Table], encoded: EncodedScans
+    ) -> "tuple[pa.Table, NumberedValues | None]":
+        """Run the gateway's query over its inputs.  If these have long values, the result may have numbers for them."""
+        plan = strategy.printed if isinstance(strategy, RunLocally) else strategy.plan
+        printed = (
+            partial(local_sql, scanned=encoded.tables, selected=SELECTED) if isinstance(strategy, RunLocally) else partial(gateway_sql)
+        )
+        if not (candidates := _maybe_long(inputs, self.engine.long_bytes_max)):
+            return await _run(self.engine, partial(printed, plan, self.parameters, encoded=tuple(encoded.texts)), inputs), None
+
+        async def run(numbered: NumberedValues, names: Sequence[str]) -> tuple[pa.Table, NumberedValues]:
+            await numbered.number(names)
+            places = (*encoded.texts, *numbered.places)
+            return await _run(self.engine, partial(printed, numbered.plan, self.parameters, encoded=places), numbered.inputs), numbered
+
+        try:
+            return await run(NumberedValues(plan, inputs, self.engine), candidates)
+        except OutOfMemoryError:
+            # Only now, because this also computes values for rows that the query drops, and may fail for those.
+            numbered, early = NumberedValues(plan, inputs, self.engine), []
+            with suppress(SqlError):
+                early = await numbered.compute_early(candidates, self.parameters)
+            if not early:
+                raise
+        return await run(numbered, [*candidates, *early])
 
     async def _scan(self, strategy: RunLocally) -> dict[str, pa.Table] | None:
         """Scan the tables of a query at this node; None if they are too large, or it has not all of them any more."""

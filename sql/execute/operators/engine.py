@@ -27,6 +27,7 @@ from dsdb.sql.execute.operators.run import ALL, Consumer, OverBudgetError, Produ
 from dsdb.sql.plan.operators import Adaptive, EngineQuery, EngineStep, KeySearch
 from dsdb.sql.plan.tree.engine_parts import ENGINE_COST, ENGINE_KEY_COST
 from dsdb.sql.plan.tree.scope import Executor
+from dsdb.sql.resources.memory_budget import RESULTS_NEED, TEXTS_TOO_LONG
 from dsdb.sql.rows.client_tables import GivenTable
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Result, as_batches
@@ -119,10 +120,12 @@ async def _by_rows_instead(error: SqlError, query: EngineQuery, run: Run, compil
     """Run a query by rows after an error of the engine.  Raise that error if the row executor cannot do better."""
     is_doubtful = query.is_guarded or isinstance(error, FeatureNotSupportedError | StatementTooComplexError)
     is_forced = run.execution.session.settings["executor"] == Executor.ENGINE.value
-    if query.by_rows is None or not error.sqlstate.startswith(_VALUE_ERROR_CLASSES) or (is_forced and not is_doubtful):
+    # The engine computes thousands of rows at once.  The row executor takes fewer if their values are long.
+    is_long = error.message.startswith((TEXTS_TOO_LONG, RESULTS_NEED))
+    if query.by_rows is None or not (is_long or error.sqlstate.startswith(_VALUE_ERROR_CLASSES)) or (is_forced and not is_doubtful):
         raise error
     try:
-        found = await gathered(compile_(query.by_rows()), run.with_budget(ALL if is_doubtful else RECHECK_COST), query.results)
+        found = await gathered(compile_(query.by_rows()), run.with_budget(ALL if is_doubtful or is_long else RECHECK_COST), query.results)
     except (FeatureNotSupportedError, OutOfMemoryError, OverBudgetError):
         raise error from None
     if isinstance(found, list):

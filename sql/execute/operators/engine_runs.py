@@ -11,10 +11,10 @@ import pyarrow as pa
 from dsdb.large_imports import deferrable_imports
 from dsdb.scheduler import turn
 from dsdb.sql.duckdb.engine.spool import SpoolPart
-from dsdb.sql.execute.operators.run import ALL, Collected, Producer, Run
+from dsdb.sql.execute.operators.run import ALL, Collected, Meter, Producer, Run
 from dsdb.sql.plan.engine.select import LeafPlan, SelectPlan
 from dsdb.sql.plan.operators import EngineQuery
-from dsdb.sql.resources.memory_budget import UNCOUNTED_ROWS, HeldRows
+from dsdb.sql.resources.memory_budget import UNCOUNTED_ROWS, HeldRows, size_of_rows
 from dsdb.sql.resources.slices import SLICE_ROWS_MAX
 from dsdb.sql.resources.worker_thread import is_statement_heavy, mark_if_long, run_in_thread_if_heavy
 from dsdb.sql.rows.client_tables import GivenTable
@@ -23,7 +23,7 @@ from dsdb.sql.session.context.counts import ScanCounter
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Result, as_batches
 from dsdb.sql.table.table_rows import Row
-from dsdb.storage.batch_sizes import cut
+from dsdb.storage import batch_sizes
 from dsdb.timeline import Purpose, spending
 
 with deferrable_imports():
@@ -35,6 +35,8 @@ with deferrable_imports():
 
 PART_BYTES_MAX = 16 << 20
 """Rows of a result that take more memory go to the spool, however few they are."""
+WRITTEN_SHARE = 2
+"""The source of a write takes this part of a query's memory, and leaves the rest for sorting its rows."""
 PART_ROWS_MAX = 4_096
 """Rows of one part of a query's result, for callers that process the result in parts."""
 
@@ -91,47 +93,60 @@ def _count_leaf(execution: Execution, leaf: LeafPlan, rows: int) -> None:
     ScanCounter(table, [leaf.table.primary] if is_indexed else (), is_covering=leaf.index is not None).note(execution, 1, rows)
 
 
-async def table_of(result: Result, execution: Execution) -> pa.Table:
-    """Read a result to its end.  Rows that exceed the memory limit are in a file that is mapped into memory."""
-    with execution.services.engine.spool().part(arrow_schema(result.columns)) as part:
+async def table_of(result: Result, execution: Execution, *, share: int = 1) -> pa.Table:
+    """Read a result to its end.  Rows that exceed one part of so many of the memory are in a file that is mapped into memory."""
+    with execution.services.engine.spool(share=share).part(arrow_schema(result.columns)) as part:
         async with aclosing(as_batches(result)) as batches:  # type: ignore[type-var]
             async for batch in batches:
                 await part.add(batch)
-        return part.table()
+        return await part.finish()
 
 
 async def gathered(produce: Producer, run: Run, columns: Sequence[ResultColumn]) -> list[Row] | pa.Table:
     """Run operators to their end.  Many rows become a table, which may wait in a file."""
-    found = _Gathered(ALL, "the rows of the result need", execution=run.execution, columns=columns)
+    found = _Gathered(ALL, "the rows of the result need", execution=run.execution, columns=columns, meter=run.meter)
     try:
         await produce(run, found.take, ALL)
-        return found.rows if found.part is None else (await found.spill()).table()
+        return found.rows if found.part is None else await (await found.spill()).finish()
     finally:
         if found.stack is not None:
             found.stack.close()
 
 
 class _Gathered(Collected, eq=False, kw_only=True):
-    """part: the rows before `rows`; stack: has it open."""
+    """part: the rows before `rows`; stack: has it open; size: of `rows`, if they are large or there is a part."""
 
     execution: Execution
     columns: Sequence[ResultColumn]
     part: SpoolPart | None = None
     stack: ExitStack | None = None
+    size: int = 0
+    meter: Meter
 
     async def take(self, rows: Sequence[Row]) -> int:
-        if len(self.rows) + len(rows) <= UNCOUNTED_ROWS and not is_statement_heavy():
+        if self.part is not None:
+            # The spool may have all memory, so these few rows must need none.
+            self.rows += rows
+            self.size += size_of_rows(rows)
+            if len(self.rows) > PART_ROWS_MAX or self.size > batch_sizes.BATCH_BYTES:
+                await self.spill()
+            return ALL
+        if len(self.rows) + len(rows) <= UNCOUNTED_ROWS and not (self.meter.is_heavy or is_statement_heavy()):
             self.rows += rows
             return ALL
         await Collected.take(self, rows)
-        if len(self.rows) > PART_ROWS_MAX or (isinstance(self.rows, HeldRows) and self.rows.counted_bytes > PART_BYTES_MAX):
+        self.size += size_of_rows(rows) if self.meter.is_heavy else 0
+        if (
+            len(self.rows) > PART_ROWS_MAX
+            or max(self.size, self.rows.counted_bytes if isinstance(self.rows, HeldRows) else 0) > PART_BYTES_MAX
+        ):
             await self.spill()
         return ALL
 
     async def spill(self) -> SpoolPart:
         self.stack = self.stack or ExitStack()
         self.part = self.part or self.stack.enter_context(self.execution.services.engine.spool().part(arrow_schema(self.columns)))
-        batch, self.rows = batch_of_rows(self.rows, self.columns), []
+        batch, self.rows, self.size = batch_of_rows(self.rows, self.columns), [], 0
         await self.part.add(batch)
         return self.part
 
@@ -141,7 +156,7 @@ async def row_parts(found: pa.Table, columns: Sequence[ResultColumn]) -> AsyncGe
     batches = found.to_batches()[::-1]
     del found
     while batches:
-        for batch in cut(batches.pop(), rows_max=PART_ROWS_MAX):
+        for batch in batch_sizes.cut(batches.pop(), rows_max=PART_ROWS_MAX):
             part: list[Row] = []
             for at in range(0, batch.num_rows, SLICE_ROWS_MAX):
                 part += rows_of_batch(batch.slice(at, SLICE_ROWS_MAX), columns)

@@ -15,16 +15,18 @@ from dsdb.sql.functions.texts.regex import finds_all_matches, takes_pattern
 from dsdb.sql.ir.relational import own_nodes
 from dsdb.sql.ir.scalars import Call, ColumnRef, Constant, Parameter, Scalar
 from dsdb.sql.plan.assumptions import LENGTHENING
+from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.resources.memory_budget import Holding
 from dsdb.sql.resources.worker_thread import BYTES_MAX, evaluate_in_thread, mark_statement
 from dsdb.sql.table.table_rows import Row
-from dsdb.storage.datum import Datum
+from dsdb.storage.batch_sizes import fitting_rows
+from dsdb.storage.datum import Datum, Kind
 
 with deferrable_imports():
     from dsdb.sql.functions.texts.patterns.translation import may_be_slow
 
-BATCH_BYTES = 4 << 20
-"""Large values that an operator should make at a time."""
+WIDE_BYTES = 512
+"""A constant of this size takes much memory if each row of a batch gets a copy."""
 MATCHED_BYTES_MAX = 1 << 10
 """Texts in which the event loop finds all matches of a pattern.  Each match takes some 10 µs."""
 ITEM_BYTES = 16
@@ -82,6 +84,14 @@ def may_lengthen(scalars: Sequence[Scalar]) -> bool:
     return any(_lengthens(node) for node in own_nodes(*scalars) if isinstance(node, Call) and node.overload.name in LENGTHENING)
 
 
+def may_widen(scalars: Sequence[Scalar], values: Sequence[Datum]) -> bool:
+    """Tell whether some planned scalars may be far longer than their columns, with the values of the parameters."""
+    unbounded = [node for node in scalars if node.type.kind in (Kind.TEXT, Kind.BYTES, Kind.ARRAY, Kind.ROW)]
+    nodes = own_nodes(*unbounded)
+    fixed = [node.value for node in nodes if isinstance(node, Constant)] + [values[at] for at in _places(nodes, {})[1]]
+    return _size(fixed) > WIDE_BYTES or may_lengthen(unbounded) or not all(map(is_immediate, unbounded))
+
+
 def _lengthens(call: Call) -> bool:
     """Tell whether a call may make a long value of short ones.  One whose numbers are small constants does not."""
     if call.name == "format":
@@ -106,7 +116,7 @@ def note_long_values(rows: Sequence[Row], run: Run) -> None:
 
 def next_batch_size(size: int, rows: int, long_bytes: int) -> int:
     """Return how many rows to compute next, after some rows have made large values of this size.  Batches grow while these are small."""
-    return max(min(2 * size, rows * BATCH_BYTES // max(long_bytes, 1), BATCH_ROWS_MAX), 1)
+    return fitting_rows(rows, long_bytes, min(2 * size, BATCH_ROWS_MAX))
 
 
 def counted_rows(work: Work, items: Sequence[Any], values: Sequence[Datum]) -> Sequence[Row]:

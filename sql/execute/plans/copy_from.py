@@ -159,7 +159,7 @@ class UpsertPlan(_CopyFrom):
             async with aclosing(batches):
                 async for batch in batches:
                     await part.add(batch)
-            rows = part.table()
+            rows = await part.finish()
         await execution.txn.advance()
         try:
             return await self._plan.insert(rows, execution)

@@ -24,7 +24,7 @@ from dsdb.sql.catalog.virtual.system_tables import is_virtual, shows_catalog
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.operators.batching import Lockstep
 from dsdb.sql.execute.operators.engine import Trials, engine_result
-from dsdb.sql.execute.operators.engine_runs import gathered, table_of
+from dsdb.sql.execute.operators.engine_runs import WRITTEN_SHARE, gathered, table_of
 from dsdb.sql.execute.operators.expressions import compile_awaited, compile_single_value
 from dsdb.sql.execute.operators.next_values import with_nextval, without_nextval
 from dsdb.sql.execute.operators.on_demand import CutPlan, RowsOnDemand, cut_plan
@@ -341,7 +341,7 @@ class QueryPlan:
 
     async def table(self, execution: Execution) -> pa.Table:
         """Run it to its end, and return its rows as a table."""
-        return await table_of(await self.result(execution), execution)
+        return await table_of(await self.result(execution), execution, share=WRITTEN_SHARE)
 
     async def snapshot_table(self, execution: Execution) -> pa.Table:
         """Run a query whose rows make up a new table, or the new contents of a materialised view.

@@ -34,6 +34,7 @@ from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.errors import CardinalityViolationError
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.operators.engine_runs import row_parts, table_of
+from dsdb.sql.execute.operators.long_values import may_widen
 from dsdb.sql.execute.operators.pipeline import Batch, Compiler, Flow, Pipeline
 from dsdb.sql.execute.operators.run import ALL, Run, with_counted
 from dsdb.sql.execute.operators.steps import projecting
@@ -46,11 +47,12 @@ from dsdb.sql.execute.writes.steps import CompiledWrite
 from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.plan.operators import Mutate, Values
 from dsdb.sql.plan.tree.scalars import is_immediate
-from dsdb.sql.resources.slices import slices
+from dsdb.sql.resources.slices import SLICE_VALUES, slices
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.table.column_changes import table_batch
 from dsdb.sql.table.table_rows import Row
+from dsdb.storage.batch_sizes import PROBE_ROWS, BatchRows
 from dsdb.storage.python_source import Source
 
 with deferrable_imports():
@@ -213,7 +215,9 @@ class _Mutation:
         if self._is_at_once and len(rows) > 1:
             writing.held = with_counted(writing.held, rows, "the rows to change need")
         part: Sequence[Row]
-        for part in zip(rows) if self._is_row_by_row or len(rows) < 2 else slices(rows, self._width):
+        is_widened = len(rows) > PROBE_ROWS and may_widen(self._mutate.scalars, writing.run.values)
+        width = max(self._width, SLICE_VALUES // PROBE_ROWS) if is_widened else self._width
+        for part in zip(rows) if self._is_row_by_row or len(rows) < 2 else slices(rows, width):
             returned_count = len(writing.returned)
             await write(part, writing.run, writing)
             writing.source_rows += len(part)
@@ -266,16 +270,19 @@ class _Mutation:
         if self._only_inserts and write.is_statement and execution.txn is execution.txn.unmarked:
             # Like COPY, a long load delays no schema change.
             await execution.check_and_release_catalog()
+        # The new rows may be far wider than those of the source.
+        is_widened = may_widen(self._mutate.scalars, writing.run.values)
+        sizes = BatchRows(PROBE_ROWS, ALL) if is_widened else BatchRows(ALL, ALL, 2 * bulk_limits.GATHER_BYTES)
         async with writing.by_columns(deletes=write.deletes):
-            for batch in batches_of(found):
+            for batch in (whole[part] for whole in batches_of(found) for part in sizes.of(len(whole))):
                 begin = writing.source_rows
                 for number, action in enumerate(self._actions):
                     rows = batch if choices is None else batch.filter(choices[begin : begin + batch.num_rows] == number)
                     if rows.num_rows and action.command != NOTHING:
-                        await self._act_on_columns(action, rows, writing)
+                        sizes.note(len(rows), (await self._act_on_columns(action, rows, writing)).nbytes)
                 writing.source_rows += batch.num_rows
 
-    async def _act_on_columns(self, action: _Action, rows: pa.RecordBatch, writing: Writing) -> None:
+    async def _act_on_columns(self, action: _Action, rows: pa.RecordBatch, writing: Writing) -> pa.RecordBatch:
         write, width = self._write, self._width
         olds = None if action.command == INSERT else table_batch(write.target.rows, rows.columns[:width])
         made = await action.steps.columns(olds, rows, writing)
@@ -285,6 +292,7 @@ class _Mutation:
             async with aclosing(row_parts(pa.table(arrays, names=[each.name for each in columns]), columns)) as parts:
                 async for part in parts:
                     writing.give_back(part)
+        return made
 
     async def _first_of_each_row(self, found: pa.Table, writing: Writing) -> npt.NDArray[np.int32] | None:
         """Return action 0 for the rows of a join that have a row of the table for the first time; None if all do."""

@@ -27,7 +27,7 @@ from dsdb.sql.catalog.policies import INSERT
 from dsdb.sql.errors import NumericOutOfRangeError
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.operators.engine import Trials, engine_result
-from dsdb.sql.execute.operators.engine_runs import gathered, row_parts, table_of
+from dsdb.sql.execute.operators.engine_runs import WRITTEN_SHARE, gathered, row_parts, table_of
 from dsdb.sql.execute.operators.locks import unrecorded_run
 from dsdb.sql.execute.operators.next_values import with_nextval, without_nextval
 from dsdb.sql.execute.operators.pipeline import Compiler
@@ -125,7 +125,7 @@ class SourceRows:
                 result = await engine_result(self._in_engine, run, execution, self._compile)
             else:
                 result = Result("", columns=self._in_engine.results, rows=rows)
-            found = await with_nextval(self._mutate.source, await table_of(result, execution), run)
+            found = await with_nextval(self._mutate.source, await table_of(result, execution, share=WRITTEN_SHARE), run)
         except NumericOutOfRangeError:
             if self._trials is None or self._mutate.write.command == INSERT:
                 raise

@@ -4,6 +4,8 @@
 
 A value takes new names in sub-queries, WITH and set operations.  All names of the same values form a `PassedColumn`.
 
+Expressions over such columns can be computed before the query (`with_early_values`).  Their results are then columns of its inputs too.
+
 Invariants:
 - All values of a passed column come from the query's inputs, and no expression reads one under a later name.
 - The changed plan serves only to print the query of one run.
@@ -12,14 +14,17 @@ Not here: the numbers, and why the engine needs them (`dsdb.sql.execute.engine_q
 """
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping, Set
 from dataclasses import replace
 from typing import NamedTuple
 
 import msgspec
 
 from dsdb.sql.functions.sort_keys import engine_sort_key
+from dsdb.sql.ir.properties import has_set_calls, has_volatile, is_null_with
 from dsdb.sql.ir.relational import (
+    Block,
+    ChangeInput,
     CommonTable,
     Compound,
     CteReference,
@@ -35,9 +40,28 @@ from dsdb.sql.ir.relational import (
     TableInput,
     own_nodes,
 )
-from dsdb.sql.ir.rewriting import relations_in, transformed, with_names
-from dsdb.sql.ir.scalars import AggregateCall, ColumnRef, Scalar, SortKey
+from dsdb.sql.ir.rewriting import column_names, relations_in, transformed, with_names, with_scalars_rewritten
+from dsdb.sql.ir.scalars import (
+    AggregateCall,
+    Call,
+    Case,
+    Cast,
+    Coalesce,
+    ColumnRef,
+    Comparison,
+    Constant,
+    IsNull,
+    Parameter,
+    Scalar,
+    SortKey,
+    column,
+)
 from dsdb.sql.plan.engine.select import SelectPlan
+from dsdb.storage.datum import Kind
+
+_EARLY_NODES = frozenset({Call, Case, Cast, Coalesce, ColumnRef, Comparison, Constant, IsNull, Parameter})
+_EARLY_KINDS = (Kind.BOOL, Kind.INT, Kind.FLOAT, Kind.TEXT, Kind.BYTES)
+"""Values that come back from Arrow unchanged."""
 
 
 class PassedColumn(NamedTuple):
@@ -83,12 +107,47 @@ def with_numbers(plan: SelectPlan, sources: Collection[str]) -> SelectPlan:
         order = [key.of(with_names(key.value, names)) if _is_plain(key) else key for key in node.order]
         return replace(node, outputs=tuple(outputs), group=tuple(group), order=tuple(order))
 
+    return _with_columns(plan, renamed, {new: source for source, new in names.items()})
+
+
+def with_early_values(plan: SelectPlan, long: Set[str], owners: Mapping[str, str]) -> tuple[SelectPlan, list[Output]]:
+    """Return a plan that takes the expressions over some columns from its inputs, and these expressions.  They may fail for unused rows.
+
+    owners: the input of each column.
+    """
     assert plan.gateway is not None, "a streaming plan keeps no rows in the engine"
-    leaves = [
-        msgspec.structs.replace(leaf, shipped=(*leaf.shipped, *[names[name] for name in leaf.shipped if name in names]), texts={})
-        for leaf in plan.leaves
+    uses, found = _Uses(plan.gateway), dict[int, Output]()
+    adds_nulls = any(join.side.value for node in relations_in(plan.gateway) if isinstance(node, Block) for join in node.joins)
+    in_reach = set() if uses.counts_columns else (uses.sources & owners.keys()) - uses.hidden - uses.fixed
+
+    def early(node: Scalar) -> Scalar | None:
+        names = column_names([node])
+        if not node.operands or long.isdisjoint(names) or not names <= in_reach or len({owners[name] for name in names}) > 1:
+            return None
+        if node.type.kind not in _EARLY_KINDS or not _EARLY_NODES.issuperset(map(type, own_nodes(node))):
+            return None
+        if has_volatile(node) or has_set_calls([node]) or (adds_nulls and not is_null_with(node, lambda part: type(part) is ColumnRef)):
+            return None
+        return column(found.setdefault(id(node), Output(f"early_{len(found)}", node)).name, node.type, nullable=True)
+
+    changed = msgspec.structs.replace(plan, gateway=with_scalars_rewritten(plan.gateway, early))
+    return _with_columns(changed, lambda node: node, {name: min(column_names([value])) for name, value in found.values()}), [
+        *found.values()
     ]
-    return msgspec.structs.replace(plan, gateway=transformed(plan.gateway, renamed), leaves=tuple(leaves), texts={})
+
+
+def _with_columns(plan: SelectPlan, change: ChangeInput, added: Mapping[str, str]) -> SelectPlan:
+    """Return a plan with changed nodes, whose inputs have further columns.  added: for each of these, another column of its input."""
+
+    def extended(names: tuple[str, ...]) -> tuple[str, ...]:
+        return (*names, *[new for new, beside in added.items() if beside in names])
+
+    def changed(node: Relational) -> Relational:
+        return replace(node, columns=extended(node.columns)) if isinstance(node, TableInput) else change(node)
+
+    assert plan.gateway is not None, "a streaming plan keeps no rows in the engine"
+    leaves = [msgspec.structs.replace(leaf, shipped=extended(leaf.shipped), texts={}) for leaf in plan.leaves]
+    return msgspec.structs.replace(plan, gateway=transformed(plan.gateway, changed), leaves=tuple(leaves), texts={})
 
 
 def _passed(value: Scalar) -> str | None:

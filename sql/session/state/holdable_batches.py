@@ -87,7 +87,7 @@ class HoldableBatches:
                     await part.add(batch)
             except SqlError as error:
                 self._error = error
-            self._table = part.table()
+            self._table = await part.finish()
             self._kept += self._table.to_batches()
         await self._close_source()
         self._is_broken = False

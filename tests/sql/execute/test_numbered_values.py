@@ -8,7 +8,8 @@ import dsdb
 from dsdb.driver.connection import Connection
 from dsdb.flow.local_scan import LocalReader
 from dsdb.sql.duckdb.engine import query_engine
-from dsdb.sql.execute.engine_queries import numbered_values
+from dsdb.sql.errors import OutOfMemoryError
+from dsdb.sql.execute.engine_queries import numbered_values, select
 from dsdb.sql.plan.runs import distributed_joins
 from dsdb.storage import batch_sizes
 
@@ -26,7 +27,13 @@ NUMBERED = (
     "WITH w AS MATERIALIZED (SELECT id, j FROM t) SELECT * FROM w UNION ALL SELECT * FROM w ORDER BY id",
     "SELECT doc, tag FROM t, unnest(tags) tag ORDER BY id, tag",
 )
+COMPUTED = (
+    "SELECT id, doc || 'x', j::text, coalesce(doc, 'none') || k, to_jsonb(t), doc LIKE '%z' FROM t ORDER BY k, id LIMIT 20",
+    "SELECT a.id, coalesce(upper(b.doc), 'none'), b.doc IS NULL FROM t a LEFT JOIN t b ON a.k = b.id ORDER BY a.k, a.id",
+    "SELECT a.k, sum(length(a.doc) + length(b.doc)) FROM t a JOIN t b ON md5(a.doc) = md5(b.doc) GROUP BY 1 ORDER BY 1",
+)
 OTHERS = (
+    *COMPUTED,
     "SELECT doc FROM t UNION SELECT 'other' ORDER BY 1",
     "SELECT doc, length(doc), count(*) FROM t GROUP BY doc ORDER BY 1",
     "SELECT doc, k, count(*) FROM t GROUP BY ROLLUP (doc, k) ORDER BY 1, 2, 3",
@@ -35,8 +42,6 @@ OTHERS = (
     "SELECT d FROM t a, LATERAL (SELECT a.doc AS d FROM t b WHERE b.k = a.id LIMIT 2) q ORDER BY a.id",
     "SELECT DISTINCT j, tags FROM t ORDER BY 1, 2",
     "SELECT id, amount FROM t ORDER BY amount, id",
-    "SELECT id, doc || 'x', j::text, coalesce(doc, 'none') || k, to_jsonb(t) FROM t ORDER BY k, id LIMIT 20",
-    "SELECT a.id, coalesce(b.doc, 'none') FROM t a LEFT JOIN t b ON a.k = b.id ORDER BY a.k, a.id",
     "WITH RECURSIVE r AS (SELECT id, doc FROM t WHERE id = 1 UNION SELECT t.id, r.doc FROM t JOIN r ON t.k = r.id) TABLE r ORDER BY 1",
 )
 
@@ -67,3 +72,12 @@ def test_numbers_change_no_row(connection: Connection, monkeypatch: pytest.Monke
     monkeypatch.setattr(numbered_values, "with_numbers", lambda *given: numbered.append(given) or with_numbers(*given))
     assert connection.execute(query).fetchall() == expected
     assert numbered or query in OTHERS
+    if query in COMPUTED:
+        run, errors = select._run, [OutOfMemoryError("the engine has no memory")]
+        monkeypatch.setattr(select, "_run", lambda *given: _raise(errors.pop()) if errors else run(*given))
+        assert connection.execute(query).fetchall() == expected
+        assert not errors
+
+
+def _raise(error: Exception) -> None:
+    raise error
