@@ -19,8 +19,8 @@ from dsdb.sql.execute.operators.pipeline import OPERATORS_MAX, Compiler, Expansi
 from dsdb.sql.execute.operators.pulling import PulledRows
 from dsdb.sql.execute.operators.read_ahead import compile_lookups, is_plain, write_read_ahead
 from dsdb.sql.execute.operators.row_loops import Convert, Keep, Match, RowStep, argument_terms, is_quick, positions_of, simplified
-from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Collected, Consumer, Producer, Run, collect, give
-from dsdb.sql.execute.operators.scans import BATCHED_ROWS_MAX, READ_ROWS_MAX, SPAN_ROWS_MIN, Pairs, ScanReader, note_large
+from dsdb.sql.execute.operators.run import ALL, BATCH_ROWS_MAX, Collected, Consumer, Producer, Run, collect, give
+from dsdb.sql.execute.operators.scans import BATCHED_ROWS_MAX, READ_ROWS_MAX, SPAN_ROWS_MIN, Pairs, ScanReader
 from dsdb.sql.execute.operators.steps import equality_key, filtering, project_step, projecting
 from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.ir.evaluate import ScalarWriter
@@ -107,6 +107,10 @@ class _Lookup:
             size = min(RUNS_MAX, LOOKED_UP_ROWS_MAX // count)
             if min(self._expected, count) > 2 * wanted:
                 count, size = self._limit or min(count, max(wanted, SPAN_ROWS_MIN)), 1
+        matches = max(min(self._expected, count), 1)
+        if count > self._reader.rows_max or len(rows) * matches > self._reader.rows_max:
+            rows_max = self._reader.fitting(ALL, run)
+            count, size = self._limit or min(count, rows_max), max(min(size, int(rows_max / matches)), 1)
         for at in range(0, len(rows), size):
             part = rows[at : at + size]
             if run.meter.spend(int(len(part) * RUN_COST)):
@@ -129,7 +133,7 @@ class _Lookup:
             row_keys = iter(reader.row_keys(filter(None, stored), run.values))
             stored = await _values_at([entry and next(row_keys) for entry in stored], reader.wanted, run)
         if sum(map(len, filter(None, stored))) > BYTES_MAX:
-            note_large(list(filter(None, stored)), run)
+            reader.note_large(list(filter(None, stored)), run)
         return [*zip(rows, stored)]
 
     async def _by_spans(self, rows: Sequence[Row], spans: Sequence[Any], count: int, run: Run, consume: Consumer, wanted: int) -> int:
@@ -143,7 +147,7 @@ class _Lookup:
             while len(pairs) == limit and self._limit is None:
                 if (wanted := await consume(await self._items(joined, run))) <= 0:
                     return wanted
-                span, limit = reader.after(span, pairs[-1][0]), min(4 * limit, READ_ROWS_MAX)
+                span, limit = reader.after(span, pairs[-1][0]), reader.fitting(min(4 * limit, READ_ROWS_MAX), run)
                 [pairs] = await reader.read([span], limit, run)
                 joined = [(row, pairs)] if pairs else []
         return await consume(await self._items(joined, run))
@@ -156,7 +160,7 @@ class _Lookup:
             run.meter.spend(int((len(entries) - 1) * LOOKUP_COST))
             stored = await run.reader.get(reader.keys_of_rows(entries, run), reader.wanted)
         if sum(map(len, filter(None, stored))) > BYTES_MAX:
-            note_large(list(filter(None, stored)), run)
+            reader.note_large(list(filter(None, stored)), run)
         values = iter(stored)
         return [(row, pair and next(values)) for row, pairs in joined for pair in pairs or (None,)]
 

@@ -11,12 +11,13 @@ and if keys hold all wanted columns.  The key then stands for the stored row.
 
 Invariants:
 - The transaction records what a scan has read, also of an index.  So a concurrent insert of a matching row is a conflict.
+- A request asks for about as many rows as fit into a batch (`ScanReader.fitting`).
 - An ordered scan gives its rows in key order, also if they lie in several spans or buckets.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from functools import cached_property, partial
 from itertools import chain, compress, repeat
 from operator import add, itemgetter
@@ -40,6 +41,7 @@ from dsdb.sql.resources.worker_thread import BYTES_MAX, run_in_thread
 from dsdb.sql.session.context.counts import ScanCounter
 from dsdb.sql.table.inverted.operator_class import EVERYTHING
 from dsdb.sql.table.table_rows import Row, picker, rows_of
+from dsdb.storage.batch_sizes import fitting_rows
 from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.python_source import Source
@@ -62,6 +64,8 @@ SPANS_AT_ONCE = 64
 READ_ROWS_MAX = 4 * BATCH_ROWS_MAX
 SKIPPED_ROWS_MIN = 200
 """For an OFFSET of so many rows, a request of its own reads only their keys."""
+UNKNOWN_ROW_BYTES = 1_024.0
+"""Size that is assumed for the rows of a table without statistics."""
 _KEY_BYTES = {Kind.INT: 9, Kind.TIMESTAMP: 9, Kind.DATE: 5, Kind.UUID: 17}
 """Size of a value in a key, with the byte that tells it from NULL."""
 
@@ -97,7 +101,7 @@ def write_scan(scan: Scan, pipeline: Pipeline, flow: Flow, count_read: Callable[
     passing = flow if is_locking else through(Keep(scan.conditions), scan.columns, pipeline, flow)
 
     def decode(batch: Batch) -> None:
-        source.line(f"if sum(map(len, {batch.items})) > {BYTES_MAX}: {source.bind(note_large, 'note_large')}({batch.items}, run)")
+        source.line(f"if sum(map(len, {batch.items})) > {BYTES_MAX}: {source.bind(reader.note_large, 'note_large')}({batch.items}, run)")
         passing.take(batch.then(Convert(reader.decode, scan.columns)))
 
     decoding = Flow(decode, flow.wanted, None if scan.entry_conditions else passing.skipped)
@@ -121,13 +125,20 @@ def _write_keys(reader: ScanReader, pipeline: Pipeline, flow: Flow) -> None:
     def look_up(batch: Batch) -> None:
         flow.take(Batch(source.assign(f"await {own}.rows_at({own}.row_keys({batch.items}, run.values), run)", "stored"), ()))
 
-    with source.block(f"if {(keys := source.assign(_located(reader, own, source), 'keys'))}"):
+    keys, is_first = source.assign(_located(reader, own, source), "keys"), "1"
+    head = f"if {keys}"
+    if is_divided := reader.scan.lock is None and not reader.scan.access.is_single and reader.rows_max < ALL:
+        whole, keys, is_first = keys, source.local("part"), source.local("is_first")
+        head = f"for {is_first}, {keys} in ((1, {whole}),) if 0 < len({whole}) <= {own}.rows_max else {own}.parts({whole}, run)"
+    with source.block(head):
         if reader.scan.lock is None:
             stored = source.assign(f"[*filter(None, await run.reader.get({keys}, {own}.wanted))]", "stored")
-            source.line(f"{own}.counter.note(run.execution, 1, len({stored}))")
+            source.line(f"{own}.counter.note(run.execution, {is_first}, len({stored}))")
         else:
             stored = source.assign(f"await {source.bind(_LockingScan(reader, pipeline.compile).stored, 'lock')}({keys}, run)", "stored")
         pipeline.give(Batch(stored, ()), Flow(look_up, flow.wanted) if reader.looks_up else flow, is_short=reader.scan.access.is_single)
+        if is_divided:
+            source.line(f"if {flow.wanted} <= 0: break")
 
 
 def _write_spans(reader: ScanReader, pipeline: Pipeline, flow: Flow) -> None:
@@ -140,12 +151,6 @@ def _write_spans(reader: ScanReader, pipeline: Pipeline, flow: Flow) -> None:
             dropped = source.assign(f"min({skipped}, {progress}.last)", "dropped")
             source.line(f"{skipped}, {wanted} = {skipped} - {dropped}, {wanted} - {dropped}")
         flow.take(Batch(stored, ()))
-
-
-def note_large(stored: Sequence[bytes], run: Run) -> None:
-    """Count the work for stored rows that together have more than BYTES_MAX.  One of that size makes the run heavy."""
-    run.meter.spend(sum(map(len, stored)) // BYTES_OF_ROW)
-    run.meter.is_heavy = run.meter.is_heavy or max(map(len, stored)) > BYTES_MAX
 
 
 def compile_read_present(present: ReadPresent, compile_: Compiler) -> Producer:
@@ -192,6 +197,36 @@ class ScanReader:
         self._is_reversed = has_several and scan.is_backwards and not self._is_merged
         self.finds_at_once = not (access.has_array or access.skipped is not None or self._is_merged or self._is_reversed)
         """Whether `find` does all that `located` does for a light run."""
+        self._read_positions, self._read_columns = wanted - carried, codec.layout.columns
+        self.rows_max = self._expected_rows_max = 0 if codec.detachable and of_key is None else ALL
+        """Rows that a request may ask for without `fitting`, and those that fit into a batch by the statistics; 0 before the first run."""
+
+    def fitting(self, count: int, run: Run) -> int:
+        """Return how many of some rows to read at once, by the table's statistics and the size of the last large batch."""
+        if not self._expected_rows_max:
+            known, width = run.execution.services.statistics.peek(self.scan.table), UNKNOWN_ROW_BYTES
+            if known is not None:
+                ids = {self._read_columns[at].column_id for at in self._read_positions}
+                width = sum([each.width_bytes for each in known.columns if each.column_id in ids])
+            self.rows_max = self._expected_rows_max = fitting_rows(1, width, ALL)
+        # The limit recovers unless this batch is large too.
+        count, self.rows_max = min(count, self.rows_max), min(2 * self.rows_max, self._expected_rows_max)
+        return count
+
+    def parts(self, keys: Sequence[bytes], run: Run) -> Iterator[tuple[bool, Sequence[bytes]]]:
+        """Yield as many keys at a time as are `fitting`, and whether they are the first."""
+        end = 0
+        while end < len(keys):
+            begin, end = end, end + self.fitting(len(keys), run)
+            yield not begin, keys[begin:end]
+
+    def note_large(self, stored: Sequence[bytes], run: Run) -> None:
+        """Count the work for stored rows that together have more than BYTES_MAX.  One of that size makes the run heavy."""
+        size = sum(map(len, stored))
+        if self._expected_rows_max:
+            self.rows_max = fitting_rows(len(stored), size, self._expected_rows_max)
+        run.meter.spend(size // BYTES_OF_ROW)
+        run.meter.is_heavy = run.meter.is_heavy or max(map(len, stored)) > BYTES_MAX
 
     @cached_property
     def find(self) -> Callable[[Sequence[Datum]], Sequence[Any]]:
@@ -248,6 +283,8 @@ class ScanReader:
         is_one = len(spans) == 1 and not self._is_merged
         is_skipping = skipped >= SKIPPED_ROWS_MIN and is_one
         count = progress.count = min(skipped, 4 * READ_ROWS_MAX) if is_skipping else self._count(progress, wanted, run)
+        if count > self.rows_max and not is_skipping:
+            count = progress.count = self.fitting(count, run)
         if is_one:
             [pairs] = await self.read(spans, count, run, is_skipping)
             progress.spans = [self.after(spans[0], pairs[-1][0])] if len(pairs) == count else ()
@@ -354,7 +391,7 @@ class ScanReader:
             found = await search.next_rows(wanted)
             run.meter.expect(int(min(len(found), wanted) * LOOKUP_COST))
             while found and wanted > 0:
-                count = min(count, BATCH_ROWS_MAX)
+                count = self.fitting(min(count, BATCH_ROWS_MAX), run)
                 keys, found, count = list(map(table.key_with_columns, found[:count])), found[count:], 4 * count
                 if run.meter.spend(int(len(keys) * LOOKUP_COST)):
                     await run.pause()
@@ -419,7 +456,7 @@ class _LockingScan:
     async def _matching(self, passing: Step, run: Run, stored: dict[bytes, bytes]) -> dict[bytes, bytes]:
         pairs, found = [*stored.items()], dict[bytes, bytes]()
         if sum(map(len, stored.values())) > BYTES_MAX:
-            note_large([*stored.values()], run)
+            self._reader.note_large([*stored.values()], run)
         for at in range(0, len(pairs), BATCH_ROWS_MAX):
             if at:
                 await run.pause()

@@ -59,13 +59,13 @@ from dsdb.sql.table.references import ChangedKeys, Reference, RemovedKey, Remove
 from dsdb.sql.table.skipped_rows import check_not_missed
 from dsdb.sql.table.table_rows import Row, rows_of
 from dsdb.sql.table.violations import missing_parent, referenced_row
-from dsdb.storage.keys import Span, key_after
 from dsdb.storage.wanted_columns import NO_LARGE_VALUES
 
 with deferrable_imports():
     import pyarrow.compute as pc
 
     from dsdb.sql.bind.writes.carried_columns import carried_columns
+    from dsdb.sql.history.table_changes import stored_pages
 
 PARENTS_KEPT_MAX, PARENT_KEY_BYTES_MAX = 100_000, 100
 """Keys that the validation of a foreign key remembers, so that it reads a parent once for all its children."""
@@ -244,10 +244,8 @@ async def _check_all(table: TableDescriptor | None, name: str, execution: Execut
     if table is None or all(key.name != name for key in table.foreign_keys):
         return
     rows = rows_of(table)
-    rest = rows.span
-    while found := await execution.txn.scan(rest, limit=KEYS_READ_MAX):
+    async for found in stored_pages(rows.prefix, lambda: execution.txn):
         await check_parents(table, name, [rows.decode(value) for _, value in found], execution.catalog, execution.txn, set())
-        rest = Span(key_after(found[-1][0]), rest.end)
 
 
 async def _check_catalog(execution: Execution) -> None:

@@ -29,7 +29,7 @@ from dsdb.large_imports import deferrable_imports
 from dsdb.scheduler import turn
 from dsdb.sql.duckdb.engine.spool import SpoolPart
 from dsdb.sql.execute.operators import bulk_limits
-from dsdb.sql.execute.operators.engine_runs import row_parts
+from dsdb.sql.execute.operators.engine_runs import WRITTEN_SHARE, row_parts
 from dsdb.sql.execute.writes.bulk_changes import batches_of
 from dsdb.sql.execute.writes.key_groups import KeyGroups, KeySorter, Places, keys_in_pieces
 from dsdb.sql.execute.writes.source_rows import SEARCHES_MAX, lock_in_order
@@ -43,6 +43,7 @@ from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, rows_of_bat
 from dsdb.sql.table.column_changes import differing, table_batch
 from dsdb.sql.table.table_rows import Row, TableRows
 from dsdb.sql.table.writer import CHECKED_KEYS_MAX, IndexEntries
+from dsdb.storage.batch_sizes import PROBE_ROWS, BatchRows
 from dsdb.storage.encoding.row_arrow import arrow_type
 from dsdb.storage.keys import Span, key_after
 
@@ -83,9 +84,12 @@ async def stored_rows(
     span, positions = Span(keys[0], key_after(keys[-1])), table.key_positions if keys_only else range(len(table.layout.columns))
     if len(keys) <= bulk_limits.LOOKED_UP_KEYS_MAX or await _has_more_rows(table, span, SCANNED_ROWS_PER_KEY * len(keys), runner, txn):
         carried = table.in_arrow(carried)
-        for begin in range(0, len(keys), CHECKED_KEYS_MAX):
-            values = await txn.get(keys[begin : begin + CHECKED_KEYS_MAX], table.wanted_ids(frozenset(positions) - carried))
-            if found := {at: value for at, value in enumerate(values, begin) if value is not None}:
+        sizes = BatchRows(PROBE_ROWS if table.detachable else CHECKED_KEYS_MAX, CHECKED_KEYS_MAX)
+        for part in sizes.of(len(keys)):
+            values = await txn.get(keys[part], table.wanted_ids(frozenset(positions) - carried))
+            found = {at: value for at, value in enumerate(values, part.start) if value is not None}
+            sizes.note(len(found), sum(map(len, found.values())))
+            if found:
                 yield StoredRows(np.array(list(found), np.int64), table.decode_batch(list(found.values()), carried).select(positions))
         return
     schema = pa.schema([pa.field(f"c{at}", arrow_type(table.layout.columns[at])) for at in positions])
@@ -140,11 +144,11 @@ class ManyUpserts:
 
     async def write(self, found: pa.Table) -> None:
         """Write the rows of the source.  Raises MovedKeyError, SqlErrors, PortError."""
-        spool = self._execution.services.engine.spool()
+        spool = self._execution.services.engine.spool(share=2 * WRITTEN_SHARE)
         with spool.part(self._schema) as part:
             for batch in batches_of(found):
                 await part.add(await self._conflict.propose.columns(None, batch, self._writing))
-            proposed = part.table()
+            proposed = await part.finish()
         if self._execution.is_weak:
             await self._lock(proposed)
         with spool.part(pa.schema([*self._schema, *self._schema, pa.field("number", pa.int64())])) as part:
@@ -293,7 +297,7 @@ class ManyUpserts:
     # ---- Writing ----
 
     async def _store(self, updates: _Updates) -> None:
-        proposed, is_inserted, updated = updates.proposed, updates.is_inserted, updates.spool.table()
+        proposed, is_inserted, updated = updates.proposed, updates.is_inserted, await updates.spool.finish()
         write, width, returned = self._write, len(self._columns), HeldRows[Row]("the written rows need")
 
         async def written(news: pa.RecordBatch) -> None:

@@ -24,6 +24,7 @@ from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.writes.target_table import WriteTarget, bind_index
 from dsdb.sql.catalog.descriptors import IndexState
 from dsdb.sql.ddl.tables.online.index_backfill import read_entries
+from dsdb.sql.history.table_changes import stored_pages
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.table.table_rows import TableRows
@@ -31,7 +32,6 @@ from dsdb.sql.table.writer import IndexEntries
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.text_format import format_text
 from dsdb.storage.encoding.row_codec import codec_for
-from dsdb.storage.keys import Span, key_after
 
 PAGE_ROWS = 1_024
 """Entries that are read or computed in one step: some milliseconds of work."""
@@ -98,14 +98,11 @@ class _Comparison:
     async def _stored(self) -> AsyncGenerator[_Page, None]:
         """Yield the entries of the index."""
         rows = self._entries.rows
-        rest, has_rows = rows.span, any((column.type.element or column.type).is_row for column in rows.table.columns)
-        while not rest.is_empty:
-            page = await self._txn.scan(rest, limit=PAGE_ROWS)
+        has_rows = any((column.type.element or column.type).is_row for column in rows.table.columns)
+        async for page in stored_pages(rows.prefix, lambda: self._txn):
             # A composite value is shorter if it was stored before its type got more fields.
             values = [codec_for(rows.layout).encode(rows.decode(value)) if has_rows else value for _, value in page]
-            yield [key for key, _ in page], values
-            await turn()
-            rest = Span(key_after(page[-1][0]), rest.end) if len(page) == PAGE_ROWS else Span(rest.end, rest.end)
+            yield [rows.prefix + key for key, _ in page], values
 
 
 async def _sums(pages: AsyncGenerator[_Page, None]) -> _Numbers:

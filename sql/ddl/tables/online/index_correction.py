@@ -42,6 +42,7 @@ from dsdb.sql.table.index_table import is_inverted
 from dsdb.sql.table.table_rows import Row, TableRows
 from dsdb.sql.table.violations import unique_violation
 from dsdb.sql.table.writer import IndexEntries
+from dsdb.storage.batch_sizes import PROBE_ROWS, BatchRows
 from dsdb.storage.columnar.blocks.provisional import RowAction
 from dsdb.storage.columnar.format.packed_keys import PackedKeys
 from dsdb.storage.datum import Kind
@@ -227,7 +228,11 @@ class _Correction:
     async def _present(self, row_keys: Collection[bytes], txn: Transaction) -> dict[bytes, Sequence[Row]]:
         """Return the entries that some rows should have, by the keys of the rows."""
         keys, decode = sorted(row_keys), self._target.rows.decode
-        made = await _each(lambda value: () if value is None else self._entries.entries(decode(value)), await txn.get(keys))
+        made, sizes = list[Sequence[Row]](), BatchRows(PROBE_ROWS, len(keys))
+        for part in sizes.of(len(keys)):
+            values = await txn.get(keys[part])
+            sizes.note(len(values), sum(map(len, filter(None, values))))
+            made += await _each(lambda value: () if value is None else self._entries.entries(decode(value)), values)
         return dict(zip(keys, made))
 
 
