@@ -29,7 +29,6 @@ from dsdb.sql.catalog.table_caches import table_cache
 from dsdb.sql.errors import DatetimeOverflowError, NumericOutOfRangeError, ProgramLimitError, SqlError
 from dsdb.sql.ports.stages import ColumnBound, TableScan
 from dsdb.sql.resources.limits import KEY_BYTES_MAX, ROW_BYTES_MAX
-from dsdb.sql.table.key_buckets import KeyBuckets
 from dsdb.sql.table.placeholders import ARROW_KINDS, PREFIX, is_placeholder, placeholder, reference_of, with_placeholders
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.key_forms import key_form
@@ -48,6 +47,8 @@ from dsdb.storage.wanted_columns import WantedColumns
 
 with deferrable_imports():
     import pyarrow.compute as pc
+
+    from dsdb.sql.table.key_buckets import KeyBuckets
 
 Row: TypeAlias = tuple[Datum, ...]
 

@@ -22,6 +22,7 @@ from typing import TypeAlias
 import numpy as np
 import pyarrow as pa
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.scheduler import turn
 from dsdb.sql.catalog.policies import INSERT
 from dsdb.sql.errors import NumericOutOfRangeError
@@ -35,7 +36,6 @@ from dsdb.sql.execute.operators.run import ALL, Collected, Producer, Run
 from dsdb.sql.execute.operators.steps import Step
 from dsdb.sql.execute.writes.bulk_changes import is_large
 from dsdb.sql.execute.writes.key_groups import KeySorter
-from dsdb.sql.execute.writes.scan_filters import ScanFilters
 from dsdb.sql.plan.operators import Adaptive, EngineQuery, Locking, Mutate
 from dsdb.sql.ports.transactions import LockStrength
 from dsdb.sql.resources.memory_budget import size_of_rows
@@ -46,6 +46,9 @@ from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.table.writer import CHECKED_KEYS_MAX
+
+with deferrable_imports():
+    from dsdb.sql.execute.writes.scan_filters import ScanFilters
 
 FOUND_ROWS_LOCKED_MAX = 64
 """A serializable statement that finds more rows locks none at its first attempt."""

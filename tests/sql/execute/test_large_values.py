@@ -13,8 +13,10 @@ import dsdb
 from bench.calls.lockstep import Lockstep
 from bench.calls.tracing import Tracer
 from dsdb.driver.connection import Connection
-from dsdb.storage import large_values
+from dsdb.sql.ddl.tables import table_change
+from dsdb.storage import formats, large_values
 from dsdb.storage.encoding import reference_batches, references
+from dsdb.txn import writes
 from tests.differential.small_sizes import small_bulk_limits
 
 COLUMNS = "id int PRIMARY KEY, views int NOT NULL DEFAULT 0, code int, body text, data bytea, doc jsonb"
@@ -112,6 +114,18 @@ SCRIPTS = {
         *(*trigger("UPDATE t SET body = body || 'z' WHERE id = 2", "BEFORE UPDATE OF views ON t FOR EACH ROW"), failing(ALL)),
         *(*trigger("NEW.id := -NEW.id"), ALL),
     ],
+    "types": [
+        "CREATE DOMAIN letters AS text CHECK (VALUE LIKE 'x%'); CREATE TYPE pair AS (a text, b int)",
+        """CREATE TABLE t (id int PRIMARY KEY, views int, code int, f real, a char(2000), b json, c xml, d tsvector, e letters, g varbit,
+            h varchar(3000), i polygon, j pair, k int[], l int4multirange)""",
+        """INSERT INTO t SELECT n, 0, 0, 'NaN', x, to_json(x), x::xml, x::tsvector, x, repeat('1', 9000)::varbit, x,
+            (repeat('1,2,', 400) || '0,0')::polygon, (x, 1)::pair, array_fill(1, ARRAY[500]),
+            (SELECT range_agg(int4range(2 * m, 2 * m + 1)) FROM generate_series(1, 300) m)
+            FROM generate_series(1, 5) n, repeat('x', 1500) x""",
+        "CREATE INDEX ON t (f) INCLUDE (h)",
+        *(ONE, ALL, f"{MERGE} 5".replace(" i ", " n "), "UPDATE t SET views = (SELECT count(*) FROM t b WHERE b.id < t.id)"),
+        *(*trigger("NEW.code := 1"), ONE, ALL, "SELECT h FROM t WHERE f = 'NaN'"),
+    ],
     "foreign keys": [
         "CREATE TABLE p (id int PRIMARY KEY, body text)",
         "INSERT INTO p SELECT i, repeat('p', 5000) FROM generate_series(1, 12) i",
@@ -172,8 +186,8 @@ def outcomes(connection: Connection, script: Sequence[str], counts: Counter[str]
 
 
 def check(connection: Connection, script: Sequence[str]) -> None:
-    """Compare the row form and the column form with a run on whole rows."""
-    with mock.patch.object(references, "ROW_BYTES_MIN", sys.maxsize), counting() as counts:
+    """Compare the row form and the column form with a run in a cluster whose version allows only whole rows."""
+    with mock.patch.object(writes, "REFERENCES_SINCE", formats.CLUSTER + 1), counting() as counts:
         expected = outcomes(connection, script, counts)
         assert not counts["sent"]
     for executor, limits in (("engine", small_bulk_limits(1)), ("rows", contextlib.nullcontext())):
@@ -199,6 +213,18 @@ def test_the_same_holds_at_another_node(tmp_path) -> None:
         with dsdb.connect(f"dsdb://{gateway.node.address}", autocommit=True) as connection:
             check(connection, SCRIPTS["statements"])
             check(connection, [*SCRIPTS["own writes"], *[*free(ONE), f"{ONE} RETURNING body"] * 5])
+
+
+def test_a_backfill_and_a_batch_of_updates_carry_large_values() -> None:
+    with dsdb.connect(autocommit=True) as connection, mock.patch.object(table_change, "SMALL_ROWS_MAX", 2):
+        connection.execute(";".join(TABLE))
+        before = connection.execute("SELECT 1, 2 * id, body, data, doc FROM t ORDER BY id").fetchall()
+        with counting() as counts:
+            connection.execute("ALTER TABLE t ADD twice int GENERATED ALWAYS AS (2 * id) STORED")
+            del counts["read"]  # the change reads the first rows to tell whether the table is small
+            connection.cursor().executemany(f"{ALL} WHERE id = $1", [(key,) for key in range(10)])
+        assert not counts.total()
+        assert connection.execute("SELECT views, twice, body, data, doc FROM t ORDER BY id").fetchall() == before
 
 
 def test_an_error_shows_no_placeholder() -> None:

@@ -176,11 +176,18 @@ async def ranges_of(rows: TableRows, services: Services, runner: ChunkRunner) ->
 
 
 async def read_span(
-    rows: TableRows, positions: Collection[int], span: Span, services: Services, txn: Transaction, *, ordered: bool = False
+    rows: TableRows,
+    positions: Collection[int],
+    span: Span,
+    services: Services,
+    txn: Transaction,
+    *,
+    ordered: bool = False,
+    carried: frozenset[int] = frozenset(),
 ) -> AsyncGenerator[pa.RecordBatch, None]:
     """Yield the rows of a span with all columns of the table.  Columns at other positions than the given ones may be NULL."""
     read = sorted(set(positions)) or [0]
-    scan = rows.scan(read, [f"c{at}" for at in read], spans=(span,))
+    scan = rows.scan(read, [f"c{at}" for at in read], spans=(span,), carried=carried)
     columns = {f"c{at}": arrow_type(column) for at, column in enumerate(rows.layout.columns)}
     stage = LeafStage(scan=scan, ordered=ordered)
     async with aclosing(services.runner.run(stage, txn)) as batches:  # type: ignore[type-var]  # an async generator, always

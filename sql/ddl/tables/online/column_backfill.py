@@ -61,7 +61,8 @@ class ColumnBackfill:
         self._value = compile_default(target, column, binder) if column.generated is None else bind_generated(column, target, binder)
         self._sources = positions_in(target.table, [] if column.generated is None else [column.generated])
         self._sequence = None if column.identity is None else binder.sequence(column.identity.sequence_id)
-        self._every = range(len(target.table.columns))
+        carried = self._rows.detachable.difference(self._sources)
+        self._read = partial(read_span, self._rows, range(len(target.table.columns)), ordered=True, carried=carried)
         self._size = ChunkSize(bulk_limits.BLOCK_ROWS_MAX, bulk_limits.BLOCK_ROWS_MAX)
         self._step_rows = chunks.CHUNK_ROWS_MIN
         self._gives_null = False
@@ -81,7 +82,7 @@ class ColumnBackfill:
     async def _fill_ranges(self) -> None:
         async with aclosing(ranges_of(self._rows, self._services, self._runner)) as ranges:
             async for span, txn in ranges:
-                async with aclosing(read_span(self._rows, self._every, span, self._services, txn, ordered=True)) as batches:
+                async with aclosing(self._read(span, self._services, txn)) as batches:
                     blocks = [self._bounds(batch) async for batch in batches if batch.column(self._position).null_count]
                 for bounds in blocks:
                     while len(bounds) > 1:
@@ -97,7 +98,7 @@ class ColumnBackfill:
     async def _fill_chunk(self, bounds: list[bytes], txn: Transaction) -> tuple[int, list[bytes]]:
         """Fill the rows from the first bound to a later one.  Return their number, and the bounds from there on."""
         rest = bounds[min(max(1, self._size.begin_attempt() // chunks.CHUNK_ROWS_MIN), len(bounds) - 1) :]
-        async with aclosing(read_span(self._rows, self._every, Span(bounds[0], rest[0]), self._services, txn, ordered=True)) as batches:
+        async with aclosing(self._read(Span(bounds[0], rest[0]), self._services, txn)) as batches:
             # Newer rows have a value, and so do those that an earlier try has filled.
             found = [batch.filter(batch.column(self._position).is_null()) async for batch in batches]
         filled, unfilled = await self._with_values(pa.concat_batches(found)) if found else ([], None)
