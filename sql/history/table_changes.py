@@ -176,7 +176,7 @@ class TableChanges:
         return ChangedRows(pa.RecordBatch.from_arrays(typed, schema=self.schema), row_ids, key_at)
 
 
-async def stored_pages(prefix: bytes, reader: Callable[[], Transaction]) -> AsyncIterator[list[tuple[bytes, bytes]]]:
+async def stored_pages(prefix: bytes, reader: Callable[[], Transaction]) -> AsyncGenerator[list[tuple[bytes, bytes]], None]:
     """Yield all rows of an index in order, a few MiB at a time, each with its key after the prefix.  Raises PortError."""
     span, limit = prefix_span(prefix), 16
     while rows := await reader().scan(span, limit=limit):

@@ -21,6 +21,7 @@ Invariants:
 
 import itertools
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import aclosing
 from functools import partial
 from itertools import compress
 from operator import itemgetter, not_
@@ -43,7 +44,7 @@ from dsdb.sql.execute.operators.run import begin_run
 from dsdb.sql.execute.writes.bulk_changes import batches_of
 from dsdb.sql.execute.writes.late_writes import LateWrites
 from dsdb.sql.execute.writes.many_references import RemovedJoin, is_worth_a_join, single_keys
-from dsdb.sql.execute.writes.referring_rows import KEYS_READ_MAX, referring_rows
+from dsdb.sql.execute.writes.referring_rows import KEYS_READ_MAX, referring_rows, search_together
 from dsdb.sql.execute.writes.steps import CompiledWrite
 from dsdb.sql.execute.writes.triggers import no_query
 from dsdb.sql.execute.writes.writing import Writing
@@ -81,11 +82,12 @@ async def enforce_foreign_keys(changed: ChangedKeys, deferred: ChangedKeys, exec
     first = None
     while changed.removed:
         lost, lost_rows, changed.removed, changed.removed_rows = changed.removed, changed.removed_rows, {}, {}
+        candidates = await search_together(lost, execution) if len(lost) > 1 and not lost_rows and not execution.is_weak else {}
         for reference, removed in lost.items():
             first = first or reference
             if reference.foreign_key.parent_key and (removed or reference in lost_rows):
                 await _act_through_root(reference, lost, lost_rows, first, execution)
-            await _enforce_removed(reference, removed, lost_rows.get(reference), deferred, first, execution)
+            await _enforce_removed(reference, removed, lost_rows.get(reference), deferred, first, execution, candidates)
     defers = execution.session.defers
     for reference, rows in changed.added_rows:
         rows = rows if defers(reference.foreign_key) else await _without_parents(reference, rows, execution)
@@ -113,8 +115,12 @@ async def _enforce_removed(
     deferred: ChangedKeys,
     first: Reference,
     execution: Execution,
+    candidates: dict[Reference, list[bytes]],
 ) -> None:
-    """Run the actions of a foreign key for keys that its parent has lost, or check that no row refers to them.  first: as for `_action`."""
+    """Run the actions of a foreign key for keys that its parent has lost, or check that no row refers to them.
+
+    first: as for `_action`.  candidates: of `search_together`; cleared after an update, which may make further rows refer to a key.
+    """
     execution.session.locks.of_transaction[referring_rows(reference).lock] = None
     if many:
         is_joined = not removed and is_worth_a_join(reference, many, execution)
@@ -124,11 +130,13 @@ async def _enforce_removed(
             compiled = _action(reference, first, execution, is_deleted=is_deleted)
             if compiled.may_call_functions:
                 with as_owner(execution, reference.child.owner_id):
-                    await compiled.run(reference, keys, execution)
+                    await compiled.run(reference, keys, execution, candidates.get(reference))
+                if candidates.get(reference) != []:
+                    candidates.clear()
             else:
-                await compiled.run(reference, keys, execution)
+                await compiled.run(reference, keys, execution, candidates.get(reference))
         if action is ForeignKeyAction.RESTRICT:
-            await _check_unreferenced(reference, keys, execution)
+            await _check_unreferenced(reference, keys, execution, candidates.get(reference))
         elif action in (ForeignKeyAction.NO_ACTION, ForeignKeyAction.SET_DEFAULT):
             # The default may be the removed key itself.
             if execution.session.defers(reference.foreign_key):
@@ -136,7 +144,7 @@ async def _enforce_removed(
                 execution.txn.on_rollback(partial(_keep_first, waiting, len(waiting)))
                 waiting.update(keys)
             else:
-                await _check_unreferenced(reference, await _absent(reference, keys, execution), execution)
+                await _check_unreferenced(reference, await _absent(reference, keys, execution), execution, candidates.get(reference))
 
 
 async def _act_through_root(
@@ -244,8 +252,9 @@ async def _check_all(table: TableDescriptor | None, name: str, execution: Execut
     if table is None or all(key.name != name for key in table.foreign_keys):
         return
     rows = rows_of(table)
-    async for found in stored_pages(rows.prefix, lambda: execution.txn):
-        await check_parents(table, name, [rows.decode(value) for _, value in found], execution.catalog, execution.txn, set())
+    async with aclosing(stored_pages(rows.prefix, lambda: execution.txn)) as pages:
+        async for found in pages:
+            await check_parents(table, name, [rows.decode(value) for _, value in found], execution.catalog, execution.txn, set())
 
 
 async def _check_catalog(execution: Execution) -> None:
@@ -333,8 +342,10 @@ async def _absent(reference: Reference, keys: Mapping[bytes, RemovedKey], execut
     return absent
 
 
-async def _check_unreferenced(reference: Reference, keys: Mapping[bytes, RemovedKey], execution: Execution) -> None:
-    found = await referring_rows(reference).of_removed(keys, execution, rows_max=1)
+async def _check_unreferenced(
+    reference: Reference, keys: Mapping[bytes, RemovedKey], execution: Execution, candidates: list[bytes] | None = None
+) -> None:
+    found = await referring_rows(reference).of_removed(keys, execution, rows_max=1, candidates=candidates)
     if found:
         if execution.txn.skipping_ts is not None:
             # It may have skipped this row, whose holder is deleting it.  The search is recorded, so a change of the row is a conflict.
@@ -381,11 +392,13 @@ class _Action:
         self.may_call_functions = not self._deletes or write.triggers is not None or bool(write.table_rules)
         """If not, a run need not change the session's role."""
 
-    async def run(self, reference: Reference, keys: Mapping[bytes, RemovedKey], execution: Execution) -> None:
+    async def run(
+        self, reference: Reference, keys: Mapping[bytes, RemovedKey], execution: Execution, candidates: list[bytes] | None
+    ) -> None:
         """Change the rows that refer to removed keys."""
         writing = await self._begin(execution)
         strength = execution.write_strength(deletes=self._deletes)
-        olds = await referring_rows(reference).of_removed(keys, execution, None, strength, self._reading)
+        olds = await referring_rows(reference).of_removed(keys, execution, None, strength, self._reading, candidates)
         if self._deletes:
             await self._steps.all_rows(olds, olds, writing)
         for part in () if self._deletes else slices(olds, len(reference.child.columns)):

@@ -88,9 +88,11 @@ class ReferringRows:
         rows_max: int | None = None,
         strength: LockStrength = LockStrength.KEY_SHARE,
         reading: RowReading | None = None,
+        candidates: list[bytes] | None = None,
     ) -> Awaitable[list[Row]]:
         """Do what `find` does for keys that rows of the parent have lost."""
-        return self.find(keys, [*map(self._reference.parent_values, map(_OLD, keys.values()))], execution, rows_max, strength, reading)
+        values = [*map(self._reference.parent_values, map(_OLD, keys.values()))]
+        return self.find(keys, values, execution, rows_max, strength, reading, candidates)
 
     async def find(
         self,
@@ -100,17 +102,20 @@ class ReferringRows:
         rows_max: int | None = None,
         strength: LockStrength = LockStrength.KEY_SHARE,
         reading: RowReading | None = None,
+        candidates: list[bytes] | None = None,
     ) -> list[Row]:
         """Return the newest rows that refer to some keys, at most `rows_max`.
 
         values: of each key, as in the parent's index; strength: of the locks on these rows, which is higher if they will be changed;
-        reading: by default, the rows have placeholders for all large values but those of the foreign key.
+        reading: by default, the rows have placeholders for all large values but those of the foreign key; candidates: of `search_together`.
         """
         if not values:
             return []
         txn, changes, reading = execution.txn, strength is not LockStrength.KEY_SHARE, reading or self._for_checks
         if not execution.is_weak:
-            row_keys, stored = await self._candidates(values, execution, rows_max, reading.wanted)
+            row_keys, stored = (
+                await self._candidates(values, execution, rows_max, reading.wanted) if candidates is None else (candidates, [])
+            )
             if changes and 0 < len(row_keys) <= CHILDREN_LOCKED_MAX:
                 stored = await execution.get_for_update(row_keys, reading.wanted)
             return await self._rows_referring_to(keys, row_keys, stored, txn, rows_max, reading)
@@ -182,6 +187,19 @@ class ReferringRows:
         self._counter.note(execution, 1, len(row_keys))
         return row_keys, stored
 
+    def short_scans(self, keys: Mapping[bytes, RemovedKey]) -> list[SpanScan]:
+        """Return the scans for the first candidates of each removed key; none without an index."""
+        values = () if self.index is None else [self._reference.parent_values(each.old) for each in keys.values()]
+        only_keys = self.index is not None and self.index.prefix == self._rows.prefix
+        return [SpanScan(span, CHILDREN_LOCKED_MAX, False, only_keys) for span in joined_spans(filter(None, map(self._span, values)))]
+
+    def candidates_in(self, pairs: Sequence[tuple[bytes, bytes]], execution: Execution) -> list[bytes]:
+        """Return the primary keys for all that these scans have read."""
+        self._counter.note(execution, 1, len(pairs))
+        if self.index is None or self.index.prefix == self._rows.prefix:
+            return [key for key, _ in pairs]
+        return [self._rows.key_of(self._key_values(self.index.decode(value))) for _, value in pairs]
+
     def _span(self, values: Row) -> Span | None:
         assert self.index is not None, "only with an index"
         try:
@@ -205,6 +223,24 @@ class ReferringRows:
                     found += map(self._rows.key_of, part)
                     await pause(part)
         return found
+
+
+async def search_together(lost: Mapping[Reference, Mapping[bytes, RemovedKey]], execution: Execution) -> dict[Reference, list[bytes]]:
+    """Find the candidates of several foreign keys with one read, for those that have few.  Only at SERIALIZABLE.
+
+    They stay complete while the statement only deletes rows.  So they end before the first child whose triggers or rules may write.
+    """
+    if sum(map(len, lost.values())) * CHILDREN_LOCKED_MAX > KEYS_READ_MAX:
+        return {}
+    plain = takewhile(lambda each: not (each.child.triggers or each.child.rules or each.foreign_key.parent_key), lost)
+    scans = {each: own for each in plain if (own := referring_rows(each).short_scans(lost[each]))}
+    if len(scans) < 2:
+        return {}
+    scanned, found = iter(await execution.txn.scan_many([*chain(*scans.values())])), dict[Reference, list[bytes]]()
+    for reference, own in scans.items():
+        if CHILDREN_LOCKED_MAX not in map(len, parts := [next(scanned) for _ in own]):
+            found[reference] = referring_rows(reference).candidates_in([*chain(*parts)], execution)
+    return found
 
 
 def _best_index(reference: Reference) -> tuple[TableRows | None, Sequence[int]]:
