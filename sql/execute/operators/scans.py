@@ -3,7 +3,7 @@
     whole keys   get ────────────────────────────────────────┐
     spans        scan some rows, then up to four times as many ──┴─▶ of an index that lacks columns: get the rows ─▶ conditions
                  a skipped column: first find its values, one request each
-                 an intersection: first read the further indexes, and get only the rows that all of them have
+                 an intersection: also read the further indexes, and get only the rows that all of them have
     a search     the next keys from inverted indexes ─▶ get the rows ─▶ conditions
 
 A scan reads only keys if it needs no values: for a long OFFSET, for a consumer that counts, for entries that end with their row's key,
@@ -275,17 +275,14 @@ class ScanReader:
     async def next(self, progress: _Progress, wanted: int, skipped: int, run: Run) -> list[bytes]:
         """Read the next batch, and return its stored rows.  skipped: the number of rows that an OFFSET still drops; they are left out."""
         spans, is_first = progress.spans, not progress.count
-        if self.scan.intersected and is_first:
-            progress.allowed = await self._intersection(run)
-            if progress.allowed == set():
-                progress.spans = ()
-                return []
         is_one = len(spans) == 1 and not self._is_merged
         is_skipping = skipped >= SKIPPED_ROWS_MIN and is_one
         count = progress.count = min(skipped, 4 * READ_ROWS_MAX) if is_skipping else self._count(progress, wanted, run)
         if count > self.rows_max and not is_skipping:
             count = progress.count = self.fitting(count, run)
-        if is_one:
+        if is_first and self.scan.intersected:
+            pairs = await self._begin_intersection(progress, run)
+        elif is_one:
             [pairs] = await self.read(spans, count, run, is_skipping)
             progress.spans = [self.after(spans[0], pairs[-1][0])] if len(pairs) == count else ()
         else:
@@ -313,7 +310,7 @@ class ScanReader:
             return min(max(needed + needed // 4, total // 2, SPAN_ROWS_MIN // 2), 4 * progress.count, READ_ROWS_MAX)
         is_batched = type(run.reader) is Lockstep
         if wanted >= ALL // 2:
-            return BATCHED_ROWS_MAX if is_batched else READ_ROWS_MAX if progress.allowed else BATCH_ROWS_MAX
+            return BATCHED_ROWS_MAX if is_batched else READ_ROWS_MAX if scan.intersected else BATCH_ROWS_MAX
         count = max(wanted, scan.first_rows - progress.skipped)
         if scan.conditions:
             count = max(count, min(int(wanted / max(scan.share, 1 / FILTERED_ROWS_MIN) ** 2) + 2, FILTERED_ROWS_MIN))
@@ -361,6 +358,17 @@ class ScanReader:
         """The reader of each intersected index, and the most entries that it reads."""
         plain = partial(msgspec.structs.replace, self.scan, intersected=(), entry_conditions=(), is_ordered=False, is_backwards=False)
         return [(ScanReader(plain(index=path, access=path.access), self._count_read), most) for path, most in self.scan.intersected]
+
+    async def _begin_intersection(self, progress: _Progress, run: Run) -> Pairs:
+        """Return the first entries, and read the intersected indexes in the same requests."""
+        lockstep, read = Lockstep(run), self._merged if self._is_merged else self._of_several
+        shared = lockstep.shared_run()
+        reads: list[Any] = [read(progress.spans, progress.count, shared), self._intersection(shared)]
+        results: list[Any] = await lockstep.drive(reads)
+        first: Pairs
+        (first, left), progress.allowed = results
+        progress.spans = () if progress.allowed == set() else left
+        return first
 
     async def _intersection(self, run: Run) -> set[int] | None:
         """Return `_Progress.allowed`; None if each index has too many entries.  A collision of hashes only costs a lookup."""
