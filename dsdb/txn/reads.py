@@ -243,7 +243,8 @@ class TxnReads(TxnWrites, eq=False):
                     values = await local.disk.run(partial(local.read, ts=ts, attempt=owner, sequence=sequence, wanted=wanted), asked)
                 else:
                     values = local.read(asked, ts, owner, sequence, wanted)
-        if values is None:
+        # Another read may have moved the timestamp during a wait for the disk, which `_adopt` handles.
+        if values is None or snapshot.ts != ts:
             reads = RangeReads(self._sender, owner, ts, sequence, expected, self._ahead if self._flushed is None else None, fenced)
             try:
                 stored = await reads.get(asked, wanted)
@@ -663,6 +664,8 @@ class TxnReads(TxnWrites, eq=False):
                 raise self.port_error(error) from error
             if not self._adopt(reads, snapshot):
                 return await self.scan_many(scans, mark)
+        elif snapshot.ts != ts:  # another read has moved it during a wait for the disk
+            return await self.scan_many(scans, mark)
         for cursor in wanted:
             snapshot.reads.add(cursor.covered())
         for cursor in wanted:

@@ -13,6 +13,8 @@ from dsdb.storage.columnar.row_cache import RowCache
 from dsdb.storage.columnar.span_cache import SpanCache
 from dsdb.storage.engine.cache_misses import MissGuard
 from dsdb.storage.engine.port import Family
+from dsdb.storage.keys import Span
+from dsdb.txn.transaction import KvTransaction
 from tests.sim import protocol_sim
 from tests.sim.cold_reads import COLD, LOADED, ColdReads
 from tests.sim.rare_events import Hooks
@@ -100,3 +102,34 @@ def test_ranges_change_while_reads_wait() -> None:
     events = Counter[str]()
     protocol_sim.simulate(1, 5.0, (COLD, "storm", "splits"), events=events)
     assert events[LOADED]
+
+
+@pytest.mark.parametrize("is_scan", [False, True])
+def test_a_read_follows_a_timestamp_that_has_moved_during_its_wait(is_scan: bool) -> None:
+    hooks, (first, read, locked) = Hooks(events := Counter[str]()), (b"\x10a", b"\x10b", b"\x10c")
+
+    async def read_new(txn: KvTransaction) -> None:
+        assert (await txn.scan(Span(read, locked)) == [(read, b"new")]) if is_scan else (await txn.get([read]) == [b"new"])
+
+    async def main() -> None:
+        async with trio.open_nursery() as nursery:
+            await (cluster := SlowCluster(1)).start(nursery)
+            cold = ColdReads(hooks, events, 1)
+            await trio.sleep(1)
+            reader, writer = cluster.parts[1].transactions.begin(), cluster.parts[1].transactions.begin()
+            await reader.get([first])
+            writer.put(read, b"new")
+            writer.put(locked, b"new")
+            await writer.commit()
+            cold.miss_share, cold.load_s = 1.0, (0.5,)
+            async with trio.open_nursery() as reading:
+                reading.start_soon(read_new, reader)
+                await trio.sleep(0.01)
+                cold.load_s = (0.001,)
+                assert await reader.get_locked([locked]) == [(True, b"new")]
+            nursery.cancel_scope.cancel()
+
+    try:
+        run_in_simulated_time(main)
+    finally:
+        hooks.undo()
