@@ -90,7 +90,7 @@ class LocalRanges(Protocol):
     def serves(self, key: bytes) -> bool:
         """Tell whether a replica here may read a key."""
 
-    async def load_for_lock(self, keys: Sequence[bytes]) -> None:
+    async def load_for_lock(self, keys: Sequence[bytes], wanted: WantedColumns) -> None:
         """Wait for a slow disk, so that `lock` need not."""
 
     def lock(

@@ -457,7 +457,7 @@ class TxnReads(TxnWrites, eq=False):
         if self._sample is not None:
             self._sample.note_read(rest)
         if self._services.local.disk.is_slow and 0 < len(rest) <= PASSED_KEYS_MAX:
-            await self._services.local.load_for_lock(rest)
+            await self._services.local.load_for_lock(rest, ask.wanted)
         while rest:
             current = snapshot or ReadSnapshot()
             if snapshot is None and not moves and weak is not None and weak.isolation is _READ_COMMITTED:

@@ -33,7 +33,7 @@ from dsdb.store.evaluation.locked_reads import read_newest
 from dsdb.store.leases.read_leases import ReadLeases
 from dsdb.store.replica.read_fences import ReadFences
 from dsdb.store.replica.replica import Replica
-from dsdb.store.requests.cold_requests import Need, warm
+from dsdb.store.requests.cold_requests import warm
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.shared.index_copy import IndexCopy
 
@@ -197,10 +197,10 @@ class LocalReads:
         replica = self._serving(key, end or key + b"\x00")
         return replica is not None and (isinstance(replica, IndexCopy) or end <= replica.machine.state.descriptor.end_key)
 
-    async def load_for_lock(self, keys: Sequence[bytes]) -> None:
+    async def load_for_lock(self, keys: Sequence[bytes], wanted: WantedColumns) -> None:
         """Wait for the disk, so that `lock` need not."""
         if (replica := self.replica_at(keys[0])) is not None and replica.lease_term and keys[-1] < replica.descriptor.end_key:
-            await warm(self._context, [(key, Need.ROW) for key in keys])
+            await warm(self._context, [(key, wanted) for key in keys])
 
     def lock(
         self,
