@@ -393,6 +393,8 @@ class RocksEngine:
         cast(Callable[[bool], None], options.fill_cache)(False)  # rocksdict's stub lacks the argument
         if self.guard.is_on:
             options.set_readahead_size(chunk_bytes)
+        if self.guard.is_on:
+            options.set_readahead_size(chunk_bytes)
         return self._scans.add(self._stream(self._source(family).iter(options), (start, end), chunk_bytes))
 
     @staticmethod
@@ -421,6 +423,13 @@ class RocksEngine:
         if is_done:
             self._write_observer(spans_of_files(files))
         return is_done
+
+    def begin_flush(self, family: Family) -> None:
+        """Ask for a flush of one family.  Releases the GIL."""
+        try:
+            self._source(family).flush(False)
+        except Exception as error:  # rocksdict raises bare Exception
+            raise classify(error) from None
 
     def remove_staged(self, prefix: str) -> None:
         """Delete the staged files whose names begin with a prefix."""

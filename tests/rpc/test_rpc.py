@@ -93,6 +93,8 @@ class Server:
             self.chunks_closed.set()
 
     async def sum(self, request: Ask, chunks: AsyncIterator[bytes]) -> Answer:
+        if request.text == "busy":
+            raise Declined("it is busy")
         total = 0
         async for chunk in chunks:
             total += len(chunk)
@@ -267,6 +269,18 @@ def test_streams_both_ways_and_early_ends() -> None:
             break
         await early.aclose()  # type: ignore[attr-defined]
         await server.chunks_closed.wait()
+
+    run(body)
+
+
+def test_a_refused_upload_ends_although_no_buffer_holds_its_chunks() -> None:
+    async def body(server: Server, peers: Peers, cut: Callable[[], None]) -> None:
+        async def pieces() -> AsyncIterator[bytes]:
+            for _ in range(200):
+                yield bytes(100_000)
+
+        with trio.fail_after(30), pytest.raises(CallFailed, match="it is busy"):
+            await peers.upload(NodeId(2), SUM, Ask("busy"), pieces())
 
     run(body)
 

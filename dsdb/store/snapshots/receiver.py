@@ -72,6 +72,8 @@ from dsdb.store.state.stored_state import (
 log = logging.getLogger("dsdb.store")
 
 EXPIRY_FACTOR = 8
+FLUSH_PAUSE_S = 0.1
+"""Time between two requests for a flush.  RocksDB may overlook one while its own is queued."""
 
 
 class SnapshotReceiver:
@@ -382,7 +384,8 @@ class SnapshotReceiver:
             try:
                 if replica.is_destroyed or engine.ingest(files):
                     return
-                await self._loop.run_blocking(engine.flush)
+                await self._loop.run_blocking(lambda: engine.begin_flush(files[0].family))
+                await trio.sleep(FLUSH_PAUSE_S)
             except (WriteStallError, DiskFullError):
                 await trio.sleep(self._context.config.disk_full_probe_s)
 

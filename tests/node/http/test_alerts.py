@@ -67,6 +67,7 @@ def test_nodes_that_fail_leave_ranges_short_of_replicas_and_then_without_a_quoru
         prometheus.scrape(minutes=11)
         assert prometheus.firing(*QUORUM) == {"DsdbNodeDown": ["h1"], "DsdbRangesUnderReplicated": ["cluster"]}
         assert prometheus.value("dsdb_ranges_under_replicated") == prometheus.value("dsdb_ranges") == [2]
+        assert len(prometheus.value("dsdb_replicas_behind")) == len(prometheus.value("dsdb_repair_bytes_left")) == 1
         # A power failure: connections stay open.
         nodes[1].scope.cancel()
         hosts.network.silence("h2")
