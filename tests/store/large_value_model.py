@@ -42,6 +42,7 @@ from tests.store.txn_desk import TxnDesk
 KEYS = [key(number) for number in range(8)]
 TEXTS = (None, "short", *[letter * 200 for letter in "abc"], random.Random(0).randbytes(100).hex())
 CONFIG = msgspec.structs.replace(test_folding.CONFIG, garbage_chunk_rows=12, fold_block_rows=4, fold_versions_min=3)
+FILES = msgspec.structs.replace(CONFIG, snapshot_chunk_bytes=100, snapshot_file_bytes_min=1, log_bytes_max=500)
 
 Rows = Mapping[bytes, bytes | None]
 """Plain rows by key."""
@@ -161,6 +162,8 @@ class Model:
 
     async def restart(self) -> None:
         self.cluster.kill(store_id := self.chance.choice(self.cluster.ids))
+        await trio.sleep(3)
+        await self.write_at_once()
         await self.cluster.restart(store_id)
         await trio.sleep(3)
 
@@ -216,5 +219,5 @@ class Model:
 def run_model(seed: int, steps: int = 30) -> Counter[str]:
     """Run one seed, and return the counts of its events."""
     events = Counter[str]()
-    simulate(3, lambda cluster: Model(cluster, seed, events).run(steps), seed=seed, config=CONFIG)
+    simulate(3, lambda cluster: Model(cluster, seed, events).run(steps), seed=seed, config=FILES if seed % 2 else CONFIG)
     return events
