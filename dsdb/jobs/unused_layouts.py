@@ -27,8 +27,10 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.leases import CatalogLeases
 from dsdb.sql.catalog.row_layouts import known_layouts
 from dsdb.storage.columnar.blocks.block_rows import layout_id_of
+from dsdb.storage.encoding.references import FLAG
 from dsdb.storage.keys import Span, index_prefix, key_after, prefix_span
 from dsdb.storage.timestamp import Timestamp
+from dsdb.storage.wanted_columns import NO_LARGE_VALUES
 from dsdb.txn import TransactionFactory
 
 log = logging.getLogger("dsdb.jobs")
@@ -87,8 +89,8 @@ class UnusedLayouts:
         left, rest = set(layout_ids), span
         while len(left) >= LAYOUTS_MIN and not rest.is_empty:
             began = self._clock.now()
-            rows = await self._transactions.begin(read_ts=threshold).scan(rest, limit=PAGE_ROWS)
-            left -= {layout_id_of(value) for _, value in rows}
+            (rows,) = await self._transactions.begin(read_ts=threshold).scan_many([(rest, PAGE_ROWS, False, False, NO_LARGE_VALUES)])
+            left -= {layout_id_of(value) & ~FLAG for _, value in rows}
             rest = Span(key_after(rows[-1][0]) if len(rows) == PAGE_ROWS else rest.end, rest.end)
             # Leave half of the time to clients.
             await trio.sleep(self._clock.now() - began)
