@@ -424,18 +424,26 @@ class Folding:
 
     async def _copy_wide_runs(self, replica: Replica, may_go_on: Callable[[], bool]) -> None:
         """Write row pages for the wide runs of a range, while nothing is written to it."""
-        context, keys = self._context, []
-        if replica.has_blocks and self._allows(RowPagePolicy.AHEAD) and self._may_fold(replica):
-            entries = context.blocks.entries(replica.descriptor.span)
-            keys = [entry.last_key for entry in entries if any(is_wide(run) and run.row_pages is None for run in entry.each_run)]
+        context, keys = self._context, self._blocks_to_copy(replica)
         for key in keys if keys and self._has_room_for_copies() else ():
             if replica.range_id in context.to_fold or not may_go_on() or not await self._copy_block(replica, key):
                 return
         self._pending[replica.range_id].is_copied = True
 
+    def _blocks_to_copy(self, replica: Replica) -> list[bytes]:
+        """Return the last keys of the blocks that have a wide run without row pages."""
+        if not (replica.has_blocks and self._allows(RowPagePolicy.AHEAD) and self._may_fold(replica)):
+            return []
+        entries = self._context.blocks.entries(replica.descriptor.span)
+        return [entry.last_key for entry in entries if any(is_wide(run) and run.row_pages is None for run in entry.each_run)]
+
+    def _current_entry(self, replica: Replica, key: bytes) -> BlockEntry | None:
+        """Return the entry of a key's block, if the replica may fold.  It is valid until the next pause."""
+        return self._context.blocks.entry_at(key) if self._may_fold(replica) else None
+
     async def _copy_block(self, replica: Replica, key: bytes) -> bool:
         """Write row pages for all runs of the block that has a key.  Return False if that is not possible now."""
-        while self._may_fold(replica) and (entry := self._context.blocks.entry_at(key)) is not None:
+        while (entry := self._current_entry(replica, key)) is not None:
             if not replica.descriptor.span.contains(entry.last_key) or all(run.row_pages for run in entry.each_run):
                 return True
             batches = self.batches
