@@ -204,9 +204,11 @@ def _check_together(config: NodeConfig, key: KeySource | None, *, insecure: bool
 @click.option(
     "--query-memory",
     type=_Mebibytes(min=64),
+    default=QUERY_BYTES >> 20,
+    show_default=True,
     metavar="MIB",
     help="Memory for the query engine, and for the rows that a query collects; beyond it they go to files. "
-    "Default: 1024, or less with little memory.",
+    "With little memory the default is lower.",
 )
 @click.option(
     "--stall-limit",
@@ -268,7 +270,7 @@ def start_command(
     key_command: str | None,
     dead_after: float,
     cache: int | None,
-    query_memory: int | None,
+    query_memory: int,
     stall_limit: float,
     processes: str | None,
     python: bool,
@@ -298,7 +300,7 @@ def start_command(
             cores=usable_cores(),
             cache_bytes=cache_bytes,
             rows_cache_bytes=min(cache_bytes, ROWS_CACHE_BYTES),
-            query_bytes=QUERY_BYTES if query_memory is None else query_memory << 20,
+            query_bytes=query_memory << 20,
             python=PythonConfig(workers=python_workers, timeout_s=python_timeout, memory_bytes=python_memory << 20) if python else None,
             otlp_endpoint=checked_endpoint(otlp_endpoint) if otlp_endpoint else None,
         )
@@ -310,7 +312,7 @@ def start_command(
     # Backups and changefeeds contain rows, so only the node's user may read their files, as those of the store.
     os.umask(0o077)
     count = _count_or_exit(config, processes)
-    if query_memory is None:
+    if click.get_current_context().get_parameter_source("query_memory") is click.core.ParameterSource.DEFAULT:
         config = msgspec.structs.replace(config, query_bytes=default_query_bytes(memory_bytes(), count))
     settings = ProcessSettings(node=config, stall_limit_s=stall_limit, log_level=log_level, log_format=log_format, log_stderr=log_stderr)
     _run_machine(settings, count)
