@@ -16,13 +16,13 @@ AGE_S = 10
 
 
 class Table:
-    """A table whose first row keeps the layout of the first cycle, while the others follow."""
+    """A table whose first row keeps the layout of the first cycle and a large value, while the others follow."""
 
     async def create(self, hosts: Hosts) -> "Table":
         self.host = await hosts.start(Host("a", Address("10.0.0.1", 7432)))
         self.session = await open_session(self.host.node)
         await self.session.all("CREATE TABLE t (id INT PRIMARY KEY, n INT); INSERT INTO t VALUES (1, 1), (2, 2), (3, 3)")
-        await self.session.all("ALTER TABLE t ADD c INT; UPDATE t SET c = 1; ALTER TABLE t DROP c")
+        await self.session.all("ALTER TABLE t ADD c TEXT; UPDATE t SET c = repeat('x', 5000); ALTER TABLE t DROP c")
         await self.session.run(f"SET CLUSTER SETTING version_age = '{AGE_S}s'")
         return self
 
