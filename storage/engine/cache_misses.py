@@ -13,10 +13,9 @@ Not here: the threads, and the decision that a disk is slow (`dsdb.store.shared.
 
 import threading
 from collections.abc import Callable, Container, Iterable, Sequence
-from typing import TYPE_CHECKING, NamedTuple, TypeAlias, TypeVar
+from typing import NamedTuple, TypeAlias, TypeVar
 
-if TYPE_CHECKING:
-    from dsdb.storage.engine.port import Family
+from dsdb.storage.engine.family import Family
 
 T = TypeVar("T")
 
@@ -29,7 +28,7 @@ class ScanStart(NamedTuple):
     rows: int
 
 
-Place: TypeAlias = tuple["Family", bytes | ScanStart]
+Place: TypeAlias = tuple[Family, bytes | ScanStart]
 """Where a read looks.  A key need not exist."""
 
 
@@ -77,7 +76,7 @@ class MissGuard:
         finally:
             self.loaded = outer
 
-    def check(self, family: "Family", targets: Iterable[bytes | ScanStart]) -> None:
+    def check(self, family: Family, targets: Iterable[bytes | ScanStart]) -> None:
         """Announce a read.  Raises CacheMiss."""
         is_loop = threading.get_ident() == self._loop_thread
         if (loaded := self.loaded if is_loop else ()) is None:
@@ -87,7 +86,7 @@ class MissGuard:
                 raise CacheMiss(missing)
             self.load(missing)
 
-    def is_cached(self, family: "Family", target: bytes | ScanStart) -> bool:
+    def is_cached(self, family: Family, target: bytes | ScanStart) -> bool:
         """Tell whether a read probably needs no disk."""
         return True
 

@@ -12,30 +12,11 @@ Invariants:
 All functions raise only the errors of `dsdb.storage.errors`, and reads raise CacheMiss for a caller that asks for it (`cache_misses`).
 """
 
-import enum
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NamedTuple, Protocol, TypeAlias
 
 from dsdb.storage.engine.cache_misses import MissGuard
-
-
-class Family(enum.Enum):
-    """A key family.  The values are its names on disk."""
-
-    META = "meta"
-    """State of the store and its replicas: identity, hard state, applied state, descriptors."""
-    RAFT = "raft"
-    """Raft logs: range id | index → entry."""
-    DELTA = "delta"
-    """Versions and intents of rows: key | inverted timestamp → value (`mvcc`)."""
-    BLOCK = "block"
-    """Columnar blocks."""
-    INDEX = "index"
-    """Directory of columnar blocks."""
-
-    # Each member is one object, so its identity is a valid hash.  `Enum.__hash__` is Python code, and took a tenth of each point read.
-    __hash__ = object.__hash__
-
+from dsdb.storage.engine.family import Family as Family
 
 KeysAndValues: TypeAlias = tuple[list[bytes], list[bytes]]
 """A chunk of a scan: keys in scan order, and their values, of equal length."""

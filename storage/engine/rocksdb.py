@@ -44,7 +44,6 @@ from dsdb.storage.engine.rocksdb_errors import classify, clear_error_frames
 from dsdb.storage.engine.rocksdb_files import STATISTICS, check_manifest, directory_bytes, remove_saved_options, table_files
 from dsdb.storage.engine.rocksdb_misses import RocksGuard
 from dsdb.storage.engine.rocksdb_options import (
-    DELTA_TABLE_OPTIONS,
     FULL_COMPACTION,
     OPEN_FILES_MAX,
     block_cache,
@@ -193,8 +192,6 @@ class RocksEngine:
         self._write_lock = threading.Lock()
         """Held by writes, and by code that must not run during one."""
         self.guard: MissGuard = RocksGuard(self._families, options)
-        with contextlib.suppress(Exception):  # rocksdict raises bare Exception if a full disk has no room for a file of options
-            self._families[Family.DELTA].set_options(DELTA_TABLE_OPTIONS)
         self._current = State(self._families, self._write_lock, self.guard)
         """The state since the last write."""
         self._snapshots: weakref.WeakSet[RocksSnapshot] = weakref.WeakSet()

@@ -5,6 +5,8 @@ Invariants:
 - The log has a bounded size.  When it reaches the limit, RocksDB flushes the families whose old entries keep it long.
 """
 
+import tempfile
+from pathlib import Path
 from typing import Final
 
 import rocksdict
@@ -14,13 +16,6 @@ from dsdb.storage.engine.port import Family
 
 DELTA_PREFIX_BYTES = 16
 """Bytes of a key in the prefix Bloom filter of DELTA.  Tag and ids take about 7, and an integer key column the rest."""
-DELTA_TABLE_OPTIONS: Final = {
-    "block_based_table_factory": "{whole_key_filtering=false;index_shortening=kNoShortening;block_size_deviation=0}"
-}
-"""With these a get visits the same blocks as a seek (`rocksdb_misses`), and a deleted intent mostly shares the block of its row.
-
-Rocksdict can set them only once the database is open.
-"""
 CACHE_SHARDS, _SHARD_BYTES_MIN = 8, 512 << 10
 """A block stays cached only if it fits into its shard, and a large value is one block."""
 
@@ -78,7 +73,8 @@ def database_options(*, create: bool, write_buffer_bytes: int, open_files_max: i
 
 def family_options(family: Family, cache: rocksdict.Cache, write_buffer_bytes: int) -> rocksdict.Options:
     """Return the options of one family."""
-    options = rocksdict.Options(raw_mode=True)
+    with_table = _delta_table(cache) if family is Family.DELTA else None
+    options = with_table or rocksdict.Options(raw_mode=True)
     options.set_write_buffer_size(write_buffer_bytes // MEMTABLES_MERGED)
     options.set_min_write_buffer_number_to_merge(MEMTABLES_MERGED)
     options.set_max_write_buffer_number(MEMTABLES_MAX)
@@ -106,8 +102,42 @@ def family_options(family: Family, cache: rocksdict.Cache, write_buffer_bytes: i
         # Entries are small and soon deleted, so compression does not pay in the upper levels, where nearly all of them are.
         options.set_compression_type(DBCompressionType.none())
         options.set_bottommost_compression_type(DBCompressionType.lz4())
-    options.set_block_based_table_factory(table)
+    if with_table is None:
+        options.set_block_based_table_factory(table)
     return options
+
+
+def _delta_table(cache: rocksdict.Cache) -> rocksdict.Options | None:
+    """Return options with the tables of DELTA; None if no temporary file can be written.
+
+    The last three settings let a get visit the blocks of a seek (`rocksdb_misses`), and keep a deleted intent in the block of its row.
+    Rocksdict has no setters for them.  Changing them after the open would miss the files that this reads and writes.
+    """
+    text = f"""
+        [Version]
+        rocksdb_version=9.8.4
+        options_file_version=1.1
+        [DBOptions]
+        [CFOptions "default"]
+        [TableOptions/BlockBasedTable "default"]
+        cache_index_and_filter_blocks=true
+        pin_l0_filter_and_index_blocks_in_cache=true
+        format_version=5
+        index_type=kTwoLevelIndexSearch
+        partition_filters=true
+        metadata_block_size={META_PART_BYTES}
+        pin_top_level_index_and_filter=true
+        filter_policy=bloomfilter:10:false
+        whole_key_filtering=false
+        index_shortening=kNoShortening
+        block_size_deviation=0
+    """
+    try:
+        with tempfile.TemporaryDirectory() as folder:
+            Path(folder, "OPTIONS-000001").write_text(text, encoding="ascii")
+            return rocksdict.Options.load_latest(folder, cache=cache)[1]["default"]
+    except OSError:
+        return None
 
 
 def _full_compaction() -> rocksdict.CompactOptions:

@@ -96,7 +96,7 @@ def test_compactions_do_not_count_as_reads(engine: RocksEngine) -> None:
 def use_released_filters(patch: pytest.MonkeyPatch) -> None:
     """Version 0.5 filters whole keys too, and has prefixes of short keys."""
     patch.setattr(rocksdict.SliceTransform, "create_fixed_prefix", rocksdict.SliceTransform.create_max_len_prefix)
-    patch.setattr(rocksdb, "DELTA_TABLE_OPTIONS", {})
+    patch.setattr(rocksdb_options, "_delta_table", lambda _: None)
 
 
 @pytest.mark.parametrize("released", ["neither", "writer", "reader"])
@@ -112,6 +112,7 @@ def test_filters_hide_no_key(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, re
     if released == "reader":
         use_released_filters(monkeypatch)
     engine, values = RocksEngine.open(tmp_path, create=False), [key * 20 for key in keys]
+    assert released == "reader" or not engine.guard.is_cached(DELTA, KEYS[1_500])
     assert [engine.get(DELTA, key + SUFFIX) for key in keys] == values
     assert engine.multi_get(DELTA, [key + SUFFIX for key in keys]) == values
     assert [engine.first(DELTA, key + bytes(8), key + END) for key in keys] == [(key + SUFFIX, key * 20) for key in keys]
