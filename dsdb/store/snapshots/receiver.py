@@ -211,6 +211,7 @@ class SnapshotReceiver:
             if header.first_chunk + received == partial.checksum.chunks and not partial.is_complete:
                 await partial.add(chunk)
             received += 1
+            await turn(is_urgent=True)
         if received != header.part_chunks or header.is_last != partial.is_complete:
             raise TransportError(f"received {received} of {header.part_chunks} chunks of range {header.descriptor.range_id}")
         await partial.sync()

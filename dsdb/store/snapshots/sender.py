@@ -14,6 +14,7 @@ from contextlib import aclosing, nullcontext
 import msgspec
 import trio
 
+from dsdb.env.clock import Clock
 from dsdb.kv.ids import RangeId, StoreId
 from dsdb.raft.messages import NO_REPLICA, ReplicaId, SnapshotMetadata
 from dsdb.raft.status import ProgressState
@@ -32,8 +33,29 @@ log = logging.getLogger("dsdb.store")
 
 PART_ATTEMPTS = 6
 """Times that a part of a Raft snapshot is sent before the sender gives up."""
+URGENT_SHARE, URGENT_SLICE_S_MAX = 1 / 8, 0.003
+"""An urgent Raft snapshot keeps the loop for this part of the time that it has waited for it.  So four get nearly half of a busy one."""
 FIRST_PART_DIVISOR = 16
 """The first part is so much smaller, because the receiver may refuse it."""
+
+
+class _Turns:
+    """Shares the event loop between one Raft snapshot and other work.
+
+    With one slice in each iteration of the loop, an urgent one would get less time the more clients there are.
+    """
+
+    def __init__(self, clock: Clock, *, is_urgent: bool) -> None:
+        self._clock, self._is_urgent = clock, is_urgent
+        self._earned_until = 0.0
+
+    async def take(self) -> None:
+        """Let other work run if that is due."""
+        if (began := self._clock.now()) >= self._earned_until:
+            await turn(is_long=not self._is_urgent, is_urgent=self._is_urgent)
+            if self._is_urgent:
+                now = self._clock.now()
+                self._earned_until = now + min((now - began) * URGENT_SHARE, URGENT_SLICE_S_MAX)
 
 
 class SnapshotSender:
@@ -221,8 +243,9 @@ class SnapshotSender:
         part_bytes = self._context.config.snapshot_part_bytes
         first, room = 0, max(part_bytes // FIRST_PART_DIVISOR, 1)
         part: list[bytes] = []
+        turns = _Turns(self._context.clock, is_urgent=header.is_urgent)
         for chunk in chunks:
-            await turn(is_long=not header.is_urgent, is_urgent=header.is_urgent)
+            await turns.take()
             if room <= 0:
                 await self._send_part(replica, store, _part_of(header, first, part, is_last=False), part)
                 first, room, part = first + len(part), part_bytes, []
@@ -247,7 +270,9 @@ class SnapshotSender:
                 await trio.sleep(self._context.config.snapshot_retry_s)
 
     async def _throttled(self, header: SnapshotHeader, chunks: list[bytes]) -> AsyncGenerator[bytes, None]:
+        turns = _Turns(self._context.clock, is_urgent=True)  # long work rests between the parts
         for chunk in chunks:
+            await turns.take()
             await self.throttle.wait_for(len(chunk), times=self.throttle.urgent_times if header.is_urgent else 1.0)
             yield chunk
 

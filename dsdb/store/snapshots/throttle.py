@@ -30,11 +30,9 @@ class Throttle:
         """Bytes that have passed so far."""
 
     async def wait_for(self, size_bytes: int, *, times: float = 1.0) -> None:
-        """Wait until `size_bytes` may pass at `times` the rate.  Always a checkpoint."""
+        """Wait until `size_bytes` may pass at `times` the rate.  A checkpoint only if it waits."""
         now = self._clock.now()
         self._free_at = max(self._free_at, now - BURST_S) + size_bytes / (self.bytes_per_s * times)
         self.passed += size_bytes
         if self._free_at > now:
             await trio.sleep(self._free_at - now)
-        else:
-            await trio.lowlevel.checkpoint()
