@@ -46,7 +46,7 @@ from dsdb.store.evaluation.intents import RECORD_LATCHES
 from dsdb.store.replica.replica import Replica
 from dsdb.store.requests.request_server import RequestServer
 from dsdb.store.shared.context import StoreContext
-from dsdb.store.state.chunks import PROVISIONAL, RECORDS, open_chunk, range_chunks
+from dsdb.store.state.chunks import PROVISIONAL, RECORDS, open_chunk
 from dsdb.store.state.commands import Command, MergeCommand, MergeStepCommand
 from dsdb.store.state.merging import is_absorbed, is_frozen, may_absorb, merged
 from dsdb.store.state.stored_state import MergePhase, MergeState, read_replicated
@@ -208,8 +208,7 @@ class RangeMerger:
             assert state is not None, replica.range_id
             chunks: list[bytes] = []
             size = 0
-            engine, chunk_bytes = self._context.engine, self._context.config.snapshot_chunk_bytes
-            for chunk in range_chunks(engine, snapshot, replica.keys, state.descriptor.span, chunk_bytes):
+            for chunk in replica.chunks_of(snapshot, state.descriptor.span):
                 size += len(chunk)
                 if size > CONTENTS_BYTES_MAX:
                     raise KvError(InvalidRequest(f"range {replica.range_id} is too large to be merged"))

@@ -16,7 +16,7 @@ Not here: the checks of a request (`evaluation/evaluate`); when the effects of t
 import contextlib
 import logging
 import math
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from functools import cached_property
 from itertools import islice
 
@@ -56,6 +56,7 @@ from dsdb.store.replica.write_admission import has_writing_quorum, refusal_by_di
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.shared.messages import ReplicaNotice, SnapshotHeader
 from dsdb.store.shared.raft_memory import ReplicaWindows
+from dsdb.store.state.chunks import range_chunks
 from dsdb.store.state.commands import (
     CARRIERS,
     ChangeReplicasCommand,
@@ -194,6 +195,10 @@ class Replica(Leaseholder):
         """Return a reader of the rows in an engine snapshot that was taken just now."""
         dead = self.context.dead_spans.known()
         return FoldedRows(self.context.blocks_of(snapshot), dead) if self.has_blocks else DeltaRows(snapshot, dead)
+
+    def chunks_of(self, snapshot: EngineSnapshot, span: Span, *, sums_crcs: bool = False) -> Iterator[bytes]:
+        """Return the range's contents in an engine snapshot that was taken just now, as chunks of a Raft snapshot."""
+        return range_chunks(self.context.engine, snapshot, self.keys, span, self.context.config.snapshot_chunk_bytes, sums_crcs=sums_crcs)
 
     def _open_log(self, state: ReplicatedState) -> ReplicaLog:
         engine, keys = self.context.engine, self.keys

@@ -159,6 +159,9 @@ class SnapshotReceiver:
         self._partials.pop(range_id, None)
         self._in_progress.discard(range_id)
         self._clear_stage(range_id)
+        self._remove_files(range_id)
+
+    def _remove_files(self, range_id: RangeId) -> None:
         self._context.engine.remove_staged(file_prefix(range_id))
 
     def _drop_silent(self, silence_s: float, count_max: int | None = None) -> None:
@@ -370,7 +373,7 @@ class SnapshotReceiver:
         await self._write(batch, replica)
         if incoming.contents.files:
             await self._loop.wait_synced()
-            context.engine.remove_staged(file_prefix(replica.range_id))
+            self._remove_files(replica.range_id)
         if replica.is_destroyed:
             self._drop(replica.range_id)
             incoming.waiter.settle(None)
@@ -379,16 +382,21 @@ class SnapshotReceiver:
 
     async def _ingest(self, replica: Replica, files: list[StagedFile]) -> None:
         """Ingest files of one family, unless a merge removes the replica first."""
-        engine = self._context.engine
         while True:
             await turn(is_urgent=True)
             try:
-                if replica.is_destroyed or engine.ingest(files):
+                if replica.is_destroyed or self._try_ingest(files):
                     return
-                await self._loop.run_blocking(lambda: engine.begin_flush(files[0].family))
+                await self._loop.run_blocking(lambda: self._begin_flush(files))
                 await trio.sleep(FLUSH_PAUSE_S)
             except (WriteStallError, DiskFullError):
                 await trio.sleep(self._context.config.disk_full_probe_s)
+
+    def _try_ingest(self, files: list[StagedFile]) -> bool:
+        return self._context.engine.ingest(files)
+
+    def _begin_flush(self, files: list[StagedFile]) -> None:
+        self._context.engine.begin_flush(files[0].family)
 
     def _staged_batch(self, replica: Replica, number: int) -> WriteBatch:
         """Return a batch that copies a staged chunk into place."""

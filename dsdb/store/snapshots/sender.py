@@ -26,7 +26,7 @@ from dsdb.store.replica.replica import Replica
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.shared.messages import ReplicaNotice, SnapshotHeader, StoreFrame, Transport, TransportError
 from dsdb.store.snapshots.throttle import Throttle
-from dsdb.store.state.chunks import FILES_FORMAT, range_chunks
+from dsdb.store.state.chunks import FILES_FORMAT
 from dsdb.store.state.stored_state import read_applied, read_replicated
 
 log = logging.getLogger("dsdb.store")
@@ -232,8 +232,7 @@ class SnapshotSender:
                 is_urgent=is_urgent,
             )
             log.info("range %d: sending a Raft snapshot at %d to replica %d on store %d", replica.range_id, applied.index, to, store)
-            engine, chunk_bytes = self._context.engine, self._context.config.snapshot_chunk_bytes
-            chunks = range_chunks(engine, snapshot, replica.keys, state.descriptor.span, chunk_bytes, sums_crcs=header.sums_crcs)
+            chunks = replica.chunks_of(snapshot, state.descriptor.span, sums_crcs=header.sums_crcs)
             await self._send_parts(replica, store, header, chunks)
             return applied.index
         finally:
