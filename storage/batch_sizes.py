@@ -58,6 +58,13 @@ def cut_all(batches: "Iterable[pa.RecordBatch]", bytes_max: int = 0, rows_max: i
         yield from cut(batch, bytes_max, rows_max)
 
 
+def copied(batch: "pa.RecordBatch") -> "pa.RecordBatch":
+    """Copy some rows or columns of a larger batch.  A buffer that kept them as they are would keep the whole message in which they came."""
+    import pyarrow as pa  # clients load it late
+
+    return pa.concat_batches([batch, batch[:0]])
+
+
 def fitting_rows(rows: int, size: float, rows_max: int, bytes_max: int = 0) -> int:
     """Return the number of rows for the next batch, if so many earlier ones had this size.  bytes_max: as for `cut`."""
     return max(1, min(rows_max, int((bytes_max or BATCH_BYTES) * rows / max(size, 1))))

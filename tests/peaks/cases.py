@@ -138,7 +138,7 @@ _BACKUP = "BACKUP DATABASE {name} INTO '{folder}'"
 _CURSOR = "BEGIN; DECLARE r SCROLL CURSOR WITH HOLD FOR SELECT * FROM t; COMMIT; FETCH ALL FROM r; FETCH BACKWARD ALL FROM r; CLOSE r"
 _TRIGGER = (
     "CREATE OR REPLACE FUNCTION same() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW;END'; "
-    "CREATE TRIGGER same BEFORE UPDATE ON c FOR EACH ROW EXECUTE FUNCTION same()"
+    "CREATE TRIGGER same BEFORE INSERT OR UPDATE ON c FOR EACH ROW EXECUTE FUNCTION same()"
 )
 _PARENTS = "CREATE TABLE d (n int PRIMARY KEY); INSERT INTO d SELECT n FROM t"
 _QUERIES = {
@@ -159,6 +159,7 @@ _QUERIES = {
 CASES = {
     "copy from": Case(_copy_from, EMPTY),
     "analyze": Case("ANALYZE t"),
+    "analyze single rows": Case("ANALYZE c", f"{EMPTY}; {_TRIGGER}; INSERT INTO c SELECT * FROM t"),
     **{name: Case(query, fills_engine=True) for name, query in _QUERIES.items()},
     "result": Case("SELECT * FROM t WHERE k >= 0"),
     "result over postgres": Case(_over_postgres("SELECT * FROM t")),

@@ -69,6 +69,8 @@ THREAD_BYTES = 128 << 20
 """Memory that the engine needs for each thread or query.  With less, joins and sorts may fail although they can use files."""
 
 RESULT_BATCH_ROWS, RESULT_BATCH_BYTES = 65_536, 16 << 20
+RESULT_BATCH_ROWS_MIN = 128
+"""Wide inputs may also give very many narrow rows."""
 LENGTHENED_BATCH_ROWS = 2_048
 """For a query that may make long values of short ones: the rows of one call, whose results are limited (`python_functions`)."""
 LONG_PART = 16
@@ -395,7 +397,9 @@ def _batch_rows(relation: "duckdb.DuckDBPyRelation", sql: str, inputs: Mapping[s
     if _OF_ANY_LENGTH.isdisjoint([type_.id for type_ in relation.types]):
         return RESULT_BATCH_ROWS
     rows_max = LENGTHENED_BATCH_ROWS if any(f'"py {name}(' in sql for name in LENGTHENING) else RESULT_BATCH_ROWS
-    return fitting_rows(1, sum([sum(mean_lengths(table).values()) for table in inputs.values()]), rows_max, RESULT_BATCH_BYTES)
+    # A table of one row is a parameter, such as an array that the query takes apart.
+    width = sum([sum(mean_lengths(table).values()) for table in inputs.values() if len(table) > 1])
+    return max(fitting_rows(1, width, rows_max, RESULT_BATCH_BYTES), RESULT_BATCH_ROWS_MIN)
 
 
 def mean_lengths(table: pa.Table) -> dict[str, float]:
@@ -405,6 +409,8 @@ def mean_lengths(table: pa.Table) -> dict[str, float]:
         if isinstance(type_ := column.type, pa.DictionaryType | pa.ListType) or type_ in _STRINGS:
             values = column.chunk(0).dictionary if isinstance(type_, pa.DictionaryType) else column
             found[name] = values.get_total_buffer_size() / (len(values) or 1)
+            if found[name] * RESULT_BATCH_ROWS > RESULT_BATCH_BYTES:
+                found[name] = values.nbytes / (len(values) or 1)  # slower, but right for slices
     return found
 
 

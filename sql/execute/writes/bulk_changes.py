@@ -27,7 +27,7 @@ from dsdb.sql.table.column_changes import differing, only_columns
 from dsdb.sql.table.skipped_rows import check_not_missed
 from dsdb.sql.table.table_rows import TableRows
 from dsdb.sql.table.writer import IndexEntries, TableWriter
-from dsdb.storage.batch_sizes import cut_all
+from dsdb.storage.batch_sizes import copied, cut_all
 from dsdb.storage.columnar.blocks.provisional import RowAction
 
 with deferrable_imports():
@@ -158,7 +158,7 @@ class _IndexChanges:
             return
         async with aclosing(self._index.batches(rows)) as batches:
             async for entries in batches:
-                await self.ingest.write(entries, action)
+                await self.ingest.write(copied(entries), action)
 
 
 async def _write_singles(index: IndexEntries, execution: Execution, reads_first: bool, rows: Ordered) -> None:

@@ -22,7 +22,7 @@ from typing import NamedTuple
 import pyarrow as pa
 
 from dsdb.sql.resources.temporary_files import check_room
-from dsdb.storage.batch_sizes import bytes_of, pieces
+from dsdb.storage.batch_sizes import bytes_of, copied, pieces
 
 SLICE_ROWS, SLICE_BYTES = 1_024, 128 << 10
 _STAGGER = 0.618
@@ -118,4 +118,4 @@ def _within(rows: pa.RecordBatch, span: Span) -> pa.RecordBatch:
     """Return a copy of the sorted rows that lie in a span, so that the others are freed."""
     keys = rows.column(rows.num_columns - 1)
     begin, end = (len(keys) if key is None else bisect_left(keys, key, key=methodcaller("as_py")) for key in span)
-    return rows if end - begin == len(keys) else pa.concat_batches([rows[begin:end], rows[:0]])
+    return rows if end - begin == len(keys) else copied(rows[begin:end])

@@ -182,6 +182,8 @@ class _Uses:
         self._tables = [node for node in nodes if isinstance(node, CommonTable)]
         for node in nodes:
             self._note(node)
+        # No node lists the results of `hoisted_calls`.
+        self.fixed |= set(self.linked).difference(*[node.columns for node in nodes])
         self.fixed.update(
             [name for node in nodes if isinstance(node, CommonTable | CteReference) for name in self.sources & {*node.columns}]
         )

@@ -1,5 +1,6 @@
 """A spool returns batches in their order, from memory or from a file, and removes its file at the end."""
 
+import shutil
 from pathlib import Path
 
 import pyarrow as pa
@@ -9,7 +10,7 @@ from hypothesis import given as generated
 from hypothesis import strategies as st
 
 from dsdb.sql.duckdb.engine.spool import Spool
-from dsdb.sql.errors import OutOfMemoryError
+from dsdb.sql.errors import DiskFullError, OutOfMemoryError
 
 SCHEMA = pa.schema([("n", pa.int64()), ("text", pa.string())])
 
@@ -43,6 +44,14 @@ def test_rows_keep_their_order_in_memory_and_in_files(
         assert spool.memory_bytes <= memory
 
     trio.run(main)
+
+
+def test_files_leave_room_for_the_store(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    spool = Spool(tmp_path, 0, None)
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: (20 << 30, 0, (20 << 30) - spool.file_bytes))
+    spool.take(18 << 30, in_memory=False)
+    with pytest.raises(DiskFullError):
+        spool.take(3 << 29, in_memory=False)
 
 
 def test_files_have_a_maximum_size_and_are_removed_after_a_failure(tmp_path: Path) -> None:

@@ -34,6 +34,7 @@ from dsdb.sql.resources.temporary_files import temporary_file_error
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.table.table_rows import TableRows
 from dsdb.sql.table.writer import IndexEntries
+from dsdb.storage.batch_sizes import copied
 from dsdb.storage.keys import Span
 
 LOADED_ROWS_MIN = 2_048
@@ -80,7 +81,7 @@ async def _sorted_entries(
                     gathered.clear()
                     size.clear()
                     count = 0
-                gathered.append(batch)
+                gathered.append(copied(batch))
                 count, is_full = count + batch.num_rows, size.add(batch.nbytes)
         if runs is None:
             if count:

@@ -99,10 +99,11 @@ class _Comparison:
         """Yield the entries of the index."""
         rows = self._entries.rows
         has_rows = any((column.type.element or column.type).is_row for column in rows.table.columns)
-        async for page in stored_pages(rows.prefix, lambda: self._txn):
-            # A composite value is shorter if it was stored before its type got more fields.
-            values = [codec_for(rows.layout).encode(rows.decode(value)) if has_rows else value for _, value in page]
-            yield [rows.prefix + key for key, _ in page], values
+        async with aclosing(stored_pages(rows.prefix, lambda: self._txn)) as pages:
+            async for page in pages:
+                # A composite value is shorter if it was stored before its type got more fields.
+                values = [codec_for(rows.layout).encode(rows.decode(value)) if has_rows else value for _, value in page]
+                yield [rows.prefix + key for key, _ in page], values
 
 
 async def _sums(pages: AsyncGenerator[_Page, None]) -> _Numbers:
