@@ -63,7 +63,9 @@ from dsdb.kv.requests import (
 from dsdb.raft.messages import ReplicaId
 from dsdb.ranges import Router
 from dsdb.rpc import Peers
+from dsdb.storage.engine.cache_misses import MissGuard
 from dsdb.storage.keys import KEY_MAX, SYSTEM_END, Span, key_after, point_span
+from dsdb.store.shared.disk_reads import DiskReads
 from dsdb.txn import ConflictResolver, Janitor, LockHeartbeats, TransactionFactory, TxnCleaner, TxnCounters, attempt_ids
 from dsdb.txn.limits import TxnLimits
 
@@ -525,6 +527,8 @@ class FakeCluster:
 
 class Link:
     """A gateway's network connection to the ranges.  Implements the router's LocalStore."""
+
+    disk = DiskReads(MissGuard())
 
     def __init__(self, cluster: FakeCluster, chance: random.Random, *, is_calm: bool = False) -> None:
         self._cluster = cluster
