@@ -11,20 +11,17 @@ Invariants:
 Not here: finding the values in a text (`dsdb.sql.text.assigned_literals`).
 """
 
-import re
-from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import cached_property, lru_cache, partial
 from itertools import repeat
 from typing import Any, TypeAlias
 
 import msgspec
-from sqlglot import exp
 
+from dsdb.sql.bind.statements.converted_parameters import converted_places
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions.casts import cast_function
-from dsdb.sql.parse.trees import find_all
-from dsdb.sql.parse.values_cells import CELLS
+from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.statements.plan_cache import CachedPlan, untyped_reader
 from dsdb.sql.text.fingerprint import AssignedLiterals
@@ -37,9 +34,8 @@ from dsdb.sql.types.text_format import text_reader
 from dsdb.sql.types.times.clock import ClockWordError
 from dsdb.storage.datum import Datum
 
-UNTYPED = Parameter(UNKNOWN, None)
+_UNTYPED = Parameter(UNKNOWN, None)
 _CACHED_MAX = 1_024
-_PARAMETER = re.compile(r"\$([0-9]{1,9})(::)?")
 
 _Conversion: TypeAlias = Callable[[Any], Datum] | None
 """None keeps a value."""
@@ -48,20 +44,18 @@ _Conversion: TypeAlias = Callable[[Any], Datum] | None
 class OpenParameters:
     """The parameters of a statement that need no declared type.  first_types: those of its first run."""
 
-    def __init__(self, tree: exp.Expr, first_types: Sequence[SqlType]) -> None:
-        self._tree, self.first_types = tree, first_types
+    def __init__(self, statement: ParsedStatement, first_types: Sequence[SqlType]) -> None:
+        self._statement, self.first_types = statement, first_types
 
     @cached_property
     def places(self) -> set[int]:
         """Those whose only use is as the value of a column or of a cast.  One leaves the set once its type has not fitted."""
-        uses = list(_uses(self._tree))
-        counts = Counter(number for number, _ in uses)
-        return {number - 1 for number, is_converted in uses if is_converted and counts[number] == 1}
+        return converted_places(self._statement)
 
     def untyped(self, parameters: Sequence[Parameter]) -> list[Parameter]:
         """Return the parameters of the general plan."""
         places = self.places
-        return [UNTYPED if at in places else each for at, each in enumerate(parameters)]
+        return [_UNTYPED if at in places else each for at, each in enumerate(parameters)]
 
     def with_types(self, types: Sequence[SqlType], general: CachedPlan, formats: Formats) -> CachedPlan | None:
         """Return a general plan for parameters of some types; None if one does not fit."""
@@ -70,25 +64,6 @@ class OpenParameters:
             self.places.difference_update(unfit)
             return None
         return msgspec.structs.replace(general, converts=partial(_converted, found))
-
-
-def _uses(tree: exp.Expr) -> Iterator[tuple[int, bool]]:
-    """Yield the number of each parameter in a statement, and whether that use only converts it to a known type."""
-    inserted = tree.expression if isinstance(tree, exp.Insert) and isinstance(tree.expression, exp.Values) else None
-    for node in find_all(tree, exp.Parameter, exp.Values):
-        parent = node.parent
-        if isinstance(node, exp.Parameter):
-            is_cell = isinstance(parent, exp.Tuple) and parent.parent is inserted
-            yield int(node.name), type(parent) is exp.Cast or is_cell or _sets_column(parent)
-        elif (cells := CELLS.get(node)) is not None:
-            for found in [found for text in cells.texts for found in _PARAMETER.finditer(text.strip())]:
-                yield int(found[1]), not found.start() and (bool(found[2]) or (node is inserted and found[0] == found.string))
-
-
-def _sets_column(node: exp.Expr | None) -> bool:
-    if not (isinstance(node, exp.EQ) and isinstance(node.parent, exp.Update) and node.arg_key == "expressions"):
-        return False
-    return isinstance(node.this, exp.Column) and len(node.this.parts) == 1
 
 
 @lru_cache(_CACHED_MAX)

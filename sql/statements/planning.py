@@ -15,7 +15,6 @@ from functools import partial
 from typing import TypeVar, assert_never
 
 import msgspec
-from sqlglot import exp
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.context.binder import StatementBinder
@@ -95,6 +94,7 @@ with deferrable_imports():
     from dsdb.sql.admin.maintenance import AnalyzePlan, CheckpointPlan
     from dsdb.sql.admin.show import ShowPlan
     from dsdb.sql.admin.subscription_commands import SubscriptionPlan
+    from dsdb.sql.bind.statements.converted_parameters import assigns_columns
     from dsdb.sql.ddl.roles.statements import plan_role
     from dsdb.sql.execute.plans.copy_from import CopyPlan, UpsertPlan
     from dsdb.sql.execute.plans.import_parts import ImportPlan
@@ -103,7 +103,7 @@ with deferrable_imports():
     from dsdb.sql.routines.call_plans import CallPlan, DoPlan
     from dsdb.sql.statements.describe import describe_statement
     from dsdb.sql.statements.explain import ExplainPlan
-    from dsdb.sql.statements.general_plans import UNTYPED, OpenParameters, with_literals
+    from dsdb.sql.statements.general_plans import OpenParameters, with_literals
     from dsdb.sql.statements.nested.computed import compile_call
     from dsdb.sql.statements.scripts import parse_script
     from dsdb.sql.text.assigned_literals import split_assigned
@@ -207,15 +207,15 @@ class StatementPlanner:
                     await self.plan_in_thread(session, *general[:2], catalog)
                 return self.known_plan(session, statement, parameters, catalog)
         is_new = statement.key is None and ROW_VALUES_MIN <= len(parameters) <= OPEN_PARAMETERS_MAX and not self._open.get(statement.text)
-        if is_new and statement.general is None and isinstance(statement.tree, exp.Insert | exp.Update):
-            found = OpenParameters(statement.tree, list(map(type_of_parameter, parameters)))
+        if is_new and statement.general is None and assigns_columns(statement):
+            found = OpenParameters(statement, list(map(type_of_parameter, parameters)))
             self._open.keep(statement.text, found, TREE_BYTES_PER_CHAR * len(statement.text))
         return None
 
     def _general_run(self, statement: ParsedStatement, parameters: Sequence[Parameter]) -> _GeneralRun | None:
         if statement.general is not None:
             general, literals = statement.general
-            return None if parameters else (general, [UNTYPED] * general.parameters, partial(with_literals, literals))
+            return None if parameters else (general, [Parameter(UNKNOWN, None)] * general.parameters, partial(with_literals, literals))
         found, types = self._open.get(statement.key or statement.text), list(map(type_of_parameter, parameters))
         if found is None or types == found.first_types:
             return None

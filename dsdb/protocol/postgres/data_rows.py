@@ -6,7 +6,7 @@ from functools import partial
 from operator import add
 from typing import Any, TypeAlias
 
-from dsdb.protocol.postgres.text_lists import ListPrinter
+from dsdb.sql.types.list_printing import ListPrinter
 from dsdb.storage.python_source import Source, tuple_of
 
 COMPILED_COLUMNS_MAX = 64

@@ -82,7 +82,7 @@ def encoder(type_: SqlType, formats: Formats, *, is_binary: bool) -> Callable[[A
         return type_.definition.sender(type_)
     if type_.is_integer:
         return b"%d".__mod__
-    if type_.name is TypeName.BOOL:
+    if type_.kind is Kind.BOOL:
         return (b"f", b"t").__getitem__
     write = text_writer(type_, formats)
     return str.encode if write is str else lambda value: write(value).encode()

@@ -14,7 +14,6 @@ import pyarrow as pa
 
 from dsdb.protocol.postgres.data_rows import RowsEncoder, rows_encoder
 from dsdb.protocol.postgres.messages import COLUMNS_MAX, NO_DATA, row_description
-from dsdb.protocol.postgres.text_lists import list_printer
 from dsdb.protocol.postgres.transcoding import converting_encoder, for_client
 from dsdb.protocol.postgres.values import describe_column, encoder
 from dsdb.session.postgres.prepared import Prepared
@@ -28,6 +27,7 @@ from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.text.plurals import counted
+from dsdb.sql.types.list_printing import list_printer
 
 PORTALS_MAX = 1_000
 """Portals of one session."""

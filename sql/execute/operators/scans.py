@@ -365,10 +365,9 @@ class ScanReader:
         shared = lockstep.shared_run()
         reads: list[Any] = [read(progress.spans, progress.count, shared), self._intersection(shared)]
         results: list[Any] = await lockstep.drive(reads)
-        first: Pairs
         (first, left), progress.allowed = results
         progress.spans = () if progress.allowed == set() else left
-        return first
+        return list(first)
 
     async def _intersection(self, run: Run) -> set[int] | None:
         """Return `_Progress.allowed`; None if each index has too many entries.  A collision of hashes only costs a lookup."""

@@ -1,9 +1,9 @@
 """Prints some dozen values of a column together, in a few calls of compiled code.
 
 Invariants:
-- Each text is that of `values.encoder`.  A list with an uncommon value gives None, and is left to that.
+- Each text is that of `text_writer`.  A list with an uncommon value gives None, and is left to that.
 
-Not here: Arrow columns (`dsdb.sql.types.bulk_printing`), whose functions cost too much for so few values.
+Not here: Arrow columns (`bulk_printing`), whose functions cost too much for so few values.
 """
 
 import struct
@@ -42,7 +42,7 @@ def _uuids(values: Sequence[bytes]) -> list[bytes]:
 
 def _decimals(values: Sequence[Decimal]) -> list[bytes] | None:
     text = " ".join(map(str, values))
-    return None if "E" in text or "NaN" in text else text.encode().split()
+    return None if "E" in text or "NaN" in text else text.encode().split(b" ")
 
 
 def _doubles(values: Sequence[float]) -> list[bytes] | None:

@@ -5,8 +5,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from dsdb.protocol.postgres.data_rows import LISTED_ROWS_MIN, rows_encoder
-from dsdb.protocol.postgres.text_lists import list_printer
 from dsdb.protocol.postgres.values import encoder
+from dsdb.sql.types.list_printing import list_printer
 from dsdb.sql.types.sql_type import DOUBLE, NUMERIC, TEXT, TIMESTAMP, TIMESTAMPTZ, UUID
 from dsdb.sql.types.styles.formats import DEFAULT_FORMATS, Formats
 from dsdb.storage.datum import INT64_MAX, TIMESTAMP_MIN
