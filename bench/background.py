@@ -124,7 +124,11 @@ def measure_loaded(ours: Server, clients: PacedClients, disturbance: Disturbance
         used_s = ours.processor_s() - before - busy_cores * (time.monotonic() - begun)
         tally = clients.end()
     p99_ms, worst_ms = (tally.latency_ms(part, begun, ended) for part in (0.99, 1.0))
-    return Run(p99_ms, worst_ms, tally.latency_ms(0.99, ended), ended - begun, 0.0, 0.0, used_s, [each.what for each in tally.failures])
+    failures = [each.what for each in tally.failures]
+    # Statements that were due but never sent have no latency.
+    if max((due for due, _ in tally.statements()), default=0.0) < ended:
+        failures.append("the clients have not caught up")
+    return Run(p99_ms, worst_ms, tally.latency_ms(0.99, ended), ended - begun, 0.0, 0.0, used_s, failures)
 
 
 def measure_full(ours: Server, clients: PacedClients, name: str) -> bool:
