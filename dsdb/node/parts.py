@@ -155,7 +155,8 @@ class NodeParts:
             tasks=self.tasks,
         )
         self._wire_transactions(own, worker)
-        self._wire_cluster(own, processor)
+        self._wire_cluster(processor)
+        self._wire_membership(own)
         self._wire_flow(worker)
         self._wire_steering()
         self._wire_cluster_view()
@@ -223,8 +224,8 @@ class NodeParts:
         )
         self.sequences = NodeSequences(store=self.store, oracle=self.oracle, peers=self.peers, begin=self.transactions.begin)
 
-    def _wire_cluster(self, own: NodeEntry, processor: Processor) -> None:
-        """Create the coordinator, the writer of the addressing index, membership and background jobs."""
+    def _wire_cluster(self, processor: Processor) -> None:
+        """Create the coordinator, the writer of the addressing index, and background jobs."""
         self.meta = MetaWriter(self.transactions, is_leaseholder=self._leads)
         self.events = EventLog(self.transactions, self._clock)
         self.reporting = Reporting(
@@ -275,6 +276,9 @@ class NodeParts:
             split=lambda keys: self.bounds.splits.split_without_event(keys),
             tasks=self.tasks,
         )
+
+    def _wire_membership(self, own: NodeEntry) -> None:
+        """Create the parts that admit and list nodes."""
         self.duplicates = DuplicateSearch(self.peers, self._peers_at)
         self.membership = Membership(
             cluster_id=self.identity.cluster_id,
