@@ -11,8 +11,8 @@ sync, and synced itself about once a second.  So after a power loss the number m
 
 Invariants:
 - The repair never cuts a write at or below the noted sequence number.  If the log is broken before it, the store does not open.
-- An ingested file may take a sequence number that the log lacks.  The note never names such a number, and it is synced with the first write
-  after it, so that the gap is not taken for lost writes.
+- An ingested file may take a sequence number that the log lacks.  The note never names such a number.  A second file lists the gap before
+  any write follows it, so that it is not taken for lost writes.  In case that fails, the note is synced as soon as it has passed the gap.
 - The remaining log is a prefix of all writes.
 - Stores of the first release have no note.  Their log is left unchanged.
 
@@ -22,6 +22,7 @@ Not here: the format of the log (`log_fragments`).
 import errno
 import logging
 import os
+import re
 import struct
 import sys
 import time
@@ -42,6 +43,8 @@ if sys.platform != "win32":
 log = logging.getLogger("dsdb.storage")
 
 NOTE_NAME = "SYNCED"
+GAPS_NAME = "INGESTED"
+"""Has a line "(before after)" for each ingestion that took sequence numbers."""
 NOTE_SYNC_S = 1.0
 """Time between two syncs of the note: each costs as much as one of the log."""
 _sync_data = getattr(os, "fdatasync", os.fsync)
@@ -66,6 +69,7 @@ class SyncNote:
     def __init__(self, directory: Path) -> None:
         self._file = os.open(directory / NOTE_NAME, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o644)
         self._synced_at = time.monotonic()
+        self._gaps_path = directory / GAPS_NAME
         self._gaps: list[tuple[int, int]] = []
         """Sequence numbers before and after each ingestion that no synced note has passed yet, ascending."""
 
@@ -77,7 +81,19 @@ class SyncNote:
         try:
             yield
         finally:
-            self._gaps[-1] = before, latest()
+            after = latest()
+            self._gaps[-1] = before, after
+            if after > before:
+                self._list_gap(before, after)
+
+    def _list_gap(self, before: int, after: int) -> None:
+        # A flush may put one family's part of a later batch into a table file.  Cutting the log at the gap would tear that batch.
+        try:
+            with self._gaps_path.open("ab", buffering=0) as file:
+                file.write(b"(%d %d)\n" % (before, after))
+                _sync_data(file.fileno())
+        except OSError as error:
+            log.debug("the sequence numbers of an ingestion were not listed: %s", error)
 
     def flush_drive(self) -> None:
         """Make the drive write its cache, which a sync does not on macOS.  Any file of the drive will do.  Raises OSError."""
@@ -125,6 +141,14 @@ def read_note(directory: Path) -> int | None:
         return None
     sequence, checksum = _NOTE.unpack(content)
     return int(sequence) if zlib.crc32(content[:8]) == checksum else None
+
+
+def _follows(directory: Path, last: int, first: int) -> bool:
+    """Tell whether only ingestions took the sequence numbers between two writes."""
+    path = directory / GAPS_NAME
+    for before, after in re.findall(rb"\((\d+) (\d+)\)", path.read_bytes()) if first > last + 1 and path.exists() else ():
+        last = int(after) if int(before) == last else last
+    return first == last + 1
 
 
 class _Records(NamedTuple):
@@ -205,13 +229,14 @@ def _repair(directory: Path, synced: int) -> None:
     reached: int | None = None
     for number, (path, size, records) in enumerate(found):
         later = next((one.first for _, _, one in found[number + 1 :] if one.first is not None), None)
-        if reached is not None and records.first is not None and records.first > reached + 1 and reached >= synced:
+        first = records.first or 0
+        if reached is not None and synced <= reached < first and not _follows(directory, reached, first):
             _cut(path, 0, [one for one, _, _ in found[number + 1 :]])
             return
         reached = records.last if records.last is not None else reached
         if records.end == size:
             continue
-        if later is not None and reached is not None and later == reached + 1:
+        if later is not None and reached is not None and _follows(directory, reached, later):
             # The broken end was abandoned by an earlier start or on a full disk.  The next file continues without a gap.
             _cut(path, records.end, [])
             continue

@@ -18,6 +18,7 @@ from dsdb.storage.engine.rocksdb_files import newest_wal
 from dsdb.store import Store, StoreConfig
 from dsdb.store.snapshots.receiver import finish_installations
 from dsdb.store.state.stored_state import Installing, ReplicaKeys, encode, read_quarantined
+from tests.storage.store_copies import copy_open_store
 from tests.store.snapshots.test_snapshots import TABLES, become_alike, key, staged
 from tests.store.store_cluster import Cluster, simulate
 
@@ -190,4 +191,27 @@ def test_a_stream_keeps_its_state_and_its_size_and_runs_no_line_for_a_row(tmp_pa
         sys.settrace(tracer)
     assert sizes == [0] * 4 + [120_000] * 5
     assert lines < 1_000
+    engine.close()
+
+
+@pytest.mark.parametrize("ingestions", [1, 2])
+def test_ingestions_between_two_log_files_do_not_tear_a_later_batch(tmp_path: Path, ingestions: int) -> None:
+    engine = RocksEngine.open(tmp_path / "live", create=True)
+    put(engine, Family.META, b"applied", b"old")
+    put(engine, Family.DELTA, key(1), b"old")
+    engine.sync()
+    # This flushes one family, and begins a log file.
+    engine.compact(Family.DELTA, key(0), key(9))
+    for _ in range(ingestions):
+        assert engine.ingest([stage(engine, key(1))])
+    batch = engine.new_batch()
+    batch.put(Family.META, b"applied", b"new")
+    batch.put(Family.DELTA, key(2), b"new")
+    engine.write(batch)
+    engine.compact(Family.DELTA, key(0), key(9))
+    shutil.rmtree(tmp_path / "live" / "staged")
+    crashed = copy_open_store(tmp_path / "live", tmp_path / "crashed")
+    engine.close()
+    engine = RocksEngine.open(crashed, create=False)
+    assert engine.get(Family.META, b"applied") == engine.get(Family.DELTA, key(2)) == b"new"
     engine.close()
