@@ -329,9 +329,6 @@ class MemoryEngine(_MemoryReader):
         self._write_observer(spans_of_files(files))
         return True
 
-    def begin_flush(self, family: Family) -> None:
-        """Do nothing: this engine has no memtables."""
-
     def remove_staged(self, prefix: str) -> None:
         """Delete the staged files whose names begin with a prefix."""
         self.staged = {name: file for name, file in self.staged.items() if not name.startswith(prefix)}

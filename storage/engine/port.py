@@ -189,14 +189,11 @@ class Engine(Reader, Protocol):
         """Begin a table file for `ingest`."""
 
     def ingest(self, files: Sequence[StagedFile]) -> bool:
-        """Set the keys of disjoint files of one family, atomically and durably.  Return False if a flush must come first.
+        """Set the keys of disjoint files of one family, atomically and durably.  Return False if `flush` must come first.
 
         This overtakes batches that are not synced, and holds the GIL for a few syncs.  The observer gets a batch that removes the spans of
         the files.  They stay staged.  Raises CorruptionError if one is missing, and as `write` does.
         """
-
-    def begin_flush(self, family: Family) -> None:
-        """Ask for a flush of one family, without waiting for its end.  May block, and raises as `compact` does."""
 
     def remove_staged(self, prefix: str) -> None:
         """Delete the staged files whose names begin with a prefix."""

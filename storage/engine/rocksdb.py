@@ -42,6 +42,7 @@ from dsdb.storage.engine.log_repair import NOTE_NAME, SyncNote, repair_log
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, DiskSpace, Family, KeysAndValues, StagedFile, TableFile, WriteBatch, WriteObserver
 from dsdb.storage.engine.rocksdb_errors import classify, clear_error_frames
 from dsdb.storage.engine.rocksdb_files import STATISTICS, check_manifest, directory_bytes, remove_saved_options, table_files
+from dsdb.storage.engine.rocksdb_flushes import repeating_flushes
 from dsdb.storage.engine.rocksdb_misses import RocksGuard
 from dsdb.storage.engine.rocksdb_options import (
     FULL_COMPACTION,
@@ -390,8 +391,6 @@ class RocksEngine:
         cast(Callable[[bool], None], options.fill_cache)(False)  # rocksdict's stub lacks the argument
         if self.guard.is_on:
             options.set_readahead_size(chunk_bytes)
-        if self.guard.is_on:
-            options.set_readahead_size(chunk_bytes)
         return self._scans.add(self._stream(self._source(family).iter(options), (start, end), chunk_bytes))
 
     @staticmethod
@@ -421,13 +420,6 @@ class RocksEngine:
             self._write_observer(spans_of_files(files))
         return is_done
 
-    def begin_flush(self, family: Family) -> None:
-        """Ask for a flush of one family.  Releases the GIL."""
-        try:
-            self._source(family).flush(False)
-        except Exception as error:  # rocksdict raises bare Exception
-            raise classify(error) from None
-
     def remove_staged(self, prefix: str) -> None:
         """Delete the staged files whose names begin with a prefix."""
         remove_files(self._directory / FOLDER, prefix)
@@ -437,8 +429,9 @@ class RocksEngine:
         self._open_database()
         self._current.drop_idle()
         try:
-            for source in self._families.values():
-                source.flush(True)
+            with repeating_flushes([*self._families.values()]):
+                for source in self._families.values():
+                    source.flush(True)
         except Exception as error:  # rocksdict raises bare Exception
             raise classify(error) from None
 
@@ -447,7 +440,8 @@ class RocksEngine:
         self._open_database()
         self._current.drop_idle()
         try:
-            self._families[family].compact_range(start, end, FULL_COMPACTION)
+            with repeating_flushes([self._families[family]]):
+                self._families[family].compact_range(start, end, FULL_COMPACTION)
         except Exception as error:  # rocksdict raises bare Exception
             raise classify(error) from None
         self._current.drop_idle()

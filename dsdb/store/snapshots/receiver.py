@@ -72,8 +72,6 @@ from dsdb.store.state.stored_state import (
 log = logging.getLogger("dsdb.store")
 
 EXPIRY_FACTOR = 8
-FLUSH_PAUSE_S = 0.1
-"""Time between two requests for a flush.  RocksDB may overlook one while its own is queued."""
 
 
 class SnapshotReceiver:
@@ -387,16 +385,15 @@ class SnapshotReceiver:
             try:
                 if replica.is_destroyed or self._try_ingest(files):
                     return
-                await self._loop.run_blocking(lambda: self._begin_flush(files))
-                await trio.sleep(FLUSH_PAUSE_S)
+                await self._loop.run_blocking(self._flush)
             except (WriteStallError, DiskFullError):
                 await trio.sleep(self._context.config.disk_full_probe_s)
 
     def _try_ingest(self, files: list[StagedFile]) -> bool:
         return self._context.engine.ingest(files)
 
-    def _begin_flush(self, files: list[StagedFile]) -> None:
-        self._context.engine.begin_flush(files[0].family)
+    def _flush(self) -> None:
+        self._context.engine.flush()
 
     def _staged_batch(self, replica: Replica, number: int) -> WriteBatch:
         """Return a batch that copies a staged chunk into place."""

@@ -20,6 +20,7 @@ from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.engine.port import SCAN_CHUNK_BYTES, Family
 from dsdb.storage.engine.rocksdb import RocksEngine
 from dsdb.storage.engine.rocksdb_files import newest_wal
+from dsdb.storage.engine.rocksdb_options import MEMTABLES_MERGED
 from dsdb.storage.errors import CorruptionError, DiskError, DiskFullError, StorageError, StoreFormatError, StoreLockedError, WriteStallError
 from tests.storage.store_copies import copy_open_store
 
@@ -676,3 +677,23 @@ def test_syncs_hand_a_growing_table_file_to_the_disk_in_steps(directory: Path, m
                 break
     assert {(0, 1 << 16), (1 << 16, 1 << 16)} <= set(steps)
     assert max(size for _, size in steps) == 1 << 16
+
+
+@pytest.mark.parametrize("call", [RocksEngine.flush, lambda engine: engine.compact(Family.DELTA, *EVERYTHING)], ids=["flush", "compact"])
+def test_a_manual_flush_ends_although_an_automatic_one_has_just_begun(directory: Path, call) -> None:
+    def race() -> None:
+        for _ in range(3):
+            for number in range(MEMTABLES_MERGED):
+                write(engine, range(number, number + 1), bytes(300_000))
+            # This write starts the automatic flush, which first syncs the logs.
+            write(engine, range(1))
+            time.sleep(0.0005)
+            call(engine)
+
+    engine = RocksEngine.open(directory, create=True, write_buffer_bytes=1 << 20)
+    thread = threading.Thread(target=race, daemon=True)
+    thread.start()
+    thread.join(60)
+    assert not thread.is_alive()
+    assert count(engine) == MEMTABLES_MERGED
+    engine.close()

@@ -72,9 +72,6 @@ def test_rocksdb_ingests_a_new_replica_and_one_over_old_rows(tmp_path: Path) -> 
         assert engine.table_files(Family.META)
 
     engine = RocksEngine.open(tmp_path, create=True)
-    begin_flush = engine.begin_flush
-    # Simulated time would outrun the flush.
-    engine.begin_flush = lambda family: begin_flush(family) or engine.flush()
     try:
         simulate(3, body, config=FILES)
     finally:
