@@ -22,16 +22,19 @@ from typing import Any
 
 import msgspec
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.catalog import Catalog, Changes, IndexGarbage
 from dsdb.sql.catalog.catalog_rows import garbage_key
 from dsdb.sql.catalog.code.member import Member
 from dsdb.sql.catalog.descriptors import SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.draft import CatalogDraft
 from dsdb.sql.catalog.sequence_rows import delete_mark
-from dsdb.sql.catalog.stored.type_copies import with_current_types
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.storage.keys import prefix_span, system_key
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
+
+with deferrable_imports():
+    from dsdb.sql.catalog.stored.type_copies import with_current_types
 
 
 class TemporaryRows(msgspec.Struct, frozen=True, array_like=True):

@@ -18,6 +18,7 @@ from typing import TypeAlias, TypeVar
 import msgspec
 from sqlglot import exp
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.errors import FeatureNotSupportedError, SqlSyntaxError, StatementTooComplexError
 from dsdb.sql.parse.commands import SimpleStatement, parse_command
 from dsdb.sql.parse.dialect.grammar import Parser
@@ -26,12 +27,14 @@ from dsdb.sql.parse.schema.tables import CreateTableStatement, select_into
 from dsdb.sql.parse.session.calls import CallStatement, ExecuteStatement
 from dsdb.sql.parse.session.cursors import CursorOptions, take_cursor_options
 from dsdb.sql.parse.session.explain_options import ExplainOptions, take_explain_options
-from dsdb.sql.parse.stored_escapes import with_stored_escapes
 from dsdb.sql.parse.tokenizer import check_text, split_statements, tokenize
 from dsdb.sql.parse.trees import CHAIN_POSITION, START, least_position, own_position
 from dsdb.sql.parse.values_cells import attach_cells, read_cells, without_rows
 from dsdb.sql.text.fingerprint import AssignedLiterals, Literals
 from dsdb.sql.text.keywords import word_set
+
+with deferrable_imports():
+    from dsdb.sql.parse.stored_escapes import with_stored_escapes
 
 T = TypeVar("T")
 _ROW_VERBS = word_set("SELECT WITH VALUES TABLE ( INSERT UPDATE DELETE MERGE")

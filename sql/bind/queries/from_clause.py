@@ -35,7 +35,6 @@ from dsdb.sql.bind.queries.scope import (
     table_columns,
 )
 from dsdb.sql.bind.queries.state import Clause, Environment, NamedTable, QueryState, allow_clauses
-from dsdb.sql.bind.queries.views import as_referenced, bind_view
 from dsdb.sql.bind.scalars.calls import catalog_calls
 from dsdb.sql.bind.scalars.coerce import coerce, common_type
 from dsdb.sql.bind.scalars.collations import current_locale
@@ -90,6 +89,7 @@ from dsdb.sql.types.styles.formats import DEFAULT_FORMATS, Formats
 
 with deferrable_imports():
     from dsdb.sql.bind.queries.table_functions import bind_table_function, named_table
+    from dsdb.sql.bind.queries.views import as_referenced, bind_view
     from dsdb.sql.table.partitions.inheritance import inheritance_tree
 
 _OPPOSITE_FORMATS = (Formats("Etc/GMT+12"), Formats("Etc/GMT-14", "escape", "German, DMY", "iso_8601", "0"))

@@ -13,7 +13,7 @@ from dataclasses import replace
 import msgspec
 from sqlglot import exp
 
-from dsdb.sql.bind.queries.computed_values import with_computed_values
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.queries.outer_aggregates import move_outer_aggregates
 from dsdb.sql.bind.queries.row_comparisons import expand_rows
 from dsdb.sql.bind.queries.row_security import policy_of
@@ -40,6 +40,9 @@ from dsdb.sql.parse.parser import position_of
 from dsdb.sql.parse.trees import find_all
 from dsdb.sql.rows.client_tables import given_descriptor, transition_key
 from dsdb.sql.types.sql_type import BOOL, SqlType
+
+with deferrable_imports():
+    from dsdb.sql.bind.queries.computed_values import with_computed_values
 
 
 class Clause(enum.StrEnum):

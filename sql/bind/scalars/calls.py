@@ -13,7 +13,6 @@ from sqlglot import exp
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.facts import IS_BUILT_IN
-from dsdb.sql.bind.scalars.aggregates import bind_aggregate_call, bind_user_aggregate, finish_aggregate
 from dsdb.sql.bind.scalars.binder import Binder, rule
 from dsdb.sql.bind.scalars.catalog_functions import OBJECT_CALLS
 from dsdb.sql.bind.scalars.coerce import cast, coerce, is_unknown, unify, with_blanks
@@ -22,7 +21,6 @@ from dsdb.sql.bind.scalars.json_building import JSON_CALLS
 from dsdb.sql.bind.scalars.json_constructors import CLAUSE_CONSTRUCTORS, CONSTRUCTORS, returned_by_aggregate
 from dsdb.sql.bind.scalars.json_queries import QUERY_CALLS
 from dsdb.sql.bind.scalars.overloads import make_call, no_such_function, without_longer_cast
-from dsdb.sql.bind.scalars.ranges import multirange_of, range_constructor
 from dsdb.sql.bind.scalars.record_functions import RECORD_FUNCTIONS, constructed_hstore, populated, populated_row
 from dsdb.sql.bind.scalars.records import bind_with_field, place_of_field
 from dsdb.sql.bind.scalars.rewritten_calls import REWRITTEN_CALLS
@@ -79,6 +77,8 @@ from dsdb.sql.types.text_format import parse_text
 from dsdb.storage.arrays import Numbers, ShapedArray, firsts_of, lengths_of
 
 with deferrable_imports():
+    from dsdb.sql.bind.scalars.aggregates import bind_aggregate_call, bind_user_aggregate, finish_aggregate
+    from dsdb.sql.bind.scalars.ranges import multirange_of, range_constructor
     from dsdb.sql.bind.scalars.routines.inlining import bind_routine_call
     from dsdb.sql.bind.scalars.xml import bind_xml
 

@@ -7,6 +7,7 @@ from functools import partial
 import msgspec
 from sqlglot import exp
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.facts import TAKES_ZONE, VARIABLE
 from dsdb.sql.bind.literal_parameters import SLOT
 from dsdb.sql.bind.scalars.binder import Binder, parameter_node, rule
@@ -14,7 +15,6 @@ from dsdb.sql.bind.scalars.coerce import cast, coerce
 from dsdb.sql.bind.scalars.overloads import make_call
 from dsdb.sql.bind.scalars.records import call_on_row, whole_row
 from dsdb.sql.bind.scalars.system_columns import SYSTEM_COLUMNS, bind_system_column
-from dsdb.sql.bind.scalars.variables import bind_variable
 from dsdb.sql.bind.stored.notes import current_notes
 from dsdb.sql.errors import DatatypeMismatchError, UndefinedColumnError, UndefinedParameterError, UndefinedTableError
 from dsdb.sql.functions.formats import in_iso_style, text_parser
@@ -29,6 +29,9 @@ from dsdb.sql.types.sql_type import BOOL, DATE, INT, TEXT, UNKNOWN, CastContext,
 from dsdb.sql.types.times.clock import read_by_clock
 from dsdb.sql.types.times.time_fields import CLOCK_WORDS, clock_word
 from dsdb.sql.types.times.time_zone import UTC
+
+with deferrable_imports():
+    from dsdb.sql.bind.scalars.variables import bind_variable
 
 
 @rule(exp.Column)

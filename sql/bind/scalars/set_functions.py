@@ -14,10 +14,10 @@ from typing import TypeAlias
 import msgspec
 from sqlglot import exp
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import cast, coerce, coerce_condition, coerce_exactly, is_unknown
 from dsdb.sql.bind.scalars.overloads import make_call, no_such_function
-from dsdb.sql.bind.scalars.ranges import as_array_of_ranges
 from dsdb.sql.bind.scalars.record_functions import RECORD_SET_FUNCTIONS, populated
 from dsdb.sql.bind.scalars.row_values import make_row
 from dsdb.sql.errors import (
@@ -60,6 +60,9 @@ from dsdb.sql.types.sql_type import (
     row_of,
 )
 from dsdb.sql.types.type_ids import short_name
+
+with deferrable_imports():
+    from dsdb.sql.bind.scalars.ranges import as_array_of_ranges
 
 UNNEST, PAIRS, _RIGHTS = "unnest", "_pg_expandarray", "aclexplode"
 _CLAUSES = ("SELECT", "ORDER BY", "GROUP BY")

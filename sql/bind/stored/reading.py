@@ -10,6 +10,7 @@ from functools import lru_cache
 
 from sqlglot import exp
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.facts import HAS_IDS, REFERENCE, REFERENCE_PLACE, SELECTION, TAKES_ZONE
 from dsdb.sql.bind.stored.expression_printer import is_keyword_value
 from dsdb.sql.bind.stored.object_names import resolve_types, stored_types, used_types
@@ -24,9 +25,11 @@ from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.texts import StoredText, Use, ids_in
 from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS
 from dsdb.sql.parse.parser import ParsedStatement, parse_body, parse_expression, parse_general
-from dsdb.sql.parse.stored_escapes import with_stored_escapes
 from dsdb.sql.parse.trees import START, copy_of, find_all, walk
 from dsdb.sql.types.enum_labels import EnumLabels
+
+with deferrable_imports():
+    from dsdb.sql.parse.stored_escapes import with_stored_escapes
 
 
 def stored_tree(

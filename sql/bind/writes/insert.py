@@ -22,7 +22,6 @@ from dsdb.sql.bind.scalars.set_functions import is_set_returning
 from dsdb.sql.bind.writes.actions import WriteBinder
 from dsdb.sql.bind.writes.assignments import assign_part, generated_always, is_default, split_target
 from dsdb.sql.bind.writes.bound_write import Action, SequenceDefault
-from dsdb.sql.bind.writes.conflicts import bind_conflict
 from dsdb.sql.bind.writes.target_table import TableBinder
 from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.catalog.policies import INSERT
@@ -39,6 +38,7 @@ from dsdb.sql.types.sql_type import TEXT
 
 with deferrable_imports():
     from dsdb.sql.bind.queries.long_values import CellColumn, parameter_table, parsed_rows
+    from dsdb.sql.bind.writes.conflicts import bind_conflict
 
 
 class _InsertSource(NamedTuple):

@@ -23,7 +23,6 @@ from dsdb.sql.bind.queries.row_security import guarded
 from dsdb.sql.bind.queries.scope import BaseSource, FromItem, PushdownSource, QueryScope, Relation, RelationColumn, columns_of
 from dsdb.sql.bind.queries.select import bind_outputs
 from dsdb.sql.bind.queries.state import Clause, NamedTable, QueryState, allow_clauses
-from dsdb.sql.bind.queries.views import as_referenced, bind_view, enter_view
 from dsdb.sql.bind.scalars.coerce import as_view_column, coerce
 from dsdb.sql.bind.stored.reading import reference_of, view_query
 from dsdb.sql.bind.writes.bound_write import MERGE
@@ -44,6 +43,7 @@ from dsdb.sql.rows.client_tables import transition_key
 from dsdb.sql.types.sql_type import TEXT, UNKNOWN
 
 with deferrable_imports():
+    from dsdb.sql.bind.queries.views import as_referenced, bind_view, enter_view
     from dsdb.sql.bind.writes.updatable_views import why_read_only
 
 

@@ -28,7 +28,6 @@ from dsdb.sql.catalog.rights import Access, Owned, kind_of_owned
 from dsdb.sql.catalog.roles import Grant, Right
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, Names
 from dsdb.sql.catalog.stored.needed_ids import needed_ids
-from dsdb.sql.catalog.stored.type_copies import with_current_types
 from dsdb.sql.errors import (
     DuplicateTableError,
     InsufficientPrivilegeError,
@@ -45,6 +44,7 @@ from dsdb.sql.types.sql_type import SqlType
 with deferrable_imports():
     from dsdb.sql.bind.definitions.enum_migration import replace_dependent
     from dsdb.sql.catalog.grants.chains import with_new_owner
+    from dsdb.sql.catalog.stored.type_copies import with_current_types
 
 NORMAL, AUTOMATIC, INTERNAL = "n", "a", "i"
 """How an object depends on another, as in pg_depend: it keeps that one from being dropped, is dropped with it, or is a part of it."""

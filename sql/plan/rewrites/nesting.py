@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Iterable, Set
 from dataclasses import replace
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.ir.properties import has_effects, has_volatile, is_grouped, window_calls
 from dsdb.sql.ir.relational import (
     CommonTable,
@@ -24,8 +25,10 @@ from dsdb.sql.ir.rewriting import column_names, find_relations, has_query, relat
 from dsdb.sql.ir.scalars import ColumnRef, Scalar, column, column_of, conjunction, conjuncts_of
 from dsdb.sql.ir.sharing import stays_small
 from dsdb.sql.plan.rewrites.context import Context
-from dsdb.sql.plan.rewrites.copies import copied, may_copy
 from dsdb.sql.types.sql_type import BOOL
+
+with deferrable_imports():
+    from dsdb.sql.plan.rewrites.copies import copied, may_copy
 
 COPIED_NODES_MAX = 500
 """Relational nodes in all copies of one query of WITH.  A chain of queries that each use the last twice would grow exponentially."""

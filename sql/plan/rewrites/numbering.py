@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.ir.evaluate import compile_scalar
 from dsdb.sql.ir.properties import has_effects, has_volatile, is_grouped, is_same, window_calls
 from dsdb.sql.ir.relational import Derived, JoinSide, Output, Relational, Select, SubQueryKind, TableInput, filler, sub_query
@@ -22,8 +23,10 @@ from dsdb.sql.ir.scalars import (
     constant,
 )
 from dsdb.sql.plan.rewrites.context import Context
-from dsdb.sql.plan.rewrites.copies import copied, may_copy
 from dsdb.sql.types.sql_type import BIGINT
+
+with deferrable_imports():
+    from dsdb.sql.plan.rewrites.copies import copied, may_copy
 
 ROWS_MAX = 2**31
 """Larger bounds do not become a LIMIT."""

@@ -17,6 +17,7 @@ from functools import partial
 
 import msgspec
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.queries.outer_aggregates import is_key_aggregate
 from dsdb.sql.bind.queries.security_barriers import is_barrier
 from dsdb.sql.bind.scalars.database_order import before_ordering
@@ -45,13 +46,15 @@ from dsdb.sql.plan.access.nearest_paths import as_approximate
 from dsdb.sql.plan.operators import EngineWork, JoinKind, Operator, Scan, walk_plan
 from dsdb.sql.plan.rewrites.filters import condition_below
 from dsdb.sql.plan.tree.engine_parts import cheaper_executor
-from dsdb.sql.plan.tree.groups import aggregated, over_of, windowed
 from dsdb.sql.plan.tree.joins import From, nested_loop, plan_from
 from dsdb.sql.plan.tree.results import finished, limited, rows_of
 from dsdb.sql.plan.tree.scalars import appended, filtered, projected
 from dsdb.sql.plan.tree.scans import key_columns
 from dsdb.sql.plan.tree.scope import ALL_ROWS, WHOLE, NoOrderError, Order, Request, Scope
 from dsdb.sql.types.sql_type import BIGINT
+
+with deferrable_imports():
+    from dsdb.sql.plan.tree.groups import aggregated, over_of, windowed
 
 LATE_FETCH_COST_MIN = 400.0
 """The planner does not try to spare a cheaper plan its lookups."""

@@ -2,9 +2,9 @@
 
 import msgspec
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.writes.bound_write import Write, write_of
-from dsdb.sql.bind.writes.conflicts import no_arbiter_error
 from dsdb.sql.catalog.code.triggers import AFTER
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.ir.properties import with_reducing_nodes
@@ -20,6 +20,9 @@ from dsdb.sql.plan.tree.scope import Scope, rows_id_of
 from dsdb.sql.ports.transactions import LockStrength, RowWait
 from dsdb.sql.python.vector_functions import VECTOR_LANGUAGE
 from dsdb.sql.types.sql_type import BOOL
+
+with deferrable_imports():
+    from dsdb.sql.bind.writes.conflicts import no_arbiter_error
 
 
 def plan_write(node: Modify, source: Operator, scope: Scope) -> Operator:
