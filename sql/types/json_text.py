@@ -139,20 +139,22 @@ def _printed(value: Any) -> str:
     if kind is not dict and kind is not list:
         return format(value, "f") if kind is Decimal else msgspec.json.encode(value).decode()
     try:
-        return msgspec.json.format(msgspec.json.encode(_sorted(value)), indent=0).decode()
+        return msgspec.json.format(msgspec.json.encode(_sorted(value, {})), indent=0).decode()
     except RecursionError:
         return printed(value, _printed, keys_of=partial(sorted, key=key_order))
 
 
-def _sorted(value: Any) -> Any:
-    """Order the keys of all objects in a value, and print its Decimals."""
+def _sorted(value: Any, orders: dict[tuple[str, ...], list[str]]) -> Any:
+    """Order the keys of all objects in a value, and print its Decimals.  orders: of earlier objects, which often have the same keys."""
     kind = type(value)
     if kind is dict:
-        keys = sorted(value)
-        keys.sort(key=len if "".join(keys).isascii() else key_order)
-        return {key: _sorted(item) if type(item := value[key]) in _NESTED else item for key in keys}
+        if (keys := orders.get(given := tuple(value))) is None:
+            keys = orders[given] = sorted(given)
+            keys.sort(key=len if "".join(keys).isascii() else key_order)
+        return {key: _sorted(item, orders) if type(item := value[key]) in _NESTED else item for key in keys}
     if kind is list:
-        return value if _NESTED.isdisjoint(map(type, value)) else [_sorted(item) if type(item) in _NESTED else item for item in value]
+        is_flat = _NESTED.isdisjoint(map(type, value))
+        return value if is_flat else [_sorted(item, orders) if type(item) in _NESTED else item for item in value]
     return msgspec.Raw(format(value, "f").encode())
 
 
