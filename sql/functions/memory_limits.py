@@ -10,6 +10,8 @@ from typing import Any
 from dsdb.sql.errors import ProgramLimitError
 from dsdb.sql.resources.memory_budget import Holding
 
+LENGTHENING = frozenset({"repeat", "lpad", "rpad", "format", "factorial", "array_fill"})
+"""Functions that can make very long values of short ones.  They run only where their time and memory count."""
 RESULT_CHARS_MAX = 64 << 20
 RESULT_ITEMS_MAX = 8 << 20
 

@@ -15,15 +15,13 @@ from collections.abc import Callable, Sequence
 from typing import Any, TypeAlias, TypeVar
 
 from dsdb.sql.errors import SqlError
+from dsdb.sql.functions.memory_limits import LENGTHENING
 from dsdb.sql.ir.evaluate import is_evaluable, is_fixed
 from dsdb.sql.ir.properties import is_awaited
 from dsdb.sql.ir.relational import own_nodes
 from dsdb.sql.ir.scalars import Call, Constant, Parameter, Scalar
 from dsdb.storage.datum import Datum
 from dsdb.storage.errors import ValueRangeError
-
-LENGTHENING = frozenset({"repeat", "lpad", "rpad", "format", "factorial", "array_fill"})
-"""Functions that can make very long values of short ones.  They run only where their time and memory count."""
 
 T = TypeVar("T")
 Measure: TypeAlias = Callable[[Sequence[Datum]], T]

@@ -25,6 +25,8 @@ BUDGETS = {
     "backup.writing": "GATHER_BYTES",
     "files.writing": "_GROUP_BYTES",
     "flow.fragment": "QUERY_BYTES",
+    "flow.scanning": "BATCH_BYTES",
+    "flow.survey": "FEW_BYTES",
     "jobs.change_feeds.sinks": "FILE_BYTES",
     "publishing.sorted_changes": "RUN_BYTES",
     "sql.duckdb.engine.query_engine": "RESULT_BATCH_BYTES",
@@ -34,6 +36,7 @@ BUDGETS = {
     "sql.resources.mapped_files": "RESIDENT_BYTES_MAX LOOK_S",
     "sql.session.state.cursors": "KEPT_BYTES_MAX",
     "storage.batch_sizes": "BATCH_BYTES",
+    "storage.columnar.scans.expansion": "EXPANDED_BYTES_MAX",
 }
 SESSION_BYTES, ROCKSDB_BYTES = 16 << 20, 4 << 20
 

@@ -35,7 +35,7 @@ from dsdb.scheduler import charged, turn
 from dsdb.sql.duckdb.engine.python_pool import WorkerPool
 from dsdb.sql.duckdb.engine.spool import Spool
 from dsdb.sql.errors import OutOfMemoryError, SqlError
-from dsdb.sql.plan.assumptions import LENGTHENING
+from dsdb.sql.functions.memory_limits import LENGTHENING
 from dsdb.sql.python.vector_functions import VectorFunction, functions_in
 from dsdb.sql.resources.memory_budget import MORE_MEMORY, tied
 from dsdb.storage.batch_sizes import fitting_rows

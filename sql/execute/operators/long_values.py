@@ -11,16 +11,16 @@ from typing import Any, TypeAlias
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.execute.operators.run import BATCH_ROWS_MAX, Run
+from dsdb.sql.functions.memory_limits import LENGTHENING
 from dsdb.sql.functions.texts.regex import finds_all_matches, takes_pattern
 from dsdb.sql.ir.relational import own_nodes
 from dsdb.sql.ir.scalars import Call, ColumnRef, Constant, Parameter, Scalar
-from dsdb.sql.plan.assumptions import LENGTHENING
 from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.resources.memory_budget import Holding
 from dsdb.sql.resources.worker_thread import BYTES_MAX, evaluate_in_thread, mark_statement
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.batch_sizes import fitting_rows
-from dsdb.storage.datum import Datum, Kind
+from dsdb.storage.datum import Datum
 
 with deferrable_imports():
     from dsdb.sql.functions.texts.patterns.translation import may_be_slow
@@ -86,10 +86,9 @@ def may_lengthen(scalars: Sequence[Scalar]) -> bool:
 
 def may_widen(scalars: Sequence[Scalar], values: Sequence[Datum]) -> bool:
     """Tell whether some planned scalars may be far longer than their columns, with the values of the parameters."""
-    unbounded = [node for node in scalars if node.type.kind in (Kind.TEXT, Kind.BYTES, Kind.ARRAY, Kind.ROW)]
-    nodes = own_nodes(*unbounded)
+    nodes = own_nodes(*scalars)
     fixed = [node.value for node in nodes if isinstance(node, Constant)] + [values[at] for at in _places(nodes, {})[1]]
-    return _size(fixed) > WIDE_BYTES or may_lengthen(unbounded) or not all(map(is_immediate, unbounded))
+    return _size(fixed) > WIDE_BYTES or may_lengthen(scalars) or not all(map(is_immediate, scalars))
 
 
 def _lengthens(call: Call) -> bool:

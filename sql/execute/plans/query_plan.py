@@ -30,10 +30,11 @@ from dsdb.sql.execute.operators.next_values import with_nextval, without_nextval
 from dsdb.sql.execute.operators.on_demand import CutPlan, RowsOnDemand, cut_plan
 from dsdb.sql.execute.operators.run import ALL, Producer, Run, begin_run, collect
 from dsdb.sql.execute.plans.compiler import compile_operator
+from dsdb.sql.functions.memory_limits import LENGTHENING
 from dsdb.sql.functions.sessions.effects import OF_SNAPSHOTS, SLEEP
 from dsdb.sql.functions.sessions.object_functions import FETCHING_FUNCTIONS
 from dsdb.sql.plan.access.spans import key_access
-from dsdb.sql.plan.assumptions import LENGTHENING, Assumptions
+from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.plan.operators import Adaptive, EngineQuery
 from dsdb.sql.plan.tree.queries import plan_tree
 from dsdb.sql.plan.tree.scope import Executor, Options

@@ -20,7 +20,7 @@ Invariants:
 
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import aclosing, closing, nullcontext
-from functools import partial
+from functools import cached_property, partial
 from operator import itemgetter
 from typing import NamedTuple, TypeAlias
 
@@ -45,6 +45,7 @@ from dsdb.sql.execute.writes.source_rows import SourceRows, is_in_memory
 from dsdb.sql.execute.writes.step_forms import ROW_BY_ROW_COST, Condition, WriteSteps
 from dsdb.sql.execute.writes.steps import CompiledWrite
 from dsdb.sql.execute.writes.writing import Writing
+from dsdb.sql.ir.scalars import ColumnRef, Scalar
 from dsdb.sql.plan.operators import Mutate, Values
 from dsdb.sql.plan.tree.scalars import is_immediate
 from dsdb.sql.resources.slices import SLICE_VALUES, slices
@@ -53,6 +54,7 @@ from dsdb.sql.session.state.result import Result
 from dsdb.sql.table.column_changes import table_batch
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.batch_sizes import PROBE_ROWS, BatchRows
+from dsdb.storage.datum import Kind
 from dsdb.storage.python_source import Source
 
 with deferrable_imports():
@@ -111,6 +113,12 @@ class _Mutation:
         self._is_at_once = any(action.command == UPDATE for action in write.actions) and write.writer.moves_keys(compiled.positions)
         self._only_inserts = write.command == INSERT and write.conflict is None
         self._width = len(write.names)
+
+    @cached_property
+    def _unbounded(self) -> list[Scalar]:
+        """The computed values that may have any length."""
+        kinds = (Kind.TEXT, Kind.BYTES, Kind.ARRAY, Kind.ROW)
+        return [node for node in self._mutate.scalars if node.type.kind in kinds and not isinstance(node, ColumnRef)]
 
     def emit(self, pipeline: Pipeline) -> str:
         """Write the code that performs the write.  Return the variable with its `Writing`."""
@@ -215,7 +223,7 @@ class _Mutation:
         if self._is_at_once and len(rows) > 1:
             writing.held = with_counted(writing.held, rows, "the rows to change need")
         part: Sequence[Row]
-        is_widened = len(rows) > PROBE_ROWS and may_widen(self._mutate.scalars, writing.run.values)
+        is_widened = len(rows) > PROBE_ROWS and self._unbounded and may_widen(self._unbounded, writing.run.values)
         width = max(self._width, SLICE_VALUES // PROBE_ROWS) if is_widened else self._width
         for part in zip(rows) if self._is_row_by_row or len(rows) < 2 else slices(rows, width):
             returned_count = len(writing.returned)
@@ -271,7 +279,7 @@ class _Mutation:
             # Like COPY, a long load delays no schema change.
             await execution.check_and_release_catalog()
         # The new rows may be far wider than those of the source.
-        is_widened = may_widen(self._mutate.scalars, writing.run.values)
+        is_widened = may_widen(self._unbounded, writing.run.values)
         sizes = BatchRows(PROBE_ROWS, ALL) if is_widened else BatchRows(ALL, ALL, 2 * bulk_limits.GATHER_BYTES)
         async with writing.by_columns(deletes=write.deletes):
             for batch in (whole[part] for whole in batches_of(found) for part in sizes.of(len(whole))):
