@@ -42,7 +42,6 @@ from dsdb.storage.engine.log_repair import NOTE_NAME, SyncNote, repair_log
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, DiskSpace, Family, KeysAndValues, StagedFile, TableFile, WriteBatch, WriteObserver
 from dsdb.storage.engine.rocksdb_errors import classify, clear_error_frames
 from dsdb.storage.engine.rocksdb_files import STATISTICS, check_manifest, directory_bytes, remove_saved_options, table_files
-from dsdb.storage.engine.rocksdb_flushes import repeating_flushes
 from dsdb.storage.engine.rocksdb_misses import RocksGuard
 from dsdb.storage.engine.rocksdb_options import (
     FULL_COMPACTION,
@@ -67,6 +66,8 @@ from dsdb.storage.errors import (
 
 CACHE_BYTES_DEFAULT = 64 << 20
 WRITE_BUFFER_BYTES_DEFAULT = 32 << 20
+FLUSH_PAUSE_S = 0.1
+"""Time until the request for a flush is repeated.  It doubles, so a long compaction causes few early flushes."""
 FEW_KEYS = 32
 """More keys are read in one call of RocksDB.  That releases the GIL, which a busy thread may then keep for milliseconds."""
 
@@ -107,6 +108,35 @@ def lock_directory(directory: Path) -> Iterator[None]:
         except OSError as error:
             raise StoreLockedError(f"{directory} is open in another process: {error}") from None
         yield
+
+
+@contextlib.contextmanager
+def _repeating_flushes(families: Sequence[Rdict]) -> Iterator[None]:
+    """Ask again for the flush of closed memtables while the body waits for a manual flush or compaction.
+
+    A flush chooses its memtables, syncs the logs, and then clears the family's request for a flush.  So RocksDB loses a request that comes
+    during that sync, and its caller would wait until MEMTABLES_MERGED memtables are full.
+    """
+    has_ended = threading.Event()
+    thread = threading.Thread(target=_repeat_flushes, args=(families, has_ended), name="dsdb-flush", daemon=True)
+    with contextlib.suppress(RuntimeError):  # the system, or an interpreter that exits, allows no more threads
+        thread.start()
+    try:
+        yield
+    finally:
+        has_ended.set()
+        if thread.is_alive():
+            thread.join()
+
+
+def _repeat_flushes(families: Sequence[Rdict], has_ended: threading.Event) -> None:
+    pause_s = FLUSH_PAUSE_S
+    while not has_ended.wait(pause_s):
+        pause_s *= 2
+        for family in families:
+            with contextlib.suppress(Exception):  # rocksdict raises bare Exception; the waiting call reports it
+                if family.property_int_value("rocksdb.num-immutable-mem-table"):
+                    family.flush(False)
 
 
 class _OpenScans:
@@ -429,7 +459,7 @@ class RocksEngine:
         self._open_database()
         self._current.drop_idle()
         try:
-            with repeating_flushes([*self._families.values()]):
+            with _repeating_flushes([*self._families.values()]):
                 for source in self._families.values():
                     source.flush(True)
         except Exception as error:  # rocksdict raises bare Exception
@@ -440,7 +470,7 @@ class RocksEngine:
         self._open_database()
         self._current.drop_idle()
         try:
-            with repeating_flushes([self._families[family]]):
+            with _repeating_flushes([self._families[family]]):
                 self._families[family].compact_range(start, end, FULL_COMPACTION)
         except Exception as error:  # rocksdict raises bare Exception
             raise classify(error) from None
