@@ -549,8 +549,9 @@ class TxnReads(TxnWrites, eq=False):
         return found
 
     async def advance(self) -> None:
-        """Move the reads of a serializable transaction to a fresh timestamp.  Raises PortError."""
-        assert self._weak is None, "weaker levels keep their snapshots, or take new ones"
+        """Move the reads to a fresh timestamp, except under REPEATABLE READ.  Raises PortError."""
+        if self.isolation is Isolation.REPEATABLE_READ:
+            return
         try:
             await self._move_read_ts(self._snapshot, self._sender.oracle.latest, b"")
         except KvError as error:

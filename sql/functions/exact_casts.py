@@ -5,6 +5,7 @@
     DATE        2024-01-31 00:00                      2024-01-31 23:59
     DECIMAL     a float, by its shortest digits       more digits than the column has
     REAL        0.1, 0.123456789                      1e-60
+    UUID        a BYTEA of 16 bytes                   other lengths
 
 Invariants:
 - A number is rounded to the nearest REAL, but never to 0 or infinity.
@@ -22,7 +23,7 @@ from typing import Any
 
 import numpy as np
 
-from dsdb.sql.errors import DatetimeOverflowError, NumericOutOfRangeError
+from dsdb.sql.errors import DatetimeOverflowError, InvalidDataError, NumericOutOfRangeError
 from dsdb.sql.functions.casts import cast_function
 from dsdb.sql.types.builtin.numeric import fit_decimal
 from dsdb.sql.types.sql_type import SqlType, TypeName
@@ -31,6 +32,7 @@ from dsdb.storage.arrays import map_items
 from dsdb.storage.datum import DAY_MICROSECONDS
 
 _FLOAT_DIGITS = {TypeName.REAL: Context(prec=7), TypeName.DOUBLE: Context(prec=15)}
+_UUID_BYTES = 16
 _HINT = "Round or cast it before, or use a column of a type that holds it."
 
 
@@ -56,6 +58,20 @@ def exact_cast(source: SqlType, target: SqlType, cast: Callable[[Any], Any]) -> 
         return made
 
     return exact_time
+
+
+def binary_uuid_cast(source: SqlType, target: SqlType) -> Callable[[Any], Any] | None:
+    """Return the cast from BYTEA to UUID, or between their arrays; None for other types.  Polars holds UUIDs as bytes."""
+    if source.element is not None and target.element is not None:
+        single = binary_uuid_cast(source.element, target.element)
+        return None if single is None else partial(map_items, single)
+    return _checked_uuid if source.name is TypeName.BYTEA and target.name is TypeName.UUID else None
+
+
+def _checked_uuid(value: bytes) -> bytes:
+    if len(value) != _UUID_BYTES:
+        raise InvalidDataError(f"a UUID has {_UUID_BYTES} bytes, not {len(value)}")
+    return value
 
 
 def _exact_number(source: SqlType, target: SqlType, cast: Callable[[Any], Any]) -> Callable[[Any], Any]:

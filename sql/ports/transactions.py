@@ -210,7 +210,7 @@ class Transaction(Protocol):
         """
 
     async def advance(self) -> None:
-        """Under SERIALIZABLE, let later reads see all that is committed now.  Raises TransactionRetryError if a row read has changed."""
+        """Let later reads see all that is committed now, except under REPEATABLE READ.  Raises PortError if a row read has changed."""
 
     async def get(self, keys: Sequence[bytes], wanted: WantedColumns = None) -> list[bytes | None]:
         """Read row values by key; None for a key without a row.  They may lack the large values of columns that are not wanted."""

@@ -208,7 +208,7 @@ class LocalTransaction:
         if any(mvcc.newest(self.store.engine, key).ts > ts for key in keys):
             if self.isolation is Isolation.REPEATABLE_READ and not self._is_checked:
                 raise ConcurrentUpdateError("a row has changed since the transaction began", keys[0])
-            await self.advance()
+            await self._move_read_ts()
         if wait is RowWait.SKIP:
             self.note_skipping()
         self._check(point_span(key) for key, is_locked in zip(keys, locked) if is_locked)
@@ -226,6 +226,10 @@ class LocalTransaction:
         """These locks are never lost."""
 
     async def advance(self) -> None:
+        if self.isolation is not Isolation.REPEATABLE_READ:
+            await self._move_read_ts()
+
+    async def _move_read_ts(self) -> None:
         ts, newer = await self.read_timestamp(), self.store.timestamp()
         error = StatementRetryError if self.isolation is Isolation.READ_COMMITTED else TransactionRetryError
         for span in self._read_spans:

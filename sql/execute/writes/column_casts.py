@@ -17,7 +17,7 @@ from dsdb.sql.catalog.descriptors import ColumnDescriptor
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import DatatypeMismatchError, InvalidDataError, SqlError
 from dsdb.sql.functions.casts import CastContext, cast_context, cast_function
-from dsdb.sql.functions.exact_casts import exact_cast
+from dsdb.sql.functions.exact_casts import binary_uuid_cast, exact_cast
 from dsdb.sql.functions.formats import assignment_function, session_zone, text_parser
 from dsdb.sql.functions.json.to_rows import json_reader
 from dsdb.sql.resources.worker_thread import evaluate_in_thread
@@ -87,6 +87,8 @@ class ColumnConverter:
             # Arrow's structs and nested lists arrive as JSON.
             read = json_reader(column.type, text_parser, has_json_texts=True)
             cast = lambda text: read(text, None)  # noqa: E731
+        elif is_exact and (as_uuid := binary_uuid_cast(given, column.type)) is not None:
+            cast, is_exact = as_uuid, False  # it needs no further check
         else:
             cast = (
                 cast_function(given, column.type, explicit=False) or _same if is_written and given.is_array else assignment(given, column)

@@ -73,6 +73,32 @@ def test_bad_data_changes_nothing(connection: Connection, name: str) -> None:
     assert rows(connection, name) == FIRST
 
 
+@pytest.mark.parametrize("level", ["read committed", "repeatable read", "serializable"])
+def test_each_isolation_level_can_upsert(connection: Connection, name: str, directory: Path, level: str) -> None:
+    with dsdb.connect(directory, autocommit=True) as other:
+        other.execute(f"SET isolation_mode = postgres; SET default_transaction_isolation = '{level}'")
+        upsert = other.cursor().adbc_ingest
+        assert upsert(name, pa.table({"id": [2, 3], "A word": ["b", "c"]}), "upsert") == 2
+        with other.transaction():
+            other.execute(f"SELECT n FROM {name} WHERE id = 3").fetchall()
+            connection.execute(f"UPDATE {name} SET n = 11 WHERE id = 1")
+            upsert(name, pa.table({"id": [3], "n": [30]}), "upsert")
+            assert rows(other, name)[0] == (1, "one", 10 if level == "repeatable read" else 11)
+    assert rows(connection, name) == [(1, "one", 11), (2, "b", 20), (3, "c", 30)]
+
+
+def test_uuids_return_from_polars(connection: Connection) -> None:
+    connection.execute("CREATE TABLE tokens (id uuid PRIMARY KEY, others uuid[])")
+    connection.execute("INSERT INTO tokens VALUES (gen_random_uuid(), ARRAY[gen_random_uuid(), NULL]), (gen_random_uuid(), NULL)")
+    before, frame = rows(connection, "tokens"), connection.execute("TABLE tokens").fetch_polars()
+    connection.execute("UPDATE tokens SET others = '{}'")
+    assert connection.cursor().adbc_ingest("tokens", frame, "upsert") == 2
+    for data in ({"id": [b"abc"]}, {"id": [bytes(16)], "others": [[b"abc"]]}):
+        with pytest.raises(dsdb.DataError, match="16 bytes, not 3"):
+            connection.cursor().adbc_ingest("tokens", pa.table(data), "append")
+    assert rows(connection, "tokens") == before
+
+
 def test_a_table_needs_a_primary_key(connection: Connection) -> None:
     connection.execute("CREATE TABLE keyless (id int UNIQUE)")
     with pytest.raises(dsdb.ProgrammingError, match="it has no primary key"):
