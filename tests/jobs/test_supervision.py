@@ -18,7 +18,7 @@ from dsdb.storage.keys import decode_id, prefix_span, system_key
 
 pytestmark = pytest.mark.plants_failures
 
-VITAL = {"raft log", "raft steps", "raft ticks", "raft batches", "place in the cluster"}
+VITAL = {"raft log", "raft steps", "raft ticks", "raft batches", "large raft commands", "place in the cluster"}
 """Tasks whose failure stops the node: four persist and apply the Raft logs, and one learns that the cluster removed the node."""
 CONFIG = NodeConfig(store=None, listen=Address("127.0.0.1", 0))
 
