@@ -24,7 +24,7 @@ _TOTAL = re.compile(
     r"(?:grand |sub-?)?totals?|sum|average|summe|gesamt(?:summe)?|insgesamt|somme|suma|totale|totaal|итого|всего|合计|总计|合計|總計|합계",
     re.IGNORECASE,
 )
-_NUMBER = r"[+-]?(?:\d+\.?\d*|\.\d+)(?:[eE][+-]?\d+)?"
+_NUMBER = r"[+-]?(?:\d+(?:\.\d*)?|\.\d+)(?:[eE][+-]?\d+)?"
 _LOCAL_NUMBER = "[+-]?\\d[\\d.,'\u2019\u00a0\u202f]*"
 _AMOUNT = r"[+-]?(?:[$€£¥] ?[+-]?\d[\d.,]*|\d[\d.,]* ?[$€£¥%])"
 _ISO_TIME = r"\d{4}-\d\d-\d\d(?:[T ]\d.*)?"

@@ -98,7 +98,7 @@ OF_CLASSES: Mapping[str, Known] = {
     },
 }
 """By the end of the name of an operator class."""
-_NUMBER = re.compile(r"\s*[+-]?(\d+\.?\d*|\.\d+)([eE][+-]?\d+)?\s*", re.ASCII)
+_NUMBER = re.compile(r"\s*[+-]?(\d+(?:\.\d*)?|\.\d+)([eE][+-]?\d+)?\s*", re.ASCII)
 _CLEANUPS = frozenset({"auto", "on", "off", "true", "false", "yes", "no", "1", "0"})
 
 

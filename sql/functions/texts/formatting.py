@@ -151,7 +151,7 @@ def _pretty_decimal_size(size: Decimal) -> str:
     return f"{size:f} bytes" if size.copy_abs() < 10_240 else _pretty_size(int(size))
 
 
-_SIZE = deferrable_pattern(r"\s*([+-]?(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:[eE][+-]?[0-9]{1,5})?)\s*(.*?)\s*", re.ASCII | re.DOTALL)
+_SIZE = deferrable_pattern(r"\s*([+-]?(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)(?:[eE][+-]?[0-9]{1,5})?)\s*(.*?)\s*", re.ASCII | re.DOTALL)
 _UNIT_BYTES = {"": 1, "bytes": 1, **{unit.lower(): 1_024**power for power, unit in enumerate(_UNITS, start=1)}}
 
 

@@ -37,7 +37,7 @@ AS_XML, AS_NUMBER, AS_TEXT, AS_ORDINAL = "x", "n", "t", "o"
 _PATHS_CACHED_MAX = 256
 _NAME = "[A-Za-z_\x80-\U0010ffff][-.0-9A-Za-z_\x80-\U0010ffff]*"
 _TOKEN = deferrable_pattern(
-    rf""""[^"]*"|'[^']*'|(?:\d+\.?\d*|\.\d+)(?:[eE][+-]?\d+)?|\$?{_NAME}(?::(?:{_NAME}|\*))?|\.\.|::|//|[!<>]=|\S""", re.ASCII
+    rf""""[^"]*"|'[^']*'|(?:\d+(?:\.\d*)?|\.\d+)(?:[eE][+-]?\d+)?|\$?{_NAME}(?::(?:{_NAME}|\*))?|\.\.|::|//|[!<>]=|\S""", re.ASCII
 )
 _STEP = deferrable_pattern(rf"{_NAME}.*|\.\.?|[@*]")
 _WITHIN_PATH = ("/", "//", "@", "::")

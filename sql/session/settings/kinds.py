@@ -34,7 +34,7 @@ ZONE_HOURS_END = 168
 """Time zones are less than this from UTC."""
 SEVERITIES = ("debug5", "debug4", "debug3", "debug2", "debug1", "log", "notice", "warning", "error")
 
-_NUMBER = re.compile(r"\s*(0x[0-9a-fA-F]{1,16}|[+-]?(?:\d+\.?\d*|\.\d+)(?:[eE][+-]?\d+)?)\s*([a-zA-Z]*)\s*", re.ASCII)
+_NUMBER = re.compile(r"\s*(0x[0-9a-fA-F]{1,16}|[+-]?(?:\d+(?:\.\d*)?|\.\d+)(?:[eE][+-]?\d+)?)\s*([a-zA-Z]*)\s*", re.ASCII)
 _MILLISECONDS = {"d": 86_400_000, "h": 3_600_000, "min": 60_000, "s": 1_000, "ms": 1, "us": 0.001}
 _KILOBYTES = {"TB": 1 << 30, "GB": 1 << 20, "MB": 1 << 10, "kB": 1, "B": 1 / 1024}
 _UNITS: Mapping[str | None, Mapping[str, float]] = {

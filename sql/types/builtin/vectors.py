@@ -33,7 +33,7 @@ from dsdb.storage.datum import Datum, Kind
 DIMENSIONS_MAX = 16_000
 _HEADER = struct.Struct(">hh")
 """Of the binary form: the dimensions, and 0."""
-_NUMBER = re.compile(r"[+-]?(?:(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:e[+-]?[0-9]+)?|infinity|inf|nan)", re.IGNORECASE | re.ASCII)
+_NUMBER = re.compile(r"[+-]?(?:(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)(?:e[+-]?[0-9]+)?|infinity|inf|nan)", re.IGNORECASE | re.ASCII)
 _FEW_ITEMS = 8
 """Up to so many items are printed faster one by one."""
 _PLAIN_MIN, _PLAIN_MAX = 1.0001e-4, 1e6

@@ -137,7 +137,7 @@ def _add_number(total: _Sum, field: str, unit: str) -> tuple[frozenset[str], str
     return _SECONDS if unit == "second" and fraction else frozenset({unit}), "day" if unit == "hour" else unit
 
 
-_ISO_NUMBER = r"-?(?:\d+\.?\d*|\.\d+)(?:e[+-]?\d+)?"
+_ISO_NUMBER = r"-?(?:\d+(?:\.\d*)?|\.\d+)(?:e[+-]?\d+)?"
 _ISO_FIELD = re.compile(rf"\+?({_ISO_NUMBER})([a-z])", re.ASCII)
 _ISO_NUMBER_MAX = 1e15
 _ISO_HALVES = (
