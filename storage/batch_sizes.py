@@ -37,11 +37,11 @@ def bytes_of(batch: "pa.RecordBatch", rows: range) -> int:
 
 def cut(batch: "pa.RecordBatch", bytes_max: int = 0, rows_max: int = sys.maxsize) -> "Iterator[pa.RecordBatch]":
     """Cut a batch into slices; an empty one gives none.  bytes_max: by default BATCH_BYTES."""
-    bytes_max, count = bytes_max or BATCH_BYTES, batch.num_rows
+    bytes_max, count = bytes_max or BATCH_BYTES, len(batch)
     # This size is an upper bound, and much cheaper than the exact one.
     is_small = batch.get_total_buffer_size() <= bytes_max
     # Each slice refers to the whole of a dictionary, but needs only its share.
-    shared = 0 if is_small else batch.slice(0, 0).nbytes
+    shared: int = 0 if is_small else batch.slice(0, 0).nbytes
 
     def size_of(rows: range) -> int:
         return bytes_of(batch, rows) - shared + shared * len(rows) // count
