@@ -335,7 +335,10 @@ class TableRows:
         return out_of_range(f'a value of the primary key of table "{self.table.name}"', error)
 
     def _too_long(self, size: int) -> ProgramLimitError:
-        return ProgramLimitError(f'a primary key of {size} bytes in table "{self.table.name}": at most {KEY_BYTES_MAX} are possible')
+        return ProgramLimitError(
+            f'a key of {size} bytes in index "{self.table.primary.name}" of table "{self.table.name}": the limit is {KEY_BYTES_MAX}',
+            hint="Index a digest of long values, such as md5(value).",
+        )
 
     @cached_property
     def value(self) -> Callable[[Sequence[Datum]], bytes]:
