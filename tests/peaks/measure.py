@@ -18,8 +18,8 @@ TIMES = 4
 ENGINE_MIB = 64
 GROWTH_SHARE_MAX = 0.5
 """Of the added rows' size.  Memtables and allocators vary, but a buffer that keeps the rows grows by all of it."""
-_ALLOCATOR = "ARROW_DEFAULT_MEMORY_POOL=system"
-"""Arrow's own allocator keeps freed memory for a while, which would hide growth."""
+_ALLOCATORS = ("ARROW_DEFAULT_MEMORY_POOL=system", "MALLOC_ARENA_MAX=1", "MALLOC_MMAP_THRESHOLD_=131072")
+"""Arrow's own allocator keeps freed memory, which would hide growth.  The C library's heap reuses aligned buffers poorly."""
 
 
 class Outcome(NamedTuple):
@@ -33,8 +33,7 @@ class Peaks:
     def __init__(self, directory: Path, mebibytes: int, nodes: int = 1, source: Path = ROOT) -> None:
         launcher = (
             "env",
-            _ALLOCATOR,
-            "MALLOC_ARENA_MAX=1",
+            *_ALLOCATORS,
             f"PYTHONPATH={source}",
             sys.executable,
             str(Path(__file__).with_name("small_budgets.py")),
