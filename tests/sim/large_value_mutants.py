@@ -1,4 +1,4 @@
-"""Planted faults in the life of large values (rule 67).  `tests/store/test_large_values.py` shows that its model finds each."""
+"""Planted faults in the life of large values (rule 67).  `tests/store/test_stored_large_values.py` finds each."""
 
 from collections.abc import Callable
 
