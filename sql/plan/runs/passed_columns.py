@@ -185,7 +185,7 @@ class _Uses:
         # No node lists the results of `hoisted_calls`.
         self.fixed |= set(self.linked).difference(*[node.columns for node in nodes])
         self.fixed.update(
-            [name for node in nodes if isinstance(node, CommonTable | CteReference) for name in self.sources & {*node.columns}]
+            [name for node in nodes if isinstance(node, CommonTable | CteReference) for name in node.columns if name in self.sources]
         )
 
     def names_of(self, name: str) -> set[str]:
