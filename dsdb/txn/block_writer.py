@@ -145,7 +145,9 @@ class BlockWriter:
             await self._lay_by_range(place, keys, columns, send)
             is_known = True
         except KvError as error:
-            if isinstance(error.detail, DiskTrouble) or (isinstance(error.detail, Conflict) and place.flushed.refusal is None):
+            if isinstance(error.detail, DiskTrouble) or (
+                isinstance(error.detail, Conflict | Unavailable) and place.flushed.refusal is None
+            ):
                 # Other blocks are on their way, and their errors may reach the statement first.
                 place.flushed.refusal = error
             raise self._port_error(error) from error

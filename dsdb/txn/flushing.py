@@ -94,7 +94,7 @@ class FlushedWrites:
         self.is_broken = False
         """The same for a request about blocks."""
         self.refusal: KvError | None = None
-        """The error of that request, if it decides how the statement goes on: a disk's, or a conflict with its key."""
+        """The error of that request, if it decides how the statement goes on: a disk's, an unavailable range's, or a conflict."""
         self.rows_to_merge = 0
         """Rows of the block intents that lie among other rows (rule 48)."""
         self._has_record = False
@@ -157,7 +157,7 @@ class FlushedWrites:
         self.is_lost = False
 
     def check_alive(self) -> None:
-        """Raise TransactionRetryError if the transaction can only be rolled back, or the error of a disk that caused that."""
+        """Raise TransactionRetryError if the transaction can only be rolled back, or the refusal that caused that."""
         if self.refusal is not None:
             raise port_error(self.refusal)
         if self.is_lost or self.is_broken:
