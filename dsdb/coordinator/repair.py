@@ -276,7 +276,7 @@ class _Repair:
         if store.state is StoreState.DEAD:
             return store.why_no_writes(f"store {store_id}") if store.is_full else f"store {store_id} is dead"
         if store.node_state in (NodeState.DECOMMISSIONING, NodeState.DECOMMISSIONED):
-            return f"node {store.node_id} is decommissioned"
+            return f"node {store.node_id} is being decommissioned"
         return f"its placement does not allow store {store_id}"
 
     # ---- Bounds, learners, spread, lease ----

@@ -37,7 +37,7 @@ def test_a_decommissioning_node_reports_what_it_waits_for() -> None:
         return next(status.waits_for for status in node_statuses(view, lambda _: 0.0, MoveStatuses(**moves)) if status.node_id == 1)
 
     two, three = "range 2 on 1 2* 3", "range 3 on 1 2* 3"
-    moves = {RangeId(2): "range 2: add 4; remove 1: node 1 is decommissioned"}
+    moves = {RangeId(2): "range 2: add 4; remove 1: node 1 is being decommissioned"}
     assert said(two, three) == ""
     assert said(two, three, underway=moves) == moves[RangeId(2)]
     assert said(two, three, underway=moves, failed={RangeId(3): "store 4 is gone"}) == "range 3, the last try failed: store 4 is gone"
