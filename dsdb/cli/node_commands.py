@@ -19,7 +19,7 @@ import click
 from dsdb.cli.certs_option import certs_dir_option
 from dsdb.cli.key_options import rotate_key
 from dsdb.cli.operator_session import OperatorSession, format_option, print_rows, url_options
-from dsdb.cli.upgrade_check import upgrade_check
+from dsdb.cli.upgrade_check import FREE_BYTES_MIN, upgrade_check
 from dsdb.cli.url_options import url_argument
 
 _COLUMNS = {
@@ -91,6 +91,9 @@ def store_notes(stores: Iterable[Mapping[str, object]]) -> Iterator[str]:
         if store["liveness"] == "full":
             advice = "Free some space. A range takes writes only while most of its nodes have room."
             yield f"The disk of node {store['node_id']} is full. {advice}"
+        capacity, used = store.get("capacity_bytes"), store.get("used_bytes")
+        if store["liveness"] == "live" and isinstance(capacity, int) and isinstance(used, int) and capacity - used < FREE_BYTES_MIN:
+            yield f"The disk of node {store['node_id']} has only {max(capacity - used, 0) >> 20} MiB left. Free some space."
         if store["liveness"] == "slow":
             yield f"Node {store['node_id']} takes no writes: it is overloaded, or its disk is slow."
         if store["liveness"] == "dead":
