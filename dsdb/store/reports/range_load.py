@@ -245,7 +245,7 @@ class LoadMonitor:
                 continue
             reason = f"it serves {requests:.0f} requests and {used_bytes:.0f} bytes a second"
             found.append(SplitCandidate(range_id=range_id, kind=SplitKind.LOAD, reason=reason))
-        for range_id in sorted(self._shared):
+        for range_id in sorted(self._shared.keys() - self._resting.keys()):
             replica = self._ready(range_id, now)
             if replica is None or replica.sample is None or len(replica.sample.small_writes()) < WRITES_MIN:
                 continue
