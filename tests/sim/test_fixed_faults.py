@@ -254,4 +254,5 @@ def test_a_seed_fails_without_a_fix_and_passes_with_it(fault: str, caplog: pytes
     plant, first, simulate = SIMULATED[fault]
     failing = next((seed for seed in range(first, first + SEEDS_MAX) if failure_of(partial(simulate, seed), plant) is not None), None)
     assert failing is not None, f"none of {SEEDS_MAX} seeds shows the fault: aim the simulation better"
+    print(f"{fault}: seed {failing}")  # `pytest -rP` shows it, and as the first seed it saves the search
     simulate(failing)
