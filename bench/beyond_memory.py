@@ -26,7 +26,6 @@ import dsdb
 from bench.large_servers import Nodes, expect, print_logs
 from bench.machine import directory_bytes, peak_mib
 from bench.sides.port import end_servers_on_sigterm
-from bench.table import keep
 from bench.wide_schema import ROW_BYTES, SPREAD, WideSchema, create_table, indexes, key, token
 
 GIGABYTES = 10.0
@@ -75,8 +74,6 @@ class Run:
             seconds, peak = time.monotonic() - begun, max(map(peak_mib, self._nodes.pids()))
             if grows:
                 remarks.append(f"a terabyte: {seconds * 1_000 / self._gigabytes / 3_600:.1f} h")
-            if self._gigabytes == GIGABYTES:
-                keep(f"{GIGABYTES:.0f} GB, {label}", f"{seconds:,.0f} s, {peak:,.0f} MiB", "; ".join(remarks))
         if peak > MEMORY_MIB_MAX:
             self.misses.append(f"{label}: {peak:.0f} MiB of memory")
 

@@ -44,6 +44,7 @@ STEPS = (
     Step("tpcc", "bench.tpcc", 1),
     Step("latency", "bench.latency", 12),
     Step("partitions", "bench.partitions", 2, has_goals=True),
+    Step("large-values", "bench.large_values", 2, has_goals=True),
     Step("tpch", "bench.tpch", 1),
     Step("ingest", "bench.ingest --rounds 1", 1, has_goals=True),
     Step("bulk", "bench.bulk", 2),
