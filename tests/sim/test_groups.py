@@ -7,6 +7,7 @@ import trio
 
 from bench.scale_out import tenants
 from bench.scale_out.load import Load, Transaction
+from dsdb.coordinator.load.balancer import MEASURE_MAX_S
 from dsdb.sql.errors import ObjectNotInStateError
 from tests.node.hosts import Hosts, simulate, until
 from tests.sim.busy_cluster import BusyCluster
@@ -29,7 +30,10 @@ async def leaseholders_of_groups(cluster: BusyCluster) -> set[object]:
 @pytest.mark.long
 @pytest.mark.parametrize(("nodes", "seed"), [(3, 1), (6, 3)])
 def test_tenants_are_cut_into_a_group_for_each_node(nodes: int, seed: int) -> None:
-    """The cuts come from samples, so the busiest of six nodes has 1.1 to 1.3 times the mean load, depending on the seed."""
+    """The first plan has only about 12 samples of each tenant, and can leave one of six nodes with 1.3 times the mean load.
+
+    The second plan corrects that from measured processor time, so six nodes are compared after its moves.
+    """
 
     async def body(hosts: Hosts) -> None:
         cluster = await started(hosts, nodes)
@@ -37,6 +41,8 @@ def test_tenants_are_cut_into_a_group_for_each_node(nodes: int, seed: int) -> No
             with trio.fail_after(60):
                 await cluster.wait_together(groups=nodes, ranges=3)
             assert await leaseholders_of_groups(cluster) == set(cluster.nodes)
+            if nodes > 3:
+                await trio.sleep(MEASURE_MAX_S + 10)
             assert max((await cluster.shares(10)).values()) < 1.25
             assert len(cluster.sites()) <= 2 * nodes
 
