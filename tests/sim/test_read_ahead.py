@@ -49,6 +49,10 @@ def run(test: Callable[[Session, Session], Awaitable[None]]) -> None:
             await (cluster := SlowCluster()).start(nursery)
             await cluster.wait_replicated()
             await cluster.session(1).execute(*TABLES)
+            # Another node may win the first election after the split.
+            with trio.fail_after(60):
+                while await cluster.session(1).execute("SELECT DISTINCT leaseholder FROM system.ranges") != [(1,)]:  # noqa: ASYNC110
+                    await trio.sleep(0.1)
             await test(cluster.session(2), cluster.session(1))
             nursery.cancel_scope.cancel()
 
