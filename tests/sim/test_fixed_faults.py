@@ -211,22 +211,22 @@ SIMULATED: dict[str, tuple[Plant, int, Callable[[int], object]]] = {
     ),
     "a node is ready although it cannot reach a range that it has never used": (
         undo(CutOffWatch._next_ranges, "+ listed", "+ [entry.desc for entry in self._router.cache.entries()]"),
-        1230000,
+        1230002,
         lambda seed: link_sim.simulate(seed, plan=link_sim.Plan(5, ((3, 2, "dropped"),), has_relays=False)),
     ),
     "refused merges keep the rows of a dead gateway locked": (
         undo(VolatileTxnState.begin_lease, "term == self._term", "False"),
-        6,
+        27,
         merges_beside_a_dead_gateway,
     ),
     "a sequence whose issuer cannot be reached gives an internal error": (
         undo(Sequences._take, "copy(own.answer)", "type(own.answer)(own.answer.message, detail=own.answer.detail, hint=own.answer.hint)"),
-        7005,
+        7006,
         lambda seed: node_sim.simulate(seed, 4, ("quorum",), clients=("numbers",)),
     ),
     "damage that is met while a command is applied ends the node": (
         undo(RaftLoop._halt_damaged, "replica.machine.is_damaged = True", "raise error"),
-        2045,
+        2089,
         lambda seed: protocol_sim.simulate(seed, 10.0, ("damage",), clients=("registers",)),
     ),
     "a Raft snapshot keeps the block intents of the old replica": (
@@ -241,7 +241,7 @@ SIMULATED: dict[str, tuple[Plant, int, Callable[[int], object]]] = {
     ),
     "a commit with an unknown outcome is replayed": (
         replay_mutants.unknown_outcomes_are_replayed,
-        5,
+        39,
         lambda seed: node_sim.simulate(seed, 3, ("lost gateway",), clients=(TICKETS,)),
     ),
 }
