@@ -65,7 +65,7 @@ class ReleasedKeys:
             await sleep_to_beat(pause_s)
             pause_s = min(2 * pause_s, POLL_S)
             try:
-                if (catalog := self._services.catalogs.newest) is not None and await self._step(catalog):
+                if self._services.catalogs.newest is not None and await self._step(self._services.catalogs.newest):
                     await trio.sleep_forever()
             except (PortError, SqlError) as error:
                 log.debug("the search for keys of older versions is put off: %s", error)

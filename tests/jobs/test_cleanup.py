@@ -5,6 +5,7 @@ from collections.abc import Sequence
 
 import pytest
 import trio
+from trio.testing import MockClock
 
 import dsdb
 from dsdb.env import Address
@@ -95,7 +96,7 @@ def test_rows_of_a_dropped_table_are_removed_from_all_its_ranges() -> None:
     trio.run(main)
 
 
-def with_node(scenario) -> None:
+def with_node(scenario, clock=None) -> None:
     async def main() -> None:
         node = Node(NodeConfig(store=None, listen=Address("127.0.0.1", 0)), engine=(engine := MemoryEngine()))
         async with trio.open_nursery() as nursery:
@@ -103,7 +104,7 @@ def with_node(scenario) -> None:
             await scenario(node, node.parts, engine)
             nursery.cancel_scope.cancel()
 
-    trio.run(main)
+    trio.run(main, clock=clock)
 
 
 def test_many_dropped_tables_raise_the_threshold_of_their_range_once(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -158,7 +159,8 @@ def test_the_descriptors_of_dropped_tables_do_not_pile_up() -> None:
         assert counts[2] <= counts[1], counts
         assert any("staying" in str(key) for key in parts.planner._plans._values)
 
-    with_node(scenario)
+    # Periodic tasks refer to the catalogue of their last round, so real time would change the counts.
+    with_node(scenario, MockClock(autojump_threshold=0))
 
 
 def test_temporary_tables_of_killed_sessions_are_removed() -> None:
