@@ -5,7 +5,7 @@
 Invariants:
 - `version_holds` chooses the threshold.  A range has only one, so a database that holds it back is split from the data of others.
 - A range without writes costs nothing.  Under steady writes a range is collected once in `version_age`; a burst as soon as it is that old.
-- Writes from before a restart or a split count too (`dsdb.store.reports.old_versions`).
+- Writes from before a restart, a split or a merge count too (`dsdb.store.reports.old_versions`).
 """
 
 import logging
@@ -56,10 +56,12 @@ class CollectableStore(Protocol):
 class _Progress:
     """The writes of a range whose garbage is not collected yet."""
 
-    __slots__ = ("marks", "weight", "writes")
+    __slots__ = ("end_key", "marks", "weight", "writes")
 
-    def __init__(self, marks: list[tuple[float, int]]) -> None:
-        self.marks = marks
+    def __init__(self, end_key: bytes) -> None:
+        self.end_key = end_key
+        """That of the range at the last check.  A merge raises it."""
+        self.marks: list[tuple[float, int]] = []
         """A time by the clock, and the writes between the mark before it and that time.  Oldest first."""
         self.writes = 0
         """The range's counter at the last mark."""
@@ -134,18 +136,21 @@ class VersionCollector:
                 await self._tasks.attempt("old versions", f"range {range_id}", collect, expected=EXPECTED)
 
     async def _mark(self) -> None:
-        """Note the writes of all ranges led here, and estimate the earlier ones of those that are new."""
+        """Note the writes of all ranges led here, and estimate the earlier ones of those that are new or have merged."""
         counts, known = self._store.old_versions.write_counts(), self._progress
         self._progress = {range_id: known[range_id] for range_id in counts if range_id in known}
         for range_id, writes in counts.items():
-            if range_id not in known:
-                found = self._store.old_versions.find(range_id)
+            end_key = self._store.old_versions.span_of(range_id).end
+            progress = known.get(range_id) or _Progress(end_key)
+            if (has_merged := end_key > progress.end_key) or range_id not in known:
+                found = self._store.old_versions.find(range_id, has_merged=has_merged)
                 age_s = (await self._oracle.fresh() - found.newest) / from_milliseconds(1000) if found.versions else 0.0
                 later = self._clock.now()
                 marks = [(later - age_s, found.versions), (later, 0 if found.is_complete else self._writes_min)]
-                self._progress[range_id] = _Progress([mark for mark in marks if mark[1]])
+                progress.marks = sorted([*progress.marks, *(mark for mark in marks if mark[1])])
                 await turn()
-            self._progress[range_id].mark(writes, self._clock.now())
+            self._progress[range_id], progress.end_key = progress, end_key
+            progress.mark(writes, self._clock.now())
 
     def _is_due(self, range_id: RangeId, aged_at: float) -> bool:
         """Tell whether a range has enough writes up to a time, and not more after it."""

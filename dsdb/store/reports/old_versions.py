@@ -50,12 +50,13 @@ class OldVersions:
         """Return the number of writes applied in each range led here, since this store opened or the range was created."""
         return {range_id: replica.machine.writes for range_id, replica in sorted(self._leaseholders.items()) if replica.is_leader}
 
-    def find(self, range_id: RangeId) -> StoredVersions:
+    def find(self, range_id: RangeId, *, has_merged: bool = False) -> StoredVersions:
         """Estimate the versions of a range that no collection has examined.  Raises KvError."""
         replica = self._large(range_id)
         if replica is None:
             return StoredVersions()
-        span, threshold = replica.descriptor.span, replica.machine.state.threshold
+        # A merged range has the higher threshold of its parts, so the other part may have garbage below it.
+        span, threshold = replica.descriptor.span, MIN_TIMESTAMP if has_merged else replica.machine.state.threshold
         try:
             entries = [entry for entry in self._context.blocks.entries(span) if entry.history_rows and entry.max_ts > threshold]
             chunks = self._context.engine.scan(Family.DELTA, *span)
