@@ -100,11 +100,11 @@ class Merger:
             return
         for one in cold:
             try:
-                is_merged = await self._merge(one, limits, placements)
+                do_fit = await self._merge(one, limits, placements)
             except (KvError, PortError, SqlError) as error:
                 log.info("range %d was not merged: %s", one.descriptor.range_id, error)
-                is_merged = False
-            if not is_merged:
+                do_fit = False
+            if not do_fit:
                 self._let_rest(one.descriptor.range_id)
 
     def _let_rest(self, range_id: RangeId) -> None:
@@ -112,14 +112,19 @@ class Merger:
         self._resting[range_id] = self._router.clock.now() + rest_s, rest_s
 
     async def _merge(self, cold: ColdRange, limits: SplitLimits, placements: Placements) -> bool:
-        """Merge a range into its left neighbour if they fit.  Raises KvError, PortError, SqlError."""
+        """Merge a range into its left neighbour unless old versions are held.  Return whether they fit.
+
+        Raises KvError, PortError, SqlError.
+        """
         right = cold.descriptor
         if right.start_key <= SYSTEM_END:
             return False
         reply = await self._describe_left(right.start_key)
-        if reply is None or not _fit(reply, cold, limits, placements) or not await self._are_held_alike(reply.descriptor.span, right.span):
+        if reply is None or not _fit(reply, cold, limits, placements):
             return False
         left = reply.descriptor
+        if not await self._are_held_alike(left.span, right.span):
+            return True  # a hold soon ends, so the next search tries again
         await self._merges.merge(left, right)
         what = f"range {left.range_id}: merged with range {right.range_id}: both were idle, with {reply.size_bytes + cold.size_bytes} bytes"
         self._events.record("merge", left.range_id, what)

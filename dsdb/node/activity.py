@@ -162,8 +162,6 @@ class Activity:
         self._clock = clock
         self._directory = directory
         self._peers = peers
-        self._silent_since: dict[NodeId, float] = {}
-        """Nodes that did not answer the last `oldest_reads`, and since when they have answered none."""
 
     async def serve(self, request: ActivityRequest) -> ActivityReply:
         """Return the rows of this node."""
@@ -347,12 +345,12 @@ class Activity:
         """Return the lowest read timestamp of the open transactions by the id of their database; under None those that may read any.
 
         A node that is slow, paused or briefly cut off may have any transaction.  So the result is MIN_TIMESTAMP while a silent node is
-        connected, and for SILENT_READER_S after it first failed to answer here.
+        connected, and for SILENT_READER_S after its connection was lost.
         """
         replies, _ = await self._gather(ActivityRequest(transactions=True))
-        now, silent = self._clock.now(), {entry.node_id for entry in self._directory.entries()} - replies.keys() - self._directory.given_up
-        self._silent_since = {node_id: self._silent_since.get(node_id, now) for node_id in sorted(silent)}
-        if any(self._peers.is_connected(node_id) or now - since < SILENT_READER_S for node_id, since in self._silent_since.items()):
+        silent = {entry.node_id for entry in self._directory.entries()} - replies.keys() - self._directory.given_up
+        lost_s = self._peers.lost_nodes()
+        if any(lost_s.get(node_id, 0.0) < SILENT_READER_S for node_id in silent):
             return {None: MIN_TIMESTAMP}
         oldest: dict[int | None, Timestamp] = {}
         for row in [row for reply in replies.values() for row in reply.transactions]:

@@ -4,13 +4,14 @@ import pytest
 import trio
 
 from dsdb.env import Address
+from dsdb.node.activity import SILENT_READER_S
 from dsdb.session.console import ConsoleAnswer, ConsoleRequest, ConsoleText
 from dsdb.session.session import Session
 from dsdb.session.web_client import WebClient
-from dsdb.storage.keys import Span
+from dsdb.storage.keys import Span, table_prefix
 from tests.node.hosts import Host, Hosts, simulate
 
-NOISE = "(SELECT string_agg(md5(random()::text || n), '') FROM generate_series(1, 100) AS numbers(n))"
+NOISE = "(SELECT string_agg(md5(left(v, 9) || id || '.' || n), '') FROM generate_series(1, 100) AS numbers(n))"
 
 
 async def run(host: Host, session: Session, text: str) -> list[list[str | None]]:
@@ -48,5 +49,19 @@ def test_other_databases_are_collected_unless_they_may_import_its_snapshot(expor
         await run(host, reader, "COMMIT")
         await trio.sleep(150)
         assert [size > written / 10 for size in sizes(host).values()] == [False]
+
+    simulate(body)
+
+
+@pytest.mark.parametrize("is_long_gone", [False, True])
+def test_a_lost_node_prevents_merges_between_databases_only_for_a_while(is_long_gone: bool) -> None:
+    async def body(hosts: Hosts) -> None:
+        first = await hosts.start(Host("a", Address("10.0.0.1", 7432)))
+        second = await hosts.start(Host("b", Address("10.0.0.2", 7432)), first)
+        spans = [Span(table_prefix(number, 1), table_prefix(number + 1, 1)) for number in (1, 2)]
+        assert await first.parts.version_holds.are_held_alike(*spans)
+        hosts.kill(second)
+        await trio.sleep(SILENT_READER_S + (5 if is_long_gone else -5))
+        assert await first.parts.version_holds.are_held_alike(*spans) == is_long_gone
 
     simulate(body)
