@@ -123,6 +123,9 @@ class Member:
         with self._scope:
             async with trio.open_nursery() as nursery:
                 await nursery.start(self.node.run)
+                assert self.node.parts is not None
+                # On a busy machine the disk could seem slow, and reads would move to threads.
+                self.node.parts.store.disk_reads.watch_at = math.inf
                 self._started.set()
 
 

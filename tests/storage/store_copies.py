@@ -6,9 +6,9 @@ from pathlib import Path
 
 
 def copy_open_store(directory: Path, copy: Path) -> Path:
-    """Copy a store's directory.  RocksDB deletes obsolete files in the background, so a listed file may be gone."""
+    """Copy a store without its staged files.  RocksDB deletes obsolete files in the background, so a listed file may be gone."""
     copy.mkdir()
-    for path in directory.iterdir():
+    for path in filter(Path.is_file, directory.iterdir()):
         with contextlib.suppress(FileNotFoundError):
             shutil.copy2(path, copy)
     return copy

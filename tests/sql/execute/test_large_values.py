@@ -187,6 +187,8 @@ def outcomes(connection: Connection, script: Sequence[str], counts: Counter[str]
 
 def check(connection: Connection, script: Sequence[str]) -> None:
     """Compare the row form and the column form with a run in a cluster whose version allows only whole rows."""
+    # A slow run would last until the automatic statistics, which read large values beside the statements.
+    connection.execute("SET CLUSTER SETTING statistics_percent = 0")
     with mock.patch.object(writes, "REFERENCES_SINCE", formats.CLUSTER + 1), counting() as counts:
         expected = outcomes(connection, script, counts)
         assert not counts["sent"]

@@ -13,6 +13,7 @@ from dsdb.storage.engine.flip_search import find_flips, searched_bytes
 from dsdb.storage.engine.port import Family
 from dsdb.storage.engine.rocksdb import RocksEngine
 from dsdb.storage.errors import CorruptionError, DamagedFileError, StorageError
+from tests.storage.store_copies import copy_open_store
 
 ROWS = {b"key %04d" % number: b"value %d" % number * 9 for number in range(900) if not 100 <= number < 120}
 
@@ -32,7 +33,7 @@ def crashed(tmp_path_factory: pytest.TempPathFactory) -> Path:
             if first in (200, 300):
                 engine.flush()
         engine.sync()
-        return shutil.copytree(directory / "open", directory / "crashed")
+        return copy_open_store(directory / "open", directory / "crashed")
 
 
 def read(directory: Path) -> dict[bytes, bytes]:

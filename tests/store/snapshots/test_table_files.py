@@ -4,6 +4,7 @@ import shutil
 import sys
 from collections.abc import Callable
 from pathlib import Path
+from types import FrameType
 from typing import Any
 
 import pytest
@@ -156,7 +157,7 @@ def test_a_torn_write_after_an_ingestion_is_not_taken_for_a_synced_one(tmp_path:
     engine.sync()
     assert read_note(tmp_path / "live") == 2
     put(engine, Family.META, b"torn", bytes(100))
-    log = newest_wal(shutil.copytree(tmp_path / "live", tmp_path / "crashed"))
+    log = newest_wal(copy_open_store(tmp_path / "live", tmp_path / "crashed"))
     engine.sync()
     assert read_note(tmp_path / "live") == 4
     engine.close()
@@ -167,9 +168,10 @@ def test_a_torn_write_after_an_ingestion_is_not_taken_for_a_synced_one(tmp_path:
 
 
 def test_a_stream_keeps_its_state_and_its_size_and_runs_no_line_for_a_row(tmp_path: Path) -> None:
-    def count(*_: object) -> Callable[..., object]:
+    def count(frame: FrameType, *_: object) -> Callable[..., object]:
         nonlocal lines
-        lines += 1
+        # The garbage collector may run the finalisers of earlier tests meanwhile.
+        lines += frame.f_globals.get("__name__", "").startswith("dsdb.storage")
         return count
 
     engine, lines = RocksEngine.open(tmp_path, create=True), 0
@@ -187,7 +189,7 @@ def test_a_stream_keeps_its_state_and_its_size_and_runs_no_line_for_a_row(tmp_pa
     finally:
         sys.settrace(tracer)
     assert sizes == [0] * 4 + [120_000] * 5
-    assert lines < 1_000
+    assert 0 < lines < 1_000
     engine.close()
 
 
@@ -206,7 +208,6 @@ def test_ingestions_between_two_log_files_do_not_tear_a_later_batch(tmp_path: Pa
     batch.put(Family.DELTA, key(2), b"new")
     engine.write(batch)
     engine.compact(Family.DELTA, key(0), key(9))
-    shutil.rmtree(tmp_path / "live" / "staged")
     crashed = copy_open_store(tmp_path / "live", tmp_path / "crashed")
     engine.close()
     engine = RocksEngine.open(crashed, create=False)
