@@ -8,6 +8,7 @@ import pytest
 import dsdb
 from dsdb.driver.connection import Connection
 from dsdb.errors import IntegrityError
+from dsdb.sql.ddl.tables.online import index_backfill
 
 ROWS = 5_000
 """Enough for a load (`LOADED_ROWS_MIN`)."""
@@ -72,3 +73,11 @@ def test_an_index_that_a_transaction_creates_has_its_rows() -> None:
     connection.execute("COMMIT")
     assert connection.execute("SELECT count(*) FROM t WHERE a = 7").fetchall() == own == [(200 + 2 + (ROWS - 300) // 100,)]
     assert connection.execute("SHOW CONSISTENCY FROM INDEXES").fetchall() == []
+
+
+def test_few_wide_entries_are_loaded_as_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(index_backfill, "write_singly", lambda *_: pytest.fail("entries went through the transaction's buffer"))
+    with dsdb.connect(autocommit=True) as connection:
+        connection.execute("CREATE TABLE t AS SELECT i, repeat(md5(i::TEXT), 3000) AS doc FROM generate_series(1, 12) s(i)")
+        connection.execute("CREATE INDEX ON t (i) INCLUDE (doc)")
+        assert connection.execute("SHOW CONSISTENCY FROM INDEXES").fetchall() == []

@@ -131,6 +131,29 @@ def test_rows_that_change_during_a_load_are_corrected(index: str, writes: str, v
     assert buckets == ({1} if versions_max else {1, index_correction.BUCKETS})
 
 
+def test_wide_entries_are_corrected_in_rounds_of_bounded_size(monkeypatch: pytest.MonkeyPatch) -> None:
+    load, correct, sizes = table_work.load_index, index_correction._Correction.correct, []
+
+    async def weighed(correction, found, runner):
+        sizes.append(sum(map(len, found)))
+        await correct(correction, found, runner)
+
+    async def scenario(database: LocalDatabase, session: SessionState) -> None:
+        async def load_and_write(*arguments):
+            await load(*arguments)
+            await database.run(SessionState(), "UPDATE w SET a = -a")
+
+        await database.run(session, "CREATE TABLE w AS SELECT id AS a, repeat('x', 3000) AS doc FROM t WHERE id <= 12")
+        monkeypatch.setattr(table_work, "load_index", load_and_write)
+        await database.run(session, "CREATE INDEX CONCURRENTLY ON w (a) INCLUDE (doc)")
+        assert await problems(database, session) == []
+
+    monkeypatch.setattr(index_correction._Correction, "correct", weighed)
+    monkeypatch.setattr(index_correction, "LISTED_BYTES_MAX", 24_000)
+    run(scenario)
+    assert 0 < max(sizes) < 30_000
+
+
 async def _damage(database: LocalDatabase) -> None:
     """Change an entry, remove one, and add one."""
     txn, table = database.services.begin(), await _table(database)

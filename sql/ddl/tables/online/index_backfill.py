@@ -38,7 +38,7 @@ from dsdb.storage.batch_sizes import copied
 from dsdb.storage.keys import Span
 
 LOADED_ROWS_MIN = 2_048
-"""Fewer entries are written one by one."""
+"""Fewer entries are written one by one, unless they have the bytes for a block."""
 CHUNK_BYTES = 8 << 20
 """Arrow data of the entries that one transaction writes: less than a second of work."""
 
@@ -111,7 +111,7 @@ async def _entries_of(entries: IndexEntries, batches: AsyncGenerator[pa.RecordBa
 
 async def _write_span(txn: Transaction, *, rows: TableRows, ordered: Ordered, services: Services, is_block: bool) -> None:
     writer, singly = txn.block_writer(rows.layout), partial(write_singly, txn, rows)
-    if writer is None or len(ordered.keys) < LOADED_ROWS_MIN:
+    if writer is None or (len(ordered.keys) < LOADED_ROWS_MIN and ordered.batch().nbytes < bulk_limits.BLOCK_BYTES_MIN):
         await singly(ordered)
         return
     async with BlockIngest(rows, writer, singly if is_block else _leave_out, txn.flush, services.engine.spill_directory).opened() as blocks:

@@ -36,6 +36,7 @@ from dsdb.sql.execute.writes.ordered_rows import Ordered
 from dsdb.sql.plan.runs.stages import streamed
 from dsdb.sql.ports.stages import LeafStage, SideTable
 from dsdb.sql.ports.transactions import Transaction
+from dsdb.sql.resources.memory_budget import RESERVED_PART, BufferSize
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.table.index_table import is_inverted
@@ -54,6 +55,8 @@ BUCKETS = 262_144
 LISTED_BUCKETS_MAX = 65_536
 LISTED_ROWS_MAX = 500_000
 """Buckets that are compared entry by entry in one round, and about the most entries in them."""
+LISTED_BYTES_MAX = 64 << 20
+"""Of the entries that one round keeps, unless a single bucket has more."""
 CORRECTED_ROWS, CORRECTED_ROWS_MAX = 128, 4_096
 CORRECTED_BYTES_MAX = 2 << 20
 """Entries that the first transaction corrects, and that later ones correct at most."""
@@ -98,6 +101,8 @@ class _Correction:
         hashed = [_HASHED.get(column.kind, "CAST({} AS VARCHAR)").format(name) for name, column in zip(self._names, columns)]
         # The engine combines the hashes of columns by XOR.  Without the outer hash, two rows could swap values unnoticed.
         self._hashed = f"SELECT *, hash(hash({', '.join(hashed)})) AS h FROM input"
+        self._size = BufferSize(LISTED_BYTES_MAX)
+        """Of the entries of the present round."""
 
     # ---- Finding differences ----
 
@@ -114,7 +119,9 @@ class _Correction:
                     for _, of_row in groupby(zip(*batch), itemgetter(0)):
                         _, timestamps, values = zip(*of_row)
                         made = await _each(self._stored_entries, values if timestamps[-1] == since else (*values, None))
-                        found.update([value for _, value in set.union(*made) - set.intersection(*made)])
+                        found.update(differing := [value for _, value in set.union(*made) - set.intersection(*made)])
+                        if self._fills_memory(sum(map(len, differing))):
+                            return sorted(found)
         return sorted(found)
 
     def _stored_entries(self, value: bytes | None) -> set[tuple[bytes, bytes]]:
@@ -130,14 +137,18 @@ class _Correction:
             stored_counts, stored_hashes = await self._sums(txn, buckets, is_stored=True)
             if not len(differing := np.flatnonzero((counts != stored_counts) | (hashes != stored_hashes))):
                 return []
+        rows_max = LISTED_ROWS_MAX
         while len(differing):
             sizes = np.cumsum((counts + stored_counts)[differing])
-            listed = min(max(1, int(np.searchsorted(sizes, LISTED_ROWS_MAX))), LISTED_BUCKETS_MAX)
-            some, differing = differing[:listed], differing[listed:]
-            found = await self._values(txn, some.tolist(), is_stored=False) ^ await self._values(txn, some.tolist(), is_stored=True)
-            if found:
-                return sorted(found)
-            # Nodes of different releases may have different hash functions.
+            listed = min(max(1, int(np.searchsorted(sizes, rows_max))), LISTED_BUCKETS_MAX)
+            found = await self._differences_in(txn, differing[:listed].tolist())
+            if isinstance(found, int):
+                rows_max = min(found, rows_max) * 3 // 4
+            elif found:
+                return found
+            else:
+                # Nodes of different releases may have different hash functions.
+                differing = differing[listed:]
         return []
 
     async def _sums(self, txn: Transaction, buckets: int, *, is_stored: bool) -> tuple[npt.NDArray[np.int64], npt.NDArray[np.uint64]]:
@@ -150,15 +161,23 @@ class _Correction:
                 hashes[part] ^= sums
         return counts, hashes
 
-    async def _values(self, txn: Transaction, buckets: Sequence[int], *, is_stored: bool) -> set[bytes]:
-        """Return the entries of some buckets, as stored values."""
+    async def _differences_in(self, txn: Transaction, buckets: Sequence[int]) -> list[bytes] | int:
+        """Return the entries that differ in some buckets; or, if memory runs out first, the number of entries that have filled it."""
         query = f"SELECT {', '.join(self._names)} FROM ({self._hashed}) WHERE CAST(h % {BUCKETS} AS BIGINT) IN (SELECT part FROM listed)"
         listed = pa.table({"part": pa.array(buckets, pa.int64())})
-        found: set[bytes] = set()
-        async with aclosing(self._query(query, txn, is_stored=is_stored, listed=listed)) as batches:
-            async for batch in batches:
-                found.update(self._entries.rows.encode_batch(batch.cast(self._schema)))
-        return found
+        wanted, stored = set[bytes](), set[bytes]()
+        self._size.clear()
+        for found in (wanted, stored):
+            async with aclosing(self._query(query, txn, is_stored=found is stored, listed=listed)) as batches:
+                async for batch in batches:
+                    found.update(self._entries.rows.encode_batch(batch.cast(self._schema)))
+                    if self._fills_memory(batch.nbytes) and len(buckets) > 1:
+                        return len(wanted) + len(stored)
+        return sorted(wanted ^ stored)
+
+    def _fills_memory(self, size: int) -> bool:
+        """Count more entries.  Each round reads the whole table, so it keeps a part of its memory even if the budget is used up."""
+        return self._size.add(size) and self._size.size >= LISTED_BYTES_MAX // RESERVED_PART
 
     async def _query(
         self, query: str, txn: Transaction, *, is_stored: bool, listed: pa.Table | None = None
