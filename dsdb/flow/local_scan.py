@@ -26,6 +26,7 @@ from dsdb.kv.errors import DiskTrouble, InvalidRequest, KvError, NotLeaseholder,
 from dsdb.kv.ids import AttemptId, RangeId, StoreId
 from dsdb.kv.requests import Reply, VouchReply, VouchRequest
 from dsdb.ranges import CachedRange, Router
+from dsdb.sql.duckdb.engine.spool import SPARE
 from dsdb.sql.ports.stages import FragmentCounts, StageReport, TableScan
 from dsdb.sql.resources.memory_budget import Holding, tied
 from dsdb.storage.keys import Span
@@ -221,9 +222,9 @@ class _MemoryBudget:
         self._holding = Holding()
 
     def take(self, size: int) -> bool:
-        """Count the bytes of a batch.  Return whether they fit."""
+        """Count the bytes of a batch.  Return whether they fit, and leave room for the result."""
         self.left -= size
-        return self.left >= 0 and self._holding.cover(self._bytes_max - self.left)
+        return self.left >= 0 and self._holding.cover(self._bytes_max - self.left, SPARE)
 
 
 async def _batches(scanner: Scanner, pieces: Sequence[Piece], budget: _MemoryBudget) -> list[pa.RecordBatch | pa.Table] | None:
