@@ -39,7 +39,7 @@ _BUSY = re.compile(
 )
 AHEAD_BYTES_MAX = 16 << 20
 SPOOLED_BYTES = 16 << 20
-"""Smaller files wait in memory."""
+"""Smaller files wait in memory, if the budget of a node allows it."""
 
 
 class Retries:
@@ -122,10 +122,14 @@ def uploaded(file: Location) -> Iterator[Any]:
     """Yield a stream whose bytes become an object when the block ends, unless it fails.  Raises OSError."""
     import pyarrow as pa
 
-    with tempfile.SpooledTemporaryFile(SPOOLED_BYTES) as spool:
+    from dsdb.sql.resources.memory_budget import BufferSize
+
+    size = BufferSize(SPOOLED_BYTES, times=2)
+    spooled_bytes = size.reserve(SPOOLED_BYTES)
+    with contextlib.closing(size), tempfile.SpooledTemporaryFile(spooled_bytes) as spool:
         with pa.output_stream(pa.PythonFile(_KeptOpen(spool), mode="w"), compression=compressed(file.name)[1]) as out:
             yield out
-        if spool.tell() <= SPOOLED_BYTES:
+        if spool.tell() <= spooled_bytes:
             spool.seek(0)
             upload(file, spool.read())
         else:

@@ -3,7 +3,7 @@
 Invariants:
 - A file is complete or does not exist.  A local file is written under another name first, and an object is uploaded when it is
   complete (`uploads`).  Elsewhere an incomplete file is removed.
-- Memory is bounded by a Parquet row group, whatever the size of the result.
+- Memory is bounded by a Parquet row group, whatever the size of the result.  In a node, the groups get smaller if its budget is short.
 - NULL and the empty text differ: csv quotes the empty text, as PostgreSQL does.
 """
 
@@ -24,6 +24,7 @@ from dsdb.sql.types.builtin.arrays import has_list_items
 from dsdb.sql.types.builtin.vectors import vector_type
 from dsdb.sql.types.sql_type import TypeName
 from dsdb.storage.arrays import DIMENSIONS_MAX, ShapedArray, nested, shaped_like
+from dsdb.storage.batch_sizes import MESSAGE_BYTES, cut
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -138,9 +139,8 @@ class _TextWriter:
         """Write rows."""
         from dsdb.sql.rows.result_columns import rows_of_batch
 
-        lines = [self._line(row) for row in rows_of_batch(batch, self._columns)]
-        if lines:
-            self._out.write("".join(lines).encode())
+        for part in cut(batch, MESSAGE_BYTES):
+            self._out.write("".join([self._line(row) for row in rows_of_batch(part, self._columns)]).encode())
 
     def _line(self, row: tuple[Any, ...]) -> str:
         raise NotImplementedError
@@ -251,6 +251,8 @@ class ParquetFileWriter:
         import pyarrow as pa
         import pyarrow.parquet as pq
 
+        from dsdb.sql.resources.memory_budget import BufferSize
+
         spelled = {(inner := pa.month_day_nano_interval()): pa.string()}
         for _ in range(DIMENSIONS_MAX):
             spelled[pa.list_(inner)], inner = pa.list_(spelled[inner]), pa.list_(inner)
@@ -263,7 +265,9 @@ class ParquetFileWriter:
         self._writer = pq.ParquetWriter(out, schema, compression="zstd", encryption_properties=encryption)
         self._encode = encode
         self._waiting: list[pa.RecordBatch] = []
-        self._rows = self._bytes = 0
+        self._rows = 0
+        self._size = BufferSize(_GROUP_BYTES, times=2)
+        """Of the rows that wait.  Encoding copies them."""
 
     def write(self, batch: "pa.RecordBatch") -> None:
         """Collect rows, and write them when there are enough for a row group."""
@@ -271,8 +275,7 @@ class ParquetFileWriter:
         batch = type(batch).from_arrays(arrays, schema=self._schema)
         self._waiting.append(batch)
         self._rows += batch.num_rows
-        self._bytes += batch.nbytes
-        if self._rows >= _GROUP_ROWS or self._bytes >= _GROUP_BYTES:
+        if self._size.add(batch.nbytes) or self._rows >= _GROUP_ROWS:
             self._write_group()
 
     def _write_group(self) -> None:
@@ -281,7 +284,8 @@ class ParquetFileWriter:
         if self._waiting:
             table = pa.Table.from_batches(self._waiting)
             self._encode(lambda: self._writer.write_table(table, row_group_size=_GROUP_ROWS))
-            self._waiting, self._rows, self._bytes = [], 0, 0
+            self._waiting, self._rows = [], 0
+            self._size.close()
 
     def finish(self) -> None:
         """Write the remaining rows and the footer."""

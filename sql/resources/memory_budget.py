@@ -218,7 +218,7 @@ class BufferSize:
     def add(self, size: int) -> bool:
         """Count more bytes.  Return whether the buffer is full, by its own limit or by the budget."""
         self.size += size
-        return not self._fits(self.size) or self.size >= self._bytes_max
+        return not self.fits(self.size) or self.size >= self._bytes_max
 
     def clear(self) -> int:
         """Begin again, and return the size so far.  The memory stays, because the rows are still on their way."""
@@ -228,11 +228,17 @@ class BufferSize:
     def reserve(self, size: int) -> int:
         """Take the memory for so many bytes, or for as large a part as there is.  Return the bytes that it may have."""
         least = size // RESERVED_PART
-        while not self._fits(size) and size > least:
+        while not self.fits(size) and size > least:
             size //= 2
         return size
 
-    def _fits(self, size: int) -> bool:
+    def close(self) -> None:
+        """Begin again, and return the memory."""
+        self.size = 0
+        self.holding.close()
+
+    def fits(self, size: int) -> bool:
+        """Take the memory for so many bytes in all.  Return whether the buffer may have them."""
         return self.holding.cover(self._times * size, BUFFER_SPARE) or size <= BUFFER_BYTES_MIN
 
 

@@ -5,7 +5,7 @@
 Invariants:
 - The last request of a resolved round has its timestamp in `resolved`, the others null.
 - A body has at most REQUEST_ROWS rows and `request_bytes` bytes.  Without that option, a larger row has a request of its own.
-- If the server answers 413, the rows go again in smaller requests.
+- If the server answers 413, the rows go again in smaller requests.  Requests also get smaller if the node's budget is short.
 - A request goes to the server that the URL names.  Redirects are errors.
 """
 
@@ -22,6 +22,7 @@ from dsdb.jobs.change_feeds.rounds import NO_ROUND, Round, SinkError
 from dsdb.sql.admin.destinations import http_place
 from dsdb.sql.catalog.jobs.change_feeds import ChangeFeed
 from dsdb.sql.history.table_changes import ChangedRows
+from dsdb.sql.resources.memory_budget import BufferSize
 from dsdb.storage.timestamp import MAX_TIMESTAMP
 
 REQUEST_BYTES = 1_000_000
@@ -52,6 +53,8 @@ class HttpSink:
         """Limit of a body.  It falls when the server refuses one as too large."""
         self._round = NO_ROUND
         self._waiting: list[_Row] = []
+        self._size = BufferSize(self._bytes_max, times=4)
+        """Of the rows that wait: as Arrow, as lines, and twice while a body is joined."""
         self._owes_resolved = feed.progress is not None
         """Whether the server has rows that no resolved timestamp has followed."""
 
@@ -65,6 +68,8 @@ class HttpSink:
             self._waiting += [_Row(line, rows, at) for at, line in enumerate(rows.lines)]
             while (count := self._next_count()) < len(self._waiting):
                 self._send(count, None)
+            if not self._size.fits(sum([len(row.line) for row in self._waiting])):
+                self.flush()
 
     def flush(self) -> int:
         """Send the rows that wait."""
@@ -77,9 +82,12 @@ class HttpSink:
         while self._waiting or (self._owes_resolved and self._round.is_resolved):
             count = self._next_count()
             self._send(count, self._round.until if count == len(self._waiting) and self._round.is_resolved else None)
+        self.close()
 
     def close(self) -> None:
-        """Do nothing: no connection stays open."""
+        """Forget the rows that wait.  No connection stays open."""
+        self._waiting = []
+        self._size.close()
 
     def _next_count(self) -> int:
         """Return the number of rows in the next request: as many as fit, and at least one."""

@@ -8,6 +8,7 @@ import pyarrow as pa
 
 from dsdb.files.writing import JsonLinesWriter, json_value
 from dsdb.jobs.change_feeds.rounds import RefusedError, Round
+from dsdb.storage.batch_sizes import MESSAGE_BYTES, cut
 
 ROWS = 1_000
 """Rows that are converted to JSON at once."""
@@ -57,8 +58,10 @@ class JsonRows:
 
 def json_rows(batch: pa.RecordBatch, work: Round, row_ids: pa.Array | None = None) -> Iterator[JsonRows]:
     """Convert a batch, some rows at a time."""
-    for begin in range(0, batch.num_rows, ROWS):
-        yield JsonRows(batch.slice(begin, ROWS), work, None if row_ids is None else row_ids.slice(begin, ROWS))
+    begin = 0
+    for part in cut(batch, MESSAGE_BYTES, ROWS):
+        yield JsonRows(part, work, None if row_ids is None else row_ids.slice(begin, len(part)))
+        begin += len(part)
 
 
 def too_large(key: bytes, size: int, limit: str, remedy: str) -> RefusedError:

@@ -22,6 +22,7 @@ from dsdb.sql.admin.destinations import KafkaPlace, check_kafka_client, kafka_pl
 from dsdb.sql.catalog.jobs.change_feeds import ChangeFeed
 from dsdb.sql.errors import SqlError
 from dsdb.sql.history.table_changes import ChangedRows, ChangeKind
+from dsdb.sql.resources.memory_budget import BufferSize
 
 QUIET_S = 10.0
 """Time between two resolved timestamps while nothing changes."""
@@ -37,6 +38,8 @@ METADATA_S = 5.0
 STEP_S = 0.2
 MESSAGE_BYTES = 1_000_000
 """The library's default for message.max.bytes."""
+QUEUE_BYTES = 64 << 20
+"""Most bytes of messages that the brokers have not confirmed.  They count in the node's budget."""
 _SETTINGS = {
     "acks": "all",
     "enable.idempotence": True,
@@ -44,7 +47,7 @@ _SETTINGS = {
     # Java's rule, so that other programs find the partition of a key.
     "partitioner": "murmur2_random",
     "linger.ms": 5,
-    "queue.buffering.max.kbytes": 64 << 10,
+    "queue.buffering.max.kbytes": QUEUE_BYTES >> 10,
     # Failures reach the feed, which logs them.
     "log_level": 0,
 }
@@ -75,6 +78,8 @@ class KafkaClient:
         from confluent_kafka import KafkaException, Producer
 
         self._topic = place.topic
+        self._size = BufferSize(QUEUE_BYTES)
+        """Of the messages since the last flush."""
         self._failure: SinkError | None = None
         """Why a message was not delivered."""
         self._trouble = "the brokers do not answer"
@@ -103,11 +108,14 @@ class KafkaClient:
                 self._producer.poll(0)
                 raise self._failure or _error_of(error.args[0]) from error
             self._producer.poll(0)
+            if self._size.add(len(value or b"") + len(key or b"") + MESSAGE_OVERHEAD_BYTES):
+                self.flush()
             return
 
     def flush(self) -> None:
         """Wait until the brokers have every message.  Raises SinkError."""
         self._wait(0)
+        self._size.close()
 
     def partitions(self) -> list[int]:
         """Return the topic's partitions.  Raises SinkError."""
@@ -125,6 +133,7 @@ class KafkaClient:
         """Forget messages that have not been sent."""
         self._producer.purge()
         self._producer.flush(STEP_S)
+        self._size.close()
 
     def _wait(self, left_max: int) -> None:
         """Wait until at most so many messages are left."""
