@@ -34,7 +34,7 @@ def default_cache_bytes(memory_bytes: int) -> int:
 
 
 def default_query_bytes(memory_bytes: int, processes: int = 1) -> int:
-    """Return the query memory for the memory of a machine or container.  The engine and the sessions together use it three times."""
+    """Return the query memory for the memory of a machine or container.  The engine, the sessions and Raft use it 3.5 times."""
     affordable = (memory_bytes - processes * PROCESS_BYTES) // 5
     return max(min(affordable, QUERY_BYTES), processes * QUERY_BYTES_MIN)
 

@@ -144,7 +144,11 @@ class NodeParts:
         self.store = Store(
             engine=opened.engine,
             identity=self.identity,
-            config=StoreConfig(column_cache_bytes=config.cache_bytes + config.rows_cache_bytes, machine_processes=config.processes),
+            config=StoreConfig(
+                column_cache_bytes=config.cache_bytes + config.rows_cache_bytes,
+                raft_bytes_max=config.query_bytes // 2,
+                machine_processes=config.processes,
+            ),
             clock=clock,
             random=chance,
             disk=disk,

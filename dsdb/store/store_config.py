@@ -114,6 +114,8 @@ class StoreConfig(msgspec.Struct, frozen=True, kw_only=True):
     """Entries of all ranges that another store has not acknowledged: half of what its connection may queue."""
     proposed_bytes_max: int = 64 << 20
     """Large commands of all ranges that are not applied yet: eight of the largest."""
+    raft_bytes_max: int = 512 << 20
+    """Raft's share of the node's memory.  A small one lowers the three limits above (`shared/raft_memory`)."""
     log_keep_entries: int = 2_048
     """Applied entries kept for followers that are slightly behind.  The log is truncated when it has twice as many."""
     log_bytes_max: int = 8 << 20

@@ -24,7 +24,7 @@ def started_config(monkeypatch, memory, *options):
 
 
 def budgets(config):
-    return config.cache_bytes + config.rows_cache_bytes + 3 * config.query_bytes
+    return config.cache_bytes + config.rows_cache_bytes + 3.5 * config.query_bytes
 
 
 @pytest.mark.parametrize("gib", [1, 2, 4, 6])

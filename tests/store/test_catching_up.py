@@ -60,7 +60,8 @@ def test_logs_are_kept_for_a_store_that_is_briefly_away(absence_s: float, leader
     simulate(3, body, config=StoreConfig(log_bytes_max=50_000, log_absence_s=absence_s, folds=False))
 
 
-def test_all_ranges_share_one_window_and_one_cache() -> None:
+@pytest.mark.parametrize("config", [TIGHT, StoreConfig(raft_bytes_max=4 * LIMIT, folds=False)], ids=["limits", "share of the node"])
+def test_all_ranges_share_one_window_and_one_cache(config: StoreConfig) -> None:
     async def body(cluster: Cluster) -> None:
         range_ids = await many_ranges(cluster)
         cluster.disks[THIRD].hold()
@@ -80,7 +81,7 @@ def test_all_ranges_share_one_window_and_one_cache() -> None:
         cluster.disks[THIRD].let_go()
         await cluster.eventually(lambda: all(has_caught_up(cluster, range_id) for range_id in range_ids))
 
-    simulate(3, body, config=TIGHT)
+    simulate(3, body, config=config)
 
 
 def test_a_replica_that_drops_its_entries_does_not_keep_the_window_from_others() -> None:
