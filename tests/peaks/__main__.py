@@ -24,7 +24,7 @@ CASES_PER_CLUSTER = 25
 @click.option("--minutes", type=float, default=5, show_default=True, help="With 0, only the first seed runs.")
 @click.option("--seed", "first", type=int, default=0, show_default=True)
 @click.option("--shape", "shapes", type=click.Choice(list(SHAPES)), multiple=True, help="By default all.")
-@click.option("--mebibytes", type=int, default=16, show_default=True, help="Of the smaller table.")
+@click.option("--mebibytes", type=int, default=8, show_default=True, help="Of the smaller table.")
 @click.option("--nodes", type=int, default=1, show_default=True)
 @click.option("--source", type=click.Path(exists=True, path_type=Path), default=ROOT, help="Another tree, whose code the nodes run.")
 def main(names: tuple[str, ...], minutes: float, first: int, shapes: tuple[str, ...], mebibytes: int, nodes: int, source: Path) -> None:

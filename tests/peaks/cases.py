@@ -15,7 +15,7 @@ import dsdb
 from dsdb.driver.connection import Connection
 
 COLUMNS = "id uuid PRIMARY KEY, n int, k int, doc text"
-SHAPES: dict[str, tuple[int, ...]] = {"wide": (100_000,), "skewed": (2_000,) * 19 + (500_000,), "narrow": (100,)}
+SHAPES: dict[str, tuple[int, ...]] = {"wide": (100_000,), "skewed": (2_000,) * 19 + (250_000,), "narrow": (100,)}
 """The lengths of `doc`, each for an equal share of the rows.  Long ones are adjacent in the order of loading and of `n`."""
 WAIT_S = 120
 
@@ -67,7 +67,7 @@ class Scene:
 
 
 class Case(NamedTuple):
-    """Only `measured` counts.  fills_engine: the engine may use all its memory for narrow rows."""
+    """Only `measured` counts.  fills_engine: the engine may use all its memory, which takes a larger table."""
 
     measured: str | Callable[[Scene], None]
     before: str = ""

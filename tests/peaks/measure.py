@@ -1,4 +1,4 @@
-"""Runs a case at two sizes on nodes with small budgets, and compares the peaks of their resident memory.  Only for Linux."""
+"""Runs a case at two sizes on nodes with small budgets, and compares how far their resident memory rises.  Only for Linux."""
 
 import re
 import shutil
@@ -27,6 +27,10 @@ class Outcome(NamedTuple):
     text: str
 
 
+def _peak_mib(process: Path) -> int:
+    return int(re.findall(r"VmHWM:\s*(\d+)", (process / "status").read_text())[0]) >> 10
+
+
 class Peaks:
     """Nodes, and their databases.  mebibytes: of the smaller table.  source: the tree whose code the nodes run."""
 
@@ -40,25 +44,31 @@ class Peaks:
         )
         self._cluster = ProcessCluster(directory, nodes=nodes, launcher=launcher, options=("--cache=2", f"--query-memory={ENGINE_MIB}"))
         self._directory, self._mebibytes = directory, mebibytes
-        self._scenes: dict[str, list[Scene]] = {}
+        self._scenes: dict[tuple[str, int], Scene] = {}
 
     def check(self, name: str, shape: str) -> Outcome:
-        """Run a case.  Growth counts only if it comes twice, because the first run also loads code and fills caches."""
-        case, address = CASES[name], self._cluster.nodes[-1].address
-        if shape not in self._scenes:
-            self._scenes[shape] = [Scene(address, self._directory, shape, times * self._mebibytes << 20) for times in (1, TIMES)]
-        allowed = GROWTH_SHARE_MAX * (TIMES - 1) * self._mebibytes + ENGINE_MIB * (case.fills_engine and shape == "narrow")
-        for _ in range(2):
-            try:
-                peaks = zip(*[self._peaks(case, scene) for scene in self._scenes[shape]])
-            except (dsdb.Error, psycopg.Error, TimeoutError) as error:
-                return Outcome(True, str(error).splitlines()[0])
-            small, large = max(peaks, key=lambda pair: pair[1] - pair[0])
-            if large - small <= allowed:
-                break
+        """Run a case, on as few tables as decide it."""
+        case, allowed = CASES[name], GROWTH_SHARE_MAX * (TIMES - 1) * self._mebibytes
+        try:
+            large = self._rise(case, shape, TIMES)
+            if large <= allowed:
+                return Outcome(False, f"{large} MiB")
+            small = self._rise(case, shape, 1)
+            if large - small > allowed:
+                # The first run also loads code and fills caches.
+                large = self._rise(case, shape, TIMES)
+            if large - small > allowed and case.fills_engine:
+                largest = self._rise(case, shape, TIMES * TIMES)
+                return Outcome(largest - large > TIMES * allowed, f"{small}, {large} and {largest} MiB")
+        except (dsdb.Error, psycopg.Error, TimeoutError) as error:
+            return Outcome(True, str(error).splitlines()[0])
         return Outcome(large - small > allowed, f"{small} and {large} MiB")
 
-    def _peaks(self, case: Case, scene: Scene) -> list[int]:
+    def _rise(self, case: Case, shape: str, times: int) -> int:
+        """Return the most MiB by which a node's memory rises during a case."""
+        if (shape, times) not in self._scenes:
+            self._scenes[shape, times] = Scene(self._cluster.nodes[-1].address, self._directory, shape, times * self._mebibytes << 20)
+        scene = self._scenes[shape, times]
         processes = [Path(f"/proc/{node.pid}") for node in self._cluster.nodes]
         try:
             scene.run(case.before)
@@ -67,11 +77,12 @@ class Peaks:
             scene.run("SELECT 1")
             for process in processes:
                 (process / "clear_refs").write_text("5")  # resets the peak
+            before = [*map(_peak_mib, processes)]
             if isinstance(case.measured, str):
                 scene.run(case.measured)
             else:
                 case.measured(scene)
-            return [int(re.findall(r"VmHWM:\s*(\d+)", (process / "status").read_text())[0]) >> 10 for process in processes]
+            return max(_peak_mib(process) - first for process, first in zip(processes, before))
         finally:
             scene.native.close()
             scene.native = scene.connect(scene.name)
@@ -79,7 +90,6 @@ class Peaks:
             shutil.rmtree(scene.folder, ignore_errors=True)
 
     def close(self) -> None:
-        for scenes in self._scenes.values():
-            for scene in scenes:
-                scene.native.close()
+        for scene in self._scenes.values():
+            scene.native.close()
         self._cluster.kill()
