@@ -23,11 +23,13 @@ _OTHER_BYTES = bytes(range(256)).translate(None, b'[{]}"')
 
 def is_deeper(text: str, depth: int) -> bool:
     """Tell whether a text has more arrays and objects within each other than a number."""
-    if len(text) <= depth or text.count("[") + text.count("{") <= depth:
+    if len(text) <= depth:
         return False
-    unescaped = text.encode(errors="replace").replace(b"\\\\", b"").replace(b'\\"', b"")
-    steps = unescaped.translate(_STEPS, _OTHER_BYTES).replace(b'""', b"")
-    return max(accumulate(array("b", b"".join(steps.split(b'"')[::2])), initial=0)) > depth
+    unescaped = text.replace("\\\\", "").replace('\\"', "") if "\\" in text else text
+    steps = unescaped.encode(errors="replace").translate(_STEPS, _OTHER_BYTES)
+    if steps.count(1) <= depth:
+        return False
+    return max(accumulate(array("b", b"".join(steps.replace(b'""', b"").split(b'"')[::2])), initial=0)) > depth
 
 
 # ---- Reading ----

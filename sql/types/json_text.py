@@ -15,6 +15,7 @@ Invariants:
 Not here: functions and operators (`dsdb.sql.functions.json`).
 """
 
+import gc
 import json
 import re
 from collections.abc import Callable
@@ -100,16 +101,38 @@ def normalised(text: str) -> str:
     """
     try:
         value = decoded(_read_texts, within_depth(text, JSONB_DEPTH_MAX))
-        if "\\u0000" in text and _any_scalar(value, lambda scalar: isinstance(scalar, str) and "\0" in scalar):
+        if "\\" in text and "\\u0000" in text and _any_scalar(value, lambda scalar: isinstance(scalar, str) and "\0" in scalar):
             raise UnsupportedEscapeError("unsupported Unicode escape sequence", detail="\\u0000 cannot be converted to text.")
         if len(text) > _DIGITS_MAX and _has_huge_integer(text, value):
             raise NumericOutOfRangeError("value overflows numeric format")
-        return _printed(value)
+        _order_keys(value)
+        return _printed(value, is_ordered=True)
     except (msgspec.DecodeError, json.JSONDecodeError):
         _check_slowly(text)
         raise InvalidTextError(
             "invalid input syntax for type json", detail="Unicode high surrogate and low surrogate must be a pair."
         ) from None
+
+
+def _order_keys(value: Any) -> None:
+    """Order the keys of all objects in a decoded value, in place.  It takes a whole level at once, whose objects mostly have equal keys."""
+    level = [value]
+    while not _NESTED.isdisjoint(map(type, level)):
+        objects, orders = [each for each in level if type(each) is dict], {}
+        for given in set(map(tuple, objects)):
+            if (keys := _ordered(given)) != given:
+                orders[given] = keys
+        for each in objects if orders else ():
+            for key in orders.get(tuple(each), ()):
+                each[key] = each.pop(key)
+        # This lists the items of all lists and dictionaries without a loop in Python.  Scalars have none.
+        level = gc.get_referents(*level)
+
+
+def _ordered(keys: tuple[str, ...]) -> tuple[str, ...]:
+    ordered = sorted(keys)
+    ordered.sort(key=len if "".join(keys).isascii() else key_order)
+    return tuple(ordered)
 
 
 def _has_huge_integer(text: str, value: Any) -> bool:
@@ -134,23 +157,22 @@ def jsonb_text(value: Any) -> str:
     return within_depth(_printed(value), JSONB_DEPTH_MAX)
 
 
-def _printed(value: Any) -> str:
+def _printed(value: Any, *, is_ordered: bool = False) -> str:
     kind = type(value)
     if kind is not dict and kind is not list:
         return format(value, "f") if kind is Decimal else msgspec.json.encode(value).decode()
     try:
-        return msgspec.json.format(msgspec.json.encode(_sorted(value, {})), indent=0).decode()
+        return msgspec.json.format(msgspec.json.encode(value if is_ordered else _sorted(value, {})), indent=0).decode()
     except RecursionError:
         return printed(value, _printed, keys_of=partial(sorted, key=key_order))
 
 
-def _sorted(value: Any, orders: dict[tuple[str, ...], list[str]]) -> Any:
+def _sorted(value: Any, orders: dict[tuple[str, ...], tuple[str, ...]]) -> Any:
     """Order the keys of all objects in a value, and print its Decimals.  orders: of earlier objects, which often have the same keys."""
     kind = type(value)
     if kind is dict:
         if (keys := orders.get(given := tuple(value))) is None:
-            keys = orders[given] = sorted(given)
-            keys.sort(key=len if "".join(keys).isascii() else key_order)
+            keys = orders[given] = _ordered(given)
         return {key: _sorted(item, orders) if type(item := value[key]) in _NESTED else item for key in keys}
     if kind is list:
         is_flat = _NESTED.isdisjoint(map(type, value))
