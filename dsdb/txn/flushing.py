@@ -47,7 +47,7 @@ from dsdb.txn.limits import TxnLimits
 from dsdb.txn.locking.row_locks import LockHeartbeats
 from dsdb.txn.port_errors import lost_error, port_error
 from dsdb.txn.read_spans import condense, spans_of_keys
-from dsdb.txn.sender import Sender
+from dsdb.txn.sender import PatientSender, Sender
 
 PREWRITE_KEYS_MAX = 1_024
 PREWRITE_BYTES = 256 * 1024
@@ -97,6 +97,8 @@ class FlushedWrites:
         """The error of that request, if it decides how the statement goes on: a disk's, an unavailable range's, or a conflict."""
         self.rows_to_merge = 0
         """Rows of the block intents that lie among other rows (rule 48)."""
+        self.sender_type: type[Sender] = Sender
+        """Patient from the first block on."""
         self._has_record = False
         self._record_lock = trio.Lock()
         """Held while the record is changed, so that a slower request cannot replace its list of spans by a shorter one."""
@@ -112,7 +114,7 @@ class FlushedWrites:
 
     def sender(self) -> Sender:
         """Return a sender with a full budget for one operation."""
-        return Sender.of(self._router, self._oracle)
+        return self.sender_type.of(self._router, self._oracle)
 
     async def flush(
         self,
@@ -224,6 +226,7 @@ class FlushedWrites:
     async def register_span(self, span: Span) -> None:
         """Add a span to the record before blocks are laid there.  Raises KvError, TransactionRetryError."""
         self.check_alive()
+        self.sender_type = PatientSender
         self._heartbeats.start_record_heartbeats(self.meta.attempt, self.meta.anchor)
         async with self._record_lock:
             if not any(named.covers(span) for named in self.spans):

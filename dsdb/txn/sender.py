@@ -16,12 +16,13 @@ import trio
 
 from dsdb.env.pending import Pending
 from dsdb.kv.descriptor import RangeDescriptor
-from dsdb.kv.errors import Conflict, KvError, RangeKeyMismatch, Unavailable
+from dsdb.kv.errors import AmbiguousResult, Conflict, KvError, RangeKeyMismatch, Unavailable
+from dsdb.kv.ids import SYSTEM_RANGE
 from dsdb.kv.requests import Reply, Request
 from dsdb.oracle import OracleClient
 from dsdb.ranges import CachedRange, FirstTry, Router, SentCopies
 from dsdb.scheduler import turn
-from dsdb.storage.keys import Span
+from dsdb.storage.keys import KEY_MIN, Span
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 
 T = TypeVar("T")
@@ -34,6 +35,8 @@ BUDGET_MIN_S = 1.0
 """Each call may take so long without spending the budget: this is work, not waiting."""
 RETRY_BUDGET_MIN_S = 5.0
 """Least budget of a repeated attempt or of a flushed commit, however long earlier calls took.  It exceeds the time of any fail-over."""
+PATIENCE_S = 120.0
+"""Time for which a call of a bulk write is repeated while the nodes are only slow."""
 FEW_ITEMS = 64
 """Requests for so few keys or spans all begin at once, without tasks: they take this node's own store less than a millisecond."""
 CUTS_MAX = 10
@@ -214,9 +217,9 @@ class Sender(msgspec.Struct, eq=False):
 
         return run
 
-    def for_commit(self) -> "Sender":
+    def for_commit(self, kind: "type[Sender]") -> "Sender":
         """Return a sender for the commit of flushed writes.  It has the budget that is left, but enough for a fail-over."""
-        sender = Sender.of(self.router, self.oracle, max(min(self.budget_s + self.now() - self._called_at, BUDGET_S), RETRY_BUDGET_MIN_S))
+        sender = kind.of(self.router, self.oracle, max(min(self.budget_s + self.now() - self._called_at, BUDGET_S), RETRY_BUDGET_MIN_S))
         sender.room = self.room
         return sender
 
@@ -234,6 +237,42 @@ class Sender(msgspec.Struct, eq=False):
         slow_s = self._called_at - began - BUDGET_MIN_S
         if slow_s > 0:
             self.budget_s = max(self.budget_s - slow_s, BUDGET_MIN_S)
+
+
+class PatientSender(Sender):
+    """Sends the requests of a bulk write, which may itself overload the nodes, and would cost much to begin again.
+
+    A call that has used up its budget is repeated, unless a quorum is out of reach.  So all requests must be idempotent.
+    """
+
+    async def send(
+        self, key: bytes, make: Callable[[RangeDescriptor], Request], copies: SentCopies | None = None, first: FirstTry | None = None
+    ) -> Reply:
+        """Send a request to the range that holds `key`.  Raises KvError."""
+        firsts = iter([first])
+        return await self._patiently(key, lambda: Sender.send(self, key, make, copies, next(firsts, None)))
+
+    async def fresh(self, above: Timestamp = MIN_TIMESTAMP) -> Timestamp:
+        """Take a timestamp above `above` from the oracle.  Raises KvError."""
+        return await self._patiently(KEY_MIN, partial(Sender.fresh, self, above))
+
+    async def lookup(self, key: bytes) -> CachedRange:
+        """Return the range that holds a key.  Raises KvError."""
+        return self.router.cache.lookup(key) or await self._patiently(KEY_MIN, partial(self.router.lookup, key))
+
+    async def _patiently(self, key: bytes, call: Callable[[], Awaitable[T]]) -> T:
+        deadline = self.now() + PATIENCE_S
+        while True:
+            began = self.now()
+            try:
+                return await call()
+            except KvError as error:
+                # An error that comes sooner is no timeout: this node stops, for example.
+                is_slow = isinstance(error.detail, AmbiguousResult | Unavailable) and began + BUDGET_MIN_S <= self.now() < deadline
+                entry = self.router.cache.lookup(key)
+                if not is_slow or self.router.lost_quorum(SYSTEM_RANGE if entry is None else entry.desc.range_id):
+                    raise
+            self.budget_s = self._budget_max_s
 
 
 async def first_replies(firsts: Sequence[FirstTry | None], *, is_shielded: bool = False) -> list[Reply]:

@@ -293,7 +293,7 @@ class KvTransaction(TxnReads, eq=False):
         await self._before_commit(self._flush())
         snapshot = self._snapshot if self._weak is None else await self._before_commit(self._settle(self._weak))
         plan = self._plan(snapshot, deadline, has_writes=False)
-        commit = FlushedCommit(self._flushed, self._services.counters, plan, self._sender.for_commit())
+        commit = FlushedCommit(self._flushed, self._services.counters, plan, self._sender.for_commit(self._flushed.sender_type))
         try:
             committed_at = await finish_commit(commit.run(), self._services.counters)
         except BaseException:

@@ -1,0 +1,41 @@
+"""A bulk write waits for ranges that are overloaded, but not for ever, and not for those without a quorum."""
+
+import pytest
+import trio
+
+from dsdb.kv.errors import KvError, Unavailable
+from dsdb.sql.ports.transactions import PortError
+from dsdb.store.evaluation import block_intents
+from dsdb.txn import sender
+from tests.txn.test_block_changes import ROWS, change, commit, rows_of, stored
+from tests.txn.test_large_transactions import Cluster, engine_in_the_loop, on_nodes  # noqa: F401 (a fixture)
+
+CHANGES = dict.fromkeys(ROWS[:30], 1)
+
+
+@pytest.mark.long
+def test_a_load_outlasts_its_time_budget_only_while_the_nodes_answer(monkeypatch: pytest.MonkeyPatch) -> None:
+    check, busy_until = block_intents.check_lay, 0.0
+
+    def refusing(request):
+        if trio.current_time() < busy_until:
+            raise KvError(Unavailable("the store is busy"))
+        return check(request)
+
+    async def body(cluster: Cluster) -> None:
+        nonlocal busy_until
+        busy_until = trio.current_time() + 3.5 * sender.BUDGET_S
+        with pytest.raises(PortError, match="the store is busy"):
+            await change(cluster.begin(), {ROWS[-1]: 1})
+        assert trio.current_time() + sender.BUDGET_S < busy_until
+        await commit(cluster, CHANGES)
+        assert await rows_of(cluster.begin()) == stored(CHANGES)
+        await change(txn := cluster.begin(), CHANGES)
+        for host in cluster.hosts[1:]:
+            cluster.kill(host)
+        with trio.fail_after(sender.PATIENCE_S), pytest.raises(PortError, match="unreachable"):
+            await change(txn, {ROWS[5]: 2})
+
+    monkeypatch.setattr(block_intents, "check_lay", refusing)
+    monkeypatch.setattr(sender, "PATIENCE_S", 1.5 * sender.BUDGET_S)
+    on_nodes(body)
