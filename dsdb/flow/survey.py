@@ -7,6 +7,7 @@ estimates the rows of the other blocks from the share of live rows in those that
 
 Invariants:
 - A survey reads at one timestamp, outside any transaction, and on one node at a time.
+- It reads no large text or binary value.  Their references tell their sizes, and which of them are equal.
 - The event loop runs between two steps of some milliseconds.  A background survey works only for a part of the time.
 - A node returns the pieces that it does not serve any more, and the survey continues where they are now, so each row counts once.  If a
   range moves while one of its blocks is read, the survey fails: a survey is complete, or an error.
@@ -35,6 +36,7 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.ports.stages import TableScan
 from dsdb.sql.ports.transactions import RangeUnavailableError
 from dsdb.sql.statistics.gathering import Effort, Gathering, TablePart
+from dsdb.sql.table.placeholders import ARROW_KINDS, PREFIX
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.format.directory_entry import BlockEntry, Zone, ZoneBound
@@ -124,6 +126,8 @@ class SurveyRunner:
 
     async def run(self, request: SurveyRequest) -> SurveyReply:
         """Read the directory of blocks, then some blocks and all other rows.  Raises KvError."""
+        carried = tuple([column.column_id for column in request.scan.columns if column.kind in ARROW_KINDS])
+        request = msgspec.structs.replace(request, scan=msgspec.structs.replace(request.scan, carried=carried, placeholder_prefix=PREFIX))
         gathering = Gathering(request.scan.columns, frozenset(request.counted), request.seed)
         folded: list[_Segment] = []
         loose: list[_Segment] = []

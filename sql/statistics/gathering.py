@@ -23,6 +23,7 @@ from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.statistics.distinct import DistinctValues
 from dsdb.sql.statistics.table import ColumnStatistics, TableStatistics, common_values, deserialize_table, serialize_table
+from dsdb.sql.table.placeholders import ARROW_KINDS, PREFIX, reference_of
 from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.encoding.row_arrow import LayoutColumn, array_to_datums, datums_to_arrow, field_name, least_and_most
 
@@ -38,6 +39,10 @@ VALUE_BYTES = 256
 """Texts in the sample are cut to this length."""
 BOUND_CHARS = 64
 """Lower and upper bounds of texts are cut to this length."""
+UNREAD = "(large value) "
+"""Begins the text that stands for a large value.  It goes on with the digest, and is as long as a value that was cut."""
+UNREAD_SHARE_MAX = 0.1
+"""The stored sample lacks a column with more such values, because it would misjudge conditions on them."""
 PRIORITY = "priority"
 """Name of the sample's column of priorities.  No stored column has it."""
 _UNORDERED = (Kind.INTERVAL, Kind.UUID, Kind.ARRAY, Kind.ROW)
@@ -110,25 +115,32 @@ class Gathering:
             step()
 
     def steps(self, batch: pa.RecordBatch, weight: float, *, is_counted: bool) -> Iterator[Callable[[], None]]:
-        """Yield the work of `add` as calls of some milliseconds each for a block."""
+        """Yield the work of `add` as calls of some milliseconds each for a block.  Make each before asking for the next."""
         if not batch.num_rows:
             return
         self.rows += weight * batch.num_rows
         self.counted_rows += batch.num_rows if is_counted else 0
-        yield partial(self._add_rows, batch, weight)
-        for distinct, array in zip(self._distinct, batch.columns) if is_counted else ():
+        arrays = batch.columns
+        yield partial(self._add_rows, arrays, weight)
+        for distinct, array in zip(self._distinct, arrays) if is_counted else ():
             if distinct is not None:
                 yield partial(distinct.add, array)
 
-    def _add_rows(self, batch: pa.RecordBatch, weight: float) -> None:
-        for at, (column, array) in enumerate(zip(self._columns, batch.columns)):
+    def _add_rows(self, arrays: list[pa.Array], weight: float) -> None:
+        """Add rows, and replace the placeholders in their arrays."""
+        for at, (column, array) in enumerate(zip(self._columns, arrays)):
             self._nulls[at] += weight * array.null_count
+            if column.kind in ARROW_KINDS and (is_large := pc.starts_with(array, PREFIX)).true_count:
+                large = [reference_of(value, column.column_id) for value in array.filter(is_large).to_pylist()]
+                self._bytes[at] += weight * sum([each.size for each in large])
+                texts = pa.array([(UNREAD + each.digest.hex()).ljust(VALUE_BYTES) for each in large], array.type)
+                arrays[at], array = pc.replace_with_mask(array, is_large, texts), array.filter(pc.invert(is_large))
             self._bytes[at] += weight * _value_bytes(array)
             if _has_order(column) and array.null_count < len(array):
                 self.widen(at, *_least_and_most(column, array))
-        priorities = self._chance.exponential(size=batch.num_rows) / weight
+        priorities = self._chance.exponential(size=len(arrays[0])) / weight
         chosen = np.flatnonzero(priorities < self._highest)
-        taken = [*map(_cut, batch.take(pa.array(chosen)).columns), pa.array(priorities[chosen])]
+        taken = [*map(_cut, pa.record_batch(arrays, names=self._names()).take(pa.array(chosen)).columns), pa.array(priorities[chosen])]
         self._take(pa.Table.from_arrays(taken, [*self._names(), PRIORITY]))
 
     def widen(self, at: int, least: Datum, most: Datum) -> None:
@@ -206,7 +218,7 @@ class Gathering:
         key = table.primary.columns
         rows = max(self.rows, 1e-9)
         sample = self._sampled().drop_columns([PRIORITY])
-        described = []
+        described, unknown = [], []
         for at, (column, distinct) in enumerate(zip(self._columns, self._distinct)):
             null_share = min(self._nulls[at] / rows, 1.0)
             known = None if before is None else before.column(column.column_id)
@@ -215,8 +227,14 @@ class Gathering:
                 count = min(distinct.estimate(min(self.counted_rows / rows, 1.0)), round(self.rows * (1 - null_share)), self._span_of(at))
             if len(key) == 1 and key[0].column_id == column.column_id:
                 count = round(self.rows)
-            shares, values = common_values(column, sample.column(at))
+            sampled = sample.column(at).combine_chunks()
+            if column.kind in ARROW_KINDS and (is_unread := pc.starts_with(sampled, UNREAD)).true_count:
+                sampled = pc.if_else(is_unread, None, sampled)
+                if is_unread.true_count > UNREAD_SHARE_MAX * len(sample):
+                    unknown.append(field_name(column.column_id))
+            shares, values = common_values(column, pa.chunked_array([sampled]))
             described.append(ColumnStatistics(column.column_id, null_share, self._bytes[at] / rows, count, shares, serialize_table(values)))
+        sample = sample.drop_columns(unknown)
         stored = serialize_table(sample)
         while len(stored) > SAMPLE_BYTES:
             # Choose at random, because the rows are in key order.
