@@ -25,6 +25,8 @@ from dsdb.sql.resources.temporary_files import check_room
 from dsdb.storage.batch_sizes import bytes_of, copied, pieces
 
 SLICE_ROWS, SLICE_BYTES = 1_024, 128 << 10
+COMPRESSED_SHARE_MAX = 0.5
+"""Once a run has not shrunk to this share, its other slices stay uncompressed: the disk takes them faster than the codec."""
 _STAGGER = 0.618
 """The golden ratio, whose multiples spread evenly."""
 
@@ -34,7 +36,7 @@ _first_key, _last_key = attrgetter("first"), attrgetter("last")
 class _Slice(NamedTuple):
     """A slice of a run.
 
-    first, last: its bounding keys; size: bytes of its Arrow data; offset, length: its place in the file.
+    first, last: its bounding keys; size: bytes of its Arrow data; offset, length: its place in the file, compressed if shorter.
     """
 
     first: bytes
@@ -71,11 +73,12 @@ class Runs:
         # Runs of random keys would all be cut at about the same keys, and a span between these would get a slice of each.
         shift = len(self._runs) * _STAGGER % 1
         bounds = {rows[int(shift * len(rows))] for rows in pieces(range(len(whole)), partial(bytes_of, whole), SLICE_BYTES, SLICE_ROWS)}
-        run = []
+        run, start, size_before = [], self._end, self.size
         for begin, end in pairwise(sorted({0, *bounds, len(whole)})):
             part = whole[begin:end]
             plain = part.serialize()
-            data = self._codec.compress(plain, asbytes=True)
+            pays = self._end - start <= COMPRESSED_SHARE_MAX * (self.size - size_before) + SLICE_BYTES
+            data = min(plain, self._codec.compress(plain), key=len) if pays else plain
             check_room(self._directory, self._end, len(data))
             self._file.write(data)
             keys = part.column(len(columns) - 1)
@@ -105,7 +108,10 @@ class Runs:
             end = len(run) if span.end is None else bisect_left(run, span.end, key=_first_key)
             for at, piece in enumerate(run[begin:end], begin):
                 self._file.seek(piece.offset)
-                rows = pa.ipc.read_record_batch(self._codec.decompress(self._file.read(piece.length), piece.size), self._schema)
+                data = self._file.read(piece.length)
+                rows = pa.ipc.read_record_batch(
+                    self._codec.decompress(data, piece.size) if piece.length < piece.size else data, self._schema
+                )
                 found.append(rows if begin < at < end - 1 else _within(rows, span))
         return found
 

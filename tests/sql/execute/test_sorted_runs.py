@@ -62,3 +62,11 @@ def test_no_span_is_empty_if_runs_begin_with_the_same_key(tmp_path: Path) -> Non
         runs.add([pa.array([b"a", b"b"])])
     assert [sum(map(len, runs.read(span))) for span in runs.spans(1)] == [2, 2]
     runs.close()
+
+
+def test_a_run_may_have_compressed_and_plain_slices(tmp_path: Path) -> None:
+    chance, runs = np.random.default_rng(7), Runs(tmp_path)
+    values = [bytes(100_000), *[chance.bytes(100_000) for _ in range(8)], bytes(100_000)]
+    runs.add([pa.array(values), pa.array([b"%d" % number for number in range(10)])])
+    assert pa.Table.from_batches(runs.read(Span(b"", None))).column(0).to_pylist() == values
+    runs.close()
