@@ -45,6 +45,8 @@ log = logging.getLogger("dsdb.storage")
 NOTE_NAME = "SYNCED"
 GAPS_NAME = "INGESTED"
 """Has a line "(before after)" for each ingestion that took sequence numbers."""
+GAPS_BYTES_MAX = 4_096
+"""A longer list is trimmed to the gaps that the log still reaches."""
 NOTE_SYNC_S = 1.0
 """Time between two syncs of the note: each costs as much as one of the log."""
 _sync_data = getattr(os, "fdatasync", os.fsync)
@@ -92,8 +94,10 @@ class SyncNote:
             with self._gaps_path.open("ab", buffering=0) as file:
                 file.write(b"(%d %d)\n" % (before, after))
                 _sync_data(file.fileno())
+            if self._gaps_path.stat().st_size > GAPS_BYTES_MAX:
+                _trim_gaps(self._gaps_path.parent)
         except OSError as error:
-            log.debug("the sequence numbers of an ingestion were not listed: %s", error)
+            log.debug("the list of ingestions was not written: %s", error)
 
     def flush_drive(self) -> None:
         """Make the drive write its cache, which a sync does not on macOS.  Any file of the drive will do.  Raises OSError."""
@@ -143,11 +147,29 @@ def read_note(directory: Path) -> int | None:
     return int(sequence) if zlib.crc32(content[:8]) == checksum else None
 
 
+def _read_gaps(directory: Path) -> list[tuple[int, int]]:
+    path = directory / GAPS_NAME
+    return [(int(before), int(after)) for before, after in re.findall(rb"\((\d+) (\d+)\)", path.read_bytes() if path.exists() else b"")]
+
+
+def _trim_gaps(directory: Path) -> None:
+    """Remove the gaps before the oldest log file, if they are the majority.  Raises OSError."""
+    gaps, oldest = _read_gaps(directory), next(filter(None, map(_first_sequence, wal_files(directory))), 0)
+    kept = [gap for gap in gaps if gap[1] >= oldest]
+    if 2 * len(kept) < len(gaps):
+        with (draft := directory / f"{GAPS_NAME}.new").open("wb") as file:
+            file.writelines([b"(%d %d)\n" % gap for gap in kept])
+            file.flush()
+            _sync_data(file.fileno())
+        _sync_directory(directory)  # deleted log files must not come back
+        draft.replace(directory / GAPS_NAME)
+        _sync_directory(directory)
+
+
 def _follows(directory: Path, last: int, first: int) -> bool:
     """Tell whether only ingestions took the sequence numbers between two writes."""
-    path = directory / GAPS_NAME
-    for before, after in re.findall(rb"\((\d+) (\d+)\)", path.read_bytes()) if first > last + 1 and path.exists() else ():
-        last = int(after) if int(before) == last else last
+    for before, after in _read_gaps(directory) if first > last + 1 else ():
+        last = after if before == last else last
     return first == last + 1
 
 
@@ -248,7 +270,7 @@ def _repair(directory: Path, synced: int) -> None:
 
 
 def _first_sequence(path: Path) -> int:
-    """Return the sequence number that the broken first record of a log file names; 0 if it has none."""
+    """Return the sequence number that the first record of a log file names, even a broken one; 0 if it has none."""
     with path.open("rb") as file:
         block = bytearray(file.read(BLOCK_BYTES))
     correct_fragments(block)
@@ -265,7 +287,11 @@ def _cut(path: Path, end: int, dropped: list[Path]) -> None:
     with path.open("r+b") as file:
         file.truncate(end)
         os.fsync(file.fileno())
-    directory = os.open(path.parent, os.O_RDONLY)
+    _sync_directory(path.parent)
+
+
+def _sync_directory(path: Path) -> None:
+    directory = os.open(path, os.O_RDONLY)
     try:
         os.fsync(directory)
     finally:
