@@ -92,9 +92,10 @@ class Nodes(Server):
 
     def start(self) -> None:
         """Start the nodes that have a store, add the missing ones, and connect."""
-        for node in self.nodes:
+        kept = [node for node in self.nodes if node.store and node.store.exists()]
+        for node in kept:
             node.launch()
-        for node in self.nodes:
+        for node in kept:
             node.wait_serving()
         self.grow(self._count)
         self.connection = psycopg.connect(f"postgresql://root@{self.nodes[0].address}/defaultdb", autocommit=True)
