@@ -38,6 +38,15 @@ if _HAS_EVENT_FILES:
     _EVENTFD_WRITE.argtypes = (ctypes.c_int, ctypes.c_uint64)
 
 
+def signal_event(file: int) -> None:
+    """Write to an event file, without releasing the GIL.
+
+    `os.eventfd_write` releases it.  The event loop then takes it, and the thread must wait for it before it can wait for its next job.
+    """
+    if _EVENTFD_WRITE(file, 1) != 0:
+        os.write(file, (1).to_bytes(_COUNTER_BYTES, sys.byteorder))
+
+
 class Offload(Protocol):
     """Runs blocking calls without blocking the event loop."""
 
@@ -179,19 +188,11 @@ class DiskThread:
             os.close(self._event_file)
             self._event_file, self._is_event_file_free = -1, False
 
-    def _signal(self) -> None:
-        """Wake the task that waits on the event file, without releasing the GIL.
-
-        `os.eventfd_write` releases it.  The event loop then takes it, and this thread must wait for it before it can wait for the next job.
-        """
-        if _EVENTFD_WRITE(self._event_file, 1) != 0:
-            os.write(self._event_file, (1).to_bytes(_COUNTER_BYTES, sys.byteorder))
-
     def _work(self) -> None:
         while (job := self._queue.get()) is not None:
             job.result = outcome.capture(self._time, job.call)
             if job.waiter is None:
-                self._signal()
+                signal_event(self._event_file)
                 continue
             token, task = job.waiter
             try:

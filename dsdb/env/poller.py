@@ -39,6 +39,7 @@ import outcome
 import trio
 from trio.lowlevel import current_task, reschedule
 
+from dsdb.env.disk import signal_event
 from dsdb.env.pending import WAKING, Pending, wait_message
 from dsdb.env.thread_gate import ThreadGate
 from dsdb.scheduler import CURRENT, Scheduler
@@ -204,6 +205,19 @@ class Poller:
         self.run_gated = self._gate.run
         self.idle_due_at = 0.0
         """From this time on, the oldest of them continues even if the loop is busy; set by the scheduler."""
+        self._event_file = -1
+        """By which threads wake the loop.  Each write is an edge, so it is never read."""
+        if sys.platform == "linux" and hasattr(os, "eventfd"):
+            self._event_file = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
+            epoll.register(self._event_file, _IN | _EDGES)
+
+    def thread_entry(self) -> Callable[[Callable[[], None]], None]:
+        """Return a `call_soon` for other threads, which must end before the loop.  Trio's releases the GIL, and needs a task switch."""
+        return self._call_from_thread if self._event_file >= 0 else trio.lowlevel.current_trio_token().run_sync_soon
+
+    def _call_from_thread(self, call: Callable[[], None]) -> None:
+        self._soon.append(call)
+        signal_event(self._event_file)
 
     def send_now(self) -> None:
         """Send all buffered bytes.  Call it before anything that blocks the loop."""
@@ -241,6 +255,9 @@ class Poller:
         """Close the epoll object, at the end of the event loop."""
         _CURRENT.poller, CURRENT.scheduler, WAKING.wake = None, None, reschedule
         self._close()
+        if self._event_file >= 0:
+            os.close(self._event_file)
+            self._event_file = -1
 
     def _run_turns(self, timeout: float, events_max: int) -> list[tuple[int, int]]:
         watches, tasks, postponed, deadlines = self.watches, self._tasks, self._postponed, self._deadlines
@@ -260,7 +277,8 @@ class Poller:
                 (gate.open if is_idle else gate.close)()
             for file, flags in events:
                 if file not in watches:
-                    others.append((file, flags))
+                    if file != self._event_file:
+                        others.append((file, flags))
                 elif self.answers_nodes_first and (watch := watches[file]).is_read_by_task():
                     postponed[watch] = postponed.get(watch, 0) | flags
                 else:

@@ -249,6 +249,10 @@ class Scanner:
         # The scan can begin again only if the rows so far are exactly those below `rest`.
         can_restart = self._search is None
         while True:
+            if (search := self._search) is not None:
+                search.is_disk_slow, missed, search.missed = disk.is_slow, search.missed, []
+                if missed:
+                    await disk.load(missed, set())
             try:
                 may_miss = disk.is_slow and can_restart and misses < ROUNDS_MAX and not rest.is_empty
                 chunk = disk.guard.attempt(partial(next, chunks, None), loaded) if may_miss else next(chunks, None)

@@ -38,6 +38,7 @@ class ColdReads:
         hooks.wrap(MissGuard, "is_cached", lambda _: lambda *_: self._chance.random() >= self.miss_share)
         hooks.wrap(MissGuard, "disk_times", lambda _: self._disk_times)
         hooks.wrap(ReadThreads, "start", lambda _: self._start)
+        hooks.wrap(ReadThreads, "run_blocking", lambda _: lambda *_: None)
         for name in ("get", "multi_get", "_edge"):
             hooks.wrap(_MemoryReader, name, self._checked)
         hooks.wrap(_MemoryReader, "_scan_chunks", self._checked_scan)

@@ -5,9 +5,11 @@ from collections.abc import Callable, Sequence
 from contextlib import closing
 from itertools import count
 
+import pytest
 import trio
 import trio.testing
 
+from dsdb.env.poller import install_poller
 from dsdb.storage.engine.cache_misses import DiskTimes, MissGuard, Place
 from dsdb.storage.engine.port import Family
 from dsdb.store.shared.disk_reads import HUNG_S, PLACES_FOR_THREAD, ROUNDS_MAX, UNUSED_S, DiskReads
@@ -41,9 +43,11 @@ def test_a_disk_is_slow_while_its_reads_are() -> None:
     steps = [
         (1_000, 1e-5, False),
         (1, 0.5, False),
+        (100, 1e-3, False),
         (100, 1e-3, True),
         (10, 1e-5, True),
         (1_000, 1e-5, False),
+        (6, 0.05, False),
         (6, 0.05, True),
         (0, 0, True),
     ]
@@ -56,11 +60,18 @@ def test_a_disk_is_slow_while_its_reads_are() -> None:
     assert not disk.is_on
 
 
-def test_the_misses_of_one_read_are_under_way_at_once() -> None:
+@pytest.mark.parametrize("has_poller", [False, True])
+def test_the_misses_of_one_read_are_under_way_at_once(has_poller: bool) -> None:
     async def main() -> None:
-        with closing(DiskReads(disk := Disk(threading.Barrier(12 // PLACES_FOR_THREAD, timeout=30).wait))) as reads, trio.fail_after(30):
+        if has_poller:
+            install_poller()
+        meetings: list[None] = []
+        barrier = threading.Barrier(12 // PLACES_FOR_THREAD, lambda: meetings.append(None), timeout=30)
+        with closing(DiskReads(disk := Disk(barrier.wait))) as reads, trio.fail_after(30):
             assert await reads.run(disk.read, range(12)) == 66
             assert reads.loads == 1
+            disk.check(Family.BLOCK, [bytes(number) for number in range(12)])  # a read that cannot begin again
+            assert len(meetings) == 2
 
     trio.run(main)
 

@@ -9,6 +9,7 @@ from dsdb.storage import mvcc
 from dsdb.storage.encoding.references import MARK, mark_of_row
 from dsdb.storage.engine.port import WriteBatch
 from dsdb.storage.errors import CorruptionError
+from dsdb.storage.versions import DELTA, INTENT_SUFFIX
 from dsdb.store.replica.replica import Replica
 from dsdb.store.state import merging
 from dsdb.store.state.block_merging import BlockMerging, to_merge
@@ -45,6 +46,9 @@ def apply_part(replica: Replica, batch: WriteBatch, entry: Entry, command: Comma
     if type(command) is not ResolveCommand:
         return False
     if machine.merging is None:
+        if (disk := replica.context.disk_reads).is_slow:
+            # The intents of a long transaction have left the memtables, and would be read one after the other.
+            disk.guard.check(DELTA, [key + INTENT_SUFFIX for item in command.items for key in item.keys])
         if not to_merge(machine.provisional, command.items) or machine.refusal(entry.term, command) is not None:
             return False
         context, ahead = replica.context, replica.context.merges_ahead

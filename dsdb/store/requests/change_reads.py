@@ -7,7 +7,8 @@ Invariants:
 - One reply has up to `scan_rows_max` versions and about `scan_read_bytes_max` bytes, and takes about twice `PIECE_S` at most.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from itertools import chain
 from typing import NamedTuple
 
@@ -20,6 +21,7 @@ from dsdb.large_imports import deferrable_imports
 from dsdb.scheduler import turn
 from dsdb.storage.columnar.rows import FoldedRows
 from dsdb.storage.columnar.scans.changed_versions import PAUSE, changed_versions
+from dsdb.storage.engine.cache_misses import CacheMiss, MissGuard, Place
 from dsdb.storage.engine.port import EngineSnapshot
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
@@ -28,6 +30,7 @@ from dsdb.store.evaluation import evaluate
 from dsdb.store.evaluation.evaluate import Blocked, IntentConflict
 from dsdb.store.replica.replica import Replica
 from dsdb.store.shared.context import StoreContext
+from dsdb.store.shared.disk_reads import ROUNDS_MAX
 from dsdb.store.transactions.conflicts import IntentClearer
 
 with deferrable_imports():
@@ -40,6 +43,8 @@ VERSIONS_AT_ONCE = 256
 """Versions between two pauses for other tasks."""
 BASES_AT_ONCE = 32
 """Keys whose earlier values are read at once.  Only then are their bytes counted."""
+
+_Entry = tuple[bytes, bytes]
 
 
 class _Versions(NamedTuple):
@@ -61,7 +66,7 @@ class ChangeReads:
     """One for each store."""
 
     def __init__(self, context: StoreContext, clearer: IntentClearer) -> None:
-        self._context = context
+        self._context, self._disk = context, context.disk_reads
         self._clearer = clearer
 
     async def serve(self, replica: Replica, request: ChangesRequest) -> ChangesReply:
@@ -110,8 +115,13 @@ class ChangeReads:
         # Earlier replies have the versions up to here.  A reply that ended among them would make the next one repeat some.
         sent = b"" if request.below is None else span.start + version_suffix(request.below)
         blocks, spans = self._context.blocks_of(snapshot), [span.clipped(each) for each in request.within or (span,)]
-        versions = chain.from_iterable(changed_versions(blocks, each, request.after, view) for each in spans)
-        for number, (engine_key, stored) in enumerate(versions):
+        read = partial(changed_versions, blocks, after=request.after, view=view)
+        versions = chain.from_iterable(_with_misses(self._disk.guard, read, each) if self._disk.is_slow else read(each) for each in spans)
+        for number, entry in enumerate(versions):
+            if isinstance(entry, list):
+                await self._disk.load(entry, set())
+                continue
+            engine_key, stored = entry
             key, is_version = engine_key[:-SUFFIX_BYTES], stored != PAUSE
             is_next = bool(found.keys) and (key != found.keys[-1] or engine_key == _end_of(key))
             if is_version and found.keys and (size >= bytes_max or len(found.keys) >= config.scan_rows_max or clock.now() > until):
@@ -120,7 +130,7 @@ class ChangeReads:
             if is_version:
                 version = decode_version(engine_key, stored)
                 if request.below is None or key != span.start or version.ts < request.below:
-                    size += found.add(key, version.ts, expand_row(snapshot, key, version.value))
+                    size += found.add(key, version.ts, await self._disk.call(partial(expand_row, snapshot, key, version.value)))
                 if request.only_first:
                     break
             elif clock.now() > until and place > sent and (is_next or not found.keys):
@@ -135,26 +145,48 @@ class ChangeReads:
         """Add the values at `after` of the keys that were read completely, up to the limit of bytes."""
         unfinished = None if place is None or place == _end_of(place[:-SUFFIX_BYTES]) else place[:-SUFFIX_BYTES]
         rows = FoldedRows(self._context.blocks_of(snapshot))
-        base_view = replace(view, ts=request.after)
+        read_bases = partial(rows.get_many, view=replace(view, ts=request.after))
         until = self._context.clock.now() + PIECE_S
         complete = _Versions([], [], [])
         size = begin = 0
         while begin < len(found.keys):
             keys, end = _next_keys(found.keys, begin)
-            bases = dict(zip(keys, rows.get_many(keys, base_view))) if request.after > MIN_TIMESTAMP else {}
+            bases = dict(zip(keys, await self._disk.run(read_bases, keys))) if request.after > MIN_TIMESTAMP else {}
             for number in range(begin, end):
                 key = found.keys[number]
                 size += complete.add(key, found.timestamps[number], found.values[number])
                 is_last = number + 1 == end or found.keys[number + 1] != key
                 base = bases.get(key) if is_last and key != unfinished else None
                 if base is not None:
-                    size += complete.add(key, request.after, expand_row(snapshot, key, base))
+                    size += complete.add(key, request.after, await self._disk.call(partial(expand_row, snapshot, key, base)))
             begin = end
             is_full = size >= self._context.config.scan_read_bytes_max or self._context.clock.now() > until
             if is_full and begin < len(found.keys):
                 return _reply(request.span, complete, _end_of(keys[-1]))
             await turn(is_urgent=True)
         return _reply(request.span, complete, place)
+
+
+def _with_misses(guard: MissGuard, read: Callable[[Span], Iterator[_Entry]], span: Span) -> Iterator[_Entry | list[Place]]:
+    """Yield the entries of `changed_versions`, and between them the places that the caller must load."""
+    entries, loaded, misses, last_version = read(span), set[Place](), 0, b""
+    while True:
+        try:
+            entry = guard.attempt(partial(next, entries, None), loaded) if misses < ROUNDS_MAX else next(entries, None)
+        except CacheMiss as miss:
+            loaded.update(miss.places)
+            yield miss.places
+            # The key that was reached may have more versions, so it is read again.
+            entries, misses = read(span), misses + 1
+            continue
+        if entry is None:
+            return
+        engine_key, stored = entry
+        if (key := engine_key[:-SUFFIX_BYTES]) > span.start:
+            span, misses = Span(min(key, span.end), span.end), 0
+        if engine_key > last_version:
+            last_version = last_version if stored == PAUSE else engine_key
+            yield entry
 
 
 def _end_of(key: bytes) -> bytes:

@@ -15,12 +15,14 @@ Invariants:
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
+from functools import partial
 
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import AttemptId, RangeId
 from dsdb.kv.lock_requests import LockMode
 from dsdb.kv.requests import ReadReply, ScanReply
+from dsdb.storage.engine.cache_misses import CacheMiss
 from dsdb.storage.errors import StorageError
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
@@ -113,7 +115,12 @@ class LocalReads:
         if max(keys) >= end:
             # The later ranges come first, so that no key is read unless this store serves them all.
             own, others = list(filter(end.__gt__, keys)), list(filter(end.__le__, keys))
-            if (rest := self.read(others, ts, attempt, sequence, wanted)) is None:
+            try:
+                rest = self.read(others, ts, attempt, sequence, wanted)
+            except CacheMiss as miss:
+                miss.add_those_of([partial(self.read, own, ts, attempt, sequence, wanted)])
+                raise
+            if rest is None:
                 return None
             found = dict(zip(others, rest))
         try:

@@ -1,6 +1,7 @@
 """Serves the requests that remove data outside of transactions: the rows of a dropped table, and old versions."""
 
 from contextlib import suppress
+from functools import partial
 from itertools import chain, islice
 
 from dsdb.kv.errors import KvError
@@ -25,6 +26,8 @@ GARBAGE_BYTES = 4 << 20
 """Approximate bytes of versions that one command of garbage collection examines."""
 GARBAGE_VALUES = 1_024
 """The same for the number of large values."""
+SLOW_DISK_PART = 8
+"""On a slow disk a command examines this part of the versions, because each replica reads those of the delta in its event loop."""
 COUNT_S = 2.0
 """Time limit for counting the bytes of a span.  After it, the request continues without the count."""
 
@@ -33,7 +36,7 @@ class Removals:
     """One for each store."""
 
     def __init__(self, context: StoreContext) -> None:
-        self._context = context
+        self._context, self._disk = context, context.disk_reads
 
     async def clear_span(self, replica: Replica, request: ClearSpanRequest) -> Reply:
         """Remove all data of a span.  Raises KvError."""
@@ -69,7 +72,7 @@ class Removals:
             descriptor = replica.descriptor
             if not descriptor.start_key <= start < descriptor.end_key:
                 break
-            end = self._garbage_end(start, descriptor.end_key)
+            end = await self._disk.call(partial(self._garbage_end, start, descriptor.end_key))
             span = Span(start, descriptor.end_key if end is None else end)
             reply = await self._collect_span(replica, span, request.threshold)
             assert isinstance(reply, CollectGarbageReply), reply
@@ -107,7 +110,10 @@ class Removals:
         term, orphans = replica.lease_term, dict[bytes, int]()
         with self._context.snapshot() as snapshot:
             blocks = self._context.blocks_of(snapshot)
-            for _ in find_orphans(blocks, replica.keys, span, max(threshold, replica.machine.state.threshold), orphans):
+            find = partial(find_orphans, blocks, replica.keys, span, max(threshold, replica.machine.state.threshold))
+            if self._disk.is_slow:
+                await self._disk.call(lambda: list(find({})))  # a rehearsal, which loads the pages
+            for _ in find(orphans):
                 await turn(is_urgent=True)
         if replica.lease_term != term:
             # Another leaseholder may have written the keys in between.
@@ -116,7 +122,8 @@ class Removals:
 
     def _garbage_end(self, start: bytes, end: bytes) -> bytes | None:
         """Return the end of the part from `start` that one command may examine, or None for the whole rest."""
-        rows_max = self._context.config.garbage_chunk_rows
+        part = SLOW_DISK_PART if self._disk.is_slow else 1
+        rows_max = -(-self._context.config.garbage_chunk_rows // part)
         # Versions in blocks count as well, because other replicas may have them in the delta.
         behind = measure.key_after_rows(self._context.blocks, Span(start, end), rows_max)
         names = chain.from_iterable(large_values.listed(self._context.engine, Span(start, behind or end)))
@@ -127,6 +134,6 @@ class Removals:
             rows += len(keys)
             size += sum(map(len, values))
             last = keys[-1][:-VERSION_SUFFIX_BYTES]
-            if (rows >= rows_max or size >= GARBAGE_BYTES) and last >= start:
+            if (rows >= rows_max or size >= GARBAGE_BYTES // part) and last >= start:
                 return key_after(last) if behind is None else min(key_after(last), behind)
         return behind

@@ -74,6 +74,8 @@ from dsdb.store.transactions.conflicts import IntentClearer
 
 READS_AT_ONCE = 64
 """Short spans refreshed without a pause: some milliseconds."""
+TRIED_ITEMS_MAX = 8
+"""Keys or spans of a read that is tried without a task while the disk is slow."""
 _READS = (ReadRequest, ScanRequest)
 _SERVED_AT_ONCE = (ReadRequest, LockedReadRequest, ScanRequest, UnlockRequest, KeepLocksRequest, RefreshRequest)
 READ_TS_AGE_MAX = from_milliseconds(100)
@@ -143,7 +145,9 @@ class RequestServer:
             return None
         if self._disk.is_slow and self._disk.guard.loaded is None:
             if isinstance(request, _READS):
-                return self._disk.if_cached(partial(self.try_start, request))
+                # One of many keys will miss, and the router tries several times.  Only this path gives fenced replies, though.
+                is_large = len(request.keys if isinstance(request, ReadRequest) else request.more) > TRIED_ITEMS_MAX
+                return None if is_large and not request.known_ts else self._disk.if_cached(partial(self.try_start, request))
             if not is_warm(self._context, lookups_of(request)):
                 return None
         replica = self.replica(request.range_id)

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import TypeVar
 
-from dsdb.env.read_threads import ReadThreads
+from dsdb.env.read_threads import THREADS_MAX, ReadThreads
 from dsdb.scheduler import turn
 from dsdb.storage.engine.cache_misses import CacheMiss, DiskTimes, MissGuard, Place
 from dsdb.storage.engine.port import Family
@@ -31,7 +31,7 @@ SLOW_READ_S = 0.0001
 EXCESS_S = 0.05
 """A disk is slow once its reads have together taken so much longer than that, and fast again once they have made up for it."""
 READ_EXCESS_S_MAX = 0.01
-"""What one read adds to that at most, because it may have waited for a processor."""
+"""What one read adds to that at most, because it may have waited for a processor.  For that reason one look adds only half."""
 UNUSED_S = 60.0
 """A disk that is not read for so long counts as fast, because the caches have everything."""
 HUNG_S = 2.0
@@ -54,6 +54,7 @@ class DiskReads:
         self.guard = guard
         self._threads = ReadThreads()
         self.close = self._threads.close
+        guard.load_together = partial(_load_together, self._threads)
         self.is_slow = False
         self.loads = 0
         """Waits for threads, for metrics."""
@@ -70,7 +71,7 @@ class DiskReads:
         """Decide whether the disk is slow."""
         before, self.times, self.watch_at = self.times, self.guard.disk_times(), now + WATCH_S
         if reads := self.times.reads - before.reads:
-            excess_s = min(self.times.seconds - before.seconds - reads * SLOW_READ_S, reads * READ_EXCESS_S_MAX)
+            excess_s = min(self.times.seconds - before.seconds - reads * SLOW_READ_S, reads * READ_EXCESS_S_MAX, EXCESS_S / 2)
             self._excess_s, self._read_at = min(max(self._excess_s + excess_s, 0.0), EXCESS_S), now
         elif now - self._read_at > UNUSED_S:
             self._excess_s = 0.0
@@ -89,6 +90,10 @@ class DiskReads:
             return self.guard.attempt(read)
         except CacheMiss:
             return None
+
+    async def call(self, read: Callable[[], T]) -> T:
+        """Return the result of a read, also on a fast disk."""
+        return (await self.gather([read]))[0] if self.is_slow else read()
 
     async def run(self, read: Callable[[Sequence[Item]], T], items: Sequence[Item]) -> T:
         """Return the result of a read of some keys or spans.
@@ -134,8 +139,16 @@ class DiskReads:
         distinct = [*dict.fromkeys(places)]
         loaded.update(distinct)
         self.loads += 1
-        size = max(-(-len(distinct) // THREADS_FOR_LOAD), PLACES_FOR_THREAD)
-        await self._threads.start([partial(self.guard.load, distinct[at : at + size]) for at in range(0, len(distinct), size)]).wait()
+        await self._threads.start(_loads(self.guard, distinct, THREADS_FOR_LOAD)).wait()
+
+
+def _loads(guard: MissGuard, places: list[Place], threads: int) -> list[Callable[[], None]]:
+    size = max(-(-len(places) // threads), PLACES_FOR_THREAD)
+    return [partial(guard.load, places[at : at + size]) for at in range(0, len(places), size)]
+
+
+def _load_together(threads: ReadThreads, guard: MissGuard, places: list[Place]) -> None:
+    threads.run_blocking(_loads(guard, places, THREADS_MAX))
 
 
 def _try_piece(read: Callable[[Sequence[Item]], object], piece: Sequence[Item]) -> None:

@@ -64,6 +64,26 @@ def test_after_one_load_a_read_needs_no_disk(engine: RocksEngine, name: str) -> 
         assert guard.disk_times().reads == after
 
 
+@pytest.mark.parametrize(("rows", "reverse"), [(120, False), (2_000, True)])
+def test_the_later_chunks_of_a_scan_are_loaded_too(engine: RocksEngine, rows: int, reverse: bool) -> None:
+    def read() -> list[bytes]:
+        return [key for keys, _ in engine.scan(DELTA, KEYS[500], KEYS[500 + rows], reverse=reverse, chunk_rows=10) for key in keys]
+
+    guard, loaded, found, loads = engine.guard, set[Place](), None, 0
+    began = guard.disk_times().reads
+    while found is None:
+        try:
+            found = guard.attempt(read, loaded)
+        except CacheMiss as miss:
+            loaded.update(miss.places)
+            loads -= guard.disk_times().reads
+            guard.load(miss.places)
+            loads += guard.disk_times().reads
+    assert found == sorted([key + SUFFIX for key in KEYS[500 : 500 + rows]], reverse=reverse)
+    assert len(loaded) <= 7
+    assert loads >= 0.9 * (guard.disk_times().reads - began)
+
+
 def test_a_search_for_a_gap_gives_up_instead_of_reading(engine: RocksEngine) -> None:
     assert engine.empty_until(DELTA, KEYS[500], END) == KEYS[500]
     engine.guard.load([(DELTA, ScanStart(KEYS[500], END, 1))])

@@ -1,5 +1,7 @@
 """A leaseholder returns every version that was committed within a span of time, once, wherever it is stored."""
 
+from collections import Counter
+
 import msgspec
 import pytest
 import trio
@@ -14,6 +16,8 @@ from dsdb.storage.keys import Span, point_span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.storage.versions import INTENT, SUFFIX_BYTES, Version, decode_version
 from dsdb.store.requests import change_reads
+from tests.sim.cold_reads import LOADED, ColdReads
+from tests.sim.rare_events import Hooks
 from tests.store.requests.test_folded_reads import CONFIG, FOLDED, PLAIN, RANGES, RESTED_S, ROWS, Twins, history, key, row, write_over
 from tests.store.store_cluster import Cluster, simulate
 
@@ -148,6 +152,25 @@ def test_a_busy_node_answers_in_small_pieces(monkeypatch: pytest.MonkeyPatch) ->
             assert found == expected(versions_of(twins, span), span, after, until, with_base=with_base)
 
     simulate(1, run, config=CONFIG)
+
+
+def test_a_slow_disk_repeats_and_loses_no_version() -> None:
+    hooks = Hooks(events := Counter[str]())
+
+    async def run(cluster: Cluster) -> None:
+        twins = await history(cluster)
+        span, after, until = twins.span(FOLDED, 0, ROWS), twins.moments[0], twins.now()
+        ColdReads(hooks, events, 1).load_s = (0.001,)
+        await trio.sleep(1)
+        reply = await twins.store.serve(ChangesRequest(RANGES[FOLDED], span, after, until, with_base=True))
+        assert isinstance(reply, ChangesReply)
+        assert [*zip(reply.keys, reply.timestamps, reply.values)] == expected(versions_of(twins, span), span, after, until, with_base=True)
+        assert events[LOADED] > 3
+
+    try:
+        simulate(1, run, config=CONFIG)
+    finally:
+        hooks.undo()
 
 
 def test_a_busy_node_repeats_no_version_of_a_key_whose_versions_fill_several_chunks(monkeypatch: pytest.MonkeyPatch) -> None:
