@@ -5,14 +5,18 @@
 The page cache would hide the disk, so a preloaded library delays each `pread` (`slow_disk.c`; it needs Linux and a C compiler).  The
 tables are those of `wide_schema`, by default ten times the node's memory options.  Each case runs without a delay and then with each one,
 while one more connection sends `SELECT 1`.  "In the loop" counts the reads of a process's first thread: all of PostgreSQL's.
+The exit code is 1 if a goal is missed.
 """
 
 import argparse
 import mmap
+import os
 import random
 import selectors
+import shutil
 import statistics
 import subprocess
+import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
@@ -27,12 +31,17 @@ from psycopg import pq
 
 from bench.machine import directory_bytes
 from bench.sides.postgres import PostgresSide
+from bench.table import keep
 from bench.wide_schema import TABLES, WideSchema, key, token
 from dsdb.cli.processes import LAUNCHER, NodeProcess
 
 CACHE_MIB, QUERY_MEMORY_MIB = 8, 64
 SHARED_BUFFERS_MIB = 2 * CACHE_MIB + 64
 """As much as the node's caches of columns, of rows and of RocksDB."""
+RATE_GOAL, PROBE_GOAL = 0.7, 2.0
+"""With 1 ms for a read, as multiples of the figures without a delay."""
+USUAL_OPTIONS = ("delays_ms", "orders", "documents", "unfolded", "clients", "seconds")
+"""Figures are kept only if these have their defaults."""
 PROBE_PAUSE_S = 0.005
 WARM_UP_S = 1.0
 UPDATED_ROWS = 200
@@ -42,6 +51,7 @@ UPDATED_ROWS = 200
 class Case(NamedTuple):
     """A statement, and its parameter for a random row of a table."""
 
+    title: str
     statement: str
     table: str
     parameter: Callable[[str, int], object] = key
@@ -49,17 +59,26 @@ class Case(NamedTuple):
 
 _COPIED = ", ".join({"id": "gen_random_uuid()", "token": "md5(random()::text)"}.get(name, name) for name in TABLES["orders"])
 CASES = {
-    "column": Case("SELECT views FROM orders WHERE id = $1", "orders"),
-    "read": Case("SELECT * FROM orders WHERE id = $1", "orders"),
-    "index": Case("SELECT * FROM orders WHERE token = $1", "orders", token),
-    "children": Case("SELECT * FROM orders WHERE customer_id = $1", "customers"),
-    "range": Case("SELECT * FROM orders WHERE id >= $1 ORDER BY id LIMIT 20", "orders"),
-    "document": Case("SELECT * FROM documents WHERE id = $1", "documents"),
-    "update": Case("UPDATE orders SET views = views + 1 WHERE id = $1", "orders"),
-    "insert": Case(f"INSERT INTO orders SELECT {_COPIED} FROM orders WHERE id = $1", "orders"),
-    "scan": Case("SELECT max(note), max(token), max(street), max(name), max(email) FROM orders WHERE id <> $1", "orders"),
+    "column": Case("a column by key", "SELECT views FROM orders WHERE id = $1", "orders"),
+    "read": Case("a row by key", "SELECT * FROM orders WHERE id = $1", "orders"),
+    "index": Case("a row by an index", "SELECT * FROM orders WHERE token = $1", "orders", token),
+    "children": Case("five children", "SELECT * FROM orders WHERE customer_id = $1", "customers"),
+    "range": Case("20 rows from a key", "SELECT * FROM orders WHERE id >= $1 ORDER BY id LIMIT 20", "orders"),
+    "backward": Case("20 rows up to a key", "SELECT * FROM orders WHERE id <= $1 ORDER BY id DESC LIMIT 20", "orders"),
+    "document": Case("a document", "SELECT * FROM documents WHERE id = $1", "documents"),
+    "update": Case("an update", "UPDATE orders SET views = views + 1 WHERE id = $1", "orders"),
+    "insert": Case("an insert", f"INSERT INTO orders SELECT {_COPIED} FROM orders WHERE id = $1", "orders"),
+    "scan": Case("a scan", "SELECT max(note), max(token), max(street), max(name), max(email) FROM orders WHERE id <> $1", "orders"),
 }
 """`scan` has one client."""
+
+
+class Result(NamedTuple):
+    """A case with a delay.  The ratios are to the same case without one."""
+
+    rate: float
+    rate_ratio: float
+    probe_ratio: float
 
 
 class Shim:
@@ -83,14 +102,17 @@ def dsdb_server(directory: Path, shim: Shim, data: WideSchema, options: argparse
         if not store.exists():
             stack.callback((loader := NodeProcess(store)).terminate)
             data.install(f"dsdb://{loader.start().address}")
+            url = f"postgresql://root@{loader.address}/defaultdb"
             if options.unfolded:
-                _unfold(f"postgresql://root@{loader.address}/defaultdb", data)
-            else:
-                time.sleep(options.rest_s)
+                _unfold(url, data)
+            _settle(url, options.rest_s, folds=not options.unfolded)
             loader.terminate()
-        _fill_page_cache(store)
+        # The cases that write must not change a kept store.
+        copy = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=directory)), "store")
+        shutil.copytree(store, copy, copy_function=lambda old, new: (os.link if old.endswith(".sst") else shutil.copy)(old, new))
+        _fill_page_cache(copy)
         memory = "--cache", str(CACHE_MIB), "--query-memory", str(QUERY_MEMORY_MIB)
-        stack.callback((node := NodeProcess(store, launcher=(*shim.launcher, *LAUNCHER), options=memory)).terminate)
+        stack.callback((node := NodeProcess(copy, launcher=(*shim.launcher, *LAUNCHER), options=memory)).terminate)
         print(f"dsdb: {directory_bytes(store) >> 20} MiB, {' '.join(memory)}")
         yield f"postgresql://root@{node.start().address}/defaultdb"
 
@@ -101,6 +123,17 @@ def _fill_page_cache(directory: Path) -> None:
         with path.open("rb") as file:
             while file.read(1 << 20):
                 pass
+
+
+def _settle(url: str, rest_s: float, *, folds: bool) -> None:
+    """Wait until no more ranges are split.  The blocks that were cut then get their row pages again."""
+    with psycopg.connect(url, autocommit=True) as connection:
+        before = 0
+        while (ranges := len(connection.execute("SHOW RANGES").fetchall())) > before:
+            before = ranges
+            time.sleep(rest_s)
+            if folds:
+                connection.execute("VACUUM")
 
 
 def _unfold(url: str, data: WideSchema) -> None:
@@ -167,9 +200,10 @@ def _parameter(case: Case, data: WideSchema) -> bytes:
     return str(case.parameter(case.table, random.randrange(data.sizes[case.table]))).encode()
 
 
-def measure(url: str, shim: Shim, data: WideSchema, options: argparse.Namespace) -> None:
+def measure(url: str, shim: Shim, data: WideSchema, options: argparse.Namespace) -> dict[str, Result]:
     """Print a line for each delay and case.  All runs without a delay come first, because a node remembers a slow disk for a while."""
     undelayed: dict[str, tuple[float, float]] = {}
+    results: dict[str, Result] = {}
     for delay_ms, name in product((0, *options.delays_ms), options.cases):
         with ExitStack() as stack:
             count = 1 if name == "scan" else options.clients
@@ -183,12 +217,24 @@ def measure(url: str, shim: Shim, data: WideSchema, options: argparse.Namespace)
             statements, rate, latencies = run(options.seconds)
             shim.numbers[0], mean_s = 0, statistics.mean(latencies)
         first_rate, first_s = undelayed.setdefault(name, (rate, mean_s))
+        results[name] = Result(rate, rate / first_rate, mean_s / first_s)
         print(
             f"  {name:9}{delay_ms:4g} ms {rate:8.1f}/s ({rate / first_rate:.2f})  "
             f"SELECT 1: {1000 * mean_s:6.2f} ms ({mean_s / first_s:.2f}), worst {1000 * max(latencies):4.0f}  "
             f"reads: {shim.numbers[1] / statements:6.2f}, in the loop {shim.numbers[2] / statements:.3f}",
             flush=True,
         )
+    return results
+
+
+def keep_figures(own: dict[str, Result], peer: dict[str, Result]) -> bool:
+    """Store the figure of each case with many clients.  Return whether all meet the goals."""
+    own = {name: result for name, result in own.items() if name != "scan"}
+    for name, (rate, rate_ratio, probe_ratio) in own.items():
+        compared = f"{rate_ratio:.2f}× the rate without the delay, `SELECT 1` takes {probe_ratio:.2f}× its time"
+        compared += f"; {rate / peer[name].rate:.2f}× PostgreSQL's rate" if peer else ""
+        keep(f"{CASES[name].title}, 1 ms for a disk read", f"{rate:,.0f}/s", compared)
+    return all(result.rate_ratio >= RATE_GOAL and result.probe_ratio <= PROBE_GOAL for result in own.values())
 
 
 def main() -> None:
@@ -199,19 +245,21 @@ def main() -> None:
     parser.add_argument("--orders", type=int, default=600_000)
     parser.add_argument("--documents", type=int, default=10_000)
     parser.add_argument("--unfolded", action="store_true", help="keep the orders in the delta")
-    parser.add_argument("--rest-s", type=float, default=30.0, help="time for folding after the load")
+    parser.add_argument("--rest-s", type=float, default=15.0, help="the load is over after so long without a split")
     parser.add_argument("--cases", nargs="+", choices=CASES, default=[name for name in CASES if name != "scan"])
     parser.add_argument("--sides", nargs="+", choices=servers, default=list(servers))
     parser.add_argument("--clients", type=int, default=16)
     parser.add_argument("--seconds", type=float, default=3.0)
     parser.add_argument("--directory", type=Path, help="keep the data here, for further runs with the same sizes")
-    options = parser.parse_args()
+    options, results = parser.parse_args(), {side: dict[str, Result]() for side in servers}
     with tempfile.TemporaryDirectory() as temporary:
         Path(temporary).chmod(0o755)
         shim, data = Shim(Path(temporary)), WideSchema(options.orders, options.documents)
         for side in options.sides:
             with servers[side]((options.directory or Path(temporary)).resolve(), shim, data, options) as url:
-                measure(url, shim, data, options)
+                results[side] = measure(url, shim, data, options)
+    if all(getattr(options, name) == parser.get_default(name) for name in USUAL_OPTIONS):
+        sys.exit(not keep_figures(results["dsdb"], results["postgres"]))
 
 
 if __name__ == "__main__":
