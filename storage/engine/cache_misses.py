@@ -2,7 +2,7 @@
 
     a read ─▶ the guard is on, and the engine's cache lacks its data ─┬─ within `attempt`: raise CacheMiss; the caller has threads `load`
                                                                       ├─ in another thread: `load`, which releases the GIL; then read
-                                                                      └─ elsewhere in the event loop: read, and wait
+                                                                      └─ elsewhere in the event loop: wait, for many blocks at once
 
 Invariants:
 - A load only fills the engine's own cache, and its values and errors are dropped.  So a wrong, late or failed load changes no result.
@@ -19,13 +19,17 @@ from dsdb.storage.engine.family import Family
 
 T = TypeVar("T")
 
+SERIAL_PLACES_MAX = 2
+"""So many places take no longer without threads."""
+
 
 class ScanStart(NamedTuple):
-    """The first entries of [start, end)."""
+    """The first entries of [start, end), or the last ones."""
 
     start: bytes
     end: bytes
     rows: int
+    reverse: bool = False
 
 
 Place: TypeAlias = tuple[Family, bytes | ScanStart]
@@ -62,6 +66,8 @@ class MissGuard:
         """Whether the engine calls `check`."""
         self.loaded: Container[Place] | None = None
         """What was loaded for the running attempt; None outside attempts."""
+        self.load_together: Callable[[MissGuard, list[Place]], None] = lambda *_: None
+        """Blocks the event loop while several threads load; set by their owner."""
         self._loop_thread = 0
 
     def switch(self, is_on: bool) -> None:
@@ -76,15 +82,18 @@ class MissGuard:
         finally:
             self.loaded = outer
 
-    def check(self, family: Family, targets: Iterable[bytes | ScanStart]) -> None:
+    def check(self, family: Family, targets: Sequence[bytes | ScanStart]) -> None:
         """Announce a read.  Raises CacheMiss."""
         is_loop = threading.get_ident() == self._loop_thread
-        if (loaded := self.loaded if is_loop else ()) is None:
+        if (loaded := self.loaded if is_loop else ()) is None and len(targets) <= SERIAL_PLACES_MAX:
             return
-        if missing := [(family, each) for each in targets if (family, each) not in loaded and not self.is_cached(family, each)]:
-            if is_loop:
+        if missing := [(family, each) for each in targets if (family, each) not in (loaded or ()) and not self.is_cached(family, each)]:
+            if not is_loop:
+                self.load(missing)
+            elif loaded is not None:
                 raise CacheMiss(missing)
-            self.load(missing)
+            elif len(missing) > SERIAL_PLACES_MAX:
+                self.load_together(self, missing)
 
     def is_cached(self, family: Family, target: bytes | ScanStart) -> bool:
         """Tell whether a read probably needs no disk."""

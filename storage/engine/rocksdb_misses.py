@@ -6,8 +6,9 @@ that does not exist visits the same blocks as a seek to it, if the Bloom filters
     a seek within a prefix     get a key with that prefix: the filters of DELTA hold only prefixes
     a seek across prefixes     also get a key that is shorter than a prefix: no filter applies to it
     the step after an entry    get the key just above it
+    the step before an entry   get a key that lies a few mean distances between entries below it, which is a guess
 
-A step backwards or over deleted entries has no such key, and may wait for the disk.
+A step over deleted entries has no such key, and may wait for the disk.
 """
 
 import re
@@ -24,6 +25,8 @@ from dsdb.storage.engine.rocksdb_reads import SKIPPED_MAX, bounded_by
 
 KEYS_AT_ONCE = 4
 """Keys of one get.  Their values are in memory together, and may be large."""
+GUESSED_STEPS = 3
+"""A scan backwards looks so far ahead.  Less would often stay within the block, and more would pass over one."""
 _UNKNOWN = ((True, None), (True, b""))
 """The answers of `key_may_exist` if the cache lacks a block of data, and of an index."""
 _TIMES = re.compile(r"rocksdb\.(sst\.read|file\.read\.(?:flush|compaction|db\.open))\.micros .* COUNT : (\d+) SUM : (\d+)")
@@ -34,6 +37,13 @@ def seek_keys(family: Family, start: bytes) -> tuple[bytes, ...]:
     """Return the keys whose gets visit the blocks of a seek across prefixes."""
     is_filtered = family is Family.DELTA and len(start) >= DELTA_PREFIX_BYTES
     return (start + b"\x00", start[: DELTA_PREFIX_BYTES - 1]) if is_filtered else (start,)
+
+
+def _guess_below(first: bytes, key: bytes, steps: int) -> bytes:
+    """Extrapolate the keys of a scan backwards, which has come from its first key to another in some steps."""
+    size = max(len(first), len(key))
+    high, low = int.from_bytes(first.ljust(size, b"\x00")), int.from_bytes(key.ljust(size, b"\x00"))
+    return max(low - (high - low) * GUESSED_STEPS // steps, 0).to_bytes(size)
 
 
 class RocksGuard(MissGuard):
@@ -75,17 +85,22 @@ class RocksGuard(MissGuard):
 
     def _walk(self, family: Family, scan: ScanStart) -> Iterator[bytes]:
         """Move an iterator over some entries.  Before each move, yield the keys that must be cached for it."""
-        yield from seek_keys(family, scan.start)
-        options, size_bytes = bounded_by(scan.end), 0
+        start, end, rows, reverse = scan
+        yield from seek_keys(family, end if reverse else start)
+        options, size_bytes, first = bounded_by(end), 0, b""
         options.set_max_skippable_internal_keys(SKIPPED_MAX)
         iterator = self._families[family].iter(options)
-        iterator.seek(scan.start)
-        for _ in range(scan.rows):
-            if not iterator.valid() or size_bytes >= SCAN_CHUNK_BYTES:
+        (iterator.seek_for_prev if reverse else iterator.seek)(end if reverse else start)
+        for steps in range(rows):
+            if not iterator.valid() or size_bytes >= SCAN_CHUNK_BYTES or (key := iterator.key()) < start:
                 return
-            size_bytes += len(iterator.value())
-            yield iterator.key() + b"\x00"
-            iterator.next()
+            size_bytes, first = size_bytes + len(iterator.value()), first or key
+            if reverse:
+                yield from seek_keys(family, max(_guess_below(first, key, steps), start)) if steps else ()
+                iterator.prev()
+            else:
+                yield key + b"\x00"
+                iterator.next()
 
     def disk_times(self) -> DiskTimes:
         """Return RocksDB's own measure, which covers iterators, and no wait for the GIL."""

@@ -17,8 +17,8 @@ import msgspec
 import rocksdict
 from rocksdict import Rdict, ReadOptions
 
-from dsdb.storage.engine.cache_misses import MissGuard, ScanStart
-from dsdb.storage.engine.port import Family, KeysAndValues
+from dsdb.storage.engine.cache_misses import CacheMiss, MissGuard, ScanStart
+from dsdb.storage.engine.port import SCAN_CHUNK_BYTES, SCAN_CHUNK_ROWS, Family, KeysAndValues
 from dsdb.storage.engine.rocksdb_errors import classify
 from dsdb.storage.engine.rocksdb_misses import seek_keys
 from dsdb.storage.engine.rocksdb_options import DELTA_PREFIX_BYTES
@@ -42,9 +42,7 @@ _DELTA, _INDEX, _BLOCK = Family.DELTA, Family.INDEX, Family.BLOCK
 T = TypeVar("T")
 
 GUARDED_ROWS = 128
-"""Entries of a scan that threads load, one block after the other.  For more, reading ahead is much faster, though it holds the GIL."""
-GUARDED_CHUNKS = 2
-"""Old versions make a scan with a limit read more than its first chunk."""
+"""Entries of a scan forwards that threads load, block after block.  For more, reading ahead is much faster, though it holds the GIL."""
 BYTES_MAX = 4 << 20
 """Beyond that all gaps are forgotten.  It is enough for the directory entries of some 2,000 blocks."""
 _GAP_BYTES = 200
@@ -244,19 +242,32 @@ class State(msgspec.Struct, eq=False):
 
     def scan(self, family: Family, start: bytes, end: bytes, reverse: bool, chunk_rows: int) -> Iterator[KeysAndValues]:
         """Read a span in chunks."""
-        if (is_slow := self._guard.is_on) and family in (_DELTA, _INDEX):
-            # Steps backwards cannot be foreseen, but a short span has the same blocks in both directions.
-            rows = min(GUARDED_CHUNKS * chunk_rows, GUARDED_ROWS)
-            self._guard.check(family, [ScanStart(start, end, rows), *(seek_keys(family, end) if reverse else ())])
+        is_slow = self._guard.is_on
+        announced = ScanStart(start, end, chunk_rows, reverse) if is_slow and family in (_DELTA, _INDEX) else None
+        if announced:
+            self._announce(family, announced)
         try:
             with self._write_lock:
                 live = None if self._frozen is not None else LiveScan(self._families[family], start, end, reverse, chunk_rows, is_slow)
-            if live is not None:
-                yield from live.chunks()
-            else:
-                yield from self._scan_frozen(family, start, end, reverse, chunk_rows)
+            chunks = self._scan_frozen(family, start, end, reverse, chunk_rows) if live is None else live.chunks()
+            yield from self._announcing(family, announced, chunks) if announced else chunks
+        except CacheMiss:
+            raise
         except Exception as error:  # rocksdict raises bare Exception
             raise classify(error) from None
+
+    def _announce(self, family: Family, scan: ScanStart) -> None:
+        self._guard.check(family, [scan if scan.reverse or scan.rows <= GUARDED_ROWS else scan._replace(rows=GUARDED_ROWS)])
+
+    def _announcing(self, family: Family, scan: ScanStart, chunks: Iterator[KeysAndValues]) -> Iterator[KeysAndValues]:
+        """Announce the further chunks of a scan before they are read: ever more at once, because after a miss it begins again."""
+        read, announced = 0, scan.rows
+        for keys, values in chunks:
+            read, last, is_large = read + len(keys), keys[-1], sum(map(len, values)) >= SCAN_CHUNK_BYTES
+            yield keys, values
+            if (read >= announced or is_large) and (scan.reverse or read < GUARDED_ROWS):
+                announced = read + (rows := min(2 * read, SCAN_CHUNK_ROWS))
+                self._announce(family, scan._replace(end=last, rows=rows) if scan.reverse else scan._replace(start=last, rows=rows + 1))
 
     def get(self, family: Family, key: bytes) -> bytes | None:
         """Read the value of a key."""

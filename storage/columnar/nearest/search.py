@@ -8,7 +8,7 @@ Invariants:
 - A step takes a few milliseconds, unless it reads a block's column from the disk.
 """
 
-from collections.abc import Generator, Iterator, Sequence
+from collections.abc import Generator, Iterable, Iterator, Sequence
 from itertools import pairwise
 from typing import NamedTuple, TypeAlias
 
@@ -17,14 +17,15 @@ import numpy.typing as npt
 import pyarrow as pa
 
 from dsdb.large_imports import deferrable_imports
-from dsdb.storage.columnar.blocks.block import Blocks
-from dsdb.storage.columnar.format.directory_entry import BlockEntry, Bounds
+from dsdb.storage.columnar.blocks.block import BLOCK, Blocks
+from dsdb.storage.columnar.format.directory_entry import KEYS_SLOT, BlockEntry, Bounds, chunk_key
 from dsdb.storage.columnar.nearest.distances import INFINITE, Distances, Positions, Query, Vectors, slices
 from dsdb.storage.columnar.nearest.request import Metric, Nearest
 from dsdb.storage.columnar.scans.engine_scan import span_regions
 from dsdb.storage.columnar.scans.merge import Columns, Step, block_identity, decode_overlays, forms_of, whole_block_columns
 from dsdb.storage.columnar.scans.regions import DELTA_CHUNK_ROWS, Region, Request
 from dsdb.storage.encoding.row_arrow import arrow_type, batch_of, field_name
+from dsdb.storage.engine.cache_misses import Place
 from dsdb.storage.versions import IntentsFoundError
 
 with deferrable_imports():
@@ -91,6 +92,9 @@ class Search:
         self.estimator = Estimator(self.query, nearest.margin) if can_estimate and nearest.margin is not None else None
         self.radius = np.inf
         self._best: Distances = np.zeros(0)
+        self.is_disk_slow = False
+        self.missed: list[Place] = []
+        """What the next step will read, while the disk is slow.  The caller loads it, because a search cannot begin again at a miss."""
 
     def steps(self, blocks: Blocks, request: Request, columns: Columns) -> Iterator[Step]:
         """Yield columns of those rows of a span that may be among the nearest, in any order.  Raises as `merge.scan_steps` does."""
@@ -152,9 +156,9 @@ class _SpanSearch:
         if count := len(region.over[0]):
             self._work += EXACT_ROWS_MAX if region.decoded else 4 * count
             arrays = [patch.values for patch in decode_overlays([region], self._columns, frozenset())[0]]
-            yield from self._compare_all(arrays, count, self._wanted(arrays, None))
+            yield from self._compare_all(arrays, count, (yield from self._wanted(arrays, None)))
         if entry is not None and region.block_row_count:
-            wanted = self._wanted(entry, _visible(region, entry))
+            wanted = yield from self._wanted(entry, _visible(region, entry))
             if self._search.estimator is None or (entry.rows if wanted is None else np.count_nonzero(wanted)) <= EXACT_ROWS_MAX:
                 yield from self._compare_all(entry, entry.rows, wanted)
             else:
@@ -163,9 +167,10 @@ class _SpanSearch:
                     yield from self._search_waiting()
         yield from self._spend(1)
 
-    def _wanted(self, source: _Source, visible: Mask | None) -> Mask | None:
+    def _wanted(self, source: _Source, visible: Mask | None) -> Generator[None, None, Mask | None]:
         """Return which of the visible rows may lie within the bounds; None: all rows."""
         for position, bounds in self._bounds:
+            yield from self._load(source, [position])
             within = _within(self._column(source, position), bounds)
             visible = within if visible is None else visible & within
         return visible
@@ -199,6 +204,7 @@ class _SpanSearch:
         for part in slices(len(numbers), len(query.vector)):
             some, found = numbers[part], []
             for source, rows in group.parts(some):
+                yield from self._load(source, [self._search.nearest.position])
                 found.append((self._vectors(source), rows))
                 if self._work >= STEP_ROWS:
                     yield from self._spend(0)
@@ -227,6 +233,7 @@ class _SpanSearch:
         found: Signatures | None = None if cache is None else cache.signatures(identity)
         if found is not None and found.is_complete:
             return found
+        yield from self._load(entry, [nearest.position])
         vectors = self._vectors(entry)
         yield from self._spend(0)
         if found is None and (cache is None or (found := cache.signatures(identity)) is None):
@@ -238,6 +245,18 @@ class _SpanSearch:
             found.extend(vectors)
             yield
         return found
+
+    def _load(self, source: _Source, positions: Iterable[int]) -> Iterator[None]:
+        """End the step if some columns need a slow disk."""
+        search, cache = self._search, self._blocks.cache
+        if not search.is_disk_slow or not isinstance(source, BlockEntry):
+            return
+        cached = [None] * len(self._forms) if cache is None else cache.block_columns(block_identity(source), self._forms)
+        if ids := {self._columns.target[position].column_id for position in positions if cached[position] is None}:
+            slots = [(run, zone.slot) for run in source.each_run for zone in run.zones if zone.column.column_id in ids]
+            slots += [(run, KEYS_SLOT) for run in source.runs]  # they give the order of the rows
+            search.missed = [(BLOCK, chunk_key(run.last_key, page)) for run, slot in slots for page in run.page_slots(slot)]
+            yield
 
     def _vectors(self, source: _Source) -> Vectors:
         return self._search.query.vectors(self._column(source, self._search.nearest.position))
@@ -258,6 +277,7 @@ class _SpanSearch:
         target = self._columns.target
         pieces: list[list[pa.Array]] = [[] for _ in target]
         for source, rows in [part for each in self._kept for part in each.group.parts(each.numbers[each.distances <= self._search.radius])]:
+            yield from _empty_steps(self._load(source, range(len(target))), begin)
             for position, own in enumerate(pieces):
                 array = self._column(source, position)
                 own += [array.take(rows)] if len(rows) > SLICED_ROWS_MAX else [array.slice(row, 1) for row in rows.tolist()]
