@@ -205,6 +205,8 @@ class Poller:
         self.run_gated = self._gate.run
         self.idle_due_at = 0.0
         """From this time on, the oldest of them continues even if the loop is busy; set by the scheduler."""
+        self._from_threads: deque[Callable[[], None]] = deque()
+        """Calls that wait for the event file, so that they do not overtake sockets."""
         self._event_file = -1
         """By which threads wake the loop.  Each write is an edge, so it is never read."""
         if sys.platform == "linux" and hasattr(os, "eventfd"):
@@ -216,7 +218,7 @@ class Poller:
         return self._call_from_thread if self._event_file >= 0 else trio.lowlevel.current_trio_token().run_sync_soon
 
     def _call_from_thread(self, call: Callable[[], None]) -> None:
-        self._soon.append(call)
+        self._from_threads.append(call)
         signal_event(self._event_file)
 
     def send_now(self) -> None:
@@ -279,6 +281,8 @@ class Poller:
                 if file not in watches:
                     if file != self._event_file:
                         others.append((file, flags))
+                    while self._from_threads:
+                        soon.append(self._from_threads.popleft())
                 elif self.answers_nodes_first and (watch := watches[file]).is_read_by_task():
                     postponed[watch] = postponed.get(watch, 0) | flags
                 else:

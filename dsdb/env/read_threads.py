@@ -5,6 +5,9 @@
 Unlike trio's threads, these need no task for a call, and calls that end together wake the loop once.  Each idle thread waits for a lock of
 its own, because a `SimpleQueue` wakes a second thread in vain for each job.
 
+A thread needs the GIL to begin a call.  A busy loop releases that too briefly, and each time pays for waking the thread.  So the loop
+collects a few jobs, and then pauses until threads have taken them.
+
 Invariants:
 - A thread begins only when all others are busy, so a store with a fast disk has none.
 - No call runs after `close`.
@@ -25,9 +28,18 @@ from dsdb.env.poller import current_poller
 
 THREADS_MAX = 64
 """Reads under way at once.  Disks gain little from longer queues."""
+JOBS_AT_ONCE = 4
+"""Jobs that may wait for the end of the loop's turn.  With more, all sessions would wait for the disk at the same time."""
+HANDOVER_S_MAX = 0.0005
+"""How long the loop waits for threads to take their jobs."""
 
 _Job: TypeAlias = tuple[Callable[[], None], "count[int]", Callable[[], None]]
 """A call, a countdown of the calls of its group, and what the last of them does."""
+
+
+def _jobs_of(calls: Sequence[Callable[[], None]], finish: Callable[[], None]) -> list[_Job]:
+    left = count(len(calls) - 1, -1)
+    return [(call, left, finish) for call in calls]
 
 
 class ReadThreads:
@@ -39,6 +51,8 @@ class ReadThreads:
         """The locks for which idle threads wait."""
         self._woken: set[threading.Lock] = set()
         """Those of the threads that are about to look for a job."""
+        self._handovers: deque[threading.Lock] = deque(maxlen=1)
+        """The lock for which the loop waits until the queue is empty.  Only one thread can pop it."""
         self._threads: list[threading.Thread] = []
         self._groups: dict[Pending[None], int] = {}
         """The unfinished groups, with the number of their calls."""
@@ -56,28 +70,45 @@ class ReadThreads:
         call_soon = trio.lowlevel.current_trio_token().run_sync_soon if poller is None else poller.thread_entry()
         self._groups[done] = len(calls)
         self.calls += len(calls)
-        if not self._submit(calls, partial(self._report, done, call_soon), self._jobs.append):
-            self.release_waiters()
+        self._jobs += _jobs_of(calls, partial(self._report, done, call_soon))
+        if poller is None or len(self._jobs) >= JOBS_AT_ONCE:
+            self._hand_over()
+        else:
+            poller.call_soon(self._hand_over)
         return done
 
     def run_blocking(self, calls: Sequence[Callable[[], None]]) -> None:
         """Run some calls before the queued ones, and block the event loop until they have ended."""
         ended = threading.Event()
-        if self._submit(calls, ended.set, self._jobs.appendleft):
+        self._jobs.extendleft(_jobs_of(calls, ended.set))
+        self._hand_over()
+        if self._threads:
             ended.wait()
 
-    def _submit(self, calls: Sequence[Callable[[], None]], finish: Callable[[], None], put: Callable[[_Job], None]) -> bool:
-        """Queue a group, and provide threads.  Return False if there are none."""
-        left = count(len(calls) - 1, -1)
-        for call in calls:
-            put((call, left, finish))
-            if len(self._jobs) > len(self._woken) and not self._wake_one() and len(self._threads) < THREADS_MAX and not self._is_closed:
-                with suppress(RuntimeError):  # the system allows no more threads
-                    (thread := threading.Thread(target=self._work, name="dsdb-read", daemon=True)).start()
-                    self._threads.append(thread)
+    def _hand_over(self) -> None:
+        """Provide threads for the queued jobs, and let them begin."""
+        for _ in range(wanted := len(self._jobs) - len(self._woken)):
+            if not self._wake_one() and not self._add_thread():
+                wanted = 0  # the queue will not be empty soon
+                break
         if not self._threads:
             self._jobs.clear()
-        return bool(self._threads)
+            self.release_waiters()
+        elif wanted > 0:
+            (handover := threading.Lock()).acquire()
+            self._handovers.append(handover)
+            if self._jobs:
+                handover.acquire(timeout=HANDOVER_S_MAX)
+
+    def _add_thread(self) -> bool:
+        if len(self._threads) == THREADS_MAX or self._is_closed:
+            return False
+        try:
+            (thread := threading.Thread(target=self._work, name="dsdb-read", daemon=True)).start()
+        except RuntimeError:  # the system allows no more threads
+            return False
+        self._threads.append(thread)
+        return True
 
     def _wake_one(self) -> bool:
         try:
@@ -100,6 +131,9 @@ class ReadThreads:
                 lock.acquire()
                 self._woken.remove(lock)
                 continue
+            if self._handovers and not self._jobs:
+                with suppress(IndexError):
+                    self._handovers.pop().release()
             call()
             if not next(left):
                 finish()

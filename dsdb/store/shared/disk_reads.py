@@ -26,7 +26,7 @@ Item = TypeVar("Item")
 
 WATCH_S = 0.25
 """Time between two looks at the engine's times."""
-SLOW_READ_S = 0.0001
+SLOW_READ_S = 0.0002
 """About what a thread and a second evaluation cost."""
 EXCESS_S = 0.05
 """A disk is slow once its reads have together taken so much longer than that, and fast again once they have made up for it."""
