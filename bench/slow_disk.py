@@ -43,7 +43,7 @@ RATE_GOAL, PROBE_GOAL = 0.7, 2.0
 USUAL_OPTIONS = ("delays_ms", "orders", "documents", "unfolded", "clients", "seconds")
 """Figures are kept only if these have their defaults."""
 PROBE_PAUSE_S = 0.005
-WARM_UP_S = 1.0
+WARM_UP_S, WARM_UPS_MAX = 1.0, 5
 UPDATED_ROWS = 200
 """Rows of a statement that is small enough to write to the delta."""
 
@@ -93,6 +93,11 @@ class Shim:
             self.numbers = memoryview(mmap.mmap(file.fileno(), 0)).cast("q")
         self.launcher = "env", f"LD_PRELOAD={library}", f"SLOW_DISK={shared}"
 
+    @property
+    def is_read_in_loop(self) -> bool:
+        """Whether the server reads as from a fast disk.  A node remembers a slow one for a while."""
+        return 4 * self.numbers[2] >= self.numbers[1]
+
 
 @contextmanager
 def dsdb_server(directory: Path, shim: Shim, data: WideSchema, options: argparse.Namespace) -> Iterator[str]:
@@ -132,8 +137,7 @@ def _settle(url: str, rest_s: float, *, folds: bool) -> None:
         while (ranges := len(connection.execute("SHOW RANGES").fetchall())) > before:
             before = ranges
             time.sleep(rest_s)
-            if folds:
-                connection.execute("VACUUM")
+            connection.execute("VACUUM" if folds else "ANALYZE")
 
 
 def _unfold(url: str, data: WideSchema) -> None:
@@ -201,10 +205,10 @@ def _parameter(case: Case, data: WideSchema) -> bytes:
 
 
 def measure(url: str, shim: Shim, data: WideSchema, options: argparse.Namespace) -> dict[str, Result]:
-    """Print a line for each delay and case.  All runs without a delay come first, because a node remembers a slow disk for a while."""
+    """Print a line for each case and delay.  Return the results of the last delay."""
     undelayed: dict[str, tuple[float, float]] = {}
-    results: dict[str, Result] = {}
-    for delay_ms, name in product((0, *options.delays_ms), options.cases):
+    results, spoiled = dict[str, Result](), set[str]()
+    for name, delay_ms in product(options.cases, (0, *options.delays_ms)):
         with ExitStack() as stack:
             count = 1 if name == "scan" else options.clients
             probe, *clients = [stack.enter_context(psycopg.connect(url, autocommit=True)).pgconn for _ in range(count + 1)]
@@ -212,7 +216,14 @@ def measure(url: str, shim: Shim, data: WideSchema, options: argparse.Namespace)
                 link.prepare(b"case", b"SELECT 1" if link is probe else CASES[name].statement.encode())
             run = partial(drive, probe, clients, partial(_parameter, CASES[name], data))
             shim.numbers[0] = round(1000 * delay_ms)
-            run(WARM_UP_S)
+            for _ in range(WARM_UPS_MAX):
+                shim.numbers[1] = shim.numbers[2] = 0
+                run(WARM_UP_S)
+                if delay_ms or shim.is_read_in_loop:
+                    break
+            else:
+                print("  The node still takes the disk for slow, or has background work, so the next ratios are too good.")
+                spoiled.add(name)
             shim.numbers[1] = shim.numbers[2] = 0
             statements, rate, latencies = run(options.seconds)
             shim.numbers[0], mean_s = 0, statistics.mean(latencies)
@@ -224,7 +235,7 @@ def measure(url: str, shim: Shim, data: WideSchema, options: argparse.Namespace)
             f"reads: {shim.numbers[1] / statements:6.2f}, in the loop {shim.numbers[2] / statements:.3f}",
             flush=True,
         )
-    return results
+    return {name: result for name, result in results.items() if name not in spoiled}
 
 
 def keep_figures(own: dict[str, Result], peer: dict[str, Result]) -> bool:
@@ -232,7 +243,7 @@ def keep_figures(own: dict[str, Result], peer: dict[str, Result]) -> bool:
     own = {name: result for name, result in own.items() if name != "scan"}
     for name, (rate, rate_ratio, probe_ratio) in own.items():
         compared = f"{rate_ratio:.2f}× the rate without the delay, `SELECT 1` takes {probe_ratio:.2f}× its time"
-        compared += f"; {rate / peer[name].rate:.2f}× PostgreSQL's rate" if peer else ""
+        compared += f"; {rate / peer[name].rate:.2f}× PostgreSQL's rate" if name in peer else ""
         keep(f"{CASES[name].title}, 1 ms for a disk read", f"{rate:,.0f}/s", compared)
     return all(result.rate_ratio >= RATE_GOAL and result.probe_ratio <= PROBE_GOAL for result in own.values())
 
