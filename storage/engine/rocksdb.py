@@ -529,6 +529,7 @@ class RocksEngine:
         self._handles.clear()
         self._current = State(self._families, self._write_lock, self.guard)
         database, self._database = self._database, None
+        self._write_back.close()
         self._synced.close()
         try:
             database.close()

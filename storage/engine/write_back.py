@@ -6,11 +6,13 @@ of megabytes, and on all replicas at once, since they flush after the same write
 Invariants:
 - This is only a hint.  Durability and the errors of writes remain RocksDB's.
 - One step hands at most STEP_BYTES_MAX of each file to the disk, and does not wait until they are written.
+- No sync of the log waits for a step, which has to take the GIL again for each name in the directory.
 """
 
 import ctypes
 import os
 import sys
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 
@@ -32,9 +34,17 @@ class WriteBack:
         self._directory = directory
         self._offsets: dict[str, int] = {}
         """Of the newest table files: the bytes that were handed to the disk."""
+        self._thread = ThreadPoolExecutor(1, "dsdb-write-back")
+        self._running: Future[None] | None = None
+        self.close = self._thread.shutdown
 
     def step(self) -> None:
-        """Begin to write what RocksDB has appended since the last step."""
+        """Have the thread begin to write what RocksDB has appended since the last step, unless that step still runs."""
+        if self._running is None or self._running.done():
+            with suppress(RuntimeError):  # the interpreter exits, or has no thread left
+                self._running = self._thread.submit(self._write_newest)
+
+    def _write_newest(self) -> None:
         with suppress(OSError):  # a file was deleted meanwhile, or the process has too many open ones
             names = [(len(name), name) for name in os.listdir(self._directory) if name.endswith(".sst")]
             self._offsets = {name: self._write(name, self._offsets.get(name, 0)) for _, name in sorted(names)[-NEWEST_FILES:]}
