@@ -31,6 +31,8 @@ FIRST_WORK_S, WORK_S = 2.0, 30.0
 """Processor time of the node before the first pass, and at least between later ones."""
 SHARE_MAX = 0.01
 """Of the node's processor time, for later passes.  A new huge page takes about two milliseconds."""
+REST_TIMES = 9
+"""The rest after a block, in multiples of its time.  Other threads cannot map memory while the kernel works on it."""
 _MADV_COLLAPSE = 25
 """Since Linux 6.1."""
 
@@ -41,10 +43,8 @@ async def collapse_while_busy() -> None:
     while is_offered:
         while time.process_time() < due_s:
             await sleep_to_beat(LOOK_S)
-        began_s = time.process_time()
-        await trio.to_thread.run_sync(collapse_heap, abandon_on_cancel=True)
-        ended_s = time.process_time()
-        due_s = ended_s + max(WORK_S, (ended_s - began_s) / SHARE_MAX)
+        used_s = await trio.to_thread.run_sync(collapse_heap, abandon_on_cancel=True)
+        due_s = time.process_time() + max(WORK_S, used_s / SHARE_MAX)
 
 
 def has_huge_pages() -> bool:
@@ -55,11 +55,15 @@ def has_huge_pages() -> bool:
         return False
 
 
-def collapse_heap() -> None:
-    """Turn the dense blocks of the heap into huge pages.  Blocks."""
+def collapse_heap() -> float:
+    """Turn the dense blocks of the heap into huge pages.  Blocks, and returns its processor time."""
+    began_s = time.thread_time()
     # No call changes any content, so it does no harm if another thread has unmapped a block.  A block that the kernel refuses stays.
     for address in filter(_is_dense, _blocks()):
+        before_s = time.thread_time()
         _libc().madvise(ctypes.c_void_p(address), ctypes.c_size_t(HUGE_PAGE_BYTES), _MADV_COLLAPSE)
+        time.sleep(REST_TIMES * (time.thread_time() - before_s))
+    return time.thread_time() - began_s
 
 
 def _is_dense(address: int) -> bool:
