@@ -10,6 +10,7 @@ a slice for each of them.
 An idle loop does not prove that statements leave time.  They may be at another node, which has to apply what long work writes here, or
 which shares the processors.  So while statements fill any node, long work also rests (`dsdb.env.traffic` tells that).  The rest follows
 from all the time since the last turn, so it also limits what the work causes in threads and at other nodes.
+While clients have a backlog, their node counts as full here.
 
 Invariants:
 - Long work begins a slice only if nothing else is ready, or if it would else get less than SHARE_MIN of the loop's time.
@@ -194,13 +195,17 @@ class Scheduler:
                 # Another task of the same work may be resting already.
                 if (step_s := began - max(work.resumed_at, work.rests_until)) > 0:
                     work.rests_until = began + min(step_s, STEP_MAX_S) * (1 / self.share - 1)
-                with trio.move_on_at(work.rests_until):
-                    await self._rests_end.wait()
+                await self.rest_until(work.rests_until)
             await self._loop.wait_idle()
         finally:
             now = self.now()
             self.waited_s += now - max(began, work.resumed_at)
         return now
+
+    async def rest_until(self, deadline: float) -> None:
+        """Wait until a time of trio's clock, or until long work gets its whole share back."""
+        with trio.move_on_at(deadline):
+            await self._rests_end.wait()
 
     def _charge(self, began: float) -> None:
         """Account for a slice of long work that has just ended."""

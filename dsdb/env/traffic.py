@@ -14,7 +14,7 @@ import trio
 
 from dsdb.env.beats import BEAT_S, sleep
 from dsdb.env.clock import Clock
-from dsdb.scheduler import SLICE_S, Scheduler, turn
+from dsdb.scheduler import SLICE_S, STEP_MAX_S, Scheduler, turn
 
 VALID_S = 3 * BEAT_S
 """A report counts for so long, unless its node sends another one."""
@@ -35,6 +35,10 @@ class ForegroundReport(msgspec.Struct, frozen=True, array_like=True):
     """Further beats to which the report applies, unless its node sends another one."""
     is_alone: bool = False
     """They are steady, but all come from one session."""
+    has_long: bool = False
+    """A long statement ran."""
+    is_behind: bool = False
+    """The clients have a backlog now (`dsdb.session.backlog`)."""
 
 
 class Traffic:
@@ -48,6 +52,12 @@ class Traffic:
         """Some gateway has steady traffic.  Its writes queue behind large Raft commands, so these should be small."""
         self.has_company = False
         """Besides, several sessions run statements.  The only session of a cluster gains nothing if its own long work yields."""
+        self.gates_writers = False
+        """The threads of large changes pause for the loop.  Not on a full cluster, where commits would wait for them."""
+        self.has_long = False
+        """A long statement runs at some gateway."""
+        self.heeds_backlogs = False
+        """A long statement runs, and long work would rest for clients that are behind."""
         self._is_idle = True
         self.active_at = clock.now()
         """When some gateway was last known to run statements."""
@@ -66,11 +76,6 @@ class Traffic:
         """Return the time in which long work has yielded to statements."""
         return self._limited_s + (self.scheduler.waited_s if self.scheduler else 0.0)
 
-    @property
-    def gates_writers(self) -> bool:
-        """Return whether the threads of large changes pause for the loop.  Not on a full cluster, where commits would wait for them."""
-        return self.has_company and self.share == 1
-
     def hear(self, node_id: int, report: ForegroundReport) -> None:
         """Take the report of this node or of another one."""
         self._reports[node_id] = self.now() + VALID_S + report.stands_for * BEAT_S, report
@@ -85,12 +90,21 @@ class Traffic:
         if not self._is_idle:
             self.active_at = now
         self.is_steady = any(report.samples for report in reports)
+        self.has_long = any(report.has_long for report in reports)
         gateways = sum(report.is_active for report in reports)
         self.has_company = any(report.samples and (gateways > 1 or not report.is_alone) for report in reports)
         if self.scheduler is not None:
             is_full = self.has_company and any(report.slow for report in reports)
             is_awaited = any(report.awaited for report in reports)
-            self.scheduler.adapt(is_steady=self.is_steady, is_full=is_full, is_awaited=is_awaited)
+            self.gates_writers = self.has_company and (is_awaited or not is_full)
+            self.heeds_backlogs = self.has_long and self.has_company and not (is_full or is_awaited)
+            is_behind = self.heeds_backlogs and any(report.is_behind for report in reports)
+            self.scheduler.adapt(is_steady=self.is_steady, is_full=is_full or is_behind, is_awaited=is_awaited)
+
+    async def wait_caught_up(self) -> None:
+        """Wait while clients are behind, but only briefly."""
+        if self.heeds_backlogs and self.scheduler is not None and self.share < 1:
+            await self.scheduler.rest_until(trio.current_time() + STEP_MAX_S)
 
     async def rest(self, began: float, rest_max_s: float) -> None:
         """Rest for as long as a step has taken, so that the statements of other sessions catch up.  It never waits for an idle loop."""

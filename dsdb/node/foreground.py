@@ -1,4 +1,4 @@
-"""Tells all nodes whether a gateway runs statements, whether they fill it, and whether any waits for a lock (`dsdb.env.traffic`).
+"""Tells all nodes whether a gateway runs statements, and whether they fill it, fall behind, or wait for a lock (`dsdb.env.traffic`).
 
 Statements fill a node if they keep its loop busy.  But the Raft commands of long work do that too, so the statements must also be many,
 or queue up.  The length of their queue does not depend on the speed of the machine or of the statements.
@@ -68,6 +68,7 @@ class Foreground:
         """The time of the last beat and the loop's short work until then, if that beat had steady traffic."""
         self._steady_beats = 0
         """What is left of DELAYED_BEATS; 0 without steady traffic."""
+        self._last = ForegroundReport()
         self._standing: tuple[bool, ...] = ()
         """Which fields of the last report that was sent were set, …"""
         self._beats_left = 0
@@ -75,15 +76,23 @@ class Foreground:
 
     async def run(self) -> NoReturn:
         """Report until cancelled."""
-        last = nothing = ForegroundReport()
-        self._traffic.scheduler = CURRENT.scheduler
+        nothing, running = ForegroundReport(), self._sessions.running
+        self._traffic.scheduler, running.on_sweep = CURRENT.scheduler, self._note_backlog
         while True:
             await sleep_to_beat(BEAT_S)
             report = self._report()
-            if report != nothing or last != nothing:
+            if self._traffic.scheduler is not None:
+                report = replace(report, has_long=running.has_long, is_behind=self._last.is_behind and bool(running.sessions))
+                running.has_long = False
+            if report != nothing or self._last != nothing:
                 self._send(report)
-            last = report
             self._traffic.review()
+
+    def _note_backlog(self, is_behind: bool) -> None:
+        """Report a change immediately, because a backlog would grow too long until the next beat."""
+        is_behind = is_behind and self._last.samples > 0 and self._traffic.heeds_backlogs
+        if is_behind != self._last.is_behind:
+            self._send(replace(self._last, is_behind=is_behind))
 
     def _report(self) -> ForegroundReport:
         running, scheduler, before = self._sessions.running, self._traffic.scheduler, self._measured
@@ -120,6 +129,7 @@ class Foreground:
         return (b"",) if self._leases.fence_waits or before & self._waiters else ()
 
     def _send(self, report: ForegroundReport) -> None:
+        self._last = report
         self._traffic.hear(self._node_id, report)
         state = tuple(map(bool, astuple(report)))
         is_known = self._beats_left > 0 and state == self._standing

@@ -165,11 +165,7 @@ class SessionServer:
             await beats.sleep_until(due)
             now = trio.current_time()
             self.slots.note_lag(now - due)
-            self.running.sweeps += 1
-            for session in list(self.running.sessions):
-                session.sweep(now)
-                if not session.is_swept:
-                    del self.running.sessions[session]
+            self.running.sweep(now)
             self.running.lateness.since = NEVER
             if len(self.running.outcomes.recent) >= FOLDED_MIN:
                 self.running.outcomes.fold()

@@ -21,6 +21,7 @@ import trio
 
 from dsdb.protocol.errors import ProtocolError
 from dsdb.scheduler import FREE_SLICES, Work, begin_work
+from dsdb.session.backlog import Backlog
 from dsdb.session.limits import SessionLimits
 from dsdb.session.slow_statements import SLOW_S, STATEMENT_CHARS_MAX, SlowStatements
 from dsdb.session.spans import Spans
@@ -86,6 +87,10 @@ class RunningStatements:
         """Statements since the start.  Each run of an executemany counts as begun."""
         self.sweeps = self.short_swept = 0
         """Sweeps since the start, and the sum of the short statements that each has found running."""
+        self.has_long = False
+        """A sweep has found a long statement.  Its reader resets it."""
+        self.on_sweep: Callable[[bool], None] = lambda _: None
+        """Learns whether at least half of the active clients are behind."""
         self.sweep_asleep: trio.Event | None = None
         """Wakes the sweep; None while that is awake."""
         self.slow_statements = SlowStatements()
@@ -95,6 +100,17 @@ class RunningStatements:
         """None unless the operator has asked for them."""
         self.lateness = Lateness()
         """The sweep sets it."""
+
+    def sweep(self, now: float) -> None:
+        """Check each session that is active, and forget the others."""
+        self.sweeps += 1
+        behind: list[bool] = []
+        for session in list(self.sessions):
+            if (is_behind := session.sweep(now)) is not None:
+                behind.append(is_behind)
+            if not session.is_swept:
+                del self.sessions[session]
+        self.on_sweep(2 * sum(behind) >= len(behind) > 0)
 
     def wake_sweep(self) -> None:
         """Wake the sweep, if it sleeps."""
@@ -149,6 +165,7 @@ class Session:
         self._idle_since = self._opened
         # The times since `_counted_at`, which pg_stat_database has not counted yet.  A running statement or pause counts at its end.
         self._counted_at, self._active_s, self._idle_in_transaction_s = self._opened, 0.0, 0.0
+        self._backlog = Backlog(self._opened)
         self.database_id: int | None = None
         """None if the node did not know the catalogue at the log-in."""
         self.is_abandoned = False
@@ -201,12 +218,19 @@ class Session:
         """Record that the client can receive notifications."""
         self.state.listener.disconnect = self.end_with
 
-    def sweep(self, now: float) -> None:
-        """Stop the running statement after its timeout.  If it has run for a while, start to read the connection."""
+    def sweep(self, now: float) -> bool | None:
+        """Stop the running statement after its timeout.  If it has run for a while, start to read the connection.
+
+        Returns whether the client is behind; None if its statement is long.
+        """
+        is_behind: bool | None = self._backlog.check(now, self._active_s + (now - self._began if self.running_id else 0.0))
         if self.running_id and (now > self._timeline.lateness.since or len(self._timeline.marks) >= MARKS_MAX):
             self._timeline.fold(now)
         if self.running_id and self._work.slices < FREE_SLICES and now - self._began < SHORT_S:
             self._running_statements.short_swept += 1
+        elif self.running_id:
+            is_behind = None
+            self._running_statements.has_long |= self.sender is None
         if not self.running_id:
             self.is_swept = now - self._idle_since < self.limits.sweep_seconds
         elif now >= self._transaction_deadline:
@@ -216,6 +240,7 @@ class Session:
             self.interrupt(QueryCanceledError("canceling statement due to statement timeout"))
         elif now - self._began >= self.limits.watch_seconds:
             self.watch()
+        return is_behind
 
     @property
     def idle_deadline(self) -> float:
@@ -256,6 +281,7 @@ class Session:
         counts, now = self.counters.of_database(self.database_id), self._now()
         counts.session_s += now - self._counted_at
         counts.active_s += self._active_s
+        self._backlog.active_s -= self._active_s
         counts.idle_in_transaction_s += self._idle_in_transaction_s
         self._counted_at, self._active_s, self._idle_in_transaction_s = now, 0.0, 0.0
         if has_ended and isinstance(self.ending, AdminShutdownError | ShutdownError):

@@ -196,6 +196,7 @@ class BlockWriter:
             if self._traffic.is_steady and earlier is not None and not earlier.is_set():
                 with trio.move_on_after(SEQUENCE_WAIT_S):
                     await earlier.wait()
+            await self._traffic.wait_caught_up()
             began = self._traffic.now()
             await send()
             await self._traffic.rest(began, REST_MAX_S)

@@ -7,6 +7,7 @@ from dsdb.env.processor import ProcessorTimes
 from dsdb.env.traffic import VALID_S, ForegroundReport
 from dsdb.node import foreground
 from dsdb.scheduler import SHARE_MIN, Scheduler
+from dsdb.session.backlog import CREDIT_S_MAX, Backlog
 from tests.node.hosts import Hosts, simulate
 from tests.sim.advisory_sessions import open_session
 from tests.sql.locks.test_advisory_locks import Background, two_nodes
@@ -116,6 +117,39 @@ def test_traffic_that_a_job_delays_stays_steady(has_job: bool) -> None:
             assert not traffic.is_steady
 
     simulate(body)
+
+
+@pytest.mark.parametrize("has_job", [True, False])
+def test_a_job_at_another_node_rests_while_a_client_is_behind_but_not_for_ever(has_job: bool) -> None:
+    async def body(hosts: Hosts) -> None:
+        one, two = await two_nodes(hosts)
+        for host in (one, two):
+            host.parts.tasks.traffic.scheduler = Scheduler(None, trio.current_time)
+        client, job, traffic = await open_session(one.node), await open_session(two.node), two.parts.tasks.traffic
+
+        async def rests_after(seconds: float, pause_s: float, statement_s: float) -> bool:
+            await send(client, seconds, pause_s, f"SELECT pg_sleep({statement_s})")
+            return traffic.share < 1
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(send, job, 7, 0.1, f"SELECT pg_sleep({7 * has_job})")
+            assert not await rests_after(1.5, 0.015, 0.002)
+            assert await rests_after(0.07, 0, 0.04) == has_job
+            began = trio.current_time()
+            await traffic.wait_caught_up()
+            assert (0 < trio.current_time() - began < 0.06) == has_job
+            assert not await rests_after(0.5, 0.015, 0.002)
+            assert await rests_after(1, 0, 0.04) == has_job
+            assert traffic.gates_writers
+            assert not await rests_after(CREDIT_S_MAX - 0.9, 0, 0.04)
+
+    simulate(body)
+
+
+def test_a_slow_statement_after_a_long_pause_is_no_backlog() -> None:
+    backlog = Backlog(0.0)
+    assert not backlog.check(5.0, 0.01)
+    assert not backlog.check(5.02, 0.03)
 
 
 def test_a_limit_holds_only_beside_statements_and_a_silent_node_limits_nothing() -> None:

@@ -37,6 +37,7 @@ log = logging.getLogger("dsdb.store")
 
 LOOK_S = 5.0
 """Time between two looks."""
+PUT_OFF_LOOKS_MAX = 12
 LOG_AGE_S = 20.0
 """Least time for which applied entries stay in a log that is not long."""
 IDLE_BYTES_MIN, BUSY_BYTES_MIN = 4 << 20, 64 << 20
@@ -63,6 +64,8 @@ class DiskReclaim:
         """Freed bytes at the last look."""
         self._left_bytes = 0
         """Freed bytes that the last round did not find worth a compaction."""
+        self._put_off_looks = 0
+        """Looks since a round became due."""
         self._unflushed_bytes = 0
         """Size of the memtables at the last look."""
         self._applied: dict[RangeId, int] = {}
@@ -117,10 +120,17 @@ class DiskReclaim:
         # A busy or full disk refuses writes for some time.  The next look tries again.
         with suppress(WriteStallError, DiskFullError):
             self._save()
-        if (has_ebbed and size_bytes - self._left_bytes >= least) or self._needs_room():
+        is_due = has_ebbed and size_bytes - self._left_bytes >= least
+        if (is_due and not self._put_off()) or self._needs_room():
+            self._put_off_looks = 0
             with suppress(WriteStallError, DiskFullError):
                 await self._reclaim()
                 self._save()
+
+    def _put_off(self) -> bool:
+        """Return whether to wait for the end of a long statement.  Compactions cannot pause when the short ones beside it fall behind."""
+        self._put_off_looks += 1
+        return self._context.traffic.has_long and self._context.traffic.has_company and self._put_off_looks <= PUT_OFF_LOOKS_MAX
 
     async def _flush_at_rest(self) -> None:
         before, self._unflushed_bytes = self._unflushed_bytes, self._memtable_bytes()

@@ -107,6 +107,7 @@ class MergesAhead:
             while True:
                 merge = await self._receive.receive()
                 try:
+                    await self._traffic.wait_caught_up()
                     await in_turn(worker.run, merge.merging.compute, holds_gil=self._traffic.gates_writers)
                     merge.is_computed = True
                 except StorageError:

@@ -8,6 +8,7 @@ import pytest
 import trio
 
 from dsdb.env import Address
+from dsdb.env.traffic import ForegroundReport
 from dsdb.jobs import cleanup, garbage_collection
 from dsdb.node.node import Node
 from dsdb.node.node_config import NodeConfig
@@ -16,8 +17,9 @@ from dsdb.storage.engine.port import Family, Freed, TableFile
 from dsdb.storage.engine.rocksdb import RocksEngine
 from dsdb.store.maintenance import disk_reclaim
 from tests.jobs.test_cleanup import holds_of
-from tests.node.hosts import until
+from tests.node.hosts import Hosts, simulate, until
 from tests.sim.node_clients import execute
+from tests.sql.locks.test_advisory_locks import two_nodes
 
 BLOCK = Family.BLOCK
 FILES = [TableFile(bytes([at]), bytes([at, 255]), 800) for at in range(10)]
@@ -54,6 +56,23 @@ def test_the_engine_lists_the_files_of_each_family(tmp_path: Path) -> None:
     assert (first, last, engine.table_files(Family.DELTA)) == (b"a", b"a", [])
     assert 100_000 < size_bytes < engine.disk_bytes()
     engine.close()
+
+
+def test_compactions_wait_for_a_long_statement_beside_short_ones_but_not_for_ever(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body(hosts: Hosts) -> None:
+        parts, rounds = (await two_nodes(hosts))[0].parts, []
+
+        async def reclaim() -> None:
+            rounds.append(look)
+
+        monkeypatch.setattr(parts.store._reclaim, "_reclaim", reclaim)
+        parts.store._context.freed_spans.add([freed(0, disk_reclaim.BUSY_BYTES_MIN)])
+        for look in range(16):
+            parts.tasks.traffic.hear(9, ForegroundReport(True, 25, has_long=look < 15))
+            await parts.store._reclaim._look()
+        assert rounds == [disk_reclaim.PUT_OFF_LOOKS_MAX + 1, 15]
+
+    simulate(body)
 
 
 def test_a_resting_store_frees_its_memtables(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
