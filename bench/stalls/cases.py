@@ -162,7 +162,8 @@ CASES = {
     "binary": Disturbance("", _fetch_binary),
     "cursor": _statements("BEGIN", "DECLARE c SCROLL CURSOR FOR SELECT * FROM loaded", "FETCH 20000 c", "MOVE LAST c", "COMMIT"),
     "window": _statements("SELECT sum(r) FROM (SELECT rank() OVER (PARTITION BY amount ORDER BY v) FROM loaded) ranks(r)"),
-    "json": _statements("SELECT length(jsonb_agg(to_jsonb(l))::TEXT) FROM loaded l WHERE id < {rows} / 20"),
+    # The alias gives each size its own fingerprint.  Otherwise only the second would bind a shared plan, which would look like growth.
+    "json": _statements("SELECT length(jsonb_agg(to_jsonb(l))::TEXT) AS of_{rows} FROM loaded l WHERE id < {rows} / 20"),
     "row-executor": _statements("SET executor = 'rows'", "SELECT v, count(*) FROM loaded WHERE id < {rows} / 5 GROUP BY 1 ORDER BY 2, 1"),
     "routine": _statements(ROUTINE.replace("{rows}", "{rows} / 10")),
     "lock-rows": _statements("BEGIN", "SELECT id FROM loaded WHERE id < {rows} / 10 FOR UPDATE", "COMMIT"),
