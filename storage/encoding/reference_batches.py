@@ -23,7 +23,7 @@ from dsdb.storage.encoding.references import (
     may_detach,
     placed,
     reference_to,
-    value_bytes_min,
+    value_limits,
     with_references,
     without_payloads,
 )
@@ -53,10 +53,14 @@ def detach_columns(
     tails = {at: lists_to_bytes(arrays[at]) if columns[at].kind is Kind.ARRAY else arrays[at] for at in shape.variable}
     lengths = {at: pc.binary_length(tail).fill_null(0).to_numpy() for at, tail in tails.items()}
     sizes = sum(lengths.values(), np.full(len(keys), shape.head_bytes, np.int64))
+    large, medium, rest_max = value_limits(bytes_min)
+    least = np.full(len(keys), large)
+    if int(sizes.max(initial=0)) > rest_max:
+        least[sizes - sum([each * (each >= large) for each in lengths.values()]) > rest_max] = medium
     for row, own in items.items():
         sizes[row] += sum([item.size for item in own])
     for at in shape.variable if (sizes > bytes_min).any() else ():
-        is_large = (sizes > bytes_min) & (lengths[at] >= value_bytes_min(bytes_min))
+        is_large = (sizes > bytes_min) & (lengths[at] >= least)
         if may_detach(columns[at]) and columns[at].column_id not in inline and is_large.any():
             for row in np.flatnonzero(is_large).tolist():
                 items.setdefault(row, []).append(reference_to(columns[at].column_id, tails[at][row].as_buffer().to_pybytes()))

@@ -40,6 +40,8 @@ from dsdb.storage.errors import CorruptionError
 
 ROW_BYTES_MIN = 4096
 """The default size above which a row has its large values detached: those with at least a quarter of this size."""
+MEDIUM_SHARE = 32
+"""If the rest of the row still has more than twice that size, values from this share of it on are detached too."""
 VALUE_BYTES_MIN = 40
 """A reference is longer than that."""
 DIGEST_BYTES = 32
@@ -115,9 +117,9 @@ def may_detach(column: LayoutColumn) -> bool:
     return column.kind in (Kind.TEXT, Kind.BYTES, Kind.ROW) and column.column_id != REFERENCES_ID
 
 
-def value_bytes_min(row_bytes_min: int) -> int:
-    """Return the size from which the values of a large row are detached."""
-    return max(row_bytes_min // 4, VALUE_BYTES_MIN)
+def value_limits(row_bytes_min: int) -> tuple[int, int, int]:
+    """Return the least sizes of a large and of a medium value, and the size that a row may have with its medium values."""
+    return max(row_bytes_min // 4, VALUE_BYTES_MIN), max(row_bytes_min // MEDIUM_SHARE, VALUE_BYTES_MIN), 2 * row_bytes_min
 
 
 # ---- Values ----
@@ -199,8 +201,10 @@ def detach(layout: RowLayout, key: bytes, plain: bytes, bytes_min: int, kept: Se
     """
     shape = codec_for(layout).shape
     layout_id, nulls, fixed, tails = _parts(plain, placed(shape, key, ()))
-    items, least = list(kept), value_bytes_min(bytes_min)
+    items, (large, medium, rest_max) = list(kept), value_limits(bytes_min)
     if len(plain) + sum([item.size for item in kept]) > bytes_min:
+        rest = len(plain) - sum([size for size in map(len, tails) if size >= large])
+        least = medium if rest > rest_max else large
         for tail, position in enumerate(shape.variable):
             if len(tails[tail]) >= least and may_detach(column := layout.columns[position]) and column.column_id not in inline:
                 items.append(reference_to(column.column_id, tails[tail]))

@@ -49,3 +49,15 @@ def test_references_pass_into_another_layout_without_those_of_dropped_columns() 
     row = detach(new, b"k", codec_for(new).encode([None, LARGE[LIST]]), 160, found.items, inline={LIST.column_id})
     assert [item.column_id for item in decode_references(row).items] == [TEXT.column_id]
     assert codec_for(new).decode(expand(row, {})) == (LARGE[TEXT], LARGE[LIST])
+
+
+@pytest.mark.parametrize(
+    ("sizes", "detached"), [([1000] * 100, 100), ([127, 128] * 50, 50), ([1000] * 8 + [50_000], 1), ([1000] * 9 + [50_000], 10)]
+)
+def test_medium_values_are_detached_only_if_the_row_would_stay_large(sizes: list[int], detached: int) -> None:
+    columns = tuple([LayoutColumn(column_id=at + 1, kind=Kind.TEXT) for at in range(len(sizes))])
+    layout, values = RowLayout(layout_id=1, columns=columns), ["x" * size for size in sizes]
+    row = detach(layout, b"k", codec_for(layout).encode(values), references.ROW_BYTES_MIN, inline=())
+    assert len(decode_references(row).items) == detached
+    arrays = rows_to_batch(columns, [str(each.column_id) for each in columns], [values]).columns
+    assert encode_detached(layout, detach_columns(layout, [b"k"], arrays, references.ROW_BYTES_MIN, inline=())) == [row]
