@@ -132,17 +132,22 @@ def _check(connection: "Connection", *, quiet: bool) -> tuple[int, list[Finding]
 
     found = _findings(connection, "SHOW CONSISTENCY FROM STRUCTURE")
     ranges = [(row[0], row[6]) for row in _rows(connection, "SHOW RANGES")]
+    notices: list[str] = []
     with _progress(len(ranges), quiet=quiet) as show:
         for place, (range_id, size_bytes) in enumerate(ranges):
             size = "" if size_bytes is None else f" ({size_bytes / (1 << 20):,.1f} MiB)"
             show(place, f"Comparing the replicas of range {range_id}{size}, {place + 1} of {len(ranges)}")
             found += _findings(connection, f"SHOW CONSISTENCY FROM RANGE {range_id}")
+            notices += connection.notices
+            connection.notices.clear()
         show(len(ranges), "Comparing indexes with their tables")
         try:
             found += _findings(connection, "SHOW CONSISTENCY FROM INDEXES")
         except Error as error:
             # A range without a quorum must not hide the problems found so far.
             found.append((None, None, f"the indexes could not be compared with their tables: {error}"))
+    for notice in () if quiet else notices:
+        click.echo(notice, err=True)
     return len(ranges), found
 
 

@@ -6,6 +6,7 @@ Invariants:
 - `version_holds` chooses the threshold.  A range has only one, so a database that holds it back is split from the data of others.
 - A range without writes costs nothing.  Under steady writes a range is collected once in `version_age`; a burst as soon as it is that old.
 - Writes from before a restart, a split or a merge count too (`dsdb.store.reports.old_versions`).
+- A range in which a consistency check has found orphaned large values is collected even without writes.
 """
 
 import logging
@@ -150,6 +151,8 @@ class VersionCollector:
                 progress.marks = sorted([*progress.marks, *(mark for mark in marks if mark[1])])
                 await turn()
             self._progress[range_id], progress.end_key = progress, end_key
+            if self._store.old_versions.take_orphans(range_id):
+                progress.marks.append((self._clock.now(), self._writes_min))
             progress.mark(writes, self._clock.now())
 
     def _is_due(self, range_id: RangeId, aged_at: float) -> bool:

@@ -227,7 +227,8 @@ async def _consistency(statement: ShowStatement, execution: Execution) -> _Table
         if statement.subject != "structure":
             for info in await _found_ranges(statement, execution):
                 found += await cluster.check_range(info.range_id)
-    return _PROBLEM, [(problem.range_id, problem.node_id, problem.problem) for problem in found]
+    execution.attempt.notices.extend([Notice(f"range {each.range_id}: {each.problem}") for each in found if each.is_harmless])
+    return _PROBLEM, [(each.range_id, each.node_id, each.problem) for each in found if not each.is_harmless]
 
 
 async def _index_consistency(execution: Execution, binder: StatementBinder) -> _Table:

@@ -172,6 +172,8 @@ class ProblemInfo(msgspec.Struct, frozen=True, kw_only=True, order=True):
     range_id: int | None
     node_id: int | None
     problem: str
+    is_harmless: bool = False
+    """It also occurs in a healthy cluster, and ends by itself."""
 
 
 class NodeInfo(msgspec.Struct, frozen=True, kw_only=True):

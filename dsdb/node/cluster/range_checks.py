@@ -164,6 +164,9 @@ class RangeChecks:
             problem = "its replica did not answer" if replica.is_silent else replica.problem
             if problem:
                 found.append(ProblemInfo(range_id=range_id, node_id=replica.node_id, problem=problem))
+        if check.orphans:
+            problem = f"orphaned large values await garbage collection: {check.orphans:,}, with {check.orphaned_bytes:,} bytes"
+            found.append(ProblemInfo(range_id=range_id, node_id=None, problem=problem, is_harmless=True))
         return found
 
     async def _check(self, range_id: RangeId) -> RangeCheck:

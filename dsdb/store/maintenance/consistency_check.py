@@ -10,6 +10,7 @@ checks unchanged ranges, because a disk may damage data that no query reads.
 Invariants:
 - Reports are compared only at the same applied index.  A missing report says nothing about its replica.
 - A replica goes out of service only if a majority of all voters contradicts it, or if it cannot be read twice.
+- Orphaned large values are no damage, because a rollback leaves some.  The leaseholder counts them, and has them collected.
 - Unchanged ranges cost nothing between these complete passes.
 - Every engine snapshot is released when its check ends, or when the store stops.
 """
@@ -17,6 +18,7 @@ Invariants:
 import logging
 from collections import deque
 from functools import partial
+from itertools import chain
 from typing import NoReturn
 
 import msgspec
@@ -83,6 +85,10 @@ class RangeCheck(msgspec.Struct, frozen=True, array_like=True):
     replicas: tuple[ReplicaCheck, ...]
     is_undecided: bool = False
     """Replicas differ, and none has a majority."""
+    orphans: int = 0
+    """Large values that nothing refers to, …"""
+    orphaned_bytes: int = 0
+    """… and their size in one replica."""
 
 
 class ReplicaCopy(msgspec.Struct, frozen=True, array_like=True):
@@ -100,6 +106,8 @@ class _PendingCheck:
     def __init__(self, expected: set[ReplicaId]) -> None:
         self.expected = expected
         self.reports: dict[ReplicaId, ChecksumReport] = {}
+        self.orphans = (0, 0)
+        """Their number and bytes in this store's replica."""
         self._news = trio.Event()
 
     def take(self, report: ChecksumReport) -> None:
@@ -222,10 +230,17 @@ class ConsistencyChecker:
     async def _checksum(self, job: _ChecksumTask) -> bytes:
         times = URGENT_TIMES if job.command.is_urgent else 1.0
         checksum = RangeChecksum(job.snapshot, job.replica.keys)
-        disk, step = self._context.disk_reads, partial(next, checksum.slices(), None)
+        # The checksums cover the names of all large values, so one replica counts the orphans for all.
+        own = self._collections.get(job.command.check)
+        slices = checksum.slices() if own is None else chain(checksum.slices(), checksum.count_orphans())
+        disk, step = self._context.disk_reads, partial(next, slices, None)
         while (size := await in_turn(self._worker.run, step, holds_gil=True) if disk.is_slow else step()) is not None:
             await self.throttle.wait_for(size, times=times)
             await turn(is_long=True)
+        if own is not None and checksum.orphans:
+            own.orphans = checksum.orphans, checksum.orphaned_bytes
+            job.replica.machine.has_orphans = True
+            log.info("range %d: %d orphaned large values of %d bytes await garbage collection", job.replica.range_id, *own.orphans)
         return checksum.digest()
 
     def _report(self, replica: Replica, command: ChecksumCommand, digest: bytes, problem: str, *, is_unfinished: bool = False) -> None:
@@ -271,11 +286,11 @@ class ConsistencyChecker:
             await collection.wait()
         finally:
             del self._collections[number]
-        return self._conclude(replica, reply.index, collection.reports)  # type: ignore[union-attr]  # it is a ChecksumReply
+        return self._conclude(replica, reply.index, collection)  # type: ignore[union-attr]  # it is a ChecksumReply
 
-    def _conclude(self, replica: Replica, index: int, reports: dict[ReplicaId, ChecksumReport]) -> RangeCheck:
+    def _conclude(self, replica: Replica, index: int, collection: _PendingCheck) -> RangeCheck:
         """Evaluate the reports, and act on them."""
-        voters = replica.descriptor.voters
+        voters, reports = replica.descriptor.voters, collection.reports
         ids = {voter.replica_id for voter in voters}
         digests = {report.replica_id: report.digest for report in reports.values() if report.digest and report.replica_id in ids}
         wrong, is_undecided = judge(len(voters), digests)
@@ -300,7 +315,7 @@ class ConsistencyChecker:
             log.error("range %d: its replicas differ at index %d, and none has a majority (%s)", replica.range_id, index, sums)
         if len(digests) < len(voters) or wrong or is_undecided:
             replica.machine.is_checked = False
-        return RangeCheck(replica.range_id, index, tuple(found), is_undecided)
+        return RangeCheck(replica.range_id, index, tuple(found), is_undecided, *collection.orphans)
 
     def copies(self, above: int, count_max: int) -> list[ReplicaCopy]:
         """Return up to `count_max` replicas of this store with range ids above `above`, ascending."""

@@ -32,7 +32,7 @@ from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import KEY_MAX, KEY_MIN, Span, prefix_end
 from dsdb.store.state.provisional_blocks import ProvisionalBlocks
 from dsdb.store.state.stored_state import META, ReplicaKeys, ReplicatedState, encode, read_replicated
-from dsdb.store.state.value_references import names_in_block_intent, names_in_entries
+from dsdb.store.state.value_references import keep_orphans, names_in_block_intent, names_in_entries
 
 DIGEST_BYTES = 16
 SLICE_ROWS = 1024
@@ -57,6 +57,8 @@ class RangeChecksum:
         self._keys = keys
         self._state = state
         self._hash = hashlib.blake2b(digest_size=DIGEST_BYTES)
+        self.orphans = self.orphaned_bytes = 0
+        """The result of `count_orphans`."""
 
     def slices(self) -> Iterator[int]:
         """Hash the next slice, and yield its size in bytes.  Raises CorruptionError."""
@@ -95,6 +97,16 @@ class RangeChecksum:
             yield large_values.stored_bytes(payloads)
         if (rest := next(listed, None)) is not None:
             raise large_values.lost(rest)
+
+    def count_orphans(self) -> Iterator[int]:
+        """Count the large values that nothing refers to, and yield 0 between slices.  Raises CorruptionError."""
+        blocks = SnapshotBlocks(self._snapshot, ColumnCache(CACHE_BYTES))
+        for sizes in large_values.listed(self._snapshot, self._state.descriptor.span) if self._state.large_indexes else ():
+            for _ in keep_orphans(blocks, self._keys, self._state.threshold, sizes):
+                yield 0
+            self.orphans += len(sizes)
+            self.orphaned_bytes += sum(sizes.values())
+            yield 0
 
     def _require_values(self, names: Sequence[bytes]) -> None:
         if missing := set(names).difference(large_values.sizes(self._snapshot, names)):

@@ -50,6 +50,13 @@ class OldVersions:
         """Return the number of writes applied in each range led here, since this store opened or the range was created."""
         return {range_id: replica.machine.writes for range_id, replica in sorted(self._leaseholders.items()) if replica.is_leader}
 
+    def take_orphans(self, range_id: RangeId) -> bool:
+        """Tell whether a consistency check has found orphaned large values in a range since the last call."""
+        if (replica := self._leaseholders.get(range_id)) is None or not replica.machine.has_orphans:
+            return False
+        replica.machine.has_orphans = False
+        return True
+
     def find(self, range_id: RangeId, *, has_merged: bool = False) -> StoredVersions:
         """Estimate the versions of a range that no collection has examined.  Raises KvError."""
         replica = self._large(range_id)

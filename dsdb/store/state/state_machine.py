@@ -138,6 +138,8 @@ class StateMachine:
         self.outcomes: dict[AttemptId, Outcome] = read_outcomes(engine, keys)
         self.writes = 0
         """Writes since the replica was loaded.  Each may have turned an older version into garbage."""
+        self.has_orphans = False
+        """A consistency check has found orphaned large values, and garbage collection has yet to hear of it."""
         self.records: dict[AttemptId, TxnRecord] = read_records(engine, keys.records)
         self._by_first_ts: list[tuple[Timestamp, AttemptId]] = [(outcome.first_ts, attempt) for attempt, outcome in self.outcomes.items()]
         """A heap of the entries of `outcomes`, so that the oldest are forgotten first."""

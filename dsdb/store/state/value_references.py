@@ -71,6 +71,11 @@ def find_orphans(blocks: Blocks, keys: ReplicaKeys, span: Span, threshold: Times
     for some in large_values.listed(blocks.reader, span):
         orphans |= some
         yield
+    yield from keep_orphans(blocks, keys, threshold, orphans)
+
+
+def keep_orphans(blocks: Blocks, keys: ReplicaKeys, threshold: Timestamp, orphans: dict[bytes, int]) -> Iterator[None]:
+    """Remove the live values from a dict by name, and yield between slices.  Raises CorruptionError."""
     for names in live_names(blocks, keys, span_of_owners(orphans), threshold) if orphans else ():
         for name in names:
             orphans.pop(name, None)
