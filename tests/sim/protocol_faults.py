@@ -20,6 +20,7 @@
 | gather | one host gets all leases of rows, and runs commits whose replies may be lost; then another fault strikes it |
 | lag | the replicas of a host stand still while it serves clients, and their ranges split or merge; only with `--add lag` |
 | cold | reads miss the caches, and wait for the disk (`cold_reads`); only with `--add cold` |
+| large | values are stored apart from their rows, and garbage is collected (`detached_rows`); only with `--add large` |
 | stall | engines refuse a batch of the Raft loop for up to 3 s (`protocol_stalls`); only with `--add stall` |
 
 `protocol_aims` and `change_faults` have faults that strike at one step of a transaction.  `protocol_members` has faults of Raft snapshots,
@@ -42,6 +43,7 @@ from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.keys import SYSTEM_END
 from tests.sim.change_faults import AIMED_AT_CHANGES, BUSY
 from tests.sim.cold_reads import COLD, ColdReads
+from tests.sim.detached_rows import LARGE, DetachedRows
 from tests.sim.level_clients import LEVEL_KINDS
 from tests.sim.lock_clients import CALM
 from tests.sim.protocol_aims import AIMED_AT_BLOCKS, AIMED_AT_FLUSHES, AIMED_AT_PARALLEL_COMMITS, WIDE, Aims
@@ -224,6 +226,8 @@ class Faults:
             self._strike |= Retirement(simulation).faults
         if COLD in self._mix.faults:
             self._strike[COLD] = ColdReads(simulation.hooks, self._events, simulation.seed).strike
+        if LARGE in self._mix.faults:
+            self._strike[LARGE] = DetachedRows(simulation).strike
         if STALL in self._mix.faults:
             self._strike[STALL] = Stalls(simulation, self._strike).strike
 

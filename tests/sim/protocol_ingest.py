@@ -44,7 +44,7 @@ from dsdb.storage.columnar.blocks.provisional import RowAction
 from dsdb.storage.columnar.folding.maintenance import verify
 from dsdb.storage.columnar.format.directory_entry import chunk_key
 from dsdb.storage.engine.port import Family
-from dsdb.storage.keys import Span
+from dsdb.storage.keys import KEY_MAX, Span
 from dsdb.storage.timestamp import COUNTER_BITS, Timestamp
 from dsdb.store.replica.replica import Replica
 from dsdb.txn.block_writer import BlockWriter
@@ -523,7 +523,7 @@ def _check_blocks(host: Host) -> None:
             verify(blocks, replica.descriptor.span)
         entries = list(blocks.entries(replica.descriptor.span))
         named |= {chunk_key(owner.last_key, slot) for entry in entries for owner, slot in entry.all_slots()}
-    for keys, _ in host.engine.scan(Family.BLOCK, b"", b"\xff" * 64):
+    for keys, _ in host.engine.scan(Family.BLOCK, b"", KEY_MAX):
         for key in keys:
             if key not in named:
                 raise Violation(f"node {host.node_id} has a chunk that belongs to no block: {key.hex()}")

@@ -41,8 +41,10 @@ from dsdb.storage.columnar.format import row_pages
 from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.txn import one_range_commit
 from tests.checkers.history import Violation
+from tests.checkers.large_values import check_large_values
 from tests.sim.change_events import ChangeEvents
 from tests.sim.change_faults import ChangeFaults
+from tests.sim.detached_rows import LARGE
 from tests.sim.ingest_aims import AimedIngests
 from tests.sim.ingest_events import IngestEvents
 from tests.sim.lock_clients import CALM
@@ -285,6 +287,8 @@ class Simulation:
         if self.chance.random() < 0.2:
             await self._check_settled()
         await self._check_equal()
+        for host in self.hosts if LARGE in self.mix.faults else ():
+            check_large_values(host.engine)
 
     async def _check_ingests(self, ingests: IngestClients) -> None:
         is_rest_checked, is_read_first = self.ingest_chance.random() < 0.6, self.ingest_chance.random() < 0.5

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.sim.detached_rows import COLLECTED, IN_BLOCKS, IN_ROWS, LARGE
 from tests.sim.protocol_members import DEPARTURE, SENDER_DEATH
 from tests.sim.protocol_sim import simulate
 from tests.sim.protocol_watch import LATER, RARE, RARE_ELASTIC
@@ -95,3 +96,13 @@ def test_clients_with_references_and_clients_that_ingest_have_separate_keys() ->
     events: Counter[str] = Counter()
     simulate(47003, 20.0, ("transfer", "split"), clients=("references",) * 2, events=events, ingests=True)
     assert min(events[name] for name in ("references: child inserted", "references: parent deleted", "txn: blocks")) > 0, events
+
+
+@pytest.mark.long
+def test_large_values_survive_garbage_collection_beside_transactions() -> None:
+    events: Counter[str] = Counter()
+    for seed in range(1, 10):
+        simulate(seed, 10.0, (LARGE, LARGE, "split", "crash"), events=events, ingests=True)
+        if events[IN_ROWS] and events[IN_BLOCKS] and events[COLLECTED]:
+            return
+    raise AssertionError(events)

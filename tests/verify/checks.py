@@ -64,6 +64,7 @@ _SIMULATORS = {
     "protocol-lag": "protocol_sim --add lag",
     "protocol-wide": "protocol_sim --elastic --ingests --add wide",
     "protocol-stall": "protocol_sim --elastic --ingests --add stall",
+    "protocol-large": "protocol_sim --elastic --ingests --add large",
     "protocol-cold": "protocol_sim --elastic --ingests --add cold",
     "nodes": "node_sim",
     "nodes-cold": "node_sim --faults cold,crash,transfer,storm,split,splits,merges",

@@ -11,7 +11,7 @@ import pyarrow as pa
 import pytest
 from hypothesis import HealthCheck, given, settings
 
-from dsdb.storage import mvcc
+from dsdb.storage import large_values, mvcc
 from dsdb.storage.columnar import point_reads
 from dsdb.storage.columnar.blocks import row_builder
 from dsdb.storage.columnar.blocks.block import Blocks
@@ -22,7 +22,7 @@ from dsdb.storage.columnar.folding.merge_changes import BlockLimits
 from dsdb.storage.columnar.folding.row_copies import add_row_pages
 from dsdb.storage.columnar.format.directory_entry import Bounds, chunk_key
 from dsdb.storage.columnar.rows import FoldedRows
-from dsdb.storage.columnar.scans import all_versions, measure, merge, row_scan
+from dsdb.storage.columnar.scans import all_versions, expansion, measure, merge, row_scan
 from dsdb.storage.columnar.scans.all_versions import plain_entries
 from dsdb.storage.columnar.scans.changed_versions import PAUSE, changed_versions
 from dsdb.storage.columnar.scans.engine_scan import SELECTED, scan_tables
@@ -31,6 +31,8 @@ from dsdb.storage.columnar.scans.overlay import cut_layer, merge_layers
 from dsdb.storage.columnar.scans.regions import Request
 from dsdb.storage.columnar.scans.version_filter import VersionFilter
 from dsdb.storage.datum import Datum, Kind
+from dsdb.storage.encoding import references
+from dsdb.storage.encoding.reference_batches import detach_columns, take_payloads
 from dsdb.storage.encoding.row_arrow import LayoutColumn, field_name
 from dsdb.storage.encoding.row_codec import RowLayout, codec_for, decode_batches
 from dsdb.storage.engine.memory import MemoryEngine
@@ -51,7 +53,7 @@ OLD = RowLayout(layout_id=1, columns=(NUMBER, WORD))
 NEW = RowLayout(layout_id=2, columns=(WIDE_NUMBER, PRICE, WORD))
 UNKNOWN = RowLayout(layout_id=3, columns=(NUMBER,))
 """Known to readers, but not to folding."""
-LAYOUTS = {layout.layout_id: layout for layout in (OLD, NEW, UNKNOWN)}
+LAYOUTS = references.with_referring({layout.layout_id: layout for layout in (OLD, NEW, UNKNOWN)})
 FOLDED_LAYOUTS = {1: OLD, 2: NEW}
 DEFAULTS: dict[int, Datum] = {2: "missing"}
 TARGET = (WIDE_NUMBER, WORD, PRICE)
@@ -135,8 +137,10 @@ steps = st.one_of(
 class History:
     """Applies steps to both engines, and keeps the clock."""
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: World, *, detaches: bool = False) -> None:
         self.world = world
+        self.detaches = detaches
+        """Whether words are stored apart from their rows, as large values are."""
         self.clock = 10
         self.resolved = 0
         self.threshold = 0
@@ -149,6 +153,14 @@ class History:
             write(engine, batch)
             engine.write(batch)
 
+    def stored(self, key: bytes, row: bytes | None) -> bytes | None:
+        """Return a row as it is stored, and write its large values."""
+        if not (self.detaches and row and references.has_references(row := references.detach(LAYOUTS[row[0]], key, row, 0, inline=()))):
+            return row
+        payloads = references.carried(references.decode_references(row))
+        self.both(lambda _, batch: large_values.put(batch, payloads))
+        return references.stored_form(row)
+
     def apply(self, step: tuple) -> None:  # type: ignore[type-arg]
         match step:
             case "write", rows:
@@ -160,7 +172,7 @@ class History:
             case "intent", key, attempt, number:
                 if key not in self.intents:
                     self.clock += 1
-                    intent = Intent(attempt, b"anchor", Timestamp(1), Timestamp(self.clock), 1, value_of(number))
+                    intent = Intent(attempt, b"anchor", Timestamp(1), Timestamp(self.clock), 1, self.stored(key, value_of(number)))
                     self.intents[key] = intent
                     self.both(lambda _, batch: mvcc.put_intents(batch, {key: intent}))
             case "resolve", key, is_commit:
@@ -211,18 +223,20 @@ class History:
             return
         self.clock += 1
         ts, columns = Timestamp(self.clock), decode_batches(values, LAYOUTS, layout.columns).columns
+        if self.detaches:
+            columns, _ = take_payloads(layout, detach_columns(layout, chosen, columns, 0, inline=()))
         # A replica merges again after a crash.
         for _ in range(chance.choice((1, 2))):
             merge_rows(self.world.tiers, self.world.blocks(), chosen, layout, columns, ts, BlockLimits(3, 8), deleted)
         batch = self.world.plain.new_batch()
         for key, value in zip(chosen, values):
-            mvcc.put(batch, key, ts, None if key in deleted else value)
+            mvcc.put(batch, key, ts, None if key in deleted else self.stored(key, value))
         self.world.plain.write(batch)
 
     def _put(self, rows: Mapping[bytes, bytes | None]) -> None:
         def write(_: Engine, batch: WriteBatch) -> None:
             for key, value in rows.items():
-                mvcc.put(batch, key, Timestamp(self.clock), value)
+                mvcc.put(batch, key, Timestamp(self.clock), self.stored(key, value))
 
         self.both(write)
 
@@ -305,7 +319,7 @@ def ask(history: History, question: Question) -> None:
     writes = {key: value_of(number) for key, number in question.writes.items()}
     layer = (sorted(writes), [writes[key] for key in sorted(writes)])
     view = View(ts, question.own, passable)
-    request = Request(question.span, view, layer, delta_rows=question.chunk_rows)
+    request = Request(question.span, view, layer, delta_rows=question.chunk_rows, has_references=history.detaches)
     try:
         plain: dict[bytes, bytes] = {}
         for chunk in mvcc.scan(world.plain, question.span, view):
@@ -325,6 +339,8 @@ def ask(history: History, question: Question) -> None:
     whole = merge_layers((list(plain), list(plain.values())), cut_layer(layer, *question.span))
     expected = [(key, value) for key, value in zip(*whole) if value is not None]
     _ask_arrow(world, question, request, expected)
+    if history.detaches:
+        _ask_expanded(world, question, request, expected)
     for key in KEYS[::3]:
         got = point_reads.get(world.blocks(), key, View(ts, question.own, {OTHER: ts, OWN: ts}))
         wanted = mvcc.get(world.plain, key, View(ts, question.own, {OTHER: ts, OWN: ts}))
@@ -400,6 +416,16 @@ def _ask_arrow(world: World, question: Question, request: Request, expected: lis
         _ask_tables(world, bounded, columns, [row for row in wanted if row["c1"] is not None and row["c1"] >= question.low])
 
 
+def _ask_expanded(world: World, question: Question, request: Request, expected: list[tuple[bytes, bytes]]) -> None:
+    """Check that each step of a scan has the large values of exactly the rows up to its end."""
+    wanted = decode_batches(large_values.expand_rows(world.plain, [row for _, row in expected]), LAYOUTS, TARGET, DEFAULTS).to_pylist()
+    columns, found = Columns(TARGET, LAYOUTS, DEFAULTS, question.dictionaries), []
+    for batch, end, _ in expansion.expanding(merge.scan_steps, world.blocks(), request, columns, in_order=True):
+        found += [] if batch is None else batch.to_pylist()
+        assert found == wanted[: sum(key < end for key, _ in expected)]
+    assert found == wanted
+
+
 def _ask_tables(world: World, request: Request, columns: Columns, wanted: list[dict[str, object]]) -> None:
     """Read as the query engine does.  The selection has exactly the wanted rows; without bounds, no others are returned."""
     steps = list(scan_tables(world.blocks(), request, columns))
@@ -434,8 +460,20 @@ def test_reads_over_blocks_agree_with_a_plain_list_of_versions(program: list[tup
 @pytest.mark.parametrize("kind", ["insert", "change"])
 @pytest.mark.parametrize("seed", seeds(quick=6, long=150))
 def test_reads_over_runs_agree_with_a_plain_list_of_versions(seed: int, kind: str) -> None:
+    _compare_reads_over_runs(seed, kind, detaches=False)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", seeds(quick=0, long=3))
+def test_reads_of_large_values_agree_with_a_plain_list_of_versions(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(references, "VALUE_BYTES_MIN", 2)
+    monkeypatch.setattr(expansion, "EXPANDED_BYTES_MAX", 10)
+    _compare_reads_over_runs(seed, ("insert", "change")[seed % 2], detaches=True)
+
+
+def _compare_reads_over_runs(seed: int, kind: str, *, detaches: bool) -> None:
     chance = random.Random(seed)
-    history = History(World.made(MemoryEngine(), MemoryEngine(), cache_bytes=chance.choice((5_000, 500_000))))
+    history = History(World.made(MemoryEngine(), MemoryEngine(), cache_bytes=chance.choice((5_000, 500_000))), detaches=detaches)
     live = [number for number in range(100) if (value := value_of(number)) and value[0] in FOLDED_LAYOUTS]
     history.apply(("write", [(key, chance.choice(live)) for key in (KEYS[0], KEYS[-1], *chance.sample(KEYS[1:-1], 6))]))
     history.apply(("fold all", 8, 1000))
@@ -469,7 +507,8 @@ def _compare_plain_lists(history: History) -> None:
     entries = list(blocks.entries(SPAN))
     named = sorted(chunk_key(owner.last_key, slot) for entry in entries for owner, slot in entry.all_slots())
     assert named == [key for chunk, _ in history.world.tiers.scan(Family.BLOCK, *SPAN) for key in chunk]
-    assert sum(measure.sizes(blocks, SPAN)) == sum(entry.stored_bytes for entry in entries)
+    apart = sum(map(large_values.stored_bytes, large_values.stored_payloads(history.world.plain, SPAN)))
+    assert sum(measure.sizes(blocks, SPAN)) == apart + sum(entry.stored_bytes for entry in entries)
     assert sum(measure.row_counts(blocks, SPAN)) == sum(entry.rows for entry in entries)
     # With the history's small cache, each edge would decode the same keys again.
     blocks = blocks.checked()
