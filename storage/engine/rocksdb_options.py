@@ -31,6 +31,8 @@ LOG_FILE_BYTES_MAX = 4 << 20
 OPEN_FILES_MAX = 512
 META_PART_BYTES = 8 << 10
 """Size of the parts in which indexes and filters of table files are read and cached."""
+BLOCK_LEVEL_BYTES = 64 << 20
+"""Size of the first sorted level of BLOCK.  A flush with both pages and large values overlaps all of it, so its compaction rewrites it."""
 BACKGROUND_JOBS = 2
 TABLE_BYTES_PER_S_MAX = 2_560 << 20
 """Flushes and compactions write at a twentieth of this rate, and faster while they lag behind.  Bursts would delay the syncs of the log."""
@@ -95,6 +97,7 @@ def family_options(family: Family, cache: rocksdict.Cache, write_buffer_bytes: i
     elif family is Family.BLOCK:
         # A value is a page of a column.  It is compressed already if that pays (`columnar.format.pages`), and about fills a block.
         options.set_compression_type(DBCompressionType.none())
+        options.set_max_bytes_for_level_base(BLOCK_LEVEL_BYTES)
         table.set_block_size(16 << 10)
         # Otherwise the read of a chunk loads a neighbouring one from each level.
         table.set_bloom_filter(10, False)
