@@ -197,15 +197,18 @@ class Run:
         lost.kill()
         dead_at = time.monotonic() + DEAD_AFTER_S
         if lost.store is not None and lost.store.exists():
-            if not self._copy_rate_file.exists():
+            # The node of an interrupted replacement may have too few files.
+            if not self._copy_rate_file.exists() or 2 * directory_bytes(lost.store) > directory_bytes(nodes.directory / "node1"):
                 self._copy_rate_file.write_text(str(synced_copy_rate(lost.store, nodes.directory / "copy")))
             shutil.rmtree(lost.store)
+        shutil.rmtree(store := nodes.directory / f"node{len(nodes.nodes) + 1}", ignore_errors=True)
         time.sleep(max(dead_at - time.monotonic(), 0))
         with self._clients():
             nodes.grow(len(nodes.nodes) + 1)
             with self._measured("replacing a node beside the clients"):
+                size = -directory_bytes(store)
                 self._wait_for_replicas(f"{{1,2,{nodes.nodes[-1].node_id}}}")
-        size = directory_bytes(nodes.directory / f"node{len(nodes.nodes)}")
+                size += directory_bytes(store)
         share = (rate := size / self._outcome.seconds) / float(self._copy_rate_file.read_text())
         self._outcome.remarks.append(f"{size / 1e9:.1f} GB of files at {rate / 1e6:.0f} MB/s, {share:.2f}× a synced copy")
         if share < COPY_SHARE_MIN:
