@@ -88,6 +88,8 @@ class RequestServer:
     def __init__(self, context: StoreContext, replicas: dict[RangeId, Replica], fences: ReadFences) -> None:
         self._context, self._fences, self._disk = context, fences, context.disk_reads
         self._replicas = replicas
+        self._declined: Request | None = None
+        """The last read that has missed.  The router offers it twice more before it calls `serve`."""
         self._clearer = IntentClearer(context)
         self._lock_requests = LockRequestServer(context, self._clearer, self.fresh, self.replica)
         self._follower_reads = FollowerReads(context, self._clearer, self._retry_blocked)
@@ -145,9 +147,7 @@ class RequestServer:
             return None
         if self._disk.is_slow and self._disk.guard.loaded is None:
             if isinstance(request, _READS):
-                # One of many keys will miss, and the router tries several times.  Only this path gives fenced replies, though.
-                is_large = len(request.keys if isinstance(request, ReadRequest) else request.more) > TRIED_ITEMS_MAX
-                return None if is_large and not request.known_ts else self._disk.if_cached(partial(self.try_start, request))
+                return self._try_cold_read(request)
             if not is_warm(self._context, lookups_of(request)):
                 return None
         replica = self.replica(request.range_id)
@@ -180,6 +180,16 @@ class RequestServer:
             replica.requests -= 1  # `serve` counts it again
         elif replica.sample is not None:
             replica.sample.note(request)
+        return started
+
+    def _try_cold_read(self, request: ReadRequest | ScanRequest) -> Started:
+        """Serve a read unless it needs the slow disk."""
+        # One of many keys will miss.  But `serve` gives no fenced replies.
+        is_large = len(request.keys if isinstance(request, ReadRequest) else request.more) > TRIED_ITEMS_MAX
+        if request is self._declined or (is_large and not request.known_ts):
+            return None
+        started = self._disk.if_cached(partial(self.try_start, request))
+        self._declined = request if started is None else None
         return started
 
     async def serve(self, request: Request) -> Reply:
