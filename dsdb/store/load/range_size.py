@@ -84,7 +84,7 @@ async def find_middle(snapshot: EngineSnapshot, span: Span, *, size_bytes: int, 
     last = max([key for key, _ in weights], default=b"")
     for found in measure.weights(SnapshotBlocks(snapshot), span, step):
         weights += found
-        await turn()
+        await turn(is_long=True)
     last = max([last, *[key for key, _ in weights[-1:]]])
     for some, behind in _delta_weights(snapshot, span, step):
         weights += some

@@ -6,7 +6,7 @@
 A step is a large entry, or a part of a command (`large_commands`).  Ranges without such work do not wait here.
 
 Invariants:
-- A rest is no longer than the step before it, so a store keeps half of its speed, however busy it is.
+- A rest between steps is no longer than the step before it, so a store keeps half of its speed, however busy it is.
 - Ranges get their steps in the order of their arrival.
 - Without a poller, as in simulations, nothing waits.
 """
@@ -19,6 +19,7 @@ from dsdb.env.pending import Pending
 from dsdb.env.poller import current_poller
 from dsdb.env.traffic import Traffic
 from dsdb.kv.ids import RangeId
+from dsdb.scheduler import SLICE_S
 
 LARGE_ENTRY_BYTES = 64 << 10
 """A larger entry takes a millisecond or more to apply."""
@@ -57,6 +58,8 @@ class ApplyPacing:
         """Give the waiting ranges their steps."""
         while True:
             await self._has_work.wait()
+            # The last turn may have written the same entry to the log, and no socket has been read since.
+            await beats.sleep(SLICE_S)
             while self.waiting:
                 range_id, began = next(iter(self.waiting)), self._traffic.now()
                 del self.waiting[range_id]
