@@ -11,7 +11,7 @@ from dsdb.sql.duckdb.engine.query_engine import EngineLimits
 
 @pytest.mark.parametrize(
     ("cores", "memory_mib", "threads", "queries"),
-    [(1, 1024, 1, 4), (2, 64, 2, 4), (2, 65_536, 2, 4), (4, 1024, 4, 8), (64, 64, 2, 4), (64, 1024, 8, 8), (64, 65_536, 64, 128)],
+    [(1, 1024, 1, 4), (2, 64, 1, 4), (2, 65_536, 2, 4), (4, 1024, 4, 8), (64, 128, 2, 4), (64, 1024, 8, 8), (64, 65_536, 64, 128)],
 )
 def test_limits_follow_the_cores_as_far_as_the_memory_allows(cores: int, memory_mib: int, threads: int, queries: int) -> None:
     limits = EngineLimits.for_node(cores, memory_mib << 20)

@@ -130,7 +130,8 @@ class EngineLimits(msgspec.Struct, frozen=True, kw_only=True):
             memory_bytes_max=memory_bytes,
             exchange_bytes_max=memory_bytes,
             connections=max(least.connections, min(2 * cores, affordable)),
-            threads=min(cores, max(least.threads, affordable)),
+            # With less memory, two threads cannot group the rows of a large join, and one can.
+            threads=min(cores, max(least.threads, affordable)) if memory_bytes >= THREAD_BYTES else 1,
         )
 
 
