@@ -1,4 +1,4 @@
-"""Prints some dozen values of a column together, in a few calls of compiled code.
+"""Prints some dozen values of a type together, in a few calls of compiled code.
 
 Invariants:
 - Each text is that of `text_writer`.  A list with an uncommon value gives None, and is left to that.
@@ -10,7 +10,7 @@ import struct
 from binascii import hexlify
 from collections.abc import Callable, Sequence
 from decimal import Decimal
-from functools import partial
+from functools import lru_cache, partial
 from typing import Any, TypeAlias
 
 import msgspec
@@ -30,10 +30,21 @@ _UUID_GROUPS = struct.Struct("8s4s4s4s12s")
 
 
 def list_printer(type_: SqlType, formats: Formats) -> ListPrinter | None:
-    """Return the printer of a type, if it has one.  Its texts are ASCII."""
+    """Return the printer of a type, if it has one.  Its texts are ASCII.  Types with the same printer have the same texts."""
+    if type_.name in (TypeName.SMALLINT, TypeName.INT, TypeName.BIGINT):
+        return _integers
     if type_.name is TypeName.TIMESTAMPTZ and formats.date_style == "ISO":
-        return partial(_timestamps, b"+00") if formats.zone.is_utc else partial(_in_zone, formats.zone)
+        return _moment_printer(formats)
     return _PRINTERS[type_.name] if type_.name in _PRINTERS and not type_.definition.writer_in(type_, formats) else None
+
+
+@lru_cache(maxsize=16)
+def _moment_printer(formats: Formats) -> ListPrinter:
+    return partial(_timestamps, b"+00") if formats.zone.is_utc else partial(_in_zone, formats.zone)
+
+
+def _integers(values: Sequence[int]) -> list[bytes]:
+    return (b"%d " * len(values) % tuple(values)).split()
 
 
 def _uuids(values: Sequence[bytes]) -> list[bytes]:
@@ -58,7 +69,8 @@ def _timestamps(suffix: bytes, values: Sequence[int]) -> list[bytes] | None:
         return None
     # msgspec prints all six digits after the point, or no point.
     texts = msgspec.json.encode(np.array(values, np.int64).view("M8[us]").tolist())[2:-2].replace(b"T", b" ").split(b'","')
-    return [(text.rstrip(b"0") if len(text) > len("2000-01-01 00:00:00") else text) + suffix for text in texts]
+    whole_bytes = len("2000-01-01 00:00:00")
+    return [(text.rstrip(b"0") if len(text) > whole_bytes else text) + suffix for text in texts]
 
 
 def _in_zone(zone: TimeZone, values: Sequence[int]) -> list[bytes] | None:

@@ -1,9 +1,10 @@
-"""Encodes the rows of a result as DataRow messages: with one generated function, or column by column if they are many."""
+"""Encodes the rows of a result as DataRow messages: with one generated function, or type by type if they have many values."""
 
 import struct
-from collections.abc import Callable, Iterable, Sequence
+import sys
+from collections.abc import Callable, Sequence
 from functools import partial
-from operator import add
+from itertools import chain
 from typing import Any, TypeAlias
 
 from dsdb.sql.types.list_printing import ListPrinter
@@ -11,13 +12,18 @@ from dsdb.storage.python_source import Source, tuple_of
 
 COMPILED_COLUMNS_MAX = 64
 """Wider rows are encoded by a loop over their columns, because compiling their function would take milliseconds."""
-LISTED_ROWS_MIN = 24
-"""For fewer rows, the calls for each column cost more than they save."""
+LISTED_VALUES_MIN = 32
+"""With fewer values of each type, on average, the calls for each type cost more than they save."""
+LISTED_ROWS_MIN = 4
+"""The same holds for fewer rows, and the calls for each column."""
 
 _LENGTH, _ROW_HEAD = struct.Struct(">i"), struct.Struct(">ciH")
 _NULL = _LENGTH.pack(-1)
+_SHORT_LENGTHS = tuple(map(_LENGTH.pack, range(512)))
 
 RowsEncoder: TypeAlias = Callable[[Sequence[Sequence[Any]]], bytes]
+_Group: TypeAlias = tuple[Callable[[Any], bytes], ListPrinter | None, list[int]]
+"""The encoder and the printer that some columns share, and their positions."""
 
 
 def rows_encoder(encoders: Sequence[Callable[[Any], bytes]], printers: Sequence[ListPrinter | None] = ()) -> RowsEncoder:
@@ -32,8 +38,12 @@ def rows_encoder(encoders: Sequence[Callable[[Any], bytes]], printers: Sequence[
         fields = tuple_of([field(f"row[{at}]", source.bind(encode, "encode")) for at, encode in enumerate(encoders)])
     else:
         fields = f"[{field('given', 'encode')} for encode, given in zip({source.bind(encoders, 'encoders')}, row)]"
-    by_columns = source.bind(any(printers) and partial(_by_columns, encoders, printers), "by_columns")
-    source.line(f"if {by_columns} and len(rows) >= {LISTED_ROWS_MIN}: return {by_columns}(rows)")
+    groups: dict[object, _Group] = {}
+    for at, (encode, print_list) in enumerate(zip(encoders, printers)):
+        groups.setdefault(print_list or encode, (encode, print_list, []))[2].append(at)
+    rows_min = max(LISTED_VALUES_MIN * len(groups) // len(encoders), LISTED_ROWS_MIN) if any(printers) else sys.maxsize
+    by_types = source.bind(partial(_by_types, [*groups.values()]), "by_types")
+    source.line(f"if len(rows) >= {source.bind(rows_min, 'rows_min')}: return {by_types}(rows)")
     source.line("parts = []")
     with source.block("for row in rows"):
         source.line(f'body = b"".join({fields})')
@@ -43,15 +53,21 @@ def rows_encoder(encoders: Sequence[Callable[[Any], bytes]], printers: Sequence[
     return found
 
 
-def _by_columns(encoders: Sequence[Callable[[Any], bytes]], printers: Sequence[ListPrinter | None], rows: Sequence[Sequence[Any]]) -> bytes:
-    pieces: list[Iterable[bytes]] = []
-    for encode, print_list, column in zip(encoders, printers, zip(*rows)):
-        values = column if all(column) else [value for value in column if value is not None]
-        data = (print_list(values) if print_list and values else None) or list(map(encode, values))
-        lengths = map(_LENGTH.pack, map(len, data))
-        if len(values) == len(column):
-            pieces += lengths, data
-        else:
-            fields = map(add, lengths, data)
-            pieces.append([_NULL if value is None else next(fields) for value in column])
-    return b"".join([_ROW_HEAD.pack(b"D", len(body) + 6, len(encoders)) + body for body in map(b"".join, zip(*pieces))])
+def _by_types(groups: Sequence[_Group], rows: Sequence[Sequence[Any]]) -> bytes:
+    count, columns, fields_at = len(rows), [*zip(*rows)], dict[int, list[bytes]]()
+    for encode, print_list, positions in groups:
+        given = [*chain(*map(columns.__getitem__, positions))]
+        values = given if all(given) else [value for value in given if value is not None]
+        data = (print_list(values) if print_list and values else None) or [*map(encode, values)]
+        try:
+            fields = [_SHORT_LENGTHS[len(each)] + each for each in data]
+        except IndexError:
+            fields = [_LENGTH.pack(len(each)) + each for each in data]
+        if len(values) < len(given):
+            present = iter(fields)
+            fields = [_NULL if value is None else next(present) for value in given]
+        for number, at in enumerate(positions):
+            fields_at[at] = fields[number * count : (number + 1) * count]
+    width = len(fields_at)
+    bodies = map(b"".join, zip(*map(fields_at.__getitem__, range(width))))
+    return b"".join([_ROW_HEAD.pack(b"D", len(body) + 6, width) + body for body in bodies])
