@@ -23,6 +23,7 @@ from typing import Any, Protocol, TypeAlias, TypeVar
 import msgspec
 
 from dsdb.env.pending import Pending
+from dsdb.env.poller import current_poller
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import KvError, RangeKeyMismatch, Unavailable
 from dsdb.kv.ids import AttemptId
@@ -44,6 +45,8 @@ from dsdb.txn.sender import BUDGET_MIN_S, CUTS_MAX, FEW_ITEMS, Sender
 READ_KEYS_MAX = 512
 """Keys of one request, and of all requests of a round to this node's own store: 3 to 5 ms of work if they are not cached."""
 ROUND_KEYS_MAX = 8 * READ_KEYS_MAX
+OVERLAPPED_KEYS_MIN = 16
+"""Requests for fewer keys leave at the end of the turn, in one system call with other messages."""
 SCAN_BYTES_MAX = 4 * 1024 * 1024
 """Bytes of values in one reply."""
 SCAN_ROWS_MAX = 10_000
@@ -179,7 +182,8 @@ class RangeReads(msgspec.Struct, eq=False):
                     lookups = None if self._expected is None or is_many else self._lookups(entry)
                     terms = self.ts, owner, owner is None, True, self._sequence, lookups, self._known_ts, wanted, is_large
                     reads.append((entry, ReadRequest(entry.desc.range_id, group[:keys_max], *terms)))
-            for (_, asked), reply in zip(reads, await self._round(reads)):
+            far = self._put_far_first(reads) if len(reads) > 1 and len(part) >= OVERLAPPED_KEYS_MIN else 0
+            for (_, asked), reply in zip(reads, await self._round(reads, far)):
                 if reply is not None:
                     found.update(zip(asked.keys, reply.values))
                     if len(reply.values) < len(asked.keys):
@@ -188,6 +192,13 @@ class RangeReads(msgspec.Struct, eq=False):
             if is_many:
                 await turn()
         return found
+
+    def _put_far_first(self, reads: list[tuple[CachedRange, ReadRequest]]) -> int:
+        """Move the requests for other nodes to the front, and return their number."""
+        near = [read for read in reads if self._sender.is_led_locally(read[0])]
+        far = [read for read in reads if not self._sender.is_led_locally(read[0])]
+        reads[:] = far + near
+        return len(far)
 
     async def scan(self, cursors: list[Cursor]) -> None:
         """Run scans, at least one and none of them empty, to their ends.  Raises KvError."""
@@ -250,10 +261,15 @@ class RangeReads(msgspec.Struct, eq=False):
         self.ts = await self._sender.fresh()
         return groups
 
-    async def _round(self, reads: Sequence[_Read]) -> list[Any]:
-        """Send requests at once, and return their replies; None where a range was split.  Raises KvError."""
+    async def _round(self, reads: Sequence[_Read], far: int = 0) -> list[Any]:
+        """Send requests at once, and return their replies; None where a range was split.  Raises KvError.
+
+        far: so many leave the node before the others begin, so that other nodes read at the same time as this one.
+        """
         sender, firsts, replies = self._sender, list[FirstTry | None](), list[Any]()
         for entry, request in reads:
+            if far and len(firsts) == far and (poller := current_poller()) is not None:
+                poller.send_now()
             firsts.append(sender.router.begin_at(entry, request, sender.budget_s))
         for first in firsts if all(firsts) else ():
             assert first is not None
