@@ -20,14 +20,17 @@ import msgspec
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexColumn, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.options.access_methods import ACCESS_METHODS
 from dsdb.sql.catalog.table_caches import table_cache
-from dsdb.sql.table.table_rows import VERSIONS_KEPT
+from dsdb.sql.table.table_rows import VERSIONS_KEPT, TableRows
 from dsdb.sql.types.collation import DEFAULT_NAME
 from dsdb.sql.types.sql_type import BYTEA, UUID
+from dsdb.storage.datum import Kind
 
 _ENTRY = ColumnDescriptor(column_id=0, name="entry", type=UUID, nullable=False)
 """The first column of an inverted index, which has 16 bytes (`inverted.stored_entries`).  No column of a table has its id."""
 _PLACE = ColumnDescriptor(column_id=1 << 30, name="place", type=BYTEA, nullable=False)
 """The second column in the index of an EXCLUDE constraint (`exclusion.rule`), with an id that no table reaches."""
+_KEY_BYTES = {Kind.INT: 9, Kind.TIMESTAMP: 9, Kind.DATE: 5, Kind.UUID: 17}
+"""Size of a value in a key, with the byte that tells it from NULL."""
 _TABLES_MAX = 4096
 """Table versions in the cache."""
 _made: dict[tuple[int, int], tuple[TableDescriptor, dict[int, TableDescriptor]]] = table_cache(lambda made: made[0])
@@ -49,6 +52,18 @@ def index_table(table: TableDescriptor, index: IndexDescriptor) -> TableDescript
 def is_inverted(index: IndexDescriptor) -> bool:
     """Tell whether a row can have several entries in an index."""
     return bool(index.method) and (ACCESS_METHODS[index.method].is_inverted or bool(index.exclusion))
+
+
+def row_key_bytes(rows: TableRows, entries: TableRows, row_key: Sequence[int]) -> int:
+    """Return how many of the last bytes of each entry's key are the columns of its row's key; 0 if that is not certain.
+
+    row_key: the positions of these columns in an entry.
+    """
+    columns = rows.key_codec.columns
+    if rows.buckets or entries.table.primary.null_suffix:
+        return 0
+    is_last = [*entries.key_positions[-len(columns) :]] == [*row_key] and entries.key_codec.columns[-len(columns) :] == columns
+    return sum([_KEY_BYTES[each.kind] for each in columns]) if is_last and all(each.kind in _KEY_BYTES for each in columns) else 0
 
 
 def _made_table(table: TableDescriptor, index: IndexDescriptor) -> TableDescriptor:

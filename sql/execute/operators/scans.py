@@ -39,10 +39,11 @@ from dsdb.sql.plan.tree.scans import BYTES_OF_ROW, LOOKUP_COST, SKIP_COST
 from dsdb.sql.ports.transactions import LockStrength, SpanScan
 from dsdb.sql.resources.worker_thread import BYTES_MAX, run_in_thread
 from dsdb.sql.session.context.counts import ScanCounter
+from dsdb.sql.table.index_table import row_key_bytes
 from dsdb.sql.table.inverted.operator_class import EVERYTHING
 from dsdb.sql.table.table_rows import Row, picker, rows_of
 from dsdb.storage.batch_sizes import fitting_rows
-from dsdb.storage.datum import Datum, Kind
+from dsdb.storage.datum import Datum
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.python_source import Source
 from dsdb.storage.wanted_columns import NO_LARGE_VALUES
@@ -66,8 +67,6 @@ SKIPPED_ROWS_MIN = 200
 """For an OFFSET of so many rows, a request of its own reads only their keys."""
 UNKNOWN_ROW_BYTES = 1_024.0
 """Size that is assumed for the rows of a table without statistics."""
-_KEY_BYTES = {Kind.INT: 9, Kind.TIMESTAMP: 9, Kind.DATE: 5, Kind.UUID: 17}
-"""Size of a value in a key, with the byte that tells it from NULL."""
 
 Pairs: TypeAlias = Sequence[tuple[bytes, bytes]]
 """Keys with their values."""
@@ -191,7 +190,8 @@ class ScanReader:
         self.decode: Callable[[bytes], Row] = of_key or codec.decoder(wanted, carried)
         self.stored_of: Callable[[tuple[bytes, bytes]], bytes] = _value_of if of_key is None else _key_of
         """Picks the argument of `decode` from a key and its value."""
-        self._key_bytes = self._bytes_of_row_key() if self.looks_up else 0
+        by_keys = scan.index if self.looks_up and not scan.entry_conditions else None
+        self._key_bytes = 0 if by_keys is None else row_key_bytes(self._rows, self._entries, by_keys.row_key)
         has_several = not (access.is_point or access.has_one_span)
         self._is_merged = has_several and scan.is_ordered and bool(scan.merged or self._entries.buckets)
         self._is_reversed = has_several and scan.is_backwards and not self._is_merged
@@ -233,15 +233,6 @@ class ScanReader:
         """Returns the keys or spans for some parameters."""
         return self.scan.access.finder()
 
-    def _bytes_of_row_key(self) -> int:
-        """Return how many of the last bytes of each entry's key are the columns of its row's key; 0 if that is not certain."""
-        entries, columns, index = self._entries, self._rows.key_codec.columns, self.scan.index
-        assert index is not None, "it looks rows up"
-        if self.scan.entry_conditions or self._rows.buckets or entries.table.primary.null_suffix:
-            return 0
-        is_last = tuple(entries.key_positions[-len(columns) :]) == index.row_key and entries.key_codec.columns[-len(columns) :] == columns
-        return sum([_KEY_BYTES[each.kind] for each in columns]) if is_last and all(each.kind in _KEY_BYTES for each in columns) else 0
-
     @cached_property
     def row_keys(self) -> Callable[[Iterable[bytes], Sequence[Datum]], list[bytes]]:
         """Returns the keys of the rows for the values of some entries that the conditions on entries keep."""
@@ -260,7 +251,7 @@ class ScanReader:
         """Do what `row_keys` does for the result of `read`."""
         if not self._key_bytes:
             return self.row_keys(map(_value_of, entries), run.values)
-        return [*map(self._rows.prefix.__add__, map(itemgetter(slice(-self._key_bytes, None)), map(_key_of, entries)))]
+        return [*map(add, repeat(self._rows.prefix), map(itemgetter(slice(-self._key_bytes, None)), map(_key_of, entries)))]
 
     async def located(self, run: Run) -> Sequence[Any]:
         """Return the keys or spans, of any number and size.  Up to SPANS_MAX cost nothing: the engine would not read them faster."""

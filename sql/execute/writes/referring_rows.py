@@ -10,7 +10,7 @@ Not here: what becomes of these rows (`foreign_keys`), and the search for many k
 
 from collections.abc import Awaitable, Container, Mapping, Sequence
 from contextlib import aclosing
-from itertools import chain, compress, repeat, takewhile
+from itertools import chain, compress, takewhile
 from operator import attrgetter, itemgetter
 from typing import Any
 
@@ -30,7 +30,7 @@ from dsdb.sql.resources.slices import SLICE_ROWS_MAX, pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.session.context.counts import ScanCounter
 from dsdb.sql.session.context.execution import LOCKED_ROWS_MAX, Execution
-from dsdb.sql.table.index_table import index_table
+from dsdb.sql.table.index_table import index_table, row_key_bytes
 from dsdb.sql.table.references import Reference, RemovedKey, is_exact
 from dsdb.sql.table.table_rows import Row, RowReading, TableRows, picker, rows_of
 from dsdb.storage.datum import Datum
@@ -77,6 +77,9 @@ class ReferringRows:
         within = {column.column_id: at for at, column in enumerate((self.index or self._rows).table.columns)}
         self._key_positions = [within[part.column_id] for part in child.primary.columns]
         self._key_values = picker(self._key_positions)
+        is_secondary = self.index is not None and self.index.prefix != self._rows.prefix
+        self._key_bytes = row_key_bytes(self._rows, self.index, self._key_positions) if self.index and is_secondary else 0
+        """If this is set, the search reads only the keys of entries."""
         self._for_checks = self._rows.carrying(self._rows.detachable.difference(reference.child_positions))
         self.actions = LateWrites[Any]()
         """The compiled actions of the cascades that begin with this foreign key."""
@@ -175,7 +178,7 @@ class ReferringRows:
         pairs: list[tuple[bytes, bytes]] | None = None
         if spans is not None and len(spans) <= SPANS_SCANNED_MAX:
             share = limit or KEYS_READ_MAX // (len(spans) or 1)
-            scanned = await execution.txn.scan_many([*map(SpanScan, spans, repeat(share), repeat(False), repeat(False), repeat(wanted))])
+            scanned = await execution.txn.scan_many([SpanScan(span, share, False, self._key_bytes > 0, wanted) for span in spans])
             pairs = [*chain.from_iterable(scanned)] if limit or share not in map(len, scanned) else None
         stored: list[bytes | None] = []
         if index is None or pairs is None:
@@ -183,14 +186,14 @@ class ReferringRows:
         elif index.prefix == self._rows.prefix:
             row_keys, stored = [*map(_KEY, pairs)], [*map(_VALUE, pairs)]
         else:
-            row_keys = [*map(self._rows.key_of, map(self._key_values, map(index.decode, map(_VALUE, pairs))))]
+            row_keys = self._row_keys(index, pairs)
         self._counter.note(execution, 1, len(row_keys))
         return row_keys, stored
 
     def short_scans(self, keys: Mapping[bytes, RemovedKey]) -> list[SpanScan]:
         """Return the scans for the first candidates of each removed key; none without an index."""
         values = () if self.index is None else [self._reference.parent_values(each.old) for each in keys.values()]
-        only_keys = self.index is not None and self.index.prefix == self._rows.prefix
+        only_keys = self._key_bytes > 0 or (self.index is not None and self.index.prefix == self._rows.prefix)
         return [SpanScan(span, CHILDREN_LOCKED_MAX, False, only_keys) for span in joined_spans(filter(None, map(self._span, values)))]
 
     def candidates_in(self, pairs: Sequence[tuple[bytes, bytes]], execution: Execution) -> list[bytes]:
@@ -198,7 +201,12 @@ class ReferringRows:
         self._counter.note(execution, 1, len(pairs))
         if self.index is None or self.index.prefix == self._rows.prefix:
             return [key for key, _ in pairs]
-        return [self._rows.key_of(self._key_values(self.index.decode(value))) for _, value in pairs]
+        return self._row_keys(self.index, pairs)
+
+    def _row_keys(self, index: TableRows, entries: Sequence[tuple[bytes, bytes]]) -> list[bytes]:
+        if self._key_bytes:
+            return [self._rows.prefix + key[-self._key_bytes :] for key, _ in entries]
+        return [*map(self._rows.key_of, map(self._key_values, map(index.decode, map(_VALUE, entries))))]
 
     def _span(self, values: Row) -> Span | None:
         assert self.index is not None, "only with an index"
