@@ -39,7 +39,7 @@ class Step(NamedTuple):
 
 
 STEPS = (
-    Step("everyday", "bench.everyday", 8),
+    Step("everyday", "bench.everyday", 12),
     Step("contention", "bench.contention", 4),
     Step("tpcc", "bench.tpcc", 1),
     Step("latency", "bench.latency", 12),

@@ -38,6 +38,8 @@ SKEWED_ROWS = (300_000, 3_000_000)
 """The sizes whose figures are kept."""
 WIDE_REST_S = 20
 """After a load, idle nodes write the row pages of wide tables."""
+WIDE_USE_S = 60
+"""The wide statements are measured again after so many seconds of small queries, which fill the caches and attract the leases."""
 NAMES = [*recording.NAMES, *tools.LOADS, *ordinary.NAMES, *wide.NAMES]
 
 
@@ -169,7 +171,7 @@ def ordinary_statements(databases: Databases, names: Sequence[str], rows: int, t
 
 
 def wide_statements(databases: Databases, names: Sequence[str], scale: float, timing: Timing) -> list[report.Figure]:
-    """Fill the wide tables, and measure some statements."""
+    """Fill the wide tables, and measure some statements: at their first use, and from the full size on also in steady use."""
     if not names:
         return []
     begun, orders = time.monotonic(), round(WideSchema().orders * scale)
@@ -180,9 +182,30 @@ def wide_statements(databases: Databases, names: Sequence[str], scale: float, ti
     tools.execute(databases.postgres.address, ["CHECKPOINT"])
     click.echo(f"\n{sum(data.sizes.values()):,} wide rows loaded in {time.monotonic() - begun:.0f} s\n")
     time.sleep(WIDE_REST_S * scale)
-    runs = {name: wide.runs(name, data, 2 * (WARM_UP + timing.runs)) for name in names}
-    measured = _measured(databases, runs, list(data.sizes), timing)
-    return list(report.ratio_figures("statements on wide rows", measured, databases.peers, report.WIDE_GOALS))
+
+    def figures(title: str) -> list[report.Figure]:
+        runs = {name: wide.runs(name, data, 2 * (WARM_UP + timing.runs), title) for name in names}
+        return list(report.ratio_figures(title, _measured(databases, runs, list(data.sizes), timing), databases.peers, report.WIDE_GOALS))
+
+    first = figures("first statements on wide rows")
+    if scale < 1:
+        return first
+    _use_wide_tables(databases, data)
+    click.echo(f"\nafter {WIDE_USE_S} s of small queries\n")
+    return first + figures("statements on wide rows after a minute of use,")
+
+
+def _use_wide_tables(databases: Databases, data: WideSchema) -> None:
+    """Send the same small queries to all databases."""
+    with ExitStack() as stack:
+        connections = [stack.enter_context(psycopg.connect(url, autocommit=True)) for url in databases.urls().values()]
+        until = time.monotonic() + WIDE_USE_S
+        for seed, name in enumerate(itertools.cycle(wide.USED)):
+            [[statement]] = wide.runs(name, data, 1, str(seed))
+            for connection in connections:
+                connection.execute(statement.sql, statement.parameters)
+            if time.monotonic() > until:
+                return
 
 
 def _measured(databases: Databases, runs: Mapping[str, Sequence[Run]], tables: Sequence[str], timing: Timing) -> list[Measured]:

@@ -66,14 +66,26 @@ STATEMENTS = {
     "counter beside a document": "UPDATE documents SET views = views + 1 WHERE id = %(document)s",
     "edit a document": "UPDATE documents SET body = jsonb_set(body, '{owner,level}', to_jsonb(%(agent)s::int)) WHERE id = %(document)s",
     "update with to_jsonb(OLD)": "UPDATE customers SET balance = balance + 1, updated_at = %(at)s WHERE id = %(customer)s",
-    "delete with five children": "DELETE FROM customers WHERE id = %(customer)s",
+    "delete with five children": "DELETE FROM customers WHERE id = %(leaving)s",
 }
 NAMES = [PREFIX + name for name in STATEMENTS]
+USED = [
+    PREFIX + name
+    for name in (
+        "parent by unique text",
+        "row by random text",
+        "five children",
+        "page with parents",
+        "rows by two indexes",
+        "fields of documents",
+    )
+]
+"""Small queries that together use all ranges."""
 
 
-def runs(name: str, data: WideSchema, count: int) -> list[Run]:
+def runs(name: str, data: WideSchema, count: int, seed: str = "") -> list[Run]:
     """Return some runs of a statement, each with other values."""
-    sql, chance = " ".join(STATEMENTS[name.removeprefix(PREFIX)].split()), random.Random(name)
+    sql, chance = " ".join(STATEMENTS[name.removeprefix(PREFIX)].split()), random.Random(name + seed)
     wanted = re.findall(r"%\((\w+)\)s", sql)
     drawn = [_values(data, chance) | _written_rows(sql, data, chance) for _ in range(count)]
     return [[Statement(sql, {each: values[each] for each in wanted}, False)] for values in drawn]
@@ -88,6 +100,7 @@ def _values(data: WideSchema, chance: random.Random) -> dict[str, object]:
         "later": created_at(order) + timedelta(hours=12),
         "customer": key("customers", customers[0]),
         **{f"customer{at}": key("customers", number) for at, number in enumerate(customers)},
+        "leaving": key("customers", customers[0] | 1),
         "email": f"user{customers[0]}@example.com",
         "store": key("stores", chance.randrange(STORES)),
         "agent": chance.randrange(AGENTS),
@@ -101,6 +114,8 @@ def _written_rows(sql: str, data: WideSchema, chance: random.Random) -> dict[str
         return {}
     table = "documents" if "documents" in sql else "orders"
     numbers = chance.sample(range(data.orders, 10**9) if sql.startswith("INSERT") else range(data.orders), count)
+    # Customers with odd numbers may have been deleted.
+    numbers = [number - number % data.sizes["customers"] % 2 for number in numbers]
     rows = [row | {"status": "changed"} for row in data.batch(table, numbers).to_pylist()]
     return {f"row{at}_{name}": _adapted(value, TABLES[table][name].type) for at, row in enumerate(rows) for name, value in row.items()}
 
