@@ -502,7 +502,7 @@ async def _serve(config: NodeConfig, watchdog: Watchdog, member: Member | None, 
         if has_crashed:
             node.note_crash()
         eviction_listeners.append(COLLECTOR.note_evicted)
-        nursery.start_soon(COLLECTOR.run, cached_bytes)
+        nursery.start_soon(COLLECTOR.run, cached_bytes, lambda: 0 if node.parts is None else node.parts.store.cached_objects())
         nursery.start_soon(release_after_growth)
         nursery.start_soon(collapse_while_busy)
         if member is None:

@@ -92,11 +92,15 @@ class GarbageCollector:
         self._growth = GROWTH
         """Growth of the heap from which the next pass is due."""
 
-    async def run(self, cached_bytes: Callable[[], int] = lambda: 0) -> NoReturn:
+    async def run(self, cached_bytes: Callable[[], int] = lambda: 0, cached_objects: Callable[[], int] = lambda: 0) -> NoReturn:
         """Freeze all objects, then collect until cancelled.  They stay frozen, so that a stopping node does not pause either.
 
-        cached_bytes: returns the estimated size of the process's caches.
+        cached_bytes: returns the estimated size of the process's caches.  cached_objects: the same for those that count their objects.
         """
+
+        def cached_blocks() -> float:
+            return cached_bytes() / CACHED_BYTES_PER_BLOCK + cached_objects()
+
         thresholds = gc.get_threshold()
         gc.freeze()
         gc.set_threshold(*THRESHOLDS)
@@ -104,15 +108,15 @@ class GarbageCollector:
         gc.enable()
         self._thread = threading.get_ident()
         try:
-            blocks, cached = float(sys.getallocatedblocks()), cached_bytes()
+            blocks, cached = float(sys.getallocatedblocks()), cached_blocks()
 
             def newly_cached() -> float:
-                return max(cached_bytes() - cached, 0) / CACHED_BYTES_PER_BLOCK
+                return max(cached_blocks() - cached, 0)
 
             while True:
                 await self._wait_pass_due(blocks, newly_cached)
-                expected, cached = blocks + newly_cached(), cached_bytes()
-                blocks = await self._run_pass(expected)
+                expected, cached = blocks + newly_cached(), cached_blocks()
+                blocks = await self._run_pass(expected, newly_cached)
                 self._growth = LIVE_GROWTH if blocks > (1 + self._growth) / 2 * expected else GROWTH
         finally:
             self._thread = None
@@ -146,7 +150,7 @@ class GarbageCollector:
                 # Python rarely gives memory back, so garbage must not pile up to the size of an earlier peak.
                 blocks = min(blocks, size)
 
-    async def _run_pass(self, blocks: float) -> float:
+    async def _run_pass(self, blocks: float, newly_cached: Callable[[], float]) -> float:
         """Take the expected size of the live heap, and return the new one.  Growth during the pass does not count: it may be garbage."""
         cycles = CyclePass()
         steps = cycles.steps([sys.modules, trio.lowlevel.current_root_task()])
@@ -156,7 +160,7 @@ class GarbageCollector:
             now = trio.current_time()
             if share == SHARE and now - looked_at >= LOOK_S:
                 looked_at = now
-                share = URGENT_SHARE if sys.getallocatedblocks() > 2 * blocks else SHARE
+                share = URGENT_SHARE if sys.getallocatedblocks() > 2 * blocks + newly_cached() else SHARE
             # On a busy node the rest takes longer, and the next slice makes up for it.
             await beats.sleep(min(REST_S, SLICE_MAX_S[SHARE] * (1 - share) / share))
             rested_s = trio.current_time() - now

@@ -29,6 +29,7 @@ from dsdb.kv.ids import SYSTEM_RANGE, AttemptId, RangeId, StoreId
 from dsdb.kv.requests import ChangeReplicasRequest, DescribeRequest, Reply, Request, SplitRequest, VouchReply
 from dsdb.raft.messages import InstallSnapshot, ReplicaId
 from dsdb.raft.ready import Ready, Role, RoleChange
+from dsdb.storage.columnar.blocks.block import ROW_OBJECTS
 from dsdb.storage.engine.port import Engine, WriteBatch
 from dsdb.storage.errors import CorruptionError, DamagedFileError, StorageError
 from dsdb.storage.keys import Span
@@ -597,6 +598,10 @@ class Store(LoopEvents):
     def sync_times(self) -> tuple[int, float]:
         """Return the number of syncs of the Raft log, and their seconds."""
         return self._loop.syncs, self._loop.sync_s
+
+    def cached_objects(self) -> int:
+        """Return about how many Python objects the cached rows have."""
+        return self._context.column_cache.objects + ROW_OBJECTS * len(self._context.row_cache)
 
     def statistics(self) -> dict[str, float]:
         """Return the metrics of the store and its engine.  May be called from another thread."""

@@ -61,6 +61,8 @@ with deferrable_imports():
 INDEX, BLOCK = Family.INDEX, Family.BLOCK
 _HISTORY_ROW_BYTES = 100
 """Memory of a version in a decoded history, besides its bytes."""
+ROW_OBJECTS, _PAGE_OBJECTS = 3, 10
+"""Python objects of a cached row, and those of a row page besides its rows."""
 
 T = TypeVar("T")
 
@@ -273,7 +275,9 @@ class Blocks:
         if missing := [(at, run, FIRST_ROW_PAGE_SLOT + number) for at, (run, number) in enumerate(wanted) if pages[at] is None]:
             found = self.reader.multi_get(BLOCK, [chunk_key(run.last_key, slot) for _, run, slot in missing])
             for (at, run, slot), stored in zip(missing, found):
-                pages[at] = self._kept(*names[at], *decode_row_page(check_chunk(run, slot, stored, self._checks_sums)))
+                pages[at], size_bytes = decode_row_page(check_chunk(run, slot, stored, self._checks_sums))
+                if self._cache is not None:
+                    self._cache.keep_part(*names[at], pages[at], size_bytes, _PAGE_OBJECTS + ROW_OBJECTS * len(pages[at].keys))
         return pages
 
     def check_row_pages(self, entry: BlockEntry) -> None:

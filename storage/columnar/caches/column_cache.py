@@ -128,6 +128,11 @@ class ColumnCache:
         """Return about how much memory it holds."""
         return self._values.size_bytes + self._signatures.size_bytes
 
+    @property
+    def objects(self) -> int:
+        """Return the Python objects of the parts that have many."""
+        return self._values.objects
+
     # ---- Parts of blocks, as they are stored ----
 
     def entry(self, key: bytes, stored: bytes) -> BlockEntry:
@@ -142,9 +147,9 @@ class ColumnCache:
         """Return a decoded part of a block or a run, if it is cached."""
         return self._values.get((entry.last_key, entry.generation, entry.rows_crc, name))
 
-    def keep_part(self, entry: BlockEntry, name: Hashable, part: Any, size_bytes: int) -> None:
+    def keep_part(self, entry: BlockEntry, name: Hashable, part: Any, size_bytes: int, objects: int = 0) -> None:
         """Cache a decoded part of a block or a run, or note its new size."""
-        self._values.put((entry.last_key, entry.generation, entry.rows_crc, name), part, size_bytes)
+        self._values.put((entry.last_key, entry.generation, entry.rows_crc, name), part, size_bytes, (), objects)
 
     def drop_part(self, entry: BlockEntry, name: Hashable) -> None:
         """Free a part that will not be needed again."""
@@ -281,10 +286,11 @@ def merged_bytes(keys: Sequence[bytes], values: Sequence[bytes | None]) -> int:
 
 
 class _Entry(Generic[T]):
-    __slots__ = ("made_of", "seen", "size_bytes", "value")
+    __slots__ = ("made_of", "objects", "seen", "size_bytes", "value")
 
-    def __init__(self, value: T, size_bytes: int, made_of: Sequence[Hashable]) -> None:
+    def __init__(self, value: T, size_bytes: int, made_of: Sequence[Hashable], objects: int) -> None:
         self.value = value
+        self.objects = objects
         self.size_bytes = size_bytes
         self.made_of = made_of
         self.seen = 0
@@ -305,7 +311,7 @@ class LruCache(Generic[T]):
         """A lower value takes effect with the next `put`."""
         self._entries: OrderedDict[Hashable, _Entry[T]] = OrderedDict()
         self._inserted = 0
-        self.size_bytes = 0
+        self.size_bytes = self.objects = 0
 
     def get(self, key: Hashable) -> T | None:
         """Return a value if it is cached, and mark it and all that it is made of as used."""
@@ -322,22 +328,25 @@ class LruCache(Generic[T]):
             found.seen = self._inserted
         return found.value
 
-    def put(self, key: Hashable, value: T, size_bytes: int, made_of: Sequence[Hashable] = ()) -> None:
+    def put(self, key: Hashable, value: T, size_bytes: int, made_of: Sequence[Hashable] = (), objects: int = 0) -> None:
         """Cache a value, and drop others if needed; a value that is too large drops itself.
 
-        size_bytes: without `made_of`, the keys of cached values that it is made of.
+        size_bytes: without `made_of`, the keys of cached values that it is made of.  objects: its Python objects, if they are many.
         """
         self.drop(key)
         self._inserted += 1
         self.size_bytes += size_bytes
-        self._entries[key] = _Entry(value, size_bytes, made_of)
+        self.objects += objects
+        self._entries[key] = _Entry(value, size_bytes, made_of, objects)
         for part in made_of:
             self.get(part)
         while self.size_bytes > self.bytes_max and self._entries:
             _, gone = self._entries.popitem(last=False)
             self.size_bytes -= gone.size_bytes
+            self.objects -= gone.objects
 
     def drop(self, key: Hashable) -> None:
         """Drop a value, if it is cached."""
-        old = self._entries.pop(key, None)
-        self.size_bytes -= 0 if old is None else old.size_bytes
+        if (old := self._entries.pop(key, None)) is not None:
+            self.size_bytes -= old.size_bytes
+            self.objects -= old.objects

@@ -79,6 +79,14 @@ def test_a_batch_of_keys_costs_one_call_and_at_most_one_page_for_each() -> None:
     assert sum(table.calls) <= 4
 
 
+def test_the_cache_counts_the_objects_of_the_pages_that_it_holds() -> None:
+    table, whole, small = Table(4).copied(), ColumnCache(), ColumnCache(200_000)
+    for cache in (whole, whole, small):
+        table.read(table.keys, cache)
+    assert whole.objects == pytest.approx(3 * len(table.keys), rel=0.05)
+    assert 0 < small.objects < whole.objects / 2
+
+
 def test_merges_updates_and_cuts_leave_no_page_behind() -> None:
     table = Table(4).copied()
     for step in (*[lambda: table.insert(160)] * 4, lambda: table.change(table.keys[::8])):
