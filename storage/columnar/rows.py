@@ -177,12 +177,16 @@ class FoldedRows:
         entry = blocks.entry_at(end if reverse else start)
         if entry is None or entry.runs or not entry.rows or view.ts < entry.max_ts or end <= max(start, entry.first_key):
             return None
+        # Many keys cost more than a seek, so they are not decoded in vain.
+        is_checked = rows_max >= row_scan.ROWS_AT_ONCE and entry.first_key <= start and end <= entry.last_key
+        if is_checked and not mvcc.is_surely_empty(blocks.reader, span):
+            return None
         rows, keys = blocks.first_keys(entry, span, reverse, min(rows_max, row_scan.ROWS_AT_ONCE))
         if not (is_over := len(keys) < rows_max):
             span = Span(keys[0], end) if reverse else Span(start, key_after(keys[-1]))
         elif len(keys) == row_scan.ROWS_AT_ONCE or (start < entry.first_key if reverse else entry.last_key < end):
             return None
-        if not mvcc.is_surely_empty(blocks.reader, span):
+        if not is_checked and not mvcc.is_surely_empty(blocks.reader, span):
             return None
         values, step = [b""] * len(keys) if only_keys else blocks.row_values(entry, rows), -1 if reverse else 1
         return tuple(keys)[::step], tuple(values)[::step], sum(map(len, values)), is_over

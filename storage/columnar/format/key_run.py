@@ -21,7 +21,7 @@ import struct
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Sequence
 from functools import cached_property, lru_cache
-from itertools import accumulate, chain, pairwise, repeat
+from itertools import accumulate, chain, groupby, pairwise, repeat
 from operator import eq, itemgetter
 from typing import Any
 
@@ -143,7 +143,7 @@ def shared_beginning(first: bytes, last: bytes) -> bytes:
     return first[:length]
 
 
-@lru_cache(maxsize=64)
+@lru_cache(maxsize=256)
 def _template_of(shared: bytes, differing: tuple[int, ...]) -> tuple[bytes, bytes, Callable[[bytes], tuple[int, ...]]]:
     """Return a template for `%` that fills in the differing bytes, the key with zeros there, and a function that picks them from a key."""
     if any(not 0 <= place < len(shared) for place in differing):
@@ -151,6 +151,17 @@ def _template_of(shared: bytes, differing: tuple[int, ...]) -> tuple[bytes, byte
     same = [shared[before + 1 : place] for before, place in pairwise((-1, *differing, len(shared)))]
     pick: Any = itemgetter(*differing) if len(differing) > 1 else lambda key: tuple(map(key.__getitem__, differing))
     return b"%c".join([piece.replace(b"%", b"%%") for piece in same]), b"\x00".join(same), pick
+
+
+@lru_cache(maxsize=256)
+def _pieces_of(template: bytes, differing: tuple[int, ...]) -> tuple[bytes, struct.Struct]:
+    """Return a template for `%` that fills in each series of adjacent differing bytes, and the struct that cuts a rest into these."""
+    parts, letters, at = [], "", 0
+    for differs, places in groupby(range(len(template)), set(differing).__contains__):
+        length = len([*places])
+        parts.append(b"%b" if differs else template[at : at + length].replace(b"%", b"%%"))
+        letters, at = letters + f"{length}s" * differs, at + length
+    return b"".join(parts), struct.Struct(letters)
 
 
 class WantedKeys:
@@ -207,6 +218,8 @@ class KeyRun:
             self._format, self._shared, self._pick = _template_of(self._shared, self._differing_places)
             width = len(self._differing_places)
             self.is_exact = width <= WORD_BYTES
+            if not self.is_exact:
+                self._piece_format, self._pieces = _pieces_of(self._shared, self._differing_places)
             fits = len(self._rests) == (0 if self.is_exact else self.rows * width)
             fits = fits and (not self.is_exact or self.rows == 0 or int(self.words.max()) >> 8 * width == 0)
         if self.rows == 0 or not fits:
@@ -224,8 +237,9 @@ class KeyRun:
             ends = self._ends.data
             return self._shared + self._rests[ends[row] : ends[row + 1]]
         width = len(self._differing_places)
-        rest = self._word_view[row].to_bytes(width, "big") if self.is_exact else self._rests[row * width : (row + 1) * width]
-        return self._format % tuple(rest)
+        if self.is_exact:
+            return self._format % tuple(self._word_view[row].to_bytes(width, "big"))
+        return self._piece_format % self._pieces.unpack_from(self._rests, row * width)
 
     def keys(self, rows: Sequence[int] | Places | None = None) -> list[bytes]:
         """Return the keys of some rows, or of all."""
@@ -246,6 +260,8 @@ class KeyRun:
             return [shared + rests[low:high] for low, high in pairwise(self._ends[begin : end + 1].tolist())]
         if not self.is_exact:
             rests, step = rests[begin * width : end * width], width
+            if end - begin <= _FEW_KEYS:
+                return [*map(self._piece_format.__mod__, self._pieces.iter_unpack(rests))]
         elif end - begin > _FEW_ADJACENT_KEYS:
             rests, step = self.words[begin:end].astype(">u8").tobytes(), WORD_BYTES
         else:

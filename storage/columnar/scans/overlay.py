@@ -34,6 +34,9 @@ from dsdb.storage.versions import (
 _SUFFIX_END = b"\xff" * (SUFFIX_BYTES + 1)
 """Above all suffixes."""
 
+_INSERTED_PART, _INSERTED_MAX = 8, 128
+"""A layer that is so many times smaller than another, and has so few rows, is merged into it row by row."""
+
 Layer: TypeAlias = tuple[list[bytes], list[bytes | None]]
 """Ascending keys, and the stored row value of each, or None if it was deleted."""
 
@@ -122,6 +125,12 @@ def merge_layers(lower: Layer, upper: Layer) -> Layer:
         return lower
     if not lower[0]:
         return upper
+    if len(upper[0]) <= min(len(lower[0]) // _INSERTED_PART, _INSERTED_MAX):
+        keys, values = [*lower[0]], [*lower[1]]
+        for key, value in zip(*upper):
+            place = slice(bisect_left(keys, key), bisect_right(keys, key))
+            keys[place], values[place] = (key,), (value,)
+        return keys, values
     merged = dict(zip(*lower))
     merged.update(zip(*upper))
     keys = sorted(merged)

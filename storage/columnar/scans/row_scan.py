@@ -212,7 +212,7 @@ def _piece(blocks: Blocks, parts: Iterable[_RunRows], view: View, history: Layer
         if view.ts < run.max_ts:
             is_seen = [version <= view.ts for version in map(blocks.versions(run).item, rows)]
             rows, keys = list(compress(rows, is_seen)), list(compress(keys, is_seen))
-        if hidden:
+        if hidden and not only_keys:  # this only spares building the values
             is_seen = [key not in hidden for key in keys]
             rows, keys = list(compress(rows, is_seen)), list(compress(keys, is_seen))
         values: list[bytes | None] = [b""] * len(keys) if only_keys else [*blocks.row_values(run, rows)]
