@@ -306,7 +306,9 @@ class QueuedRows(HeldRows[RowT]):
 def size_of_rows(rows: Sequence[tuple[object, ...]]) -> int:
     """Estimate the memory of rows."""
     sample = rows[:: len(rows) // SAMPLED_ROWS + 1]
-    size = sum([sys.getsizeof(row) + sum(map(sys.getsizeof, row)) for row in sample])
-    if tuple in map(type, values := [*chain(*sample)]):
+    # A scan gives NULL for the columns that it does not need, which are most of a wide row.
+    values = [value for value in chain(*sample) if value is not None]
+    size = sum(map(sys.getsizeof, chain(sample, values))) + sys.getsizeof(None) * (sum(map(len, sample)) - len(values))
+    if tuple in map(type, values):
         size += sum([len(value) * sys.getsizeof(value[len(value) // 2]) for value in values if type(value) is tuple and value])
     return size * len(rows) // max(len(sample), 1)

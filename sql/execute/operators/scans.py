@@ -301,7 +301,9 @@ class ScanReader:
             return min(max(needed + needed // 4, total // 2, SPAN_ROWS_MIN // 2), 4 * progress.count, READ_ROWS_MAX)
         is_batched = type(run.reader) is Lockstep
         if wanted >= ALL // 2:
-            return BATCHED_ROWS_MAX if is_batched else READ_ROWS_MAX if scan.intersected else BATCH_ROWS_MAX
+            # With lookups, each further batch costs a request to every range of the table.
+            are_many = scan.intersected or (self.looks_up and scan.estimate.rows > BATCH_ROWS_MAX * scan.share)
+            return BATCHED_ROWS_MAX if is_batched else READ_ROWS_MAX if are_many else BATCH_ROWS_MAX
         count = max(wanted, scan.first_rows - progress.skipped)
         if scan.conditions:
             count = max(count, min(int(wanted / max(scan.share, 1 / FILTERED_ROWS_MIN) ** 2) + 2, FILTERED_ROWS_MIN))

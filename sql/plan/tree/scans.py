@@ -51,7 +51,7 @@ from dsdb.sql.plan.rewrites.conditions import with_new_parts
 from dsdb.sql.plan.tree.scalars import appended, filtered, is_correlated, is_immediate, plan_scalar, projected
 from dsdb.sql.plan.tree.scope import WHOLE, EngineOnlyError, NoOrderError, OwnRead, Request, Scope
 from dsdb.sql.table.table_rows import rows_of
-from dsdb.sql.types.sql_type import BOOL
+from dsdb.sql.types.sql_type import BOOL, TypeName
 
 with deferrable_imports():
     from dsdb.sql.plan.access.key_order import KeyOrder, key_order
@@ -65,6 +65,8 @@ BYTES_OF_ROW = 256
 BYTES_OF_CELL = 16
 """The other costs are those of narrow rows.  Each further column adds to them.  So many bytes of longer values cost as much as a row,
 or as a value in the engine."""
+TESTED_UUID_CELLS = 2
+"""The engine takes as long for a condition on a UUID as for one on a long text, which is so many cells more than for a number."""
 SPAN_COST = 8.0
 """Cost of beginning to scan a span."""
 SKIP_COST = 100.0
@@ -277,7 +279,10 @@ class _TableReads:
             pairs = total * self._selectivity.share(
                 [each for each in conditions if comparator_of(each) is Comparator.EQ or not is_correlated(each)]
             )
-        cells = max(len(self._needed | column_names(conditions)), 1) + self._long_bytes / BYTES_OF_CELL
+        tested, positions = column_names(conditions), self._source.positions
+        cells = max(len(self._needed | tested), 1) + self._long_bytes / BYTES_OF_CELL
+        for name in positions.keys() & tested:
+            cells += TESTED_UUID_CELLS * (self._source.table.columns[positions[name]].type.name is TypeName.UUID)
         return EngineWork(read * cells, pairs, None if index is None else index.index.index_id)
 
     def _scan(self, path: _Path, order: KeyOrder | None, rows: float, work: EngineWork) -> Scan:
