@@ -41,7 +41,10 @@ def ratio_figures(title: str, measured: Sequence[Measured], peers: Sequence[str]
         if (ours := overall({each.name: each.ratio(OURS, form) for each in measured})) is None:
             continue
         theirs = {peer: overall({each.name: each.ratio(peer, form) for each in measured}) for peer in peers}
-        compared = [f"at most {ours[1]:.1f}× ({ours[2]})", *(f"{peer} {found[0]:.1f}×" for peer, found in theirs.items() if found)]
+        compared = [
+            f"at most {ours[1]:.1f}× ({ours[2]})",
+            *(f"{peer} takes {found[0] / ours[0]:.2f}× as long" for peer, found in theirs.items() if found),
+        ]
         yield Figure(f"{title} with {form}, 1 client", f"{ours[0]:.1f}× postgres's time", ", ".join([*compared, goals]))
 
 

@@ -80,7 +80,7 @@ USED = [
         "fields of documents",
     )
 ]
-"""Small queries that together use all ranges."""
+"""Small queries that together use all ranges of the wide tables."""
 
 
 def runs(name: str, data: WideSchema, count: int, seed: str = "") -> list[Run]:
