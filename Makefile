@@ -239,10 +239,11 @@ limits: $(STAMP) ## the costs of the oracle, the coordinator and the catalogue
 
 # Each of these files records that something is installed.
 
+# pip leaves a core free, which compiles dsdb meanwhile.
 $(STAMP): pyproject.toml
 	test -x $(BIN)/python || { python=$(or $(PYTHON),$$(python3 bench/interpreter.py --best)) && echo "dsdb uses $$python" && $$python -m venv $(VENV); }
 	$(RUN) pip install --quiet --upgrade pip
-	$(RUN) pip install --quiet --no-compile --editable '.[dev]'
+	$(RUN) compileall -qq dsdb sql storage & $(RUN) pip install --quiet --no-compile --editable '.[dev]' && wait
 	touch $@
 
 $(STAMP)-docs $(STAMP)-bench: $(STAMP)-%: $(STAMP)
