@@ -4,12 +4,14 @@
 simulators are distributed one by one.  All tests of real processes go to one worker, because they mostly wait and leave the CPU to others.
 """
 
+import fcntl
 import gc
 import logging
 import os
 import signal
 import threading
-from collections.abc import Iterator
+import time
+from collections.abc import Generator, Iterator
 from typing import Any
 
 import pytest
@@ -17,6 +19,7 @@ import trio
 from hypothesis import settings
 from hypothesis.internal.conjecture import providers
 
+from dsdb.env import huge_pages
 from dsdb.env.poller import install_poller
 from tests import forked, kept_databases
 
@@ -66,6 +69,18 @@ class _Failures(logging.Handler):
             self.records.append(logging.Formatter().format(record))
 
 
+class _HugePages:
+    """Moves the heap into huge pages between tests, as a busy node does.  That saves a twentieth of their time."""
+
+    def __init__(self) -> None:
+        self._due_s = huge_pages.WORK_S
+
+    def pytest_runtest_logstart(self) -> None:
+        if time.process_time() >= self._due_s:
+            huge_pages.collapse_heap()
+            self._due_s = time.process_time() + huge_pages.WORK_S
+
+
 @pytest.fixture(params=["tasks", "poller"])
 def both_loops(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
     """Run a test twice: in trio's plain event loop, and with the poller that nodes install."""
@@ -103,6 +118,21 @@ def stop_embedded_nodes() -> Iterator[None]:
         if thread.name == "dsdb-node" and (run := getattr(thread, "_target", None)) is not None:
             run.__self__.stop()
             thread.join(STOP_S)
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    if huge_pages.has_huge_pages():
+        config.pluginmanager.register(_HugePages())
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report(collector: pytest.Collector) -> Generator[None, pytest.CollectReport, pytest.CollectReport]:
+    """Let one worker at a time import a file.  In a fresh clone, all would compile the same modules at the same time."""
+    if not isinstance(collector, pytest.Module):
+        return (yield)
+    with collector.path.open("rb") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        return (yield)
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
