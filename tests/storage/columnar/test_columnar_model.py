@@ -454,6 +454,7 @@ def test_reads_over_blocks_agree_with_a_plain_list_of_versions(program: list[tup
         _ask_for_changes(history, question)
         _ask_for_versions(history, question)
     _compare_plain_lists(history)
+    _measure_at_edges(history)
 
 
 @pytest.mark.long
@@ -479,6 +480,7 @@ def _compare_reads_over_runs(seed: int, kind: str, *, detaches: bool) -> None:
     history.apply(("fold all", 8, 1000))
     history.apply(("insert", seed))
     assert any(entry.runs and entry.runs[0].fences for entry in history.world.blocks().entries(SPAN))
+    verified = None
     for _ in range(14):
         key, number = chance.choice(KEYS), chance.randrange(1000)
         write = "write", [(each, chance.randrange(1000)) for each in chance.sample(KEYS, 3)]
@@ -487,7 +489,11 @@ def _compare_reads_over_runs(seed: int, kind: str, *, detaches: bool) -> None:
         history.apply((kind, number) if chance.random() < 0.45 else chance.choice(others))
         for _ in range(seed % 3):
             history.apply(("row pages",))
-        maintenance.verify(history.world.blocks(), SPAN)
+        # Many steps change no byte of the blocks, which then need no second check.
+        if (stored := [list(history.world.tiers.scan(family, b"", KEY_MAX)) for family in (Family.INDEX, Family.BLOCK)]) != verified:
+            maintenance.verify(history.world.blocks(), SPAN)
+            _measure_at_edges(history)
+            verified = stored
         span = chance.choice((SPAN, Span(*sorted(chance.sample(EDGES, 2)))))
         back, passed, low = chance.choice((0, 0, 1, 3)), chance.choice((1, 2, 40)), chance.choice((None, -400, 400))
         question = Question(span, back, None, passed, number % 2 == 0, None, {}, number % 3 == 0, low, chance.choice((1, 3)))
@@ -510,8 +516,13 @@ def _compare_plain_lists(history: History) -> None:
     apart = sum(map(large_values.stored_bytes, large_values.stored_payloads(history.world.plain, SPAN)))
     assert sum(measure.sizes(blocks, SPAN)) == apart + sum(entry.stored_bytes for entry in entries)
     assert sum(measure.row_counts(blocks, SPAN)) == sum(entry.rows for entry in entries)
+
+
+def _measure_at_edges(history: History) -> None:
+    """Check that the rows on both sides of any key add up."""
     # With the history's small cache, each edge would decode the same keys again.
-    blocks = blocks.checked()
+    blocks = history.world.blocks().checked()
+    entries = list(blocks.entries(SPAN))
     for edge in EDGES[1:-1]:
         left, right = Span(b"a", edge), Span(edge, b"x")
         both = sum(measure.row_counts(blocks, left)) + sum(measure.row_counts(blocks, right))
