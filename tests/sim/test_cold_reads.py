@@ -26,8 +26,6 @@ TABLES = (
     "CREATE INDEX ON t (parent)",
     "INSERT INTO t SELECT 2 * i, i % 10, 'n' || i, i FROM generate_series(0, 79) i",
     "UPDATE t SET body = repeat('x', 20000) WHERE id = 8",
-    "CREATE TABLE v (id int PRIMARY KEY, place vector(2))",
-    "INSERT INTO v SELECT i, ARRAY[i, 0]::vector FROM generate_series(0, 79) i",
 )
 STATEMENTS: dict[str, list[tuple[object, ...]]] = {
     "SELECT n FROM t WHERE id = 14": [(7,)],
@@ -55,7 +53,7 @@ def test_statements_load_their_rows_together_and_before_they_read_them() -> None
             places = {(guard, family, key) for key in keys}
             if guard.loaded is not None:
                 announced.update(places)
-            elif family is not Family.INDEX and not places <= announced | loaded:
+            elif family is not Family.INDEX and not places <= announced:
                 stack = [frame.f_code for frame, _ in traceback.walk_stack(None)]
                 if any("requests" in code.co_filename or "flow" in code.co_filename for code in stack):
                     blocking.append([code.co_name for code in stack])
@@ -86,7 +84,6 @@ def test_statements_load_their_rows_together_and_before_they_read_them() -> None
                     assert 0 < events[LOADED] <= LOADS_MAX, statement
                     assert not blocking, (statement, blocking[0])
                 assert await session.execute("SET executor = engine", "SELECT count(*), sum(n) FROM t") == [(80, 3160)]
-                assert await session.execute("SELECT id FROM v ORDER BY place <-> '[7.1,0]' LIMIT 2") == [(7,), (8,)]
                 assert not blocking
             nursery.cancel_scope.cancel()
 

@@ -70,7 +70,8 @@ class Table:
         nearest = Nearest(position=1, item_type="<f4", metric=metric, query=packed, count=count, margin=DEFAULT_MARGIN)
         blocks = Blocks(self.engine.snapshot(), self.cache, number=self.cache.writes.number)
         request = Request(SPAN, View(Timestamp(ts or self.ts)), writes, bounds)
-        return Search(nearest).steps(blocks, request, Columns(LAYOUT.columns, {1: LAYOUT}))
+        self.search, self.reader = Search(nearest), blocks.reader
+        return self.search.steps(blocks, request, Columns(LAYOUT.columns, {1: LAYOUT}))
 
     def nearest(self, *arguments, **options) -> list[int]:
         return numbers_of(list(self.steps(*arguments, **options)))
@@ -103,6 +104,18 @@ def test_it_compares_few_rows(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Query, "distances", lambda query, parts: compared.extend(found := distances(query, parts)) or found)
     Table(rows[:ROWS]).nearest(rows[-1])
     assert 10 <= len(compared) < ROWS / 8
+
+
+def test_on_a_slow_disk_it_names_its_pages_before_it_reads_them(monkeypatch: pytest.MonkeyPatch) -> None:
+    table, named, was_named = Table([(number, 0) for number in range(ROWS)]), set[bytes](), list[bool]()
+    steps, read, found = table.steps((700, 0), count=3), table.reader.multi_get, list[Step]()
+    monkeypatch.setattr(table.reader, "multi_get", lambda family, keys: was_named.append(named >= set(keys)) or read(family, keys))
+    table.search.is_disk_slow = True
+    for step in steps:
+        named.update(page for _, page in table.search.missed)
+        found.append(step)
+    assert numbers_of(found) == [699, 700, 701]
+    assert set(was_named) == {True}
 
 
 def test_it_sees_the_rows_of_its_timestamp_and_its_own_writes() -> None:
