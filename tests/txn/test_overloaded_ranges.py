@@ -1,5 +1,7 @@
 """A bulk write waits for ranges that are overloaded, but not for ever, and not for those without a quorum."""
 
+from unittest import mock
+
 import pytest
 import trio
 
@@ -7,6 +9,7 @@ from dsdb.kv.errors import KvError, Unavailable
 from dsdb.sql.ports.transactions import PortError
 from dsdb.store.evaluation import block_intents
 from dsdb.txn import sender
+from dsdb.txn.locking.row_locks import LockHeartbeats
 from tests.txn.test_block_changes import ROWS, change, commit, rows_of, stored
 from tests.txn.test_large_transactions import Cluster, engine_in_the_loop, on_nodes  # noqa: F401 (a fixture)
 
@@ -38,4 +41,17 @@ def test_a_load_outlasts_its_time_budget_only_while_the_nodes_answer(monkeypatch
 
     monkeypatch.setattr(block_intents, "check_lay", refusing)
     monkeypatch.setattr(sender, "PATIENCE_S", 1.5 * sender.BUDGET_S)
+    on_nodes(body)
+
+
+@pytest.mark.long
+def test_the_janitor_lets_an_old_load_miss_some_heartbeats() -> None:
+    async def body(cluster: Cluster) -> None:
+        await change(txn := cluster.begin(), CHANGES)
+        await trio.sleep(45)
+        with mock.patch.object(LockHeartbeats, "_send_heartbeats"):
+            await trio.sleep(10)
+        await txn.commit()
+        assert await rows_of(cluster.begin()) == stored(CHANGES)
+
     on_nodes(body)

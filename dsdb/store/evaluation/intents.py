@@ -42,7 +42,7 @@ from dsdb.large_imports import deferrable_imports
 from dsdb.storage.encoding.references import MARK, mark_of_row
 from dsdb.storage.keys import Span
 from dsdb.storage.mvcc import Intent, get_intent
-from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, after, before
+from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp, after, before, to_milliseconds
 from dsdb.storage.versions import KeyState, View
 from dsdb.store.evaluation.block_changes import own_rows, replaced_rows
 from dsdb.store.evaluation.evaluate import IntentConflict, require_unlocked
@@ -63,6 +63,8 @@ with deferrable_imports():
 
 SLICE_KEYS = 512
 """Keys of one command that lays or resolves intents: a millisecond or two to look up, and as long to apply."""
+SILENT_SHARE, SILENCE_S_MAX = 0.25, 60.0
+"""The janitor lets the gateway of a flushed transaction be silent for this share of its age, up to that time."""
 
 _RECORD_LATCH = b"\xff\xff\xff"
 """Lies above every key."""
@@ -375,7 +377,12 @@ def _push_pending(replica: Replica, request: PushRequest, patience: frozenset[Pu
             return PushWait.GATEWAY
         txn_state.push(meta.attempt, meta.first_ts, request.ts)
         return RecordReply(TxnStatus.PUSHED)
-    is_silent = txn_state.is_silent(meta.attempt, now, context.config.lock_silence_s) or context.waits.is_orphaned(meta.attempt)
+    silence_s = context.config.lock_silence_s
+    if request.pusher.start_ts == MAX_TIMESTAMP and not request.pusher.attempt:
+        # No transaction waits, so the janitor need not end a long load after a short stall.
+        age_s = (to_milliseconds(context.timestamps.latest) - to_milliseconds(meta.first_ts)) / 1000
+        silence_s = max(silence_s, min(age_s * SILENT_SHARE, SILENCE_S_MAX))
+    is_silent = txn_state.is_silent(meta.attempt, now, silence_s) or context.waits.is_orphaned(meta.attempt)
     if is_silent:
         return EndTxnCommand(replica.descriptor.generation, replica.lease_term, meta, None, None, ())
     return PushWait.GATEWAY if PushWait.GATEWAY in patience else RecordReply(TxnStatus.PENDING)
