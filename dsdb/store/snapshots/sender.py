@@ -33,8 +33,8 @@ log = logging.getLogger("dsdb.store")
 
 PART_ATTEMPTS = 6
 """Times that a part of a Raft snapshot is sent before the sender gives up."""
-URGENT_SHARE, URGENT_SLICE_S_MAX = 1 / 8, 0.003
-"""An urgent Raft snapshot keeps the loop for this part of the time that it has waited for it.  So four get nearly half of a busy one."""
+URGENT_SHARE, URGENT_SLICE_S_MAX = 1 / 2, 0.012
+"""Urgent Raft snapshots together keep the loop for this part of the time that they have waited for it.  A lone one gets half as much."""
 FIRST_PART_DIVISOR = 16
 """The first part is so much smaller, because the receiver may refuse it."""
 
@@ -45,8 +45,8 @@ class _Turns:
     With one slice in each iteration of the loop, an urgent one would get less time the more clients there are.
     """
 
-    def __init__(self, clock: Clock, *, is_urgent: bool) -> None:
-        self._clock, self._is_urgent = clock, is_urgent
+    def __init__(self, clock: Clock, slots: trio.CapacityLimiter, *, is_urgent: bool) -> None:
+        self._clock, self._slots, self._is_urgent = clock, slots, is_urgent
         self._earned_until = 0.0
 
     async def take(self) -> None:
@@ -55,7 +55,7 @@ class _Turns:
             await turn(is_long=not self._is_urgent, is_urgent=self._is_urgent)
             if self._is_urgent:
                 now = self._clock.now()
-                self._earned_until = now + min((now - began) * URGENT_SHARE, URGENT_SLICE_S_MAX)
+                self._earned_until = now + min((now - began) * URGENT_SHARE, URGENT_SLICE_S_MAX) / max(self._slots.borrowed_tokens, 2)
 
 
 class SnapshotSender:
@@ -242,7 +242,7 @@ class SnapshotSender:
         part_bytes = self._context.config.snapshot_part_bytes
         first, room = 0, max(part_bytes // FIRST_PART_DIVISOR, 1)
         part: list[bytes] = []
-        turns = _Turns(self._context.clock, is_urgent=header.is_urgent)
+        turns = _Turns(self._context.clock, self._slots, is_urgent=header.is_urgent)
         for chunk in chunks:
             await turns.take()
             if room <= 0:
@@ -269,7 +269,7 @@ class SnapshotSender:
                 await trio.sleep(self._context.config.snapshot_retry_s)
 
     async def _throttled(self, header: SnapshotHeader, chunks: list[bytes]) -> AsyncGenerator[bytes, None]:
-        turns = _Turns(self._context.clock, is_urgent=True)  # long work rests between the parts
+        turns = _Turns(self._context.clock, self._slots, is_urgent=True)  # long work rests between the parts
         for chunk in chunks:
             await turns.take()
             await self.throttle.wait_for(len(chunk), times=self.throttle.urgent_times if header.is_urgent else 1.0)
