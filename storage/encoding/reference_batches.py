@@ -93,9 +93,10 @@ def take_payloads(layout: RowLayout, arrays: Sequence[pa.Array]) -> tuple[Sequen
 
 def with_values(array: pa.Array, values: Mapping[int, bytes]) -> pa.Array:
     """Return a column with its large values, which are given by row, in ascending order.  Raises CorruptionError."""
-    stored = pa.array(values.values(), pa.binary())
     try:
-        large = bytes_to_lists(stored, array.type) if pa.types.is_list(array.type) else stored.cast(array.type)
+        if not pa.types.is_list(array.type):
+            return _spliced(array.cast(pa.binary()), values).cast(array.type)
+        large = bytes_to_lists(pa.array(values.values(), pa.binary()), array.type)
     except pa.ArrowInvalid as error:
         raise CorruptionError(f"a large value does not fit its column: {error}") from error
     if len(large) == len(array):
@@ -103,3 +104,16 @@ def with_values(array: pa.Array, values: Mapping[int, bytes]) -> pa.Array:
     chosen = np.arange(len(array))
     chosen[list(values)] = len(array) + np.arange(len(values))
     return pa.concat_arrays([array, large]).take(pa.array(chosen))
+
+
+def _spliced(array: pa.Array, values: Mapping[int, bytes]) -> pa.Array:
+    """Replace some values of a binary array, with one copy of their bytes."""
+    _, offsets, data = array.buffers()
+    bounds, old = np.frombuffer(offsets, np.int32, len(array) + 1, 4 * array.offset), memoryview(data or b"")
+    lengths, is_valid = np.diff(bounds), np.array(array.is_valid())
+    parts, done = list[bytes | memoryview](), 0
+    for row, value in values.items():
+        parts += old[bounds[done] : bounds[row]], value
+        lengths[row], is_valid[row], done = len(value), True, row + 1
+    buffers = np.packbits(is_valid, bitorder="little"), np.append(0, lengths.cumsum()), b"".join([*parts, old[bounds[done] : bounds[-1]]])
+    return pa.Array.from_buffers(pa.large_binary(), len(array), [*map(pa.py_buffer, buffers)])
