@@ -199,7 +199,7 @@ moves: $(STAMP) ## generated lives of dsdb migrate, from the installed PostgreSQ
 
 ## Benchmarks
 
-figures: $(STAMP)-bench ## all figures of docs/benchmarks.md and the README; about 45 minutes, and it resumes
+figures: $(STAMP)-bench ## all figures of docs/benchmarks.md and the README; about 90 minutes, and it resumes
 	$(RUN) bench.figures $(ARGS)
 
 bench: $(STAMP)-bench ## dsdb beside etcd, PostgreSQL, Galera and SQLite

@@ -163,7 +163,7 @@ def report(tables: Schema, name: str, runs: Sequence[Run], quiet_ms: float, *, i
         run = max(runs, key=lambda each: each.p99_ms)
         postgres = f", postgres {run.postgres_s:.1f} s" if run.postgres_s else ""
         compared = f"{run.p99_ms / quiet_ms:.1f}× the quiet p99; takes {run.loaded_s:.1f} s, idle {run.idle_s:.1f} s{postgres}"
-        keep(f"p99 beside {disturbance.title}", f"{run.p99_ms:.0f} ms", compared)
+        keep(f"p99 beside {disturbance.title}{tables.label}", f"{run.p99_ms:.0f} ms", compared)
     return is_reached
 
 
@@ -199,7 +199,7 @@ def main(
     if same_table and kind != "narrow":
         raise click.UsageError("--same-table needs the narrow schema")
     rows = rows or tables.rows
-    is_kept = (kind, rows, rate) == ("narrow", tables.rows, RATE) and not (only or same_table or no_idle or no_postgres or commit)
+    is_kept = (rows, rate) == (tables.rows, RATE) and not (only or same_table or no_idle or no_postgres or commit)
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="dsdb-bench-")))
         directory.chmod(0o755)  # PostgreSQL runs as another user

@@ -24,6 +24,8 @@ class Schema(NamedTuple):
     mix: Callable[[int], Mix] = lambda _: Mix(table="small", rows=SMALL_ROWS, value_bytes=12, write_part=0.5)
     clients: int = 1
     p99_times: float = 15.0
+    label: str = ""
+    """Ends the names of its figures."""
 
 
 def _fill_wide(database: Database) -> None:
@@ -34,8 +36,8 @@ def _fill_wide(database: Database) -> None:
         database.run(*indexes(table), f"ANALYZE {table}")
 
 
-def _change(text: str, *before: str) -> Disturbance:
-    return Disturbance(text, lambda database: database.run(text), before, spoils_table=text.startswith("DELETE"))
+def _change(title: str, text: str, *before: str) -> Disturbance:
+    return Disturbance(title, lambda database: database.run(text), before, spoils_table=text.startswith("DELETE"))
 
 
 def _changes(table: str, text: str, number: str) -> dict[str, Disturbance]:
@@ -43,10 +45,10 @@ def _changes(table: str, text: str, number: str) -> dict[str, Disturbance]:
     index = f"{table}_{text} ON {table} ({text})"
     without_index, with_index = f"DROP INDEX IF EXISTS {table}_{text}", f"CREATE INDEX IF NOT EXISTS {index}"
     return {
-        "index": _change(f"CREATE INDEX {index}", without_index),
-        "concurrently": _change(f"CREATE INDEX CONCURRENTLY {index}", without_index),
-        "update": _change(f"UPDATE {table} SET {text} = md5({text}) WHERE {number} % 10 = 1", with_index),
-        "delete": _change(f"DELETE FROM {table} WHERE {number} % 3 = 1", with_index),
+        "index": _change("CREATE INDEX", f"CREATE INDEX {index}", without_index),
+        "concurrently": _change("CREATE INDEX CONCURRENTLY", f"CREATE INDEX CONCURRENTLY {index}", without_index),
+        "update": _change("UPDATE of a tenth", f"UPDATE {table} SET {text} = md5({text}) WHERE {number} % 10 = 1", with_index),
+        "delete": _change("DELETE of a third", f"DELETE FROM {table} WHERE {number} % 3 = 1", with_index),
     }
 
 
@@ -59,11 +61,18 @@ SCHEMAS = {
         clients=3,
         p99_times=10.0,
     ),
-    "text": Schema(lambda database: database.run(*fill(database.rows, "md5(n::TEXT)")), _changes("loaded", "v", "id"), 1_000_000),
+    "text": Schema(
+        lambda database: database.run(*fill(database.rows, "md5(n::TEXT)")), _changes("loaded", "v", "id"), 1_000_000, label=", random text"
+    ),
     "wide": Schema(
         _fill_wide,
-        {"documents": _change("""UPDATE documents SET body = body || jsonb_build_object('seen', views), views = views + 1""")}
+        {
+            "documents": _change(
+                "UPDATE of documents", """UPDATE documents SET body = body || jsonb_build_object('seen', views), views = views + 1"""
+            )
+        }
         | _changes("orders", "token", "number"),
         100_000,
+        label=", wide rows",
     ),
 }

@@ -40,7 +40,7 @@ from bench.wide_schema import ROW_BYTES, SPREAD, WideSchema, create_table, index
 
 GIGABYTES = 10.0
 OPTIONS = ("--cache", "64", "--query-memory", "256")
-MEMORY_MIB_MAX = 64 + 256 + 1_536
+MEMORY_MIB_MAX = round(2 * 64 + 3.5 * 256 + 768)
 COPY_SHARE_MIN = 0.25
 TABLES = ("orders", "documents")
 CLIENTS, SERVE_S, DEAD_AFTER_S = 8, 15.0, 30

@@ -22,7 +22,7 @@ from bench.sides.port import end_servers_on_sigterm
 from bench.table import FIGURES, FIGURES_VARIABLE, PAGE, ROOT, Figure, current_commit, read_figures, write_figures, write_pages
 
 LIBRARIES = ("matplotlib", "datafusion")
-PROGRAMS = ("pgbench", "sysbench")
+PROGRAMS = ("pgbench", "sysbench", "cc")
 LOAD_MAX = 0.5
 
 
@@ -45,11 +45,14 @@ STEPS = (
     Step("latency", "bench.latency", 12),
     Step("partitions", "bench.partitions", 2, has_goals=True),
     Step("large-values", "bench.large_values", 2, has_goals=True),
+    Step("slow-disk", "bench.slow_disk --sides dsdb", 9, has_goals=True),
+    Step("beyond-memory", "bench.beyond_memory", 8, has_goals=True),
     Step("tpch", "bench.tpch", 1),
     Step("ingest", "bench.ingest --rounds 1", 1, has_goals=True),
     Step("bulk", "bench.bulk", 2),
     Step("migrations", "bench.migrations --tables 100", 8),
     Step("background", "bench.background", 15, has_goals=True),
+    Step("background-text", "bench.background --schema text", 4, has_goals=True),
     Step("failover", "bench.failover --kills 10", 2, has_goals=True),
     Step("subscriptions", "bench.subscriptions", 3, has_goals=True),
     Step("moving-site", "tests.migrate.moving_site", 1, has_goals=True),
@@ -108,7 +111,7 @@ def main() -> None:
     if missing := [name for name in LIBRARIES if importlib.util.find_spec(name) is None]:
         raise click.ClickException(f"{missing[0]} is not installed: pip install '.[bench]'")
     if missing := [name for name in PROGRAMS if shutil.which(name) is None]:
-        raise click.ClickException(f"{missing[0]} is not installed: apt-get install postgresql sysbench")
+        raise click.ClickException(f"{missing[0]} is not installed: apt-get install postgresql sysbench gcc")
     if (load := os.getloadavg()[0]) > LOAD_MAX:
         click.echo(f"The machine's load is {load:.1f}.  Other programs spoil the figures.")
     from bench.plots import draw
