@@ -29,6 +29,8 @@ import trio._core._run as trio_run
 import trio._threads as trio_threads
 import trio._timeouts as trio_timeouts
 
+from dsdb.sql.catalog import table_caches
+
 T = TypeVar("T")
 
 FOREVER_S = 10_000.0
@@ -293,6 +295,9 @@ async def _sleep_until(deadline: float) -> None:
 def run_in_simulated_time(main: Callable[..., Awaitable[T]], *arguments: object, heap: EventHeap | None = None, seed: int = 1) -> T:
     """Run a program in simulated time.  Raises its error, or the error of a scheduled call."""
     heap = heap or EventHeap()
+    # A node yields for each entry that it evicts, so the tables of earlier runs would change the order of tasks.
+    for cache, _ in table_caches._caches:
+        cache.clear()
 
     async def program() -> T | None:
         with trio.CancelScope() as heap.scope:
