@@ -77,7 +77,7 @@ class _HugePages:
 
     def pytest_runtest_logstart(self) -> None:
         if time.process_time() >= self._due_s:
-            huge_pages.collapse_heap()
+            list(huge_pages.collapse_heap())
             self._due_s = time.process_time() + huge_pages.WORK_S
 
 

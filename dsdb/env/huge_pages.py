@@ -31,8 +31,8 @@ FIRST_WORK_S, WORK_S = 2.0, 30.0
 """Processor time of the node before the first pass, and at least between later ones."""
 SHARE_MAX = 0.01
 """Of the node's processor time, for later passes.  A new huge page takes about two milliseconds."""
-REST_TIMES = 9
-"""The rest after a block, in multiples of its time.  Other threads cannot map memory while the kernel works on it."""
+STEP_S, REST_TIMES = 0.001, 9
+"""A pass rests after each step, for a multiple of its time.  Other threads cannot map memory while the kernel works."""
 _MADV_COLLAPSE = 25
 """Since Linux 6.1."""
 
@@ -43,7 +43,10 @@ async def collapse_while_busy() -> None:
     while is_offered:
         while time.process_time() < due_s:
             await sleep_to_beat(LOOK_S)
-        used_s = await trio.to_thread.run_sync(collapse_heap, abandon_on_cancel=True)
+        steps, used_s = collapse_heap(), 0.0
+        while step_s := await trio.to_thread.run_sync(functools.partial(next, steps, 0.0), abandon_on_cancel=True):
+            used_s += step_s
+            await trio.sleep(REST_TIMES * step_s)
         due_s = time.process_time() + max(WORK_S, used_s / SHARE_MAX)
 
 
@@ -55,15 +58,15 @@ def has_huge_pages() -> bool:
         return False
 
 
-def collapse_heap() -> float:
-    """Turn the dense blocks of the heap into huge pages.  Blocks, and returns its processor time."""
+def collapse_heap() -> Iterator[float]:
+    """Turn the dense blocks of the heap into huge pages.  Blocks, and yields the processor time of each step."""
     began_s = time.thread_time()
     # No call changes any content, so it does no harm if another thread has unmapped a block.  A block that the kernel refuses stays.
     for address in filter(_is_dense, _blocks()):
-        before_s = time.thread_time()
         _libc().madvise(ctypes.c_void_p(address), ctypes.c_size_t(HUGE_PAGE_BYTES), _MADV_COLLAPSE)
-        time.sleep(REST_TIMES * (time.thread_time() - before_s))
-    return time.thread_time() - began_s
+        if (step_s := time.thread_time() - began_s) >= STEP_S:
+            yield step_s
+            began_s = time.thread_time()
 
 
 def _is_dense(address: int) -> bool:

@@ -144,11 +144,7 @@ class NodeParts:
         self.store = Store(
             engine=opened.engine,
             identity=self.identity,
-            config=StoreConfig(
-                column_cache_bytes=config.cache_bytes + config.rows_cache_bytes,
-                raft_bytes_max=config.query_bytes // 2,
-                machine_processes=config.processes,
-            ),
+            config=_store_config(config),
             clock=clock,
             random=chance,
             disk=disk,
@@ -641,3 +637,11 @@ class NodeParts:
     def _node_of(self, store_id: StoreId) -> NodeId | None:
         entry = self.directory.of_store(store_id)
         return None if entry is None else entry.node_id
+
+
+def _store_config(config: NodeConfig) -> StoreConfig:
+    return StoreConfig(
+        column_cache_bytes=config.cache_bytes + config.rows_cache_bytes,
+        raft_bytes_max=config.query_bytes // 2,
+        machine_processes=config.processes,
+    )

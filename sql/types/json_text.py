@@ -119,7 +119,7 @@ def _order_keys(value: Any) -> None:
     level = [value]
     while not _NESTED.isdisjoint(map(type, level)):
         objects, orders = [each for each in level if type(each) is dict], {}
-        for given in set(map(tuple, objects)):
+        for given in dict.fromkeys(map(tuple, objects)):
             if (keys := _ordered(given)) != given:
                 orders[given] = keys
         for each in objects if orders else ():

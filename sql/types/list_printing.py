@@ -44,7 +44,7 @@ def _moment_printer(formats: Formats) -> ListPrinter:
 
 
 def _integers(values: Sequence[int]) -> list[bytes]:
-    return (b"%d " * len(values) % tuple(values)).split()
+    return (b"%d " * len(values) % tuple(values)).split(b" ")[:-1]
 
 
 def _uuids(values: Sequence[bytes]) -> list[bytes]:

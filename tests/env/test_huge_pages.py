@@ -23,7 +23,7 @@ def test_contents_stay_and_sparse_blocks_get_no_more_memory(monkeypatch):
     assert set(blocks) <= set(huge_pages._blocks())
     assert list(filter(huge_pages._is_dense, blocks)) == [start + dense]
     monkeypatch.setattr(huge_pages, "_blocks", lambda: blocks)
-    collapse_heap()
+    list(collapse_heap())
     assert memory[dense:sparse] == content
 
 

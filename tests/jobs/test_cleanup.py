@@ -1,6 +1,7 @@
 """The clean-up job removes the rows of dropped tables and abandoned imports, and no others."""
 
 import gc
+import itertools
 from collections.abc import Sequence
 
 import pytest
@@ -20,6 +21,8 @@ from dsdb.sql.session.state.session_state import SessionState
 from dsdb.storage.engine import Family
 from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.keys import TABLE_PREFIX, index_prefix, index_span_of, prefix_end, prefix_span, system_key
+
+ROUNDS = 50
 
 
 async def execute(node: Node, text: str) -> list[tuple[object, ...]]:
@@ -49,7 +52,15 @@ async def clean(node: Node, *, is_leader: bool = True, temporary_schemas: Sequen
         holds=holds_of(parts, 0.02),
         interval_s=0.01,
     )
-    with trio.move_on_after(0.5):
+    rounds, evict = itertools.count(), cleaning._evict
+
+    async def begin_round() -> None:
+        if next(rounds) == ROUNDS:
+            running.cancel()
+        await evict()
+
+    cleaning._evict = begin_round
+    with trio.CancelScope() as running:
         await cleaning.run()
 
 

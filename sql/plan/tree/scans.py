@@ -51,7 +51,7 @@ from dsdb.sql.plan.rewrites.conditions import with_new_parts
 from dsdb.sql.plan.tree.scalars import appended, filtered, is_correlated, is_immediate, plan_scalar, projected
 from dsdb.sql.plan.tree.scope import WHOLE, EngineOnlyError, NoOrderError, OwnRead, Request, Scope
 from dsdb.sql.table.table_rows import rows_of
-from dsdb.sql.types.sql_type import BOOL, TypeName
+from dsdb.sql.types.sql_type import BOOL, UUID
 
 with deferrable_imports():
     from dsdb.sql.plan.access.key_order import KeyOrder, key_order
@@ -282,7 +282,7 @@ class _TableReads:
         tested, positions = column_names(conditions), self._source.positions
         cells = max(len(self._needed | tested), 1) + self._long_bytes / BYTES_OF_CELL
         for name in positions.keys() & tested:
-            cells += TESTED_UUID_CELLS * (self._source.table.columns[positions[name]].type.name is TypeName.UUID)
+            cells += TESTED_UUID_CELLS * (self._source.table.columns[positions[name]].type == UUID)
         return EngineWork(read * cells, pairs, None if index is None else index.index.index_id)
 
     def _scan(self, path: _Path, order: KeyOrder | None, rows: float, work: EngineWork) -> Scan:
