@@ -22,6 +22,8 @@ from dsdb.cli.operator_session import OperatorSession, format_option, print_rows
 from dsdb.cli.upgrade_check import FREE_BYTES_MIN, upgrade_check
 from dsdb.cli.url_options import url_argument
 
+BUSY_S = 5.0
+"""A draining node that has been silent for a shorter time may only be busy, so the command waits for it."""
 _COLUMNS = {
     "node_id": "node",
     "address": "address",
@@ -134,11 +136,21 @@ def drain(node_id: int, no_wait: bool, url: str) -> None:
             click.echo(f"node {node_id} is to be drained")
             return
 
+        silence_s = 0.0
+
         def left() -> int:
-            return _figure(asking, node_id, "leases", "draining")
+            nonlocal silence_s
+            ((state,),) = asking.rows("SELECT state FROM system.nodes WHERE node_id = ?", (node_id,))
+            _check_state(node_id, state, ("draining",))
+            if state is None:
+                return 1  # the cluster does not know now
+            # One row decides.  A node that has answered the request for it has also learnt its state.
+            (store,) = asking.records(f"SELECT * FROM system.stores WHERE node_id = {node_id}")
+            silence_s = store["silence_s"]
+            return int(store["leases"] or bool(store.get("waits_for")) or 0 < silence_s < BUSY_S)
 
         asking.wait(f"Draining node {node_id}", left, unit="leases", why=lambda: _job(asking, node_id))
-        if asking.rows("SELECT 1 FROM system.nodes WHERE node_id = ? AND is_live", (node_id,)):
+        if not silence_s:
             click.echo(f"node {node_id} is drained: it leads no range, and takes no sessions; it may be stopped")
         else:
             click.echo(f"node {node_id} does not answer: no range is known to be led by it, but it may take sessions until it answers")
@@ -194,13 +206,6 @@ def recommission(node_id: int, url: str) -> None:
         asking.wait(f"Recommissioning node {node_id}", left, unit="step", why=lambda: "the coordinator has not confirmed the new state yet")
         is_live = asking.rows("SELECT 1 FROM system.nodes WHERE node_id = ? AND is_live", (node_id,))
         click.echo(f"node {node_id} is active{'' if is_live else ', but does not answer: start it, or decommission it'}")
-
-
-def _figure(asking: OperatorSession, node_id: int, column: str, state: str) -> int:
-    (row,) = asking.rows(f"SELECT state, {column} FROM system.nodes WHERE node_id = ?", (node_id,))
-    _check_state(node_id, row[0], (state,))
-    # NULL means that the cluster does not know now, so go on waiting.
-    return 1 if row[0] is None or row[1] is None else int(row[1])
 
 
 def _progress(asking: OperatorSession, node_id: int) -> str:

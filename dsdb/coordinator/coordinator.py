@@ -20,7 +20,7 @@ from dsdb.coordinator.decommission import Decommissions
 from dsdb.coordinator.desired_state import PlacementReader, read_node_states, read_range_settings, write_node_state
 from dsdb.coordinator.events import EventSink
 from dsdb.coordinator.load.balancer import LoadBalancer
-from dsdb.coordinator.moves import ChangeReplicas, Move, SplitRange, TransferLease, kind_of
+from dsdb.coordinator.moves import ChangeReplicas, Move, SplitRange, TransferLease, kind_of, lease_target
 from dsdb.coordinator.plan import steps
 from dsdb.coordinator.plan_context import PlanContext, Settings
 from dsdb.coordinator.repair_progress import RepairProgress
@@ -136,7 +136,7 @@ class Coordinator:
         self._must_replan = True
         """Settings or moves under way have changed since the last plan."""
         self._wakeup = trio.Event()
-        self._rounds_begun = 0
+        self._rounds_begun = self._rounds_ended = 0
         self._round_ended = trio.Event()
         self._has_warned = False
 
@@ -182,6 +182,7 @@ class Coordinator:
                 else:
                     self._collector = self._balancer = None
                     self._decommissions.follow(nursery, {})
+                self._rounds_ended += 1
                 ended, self._round_ended = self._round_ended, trio.Event()
                 ended.set()
                 pause_s = min(2 * pause_s, pause_max_s)
@@ -306,12 +307,18 @@ class Coordinator:
                 # Give up soon, because the move keeps its stores from other moves.  `_completes_later` waits for one that has begun.
                 await self._router.send(desc.start_key, lambda _: request)
             case TransferLease():
-                transfer = TransferLeaseRequest(desc.range_id, move.to)
-                await self._router.send(desc.start_key, lambda _: transfer)
+                await self._router.send(desc.start_key, lambda _: self._transfer_request(move))
             case SplitRange():
                 await self._split((move.key,))
             case never:
                 assert_never(never)
+
+    def _transfer_request(self, move: TransferLease) -> TransferLeaseRequest:
+        """Build the request for one try of a transfer.  Raises KvError if its target has begun to drain or leave since the plan."""
+        target = None if self.view is None else self.view.stores.get(move.to)
+        if target is not None and target.node_state is not NodeState.ACTIVE:
+            raise KvError(InvalidRequest(f"node {target.node_id} is {_STATE_TEXTS[target.node_state]}"))
+        return TransferLeaseRequest(move.range_id, move.to)
 
     async def _completes_later(self, move: ChangeReplicas) -> bool:
         """Wait for the end of a change whose call failed, and say whether it succeeded.  A large range outlasts the limit of a call."""
@@ -404,8 +411,9 @@ class Coordinator:
         return {} if self._balancer is None else self._balancer.range_notes()
 
     def _move_statuses(self) -> MoveStatuses:
-        delays = self._decommissions.delays
-        return MoveStatuses({range_id: str(move) for range_id, move in self._underway.items()}, self._failures, delays)
+        texts = {range_id: str(move) for range_id, move in self._underway.items()}
+        targets = {range_id: to for range_id, move in self._underway.items() if (to := lease_target(move)) is not None}
+        return MoveStatuses(texts, self._failures, self._decommissions.delays, targets)
 
     # ---- Settings ----
 
@@ -424,9 +432,10 @@ class Coordinator:
         raise KvError(Unavailable("this node does not coordinate the cluster, or has just begun to"))
 
     async def _next_round(self) -> None:
+        """Wait for the end of a round that begins after this call."""
         begun = self._rounds_begun
-        while self._rounds_begun == begun:
-            self.wake()
+        self.wake()
+        while self._rounds_ended <= begun:
             await self._round_ended.wait()
 
     def _warn(self, view: ClusterView) -> None:

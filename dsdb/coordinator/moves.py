@@ -79,6 +79,13 @@ class SplitRange(msgspec.Struct, frozen=True, kw_only=True):
 Move: TypeAlias = ChangeReplicas | TransferLease | SplitRange
 
 
+def lease_target(move: Move) -> StoreId | None:
+    """Return the store that gets the lease by a move; None if the lease stays."""
+    if isinstance(move, ChangeReplicas) and move.takes_lease_along:
+        return move.add[0].store_id
+    return move.to if isinstance(move, TransferLease) else None
+
+
 def kind_of(move: Move) -> str:
     """Return the name of a move's kind in the event log and in system.jobs."""
     match move:

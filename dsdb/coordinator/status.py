@@ -58,11 +58,13 @@ class MoveStatuses(msgspec.Struct, frozen=True):
     """The move under way of each range, and the reason of its last failed move, in words.
 
     unconfirmed: node that is being decommissioned → which range does not confirm that it can do without the node; may be empty.
+    lease_targets: the store to which a move under way brings the lease.
     """
 
     underway: Mapping[RangeId, str] = {}
     failed: Mapping[RangeId, str] = {}
     unconfirmed: Mapping[NodeId, str] = {}
+    lease_targets: Mapping[RangeId, StoreId] = {}
 
 
 def node_statuses(
@@ -116,12 +118,13 @@ def waits_for(view: ClusterView, store: StoreView, moves: MoveStatuses, reliable
     """Say what delays draining or decommissioning a store.
 
     A range that does not confirm or has no leaseholder comes first, then a failed move, a move under way, and why no move begins.
+    A store is drained once it has no lease and nothing delays it.
     """
     if store.node_state in (NodeState.ACTIVE, NodeState.DECOMMISSIONED):
         return ""
     if store.node_state is NodeState.DECOMMISSIONING and (delay := moves.unconfirmed.get(store.node_id)):
         return delay
-    kept = (view.leases_on if store.node_state is NodeState.DRAINING else view.replicas_on)[store.store_id]
+    kept = _possible_leases(view, store, moves) if store.node_state is NodeState.DRAINING else view.replicas_on[store.store_id]
     reasons = []
     for range_id in sorted(kept):
         if view.ranges[range_id].leaseholder is None:
@@ -134,6 +137,15 @@ def waits_for(view: ClusterView, store: StoreView, moves: MoveStatuses, reliable
         return min(reasons, key=lambda reason: reason[0])[1]
     obstacles = (_obstacle(view, view.ranges[range_id], store, reliable_in_s) for range_id in sorted(kept)[:EXAMINED_MAX])
     return next(filter(None, obstacles), "")
+
+
+def _possible_leases(view: ClusterView, store: StoreView, moves: MoveStatuses) -> set[RangeId]:
+    """Return the ranges that a store leads, or may be about to lead.  No store reports a lease during a transfer or an election."""
+    found = set(view.leases_on[store.store_id])
+    if store.state is StoreState.LIVE:
+        found.update(range_id for range_id, to in moves.lease_targets.items() if to == store.store_id and range_id in view.ranges)
+        found.update(range_id for range_id in view.replicas_on[store.store_id] if view.ranges[range_id].leaseholder is None)
+    return found
 
 
 def _obstacle(view: ClusterView, range_view: RangeView, leaving: StoreView, reliable_in_s: Callable[[StoreId], float]) -> str:

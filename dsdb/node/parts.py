@@ -583,7 +583,8 @@ class NodeParts:
         return None if store_id is None else self._node_of(store_id)
 
     def _apply_node_state(self, state: NodeState) -> None:
-        """Accept or refuse new sessions as this node's state requires.  The coordinator moves its leases and replicas."""
+        """Accept or refuse new sessions and leases as this node's state requires.  The coordinator moves its leases and replicas."""
+        self.store.set_draining(state is NodeState.DRAINING)
         serves = state in (NodeState.ACTIVE, NodeState.DECOMMISSIONING)
         self.sessions.refuse_new(None if serves else f"the node is {state.value}")
         self.readiness.refuse(None if serves else f"the node is {state.value}")

@@ -588,6 +588,11 @@ class Store(LoopEvents):
         """Tell other stores with all further frames that this node is about to end, so that they hand it no leases."""
         self._loop.outbox.is_stopping = self._context.is_stopping = True
 
+    def set_draining(self, is_draining: bool) -> None:
+        """Begin or cease to avoid leases: other stores hand this one none, and it campaigns after them."""
+        self.ticker.campaign_delay_s = self.config.support_duration_s if is_draining else 0.0
+        self._loop.outbox.is_stopping = is_draining or self._context.is_stopping
+
     def stores_refusing_writes(self) -> dict[StoreId, DiskState]:
         """Return the stores that take no writes, with the causes: this one, and others by their last frames."""
         health = self._context.disk_health

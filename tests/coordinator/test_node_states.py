@@ -6,7 +6,7 @@ from dsdb.coordinator.moves import ChangeReplicas
 from dsdb.coordinator.plan import plan
 from dsdb.coordinator.status import MoveStatuses, node_statuses, refusal_of, too_few_machines
 from dsdb.coordinator.view import NodeState
-from dsdb.kv.ids import NodeId, RangeId
+from dsdb.kv.ids import NodeId, RangeId, StoreId
 from tests.coordinator.clusters import parse
 
 FIVE = ["store 1", "store 2", "store 3", "store 4", "store 5", "range 2 on 1* 2 3", "range 3 on 1* 2 4", "range 4 on 3* 4 5"]
@@ -43,6 +43,13 @@ def test_a_decommissioning_node_reports_what_it_waits_for() -> None:
     assert said(two, three, underway=moves, failed={RangeId(3): "store 4 is gone"}) == "range 3, the last try failed: store 4 is gone"
     assert said(two, "range 3 on 1 2 3", underway=moves) == "range 3 has no leaseholder"
     assert said(two, three, state="draining", underway=moves) == "", "node 1 holds no lease"
+
+
+def test_a_draining_node_waits_for_a_transfer_to_it() -> None:
+    view, _ = parse(["store 1 draining", "store 2", "store 3", "range 2 on 1 2* 3"])
+    for target, said in ((1, "the move"), (3, "")):
+        moves = MoveStatuses({RangeId(2): "the move"}, lease_targets={RangeId(2): StoreId(target)})
+        assert node_statuses(view, lambda _: 0.0, moves)[0].waits_for == said
 
 
 NO_TAKER = "no node can take a replica of range 2 now: "

@@ -288,7 +288,7 @@ def _task_job(node_id: NodeId, task: TaskReport) -> JobInfo:
 
 def _node_job(status: NodeStatus) -> JobInfo | None:
     """Describe the drain or decommission of a node; None if neither is under way."""
-    if status.state is NodeState.DRAINING and status.leases:
+    if status.state is NodeState.DRAINING and (status.leases or status.waits_for):
         kind, left, unit = "drain", status.leases, "leases"
     elif status.state is NodeState.DECOMMISSIONING:
         kind, left, unit = "decommission", status.replicas, "replicas"

@@ -156,6 +156,8 @@ class Ticker:
         self._tick_at = 0.0
         """When groups are ticked next.  Calls before that wake queued replicas, one by one so that their campaigns do not split the
         votes."""
+        self.campaign_delay_s = 0.0
+        """The head start of other stores in elections, while this one drains.  It must still campaign: it may have the longest log."""
         context.on_wake_wanted = self.wake_soon
 
     # ---- Replicas come and change ----
@@ -191,7 +193,8 @@ class Ticker:
                 self._loop.mark(replica.range_id)
                 continue
             spread_s = least_s if replica.range_id == SYSTEM_RANGE else most_s
-            self._schedule_wake(replica, begin + self._context.chance.random() * spread_s)
+            delay_s = 0.0 if replica.is_leader else self.campaign_delay_s
+            self._schedule_wake(replica, begin + delay_s + self._context.chance.random() * spread_s)
             self._loop.rest(replica.range_id)
 
     def _schedule_wake(self, replica: Replica, when: float, *, is_urgent: bool = False) -> None:
@@ -259,7 +262,7 @@ class Ticker:
         return [replica for replica in found if replica is not None and _followed_store(replica) == store]
 
     def _jitter(self) -> float:
-        return self._context.chance.random() * self._context.config.campaign_jitter_s
+        return self.campaign_delay_s + self._context.chance.random() * self._context.config.campaign_jitter_s
 
     def on_descriptor(self, replica: Replica) -> None:
         """Handle a new applied descriptor, which may have new members or lack the leader."""

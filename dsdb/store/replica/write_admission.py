@@ -84,7 +84,7 @@ def why_no_transfer(context: StoreContext, to: StoreId) -> str | None:
     """Return why a lease cannot be handed to a store now, as in "while …"; None if it can."""
     if context.disk_health.refuses_writes or to in context.disk_health.peers:
         return "while a disk takes no writes"
-    return f"while the node of store {to} stops" if to in context.stopping_peers else None
+    return f"while the node of store {to} stops or drains" if to in context.stopping_peers else None
 
 
 def _can_write(context: StoreContext, store: StoreId | None) -> bool:

@@ -118,7 +118,7 @@ class StoreContext:
         self.is_stopping = False
         """This store's node is about to end."""
         self.stopping_peers: set[StoreId] = set()
-        """Other stores whose nodes are about to end, by their last frames."""
+        """Other stores whose nodes drain or are about to end, by their last frames."""
         self.to_report: set[RangeId] = set()
         """Ranges that were used, changed or moved since the last report (`replica_reports`)."""
         self.to_fold: set[RangeId] = set()

@@ -171,7 +171,7 @@ class StoreFrame(msgspec.Struct, frozen=True, array_like=True, kw_only=True, omi
     refuses_writes: bool = False
     """The sender's disk accepts no writes: it can neither vote nor lead."""
     is_stopping: bool = False
-    """The sender's node is about to end, and wants no leases."""
+    """The sender's node drains or is about to end, and wants no leases."""
     disk: int = 0
     """A `DiskState`: why the sender refuses writes, or how little space it has."""
     locks: tuple[tuple[RangeId, tuple[PassedLock, ...]], ...] = ()
