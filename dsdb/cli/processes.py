@@ -80,6 +80,7 @@ class NodeProcess:
         self.node_id = 0
         self.http_address: str | None = None
         self._process: subprocess.Popen[str] | None = None
+        self._reader: threading.Thread | None = None
         self.lines: list[str] = []
         """All that it has printed, over all its starts."""
         self._said = 0
@@ -130,7 +131,8 @@ class NodeProcess:
             self._process = subprocess.Popen(
                 command, env=without_options(), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, **group
             )
-        threading.Thread(target=self._read, args=(self._process, self._serves), daemon=True).start()
+            self._reader = threading.Thread(target=self._read, args=(self._process, self._serves), daemon=True)
+            self._reader.start()
 
     def wait_serving(self, *, patience_s: float = START_S) -> "NodeProcess":
         """Wait until a launched node serves.  Raises RuntimeError with what it said, and leaves no process then."""
@@ -168,6 +170,8 @@ class NodeProcess:
     def _reap(self) -> None:
         if self._process is not None:
             self._process.wait()
+            if self._reader is not None:
+                self._reader.join(STOP_S)  # closing the pipe would drop the last lines
             if self._process.stdout is not None:
                 self._process.stdout.close()
             self._process = None
