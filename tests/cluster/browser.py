@@ -12,6 +12,8 @@ from typing import Any
 
 import pytest
 
+from tests.cluster.cut_cluster import pause
+
 CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser") or shutil.which("google-chrome")
 LOADING = "loading…"
 """What a card of the console shows until its query has ended.  The cards of a page load in any order."""
@@ -111,7 +113,7 @@ class Browser:
         deadline = time.monotonic() + timeout_s
         while text not in (found := self.text(selector)) or LOADING in found:
             assert time.monotonic() < deadline, f"{text!r} does not appear, or a card is still loading, in:\n{found}"
-            time.sleep(0.05)
+            pause(deadline - timeout_s)
             self.run("document.dispatchEvent(new Event('visibilitychange'))")  # pages refresh themselves when they are seen again
         return found
 

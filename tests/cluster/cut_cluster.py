@@ -6,12 +6,13 @@ import random
 import socket
 import threading
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TypeVar
 
 import dsdb
 from dsdb.cli.processes import NodeProcess
+from dsdb.driver.connection import Connection
 from dsdb.testing import Cluster
 
 Result = TypeVar("Result")
@@ -84,7 +85,59 @@ def wait_until(condition: Callable[[], bool], *, timeout_s: float = PATIENCE_S) 
             pass
         if time.monotonic() - began > timeout_s:
             raise TimeoutError(f"not so within {timeout_s:.0f} s")
-        threading.Event().wait(0.05)
+        pause(began)
+
+
+def pause(began: float) -> None:
+    """Pause between two looks.  A long wait looks less often, because each look takes processor time from the nodes."""
+    threading.Event().wait(min(max(0.05, (time.monotonic() - began) / 10), 0.5))
+
+
+def wait_equal(read: Callable[[], object], expected: object, *, timeout_s: float = PATIENCE_S) -> None:
+    """Wait for a value that may be late or incomplete, such as one from reports, events or the answers of other nodes."""
+    seen: list[object] = []
+    try:
+        wait_until(lambda: seen.append(read()) or seen[-1] == expected, timeout_s=timeout_s)
+    except TimeoutError as error:
+        error.add_note(f"expected {expected!r}; the last values were {seen[-3:]}")
+        raise
+
+
+def wait_begun(node: NodeProcess, sql: str) -> None:
+    """Wait until a session of a node has begun a statement."""
+    wait_until(lambda: (node.node_id, sql) in ask(f"dsdb://{node.address}", "SELECT node_id, statement FROM system.sessions"))
+
+
+def wait_leaseholder(nodes: Sequence[NodeProcess], table: str) -> NodeProcess:
+    """Wait until these nodes say that one of them leads a table's first range, and return it.  A gateway may learn of a new leader late."""
+    url = "dsdb://" + ",".join(node.address for node in nodes)
+    found: list[NodeProcess] = []
+
+    def is_known() -> bool:
+        (node_id,), *_ = ask(url, f"SHOW RANGES FROM TABLE {table}", column=3)
+        found.extend(node for node in nodes if node.node_id == node_id)
+        return bool(found)
+
+    wait_until(is_known)
+    return found[0]
+
+
+@contextlib.contextmanager
+def cancelling(connection: Connection, url: str, sql: str) -> Iterator[None]:
+    """Cancel a statement from another thread, once it runs.  An earlier cancel would have no effect."""
+
+    def cancel() -> None:
+        try:
+            wait_until(lambda: (sql,) in ask(url, "SELECT statement FROM system.sessions WHERE state = 'active'"))
+        finally:
+            connection.cancel()
+
+    thread = threading.Thread(target=cancel)
+    thread.start()
+    try:
+        yield
+    finally:
+        thread.join()
 
 
 _given_ports: set[int] = set()

@@ -13,6 +13,7 @@ import pytest
 import dsdb
 from dsdb.cli.processes import NodeProcess, ProcessCluster
 from dsdb.tls.authority import Authority, Validity
+from tests.cluster.cut_cluster import wait_leaseholder
 
 ROWS = 5_000
 DATABASES = 6
@@ -26,8 +27,8 @@ def test_a_backup_equals_the_data_while_ranges_split_and_a_node_dies(cluster: Pr
     with dsdb.connect(f"dsdb://{cluster.nodes[0].address}", autocommit=True) as connection:
         connection.execute("CREATE TABLE saved (id INT PRIMARY KEY, a INT)")
         connection.execute(f"INSERT INTO saved SELECT n, 0 FROM generate_series(1, {ROWS}) s (n)")
-        [leader] = {row[3] for row in connection.execute("SHOW RANGES FROM saved").fetchall()}
-    gateway, killed = cluster.nodes[int(str(leader)) % 3], cluster.nodes[int(str(leader)) - 1]
+    killed = wait_leaseholder(cluster.nodes, "saved")
+    gateway = cluster.nodes[killed.node_id % 3]
 
     def disturb() -> None:
         with dsdb.connect(f"dsdb://{gateway.address}", autocommit=True) as other:

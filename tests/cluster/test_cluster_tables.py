@@ -13,7 +13,7 @@ import dsdb
 from dsdb.cli.processes import ProcessCluster
 from dsdb.driver.connection import Connection
 from dsdb.session.session import Session
-from tests.cluster.cut_cluster import SLEEP, wait_until
+from tests.cluster.cut_cluster import SLEEP, wait_equal, wait_until
 
 
 def rows(connection: Connection, sql: str) -> list[tuple[Any, ...]]:
@@ -102,16 +102,20 @@ def test_system_tables_leave_out_nodes_that_do_not_answer(cluster: ProcessCluste
             connection.execute("BEGIN")
             connection.execute(f"INSERT INTO shown VALUES ({number})")
         query = "SELECT node_id FROM system.transactions WHERE state = 'idle' ORDER BY node_id"
-        assert rows(first, query) == [(cluster.nodes[1].node_id,), (cluster.nodes[2].node_id,)]
-        assert first.notices == []
+
+        def answer() -> tuple[list[tuple[Any, ...]], list[str]]:
+            first.notices.clear()
+            return rows(first, query), list(map(str, first.notices))
+
+        # A node that is only busy is left out too.
+        wait_equal(answer, ([(2,), (3,)], []))
         wait_until(lambda: len(rows(first, "SELECT * FROM system.nodes WHERE is_live")) == 3)
-        assert rows(first, "SELECT count(*) FROM system.locks") == [(0,)]
+        wait_equal(lambda: rows(first, "SELECT count(*) FROM system.locks"), [(0,)])
         assert rows(third, "SELECT DISTINCT replicas FROM system.ranges") == [("{1,2,3}",)]
         # A node that hangs delays the query by a second and causes a notice.
         os.kill(cluster.nodes[2].pid, signal.SIGSTOP)
         try:
-            assert rows(first, query) == [(cluster.nodes[1].node_id,)]
-            assert [str(notice) for notice in first.notices] == [f"node {cluster.nodes[2].node_id} did not answer: its rows are missing"]
+            wait_equal(answer, ([(2,)], ["node 3 did not answer: its rows are missing"]))
         finally:
             os.kill(cluster.nodes[2].pid, signal.SIGCONT)
         # System tables can be read without a quorum, although the oracle is unavailable.

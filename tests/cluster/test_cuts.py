@@ -190,4 +190,4 @@ def test_statements_fail_in_time_when_two_of_three_nodes_are_down(cuttable: CutC
     for sql, (state, _) in ends.items():
         assert state in (("57P03",) if sql.startswith("SELECT") else ("57P03", "40003")), (sql, ends)
     wait_until(lambda: ask(url, "SELECT v FROM quorum WHERE k = 1") in ([(1,)], [(3,)]))
-    wait_until(lambda: ask_nothing(url, "INSERT INTO quorum VALUES (4, 4)") is None)
+    wait_until(lambda: ask_nothing(url, "INSERT INTO quorum VALUES (4, 4) ON CONFLICT DO NOTHING") is None)

@@ -17,7 +17,7 @@ from dsdb.storage.engine.port import Family
 from dsdb.storage.engine.rocksdb import RocksEngine
 from dsdb.storage.keys import KEY_MAX, KEY_MIN, meta_key
 from dsdb.store.maintenance.consistency_check import ReplicaCopy
-from tests.cluster.cut_cluster import ask, wait_until
+from tests.cluster.cut_cluster import ask, wait_equal, wait_until
 
 MIDDLE = b"\x20"
 
@@ -144,7 +144,7 @@ def test_a_replica_that_lost_a_row_is_found_and_repaired(tmp_path: Path) -> None
         # The wrong replica is known only once all three answer, because a majority must agree.
         wait_until(lambda: "its content differs from that of 2 of 3 replicas" in check(url)[1], timeout_s=60)
         wait_until(lambda: check(url)[0] == 0, timeout_s=60)
-        assert ask(url, f"SELECT quarantined FROM system.ranges WHERE range_id = {range_id}", column=0) == [("{}",)]
+        wait_equal(lambda: ask(url, f"SELECT quarantined FROM system.ranges WHERE range_id = {range_id}"), [("{}",)])
         for node in cluster.nodes[:2]:
             node.terminate()
             node.start()

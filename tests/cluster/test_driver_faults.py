@@ -8,7 +8,7 @@ import pytest
 
 import dsdb
 from dsdb.cli.processes import NodeProcess
-from tests.cluster.cut_cluster import wait_until
+from tests.cluster.cut_cluster import cancelling, wait_equal, wait_until
 
 LONG = "SELECT count(*) FROM generate_series(1, 200000) AS a(x), generate_series(1, 200000) AS b(y) WHERE a.x + b.y = 3"
 """A query that runs for minutes and that the engine can interrupt."""
@@ -32,12 +32,9 @@ def node(lasting: NodeProcess) -> Iterator[NodeProcess]:
 
 def test_a_statement_is_cancelled_from_another_thread_and_the_connection_goes_on(node: NodeProcess) -> None:
     with dsdb.connect(f"dsdb://{node.address}", autocommit=True) as connection:
-        timer = threading.Timer(0.3, connection.cancel)
-        timer.start()
         began = time.monotonic()
-        with pytest.raises(dsdb.OperationalError) as caught:
+        with cancelling(connection, f"dsdb://{node.address}", LONG), pytest.raises(dsdb.OperationalError) as caught:
             connection.execute(LONG)
-        timer.join()
         assert (caught.value.sqlstate, time.monotonic() - began < PATIENCE_S) == ("57014", True)
         assert connection.execute("SELECT 1").fetchall() == [(1,)]
 
@@ -49,17 +46,20 @@ def test_a_write_cancelled_before_its_commit_has_no_effect(node: NodeProcess) ->
         with pytest.raises(dsdb.OperationalError, match="statement timeout") as caught:
             connection.execute(f"INSERT INTO cancelled {LONG}")
         assert caught.value.sqlstate == "57014"
-        connection.execute("SET statement_timeout = 0")
+        wait_until(lambda: connection.execute("SET statement_timeout = 0") is not None)  # it may time out too
         assert connection.execute("SELECT count(*) FROM cancelled").fetchall() == [(0,)]
 
 
 def test_statement_timeout_ends_a_statement_and_not_its_session(node: NodeProcess) -> None:
     with dsdb.connect(f"dsdb://{node.address}?statement_timeout=300ms", autocommit=True) as connection:
+        # On a busy machine short statements time out too.
+        pids: list[tuple[object, ...]] = []
+        wait_until(lambda: pids.extend(connection.execute("SELECT pg_backend_pid()").fetchall()) is None)
         began = time.monotonic()
         with pytest.raises(dsdb.OperationalError, match="statement timeout") as caught:
             connection.execute(LONG)
         assert (caught.value.sqlstate, time.monotonic() - began < PATIENCE_S) == ("57014", True)
-        assert connection.execute("SELECT 1").fetchall() == [(1,)]
+        wait_equal(lambda: connection.execute("SELECT pg_backend_pid()").fetchall(), pids)
 
 
 def test_a_result_whose_node_dies_raises_an_error_and_is_never_cut_short(node: NodeProcess) -> None:

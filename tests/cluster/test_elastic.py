@@ -15,7 +15,7 @@ from dsdb.env import SystemClock, TcpNetwork, parse_address
 from dsdb.kv.errors import InvalidRequest, KvError
 from dsdb.kv.ids import NodeId
 from dsdb.node.cluster.administration import NodesReply, NodesRequest, SetNodeStateRequest, administer
-from tests.cluster.cut_cluster import ask, wait_until
+from tests.cluster.cut_cluster import ask, wait_equal, wait_until
 from tests.cluster.test_health import metric, ranges_without_quorum
 from tests.cluster.writer import Writer
 
@@ -58,9 +58,10 @@ class Nodes:
         return lambda: all(len(found) == count and found <= set(nodes) for found in self.replicas())
 
     def states(self) -> dict[int, tuple[object, ...]]:
-        with dsdb.connect(self.url, autocommit=True) as connection, connection.cursor() as cursor:
-            cursor.execute("SELECT node_id, state, ranges, leases FROM system.nodes")
-            return {row[0]: row[1:] for row in cursor.fetchall()}
+        """Return the first answer of a coordinator.  While there is none, the states are NULL."""
+        query, rows = "SELECT node_id, state, ranges, leases FROM system.nodes WHERE state IS NOT NULL", []
+        wait_until(lambda: rows.extend(ask(self.url, query)) or bool(rows), timeout_s=PATIENCE_S)
+        return {row[0]: row[1:] for row in rows}
 
 
 @pytest.fixture
@@ -100,7 +101,9 @@ def test_replicas_move_when_nodes_join_die_and_are_decommissioned(cluster: Nodes
         wait_until(lambda: any(4 in found for found in cluster.replicas()), timeout_s=PATIENCE_S)
         cluster.nodes[1].kill()
         wait_until(cluster.have(1, 3, 4), timeout_s=PATIENCE_S)
-        assert cluster.states()[2][1] == 0
+        wait_equal(lambda: cluster.states()[2][1], 0)
+        # A new coordinator would count the node as only suspect at first.
+        wait_equal(lambda: ask(cluster.url, "SELECT liveness FROM system.stores WHERE node_id = 2"), [("dead",)])
         with pytest.raises(KvError) as refused:
             call(cluster.nodes[2], SetNodeStateRequest(NodeId(3), NodeState.DECOMMISSIONING))
         assert isinstance(refused.value.detail, InvalidRequest)
@@ -116,7 +119,7 @@ def test_replicas_move_when_nodes_join_die_and_are_decommissioned(cluster: Nodes
             query = f"SELECT what FROM system.events WHERE what LIKE '%{what}'"
             wait_until(lambda query=query: bool(ask(cluster.url, query)), timeout_s=PATIENCE_S)  # type: ignore[misc]
         # A stopped node is no problem once it is decommissioned; a dead one is, until it is decommissioned too.
-        assert problems(cluster) == [(2, "it does not answer")]
+        wait_equal(lambda: problems(cluster), [(2, "it does not answer")], timeout_s=PATIENCE_S)
         call(cluster.nodes[3], SetNodeStateRequest(NodeId(2), NodeState.DECOMMISSIONING))
         wait_until(lambda: problems(cluster) == [], timeout_s=PATIENCE_S)
     finally:
@@ -142,7 +145,7 @@ def test_a_node_that_was_down_while_its_ranges_merged_removes_their_replicas(clu
         wait_until(lambda: len(cluster.replicas()) == 2, timeout_s=2 * PATIENCE_S)
     late.start()
     wait_until(lambda: metric(late, "dsdb_store_replicas") == 0, timeout_s=PATIENCE_S)
-    assert ranges_without_quorum(late) == 0
+    wait_equal(lambda: ranges_without_quorum(late), 0)
     assert ask(f"dsdb://{cluster.nodes[0].address}", "SELECT count(*) FROM t") == [(100,)]
 
 
@@ -151,10 +154,11 @@ def test_a_draining_node_transfers_its_leases_and_refuses_sessions(cluster: Node
     node, other = cluster.nodes[leader - 1], cluster.nodes[leader % 3]
     call(other, SetNodeStateRequest(NodeId(leader), NodeState.DRAINING))
 
-    def leases() -> int:
-        return next(status.leases for status in call(other, NodesRequest()).nodes if status.node_id == leader)
+    def left() -> tuple[int, str, float]:
+        status = call(other, NodesRequest()).nodes[leader - 1]
+        return status.leases, status.waits_for, status.silence_s
 
-    wait_until(lambda: leases() == 0, timeout_s=PATIENCE_S)
+    wait_equal(left, (0, "", 0), timeout_s=PATIENCE_S)
     with pytest.raises(dsdb.Error, match="draining"):
         dsdb.connect(f"dsdb://{node.address}")
     assert cluster.have(1, 2, 3)()

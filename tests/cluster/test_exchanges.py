@@ -3,14 +3,13 @@
 import re
 import sys
 from collections.abc import Iterator
-from functools import partial
 
 import pytest
 
 import dsdb
 from dsdb.cli.processes import NodeProcess
 from dsdb.driver.connection import Connection
-from tests.cluster.cut_cluster import wait_until
+from tests.cluster.cut_cluster import wait_equal, wait_until
 
 LEASES_S = 60.0
 """Time limit for the leases to reach their preferred nodes."""
@@ -81,8 +80,19 @@ def plan(connection: Connection, sql: str) -> str:
     return "\n".join(line for (line,) in connection.execute(sql).fetchall())
 
 
-def is_cut(connection: Connection, sql: str, cut: str) -> bool:
-    return f"over parts, cut {cut}" in plan(connection, f"EXPLAIN {sql}")
+def check(connection: Connection, sql: str, expected: object, *patterns: str) -> None:
+    """Check the rows of a query, until a run has a plan with some patterns and does not break off.
+
+    A lease leaves a busy node for some seconds, and the gateway may not have read a table's sample yet.
+    """
+
+    def wrong_plan() -> str:
+        told = plan(connection, f"EXPLAIN ANALYZE {sql}")
+        assert connection.execute(sql).fetchall() == expected
+        return "" if all(re.search(pattern, told) for pattern in patterns) and "broke off" not in told else told
+
+    assert connection.execute(sql).fetchall() == expected
+    wait_equal(wrong_plan, "", timeout_s=LEASES_S)
 
 
 @pytest.mark.long
@@ -91,11 +101,7 @@ def test_repartitioned_joins_return_the_same_rows(nodes: list[NodeProcess]) -> N
         with dsdb.connect(f"dsdb://{node.address}", autocommit=True) as connection:
             connection.execute("SET executor = engine")
             for sql, expected in QUERIES.items():
-                assert connection.execute(sql).fetchall() == expected
-                told = plan(connection, f"EXPLAIN ANALYZE {sql}")
-                assert "meets" in told, told
-                assert all(f"node {node}: read" in told for node in (2, 3)), told
-                assert "broke off" not in told, told
+                check(connection, sql, expected, "meets", "node 2: read", "node 3: read")
 
 
 @pytest.mark.long
@@ -104,11 +110,7 @@ def test_windows_groups_and_sorts_are_computed_per_partition(nodes: list[NodePro
         with dsdb.connect(f"dsdb://{node.address}", autocommit=True) as connection:
             connection.execute("SET executor = engine")
             for sql, (cut, expected) in PARTED.items():
-                # The gateway may not have read the table's sample yet.
-                wait_until(partial(is_cut, connection, sql, cut), timeout_s=LEASES_S)
-                assert connection.execute(sql).fetchall() == expected
-                told = plan(connection, f"EXPLAIN ANALYZE {sql}")
-                assert f"over parts, cut {cut}" in told, told
+                check(connection, sql, expected, f"over parts, cut {cut}")
 
 
 @pytest.mark.long
@@ -134,6 +136,4 @@ def test_other_nodes_send_only_their_nearest_rows(nodes: list[NodeProcess]) -> N
         wait_until(lambda: leaders_of(connection, "notes") == {3}, timeout_s=LEASES_S)
         for source, wanted in (("notes", [250, 251]), ("notes JOIN a USING (id)", [199, 198])):
             query = f"SELECT id FROM {source} ORDER BY v <-> '[250.2,0]' LIMIT 2"
-            assert [id_ for (id_,) in connection.execute(query)] == wanted
-            told = plan(connection, f"EXPLAIN ANALYZE {query}")
-            assert re.search(r"actual: 2 rows .*; [2-6] rows, \d+ bytes gathered", told), told
+            check(connection, query, [(id_,) for id_ in wanted], r"actual: 2 rows .*; [2-6] rows, \d+ bytes gathered")

@@ -1,7 +1,6 @@
 """/health reports whether a node can serve: with a quorum, without one, after it returns, and while the node stops."""
 
 import json
-import threading
 import urllib.error
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
@@ -10,12 +9,12 @@ import pytest
 
 import dsdb
 from dsdb.cli.processes import NodeProcess, ProcessCluster
-from tests.cluster.cut_cluster import SLEEP, wait_until
+from tests.cluster.cut_cluster import PATIENCE_S, SLEEP, wait_begun, wait_equal, wait_until
 
 
 def health(node: NodeProcess) -> tuple[int, str | None]:
     try:
-        with urllib.request.urlopen(f"http://{node.http_address}/health", timeout=5) as response:
+        with urllib.request.urlopen(f"http://{node.http_address}/health", timeout=PATIENCE_S) as response:
             status, body = response.status, json.load(response)
     except urllib.error.HTTPError as error:
         with error:
@@ -25,7 +24,7 @@ def health(node: NodeProcess) -> tuple[int, str | None]:
 
 
 def metric(node: NodeProcess, name: str) -> float:
-    with urllib.request.urlopen(f"http://{node.http_address}/metrics", timeout=5) as response:
+    with urllib.request.urlopen(f"http://{node.http_address}/metrics", timeout=PATIENCE_S) as response:
         return next(float(line.split()[1]) for line in response if line.startswith(f"{name} ".encode()))
 
 
@@ -36,7 +35,7 @@ def ranges_without_quorum(node: NodeProcess) -> float:
 @pytest.mark.long
 def test_a_node_without_a_quorum_is_unhealthy(cluster: ProcessCluster) -> None:
     first, *others = cluster.nodes
-    assert health(first) == (200, None)
+    wait_equal(lambda: health(first), (200, None))
     for node in others:
         node.kill()
     wait_until(lambda: health(first)[0] == 503, timeout_s=15)
@@ -53,11 +52,11 @@ def test_a_stopping_node_is_unhealthy(cluster: ProcessCluster) -> None:
     leaving = cluster.nodes[2]
     with dsdb.connect(f"dsdb://{leaving.address}", autocommit=True) as connection, ThreadPoolExecutor(2) as pool:
         running = pool.submit(connection.execute, SLEEP)
-        threading.Event().wait(0.3)
-        assert health(leaving) == (200, None)
+        wait_begun(leaving, SLEEP)
+        wait_equal(lambda: health(leaving), (200, None))
         stopping = pool.submit(leaving.terminate)
         # The node waits for the running statement.
-        wait_until(lambda: health(leaving) == (503, "the node is stopping"), timeout_s=4)
+        wait_equal(lambda: health(leaving), (503, "the node is stopping"))
         with pytest.raises(dsdb.OperationalError):
             running.result()
         stopping.result()

@@ -23,7 +23,7 @@ import dsdb
 from dsdb.cli.processes import LAUNCHER, NodeProcess
 from dsdb.env.control_groups import usable_cores
 from dsdb.tls.authority import Authority, Validity
-from tests.cluster.cut_cluster import free_ports, wait_until
+from tests.cluster.cut_cluster import free_ports, wait_equal, wait_until
 
 pytestmark = [pytest.mark.long, pytest.mark.skipif(not Path("/proc/self/stat").exists(), reason="finds processes in /proc")]
 
@@ -96,9 +96,13 @@ def test_connections_are_shared_evenly_and_avoid_a_drained_process(machines: Mac
             return gateway_of(stack.enter_context(psycopg.connect(f"postgresql://root@{machine.address}/defaultdb", autocommit=True)))
 
         assert Counter(connect() for _ in range(6)) == {1: 3, 2: 3}
-        with urllib.request.urlopen(f"http://{machine.http_address}/metrics") as page:
-            metrics = {family.name: family.samples for family in text_string_to_metric_families(page.read().decode())}
-        assert {sample.labels["process"]: sample.value for sample in metrics["dsdb_sessions"]} == {"1": 3, "2": 3}
+
+        def sessions() -> dict[str | None, float]:
+            with urllib.request.urlopen(f"http://{machine.http_address}/metrics") as page:
+                metrics = {family.name: family.samples for family in text_string_to_metric_families(page.read().decode())}
+            return {sample.labels.get("process"): sample.value for sample in metrics.get("dsdb_sessions", ())}
+
+        wait_equal(sessions, {"1": 3, "2": 3})
         subprocess.run([*LAUNCHER, "node", "drain", "2", "--url", f"dsdb://{machine.address}"], check=True, stdout=subprocess.PIPE)
 
         def is_avoided() -> bool:
@@ -238,7 +242,7 @@ def test_probes_are_answered_for_all_processes_and_through_a_restart(machines: M
             return page.status, json.load(page)
 
     wait_until(lambda: probe("ready")[0] == 200, timeout_s=120)
-    assert [(each["process"], each["node"]) for each in probe("ready")[1]["processes"]] == [(1, 1), (2, 2)]
+    wait_equal(lambda: [(each["process"], each.get("node")) for each in probe("ready")[1].get("processes", ())], [(1, 1), (2, 2)])
     first, second = members_of(machine)
     os.kill(second, signal.SIGSTOP)
     wait_until(lambda: probe("ready")[1]["reason"] == "process 2: it is starting, or does not answer", timeout_s=120)

@@ -11,7 +11,7 @@ import pytest
 import dsdb
 from dsdb.cli.processes import LAUNCHER, NodeProcess
 from dsdb.storage import formats
-from tests.migrate.databases import wait_until
+from tests.cluster.cut_cluster import wait_equal
 from tests.released.sources import source_of
 from tests.released.test_released import RELEASES
 
@@ -42,7 +42,7 @@ def test_an_older_cluster_refuses_new_nodes_and_upgrades_with_all_nodes_stopped(
             nodes.callback(node.start().kill)
         run(first, "CREATE TABLE t (id INT PRIMARY KEY)")
         run(first, "INSERT INTO t VALUES (1)")
-        wait_until(lambda: all(len(row[0]) == 3 for row in run(first, "SELECT replicas FROM system.ranges")), "three replicas")
+        wait_equal(lambda: set(run(first, "SELECT replicas FROM system.ranges")), {("{1,2,3}",)}, timeout_s=90)
 
         with pytest.raises(RuntimeError, match=r"too old for this node to join.*Stop all nodes"):
             NodeProcess(tmp_path / "new", join=[first.address]).start()

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import dsdb
-from tests.cluster.cut_cluster import ask, wait_until
+from tests.cluster.cut_cluster import ask, wait_equal, wait_until
 from tests.cluster.test_elastic import DEAD_AFTER_S, PATIENCE_S, Nodes
 
 RANGES = 12
@@ -58,7 +58,7 @@ def said(cluster: Nodes, *words: str) -> str:
 def test_a_node_is_drained_and_recommissioned(steered: Nodes) -> None:
     assert "node 2 is drained" in said(steered, "node", "drain", "2")
     assert steered.states()[2][0::2] == ("draining", 0)
-    assert "draining" in said(steered, "node", "ls")
+    wait_until(lambda: "draining" in said(steered, "node", "ls"))
     assert "node 2 is active" in said(steered, "node", "recommission", "2")
     wait_until(lambda: bool(steered.states()[2][2]), timeout_s=PATIENCE_S)
     wait_until(lambda: ask(steered.url, "SELECT DISTINCT behind FROM system.nodes") == [(0,)], timeout_s=PATIENCE_S)
@@ -68,7 +68,11 @@ def test_a_node_is_drained_and_recommissioned(steered: Nodes) -> None:
 def recommissioned(steered: Nodes) -> Iterator[Nodes]:
     """The same cluster, with all nodes active again after the test, because a decommissioned node refuses sessions."""
     yield steered
-    execute(steered, *[f"ALTER NODE {node_id} SET STATE active" for node_id, row in steered.states().items() if row[0] != "active"])
+    activate(steered, "draining", "decommissioning", "decommissioned")
+
+
+def activate(cluster: Nodes, *states: str) -> None:
+    execute(cluster, *[f"ALTER NODE {node_id} SET STATE active" for node_id, row in cluster.states().items() if row[0] in states])
 
 
 @pytest.mark.long
@@ -85,22 +89,35 @@ def test_a_node_that_does_not_answer_is_not_called_drained(recommissioned: Nodes
     wait_until(lambda: ask(recommissioned.url, "SELECT DISTINCT behind FROM system.nodes") == [(0,)], timeout_s=PATIENCE_S)
 
 
+def hold_replica(cluster: Nodes, node_id: int) -> bool:
+    """Drain the only node that could take one of a node's replicas.  Return False if it has none, or if that one has moved meanwhile."""
+
+    def takers() -> set[int]:
+        return {taker for nodes in cluster.replicas() if node_id in nodes for taker in {1, 2, 3, 4} - nodes}
+
+    if (taker := max(takers(), default=None)) is None:
+        return False
+    execute(cluster, f"ALTER NODE {taker} SET STATE draining")
+    wait_equal(lambda: ask(cluster.url, "SELECT what FROM system.jobs WHERE kind IN ('replicas', 'drain')"), [], timeout_s=PATIENCE_S)
+    if not (is_held := taker in takers()):
+        activate(cluster, "draining")
+    return is_held
+
+
 @pytest.mark.long
 def test_a_node_is_still_emptied_after_the_waiting_command_is_interrupted(recommissioned: Nodes) -> None:
     steered = recommissioned
+    wait_until(lambda: hold_replica(steered, 3), timeout_s=PATIENCE_S)
     process = subprocess.Popen(command(steered, "node", "decommission", "3"), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
     assert process.stderr is not None
     assert "replicas left" in process.stderr.readline()
     process.send_signal(signal.SIGINT)
-    told, rest = process.communicate(timeout=30)
-    if process.returncode == 0:
-        assert "node 3 is decommissioned" in told, "the last replica had moved before the signal arrived"
-    else:
-        assert process.returncode == 130
-        assert "Interrupted. Node 3 goes on giving its replicas away. To wait again: dsdb node decommission 3" in rest
-    assert steered.states()[3][0] in ("decommissioning", "decommissioned")
-    (job,) = ask(steered.url, "SELECT node_id, unit FROM system.jobs WHERE kind = 'decommission'") or [(3, "replicas")]
-    assert job == (3, "replicas")
+    _, rest = process.communicate(timeout=30)
+    assert process.returncode == 130
+    assert "Interrupted. Node 3 goes on giving its replicas away. To wait again: dsdb node decommission 3" in rest
+    assert steered.states()[3][0] == "decommissioning"
+    assert ask(steered.url, "SELECT node_id, unit FROM system.jobs WHERE kind = 'decommission'") == [(3, "replicas")]
+    activate(steered, "draining")
     assert "node 3 is decommissioned" in said(steered, "node", "decommission", "3")
     assert steered.states()[3] == ("decommissioned", 0, 0)
     refused = run(steered, "node", "decommission", "2")
@@ -108,15 +125,14 @@ def test_a_node_is_still_emptied_after_the_waiting_command_is_interrupted(recomm
     assert "too few for 3 replicas" in refused.stderr
     assert "node 3 is active" in said(steered, "node", "recommission", "3")
     wait_until(lambda: bool(steered.states()[3][1]), timeout_s=PATIENCE_S)
-    reasons = ask(steered.url, "SELECT what FROM system.events WHERE kind = 'replicas' AND is_done")
-    assert any("node 3 is decommissioned" in str(what) or "node 3 is being decommissioned" in str(what) for (what,) in reasons)
+    reasons = "SELECT 1 FROM system.events WHERE kind = 'replicas' AND is_done AND what ~ 'node 3 is (being )?decommissioned'"
+    wait_until(lambda: bool(ask(steered.url, reasons)))
 
 
 @pytest.mark.long
 def test_ranges_are_listed_shown_and_scattered(steered: Nodes) -> None:
     assert "spread evenly" in said(steered, "range", "scatter", "t")
-    leases = [row[0] for row in ask(steered.url, "SELECT count(*) FROM system.leases WHERE table_name = 't' GROUP BY node_id")]
-    assert sum(map(int, map(str, leases))) >= RANGES - 1
+    wait_until(lambda: len(ask(steered.url, "SELECT node_id FROM system.leases WHERE table_name = 't'")) >= RANGES - 1)
     listed = said(steered, "range", "ls", "t")
     assert len([line for line in listed.splitlines() if "{" in line]) == RANGES
     shown = said(steered, "range", "show", "1")

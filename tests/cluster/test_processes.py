@@ -2,8 +2,10 @@
 
 import json
 import re
+import ssl
 import subprocess
 import sys
+import urllib.error
 import urllib.request
 import zipfile
 from concurrent.futures import ThreadPoolExecutor
@@ -15,6 +17,7 @@ import pytest
 import dsdb
 from dsdb.cli.processes import NodeProcess, ProcessCluster
 from tests import forked
+from tests.cluster.cut_cluster import PATIENCE_S, wait_equal
 from tests.cluster.writer import Writer
 
 
@@ -116,13 +119,29 @@ def test_nothing_acknowledged_is_lost_when_a_node_is_killed(cluster: ProcessClus
     assert writer.longest_pause_s < 10
 
 
+def wait_healthy(base: str, context: ssl.SSLContext | None = None) -> dict[str, object]:
+    """Return the first answer of /health without an error.  A busy node answers 503."""
+    body: dict[str, object] = {}
+
+    def status() -> int:
+        try:
+            with urllib.request.urlopen(f"{base}/health", timeout=PATIENCE_S, context=context) as response:
+                body.update(json.load(response))
+                return response.status
+        except urllib.error.HTTPError as error:
+            with error:
+                return error.code
+
+    wait_equal(status, 200)
+    return body
+
+
 def test_health_and_metrics(cluster: ProcessCluster) -> None:
     for node in cluster.nodes:
-        with urllib.request.urlopen(f"http://{node.http_address}/health", timeout=5) as response:
-            health = json.load(response)
+        health = wait_healthy(f"http://{node.http_address}")
         assert health["status"] == "ok"
         assert health["node"] == node.node_id
-        with urllib.request.urlopen(f"http://{node.http_address}/metrics", timeout=5) as response:
+        with urllib.request.urlopen(f"http://{node.http_address}/metrics", timeout=PATIENCE_S) as response:
             text = response.read().decode()
         assert "dsdb_loop_lag_p99_seconds" in text
         assert "dsdb_store_leases" in text

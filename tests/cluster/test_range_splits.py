@@ -87,5 +87,5 @@ def test_a_hot_table_is_split_by_load_and_its_leases_spread(cluster: ProcessClus
                 reader.join(PATIENCE_S)
         assert [reader.error for reader in readers] == [None] * len(readers)
         assert connection.execute("SELECT count(*), sum(n) FROM hot").fetchone() == (rows, sum(reader.written for reader in readers))
-        assert connection.execute("SELECT count(*) > 0 FROM system.events WHERE kind = 'split'").fetchone() == (True,)
+        wait_until(lambda: bool(ask(cluster.url, "SELECT 1 FROM system.events WHERE kind = 'split'")))
         connection.execute("ALTER TABLE hot CONFIGURE RANGES (load_requests = DEFAULT)")

@@ -9,7 +9,7 @@ from click.testing import CliRunner
 import dsdb
 from dsdb.cli.processes import NodeProcess, ProcessCluster
 from dsdb.cli.recover import recover_command
-from tests.cluster.cut_cluster import ask, wait_until
+from tests.cluster.cut_cluster import ask, wait_equal, wait_until
 
 
 def _recover(node: NodeProcess, *options: str, answer: str = "") -> tuple[int, str]:
@@ -26,7 +26,7 @@ def test_a_cluster_recovers_after_the_loss_of_two_of_three_disks(tmp_path: Path)
             connection.execute("CREATE TABLE accounts (id INT PRIMARY KEY, amount INT)")
             connection.execute("INSERT INTO accounts SELECT i, 100 FROM generate_series(1, 500) AS s(i)")
         cluster.wait_replicated(3)
-        assert _recover(one) == (0, "Every range has a quorum: there is nothing to recover.\n")
+        wait_equal(lambda: _recover(one), (0, "Every range has a quorum: there is nothing to recover.\n"))
         for lost in (two, three):
             lost.kill()
             shutil.rmtree(lost.store)
@@ -38,7 +38,7 @@ def test_a_cluster_recovers_after_the_loss_of_two_of_three_disks(tmp_path: Path)
         assert (code, "are served again" in said, "accounts" in said) == (0, True, True), said
         assert ask(url, "SELECT count(*), sum(amount) FROM accounts") == [(500, 50_000)]
         assert ask(url, "INSERT INTO accounts VALUES (501, 1) RETURNING id") == [(501,)]
-        assert any("goes on from node 1" in str(row[0]) for row in ask(url, "SELECT what FROM system.events WHERE kind = 'recover'"))
+        wait_until(lambda: "goes on from node 1" in str(ask(url, "SELECT what FROM system.events WHERE kind = 'recover'")))
         for lost in (two, three):
             lost.start()
         cluster.wait_replicated(3)

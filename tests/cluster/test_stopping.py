@@ -4,7 +4,6 @@ import os
 import re
 import signal
 import socket
-import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -14,7 +13,7 @@ import pytest
 import dsdb
 from dsdb.cli.deployment.node_log import LAST_WORDS
 from dsdb.cli.processes import NodeProcess, ProcessCluster
-from tests.cluster.cut_cluster import SLEEP, ask, wait_until
+from tests.cluster.cut_cluster import SLEEP, ask, wait_begun, wait_leaseholder, wait_until
 from tests.cluster.writer import Writer
 
 
@@ -23,33 +22,19 @@ def url(cluster: ProcessCluster) -> str:
     return cluster.url
 
 
-def leader(nodes: list[NodeProcess]) -> NodeProcess:
-    """Wait until these nodes say that one of them leads the range, and return it.  A gateway may learn of a new leader late."""
-    url = "dsdb://" + ",".join(node.address for node in nodes)
-    found: list[NodeProcess] = []
-
-    def is_known() -> bool:
-        ((node_id,),) = ask(url, "SHOW RANGES FROM TABLE stopping", column=3)
-        found.extend(node for node in nodes if node.node_id == node_id)
-        return bool(found)
-
-    wait_until(is_known)
-    return found[0]
-
-
 @pytest.mark.long
 def test_a_stopping_node_finishes_its_statements_and_transfers_its_leases(cluster: ProcessCluster, url: str) -> None:
     with dsdb.connect(url, autocommit=True) as connection:
         connection.execute("CREATE TABLE stopping (n INT PRIMARY KEY)")
     ((range_id,),) = ask(url, "SHOW RANGES FROM TABLE stopping", column=0)
-    leaving = leader(cluster.nodes)
+    leaving = wait_leaseholder(cluster.nodes, "stopping")
     stayers = [node for node in cluster.nodes if node is not leaving]
     writer = Writer(cluster.url_of(stayers), "stopping")
     writer.start()
     writer.wait_acknowledged(20)
     with dsdb.connect(f"dsdb://{leaving.address}", autocommit=True) as connection, ThreadPoolExecutor(1) as pool:
         running = pool.submit(lambda: connection.execute("SELECT 7, pg_sleep(0.5)").fetchall())
-        threading.Event().wait(0.1)
+        wait_begun(leaving, "SELECT 7, pg_sleep(0.5)")
         before = time.monotonic()
         leaving.terminate()
         assert running.result() == [(7, "")]
@@ -57,7 +42,7 @@ def test_a_stopping_node_finishes_its_statements_and_transfers_its_leases(cluste
     # The others would also elect a leader without a transfer, so only the node's log shows that it gave up the lease before it stopped.
     roles = re.findall(rf"range {range_id}: replica \d+ (leads|no longer leads)", (leaving.store / "dsdb.log").read_text())
     assert roles[-1] == "no longer leads"
-    leader(stayers)
+    wait_leaseholder(stayers, "stopping")
     writer.wait_acknowledged(20)
     writer.stop()
     assert not writer.unknown
@@ -71,9 +56,11 @@ def test_a_second_sigterm_stops_at_once(cluster: ProcessCluster, url: str) -> No
     connection = dsdb.connect(f"dsdb://{victim.address}", autocommit=True)
     with ThreadPoolExecutor(1) as pool:
         running = pool.submit(connection.execute, SLEEP)
-        threading.Event().wait(0.3)
+        wait_begun(victim, SLEEP)
+        seen = len((victim.store / "dsdb.log").read_text())
         os.kill(victim.pid, signal.SIGTERM)
-        threading.Event().wait(0.3)
+        # Two signals that wait together count as one.
+        wait_until(lambda: "stopping: sessions are drained" in (victim.store / "dsdb.log").read_text()[seen:])
         assert victim.is_running
         victim.terminate()
         with pytest.raises(dsdb.OperationalError):

@@ -13,7 +13,7 @@ from dsdb.driver import lending
 from dsdb.driver.io import BLOCKING
 from dsdb.driver.target import parse_target
 from dsdb.driver.tenants import NodeDialer, Tenant, find_leaseholder
-from tests.cluster.cut_cluster import wait_until
+from tests.cluster.cut_cluster import ask, wait_equal, wait_until
 
 pytestmark = pytest.mark.long
 
@@ -27,8 +27,7 @@ SCHEMA = (
 
 
 @pytest.fixture(scope="module")
-def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[NodeProcess]]:
-    """Node n has the lease of tenant n."""
+def started(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[NodeProcess]]:
     with contextlib.ExitStack() as running:
         found: list[NodeProcess] = []
         for zone in (1, 2, 3):
@@ -40,9 +39,15 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[NodeProcess
         with dsdb.connect(found[0].address, autocommit=True) as connection:
             for statement in SCHEMA:
                 connection.execute(statement)
-            query = "SELECT node_id FROM generate_series(1, 3) n, dsdb_leaseholder('parts', n) ORDER BY n"
-            wait_until(lambda: connection.execute(query).fetchall() == [(1,), (2,), (3,)], timeout_s=60)
         yield found
+
+
+@pytest.fixture
+def nodes(started: list[NodeProcess]) -> list[NodeProcess]:
+    """Node n has the lease of tenant n.  A node that an earlier test kept busy may have lost it for some seconds."""
+    query = "SELECT node_id FROM generate_series(1, 3) n, dsdb_leaseholder('parts', n) ORDER BY n"
+    wait_equal(lambda: ask(started[0].address, query), [(1,), (2,), (3,)], timeout_s=60)
+    return started
 
 
 def node_of(pool: dsdb.Pool, tenant: Tenant) -> int:

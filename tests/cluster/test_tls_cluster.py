@@ -8,7 +8,6 @@ import socket
 import ssl
 import subprocess
 import sys
-import threading
 import time
 import urllib.error
 import urllib.request
@@ -31,8 +30,8 @@ from dsdb.rpc.frames import RPC_MAGIC, FrameKind, FrameReader, encode_frame
 from dsdb.tls.authority import Authority, Validity
 from dsdb.tls.contexts import client_context
 from dsdb.tls.files import KeyPair, client_files, node_files
-from tests.cluster.cut_cluster import SLEEP, wait_until
-from tests.cluster.test_processes import run_start
+from tests.cluster.cut_cluster import SLEEP, cancelling, wait_equal, wait_until
+from tests.cluster.test_processes import run_start, wait_healthy
 from tests.continuity.clients import ctrl_c
 
 YEAR = Validity(365)
@@ -129,9 +128,8 @@ def test_a_cluster_uses_tls_for_all_connections(secure: ProcessCluster, certific
             found = connection.execute("SELECT count(*), sum(id), sum(length(v)) FROM encrypted").fetchone()
             assert found == (300, 44850, 3_000_000)
             assert sum(batch.num_rows for batch in connection.execute("SELECT id, v FROM encrypted").fetch_record_batch()) == 300
-        with urllib.request.urlopen(f"https://{node.http_address}/health", timeout=5, context=context) as response:
-            assert json.load(response)["status"] == "ok"
-        with urllib.request.urlopen(f"https://{node.http_address}/metrics", timeout=5, context=context) as response:
+        assert wait_healthy(f"https://{node.http_address}", context)["status"] == "ok"
+        with urllib.request.urlopen(f"https://{node.http_address}/metrics", timeout=PATIENCE_S, context=context) as response:
             text = response.read()
             assert b"dsdb_certificate_expires_seconds" in text
             assert b"dsdb_connections_refused_total" in text
@@ -173,15 +171,14 @@ def test_connections_of_a_role_are_counted_over_the_cluster(secure: ProcessClust
                 found = connection.execute(f"SELECT {shown} FROM pg_stat_ssl JOIN pg_stat_activity USING (pid)").fetchall()
                 assert ("few", True, "TLSv1.3", None, None) in found
                 assert (True, "TLSv1.3", True, True) in [row[1:] for row in found]
-            dsdb.connect(second).close()
+            wait_until(lambda: dsdb.connect(second).close() is None)  # the first node may not have seen the end of its session yet
         finally:
             connection.execute("DROP ROLE few")
 
 
 def test_a_cancel_overtakes_its_statement(secure: ProcessCluster) -> None:
     with dsdb.connect(secure.url, autocommit=True) as connection:
-        threading.Timer(0.3, connection.cancel).start()
-        with pytest.raises(dsdb.OperationalError, match="user request"):
+        with cancelling(connection, secure.url, SLEEP), pytest.raises(dsdb.OperationalError, match="user request"):
             connection.execute(SLEEP)
         assert connection.execute("SELECT 1").fetchone() == (1,)
 
@@ -264,15 +261,14 @@ def test_clients_without_the_right_certificate_are_refused(secure: ProcessCluste
     ):
         error = failure(base + options)
         assert (error.sqlstate, said in str(error)) == (sqlstate, True), (options, str(error))
-    log = log_of(node)
-    for reason in (
+    reasons = (
         "this node speaks TLS only",
         "the other side refuses our certificate: it does not know the authority that signed it",
         "the other side's certificate is signed by an authority that is not in ca.crt",
         "the other side's certificate has expired",
         "this one is of a node",
-    ):
-        assert reason in log
+    )
+    wait_equal(lambda: [reason for reason in reasons if reason not in log_of(node)], [])
     port = node.address.rpartition(":")[2]
     assert "does not name localhost" in str(failure(f"dsdb://localhost:{port}/?certs_dir={good}"))
     dsdb.connect(f"dsdb://localhost:{port}/?certs_dir={good}&sslmode=verify-ca").close()
@@ -368,7 +364,7 @@ def test_a_node_with_certificates_does_not_join_a_cluster_without(cluster: Proce
     node = cluster.nodes[0]
     said = refusal_to_start(join=(parse_address(node.address, default_port=0),), certs_dir=certificates.good)
     assert "the other side does not speak TLS" in said
-    assert "it speaks TLS, and this node was started without certificates" in log_of(node)
+    wait_until(lambda: "it speaks TLS, and this node was started without certificates" in log_of(node))
     assert "the other side does not speak TLS" in str(failure(f"dsdb://{node.address}/?certs_dir={certificates.good}"))
 
 

@@ -29,6 +29,7 @@ def test_a_node_that_joins_briefly_gets_no_replicas(cluster: ProcessCluster, tmp
             # This takes long enough for the cluster to move a small replica, if it planned to.
             writer.wait_acknowledged(100)
             visitor.send_signal(signal.SIGINT)
+            wait_until(lambda: not visitor.is_running)  # a second signal would cut its stop short
         finally:
             visitor.terminate()
         assert f"node {visitor.node_id} holds no replica" in "".join(visitor.lines)

@@ -6,6 +6,8 @@ import socket
 import time
 from collections.abc import Callable
 
+from tests.cluster.cut_cluster import pause
+
 PATIENCE_S = 60.0
 
 
@@ -24,4 +26,4 @@ def wait_until(condition: Callable[[], object]) -> None:
     deadline = time.monotonic() + PATIENCE_S
     while not condition():
         assert time.monotonic() < deadline, "the condition never held"
-        time.sleep(0.05)
+        pause(deadline - PATIENCE_S)
