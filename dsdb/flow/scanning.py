@@ -78,6 +78,8 @@ class PieceSnapshot(Protocol):
     """A snapshot of a span at a timestamp."""
 
     disk: DiskReads
+    missed: list[Place]
+    """What `tables` or `nearest` need for their next step.  The caller loads it and clears the list."""
 
     @property
     def has_blocks(self) -> bool:
@@ -249,17 +251,17 @@ class Scanner:
         # The scan can begin again only if the rows so far are exactly those below `rest`.
         can_restart = self._search is None
         while True:
-            if (search := self._search) is not None:
-                search.is_disk_slow, missed, search.missed = disk.is_slow, search.missed, []
-                if missed:
-                    await disk.load(missed, set())
+            if self._search is not None:
+                self._search.is_disk_slow = disk.is_slow
+            if snapshot.missed:
+                await disk.load(snapshot.missed, loaded)
+                snapshot.missed.clear()
             try:
                 may_miss = disk.is_slow and can_restart and misses < ROUNDS_MAX and not rest.is_empty
                 chunk = disk.guard.attempt(partial(next, chunks, None), loaded) if may_miss else next(chunks, None)
             except CacheMiss as miss:
                 await disk.load(miss.places, loaded)
-                # One table of the whole piece would lose all progress at each miss.
-                self._in_order, misses, (tally.read, tally.pruned) = True, misses + 1, counted
+                misses, (tally.read, tally.pruned) = misses + 1, counted
                 snapshot.skip_to(rest.start)
                 chunks = read(snapshot, rest)
                 continue

@@ -10,6 +10,7 @@ Invariants:
 
 from collections import OrderedDict
 from collections.abc import Mapping
+from functools import partial
 from typing import NoReturn
 
 import trio
@@ -20,6 +21,7 @@ from dsdb.storage.columnar.scans.engine_scan import SpanRows
 from dsdb.storage.columnar.scans.merge import Columns
 from dsdb.storage.columnar.scans.regions import NO_WRITES
 from dsdb.storage.encoding.row_arrow import LayoutColumn
+from dsdb.storage.engine.cache_misses import Place
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MAX_TIMESTAMP
 from dsdb.storage.versions import IntentsFoundError, View
@@ -88,7 +90,7 @@ class ColumnRefresh:
                 replica = self._replicas.get(range_id)
                 if replica is None or replica.is_destroyed or replica.damage is not None:
                     self._queried.pop((range_id, span), None)
-                elif not self._context.disk_reads.is_slow and self._is_due(queried):
+                elif self._is_due(queried):
                     await self._context.tasks.attempt("rereading", f"range {range_id}", self._read, range_id, span, queried.columns)
 
     def _is_due(self, queried: _QueriedSpan) -> bool:
@@ -118,8 +120,12 @@ class ColumnRefresh:
         scan.on_unreadable = lambda error: context.on_unreadable(range_id, error)
         try:
             with scan:
-                began = context.clock.now()
-                for _ in scan.tables(columns, NO_WRITES):
+                began, loaded = context.clock.now(), set[Place]()
+                step = partial(next, scan.tables(columns, NO_WRITES), None)
+                while scan.disk.guard.attempt(step, loaded) is not None:
+                    if scan.missed:
+                        await scan.disk.load(scan.missed, loaded)
+                        scan.missed.clear()
                     began = await context.traffic.limit(began, REFRESH_SHARE)
                 self.spans += 1
         except (IntentsFoundError, KvError):

@@ -15,9 +15,10 @@ from dsdb.storage.columnar.rows import DeltaRows, FoldedRows, Rows
 from dsdb.storage.columnar.scans.engine_scan import scan_tables
 from dsdb.storage.columnar.scans.merge import Columns, Step, scan_steps
 from dsdb.storage.columnar.scans.overlay import Layer
-from dsdb.storage.columnar.scans.regions import Request, ScanCounts
+from dsdb.storage.columnar.scans.regions import DELTA_CHUNK_ROWS, Request, ScanCounts
 from dsdb.storage.columnar.scans.with_intents import WithIntents
 from dsdb.storage.encoding.references import MARK, mark_of_row
+from dsdb.storage.engine.cache_misses import Place
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, EngineSnapshot
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import Span
@@ -69,6 +70,8 @@ class SnapshotScan:
         """Some rows may refer to large values; set by the store."""
         self.on_unreadable: Callable[[CorruptionError], KvError] | None = None
         """Set by the store."""
+        self.missed: list[Place] = []
+        """See `Request.missed`."""
         self.on_tables: Callable[[Columns], None] | None = None
         """Called with the columns that `tables` reads; set by the store."""
 
@@ -118,8 +121,8 @@ class SnapshotScan:
 
     def _request(self, writes: Layer, bounds: Sequence[Bounds], tally: ScanCounts | None) -> Request:
         has_references = self.has_references or MARK in map(mark_of_row, filter(None, writes[1]))
-        request = Request(self.span, self.view, writes, bounds, tally=tally, dead=self._dead, has_references=has_references)
-        return request._replace(delta_rows=INTENT_ROWS_AT_ONCE) if isinstance(self.snapshot, WithIntents) else request
+        delta_rows = INTENT_ROWS_AT_ONCE if isinstance(self.snapshot, WithIntents) else DELTA_CHUNK_ROWS
+        return Request(self.span, self.view, writes, bounds, delta_rows, tally, self._dead, has_references, self.missed)
 
     def __enter__(self) -> "SnapshotScan":
         return self

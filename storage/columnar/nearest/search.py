@@ -25,7 +25,6 @@ from dsdb.storage.columnar.scans.engine_scan import span_regions
 from dsdb.storage.columnar.scans.merge import Columns, Step, block_identity, decode_overlays, forms_of, whole_block_columns
 from dsdb.storage.columnar.scans.regions import DELTA_CHUNK_ROWS, Region, Request
 from dsdb.storage.encoding.row_arrow import arrow_type, batch_of, field_name
-from dsdb.storage.engine.cache_misses import Place
 from dsdb.storage.versions import IntentsFoundError
 
 with deferrable_imports():
@@ -93,8 +92,7 @@ class Search:
         self.radius = np.inf
         self._best: Distances = np.zeros(0)
         self.is_disk_slow = False
-        self.missed: list[Place] = []
-        """What the next step will read, while the disk is slow.  The caller loads it, because a search cannot begin again at a miss."""
+        """Whether each step notes what the next one will read (`Request.missed`)."""
 
     def steps(self, blocks: Blocks, request: Request, columns: Columns) -> Iterator[Step]:
         """Yield columns of those rows of a span that may be among the nearest, in any order.  Raises as `merge.scan_steps` does."""
@@ -248,14 +246,14 @@ class _SpanSearch:
 
     def _load(self, source: _Source, positions: Iterable[int]) -> Iterator[None]:
         """End the step if some columns need a slow disk."""
-        search, cache = self._search, self._blocks.cache
-        if not search.is_disk_slow or not isinstance(source, BlockEntry):
+        missed, cache = self._request.missed, self._blocks.cache
+        if missed is None or not self._search.is_disk_slow or not isinstance(source, BlockEntry):
             return
         cached = [None] * len(self._forms) if cache is None else cache.block_columns(block_identity(source), self._forms)
         if ids := {self._columns.target[position].column_id for position in positions if cached[position] is None}:
             slots = [(run, zone.slot) for run in source.each_run for zone in run.zones if zone.column.column_id in ids]
             slots += [(run, KEYS_SLOT) for run in source.runs]  # they give the order of the rows
-            search.missed = [(BLOCK, chunk_key(run.last_key, page)) for run, slot in slots for page in run.page_slots(slot)]
+            missed += [(BLOCK, chunk_key(run.last_key, page)) for run, slot in slots for page in run.page_slots(slot)]
             yield
 
     def _vectors(self, source: _Source) -> Vectors:

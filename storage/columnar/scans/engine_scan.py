@@ -39,8 +39,10 @@ from dsdb.storage.columnar.scans.merge import (
     whole_block_columns,
     whole_region_columns,
 )
-from dsdb.storage.columnar.scans.regions import Region, Request, regions, without_block
+from dsdb.storage.columnar.scans.regions import Region, Request, ScanCounts, regions, without_block
 from dsdb.storage.encoding.row_arrow import LayoutColumn, field_name
+from dsdb.storage.engine.cache_misses import CacheMiss
+from dsdb.storage.keys import Span
 from dsdb.storage.versions import IntentsFoundError
 
 with deferrable_imports():
@@ -93,23 +95,49 @@ def scan_tables(blocks: Blocks, request: Request, columns: Columns, *, at_once_m
         found: list[Region] = []
         seen: list[tuple[int, pa.Array | None]] = []
         try:
-            for chosen in region_groups(regions(blocks, request), at_once_max):
-                found += chosen
-                seen += [piece for region in chosen for piece in _pieces_of(region)]
-                yield Step(None, begin)
+            yield from _collect_regions(blocks, request, at_once_max, found, seen)
         except IntentsFoundError as error:
             conflict = error
         rows = _combine(blocks, request, found, seen, is_whole=conflict is None)
     end = request.span.end if conflict is None else found[-1].end if found else begin
     if rows.regions:
         builder = _TableBuilder(blocks, rows, columns)
-        for size_bytes in builder.build_missing():
+        for size_bytes in builder.build_missing(request):
             yield Step(None, begin, size_bytes)
         yield Step(builder.table(), end, builder.cached_bytes)
     else:
         yield Step(None, end)
     if conflict is not None:
         raise conflict
+
+
+def _collect_regions(
+    blocks: Blocks, request: Request, at_once_max: int, found: list[Region], seen: list[tuple[int, pa.Array | None]]
+) -> Iterator[Step]:
+    """Append the regions of a span, and their pieces.  After a miss, resume at the end of a block, where segments of the cache begin."""
+    (begin, end), tally = request.span, request.tally or ScanCounts()
+    checkpoint = (begin, 0, 0, tally.read, tally.pruned)
+    while True:
+        try:
+            for chosen in region_groups(regions(blocks, request), at_once_max):
+                found += chosen
+                seen += [piece for region in chosen for piece in _pieces_of(region)]
+                if (last := chosen[-1]).entry is not None and last.end > last.entry.last_key:
+                    checkpoint = (last.end, len(found), len(seen), tally.read, tally.pruned)
+                yield Step(None, begin)
+            return
+        except CacheMiss as miss:
+            _note_miss(request, miss)
+        start, region_count, piece_count, tally.read, tally.pruned = checkpoint
+        del found[region_count:], seen[piece_count:]
+        request, at_once_max = request._replace(span=Span(start, end)), 1  # so that each block ends a group
+        yield Step(None, begin)
+
+
+def _note_miss(request: Request, miss: CacheMiss) -> None:
+    if request.missed is None:
+        raise miss
+    request.missed.extend(miss.places)
 
 
 def span_regions(blocks: Blocks, request: Request) -> Iterator[Region]:
@@ -229,7 +257,7 @@ class _TableBuilder:
         cache = self._blocks.scan_cache
         return None if self._rows.cover is None or cache is None else cache.span_column(self._rows, form)
 
-    def build_missing(self) -> Iterator[int]:
+    def build_missing(self, request: Request) -> Iterator[int]:
         """Build the columns that are not cached, some regions at a time.  Yields the number of new bytes after each step."""
         places = [at for at, column in enumerate(self._found) if column is None]
         if not places:
@@ -241,7 +269,13 @@ class _TableBuilder:
         for chosen in _portions(self._rows.regions):
             reported = sum(sizes)
             for region, over in zip(chosen, self._over(chosen, part)):
-                made, is_decoded = self._pieces(region, over, part, forms)
+                while True:
+                    try:
+                        made, is_decoded = self._pieces(region, over, part, forms)
+                        break
+                    except CacheMiss as miss:
+                        _note_miss(request, miss)
+                    yield 0
                 for at, array in ((at, array) for arrays in made for at, array in enumerate(arrays)):
                     pieces[at].append(array)
                     sizes[at] += array.nbytes

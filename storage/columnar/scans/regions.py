@@ -27,6 +27,7 @@ from dsdb.storage.columnar.format.directory_entry import BlockEntry, Bounds, may
 from dsdb.storage.columnar.scans.overlay import Layer, LayerStream, VersionPicker, cut_layer, merge_layers
 from dsdb.storage.columnar.scans.skipping import Skipping
 from dsdb.storage.encoding.references import FLAG
+from dsdb.storage.engine.cache_misses import Place
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import Span, key_after
 from dsdb.storage.versions import View, user_key_of
@@ -105,6 +106,8 @@ class Request(NamedTuple):
     """The dead spans of the state that is read; None: the scan reads all versions."""
     has_references: bool = False
     """The reader expects rows that refer to large values (`expansion`).  Any other would take these values for NULL."""
+    missed: list[Place] | None = None
+    """Where a scan that returns its rows at the end notes what it lacks from a slow disk.  The caller loads that before the next step."""
 
 
 class ScanCounts:

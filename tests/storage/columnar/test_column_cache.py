@@ -246,6 +246,24 @@ def test_a_span_is_cached_until_a_write_touches_it(world: World, reader: Countin
     assert [reader.read(), reader.read()] == [([*[0] * 14, 7, 7], False), ([*[0] * 14, 7, 7], True)]
 
 
+def test_a_scan_resumes_after_each_miss_and_fills_the_cache(world: World, reader: CountingReader) -> None:
+    world.put({b"b": 1, KEYS[2]: 2, KEYS[7]: None, KEYS[9] + b"x": 3, KEYS[17]: 4, b"x": 5})
+    expected, guard, loaded, missed = [*[0] * 17, 1, 2, 3, 4, 5], world.engine.guard, set(), []
+    guard.is_cached = lambda *_: False
+    guard.switch(True)
+    request = Request(SPAN, View(Timestamp(world.ts)), tally=regions.ScanCounts(), missed=missed)
+    blocks = world.frozen()
+    steps, read = scan_tables(blocks, request, COLUMNS), blocks.reader.multi_get
+    blocks.reader.multi_get = lambda family, keys: guard.check(family, keys) or read(family, keys)
+    while (table := guard.attempt(lambda: next(steps), loaded).batch) is None:
+        assert loaded.isdisjoint(missed)
+        loaded.update(missed)
+        missed.clear()
+    assert sorted(table.filter(table[SELECTED]).column(0).to_pylist()) == expected
+    assert request.tally.read == 4 < sum(family is BLOCK for family, _ in loaded)
+    assert reader.read() == (expected, True)
+
+
 def test_updated_rows_need_no_filter(world: World) -> None:
     """DuckDB estimates that a filter leaves a fifth of a table, and then chooses a worse join order."""
     request = Request(SPAN, View(Timestamp(world.ts + 100)))

@@ -69,8 +69,8 @@ class Table:
         packed = np.asarray(query, "<f4").tobytes()
         nearest = Nearest(position=1, item_type="<f4", metric=metric, query=packed, count=count, margin=DEFAULT_MARGIN)
         blocks = Blocks(self.engine.snapshot(), self.cache, number=self.cache.writes.number)
-        request = Request(SPAN, View(Timestamp(ts or self.ts)), writes, bounds)
-        self.search, self.reader = Search(nearest), blocks.reader
+        request = Request(SPAN, View(Timestamp(ts or self.ts)), writes, bounds, missed=[])
+        self.search, self.reader, self.missed = Search(nearest), blocks.reader, request.missed
         return self.search.steps(blocks, request, Columns(LAYOUT.columns, {1: LAYOUT}))
 
     def nearest(self, *arguments, **options) -> list[int]:
@@ -112,7 +112,7 @@ def test_on_a_slow_disk_it_names_its_pages_before_it_reads_them(monkeypatch: pyt
     monkeypatch.setattr(table.reader, "multi_get", lambda family, keys: was_named.append(named >= set(keys)) or read(family, keys))
     table.search.is_disk_slow = True
     for step in steps:
-        named.update(page for _, page in table.search.missed)
+        named.update(page for _, page in table.missed)
         found.append(step)
     assert numbers_of(found) == [699, 700, 701]
     assert set(was_named) == {True}
