@@ -12,6 +12,7 @@ import signal
 import threading
 import time
 from collections.abc import Generator, Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -25,6 +26,8 @@ from tests import forked, kept_databases
 
 # Without this, the client of S3 would ask a cloud's metadata service for its region and keys.
 os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
+# Debian's pg_dump and psql are a Perl script that chooses the newest version, and takes longer than they do.
+os.environ["PATH"] = os.pathsep.join([*map(str, sorted(Path("/usr/lib/postgresql").glob("*/bin"), reverse=True)), os.environ["PATH"]])
 # Most objects of a test die before so many are alive.  With 20,000, collections still take a twentieth of the time.
 gc.set_threshold(200_000)
 # Forked nodes start in a tenth of the time, and those of this process in a quarter.

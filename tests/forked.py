@@ -12,6 +12,7 @@ import ctypes
 import fcntl
 import gc
 import importlib
+import itertools
 import json
 import os
 import runpy
@@ -25,7 +26,7 @@ from pathlib import Path
 from typing import Any
 
 ROOT = Path(__file__).parent.parent
-DRIVERS = ("bench.everyday", "tests.migrate.moving_site", "tests.released.rolling_upgrade")
+DRIVERS = ("bench.everyday", "pytest", "tests.migrate.moving_site", "tests.released.rolling_upgrade")
 """Modules that start dsdb processes."""
 MODULES = (
     *DRIVERS,
@@ -55,6 +56,8 @@ OPTIONS = {"stdin", "stdout", "stderr", "text", "env", "cwd", "process_group", "
 """Supported options of `subprocess.Popen`.  With any other, a command starts as usual."""
 PASS_GROWTH = 5.0
 """Growth of the heap from which a forked `dsdb start` searches dead cycles.  Nodes with a launcher of the tests keep the default."""
+EXPIRES_AT_RESTART = "TESTS_EXPIRE_AT_RESTART"
+"""With this variable, a node that opens an existing store runs its TTL jobs once, as if it had been down at their time."""
 REQUEST_BYTES_MAX = 100_000
 FILES_MAX = 8
 """Open files that a new process gets, with its standard streams."""
@@ -155,10 +158,14 @@ def _of_python(environment: Mapping[str, str]) -> dict[str, str]:
     return {name: value for name, value in environment.items() if name.startswith("PYTHON")}
 
 
-def _starts_processes(arguments: list[str]) -> bool:
+def _store_has(name: str, arguments: list[str], directory: str) -> bool:
+    return any(option == "--store" and os.path.isdir(Path(directory, store, name)) for option, store in itertools.pairwise(arguments))
+
+
+def _starts_processes(arguments: list[str], directory: str) -> bool:
     match arguments:
         case ["-m", "dsdb.cli", *words]:
-            return words[:1] == ["demo"] or "--processes" in words
+            return words[:1] == ["demo"] or "--processes" in words or _store_has("processes", words, directory)
         case ["-m", module, *_]:
             return module in DRIVERS
     return _is_program(arguments[0])
@@ -205,6 +212,25 @@ def _postpone_passes() -> None:
     garbage_collector.GROWTH = garbage_collector.LIVE_GROWTH = PASS_GROWTH
 
 
+def _make_ttl_jobs_due() -> None:
+    from dsdb.jobs.row_ttl.schedule import RowTtlJobs
+
+    is_due, now_ms = RowTtlJobs.is_due, 1000 * time.time()
+    RowTtlJobs.is_due = lambda self, row: is_due(self, row) or (row.began_ms < now_ms and not row.is_paused)  # type: ignore[method-assign]
+
+
+def _copy_forker(environment: Mapping[str, str]) -> socket.socket | None:
+    """Give this process a child that forks for it.  Return the socket of requests in the child, and None here."""
+    asking, asked = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+    if not os.fork():
+        asking.close()
+        return asked
+    asked.close()
+    Popen.forker = Forker(asking, environment)
+    install()
+    return None
+
+
 def _keep_modules(names: list[str]) -> None:
     """Hide modules from the interpreter's exit.  Freeing their objects would copy the shared memory, and cost more than most commands."""
     kept = [sys.modules.pop(name, None) for name in names]
@@ -221,16 +247,12 @@ def main() -> None:
     gc.collect()
     gc.freeze()
     gc.enable()
-    arguments, directory, environment = _wait_for_request(socket.socket(fileno=int(sys.argv[1])))
-    if _starts_processes(arguments):
-        asking, asked = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        if os.fork():
-            asked.close()
-            Popen.forker = Forker(asking, environment)
-            install()
-        else:
-            asking.close()
-            arguments, directory, environment = _wait_for_request(asked)
+    asked: socket.socket | None = socket.socket(fileno=int(sys.argv[1]))
+    while asked is not None:
+        arguments, directory, environment = _wait_for_request(asked)
+        if EXPIRES_AT_RESTART in environment and _store_has("db", arguments, directory):
+            _make_ttl_jobs_due()
+        asked = _copy_forker(environment) if _starts_processes(arguments, directory) else None
     if arguments[0] == "-m" and arguments[1].startswith("dsdb."):
         _postpone_passes()
     os.chdir(directory)

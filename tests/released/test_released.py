@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from dsdb.cli.processes import NodeProcess
+from tests.forked import EXPIRES_AT_RESTART
 
 HERE = Path(__file__).parent
 RELEASES = ("25b3505", "86c58855", "b55d6884", "96ead508", "bc673a44")
@@ -69,7 +70,9 @@ def test_program_runs(program: Path, url: str, tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "store", [pytest.param(store, marks=[] if name_of(store) in QUICK_STORES else [pytest.mark.long]) for store in STORES], ids=name_of
 )
-def test_a_store_opens_accepts_writes_and_opens_again(store: Path) -> None:
+def test_a_store_opens_accepts_writes_and_opens_again(store: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    # Seven stores would each wait for the next full minute.  One of the programs does so.
+    monkeypatch.setenv(EXPIRES_AT_RESTART, "1")
     assert ": ok: " in run(store.parents[1] / "open_stores.py", store.name)
 
 

@@ -46,12 +46,6 @@ def test_users(marker, django_user_model):
     django_user_model.objects.create(username="ada")
     assert django_user_model.objects.count() == 1
 """
-FORKING = """
-from tests import forked
-
-forked.install()
-"""
-"""Saves the imports of a dozen nodes.  Other tests start theirs as users do."""
 KILLED = """
 import os, pathlib, signal
 
@@ -72,11 +66,20 @@ def run_pytest(project: Path, files: dict[str, str], *arguments: str, **variable
         # importlib leaves out recorded files that are missing.  The real package comes first on the path.
         "installed/dsdb/__init__.py": "",
     }
-    for name, text in {"pytest.ini": "", **installed, **files}.items():
+    path = f"{ROOT}{os.pathsep}{project / 'installed'}"
+    return _run(project, installed | files, *arguments, PYTHONPATH=path, **variables)
+
+
+def run_forked(project: Path, files: dict[str, str], *arguments: str) -> "subprocess.CompletedProcess[str]":
+    """Run pytest with only this plugin.  Without a PYTHONPATH of its own it is forked, as are its nodes (`tests.forked`)."""
+    return _run(project, files, "-p", "dsdb.testing.plugin", *arguments, PYTEST_DISABLE_PLUGIN_AUTOLOAD="1")
+
+
+def _run(project: Path, files: dict[str, str], *arguments: str, **variables: str) -> "subprocess.CompletedProcess[str]":
+    for name, text in {"pytest.ini": "", **files}.items():
         (project / name).parent.mkdir(parents=True, exist_ok=True)
         (project / name).write_text(text)
-    environment = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_")}
-    environment |= {"PYTHONPATH": f"{ROOT}{os.pathsep}{project / 'installed'}", **variables}
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("PYTEST_")} | variables
     command = [sys.executable, "-m", "pytest", "-q", "-W", "error", "-p", "no:hypothesispytest", "-p", "no:anyio", *arguments]
     return subprocess.run(command, cwd=project, env=environment, capture_output=True, text=True, timeout=600)
 
@@ -111,7 +114,7 @@ def test_the_examples_with_databases(tmp_path: Path, arguments: tuple[str, ...])
 
 @pytest.mark.long
 def test_the_examples_with_clusters(tmp_path: Path) -> None:
-    check_passed(run_pytest(tmp_path, examples("test_failover.py", "test_five_nodes.py") | {"conftest.py": FORKING}), 2)
+    check_passed(run_forked(tmp_path, examples("test_failover.py", "test_five_nodes.py")), 2)
 
 
 @pytest.mark.long
@@ -133,7 +136,7 @@ def test_the_example_with_django(tmp_path: Path) -> None:
     ],
 )
 def test_a_wrong_configuration_is_explained(tmp_path: Path, option: str, message: str) -> None:
-    done = run_pytest(tmp_path, examples("test_orders.py"), "-o", option)
+    done = run_forked(tmp_path, examples("test_orders.py"), "-o", option)
     check_explained(done, message)
 
 
@@ -146,7 +149,7 @@ def check_explained(done: "subprocess.CompletedProcess[str]", message: str) -> N
 def test_a_template_that_is_no_database_is_explained(tmp_path: Path, result: str, shown: str) -> None:
     files = examples("shop/conftest.py", "shop/test_items.py")
     files["shop/conftest.py"] = files["shop/conftest.py"].replace("return template", f"return {result}")
-    check_explained(run_pytest(tmp_path, files), f"dsdb_template must return the result of dsdb_server.create_database(), not {shown}")
+    check_explained(run_forked(tmp_path, files), f"dsdb_template must return the result of dsdb_server.create_database(), not {shown}")
 
 
 @pytest.mark.long
