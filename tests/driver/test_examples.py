@@ -35,6 +35,7 @@ from dsdb.cli.main import main
 from dsdb.cli.processes import LAUNCHER, NodeProcess
 from dsdb.driver.connection import Connection
 from tests.differential.postgres import NoPostgresError, find_programs, run_postgres
+from tests.migrate.databases import LOGICAL
 
 ROOT = Path(__file__).parents[2]
 PAGES = (ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md")))
@@ -308,7 +309,7 @@ def test_a_database_comes_from_postgresql_and_goes_back(terminal: Callable[..., 
         find_programs()
     except NoPostgresError as error:
         pytest.skip(str(error))
-    with run_postgres(settings={"wal_level": "logical"}) as postgres:
+    with run_postgres(settings=LOGICAL) as postgres:
         with psycopg.connect(postgres, autocommit=True) as connection:
             connection.execute("CREATE DATABASE shop")
         with psycopg.connect(postgres, dbname="shop") as connection:

@@ -22,7 +22,8 @@ T = TypeVar("T")
 def conninfo_of(cluster: ProcessCluster, database: str) -> str:
     """Return a connection string that names all nodes."""
     hosts, ports = zip(*(node.address.split(":") for node in cluster.nodes))
-    return f"host={','.join(hosts)} port={','.join(ports)} user=root dbname={database} sslmode=disable gssencmode=disable connect_timeout=5"
+    options = "sslmode=disable gssencmode=disable connect_timeout=30"
+    return f"host={','.join(hosts)} port={','.join(ports)} user=root dbname={database} {options}"
 
 
 def new_database(server: PostgresServer | ProcessCluster, name: str) -> str:

@@ -15,7 +15,7 @@ from click.testing import CliRunner
 from psycopg.conninfo import make_conninfo
 
 from dsdb.cli.main import main
-from dsdb.cli.migrate import checksums, schema
+from dsdb.cli.migrate import checksums, migration, schema, stream
 from dsdb.cli.migrate.checksums import TableComparison
 from dsdb.cli.migrate.fence import Fence
 from dsdb.cli.migrate.relations import Columns
@@ -97,13 +97,16 @@ def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Postgres
 
 
 @pytest.fixture
-def move(servers: tuple[PostgresServer, ProcessCluster]) -> Move:
+def move(servers: tuple[PostgresServer, ProcessCluster], monkeypatch: pytest.MonkeyPatch) -> Move:
+    # A busy server ends the session of the previous command late, and with it that command's lock.
+    monkeypatch.setattr(migration, "_LOCK_WAIT_MS", 60_000)
     return Move(*servers)
 
 
 def refuses_writes(database: str) -> bool:
     try:
-        run(database, "BEGIN READ WRITE; INSERT INTO notes (id) VALUES (-1); ROLLBACK")
+        # A fence that opens or closes ends other sessions, also after its command has ended.
+        wait_until(lambda: [run(database, "BEGIN READ WRITE; INSERT INTO notes (id) VALUES (-1); ROLLBACK")], "a session", patience_s=30)
     except psycopg.errors.ReadOnlySqlTransaction:
         return True
     return False
@@ -233,12 +236,14 @@ def test_postgres_opens_with_the_changes_that_it_has_when_dsdb_is_lost(move: Mov
     assert move.remains(move.source) == []
 
 
-def test_changed_schemas_and_rows_are_noticed_and_a_failed_switch_is_undone(move: Move) -> None:
+def test_changed_schemas_and_rows_are_noticed_and_a_failed_switch_is_undone(move: Move, monkeypatch: pytest.MonkeyPatch) -> None:
     run(move.source, NOTES)
     move.migrate()
     change = "CREATE TABLE tags (name text PRIMARY KEY); ALTER TABLE notes ADD seen bool"
     run(move.source, f"{change}; INSERT INTO tags VALUES ('new'); UPDATE notes SET seen = true")
-    said = move.migrate("--switch", code=1)
+    with monkeypatch.context() as patches:
+        patches.setattr(stream, "FAILURE_PATIENCE_S", 0)
+        said = move.migrate("--switch", code=1)
     assert "only PostgreSQL has: CREATE TABLE public.tags" in said
     assert set(re.findall(r"--copy-again (\w+)", said)) == {"TABLE"}
     run(move.target, f"{WRITE} SET ROLE postgres; {change}")

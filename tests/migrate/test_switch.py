@@ -80,13 +80,14 @@ def test_no_switch_goes_through_with_rows_that_differ(move: Move, monkeypatch: p
     assert refused(move.migrate("--switch-back", PATIENT, code=1)) == ["rows"]
 
     # A change whose row PostgreSQL cannot take stops the way back, until that table is copied again.
+    patience_s = stream.FAILURE_PATIENCE_S
     monkeypatch.setattr(stream, "FAILURE_PATIENCE_S", 0)
     run(source, f"{WRITE} SET session_replication_role = replica; DELETE FROM likes; INSERT INTO notes (id) VALUES (9)")
     run(target, "INSERT INTO notes (id, public_id) SELECT 9, public_id FROM notes")
     assert "the way back is stuck" in move.migrate("--switch", PATIENT, code=1)
     assert refused(move.migrate("--check", PATIENT, code=1)) == ["lag", "way back"]
     assert shown(move)["way back"] == "no"
-    monkeypatch.undo()
+    monkeypatch.setattr(stream, "FAILURE_PATIENCE_S", patience_s)
     move.migrate("--copy-again", "public.notes", "--copy-again", "likes")
     assert run(source, "SELECT public_id FROM notes") == 2 * ids
     move.migrate("--finish")
@@ -239,7 +240,7 @@ def test_the_old_leader_ends_the_pause_without_the_command(move: Move, is_dsdb: 
                 (fence := Fence(server)).prepare()
                 fence.pause(time.monotonic() + pause_s)
             server.close()
-            if wait_until(lambda: [refuses_writes(database)], "a session") == [True]:
+            if refuses_writes(database):
                 break
             fence.open()
             fence.remove()
