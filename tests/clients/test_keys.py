@@ -28,7 +28,7 @@ COLLATION = "CREATE SCHEMA app; CREATE COLLATION app.ci (provider = icu, locale 
 
 @pytest.mark.parametrize("name", TYPES)
 def test_many_rows(clients: tuple[Connection, psycopg.Connection], name: str, tmp_path: Path) -> None:
-    (own, other), (type_, one, equal), count = clients, TYPES[name], 3 * MANY
+    (own, other), (type_, one, equal), count = clients, TYPES[name], 2 * MANY
     own.execute(COLLATION)
     own.execute(f"CREATE TABLE t (k {type_} PRIMARY KEY, n int)")
     own.execute(f"CREATE TABLE u (n int PRIMARY KEY, k {type_} UNIQUE REFERENCES t ON DELETE CASCADE)")

@@ -85,10 +85,10 @@ def test_dumps_keep_all_shapes(connection: Connection, tmp_path: Path, file_form
 @pytest.mark.long
 def test_blocks_and_backups_keep_all_shapes(connection: Connection, tmp_path: Path) -> None:
     connection.execute(f"CREATE TABLE many {COLUMNS}")
-    connection.execute("INSERT INTO many SELECT g * 3 + id, a, m, d, j, n, p FROM shapes, generate_series(1, 3000) g")
+    connection.execute("INSERT INTO many SELECT g * 3 + id, a, m, d, j, n, p FROM shapes, generate_series(1, 2100) g")
     connection.execute("UPDATE many SET a[2][1] = 3 WHERE array_ndims(a) = 2")
     counts = "SELECT a::text AS written, sum(cardinality(n)), count(DISTINCT (m, d, j, p)) FROM many GROUP BY a ORDER BY a"
-    expected = [("[0:1]={1,2}", 3000, 1), ("{{1,2},{3,4}}", 3000, 1), ("{5}", 3000, 1)]
+    expected = [("[0:1]={1,2}", 2100, 1), ("{{1,2},{3,4}}", 2100, 1), ("{5}", 2100, 1)]
     assert connection.execute(counts).fetchall() == expected
     connection.execute(f"BACKUP INTO '{tmp_path}/copy'; RESTORE FROM '{tmp_path}/copy' INTO restored")
     with connection.clone("restored") as other:

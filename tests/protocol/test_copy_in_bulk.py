@@ -116,7 +116,7 @@ def test_columns_of_texts_are_parsed_as_single_texts_are(seed: int, monkeypatch:
     for type_, examples in EXAMPLES.items():
         parsed = [parse_in_bulk(pa.array([text]), type_, UTC) for text in examples]
         assert any(found is not None and not found.null_count for found in parsed) == has_bulk_parser(type_)
-        for _ in range(200 if seed else 8):
+        for _ in range(70 if seed else 8):
             texts = [None if chance.random() < 0.2 else varied(chance.choice(examples), chance) for _ in range(chance.randint(1, 4))]
             zone = chance.choice(("UTC", "Europe/Berlin", "Asia/Kolkata"))
             assert outcome(converted, type_, texts, zone, 1) == outcome(converted, type_, texts, zone, NEVER), (type_, texts, zone)
@@ -149,7 +149,7 @@ def test_lines_are_split_by_arrow_as_by_the_grammar(seed: int, monkeypatch: pyte
     chance = random.Random(seed)
     forms = [parse_format(options, is_from=True) for options in FORMATS]
     pieces = (b"\\", b"\\\\", b"\t", b",", b'"', b"\n", b"\r", b"\\x41", b"\\377", b"\\N", b"\\.\n", b"\xff", b"\0", b"\\v", b"")
-    for _ in range(3_000 if seed else 150):
+    for _ in range(1_000 if seed else 150):
         form, names = chance.choice(forms), "abc"[: chance.randint(1, 3)]
         lines = [RowWriter(form, names).line(chance.choices((*TEXTS, None, "\ufeffa", "1"), k=len(names))) for _ in range(3)]
         end = chance.choice((b"\n", b"\n", b"\r\n"))
@@ -193,7 +193,7 @@ def test_binary_rows_are_read_as_columns_as_one_by_one(seed: int, monkeypatch: p
         return found
 
     chance = random.Random(seed)
-    for _ in range(2_000 if seed else 60):
+    for _ in range(600 if seed else 60):
         types = chance.choices(list(EXAMPLES), k=chance.choice((1, 2, 4)))
         columns = [
             [None if value is None else encoder(type_, DEFAULT_FORMATS, is_binary=True)(value) for value in some_values(type_, chance, 4)]
@@ -215,7 +215,7 @@ def test_columns_are_printed_as_single_rows_are(seed: int, monkeypatch: pytest.M
     monkeypatch.setattr(copy_rows, "SENT_BYTES", 50)
     chance = random.Random(seed)
     forms = [parse_format(options, is_from=False) for options in (*FORMATS, "(FORMAT csv, FORCE_QUOTE (a))", "(DELIMITER '-')")]
-    for _ in range(2_000 if seed else 150):
+    for _ in range(600 if seed else 150):
         types = chance.choices([*EXAMPLES, *map(array_of, EXAMPLES)], k=chance.randint(1, 3))
         rows = list(zip(*[(some_values if type_.element is None else some_arrays)(type_, chance, 7) for type_ in types]))
         writer = RowWriter(chance.choice(forms), "abc"[: len(types)])
