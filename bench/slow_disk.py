@@ -3,9 +3,10 @@
     python -m bench.slow_disk [--delays-ms 1 50] [--orders N] [--unfolded] [--cases read update] [--directory KEPT]
 
 The page cache would hide the disk, so a preloaded library delays each `pread` (`slow_disk.c`; it needs Linux and a C compiler).  The
-tables are those of `wide_schema`, by default ten times the node's memory options.  Each case runs without a delay and then with each one,
-while one more connection sends `SELECT 1`.  "In the loop" counts the reads of a process's first thread: all of PostgreSQL's.
-The exit code is 1 if a goal is missed.
+tables are those of `wide_schema`, by default ten times the node's memory options.  Short rounds without a delay and with each one take
+turns, while one more connection sends `SELECT 1`; the figures are medians.  A node remembers a slow disk, so each delay has its own node.
+"In the loop" counts the reads of a process's first thread: all of PostgreSQL's.  If the machine drops its page cache, use /dev/shm.
+The exit code is 1 if a goal is missed, or a case has no result.
 """
 
 import argparse
@@ -20,9 +21,8 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
-from itertools import product
 from pathlib import Path
 from typing import NamedTuple
 
@@ -40,10 +40,10 @@ SHARED_BUFFERS_MIB = 2 * CACHE_MIB + 64
 """As much as the node's caches of columns, of rows and of RocksDB."""
 RATE_GOAL, PROBE_GOAL = 0.7, 2.0
 """With 1 ms for a read, as multiples of the figures without a delay."""
-USUAL_OPTIONS = ("delays_ms", "orders", "documents", "unfolded", "clients", "seconds")
+USUAL_OPTIONS = ("delays_ms", "orders", "documents", "unfolded", "clients", "seconds", "rounds")
 """Figures are kept only if these have their defaults."""
 PROBE_PAUSE_S = 0.005
-WARM_UP_S, WARM_UPS_MAX = 1.0, 5
+WARM_UP_S = 1.5
 UPDATED_ROWS = 200
 """Rows of a statement that is small enough to write to the delta."""
 
@@ -81,10 +81,22 @@ class Result(NamedTuple):
     probe_ratio: float
 
 
+class Round(NamedTuple):
+    """A short run.  The reads are for one statement."""
+
+    rate: float
+    probe_s: float
+    worst_probe_s: float
+    reads: float
+    loop_reads: float
+
+
 class Shim:
     """The preloaded library, and the numbers that it shares with this process."""
 
     def __init__(self, directory: Path) -> None:
+        directory = Path(tempfile.mkdtemp(dir=directory))
+        directory.chmod(0o755)
         library, shared = directory / "slow_disk.so", directory / "slow_disk.numbers"
         subprocess.run(["cc", "-O2", "-shared", "-fPIC", "-o", library, Path(__file__).with_suffix(".c")], check=True)
         shared.write_bytes(bytes(24))
@@ -93,15 +105,18 @@ class Shim:
             self.numbers = memoryview(mmap.mmap(file.fileno(), 0)).cast("q")
         self.launcher = "env", f"LD_PRELOAD={library}", f"SLOW_DISK={shared}"
 
-    @property
-    def is_read_in_loop(self) -> bool:
-        """Whether the server reads as from a fast disk.  A node remembers a slow one for a while."""
-        return 4 * self.numbers[2] >= self.numbers[1]
+
+class Server(NamedTuple):
+    """Where the rounds of one delay run."""
+
+    url: str
+    shim: Shim
+    files: Path
 
 
 @contextmanager
-def dsdb_server(directory: Path, shim: Shim, data: WideSchema, options: argparse.Namespace) -> Iterator[str]:
-    """Run a node with the tables, and yield its URL for PostgreSQL's clients."""
+def dsdb_servers(directory: Path, shims: list[Shim], data: WideSchema, options: argparse.Namespace) -> Iterator[list[Server]]:
+    """Run a node with the tables for each shim."""
     store = directory / ("unfolded" if options.unfolded else "folded")
     with ExitStack() as stack:
         if not store.exists():
@@ -112,20 +127,21 @@ def dsdb_server(directory: Path, shim: Shim, data: WideSchema, options: argparse
                 _unfold(url, data)
             _settle(url, options.rest_s, folds=not options.unfolded)
             loader.terminate()
-        # The cases that write must not change a kept store.
-        copy = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=directory)), "store")
-        shutil.copytree(store, copy, copy_function=lambda old, new: (os.link if old.endswith(".sst") else shutil.copy)(old, new))
-        _fill_page_cache(copy)
-        memory = "--cache", str(CACHE_MIB), "--query-memory", str(QUERY_MEMORY_MIB)
-        stack.callback((node := NodeProcess(copy, launcher=(*shim.launcher, *LAUNCHER), options=memory)).terminate)
+        servers, memory = [], ("--cache", str(CACHE_MIB), "--query-memory", str(QUERY_MEMORY_MIB))
         print(f"dsdb: {directory_bytes(store) >> 20} MiB, {' '.join(memory)}")
-        yield f"postgresql://root@{node.start().address}/defaultdb"
+        for shim in shims:
+            # The cases that write must not change a kept store.
+            copy = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=directory)), "store")
+            shutil.copytree(store, copy, copy_function=lambda old, new: (os.link if old.endswith(".sst") else shutil.copy)(old, new))
+            stack.callback((node := NodeProcess(copy, launcher=(*shim.launcher, *LAUNCHER), options=memory)).terminate)
+            servers.append(Server(f"postgresql://root@{node.start().address}/defaultdb", shim, store))
+        yield servers
 
 
 def _fill_page_cache(directory: Path) -> None:
     """Read all files, so that the machine's own disk adds no delay."""
     for path in filter(Path.is_file, directory.rglob("*")):
-        with path.open("rb") as file:
+        with suppress(FileNotFoundError), path.open("rb") as file:
             while file.read(1 << 20):
                 pass
 
@@ -151,17 +167,17 @@ def _unfold(url: str, data: WideSchema) -> None:
 
 
 @contextmanager
-def postgres_server(directory: Path, shim: Shim, data: WideSchema, _: argparse.Namespace) -> Iterator[str]:
-    """Run PostgreSQL with the tables, and yield its URL."""
+def postgres_servers(directory: Path, shims: list[Shim], data: WideSchema, _: argparse.Namespace) -> Iterator[list[Server]]:
+    """Run one PostgreSQL with the tables, for all delays."""
     side, is_new = PostgresSide(directory, kv_rows=0, wide_rows=0), not (directory / "postgres").exists()
-    side.launcher, side.options = shim.launcher, ("-c", f"shared_buffers={SHARED_BUFFERS_MIB}MB")
-    _fill_page_cache(directory / "postgres" / "base")
+    side.launcher, side.options = shims[0].launcher, ("-c", f"shared_buffers={SHARED_BUFFERS_MIB}MB")
+    files = directory / "postgres" / "base"
     try:
         side.start()
         if is_new:
             data.install(side.address)
-        print(f"PostgreSQL {side.version}: {directory_bytes(directory / 'postgres' / 'base') >> 20} MiB, {side.options[1]}")
-        yield side.address
+        print(f"PostgreSQL {side.version}: {directory_bytes(files) >> 20} MiB, {side.options[1]}")
+        yield [Server(side.address, shims[0], files)] * len(shims)
     finally:
         side.close()
 
@@ -204,38 +220,55 @@ def _parameter(case: Case, data: WideSchema) -> bytes:
     return str(case.parameter(case.table, random.randrange(data.sizes[case.table]))).encode()
 
 
-def measure(url: str, shim: Shim, data: WideSchema, options: argparse.Namespace) -> dict[str, Result]:
+@contextmanager
+def rounds_at(server: Server, delay_ms: float, case: Case, count: int, data: WideSchema) -> Iterator[Callable[[float], Round]]:
+    """Connect some clients and warm the server up.  Yield a function that runs a round of some seconds."""
+    with ExitStack() as stack:
+        probe, *clients = [stack.enter_context(psycopg.connect(server.url, autocommit=True)).pgconn for _ in range(count + 1)]
+        for link in (probe, *clients):
+            link.prepare(b"case", b"SELECT 1" if link is probe else case.statement.encode())
+
+        def run(seconds: float) -> Round:
+            numbers = server.shim.numbers
+            numbers[0], numbers[1], numbers[2] = round(1000 * delay_ms), 0, 0
+            statements, rate, latencies = drive(probe, clients, partial(_parameter, case, data), seconds)
+            return Round(rate, statistics.mean(latencies), max(latencies), numbers[1] / statements, numbers[2] / statements)
+
+        run(WARM_UP_S)
+        yield run
+
+
+def measure(servers: list[Server], data: WideSchema, options: argparse.Namespace) -> dict[str, Result]:
     """Print a line for each case and delay.  Return the results of the last delay."""
-    undelayed: dict[str, tuple[float, float]] = {}
-    results, spoiled = dict[str, Result](), set[str]()
-    for name, delay_ms in product(options.cases, (0, *options.delays_ms)):
+    results, delays_ms = dict[str, Result](), (0, *options.delays_ms)
+    for name in options.cases:
+        _fill_page_cache(servers[0].files)
         with ExitStack() as stack:
             count = 1 if name == "scan" else options.clients
-            probe, *clients = [stack.enter_context(psycopg.connect(url, autocommit=True)).pgconn for _ in range(count + 1)]
-            for link in (probe, *clients):
-                link.prepare(b"case", b"SELECT 1" if link is probe else CASES[name].statement.encode())
-            run = partial(drive, probe, clients, partial(_parameter, CASES[name], data))
-            shim.numbers[0] = round(1000 * delay_ms)
-            for _ in range(WARM_UPS_MAX):
-                shim.numbers[1] = shim.numbers[2] = 0
-                run(WARM_UP_S)
-                if delay_ms or shim.is_read_in_loop:
-                    break
-            else:
-                print("  The node still takes the disk for slow, or has background work, so the next ratios are too good.")
-                spoiled.add(name)
-            shim.numbers[1] = shim.numbers[2] = 0
-            statements, rate, latencies = run(options.seconds)
-            shim.numbers[0], mean_s = 0, statistics.mean(latencies)
-        first_rate, first_s = undelayed.setdefault(name, (rate, mean_s))
-        results[name] = Result(rate, rate / first_rate, mean_s / first_s)
-        print(
-            f"  {name:9}{delay_ms:4g} ms {rate:8.1f}/s ({rate / first_rate:.2f})  "
-            f"SELECT 1: {1000 * mean_s:6.2f} ms ({mean_s / first_s:.2f}), worst {1000 * max(latencies):4.0f}  "
-            f"reads: {shim.numbers[1] / statements:6.2f}, in the loop {shim.numbers[2] / statements:.3f}",
-            flush=True,
-        )
-    return {name: result for name, result in results.items() if name not in spoiled}
+            runs = [stack.enter_context(rounds_at(server, ms, CASES[name], count, data)) for server, ms in zip(servers, delays_ms)]
+            turns = [[run(options.seconds) for run in runs] for _ in range(options.rounds)]
+        # A node that reads in threads without a delay would make the ratios too good.
+        turns = [turn for turn in turns if 4 * turn[0].loop_reads >= turn[0].reads]
+        if 2 * len(turns) < options.rounds:
+            print(f"  {name}: no result, because the node without a delay takes its disk for slow, or has background work")
+            continue
+        for at, delay_ms in enumerate(delays_ms):
+            results[name] = report(f"{name:9}{delay_ms:4g} ms", [turn[at] for turn in turns], [turn[0] for turn in turns])
+    return results
+
+
+def report(title: str, rounds: list[Round], undelayed: list[Round]) -> Result:
+    """Compare each round with its neighbour without a delay, and print the medians."""
+    ratios = [own.rate / other.rate for own, other in zip(rounds, undelayed)]
+    probe_ratio = statistics.median(own.probe_s / other.probe_s for own, other in zip(rounds, undelayed))
+    median = Round._make(map(statistics.median, zip(*rounds)))
+    print(
+        f"  {title} {median.rate:8.1f}/s ({statistics.median(ratios):.2f}; {min(ratios):.2f} to {max(ratios):.2f})  "
+        f"SELECT 1: {1000 * median.probe_s:6.2f} ms ({probe_ratio:.2f}), worst {1000 * max(each.worst_probe_s for each in rounds):4.0f}  "
+        f"reads: {median.reads:6.2f}, in the loop {median.loop_reads:.3f}",
+        flush=True,
+    )
+    return Result(median.rate, statistics.median(ratios), probe_ratio)
 
 
 def keep_figures(own: dict[str, Result], peer: dict[str, Result]) -> bool:
@@ -250,7 +283,7 @@ def keep_figures(own: dict[str, Result], peer: dict[str, Result]) -> bool:
 
 def main() -> None:
     """Run the benchmark."""
-    servers = {"dsdb": dsdb_server, "postgres": postgres_server}
+    servers = {"dsdb": dsdb_servers, "postgres": postgres_servers}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--delays-ms", type=float, nargs="+", default=[1.0])
     parser.add_argument("--orders", type=int, default=600_000)
@@ -260,17 +293,19 @@ def main() -> None:
     parser.add_argument("--cases", nargs="+", choices=CASES, default=[name for name in CASES if name != "scan"])
     parser.add_argument("--sides", nargs="+", choices=servers, default=list(servers))
     parser.add_argument("--clients", type=int, default=16)
-    parser.add_argument("--seconds", type=float, default=3.0)
+    parser.add_argument("--seconds", type=float, default=0.5, help="of a round")
+    parser.add_argument("--rounds", type=int, default=9)
     parser.add_argument("--directory", type=Path, help="keep the data here, for further runs with the same sizes")
     options, results = parser.parse_args(), {side: dict[str, Result]() for side in servers}
     with tempfile.TemporaryDirectory() as temporary:
         Path(temporary).chmod(0o755)
-        shim, data = Shim(Path(temporary)), WideSchema(options.orders, options.documents)
+        shims, data = [Shim(Path(temporary)) for _ in (0, *options.delays_ms)], WideSchema(options.orders, options.documents)
         for side in options.sides:
-            with servers[side]((options.directory or Path(temporary)).resolve(), shim, data, options) as url:
-                results[side] = measure(url, shim, data, options)
+            with servers[side]((options.directory or Path(temporary)).resolve(), shims, data, options) as running:
+                results[side] = measure(running, data, options)
     if all(getattr(options, name) == parser.get_default(name) for name in USUAL_OPTIONS):
-        sys.exit(not keep_figures(results["dsdb"], results["postgres"]))
+        is_complete = all(name in results[side] for side in options.sides for name in options.cases)
+        sys.exit(not (keep_figures(results["dsdb"], results["postgres"]) and is_complete))
 
 
 if __name__ == "__main__":
