@@ -285,6 +285,7 @@ def stage(replica: Replica, request: StageRequest) -> StageCommand | PrewriteCom
             return RecordReply(TxnStatus.GONE)
         pushed = txn_state.pushed(meta.attempt)
         if pushed >= ts:
+            txn_state.note_bumped_stage(meta.attempt, replica.context.clock.now())
             return BumpReply(pushed)
     elif record.status is TxnStatus.PENDING:
         if not request.is_final:
@@ -332,7 +333,7 @@ class PushWait(enum.Enum):
     OUTCOME = enum.auto()
     """The record is STAGING.  A live gateway is about to finish it."""
     GATEWAY = enum.auto()
-    """The record is PENDING.  A live gateway may keep it so for long."""
+    """The record is PENDING, or pushes have repeatedly prevented it.  A live gateway may need long."""
 
 
 def push(replica: Replica, request: PushRequest, patience: frozenset[PushWait]) -> EndTxnCommand | RecordReply | PushWait:
@@ -360,11 +361,19 @@ def push(replica: Replica, request: PushRequest, patience: frozenset[PushWait]) 
     if PushWait.RECORD in patience:
         return PushWait.RECORD
     if not request.abort:
-        txn_state.push(meta.attempt, meta.first_ts, request.ts)
-        return RecordReply(TxnStatus.PUSHED)
+        return _push_above_reader(replica, request, patience)
     aborted = RecordReply(TxnStatus.ABORTED)
     txn_state.leave_tombstone(meta.attempt, meta.first_ts, aborted)
     return aborted
+
+
+def _push_above_reader(replica: Replica, request: PushRequest, patience: frozenset[PushWait]) -> RecordReply | PushWait:
+    """Push an attempt above a reader, but first wait for a commit that such pushes would starve."""
+    meta, context, txn_state = request.meta, replica.context, replica.txn_state
+    if PushWait.GATEWAY in patience and txn_state.is_committing(meta.attempt, context.clock.now(), context.config.commit_patience_s):
+        return PushWait.GATEWAY
+    txn_state.push(meta.attempt, meta.first_ts, request.ts)
+    return RecordReply(TxnStatus.PUSHED)
 
 
 def _push_pending(replica: Replica, request: PushRequest, patience: frozenset[PushWait]) -> EndTxnCommand | RecordReply | PushWait:
@@ -372,11 +381,7 @@ def _push_pending(replica: Replica, request: PushRequest, patience: frozenset[Pu
     meta, context = request.meta, replica.context
     now, txn_state = context.clock.now(), replica.txn_state
     if not request.abort:
-        is_committing = txn_state.is_committing(meta.attempt, now, context.config.commit_patience_s)
-        if is_committing and PushWait.GATEWAY in patience:
-            return PushWait.GATEWAY
-        txn_state.push(meta.attempt, meta.first_ts, request.ts)
-        return RecordReply(TxnStatus.PUSHED)
+        return _push_above_reader(replica, request, patience)
     silence_s = context.config.lock_silence_s
     if request.pusher.start_ts == MAX_TIMESTAMP and not request.pusher.attempt:
         # No transaction waits, so the janitor need not end a long load after a short stall.

@@ -21,6 +21,9 @@ from dsdb.kv.ids import AttemptId
 from dsdb.kv.intent_requests import RecordReply
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 
+STARVING_BUMPS = 3
+"""After so many bumps, a commit evidently needs longer for its refresh than readers usually wait for a record."""
+
 
 class VolatileTxnState:
     """The volatile transaction state of one range at its leaseholder."""
@@ -41,7 +44,9 @@ class VolatileTxnState:
         self._term = 0
         """The Raft term in which these were heard."""
         self._committing: dict[AttemptId, float] = {}
-        """Time at which a commit of an attempt with a PENDING record was first bumped by a push."""
+        """Time at which a commit of an attempt began to hold readers back, because their pushes had bumped it."""
+        self._bumps: dict[AttemptId, int] = {}
+        """Number of such bumps, for attempts in `_pushes` that had no record."""
         self._listeners: dict[AttemptId, list[Callable[[], None]]] = {}
         self.listening = 0
         """Number of registered callbacks."""
@@ -56,6 +61,7 @@ class VolatileTxnState:
         self._pushes.clear()
         self._tombstones.clear()
         self._committing.clear()
+        self._bumps.clear()
         self.low = max(self.low, low)
         self.push_low = max(self.push_low, low)
 
@@ -89,6 +95,8 @@ class VolatileTxnState:
         for attempt in [attempt for attempt, entry in kept.items() if entry[0] <= self.low]:
             self.push_low = max(self.push_low, self.pushed(attempt))
             del kept[attempt]
+            if self._bumps.pop(attempt, 0):
+                self._committing.pop(attempt, None)
 
     # ---- Signs of life ----
 
@@ -103,6 +111,12 @@ class VolatileTxnState:
     def note_commit(self, attempt: AttemptId, now: float) -> None:
         """Note that a push bumped a commit, which the gateway will send again."""
         self._committing.setdefault(attempt, now)
+
+    def note_bumped_stage(self, attempt: AttemptId, now: float) -> None:
+        """Do the same for an attempt without a record, once that has happened repeatedly."""
+        self._bumps[attempt] = self._bumps.get(attempt, 0) + 1
+        if self._bumps[attempt] >= STARVING_BUMPS:
+            self.note_commit(attempt, now)
 
     def is_committing(self, attempt: AttemptId, now: float, duration_s: float) -> bool:
         """Tell whether a commit was bumped recently, so that readers should wait for it instead of pushing it again."""

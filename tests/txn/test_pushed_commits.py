@@ -1,0 +1,35 @@
+"""Steady readers do not starve a commit whose refresh is slow."""
+
+import pytest
+import trio
+
+from dsdb.txn import parallel_commit
+from tests.txn.test_large_transactions import ROWS, Cluster, engine_in_the_loop, on_nodes  # noqa: F401 (a fixture)
+
+
+def test_a_commit_in_two_rounds_ends_although_readers_push_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    refresh, keys = parallel_commit.refresh, [ROWS[0], ROWS[-1]]
+
+    async def slow_refresh(*arguments) -> None:
+        await trio.sleep(0.1)
+        await refresh(*arguments)
+
+    async def read(cluster: Cluster) -> None:
+        while True:
+            assert await cluster.begin(1).get(keys) in ([None, None], [b"1", b"1"])
+            await trio.sleep(0.02)
+
+    async def body(cluster: Cluster) -> None:
+        await cluster.wait_balanced()
+        monkeypatch.setattr(parallel_commit, "refresh", slow_refresh)
+        monkeypatch.setattr(parallel_commit, "STAGED_KEYS_MAX", 1)
+        txn, counters = cluster.begin(), cluster.of(cluster.hosts[0]).txn_counters
+        for key in keys:
+            txn.put(key, b"1")
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(read, cluster)
+            await txn.commit()
+            nursery.cancel_scope.cancel()
+        assert (counters.two_round_commits, counters.bumps >= 3) == (1, True)
+
+    on_nodes(body)
