@@ -101,14 +101,23 @@ def _lengthens(call: Call) -> bool:
 
 async def evaluate_long(work: Work, rows: Sequence[Row], run: Run) -> Sequence[Row]:
     """Do some work in a thread."""
-    made = await evaluate_in_thread(work, rows, run.values)
-    note_long_values(made, run)
+    made, size = await evaluate_in_thread(_with_size, work, rows, run.values)
+    _note_size(size, run)
     return made
+
+
+def _with_size(work: Work, rows: Sequence[Row], values: Sequence[Datum]) -> tuple[Sequence[Row], int]:
+    made = work(rows, values)
+    return made, _size([value for row in made for value in row])
 
 
 def note_long_values(rows: Sequence[Row], run: Run) -> None:
     """Make the statement heavy if rows that it has computed are large."""
-    if (size := _size([value for row in rows for value in row])) > BYTES_MAX:
+    _note_size(sum(map(_size, rows)), run)
+
+
+def _note_size(size: int, run: Run) -> None:
+    if size > BYTES_MAX:
         run.meter.long_bytes += size
         mark_statement(True)
 

@@ -32,8 +32,8 @@ from dsdb.sql.table.table_rows import Row, picker
 from dsdb.sql.types.sql_type import BOOL
 from dsdb.storage.python_source import Source
 
-NODES_ON_LOOP_MAX = 50_000
-"""Rows of a batch times operations in its scalars that the event loop evaluates itself, in up to 25 ms."""
+NODES_ON_LOOP_MAX = 20_000
+"""Rows of a batch times operations in its scalars that the event loop evaluates itself, in up to 10 ms."""
 
 
 class Convert(msgspec.Struct, frozen=True):
