@@ -22,30 +22,41 @@ _PAGES_FILE = Path("/proc/self/statm")
 _changed = threading.Condition()
 _mappings: WeakSet[mmap.mmap] = WeakSet()
 _watcher: threading.Thread | None = None
+_least_bytes = 0
+"""The least size of the resident pages of files since they were last dropped."""
 
 
 def mapped(file: IO[bytes]) -> mmap.mmap:
     """Map a file that is not empty, for reading.  The mapping outlives the file's name and handle.  Raises OSError."""
-    global _watcher
+    global _watcher, _least_bytes
     mapping = mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ)
     if len(mapping) > RESIDENT_BYTES_MAX and (resident := _resident_bytes()):
         with _changed:
             _mappings.add(mapping)
             if _watcher is None or not _watcher.is_alive():
-                _watcher = threading.Thread(target=_watch, args=(resident,), name="dsdb-mapped-files", daemon=True)
+                _least_bytes = resident
+                _watcher = threading.Thread(target=_watch, name="dsdb-mapped-files", daemon=True)
                 _watcher.start()
     return mapping
 
 
-def _watch(least: int) -> None:
+def limit_resident_pages() -> None:
+    """Drop the pages of all mappings if enough have gathered.  A reader that calls this need not rely on the thread's speed."""
+    global _least_bytes
+    with _changed:
+        if _mappings:
+            _least_bytes = min(_least_bytes, resident := _resident_bytes())
+            if resident - _least_bytes >= RESIDENT_BYTES_MAX:
+                _drop_pages()
+                _least_bytes = _resident_bytes()
+
+
+def _watch() -> None:
     global _watcher
     with _changed:
         while _mappings:
             _changed.wait(LOOK_S)
-            least = min(least, resident := _resident_bytes())
-            if resident - least >= RESIDENT_BYTES_MAX:
-                _drop_pages()
-                least = _resident_bytes()
+            limit_resident_pages()
         _watcher = None
 
 

@@ -14,6 +14,7 @@ import msgspec
 
 from dsdb.cli.free_memory import release_free_memory
 from dsdb.cli.main import main
+from dsdb.env import huge_pages
 from dsdb.node import parts
 from dsdb.storage.engine.rocksdb import RocksEngine
 
@@ -57,5 +58,7 @@ if __name__ == "__main__":
     usual = parts.limits_of_node
     parts.limits_of_node = lambda size: msgspec.structs.replace(usual(size), memory_bytes_max=2 * SESSION_BYTES, batch_bytes=MESSAGE_BYTES)
     RocksEngine.open = partial(RocksEngine.open, cache_bytes=ROCKSDB_BYTES, write_buffer_bytes=ROCKSDB_BYTES)
+    # A pass adds up to a sixteenth of the heap, to whichever case runs then.
+    huge_pages.has_huge_pages = lambda: False
     signal.signal(signal.SIGUSR1, lambda *_: release_free_memory())
     main(sys.argv[1:], prog_name="dsdb")

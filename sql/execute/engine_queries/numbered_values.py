@@ -29,6 +29,7 @@ from dsdb.sql.ir.rewriting import column_names, substitute_parameters
 from dsdb.sql.plan.engine.select import SelectPlan
 from dsdb.sql.plan.runs import distributed_joins
 from dsdb.sql.plan.runs.passed_columns import PassedColumn, number_name, passed_columns, with_early_values, with_numbers
+from dsdb.sql.resources.mapped_files import limit_resident_pages
 from dsdb.sql.resources.memory_budget import Holding
 from dsdb.sql.resources.worker_thread import evaluate_in_thread
 from dsdb.storage import batch_sizes
@@ -165,6 +166,7 @@ class NumberedValues:
                 arrays = batch.slice(rows.start, len(rows)).columns
                 for place, values in self.places.items():
                     arrays[place] = await evaluate_in_thread(values.take, addresses[place][rows.start : rows.stop])
+                limit_resident_pages()
                 yield pa.RecordBatch.from_arrays([array.cast(field.type) for array, field in zip(arrays, schema)], schema=schema)
 
 
