@@ -1,23 +1,24 @@
 """The benchmark's arithmetic: medians, ratios, CPU time and latencies."""
 
 import array
+import itertools
 import os
 import subprocess
 import sys
 import time
 from pathlib import Path
+from types import SimpleNamespace
 
 import duckdb
 import pytest
 
-from bench import rows
+from bench import clients, rows
 from bench.background import Run
 from bench.clients import FAILURES_IN_A_ROW_MAX, SliceOrder, run_slice
 from bench.machine import MachineState, OtherLoad, ProcessTimes, filesystem_of, memory_mib, other_load, read_machine
 from bench.results import SliceResult, ratios, summarise
 from bench.workloads import Argument
 
-FAILURE_S = 0.002
 QUIET = OtherLoad(cores=0.0, steal_cores=0.0, names="", load_1m=0.0)
 
 
@@ -90,7 +91,7 @@ def test_cpu_time_of_running_and_ended_children_is_read_from_proc() -> None:
 
 
 class CountingClient:
-    """A client whose every n-th operation fails, after FAILURE_S."""
+    """A client whose every n-th operation fails."""
 
     errors: tuple[type[Exception], ...] = (ConnectionError,)
 
@@ -101,7 +102,6 @@ class CountingClient:
     def operate(self, key: int) -> None:
         self.keys.append(key)
         if len(self.keys) % self.fails_every == 0:
-            time.sleep(FAILURE_S)
             raise ConnectionError("lost")
 
     def close(self) -> None:
@@ -112,22 +112,30 @@ def order(argument: Argument, seconds: float) -> SliceOrder:
     return SliceOrder(operation="operate", argument=argument, rows=7, step=10, start_at=0.0, seconds=seconds)
 
 
+@pytest.fixture
+def counted_clock(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let each operation take a second."""
+    monkeypatch.setattr(clients, "time", SimpleNamespace(**vars(time) | {"perf_counter": itertools.count().__next__}))
+
+
+@pytest.mark.usefixtures("counted_clock")
 def test_a_slice_has_latencies_of_successes_and_a_count_of_failures() -> None:
     client = CountingClient(3)
-    report, base = run_slice(client, order("counted", 0.01), 1000)
+    report, base = run_slice(client, order("counted", 10), 1000)
     latencies = array.array("d", report.latencies)
     assert len(latencies) + report.failures == len(client.keys)
     assert report.failures == len(client.keys) // 3
     assert client.keys == list(range(1000, base, 10))
     assert report.error == "ConnectionError: lost"
-    assert sum(latencies) <= report.elapsed_s - report.failures * FAILURE_S, "latencies do not include the time of failures"
+    assert sum(latencies) == report.elapsed_s - report.failures, "latencies do not include the time of failures"
 
 
+@pytest.mark.usefixtures("counted_clock")
 def test_a_slice_of_zero_seconds_runs_once_and_uses_the_ordered_keys() -> None:
     client = CountingClient(10**9)
     run_slice(client, order("rows", 0.0), 0)
     assert client.keys == [7]
-    run_slice(client, order("drawn", 0.005), 0)
+    run_slice(client, order("drawn", 1_000), 0)
     assert set(client.keys[1:]) == set(range(7))
 
 

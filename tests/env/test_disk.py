@@ -1,13 +1,31 @@
 """The disk thread returns results and errors, keeps the order of calls, and delays a cancellation until the call has ended."""
 
 import threading
-import time
 
 import pytest
 import trio
 
 from dsdb.env import DiskThread
 from dsdb.env.disk import PROMPT_CALLS_MIN, PROMPT_S, STALL_S
+
+
+class Clock:
+    """Time passes only in `sleep`."""
+
+    now = 0.0
+
+    def perf_counter(self) -> float:
+        return self.now
+
+    def sleep(self, seconds: float) -> None:
+        self.now += seconds
+
+
+@pytest.fixture
+def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
+    monkeypatch.setattr("dsdb.env.disk.time", clock := Clock())
+    monkeypatch.setattr("dsdb.env.processor.ProcessorWaits.seconds_of", lambda *_: 0.0)
+    return clock
 
 
 @pytest.fixture
@@ -98,7 +116,7 @@ def test_one_event_loop_after_another_can_use_it(disk: DiskThread) -> None:
     assert trio.run(main) == 3
 
 
-def test_fast_calls_run_in_the_event_loop_until_one_is_slow(disk: DiskThread) -> None:
+def test_fast_calls_run_in_the_event_loop_until_one_is_slow(disk: DiskThread, clock: Clock) -> None:
     async def main() -> None:
         here = threading.get_ident()
         ran_in: list[int] = []
@@ -113,7 +131,7 @@ def test_fast_calls_run_in_the_event_loop_until_one_is_slow(disk: DiskThread) ->
         assert disk.try_run_inline(call)
         assert ran_in[-1] == here
 
-        assert disk.try_run_inline(lambda: time.sleep(2 * STALL_S))
+        assert disk.try_run_inline(lambda: clock.sleep(2 * STALL_S))
         assert not disk.try_run_inline(call), "the last call was slow"
 
         for _ in range(PROMPT_CALLS_MIN):
@@ -124,12 +142,12 @@ def test_fast_calls_run_in_the_event_loop_until_one_is_slow(disk: DiskThread) ->
     trio.run(main)
 
 
-def test_calls_leave_the_loop_if_they_are_slow_on_average(disk: DiskThread) -> None:
+def test_calls_leave_the_loop_if_they_are_slow_on_average(disk: DiskThread, clock: Clock) -> None:
     async def main() -> None:
         for _ in range(PROMPT_CALLS_MIN):
             await disk.run(lambda: None)
         slow = 0
-        while disk.try_run_inline(lambda: time.sleep(2 * PROMPT_S)):
+        while disk.try_run_inline(lambda: clock.sleep(2 * PROMPT_S)):
             slow += 1
             assert slow < PROMPT_CALLS_MIN
 

@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from contextvars import ContextVar
 from typing import Any
+from unittest import mock
 
 import msgspec
 import pytest
@@ -144,7 +145,9 @@ def run(body: Callable[[Server, Peers, Callable[[], None]], object], **options: 
             async with connected(server, **options) as (peers, _, cut):
                 await body(server, peers, cut)  # type: ignore[misc]
 
-    trio.run(main)
+    # A busy machine must not look like a peer that does not answer.
+    with mock.patch.multiple("dsdb.rpc.routes", CONNECT_TIMEOUT_S=20, GREETING_TIMEOUT_S=20):
+        trio.run(main)
 
 
 def test_a_call_is_served_in_the_reader_or_in_a_new_task() -> None:

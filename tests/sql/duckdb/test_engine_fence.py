@@ -2,6 +2,7 @@
 
 import contextlib
 import re
+import threading
 import time
 import uuid
 from collections.abc import Iterator
@@ -14,6 +15,7 @@ import trio
 import trio.testing
 
 from dsdb.sql import errors
+from dsdb.sql.duckdb.engine import query_engine
 from dsdb.sql.duckdb.engine.engine_errors import EngineFaultError
 from dsdb.sql.duckdb.engine.python_functions import MACROS, EngineFunctions
 from dsdb.sql.duckdb.engine.query_engine import EngineLimits, QueryEngine
@@ -237,18 +239,24 @@ def test_an_empty_result_keeps_its_types(engine: QueryEngine) -> None:
 @pytest.mark.long
 def test_a_query_that_ignores_cancellation_does_not_block_others(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("dsdb.sql.duckdb.engine.query_engine.ABANDON_SECONDS", 0.1)
-    # A single call that takes a good part of a second, during which the engine does not check for interrupts.
-    stubborn = "SELECT length(repeat('x', 100000000))"
+    select, has_begun, may_end = query_engine._select, threading.Event(), threading.Event()
+
+    def stubborn(*arguments):
+        """Act as one long call of a function, during which the engine does not check for interrupts."""
+        if not has_begun.is_set():
+            has_begun.set()
+            may_end.wait(60)
+        return select(*arguments)
 
     async def main(engine: QueryEngine) -> None:
-        await engine.run("SELECT 1", {})  # this opens the database, in a thread too
+        monkeypatch.setattr(query_engine, "_select", stubborn)
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(engine.run, stubborn, {})
-            while not engine._threads.borrowed_tokens:  # noqa: ASYNC110
-                await trio.sleep(0.001)
+            nursery.start_soon(engine.run, "SELECT 1", {})
+            await trio.to_thread.run_sync(has_begun.wait, 60)
             nursery.cancel_scope.cancel()
         assert len(engine._abandoned) == 1
         assert (await engine.run("SELECT 1 AS a", {})).to_pylist() == [{"a": 1}]
+        may_end.set()
         for _ in range(600):
             await trio.sleep(0.05)
             if not engine._abandoned:
