@@ -107,6 +107,9 @@ mutants: $(STAMP) ## plant each fault in its simulator, and search for it
 model: $(STAMP) ## random histories of the transaction rules; see tests/model/README.md
 	$(RUN) tests.model $(ARGS)
 
+blocks: $(STAMP) ## random histories of columnar blocks, compared with a plain list of versions
+	$(RUN) tests.storage.columnar.search $(SEARCH)
+
 ## Faults of real processes
 
 chaos: $(STAMP) ## kill, pause, cut off and replace nodes under load

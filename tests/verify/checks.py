@@ -80,6 +80,7 @@ _COMPARISONS = (
 CHECKS = (
     *(Check("simulators", name, f"tests.sim.{command} {SEARCH}") for name, command in _SIMULATORS.items()),
     Check("simulators", "model", "tests.model --jobs 1 --minutes {minutes} --first-seed {seed}"),
+    Check("simulators", "blocks", f"tests.storage.columnar.search {SEARCH}", 2),
     Check("mutants", "mutants", "tests.sim.mutants {part}", 0.3, _mutants),
     Check("lives", "single-lives", f"tests.lives --shrink 30 {SEARCH}", 1),
     Check("lives", "concurrent-lives", f"tests.lives.concurrent {SEARCH}", 1),

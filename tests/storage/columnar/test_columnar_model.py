@@ -2,6 +2,8 @@
 
 import random
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from functools import cache
 from itertools import chain
 from typing import NamedTuple
 from unittest import mock
@@ -65,10 +67,12 @@ KEYS = sorted([*FIXED, *WIDE, *VARIOUS])
 EDGES = [b"", *KEYS, *map(key_after, KEYS), b"i\x01", b"v", b"vab", b"vabcdefghij", b"w", KEY_MAX]
 SPAN = Span(b"a", b"x")
 OWN, OTHER = b"own", b"other"
+KINDS = ("insert", "change")
+"""Block intents that only add rows, and those that also update and delete."""
 
 
-@pytest.fixture(autouse=True, scope="module")
-def few_rows() -> Iterator[None]:
+@contextmanager
+def small_limits() -> Iterator[None]:
     """Read half of a block row by row even if the block has few rows."""
     with pytest.MonkeyPatch.context() as patch, small_pages():
         patch.setattr(point_reads, "FEW_KEYS", 3)
@@ -79,6 +83,13 @@ def few_rows() -> Iterator[None]:
         yield
 
 
+@pytest.fixture(autouse=True, scope="module")
+def few_rows() -> Iterator[None]:
+    with small_limits():
+        yield
+
+
+@cache
 def value_of(number: int) -> bytes | None:
     """Return one of many row values of all layouts, or None for a tombstone."""
     chance = random.Random(number)
@@ -349,12 +360,13 @@ def ask(history: History, question: Question) -> None:
     assert point_reads.get_many(world.blocks(), KEYS[::-1], passing) == mvcc.get_many(world.plain, KEYS[::-1], passing)
 
 
-def _go_on_after_each_step(world: World, request: Request, columns: Columns, expected: list[tuple[bytes, bytes]]) -> None:
+def _go_on_after_each_step(
+    world: World, request: Request, columns: Columns, expected: list[tuple[bytes, bytes]], wanted: list[dict[str, object]]
+) -> None:
     """Check that each step returns exactly the rows up to its end, so that a scan can resume there."""
-    whole = [row for batch in merge.scan(world.blocks(), request, columns) for row in batch.to_pylist()]
     with mock.patch.multiple(merge, STEP_BYTES=1, FEW_ROWS_MAX=1):
         at, steps = request.span.start, list(merge.scan_steps(world.blocks(), request, columns, at_once_max=2))
-    assert [row for batch, _, _ in steps if batch is not None for row in batch.to_pylist()] == whole
+    assert [row for batch, _, _ in steps if batch is not None for row in batch.to_pylist()] == wanted
     given = 0
     for batch, end, _ in steps:
         assert at <= end
@@ -401,7 +413,7 @@ def _ask_arrow(world: World, question: Question, request: Request, expected: lis
     assert got == (wanted if question.limit is None else wanted[: question.limit])
     for target in (TARGET[:1], TARGET):
         _ask_tables(world, request, columns._replace(target=target), wanted)
-    _go_on_after_each_step(world, request, columns, expected)
+    _go_on_after_each_step(world, request, columns, expected, wanted)
     if question.low is not None:
         bounded = request._replace(bounds=[Bounds(column_id=1, low=question.low)])
         got = pa.Table.from_batches(
@@ -453,12 +465,13 @@ def test_reads_over_blocks_agree_with_a_plain_list_of_versions(program: list[tup
         ask(history, question)
         _ask_for_changes(history, question)
         _ask_for_versions(history, question)
+    _compare_key_states(history)
     _compare_plain_lists(history)
     _measure_at_edges(history)
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("kind", ["insert", "change"])
+@pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("seed", seeds(quick=6, long=150))
 def test_reads_over_runs_agree_with_a_plain_list_of_versions(seed: int, kind: str) -> None:
     _compare_reads_over_runs(seed, kind, detaches=False)
@@ -469,7 +482,7 @@ def test_reads_over_runs_agree_with_a_plain_list_of_versions(seed: int, kind: st
 def test_reads_of_large_values_agree_with_a_plain_list_of_versions(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(references, "VALUE_BYTES_MIN", 2)
     monkeypatch.setattr(expansion, "EXPANDED_BYTES_MAX", 10)
-    _compare_reads_over_runs(seed, ("insert", "change")[seed % 2], detaches=True)
+    _compare_reads_over_runs(seed, KINDS[seed % 2], detaches=True)
 
 
 def _compare_reads_over_runs(seed: int, kind: str, *, detaches: bool) -> None:
@@ -480,7 +493,7 @@ def _compare_reads_over_runs(seed: int, kind: str, *, detaches: bool) -> None:
     history.apply(("fold all", 8, 1000))
     history.apply(("insert", seed))
     assert any(entry.runs and entry.runs[0].fences for entry in history.world.blocks().entries(SPAN))
-    verified = None
+    verified = compared = None
     for _ in range(14):
         key, number = chance.choice(KEYS), chance.randrange(1000)
         write = "write", [(each, chance.randrange(1000)) for each in chance.sample(KEYS, 3)]
@@ -499,7 +512,11 @@ def _compare_reads_over_runs(seed: int, kind: str, *, detaches: bool) -> None:
         question = Question(span, back, None, passed, number % 2 == 0, None, {}, number % 3 == 0, low, chance.choice((1, 3)))
         for check in (ask, _ask_for_changes, _ask_for_versions):
             check(history, question)
-        _compare_plain_lists(history)
+        # These checks depend on no question, and some steps change nothing.
+        if (state := (stored, list(history.world.tiers.scan(Family.DELTA, b"", KEY_MAX)), history.clock, history.threshold)) != compared:
+            _compare_key_states(history)
+            _compare_plain_lists(history)
+            compared = state
 
 
 def _compare_plain_lists(history: History) -> None:
@@ -544,13 +561,19 @@ def _ask_for_changes(history: History, question: Question) -> None:
         version = mvcc.get(history.world.plain, key, View(ts, passable={OTHER: ts, OWN: ts}))
         assert version is not None
         assert version.ts == ts
+
+
+def _compare_key_states(history: History) -> None:
+    """Compare the newest version and the intent of each key."""
     for key, state in point_reads.newest(history.world.blocks(), KEYS).items():
         plain = mvcc.newest(history.world.plain, key)
         assert state == plain or (plain.value is None and plain.ts <= history.threshold and state == Newest(0, None, plain.intent))
     standing = point_reads.key_states(history.world.blocks(), [*KEYS, b"zz"])
     assert [*chain(*(point_reads.key_states(history.world.blocks(), [key]) for key in [*KEYS, b"zz"]))] == standing
+    # With the history's small cache, each timestamp would decode the same keys again.
+    blocks = Blocks(history.world.tiers, ColumnCache())
     for since in sorted({state.ts for state in standing}):
-        rough = point_reads.key_states(history.world.blocks(), KEYS, since, KEYS[::2])
+        rough = point_reads.key_states(blocks, KEYS, since, KEYS[::2])
         for key, one, other in zip(KEYS, standing, rough):
             assert one == other or (key not in KEYS[::2] and one.ts <= since and (other.ts, other.intent) == (0, one.intent))
     for one, other in zip(standing, mvcc.key_states(history.world.plain, [*KEYS, b"zz"])):
