@@ -6,6 +6,8 @@ test that arranges its moment, or a short simulation that aims at it and tries s
 
 import logging
 from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from typing import Any
 from unittest import mock
@@ -24,9 +26,12 @@ from dsdb.node.cut_off import CutOffWatch
 from dsdb.raft.node import RaftNode
 from dsdb.session.server import SessionServer
 from dsdb.sql.catalog.leases import CatalogLeases
+from dsdb.sql.errors import UnknownOutcomeError
+from dsdb.sql.ports.transactions import AmbiguousCommitError
 from dsdb.sql.sequences.client import Sequences
 from dsdb.sql.sequences.issuer import SequenceIssuer
 from dsdb.storage.errors import StorageError
+from dsdb.storage.versions import INTENT_SUFFIX
 from dsdb.store import Store
 from dsdb.store.concurrency.lock_table import LockTable
 from dsdb.store.leases.ticker import Ticker
@@ -35,19 +40,20 @@ from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.replica.volatile_txn_state import VolatileTxnState
 from dsdb.store.requests.lock_request_server import LockRequestServer
 from dsdb.store.state.state_machine import StateMachine
+from dsdb.txn import KvTransaction
 from dsdb.txn.one_range_commit import OneRangeCommit
 from tests.node import hosts
 from tests.node import test_sessions_across_nodes as sessions
 from tests.node.cluster import test_missing_nodes as missing_nodes
 from tests.raft import test_scripts as raft_scripts
-from tests.sim import change_mutants, ingest_mutants, link_sim, node_sim, protocol_mutants, protocol_sim, replay_mutants
+from tests.sim import change_mutants, ingest_mutants, link_sim, node_merges, node_sim, protocol_mutants, protocol_sim, replay_mutants
 from tests.sim import test_slow_links as slow_links
 from tests.sim.change_mutants import rewrite
 from tests.sim.node_clients import STATEMENT_S
-from tests.sim.node_faults import Faults
+from tests.sim.node_faults import Faults, draw
 from tests.sim.protocol_coordinated import EMPTYING
 from tests.sim.protocol_ingest import KINDS
-from tests.sim.replay_clients import TICKETS
+from tests.sim.protocol_members import Damage, Members
 from tests.sim.sql_clients import Session
 from tests.store import store_cluster
 from tests.store.concurrency import test_locks as locks
@@ -122,6 +128,30 @@ def kill_while_a_commit_is_applied() -> None:
     store_cluster.simulate(1, body)
 
 
+def lose_the_answer_to_a_commit() -> None:
+    commit = KvTransaction.commit
+
+    async def body(cluster: hosts.Hosts) -> None:
+        async def commit_or_heal(*arguments: Any, **options: Any) -> object:
+            try:
+                return await commit(*arguments, **options)
+            except AmbiguousCommitError:
+                cluster.network.heal()
+                raise
+
+        one = await cluster.start(hosts.Host("h1", Address("10.0.0.1", 7432)))
+        two = await cluster.start(hosts.Host("h2", Address("10.0.0.2", 7432)), one)
+        session = Session(two.node, statement_s=60)
+        for text in ("CREATE TABLE visits (earlier BIGINT PRIMARY KEY)", "BEGIN", "INSERT INTO visits SELECT count(*) FROM visits"):
+            await session.run(text)
+        cluster.network.block(one.name, two.name)
+        with mock.patch.object(KvTransaction, "commit", commit_or_heal), suppress(UnknownOutcomeError):
+            await session.run("COMMIT")
+        assert await Session(one.node).run("SELECT * FROM visits") == [(0,)]
+
+    hosts.simulate(body)
+
+
 ARRANGED: dict[str, tuple[Plant, Callable[[], None]]] = {
     "a restarted node reuses the process ids of lock holders": (
         undo(SessionServer.number_sessions_from, "restarted_ms // SESSION_ID_MS", "0"),
@@ -182,6 +212,7 @@ ARRANGED: dict[str, tuple[Plant, Callable[[], None]]] = {
         kill_while_a_commit_is_applied,
     ),
     "a deadlock across a slow link is not found": (undo(LockRequestServer._wait, "if has_changed or", "if True or"), slow_deadlock),
+    "a commit with an unknown outcome is replayed": (replay_mutants.unknown_outcomes_are_replayed, lose_the_answer_to_a_commit),
 }
 """Faults, and the tests that arrange their moments."""
 
@@ -200,7 +231,28 @@ def merges_beside_a_dead_gateway(seed: int) -> None:
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(Faults, "_last", stay_down)
+        # Only a flushed increment leaves a record behind, and only frequent tries of a merge keep that alive.
+        patch.setattr(node_sim, "draw", lambda *given: replace(draw(*given), flush_keys=1))
+        patch.setattr(node_merges, "PART", 1.0)
         node_sim.simulate(seed, 3, ("gateway", "gateway", "merges"), clients=("count",))
+
+
+def damaged_intents(seed: int) -> None:
+    """A replica reads an intent when it applies the command that resolves it."""
+
+    async def damage_an_intent(members: Members, host: Any) -> None:
+        members._simulation.clients.burst(0.5)
+        with trio.move_on_after(0.5):
+            while not any(damage.is_there for damage in members._damages):
+                await trio.sleep(0.002)
+                for desc in members._whole(host) or ():
+                    for place in host.engine.places(*desc.span):
+                        if place[1].endswith(INTENT_SUFFIX):
+                            members._damages.append(Damage(host, desc, place, is_silent=False))
+                            return
+
+    with mock.patch.object(Members, "_damage", damage_an_intent):
+        protocol_sim.simulate(seed, 10.0, ("damage",), clients=("registers",))
 
 
 SIMULATED: dict[str, tuple[Plant, int, Callable[[int], object]]] = {
@@ -227,7 +279,7 @@ SIMULATED: dict[str, tuple[Plant, int, Callable[[int], object]]] = {
     "damage that is met while a command is applied ends the node": (
         undo(RaftLoop._halt_damaged, "replica.machine.is_damaged = True", "raise error"),
         2089,
-        lambda seed: protocol_sim.simulate(seed, 10.0, ("damage",), clients=("registers",)),
+        damaged_intents,
     ),
     "a Raft snapshot keeps the block intents of the old replica": (
         ingest_mutants.snapshots_leave_block_intents,
@@ -238,11 +290,6 @@ SIMULATED: dict[str, tuple[Plant, int, Callable[[int], object]]] = {
         change_mutants.filtered_reads_miss_new_rows,
         1,
         lambda seed: protocol_sim.simulate(seed, 4.0, ("transfer", "split"), clients=("registers",), ingests=("sift", "contend", "write")),
-    ),
-    "a commit with an unknown outcome is replayed": (
-        replay_mutants.unknown_outcomes_are_replayed,
-        39,
-        lambda seed: node_sim.simulate(seed, 3, ("lost gateway",), clients=(TICKETS,)),
     ),
 }
 """Faults, the first seed to try, and the simulations that aim at them."""
