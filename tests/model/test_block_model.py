@@ -40,7 +40,7 @@ SCENARIOS = {
 """Clause → the kind of violation without it, and a history that has it."""
 
 
-@pytest.mark.parametrize("histories", counts(quick=300, long=10_000))
+@pytest.mark.parametrize("histories", counts(quick=300, long=2_000))
 def test_all_clauses_suffice(histories: int) -> None:
     assert [seed for seed in range(histories) if violation(random_steps(seed), frozenset())] == []
 

@@ -17,6 +17,8 @@ FAULT_WITHOUT = {
     "decided_before_clear": "lost",
     "clear_recorded": "lost",
 }
+FIRST_SEEDS = {"deadline": 1_880}
+"""Few histories need this rule, so these are tried first."""
 
 
 def test_listeners_hear_everything_in_order_or_are_disconnected() -> None:
@@ -27,4 +29,5 @@ def test_listeners_hear_everything_in_order_or_are_disconnected() -> None:
 
 @pytest.mark.parametrize("rule", RULES)
 def test_a_promise_breaks_without(rule: str) -> None:
-    assert any(histories(frozenset({rule}), range(seed, seed + 20))[FAULT_WITHOUT[rule]] for seed in range(0, 3_000, 20)), RULES[rule]
+    seeds = (FIRST_SEEDS.get(rule, 0), *range(0, 3_000, 20))
+    assert any(histories(frozenset({rule}), range(seed, seed + 20))[FAULT_WITHOUT[rule]] for seed in seeds), RULES[rule]

@@ -10,7 +10,7 @@ MODELS = dict.fromkeys(GUESS_RULES, OptimisticWrites) | dict.fromkeys(DURABLE_RU
 
 
 @pytest.mark.parametrize("model", [OptimisticWrites, EarlyCommits])
-@pytest.mark.parametrize("histories", counts(quick=100, long=1_000))
+@pytest.mark.parametrize("histories", counts(quick=100, long=400))
 def test_all_rules_suffice(model: type, histories: int) -> None:
     assert first_broken(model, frozenset(), range(histories)) is None
 

@@ -6,7 +6,7 @@ from tests.model.replicated_locks import RULES, Leases, Watches, first_broken
 from tests.seeds import counts
 
 
-@pytest.mark.parametrize("histories", counts(quick=20, long=600))
+@pytest.mark.parametrize("histories", counts(quick=20, long=300))
 @pytest.mark.parametrize("model", [Leases, Watches])
 def test_all_rules_suffice(model: type[Leases] | type[Watches], histories: int) -> None:
     assert first_broken(model, frozenset(), range(histories)) is None

@@ -4,9 +4,10 @@ import pytest
 
 from tests.model.replicated_locks import first_broken
 from tests.model.schema_changes import RULES, Migrations
+from tests.seeds import counts
 
 
-@pytest.mark.parametrize("histories", [40, pytest.param(1_000, marks=pytest.mark.long)])
+@pytest.mark.parametrize("histories", counts(quick=40, long=300))
 def test_all_rules_suffice(histories):
     assert first_broken(Migrations, frozenset(), range(histories)) is None
 

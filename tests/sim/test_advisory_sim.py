@@ -6,7 +6,7 @@ from collections import Counter
 import pytest
 
 from tests.sim import migration_sim
-from tests.sim.advisory_sim import simulate
+from tests.sim.advisory_sim import OUTAGES, simulate
 
 WANTED = {"turns": 30, "tables locked": 2, "session ended by its node": 1, "outage: power": 1, "outage: stopped clock": 1}
 
@@ -16,7 +16,8 @@ def test_locks_exclude_under_faults(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.CRITICAL)
     events: Counter[str] = Counter()
     for seed in range(1, 30):
-        simulate(seed, events)
+        # Each kind of outage comes once before any comes again.
+        simulate(seed, events, outages=(OUTAGES[seed % len(OUTAGES)],))
         if all(events[kind] >= least for kind, least in WANTED.items()):
             return
     raise AssertionError(f"seen too seldom: { {kind: events[kind] for kind in WANTED} }")

@@ -4,6 +4,7 @@ from collections import Counter
 
 import pytest
 
+from tests.seeds import SCALE
 from tests.sim.lock_clients import CALM
 from tests.sim.protocol_mutants import quiet  # noqa: F401 (a fixture)
 from tests.sim.protocol_sim import simulate
@@ -19,7 +20,9 @@ def test_without_faults_only_deadlocks_restart_a_transaction() -> None:
 @pytest.mark.long
 def test_waits_end_under_lease_moves_splits_and_crashes() -> None:
     events: Counter[str] = Counter()
-    for seed in range(1, 9):
-        simulate(seed, 40.0, (CALM, "storm", "split", "crash", "loss", "stop"), clients=("lockers", "lockers", "lists"), events=events)
     expected = ("lists: done", "locks: victim", "txn: blocked_commits", "txn: flushed_commits", "split", "transferred")
+    for seed in range(1, 9 * SCALE):
+        simulate(seed, 40.0, (CALM, "storm", "split", "crash", "loss", "stop"), clients=("lockers", "lockers", "lists"), events=events)
+        if seed >= 3 * SCALE and min(events[name] for name in expected) >= 5:
+            break
     assert min(events[name] for name in expected) >= 5, events

@@ -60,7 +60,9 @@ def test_transfers_and_scans_stay_correct_under_faults() -> None:
 
 
 @pytest.mark.long
-def test_hosts_that_leave_and_come_back_lose_nothing_and_leave_nothing_behind() -> None:
+def test_hosts_that_leave_and_come_back_lose_nothing_and_leave_nothing_behind(monkeypatch: pytest.MonkeyPatch) -> None:
+    # A change of members takes many seconds, in which one client of each kind writes enough.
+    monkeypatch.setattr("tests.sim.node_clients.CLIENTS", 1)
     wanted = {"rare: host was to be decommissioned": 1, "rare: host was away for long": 1, "insert acknowledged": 1}
     simulate_until(wanted, 2, 5, ("members",), ("insert", "count"))
 

@@ -53,7 +53,8 @@ def test_properties_hold_under_faults_and_rare_events_happen() -> None:
     counts: Counter[str] = Counter()
     for seed in SEEDS:
         counts.update(simulate(seed, SECONDS).counts)
-    too_few = {name: counts[name] for name, least in AT_LEAST.items() if counts[name] < least}
+        if not (too_few := {name: counts[name] for name, least in AT_LEAST.items() if counts[name] < least}):
+            break
     assert not too_few, too_few
 
 

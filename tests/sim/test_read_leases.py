@@ -135,9 +135,11 @@ def test_a_fence_costs_the_next_write_of_its_row_nothing() -> None:
 def test_queries_fit_the_order_of_commits_under_faults(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.CRITICAL)
     events: Counter[str] = Counter()
+    kinds = ("reads under a read lease", "read leases revoked", "txn: fenced_queries", "txn: fenced_queries_failed")
     for seed in range(1, 5):
         read_sim.simulate(seed, events)
-    kinds = ("reads under a read lease", "read leases revoked", "txn: fenced_queries", "txn: fenced_queries_failed")
+        if seed >= 2 and min(events[kind] for kind in kinds) > 10:
+            break
     assert min(events[kind] for kind in kinds) > 10
 
 

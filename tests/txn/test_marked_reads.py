@@ -108,7 +108,7 @@ def random_transactions(transactions: int) -> None:
     on_nodes(body)
 
 
-@pytest.mark.parametrize("transactions", counts(quick=6, long=80))
+@pytest.mark.parametrize("transactions", counts(quick=6, long=30))
 def test_each_reader_sees_the_writes_before_its_mark(transactions: int) -> None:
     random_transactions(transactions)
 

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 import hypothesis.strategies as st
 import pytest
 import rocksdict
-from hypothesis import HealthCheck, Phase, given, settings
+from hypothesis import HealthCheck, Phase, example, given, settings
 from msgspec.structs import astuple
 
 from dsdb.storage import mvcc
@@ -190,6 +190,16 @@ steps = st.one_of(
     st.tuples(st.sampled_from(["collect", "open", "finish", "clear"])),
 )
 programs = st.lists(st.tuples(steps, st.none() | reads), min_size=8, max_size=25)
+NOW = Read(ALL, 0, False, None, 2)
+RARE_PROGRAMS = (
+    # A block is loaded into a dead span.
+    [(("delete", range(4, KEYS)), NOW), (("fold", 0, 100), None), (("collect",), None), (("load", range(6, 9)), NOW)],
+    # A scan of an engine snapshot finds a dead span that was written since.
+    [(("delete", range(KEYS)), None), (("open",), None), (("put one", 5), None)],
+    # A read of the past meets columns that were cached without a dead span.
+    [(("fold", 0, 100), None), (("delete", range(6, 10)), NOW), (("finish",), NOW), (("finish",), NOW._replace(back=1))],
+)
+"""Only one of hundreds of generated programs has such steps."""
 
 
 class Model:
@@ -202,7 +212,7 @@ class Model:
 
     def run(self, program: list[tuple[tuple[Any, ...], Read | None]]) -> None:
         self.table.put(range(KEYS // 4, KEYS))
-        for step, read in [*program, (("finish",), Read(ALL, 0, False, None, 2))]:
+        for step, read in [*program, (("finish",), NOW)]:
             self.apply(step)
             if read is not None:
                 self.compare(read)
@@ -282,7 +292,10 @@ def check_model(examples: int, phases: Sequence[Phase] = tuple(Phase)) -> None:
     limits = settings(
         max_examples=examples, deadline=None, phases=phases, suppress_health_check=list(HealthCheck), report_multiple_bugs=False
     )
-    limits(given(programs, st.sampled_from([1, 2, 4]), st.booleans())(run_model))()
+    check = given(programs, st.sampled_from([1, 2, 4]), st.booleans())(run_model)
+    for program in RARE_PROGRAMS:
+        check = example(program, 1, False)(check)
+    limits(check)()
 
 
 @pytest.mark.parametrize("examples", counts(quick=20, long=150))
@@ -295,7 +308,7 @@ def test_reads_that_skip_agree_with_plain_scans(examples: int) -> None:
 def test_the_model_finds_a_planted_fault(plant: Callable[[pytest.MonkeyPatch], None], monkeypatch: pytest.MonkeyPatch) -> None:
     plant(monkeypatch)
     with pytest.raises((AssertionError, pytest.fail.Exception)):
-        check_model(5000, [Phase.generate])
+        check_model(5000, [Phase.explicit, Phase.generate])
 
 
 # ---- Costs ----

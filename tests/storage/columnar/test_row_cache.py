@@ -19,6 +19,7 @@ from dsdb.storage.engine.rocksdb import RocksEngine
 from dsdb.storage.errors import CorruptionError, DiskFullError
 from dsdb.storage.keys import Span, index_prefix, point_span, prefix_span
 from dsdb.storage.versions import Intent, IntentsFoundError, View
+from tests.seeds import SCALE
 from tests.sim import row_cache_mutants
 from tests.storage.columnar.test_dead_spans import OTHER, OWN, Table, codec, key_of
 
@@ -112,7 +113,7 @@ def eager_caches(monkeypatch):
 
 
 def test_cached_rows_follow_all_writes():
-    for seed in range(20):
+    for seed in range(10 * SCALE):
         run(seed)
 
 

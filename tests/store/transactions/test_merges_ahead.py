@@ -14,6 +14,7 @@ from dsdb.storage.keys import Span
 from dsdb.store import Store, StoreConfig
 from dsdb.store.maintenance import folding
 from dsdb.store.shared import merges_ahead
+from tests.seeds import SCALE
 from tests.sim.protocol_sim import simulate
 from tests.store.transactions.test_block_intents import value
 from tests.store.transactions.test_blocks_among_rows import committed
@@ -109,5 +110,5 @@ def test_a_result_is_dropped_if_a_fold_was_written_after_it() -> None:
 @pytest.mark.parametrize(("seed", "faults"), [(2, ("block echo", "stalls")), (5, ("torn merge", "crash")), (6, ("transfer", "split"))])
 def test_the_protocol_simulator_finds_no_fault(seed: int, faults: tuple[str, ...], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(merges_ahead, "in_turn", worker := Mock(wraps=merges_ahead.in_turn))
-    simulate(seed, 15.0, faults, clients=("registers",), ingests=True)
+    simulate(seed, 8.0 * SCALE, faults, clients=("registers",), ingests=True)
     assert worker.called, "no merge was computed ahead"
