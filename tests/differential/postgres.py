@@ -9,6 +9,7 @@ PostgreSQL refuses to run as root.  Then it runs as the user `postgres`, which i
 
 from __future__ import annotations
 
+import atexit
 import contextlib
 import os
 import pathlib
@@ -25,6 +26,8 @@ import psycopg
 INSTALL_S = 300
 START_S = 30.0
 _PACKAGED = pathlib.Path("/usr/lib/postgresql")
+_templates: dict[pathlib.Path, list[pathlib.Path]] = {}
+"""Results of initdb, by the folder of its version.  Servers that run together copy different ones, to differ in their system identifier."""
 
 
 class NoPostgresError(Exception):
@@ -52,7 +55,7 @@ class PostgresServer:
         self.conninfo = f"host=127.0.0.1 port={self.port} user=postgres dbname=postgres"
         self._settings = {
             "port": self.port, "listen_addresses": "127.0.0.1", "unix_socket_directories": "", "fsync": "off", "TimeZone": "UTC",
-            "max_connections": 50, "shared_buffers": "16MB", "autovacuum": "off", **(settings or {}),
+            "max_connections": 50, "shared_buffers": "16MB", "autovacuum": "off", "jit": "off", **(settings or {}),
         }  # fmt: skip
         self._user = "postgres" if os.geteuid() == 0 else None
         self._environment = {"PATH": os.environ["PATH"], "LC_ALL": "C", "TZ": "UTC"}
@@ -61,15 +64,11 @@ class PostgresServer:
     def __enter__(self) -> PostgresServer:
         with contextlib.ExitStack() as exits:
             self.folder = pathlib.Path(exits.enter_context(tempfile.TemporaryDirectory(prefix="dsdb-postgres-")))
-            if self._user is not None:
-                shutil.chown(self.folder, self._user)
-            options = ("-D", "data", "-U", "postgres", "-A", "trust", "-E", "UTF8", "--locale=C", "--lc-ctype=C.UTF-8", "--no-sync")
-            made = subprocess.run(
-                [self.programs / "initdb", *options],
-                user=self._user, env=self._environment, cwd=self.folder, capture_output=True, text=True, timeout=START_S * 2, check=False,
-            )  # fmt: skip
-            if made.returncode:
-                raise NoPostgresError(f"initdb failed: {made.stderr.strip()[-300:]}")
+            self._own(self.folder)
+            unused = _templates.setdefault(self.programs, [])
+            template = unused.pop() if unused else self._new_template()
+            exits.callback(unused.append, template)
+            subprocess.run(["cp", "-Rp", template / "data", "data"], user=self._user, cwd=self.folder, check=True)
             self.start()
             self._exits = exits.pop_all()
         return self
@@ -93,6 +92,23 @@ class PostgresServer:
     def kill(self) -> None:
         """End all its processes at once, without a checkpoint.  The next start recovers as after a crash."""
         self._end(signal.SIGQUIT)
+
+    def _new_template(self) -> pathlib.Path:
+        folder = pathlib.Path(tempfile.mkdtemp(prefix="dsdb-initdb-"))
+        atexit.register(shutil.rmtree, folder, ignore_errors=True)
+        self._own(folder)
+        options = ("-D", "data", "-U", "postgres", "-A", "trust", "-E", "UTF8", "--locale=C", "--lc-ctype=C.UTF-8", "--no-sync")
+        made = subprocess.run(
+            [self.programs / "initdb", *options],
+            user=self._user, env=self._environment, cwd=folder, capture_output=True, text=True, timeout=START_S * 2, check=False,
+        )  # fmt: skip
+        if made.returncode:
+            raise NoPostgresError(f"initdb failed: {made.stderr.strip()[-300:]}")
+        return folder
+
+    def _own(self, folder: pathlib.Path) -> None:
+        if self._user is not None:
+            shutil.chown(folder, self._user)
 
     def _end(self, number: signal.Signals) -> None:
         self._process.send_signal(number)

@@ -20,7 +20,7 @@ from tests.differential.peers import EXECUTORS, Dsdb, Outcome, Peer, Postgres
 from tests.differential.postgres import run_postgres
 from tests.differential.rewritten_queries import KINDS, SEMI_JOIN, Case, statements
 
-SETTINGS = {"enable_memoize": "off", "max_parallel_workers_per_gather": 0, "jit": "off"}
+SETTINGS = {"enable_memoize": "off", "max_parallel_workers_per_gather": 0}
 """PostgreSQL's cache for nested loops does not look for volatile calls in a LATERAL sub-query."""
 
 

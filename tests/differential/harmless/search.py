@@ -109,7 +109,7 @@ def _run(peer: Peer, script: str, zone: str) -> Outcome:
 def run_search() -> Iterator[Search]:
     """Run both databases, with filled tables.  Raises NoPostgresError."""
     with (
-        run_postgres(settings={"jit": "off"}) as target,
+        run_postgres() as target,
         Server() as server,
         closing(Postgres(target)) as postgres,
         closing(Postgres(f"host={server.host} port={server.port} user=root dbname=defaultdb")) as ours,
