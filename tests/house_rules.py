@@ -267,7 +267,10 @@ def read_tree(root: Path) -> Tree:
             text = path.read_text()
             syntax = ast.parse(text, name)
             nodes = nodes_of(syntax) if room in ("dsdb", "sql", "storage") else []
-            sources.append(Source(name, module, text.splitlines(), syntax, nodes, list(imports_of(syntax.body))))
+            imports = list(imports_of(syntax.body))
+            if not nodes and "deferrable_imports" not in text:
+                syntax.body.clear()  # no rule reads it, and the next file can use its memory
+            sources.append(Source(name, module, text.splitlines(), syntax, nodes, imports))
     return Tree(root, sources)
 
 
@@ -313,7 +316,8 @@ def imports_of(body: list[ast.stmt], is_early: bool = True) -> Iterator[tuple[as
         is_for_types = isinstance(node, ast.If) and isinstance(node.test, ast.Name) and node.test.id == "TYPE_CHECKING"
         is_late = is_for_types or isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef))
         for part in ("body", "handlers", "cases", "orelse", "finalbody"):
-            yield from imports_of(getattr(node, part, []), is_early and not is_late)
+            if inner := getattr(node, part, None):
+                yield from imports_of(inner, is_early and not is_late)
 
 
 def imports_go_down(tree: Tree) -> Iterator[Fault]:
@@ -735,6 +739,7 @@ def sets_are_sorted_before_use(tree: Tree) -> Iterator[Fault]:
             yield from _unordered_loops(source)
 
 
+_SET_TYPES = ("set", "frozenset")
 _ORDER_FREE = {"sorted", "any", "all", "sum", "min", "max", "len", "set", "frozenset"}
 
 
@@ -742,8 +747,14 @@ def _unordered_loops(source: Source) -> Iterator[Fault]:
     annotated = [node for node in source.nodes if isinstance(node, ast.AnnAssign)]
     attributes = {ast.unparse(node.target) for node in annotated if _says_set(node.annotation) and isinstance(node.target, ast.Attribute)}
     scopes: dict[int, set[str]] = {}
+    sets = [node for node in source.nodes if type(node) in (ast.Set, ast.SetComp) or (type(node) is ast.Name and node.id in _SET_TYPES)]
+    if not sets:
+        return
     for function in source.nodes:
         if isinstance(function, (ast.FunctionDef, ast.AsyncFunctionDef)):
+            has_sets = attributes or any(function.lineno <= node.lineno <= (function.end_lineno or 0) for node in sets)
+            if not has_sets and id(function) not in scopes:
+                continue
             arguments = [node for node in nodes_of(function.args) if isinstance(node, ast.arg)]
             names = {argument.arg for argument in arguments if _says_set(argument.annotation)}
             within = nodes_of(function)
@@ -783,14 +794,14 @@ def _says_set(annotation: ast.expr | None) -> bool:
     """Tell whether an annotation begins with `set` or `frozenset`."""
     while isinstance(annotation, (ast.Subscript, ast.BinOp)):
         annotation = annotation.value if isinstance(annotation, ast.Subscript) else annotation.left
-    return isinstance(annotation, ast.Name) and annotation.id in ("set", "frozenset")
+    return isinstance(annotation, ast.Name) and annotation.id in _SET_TYPES
 
 
 def _is_set(node: ast.expr, names: set[str]) -> bool:
     if isinstance(node, ast.BinOp) and isinstance(node.op, ast.BitOr | ast.BitAnd | ast.Sub | ast.BitXor):
         return _is_set(node.left, names) or _is_set(node.right, names)
     if isinstance(node, ast.Call):
-        return isinstance(node.func, ast.Name) and node.func.id in ("set", "frozenset")
+        return isinstance(node.func, ast.Name) and node.func.id in _SET_TYPES
     return isinstance(node, (ast.Set, ast.SetComp)) or (isinstance(node, (ast.Name, ast.Attribute)) and spelled(node) in names)
 
 

@@ -83,7 +83,7 @@ class ModuleNames:
             return True
         if len(parts) == 1:
             return name in self._all_words
-        if any(_has(code, name) for code in self._code.values()):
+        if any(_has(self._code[other], name) for other, words in self._words.items() if words.issuperset(parts)):
             return True
         starts_as_module = bool(self._by_ending.get(parts[0], set()) & self._folders) or parts[0] not in self._all_words
         return not starts_as_module and not (parts[0] in self._by_ending and parts[0] not in self._words[module])

@@ -12,6 +12,7 @@ import re
 import sys
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
+from functools import cache
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -85,6 +86,11 @@ class Side:
         self._references = references
         self._rows = {name: text_rows(connection, _query(name)) for name in SOURCES if name not in TABLES or name in NAMES}
         self._objects = {name: {row["oid"]: row for row in self._rows[name]} for name in NAMES}
+        self._names: dict[tuple[str, str], str] = {}
+
+    def keys(self, table: str, key: Sequence[str]) -> set[str]:
+        """Return the keys of a table's rows."""
+        return {" ".join(str(self._value(table, column, row)) for column in key) for row in self._rows[table]}
 
     def rows(self, table: str, key: Sequence[str]) -> dict[str, Row]:
         """Return the rows of a table by key."""
@@ -108,8 +114,10 @@ class Side:
         )
 
     def _name(self, table: str, oid: str) -> str:
-        row = self._objects[table].get(oid)
-        return oid if row is None else ".".join(str(self._value(table, column, row)) for column in NAMES[table])
+        if (table, oid) not in self._names:
+            row = self._objects[table].get(oid)
+            self._names[table, oid] = oid if row is None else ".".join(str(self._value(table, column, row)) for column in NAMES[table])
+        return self._names[table, oid]
 
 
 def _query(table: str) -> str:
@@ -166,7 +174,7 @@ def _function_differences(ours: psycopg.Connection[Any], postgres: psycopg.Conne
             yield Difference("functions", "", statement[:100], sorted(own - theirs), sorted(theirs - own))
 
 
-def _row_differences(table: str, before: Sequence[Mapping[str, Row]], after: Sequence[Mapping[str, Row]]) -> Iterator[Difference]:
+def _row_differences(table: str, before: Sequence[set[str]], after: Sequence[Mapping[str, Row]]) -> Iterator[Difference]:
     ours, theirs = after
     for key in sorted(ours.keys() | theirs.keys()):
         if key in ours and key in theirs:
@@ -179,9 +187,13 @@ def _row_differences(table: str, before: Sequence[Mapping[str, Row]], after: Seq
 
 def is_known(found: Difference) -> bool:
     """Say whether `catalogue_differences` lists a difference."""
-    patterns = [pattern for table, pattern in ROWS if table in (found.table, "*")]
-    name = f"{found.table}.{found.column}"
-    return any(re.search(pattern, found.key) for pattern in patterns) or any(re.fullmatch(each, name) for each in COLUMNS)
+    patterns = (pattern for table, pattern in ROWS if table in (found.table, "*"))
+    return _is_known_column(f"{found.table}.{found.column}") or any(re.search(pattern, found.key) for pattern in patterns)
+
+
+@cache
+def _is_known_column(name: str) -> bool:
+    return any(re.fullmatch(each, name) for each in COLUMNS)
 
 
 def differences(our_target: str, postgres_target: str) -> list[Difference]:
@@ -204,7 +216,8 @@ def differences(our_target: str, postgres_target: str) -> list[Difference]:
         found = [*_column_differences(ours, postgres), *_function_differences(ours, postgres)]
     for table in SOURCES:
         if table not in TABLES:
-            found += _row_differences(table, *([side.rows(table, keys[table]) for side in sides] for sides in (before, after)))
+            key = keys[table]
+            found += _row_differences(table, [side.keys(table, key) for side in before], [side.rows(table, key) for side in after])
     return found
 
 
