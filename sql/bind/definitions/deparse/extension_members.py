@@ -102,7 +102,8 @@ def write_out_operators(root: exp.Expr, names: Names) -> None:
         nodes = walk(tree, prune=lambda node: annotation_of(node) is not None)
         return any(names.extension_qualifiers(OF_EXTENSION.get(node)) for node in nodes if annotation_of(node) is None)
 
-    used = {annotated_type(node).definition.extension for node in walk(root)}
+    # A query has the type of one of its outputs.  Asking each link of a chain of unions would take quadratic time.
+    used = {annotated_type(node).definition.extension for node in walk(root) if not is_query(node)}
     for node in reversed(list(root.dfs())) if any(map(names.extension_qualifiers, used)) else ():
         if (written := _written_out(node)) is not None and needs_schema(written):
             if (annotation := annotation_of(node)) is not None:
