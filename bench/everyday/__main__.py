@@ -51,6 +51,7 @@ NAMES = [*recording.NAMES, *tools.LOADS, *ordinary.NAMES, *wide.NAMES]
 @click.option("--rows", type=click.IntRange(min=ROWS_MIN), default=SKEWED_ROWS[0], show_default=True, help="Of the largest skewed table.")
 @click.option("--no-analyze", is_flag=True, help="Do not run ANALYZE on dsdb's skewed tables.")
 @click.option("--runs", type=click.IntRange(min=1), default=RUNS, show_default=True, help="Timed runs of each operation in each form.")
+@click.option("--warm-up", type=click.IntRange(min=0), default=WARM_UP, show_default=True, help="Runs before the timed ones.")
 @click.option("--seconds", type=click.IntRange(min=1), default=SECONDS, show_default=True, help="Length of a tool's slice.")
 @click.option("--turns", type=click.IntRange(min=1), default=TURNS, show_default=True, help="Slices of each database.")
 @click.option("--clients", type=click.IntRange(min=1), default=1, show_default=True, help="Clients of the tools' read-only loads.")
@@ -65,6 +66,7 @@ def main(
     rows: int,
     no_analyze: bool,
     runs: int,
+    warm_up: int,
     seconds: int,
     turns: int,
     clients: int,
@@ -79,7 +81,7 @@ def main(
     end_servers_on_sigterm()
     with ExitStack() as stack:
         databases = Databases(stack, against, is_elsewhere=elsewhere, nodes=nodes)
-        timing = Timing(runs, turns, show)
+        timing = Timing(runs, turns, show, warm_up)
         figures = orm_operations(databases, [name for name in names if name in recording.NAMES], shop.sizes_of(scale), timing)
         figures += loads(databases, [name for name in names if name in tools.LOADS], seconds, turns, clients)
         skewed = ordinary_statements(databases, [name for name in names if name in ordinary.NAMES], rows, timing, analyzes=not no_analyze)
@@ -87,7 +89,7 @@ def main(
     click.echo("".join(f"\n{name}: {value}; {compared}" for name, value, compared in [*figures, *skewed]))
     if databases.has_failed:
         raise click.ClickException("dsdb has failed, as printed above")
-    if not elsewhere and nodes == NODES and runs >= RUNS and turns >= TURNS:
+    if not elsewhere and nodes == NODES and runs >= RUNS and turns >= TURNS and warm_up == WARM_UP:
         kept = figures if (not only or names == wide.NAMES) and scale == 1 and seconds >= SECONDS else []
         for figure in kept + (skewed if set(ordinary.NAMES) <= set(names) and rows in SKEWED_ROWS and not no_analyze else []):
             keep(*figure)
@@ -99,6 +101,7 @@ class Timing(NamedTuple):
     runs: int
     turns: int
     shows_plans: bool
+    warm_up: int = WARM_UP
 
 
 class Databases:
@@ -151,7 +154,7 @@ def orm_operations(databases: Databases, names: Sequence[str], sizes: dict[str, 
         return []
     begun, url = time.monotonic(), databases.postgres.address
     databases.execute(recording.shop_script(url, sizes))
-    recorded = dict(recording.record(url, names, sizes, 2 * (WARM_UP + timing.runs)))
+    recorded = dict(recording.record(url, names, sizes, 2 * (timing.warm_up + timing.runs)))
     click.echo(f"{sum(sizes.values()):,} rows loaded and {len(names)} operations recorded in {time.monotonic() - begun:.0f} s\n")
     measured = _measured(databases, recorded, [f"shop_{name}" for name in sizes], timing)
     return list(report.statement_figures(measured, databases.peers))
@@ -165,7 +168,7 @@ def ordinary_statements(databases: Databases, names: Sequence[str], rows: int, t
     databases.execute(list(data.script(analyzes=analyzes)))
     tools.execute(databases.postgres.address, ["CHECKPOINT"] if analyzes else ["VACUUM ANALYZE", "CHECKPOINT"])
     click.echo(f"\n{rows:,} events, {sum(data.sizes.values()):,} rows in all, loaded in {time.monotonic() - begun:.0f} s\n")
-    runs = {name: ordinary.runs(name, data, 2 * (WARM_UP + timing.runs)) for name in names}
+    runs = {name: ordinary.runs(name, data, 2 * (timing.warm_up + timing.runs)) for name in names}
     measured = _measured(databases, runs, list(data.sizes), timing)
     return list(report.ratio_figures(f"statements on {rows:,} skewed rows", measured, databases.peers))
 
@@ -184,7 +187,7 @@ def wide_statements(databases: Databases, names: Sequence[str], scale: float, ti
     time.sleep(WIDE_REST_S * scale)
 
     def figures(title: str) -> list[report.Figure]:
-        runs = {name: wide.runs(name, data, 2 * (WARM_UP + timing.runs), title) for name in names}
+        runs = {name: wide.runs(name, data, 2 * (timing.warm_up + timing.runs), title) for name in names}
         return list(report.ratio_figures(title, _measured(databases, runs, list(data.sizes), timing), databases.peers, report.WIDE_GOALS))
 
     first = figures("first statements on wide rows")
@@ -216,7 +219,7 @@ def _measured(databases: Databases, runs: Mapping[str, Sequence[Run]], tables: S
             connection.execute("SET TimeZone = 'UTC'")
         click.echo(report.heading(list(connections)))
         for name, found in runs.items():
-            measured.append(measure(name, found, connections, timing.turns))
+            measured.append(measure(name, found, connections, timing.turns, timing.warm_up))
             click.echo(report.line(measured[-1], list(connections)))
             for side, fault in measured[-1].faults.items():
                 databases.note_fault(side, fault)

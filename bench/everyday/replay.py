@@ -77,15 +77,15 @@ def _timed(statements: Sequence[tuple[str, Any]], connection: psycopg.Connection
     return time.perf_counter() - begun, [comparable(*answer) for answer in answers]
 
 
-def measure(name: str, runs: Sequence[Run], connections: Mapping[str, psycopg.Connection], turns: int) -> Measured:
+def measure(name: str, runs: Sequence[Run], connections: Mapping[str, psycopg.Connection], turns: int, warm_up: int = WARM_UP) -> Measured:
     """Replay the runs of an operation, which take the two forms alternately.  connections: the reference first."""
     times: dict[tuple[str, str], list[float]] = {}
     faults: dict[str, str] = {}
     spent_s = dict.fromkeys(connections, 0.0)
     texts = [(FORMS[at % 2], list(sent(run, FORMS[at % 2], connections[REFERENCE]))) for at, run in enumerate(runs)]
-    size = -(-(len(texts) - 2 * WARM_UP) // turns)
-    parts = [(False, texts[at : at + 2]) for at in range(0, 2 * WARM_UP, 2)]
-    for is_timed, part in [*parts, *((True, texts[at : at + size]) for at in range(2 * WARM_UP, len(texts), size))]:
+    size = -(-(len(texts) - 2 * warm_up) // turns)
+    parts = [(False, texts[at : at + 2]) for at in range(0, 2 * warm_up, 2)]
+    for is_timed, part in [*parts, *((True, texts[at : at + size]) for at in range(2 * warm_up, len(texts), size))]:
         if max(spent_s.values()) > SLOW_RATIO * spent_s[REFERENCE] + SLOW_S:
             part = part[:2] if is_timed else []
         expected: dict[int, list[object]] = {}

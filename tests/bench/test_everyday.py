@@ -35,7 +35,8 @@ def test_the_figures_are_geometric_means_of_the_operations_that_ran() -> None:
 @pytest.mark.long
 @pytest.mark.skipif(shutil.which("pgbench") is None, reason="needs PostgreSQL")
 def test_dsdb_answers_all_operations_as_postgres_does() -> None:
-    command = [sys.executable, "-m", "bench.everyday", "--scale=0.01", "--rows=3000", "--runs=1", "--turns=1", "--no-tools"]
+    # psycopg prepares a statement at its sixth run.
+    command = [sys.executable, "-m", "bench.everyday", "--scale=0.01", "--rows=3000", "--warm-up=5", "--runs=1", "--turns=1", "--no-tools"]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
     assert sum(line.startswith(("django: ", "sqlalchemy: ")) for line in done.stdout.splitlines()) >= 30
