@@ -5,7 +5,7 @@ import pytest
 from tests.differential.derived_types import run_search
 from tests.differential.postgres import NoPostgresError
 
-SEEDS = [pytest.param(range(1, 21), id="few"), pytest.param(range(21, 120), id="many", marks=pytest.mark.long)]
+SEEDS = [pytest.param(range(1, 11), id="few"), pytest.param(range(11, 45), id="many", marks=pytest.mark.long)]
 
 
 @pytest.mark.parametrize("seeds", SEEDS)

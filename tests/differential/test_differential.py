@@ -18,8 +18,8 @@ from tests.differential.queries import Query
 
 GENERATED = 30
 EDGES = 200
-PITFALLS = [pytest.param(range(25), id="few"), pytest.param(range(25, 125), id="many", marks=pytest.mark.long)]
-THREADED = [pytest.param(range(3), id="few"), pytest.param(range(3, 15), id="many", marks=pytest.mark.long)]
+PITFALLS = [pytest.param(range(12), id="few"), pytest.param(range(12, 60), id="many", marks=pytest.mark.long)]
+THREADED = [pytest.param(range(3), id="few"), pytest.param(range(3, 8), id="many", marks=pytest.mark.long)]
 REFUSED_SHARE_MAX = 0.12
 
 

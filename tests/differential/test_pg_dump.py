@@ -15,6 +15,7 @@ from dsdb.cli.processes import ProcessCluster
 from tests.differential import definitions
 from tests.differential.pg_dump import Tools, compare, entries, installed_tools, new_database
 from tests.differential.postgres import NoPostgresError, run_postgres
+from tests.seeds import seeds
 
 pytestmark = pytest.mark.long
 SCHEMA = Path(__file__).with_name("pg_dump_schema.sql")
@@ -66,7 +67,7 @@ def ours(servers: Servers) -> str:
     return target
 
 
-@pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.parametrize("seed", seeds(quick=0, long=1, first=1))
 def test_generated_schemas_have_the_same_dump_as_in_postgresql(servers: Servers, seed: int) -> None:
     statements = definitions.Definitions(seed).make()
     assert list(compare(statements, servers.versions[0], servers.postgres, servers.nodes[2])) == []

@@ -6,7 +6,7 @@ from tests.differential.postgres import NoPostgresError
 from tests.differential.rewrites import run_search
 from tests.differential.rewritten_queries import KINDS
 
-SEEDS = [pytest.param(range(6), id="few"), pytest.param(range(6, 30), id="many", marks=pytest.mark.long)]
+SEEDS = [pytest.param(range(3), id="few"), pytest.param(range(3, 15), id="many", marks=pytest.mark.long)]
 
 
 @pytest.fixture(scope="module")

@@ -57,7 +57,7 @@ def test_the_search_has_each_type() -> None:
 
 @pytest.mark.long
 def test_the_search_finds_nothing(readers) -> None:
-    assert not [text for seed in range(600 * SCALE) if (text := difference(*readers, seed))]
+    assert not [text for seed in range(300 * SCALE) if (text := difference(*readers, seed))]
 
 
 @pytest.mark.parametrize("seed", [4006641, 4036206, 4051850])

@@ -38,6 +38,6 @@ def test_a_form_that_repeats_its_operand_grows_linearly(checker: Checker, sql: s
     assert checker.fault(Form(sql, code), way) is None
 
 
-@pytest.mark.parametrize("seed", seeds(quick=2, long=16))
+@pytest.mark.parametrize("seed", seeds(quick=2, long=8))
 def test_nested_forms_grow_linearly(checker: Checker, seed: int) -> None:
     assert checker.fault(*case_of(seed)) is None

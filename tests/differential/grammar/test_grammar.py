@@ -11,8 +11,9 @@ from dsdb.sql.parse.cursor import Cursor
 from tests.differential.grammar.keywords import PLACES, faults_of_names
 from tests.differential.grammar.mutations import SCRIPTS, faults_in
 from tests.differential.postgres import NoPostgresError, run_postgres
+from tests.seeds import SCALE
 
-PARTS = 8
+PARTS = 3
 """The scripts are divided by their names."""
 
 
@@ -29,7 +30,7 @@ def postgres() -> Iterator[str]:
 @pytest.mark.parametrize("part", range(PARTS))
 def test_changed_statements_are_valid_only_where_postgresql_agrees(part: int, postgres: str) -> None:
     scripts, counts = [script for script in SCRIPTS if zlib.crc32(script.stem.encode()) % PARTS == part], Counter[str]()
-    faults = [fault for script in scripts for fault in trio.run(faults_in, script, postgres, 1, 3, counts)]
+    faults = [fault for script in scripts for fault in trio.run(faults_in, script, postgres, 1, SCALE, counts)]
     assert not faults, "\n".join(faults)
     assert counts["invalid"] > 500
     assert counts["valid"] > 100

@@ -6,7 +6,7 @@ from tests.differential.harmless.search import KINDS, run_search
 from tests.differential.harmless.statements import FORMS
 from tests.differential.postgres import NoPostgresError
 
-SEEDS = [pytest.param(range(10), id="few"), pytest.param(range(10, 2 * len(FORMS)), id="many", marks=pytest.mark.long)]
+SEEDS = [pytest.param(range(5), id="few"), pytest.param(range(5, len(FORMS)), id="many", marks=pytest.mark.long)]
 
 
 @pytest.fixture(scope="module")

@@ -23,9 +23,10 @@ from dsdb.sql.errors import (
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.table.index_table import index_table
 from dsdb.sql.table.table_rows import rows_of
+from tests.seeds import SCALE
 from tests.sql.conformance import LocalDatabase
 
-SEEDS = 12
+SEEDS = 6 * SCALE
 STATEMENTS = 60
 TABLES = ("ta", "tb", "tc")
 COLUMNS = ("id", "a", "b", "c")

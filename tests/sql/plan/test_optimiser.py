@@ -119,7 +119,7 @@ def test_the_row_executor_takes_a_join_that_the_engine_refuses():
 @pytest.mark.long
 def test_a_join_samples_a_table_only_once():
     async def work(run):
-        query = "SELECT count(*) FROM details d JOIN events e TABLESAMPLE BERNOULLI (50) ON e.id = d.id / d.id WHERE d.size <= 40"
+        query = "SELECT count(*) FROM details d JOIN events e TABLESAMPLE BERNOULLI (50) ON e.id = d.id / d.id WHERE d.id <= 80"
         assert (await run(f"SET executor = rows; {query}")).splitlines()[2] in ("0", "40")
 
     in_database(work)

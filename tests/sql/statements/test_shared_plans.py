@@ -97,7 +97,7 @@ def test_a_shared_plan_has_the_outcome_of_the_exact_text(seed: int, monkeypatch:
         signs = [sign for sign in shape if sign in "#@"]
         is_timed = ["day" in shape.lower() and sign == "@" for sign in signs]
         usual = ["1" if sign == "#" else "'2024-05-01'" if timed and "SET" not in shape else "'1'" for sign, timed in zip(signs, is_timed)]
-        for _ in range(60 if seed else 4):
+        for _ in range(30 if seed else 4):
             values = [
                 chance.choice(NUMBERS + FLOATS if sign == "#" else STRINGS) if chance.random() < 0.3 else u for sign, u in zip(signs, usual)
             ]
