@@ -144,7 +144,7 @@ class VersionCollector:
             end_key = self._store.old_versions.span_of(range_id).end
             progress = known.get(range_id) or _Progress(end_key)
             if (has_merged := end_key > progress.end_key) or range_id not in known:
-                found = self._store.old_versions.find(range_id, has_merged=has_merged)
+                found = await self._store.old_versions.find(range_id, has_merged=has_merged)
                 age_s = (await self._oracle.fresh() - found.newest) / from_milliseconds(1000) if found.versions else 0.0
                 later = self._clock.now()
                 marks = [(later - age_s, found.versions), (later, 0 if found.is_complete else self._writes_min)]

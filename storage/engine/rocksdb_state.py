@@ -43,6 +43,7 @@ T = TypeVar("T")
 
 GUARDED_ROWS = 128
 """Entries of a scan forwards that threads load, block after block.  For more, reading ahead is much faster, though it holds the GIL."""
+EMPTY_SPANS_MAX = 256
 BYTES_MAX = 4 << 20
 """Beyond that all gaps are forgotten.  It is enough for the directory entries of some 2,000 blocks."""
 _GAP_BYTES = 200
@@ -130,6 +131,8 @@ class State(msgspec.Struct, eq=False):
     """The same for INDEX, where every read of a row in a block begins."""
     _idle_probes: list[rocksdict.RdictIter] = []
     """The same for `empty_until` in DELTA."""
+    _empty_spans: set[tuple[bytes, bytes]] = set()
+    """Where recent point reads have found nothing in DELTA, on a slow disk.  A read that then misses its page asks again."""
 
     def end(self, written: Container[Family]) -> "State":
         """Create the iterators of open snapshots before a write, and return the state after it.  The caller holds the write lock."""
@@ -158,7 +161,13 @@ class State(msgspec.Struct, eq=False):
             found = self._seek_onwards(self._idle_index, TOTAL_ORDER, family, start)
             found = None if found and found[0] >= end else found
         elif family is _DELTA and len(start) >= DELTA_PREFIX_BYTES and start[:DELTA_PREFIX_BYTES] == end[:DELTA_PREFIX_BYTES]:
+            if self._empty_spans and (start, end) in self._empty_spans:
+                return None
             found = self._pooled_seek(self._idle, SAME_PREFIX, family, seek, start, end)
+            if found is None and self._guard.is_on:
+                if len(self._empty_spans) >= EMPTY_SPANS_MAX:
+                    self._empty_spans.clear()
+                self._empty_spans.add((start, end))
         return self._first_below(family, start, end) if found is False else found
 
     def empty_until(self, family: Family, start: bytes, end: bytes) -> bytes:

@@ -12,7 +12,7 @@ import trio.testing
 from dsdb.env.poller import install_poller
 from dsdb.storage.engine.cache_misses import DiskTimes, MissGuard, Place
 from dsdb.storage.engine.port import Family
-from dsdb.store.shared.disk_reads import HUNG_S, PLACES_FOR_THREAD, ROUNDS_MAX, UNUSED_S, DiskReads
+from dsdb.store.shared.disk_reads import HUNG_S, MISSED_MAX, PLACES_FOR_THREAD, ROUNDS_MAX, UNUSED_S, DiskReads
 
 
 class Disk(MissGuard):
@@ -73,6 +73,25 @@ def test_the_misses_of_one_read_are_under_way_at_once(has_poller: bool) -> None:
             disk.check(Family.BLOCK, [bytes(number) for number in range(12)])  # a read that cannot begin again
             assert len(meetings) == 2
 
+    trio.run(main)
+
+
+def test_a_request_that_has_missed_is_evaluated_only_once_more() -> None:
+    def read(numbers: Sequence[int] = (7,)) -> int:
+        evaluations.append(None)
+        return disk.read(numbers)
+
+    async def main() -> None:
+        with closing(DiskReads(disk)) as reads:
+            forgotten, *requests = [object() for _ in range(MISSED_MAX + 1)]
+            assert not any(reads.if_cached(read, request) for request in (forgotten, *requests, *requests))
+            assert len(evaluations) == MISSED_MAX + 1
+            for request, expected in ((requests[0], 1), (requests[0], 2), (forgotten, 2)):
+                evaluations.clear()
+                assert await reads.run(read, [7], request) == 7
+                assert len(evaluations) == expected
+
+    disk, evaluations = Disk(), list[None]()
     trio.run(main)
 
 

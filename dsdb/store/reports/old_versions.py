@@ -7,6 +7,7 @@ Invariants:
 """
 
 from collections.abc import Sequence
+from functools import partial
 from itertools import islice
 from typing import NamedTuple
 
@@ -57,8 +58,11 @@ class OldVersions:
         replica.machine.has_orphans = False
         return True
 
-    def find(self, range_id: RangeId, *, has_merged: bool = False) -> StoredVersions:
+    async def find(self, range_id: RangeId, *, has_merged: bool = False) -> StoredVersions:
         """Estimate the versions of a range that no collection has examined.  Raises KvError."""
+        return await self._context.disk_reads.call(partial(self._find, range_id, has_merged))
+
+    def _find(self, range_id: RangeId, has_merged: bool) -> StoredVersions:
         replica = self._large(range_id)
         if replica is None:
             return StoredVersions()

@@ -54,13 +54,13 @@ Lookup: TypeAlias = tuple[bytes, Need | WantedColumns]
 async def run_read(disk: DiskReads, request: ReadRequest | ScanRequest, evaluate: Callable[[ReadRequest | ScanRequest], T]) -> T:
     """Evaluate a read until it misses nothing."""
     if isinstance(request, ReadRequest):
-        return await disk.run(lambda keys: evaluate(replace(request, keys=tuple(keys))), request.keys)
+        return await disk.run(lambda keys: evaluate(replace(request, keys=tuple(keys))), request.keys, request)
 
     def scan(scans: Sequence[tuple[Span, int, bool]]) -> T:
         (span, rows_max, reverse), *more = scans
         return evaluate(replace(request, span=span, rows_max=rows_max, reverse=reverse, more=tuple(more)))
 
-    return await disk.run(scan, [(request.span, request.rows_max, request.reverse), *request.more])
+    return await disk.run(scan, [(request.span, request.rows_max, request.reverse), *request.more], request)
 
 
 def lookups_of(request: Request) -> list[Lookup]:

@@ -56,7 +56,7 @@ class ReadAheadServer:
     def try_start(self, request: Request) -> Started:
         """Do as `Store.try_start`, and read ahead."""
         if self._disk.is_slow and self._disk.guard.loaded is None and isinstance(request, (ReadRequest, ScanRequest)):
-            return self._disk.if_cached(partial(self.try_start, request))
+            return self._disk.if_cached(partial(self.try_start, request), request)
         reply = self._store.try_start(request)
         return self._extended(request, reply) if isinstance(reply, (ReadReply, ScanReply)) else reply
 

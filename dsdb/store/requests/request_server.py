@@ -88,8 +88,6 @@ class RequestServer:
     def __init__(self, context: StoreContext, replicas: dict[RangeId, Replica], fences: ReadFences) -> None:
         self._context, self._fences, self._disk = context, fences, context.disk_reads
         self._replicas = replicas
-        self._declined: Request | None = None
-        """The last read that has missed.  The router offers it twice more before it calls `serve`."""
         self._clearer = IntentClearer(context)
         self._lock_requests = LockRequestServer(context, self._clearer, self.fresh, self.replica)
         self._follower_reads = FollowerReads(context, self._clearer, self._retry_blocked)
@@ -186,11 +184,7 @@ class RequestServer:
         """Serve a read unless it needs the slow disk."""
         # One of many keys will miss.  But `serve` gives no fenced replies.
         is_large = len(request.keys if isinstance(request, ReadRequest) else request.more) > TRIED_ITEMS_MAX
-        if request is self._declined or (is_large and not request.known_ts):
-            return None
-        started = self._disk.if_cached(partial(self.try_start, request))
-        self._declined = request if started is None else None
-        return started
+        return None if is_large and not request.known_ts else self._disk.if_cached(partial(self.try_start, request), request)
 
     async def serve(self, request: Request) -> Reply:
         """Serve any request.  Raises KvError."""

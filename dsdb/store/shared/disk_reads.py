@@ -37,6 +37,8 @@ UNUSED_S = 60.0
 HUNG_S = 2.0
 """The disk hangs if no read ends for so long while threads wait for it."""
 ROUNDS_MAX = 64
+MISSED_MAX = 64
+"""Requests whose misses are kept for `run`.  A cancelled one never comes for them."""
 PIECES_MAX = 64
 """Pieces into which a read of many keys or spans is divided."""
 PIECES_AT_ONCE = 16
@@ -66,6 +68,8 @@ class DiskReads:
         """When `watch` last saw new reads; and when it saw these, or idle threads."""
         self._excess_s = 0.0
         """From 0 to EXCESS_S."""
+        self._missed: dict[int, tuple[object, list[Place]]] = {}
+        """Requests that have missed in `if_cached`, by identity, the oldest first."""
 
     def watch(self, now: float) -> None:
         """Decide whether the disk is slow."""
@@ -84,29 +88,38 @@ class DiskReads:
             self.guard.switch(self.is_slow)
             log.debug("reads that miss the caches now wait in %s", "threads" if self.is_slow else "the event loop")
 
-    def if_cached(self, read: Callable[[], T]) -> T | None:
-        """Return the result of a read; None if it needs the disk."""
+    def if_cached(self, read: Callable[[], T], request: object = None) -> T | None:
+        """Return the result of a read; None if it needs the disk.  request: is then not evaluated again before `run` has loaded for it."""
+        if id(request) in self._missed:
+            return None
         try:
             return self.guard.attempt(read)
-        except CacheMiss:
+        except CacheMiss as miss:
+            if request is not None:
+                self._missed[id(request)] = request, miss.places
+                if len(self._missed) > MISSED_MAX:
+                    del self._missed[next(iter(self._missed))]
             return None
 
     async def call(self, read: Callable[[], T]) -> T:
         """Return the result of a read, also on a fast disk."""
         return (await self.gather([read]))[0] if self.is_slow else read()
 
-    async def run(self, read: Callable[[Sequence[Item]], T], items: Sequence[Item]) -> T:
-        """Return the result of a read of some keys or spans.
+    async def run(self, read: Callable[[Sequence[Item]], T], items: Sequence[Item], request: object = None) -> T:
+        """Return the result of a read of some keys or spans.  request: as for `if_cached`.
 
         A read stops at its first miss.  To find the other misses, it is also called with pieces of the items, whose errors count too.
         """
         loaded: set[Place] = set()
         may_divide = len(items) > 1
         for _ in range(ROUNDS_MAX):
-            try:
-                return self.guard.attempt(partial(read, items), loaded)
-            except CacheMiss as miss:
-                places = miss.places
+            if id(request) in self._missed:
+                places = self._missed.pop(id(request))[1]
+            else:
+                try:
+                    return self.guard.attempt(partial(read, items), loaded)
+                except CacheMiss as miss:
+                    places = miss.places
             # Blocks ask for the pages of many rows together, so one load often suffices.
             if may_divide and (loaded or places[0][0] is Family.DELTA):
                 may_divide, size = False, -(-len(items) // PIECES_MAX)

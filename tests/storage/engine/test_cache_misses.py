@@ -98,6 +98,18 @@ def test_another_thread_loads_by_itself_during_an_attempt(engine: RocksEngine, m
     assert loads == [[(BLOCK, KEYS[7] + SUFFIX)]]
 
 
+def test_an_empty_span_is_sought_once_until_a_write(engine: RocksEngine, monkeypatch: pytest.MonkeyPatch) -> None:
+    probes: list[object] = []
+    monkeypatch.setattr(engine.guard, "is_cached", lambda *place: probes.append(place))
+    key, snapshot = KEYS[7] + b"new", engine.snapshot()
+    assert [engine.first(DELTA, key, key + END) for _ in range(2)] == [None, None]
+    assert len(probes) == 1
+    (batch := engine.new_batch()).put_many(DELTA, [key], [b"row"])
+    engine.write(batch)
+    assert snapshot.first(DELTA, key, key + END) is None
+    assert engine.first(DELTA, key, key + END) == (key, b"row")
+
+
 def test_a_guarded_snapshot_keeps_its_pages(engine: RocksEngine) -> None:
     snapshot = engine.snapshot()
     for family in (DELTA, BLOCK, DELTA):
