@@ -20,6 +20,7 @@ import msgspec
 
 from dsdb.sql.resources.memory_budget import BufferSize
 from dsdb.sql.resources.temporary_files import check_room, temporary_file_error
+from dsdb.storage.file_pacing import close_temporary
 
 RUN_BYTES = 16 << 20
 """Memory of the changes that are sorted at once, which takes some ten milliseconds."""
@@ -127,7 +128,7 @@ class SortedChanges:
     def close(self) -> None:
         """Forget all changes."""
         if self._file is not None:
-            self._file.close()
+            close_temporary(self._file)
         self._changes, self._size, self._file, self._runs = [], BufferSize(RUN_BYTES), None, []
 
 

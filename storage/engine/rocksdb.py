@@ -207,10 +207,10 @@ class RocksSnapshot:
 class RocksEngine:
     """A store on disk.  Implements `port.Engine`.  Create instances by `RocksEngine.open`."""
 
-    def __init__(self, database: Rdict, options: rocksdict.Options, directory: Path) -> None:
+    def __init__(self, database: Rdict, options: rocksdict.Options, directory: Path, open_files_max: int) -> None:
         self._directory = directory
         self._synced = SyncNote(directory)
-        self._write_back, self._write_back_due_at = WriteBack(directory), 0.0
+        self._write_back, self._write_back_due_at = WriteBack(directory, open_files_max // 4), 0.0
         self._full: str | None = None
         """The error of the last write, if a full disk refused it."""
         self._free_space = FreeSpaceCheck(directory)
@@ -276,7 +276,7 @@ class RocksEngine:
             if database.latest_sequence_number() < synced:
                 database.close()
                 raise DamagedFileError(f"the log in {directory} ends before the end of what was synced: acknowledged writes are lost")
-            engine = cls(database, options, directory)
+            engine = cls(database, options, directory, open_files_max)
             _open_engines[_inode(directory)] = engine
             return engine
         except StorageError:
@@ -413,7 +413,7 @@ class RocksEngine:
         if (now := time.monotonic()) >= self._write_back_due_at:
             self._write_back_due_at = now + STEP_S
             if any(map(database.property_int_value, _RUNNING_JOBS)):
-                self._write_back.step()
+                self._write_back.wake()
 
     def stream(self, family: Family, start: bytes, end: bytes, chunk_bytes: int) -> Iterator[KeysAndValues]:
         """Read a span in the state at this call, without filling the block cache."""

@@ -23,6 +23,7 @@ import pyarrow as pa
 
 from dsdb.sql.resources.temporary_files import check_room
 from dsdb.storage.batch_sizes import bytes_of, copied, pieces
+from dsdb.storage.file_pacing import close_temporary, write_temporary
 
 SLICE_ROWS, SLICE_BYTES = 1_024, 128 << 10
 COMPRESSED_SHARE_MAX = 0.5
@@ -80,7 +81,7 @@ class Runs:
             pays = self._end - start <= COMPRESSED_SHARE_MAX * (self.size - size_before) + SLICE_BYTES
             data = min(plain, self._codec.compress(plain), key=len) if pays else plain
             check_room(self._directory, self._end, len(data))
-            self._file.write(data)
+            write_temporary(self._file, data)
             keys = part.column(len(columns) - 1)
             run.append(_Slice(keys[0].as_py(), keys[-1].as_py(), plain.size, self._end, len(data)))
             self._end += len(data)
@@ -117,7 +118,7 @@ class Runs:
 
     def close(self) -> None:
         """Close the file, which deletes it."""
-        self._file.close()
+        close_temporary(self._file)
 
 
 def _within(rows: pa.RecordBatch, span: Span) -> pa.RecordBatch:

@@ -663,7 +663,7 @@ def test_scan_chunks_of_large_rows_are_short(directory: Path, made: str, reverse
 def test_syncs_hand_a_growing_table_file_to_the_disk_in_steps(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     steps = []
     monkeypatch.setattr(write_back, "STEP_BYTES_MAX", 1 << 16)
-    monkeypatch.setattr(write_back, "_sync_file_range", lambda _file, begin, size, _flags: steps.append((begin.value, size.value)))
+    monkeypatch.setattr(write_back, "begin_writing", lambda _file, begin, end: steps.append((begin, end - begin)))
     monkeypatch.setattr("dsdb.storage.engine.rocksdb_options.TABLE_BYTES_PER_S_MAX", 20 << 20)
     with contextlib.closing(RocksEngine.open(directory, create=True)) as engine:
         # On a busy machine a whole flush may pass between two syncs.

@@ -1,0 +1,112 @@
+"""Writes and frees large files in steps, because all syncs on a disk wait behind a burst.  Only on Linux.
+
+The kernel collects a file's new bytes for up to half a minute, and then writes them together.  So they are handed to the disk early.
+
+A file system frees a deleted file when its last handle is closed.  If it also tells the disk (mount option `discard`), that takes a
+millisecond or more for each MiB.  So the file stays open, and shrinks step by step.
+
+Invariants:
+- A file that still has a name, such as another hard link, is never changed.
+- Steps grow with the bytes that wait, so these stay bounded.  A disk that is nearly full gets all its space back immediately.
+"""
+
+import ctypes
+import os
+import sys
+import threading
+import time
+from contextlib import suppress
+from typing import IO
+
+PAUSE_S = 0.1
+"""Pause between two steps of freeing."""
+STEP_BYTES_MIN, STEP_PART = 2 << 20, 128
+"""A step frees so many bytes, or one in so many of those that wait."""
+SMALL_BYTES_MAX = 8 << 20
+"""A temporary file of this size is left to the kernel."""
+FREE_BYTES_MIN = 4 << 30
+"""A disk is nearly full with less free space, or with less than the bytes that wait."""
+_BEGIN_WRITING = 2
+"""SYNC_FILE_RANGE_WRITE."""
+
+_sync_file_range = getattr(ctypes.CDLL(None), "sync_file_range", None) if sys.platform == "linux" else None
+
+
+def begin_writing(file: IO[bytes], begin: int, end: int) -> None:
+    """Hand a part of a file to the disk.  This is only a hint, which makes nothing durable."""
+    if begin < end and _sync_file_range is not None:
+        _sync_file_range(file.fileno(), ctypes.c_int64(begin), ctypes.c_int64(end - begin), _BEGIN_WRITING)
+
+
+def write_temporary(file: IO[bytes], data: bytes) -> None:
+    """Write to a temporary file, and hand each completed step of a large one to the disk.  Raises OSError."""
+    begin = file.tell()
+    end = begin + file.write(data)
+    begin_writing(file, max(begin - begin % STEP_BYTES_MIN, SMALL_BYTES_MAX), end - end % STEP_BYTES_MIN)
+
+
+class DeletedFiles:
+    """A queue of open files.  For one thread at a time."""
+
+    def __init__(self) -> None:
+        self.sizes: dict[IO[bytes], int] = {}
+        """The bytes that are left of each file, the oldest first."""
+
+    def add(self, file: IO[bytes]) -> None:
+        """Take over a file that nobody reads or writes any longer."""
+        with suppress(OSError):
+            if not (status := os.fstat(file.fileno())).st_nlink and _has_room(file, status.st_size):
+                self.sizes[file] = status.st_size
+                return
+        _close(file)
+
+    def step(self) -> None:
+        """Free some bytes.  Blocks."""
+        waiting_bytes = sum(self.sizes.values())
+        step_bytes = max(STEP_BYTES_MIN, waiting_bytes // STEP_PART)
+        for file, size in list(self.sizes.items()):
+            with suppress(OSError):
+                if size > step_bytes and _has_room(file, waiting_bytes):
+                    # The handle may be for reading only.
+                    os.truncate(f"/proc/self/fd/{file.fileno()}", size - step_bytes)
+                    self.sizes[file] -= step_bytes
+                    return
+            step_bytes = max(step_bytes - self.sizes.pop(file), 0)
+            _close(file)
+
+    def drain(self) -> None:
+        """Make steps until no file is left.  Blocks."""
+        while self.sizes:
+            self.step()
+            time.sleep(PAUSE_S)
+
+    def close(self) -> None:
+        """Free all files now."""
+        while self.sizes:
+            _close(self.sizes.popitem()[0])
+
+
+def close_temporary(file: IO[bytes]) -> None:
+    """Close a file without a name, and leave the freeing of a large one to a thread.  It must not be mapped into memory."""
+    deleted = DeletedFiles()
+    with suppress(OSError):
+        if not file.closed and os.fstat(file.fileno()).st_size > SMALL_BYTES_MAX:
+            deleted.add(os.fdopen(os.dup(file.fileno()), "rb", buffering=0))
+    _close(file)
+    if deleted.sizes:
+        try:
+            threading.Thread(target=deleted.drain, name="dsdb-free-file", daemon=True).start()
+        except RuntimeError:  # the interpreter exits, or has no thread left
+            deleted.close()
+
+
+def _has_room(file: IO[bytes], waiting_bytes: int) -> bool:
+    if sys.platform != "linux":
+        return False
+    disk = os.fstatvfs(file.fileno())
+    return disk.f_bavail * disk.f_frsize >= max(FREE_BYTES_MIN, waiting_bytes)
+
+
+def _close(file: IO[bytes]) -> None:
+    with suppress(OSError):  # buffered bytes did not fit the disk, but nobody needs them
+        file.close()
