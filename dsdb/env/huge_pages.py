@@ -14,7 +14,7 @@ import ctypes
 import functools
 import mmap
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import trio
@@ -37,8 +37,11 @@ _MADV_COLLAPSE = 25
 """Since Linux 6.1."""
 
 
-async def collapse_while_busy() -> None:
-    """Make passes over the heap until cancelled.  Return if the system has no huge pages."""
+async def collapse_while_busy(must_wait: Callable[[], bool] = lambda: False) -> None:
+    """Make passes over the heap until cancelled.  Return if the system has no huge pages.
+
+    must_wait: whether long work already delays statements.  A step can take 30 ms then.
+    """
     is_offered, due_s = has_huge_pages(), time.process_time() + FIRST_WORK_S
     while is_offered:
         while time.process_time() < due_s:
@@ -47,6 +50,8 @@ async def collapse_while_busy() -> None:
         while step_s := await trio.to_thread.run_sync(functools.partial(next, steps, 0.0), abandon_on_cancel=True):
             used_s += step_s
             await trio.sleep(REST_TIMES * step_s)
+            while must_wait():
+                await sleep_to_beat(LOOK_S)
         due_s = time.process_time() + max(WORK_S, used_s / SHARE_MAX)
 
 

@@ -101,10 +101,10 @@ class Traffic:
             is_behind = self.heeds_backlogs and any(report.is_behind for report in reports)
             self.scheduler.adapt(is_steady=self.is_steady, is_full=is_full or is_behind, is_awaited=is_awaited)
 
-    async def wait_caught_up(self) -> None:
+    async def wait_caught_up(self, wait_max_s: float = STEP_MAX_S) -> None:
         """Wait while clients are behind, but only briefly."""
         if self.heeds_backlogs and self.scheduler is not None and self.share < 1:
-            await self.scheduler.rest_until(trio.current_time() + STEP_MAX_S)
+            await self.scheduler.rest_until(trio.current_time() + wait_max_s)
 
     async def rest(self, began: float, rest_max_s: float) -> None:
         """Rest for as long as a step has taken, so that the statements of other sessions catch up.  It never waits for an idle loop."""

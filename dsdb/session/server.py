@@ -99,9 +99,9 @@ class SessionServer:
 
     def count_statements(self) -> tuple[int, int]:
         """Return two totals: all statements that have ended, and those of the busiest session between each two calls."""
-        self._ended_by_busiest += max([session.ended for session in self._sessions], default=0)
+        self._ended_by_busiest += max([session.ended - session.counted for session in self._sessions], default=0)
         for session in self._sessions:
-            session.ended = 0
+            session.counted = session.ended
         return self.running.ended, self._ended_by_busiest
 
     def find(self, pids: Collection[int | None], attempts: Collection[bytes]) -> list[Session]:

@@ -155,8 +155,8 @@ class Session:
         """The lists of parameters that the running statement has run for."""
         self.is_swept = False
         """Whether the sweep looks at it.  That goes on between short statements."""
-        self.ended = 0
-        """Statements that it has ended since the server last counted them."""
+        self.ended = self.counted = 0
+        """Statements that it has ended, and how many of them the server has counted."""
         self.parameters: Sequence[Parameter] = ()
         """The parameters of the running statement."""
         self._now = trio.lowlevel.current_clock().current_time
@@ -223,7 +223,7 @@ class Session:
 
         Returns whether the client is behind; None if its statement is long.
         """
-        is_behind: bool | None = self._backlog.check(now, self._active_s + (now - self._began if self.running_id else 0.0))
+        is_behind: bool | None = self._backlog.check(now, self._active_s + (now - self._began if self.running_id else 0.0), self.ended)
         if self.running_id and (now > self._timeline.lateness.since or len(self._timeline.marks) >= MARKS_MAX):
             self._timeline.fold(now)
         if self.running_id and self._work.slices < FREE_SLICES and now - self._began < SHORT_S:
@@ -233,6 +233,7 @@ class Session:
             self._running_statements.has_long |= self.sender is None
         if not self.running_id:
             self.is_swept = now - self._idle_since < self.limits.sweep_seconds
+            is_behind = is_behind and self.is_swept  # no later sweep would take it back
         elif now >= self._transaction_deadline:
             self._end_long_transaction()
         elif now >= self._deadline:

@@ -49,6 +49,8 @@ REFERRING_ROWS_MAX = 1_024
 """Rows of a block that refer to large values.  The leaseholder checks them without a pause."""
 REST_MAX_S = 0.02
 """Longest rest after such a block, in which links, logs and disks carry only small commits."""
+CATCH_UP_MAX_S = 0.5
+"""Longest wait of a block for clients that are behind.  Each block sets them back by tens of milliseconds."""
 SEQUENCE_WAIT_S = 1.0
 """Longest wait for the earlier blocks.  Otherwise the time limits of the blocks would add up while a range is unavailable."""
 
@@ -196,7 +198,7 @@ class BlockWriter:
             if self._traffic.is_steady and earlier is not None and not earlier.is_set():
                 with trio.move_on_after(SEQUENCE_WAIT_S):
                     await earlier.wait()
-            await self._traffic.wait_caught_up()
+            await self._traffic.wait_caught_up(CATCH_UP_MAX_S)
             began = self._traffic.now()
             await send()
             await self._traffic.rest(began, REST_MAX_S)

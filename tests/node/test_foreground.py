@@ -148,8 +148,20 @@ def test_a_job_at_another_node_rests_while_a_client_is_behind_but_not_for_ever(h
 
 def test_a_slow_statement_after_a_long_pause_is_no_backlog() -> None:
     backlog = Backlog(0.0)
-    assert not backlog.check(5.0, 0.01)
-    assert not backlog.check(5.02, 0.03)
+    assert not backlog.check(5.0, 0.01, 0)
+    assert not backlog.check(5.02, 0.03, 0)
+
+
+@pytest.mark.parametrize(("ended_later", "checks_behind"), [(10, 1), (2, 9)], ids=["catches up", "keeps its rate"])
+def test_a_backlog_outlasts_seeming_pauses_while_the_client_owes_statements(ended_later: int, checks_behind: int) -> None:
+    backlog = Backlog(0.0)
+
+    def count_behind(checks: int, active_s: float, ended: int) -> int:
+        return sum(backlog.check(backlog.checked_at + 0.02, backlog.active_s + active_s, backlog.ended + ended) for _ in range(checks))
+
+    assert count_behind(200, 0.005, 2) == 0
+    assert count_behind(10, 0.02, 0) == 10
+    assert 1 <= count_behind(50, 0.005, ended_later) <= checks_behind
 
 
 def test_a_limit_holds_only_beside_statements_and_a_silent_node_limits_nothing() -> None:
