@@ -16,6 +16,8 @@ from dsdb.storage.engine.port import Family
 
 DELTA_PREFIX_BYTES = 16
 """Bytes of a key in the prefix Bloom filter of DELTA.  Tag and ids take about 7, and an integer key column the rest."""
+MEMTABLE_FILTER_SHARE = 0.02
+"""Size of that filter in a memtable.  Most keys that reads and commits seek are only in blocks, or new."""
 CACHE_SHARDS, _SHARD_BYTES_MIN = 8, 512 << 10
 """A block stays cached only if it fits into its shard, and a large value is one block."""
 
@@ -93,6 +95,7 @@ def family_options(family: Family, cache: rocksdict.Cache, write_buffer_bytes: i
     table.set_pin_top_level_index_and_filter(True)
     if family is Family.DELTA:
         options.set_prefix_extractor(rocksdict.SliceTransform.create_fixed_prefix(DELTA_PREFIX_BYTES))
+        options.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_SHARE)
         table.set_bloom_filter(10, False)
     elif family is Family.BLOCK:
         # A value is a page of a column.  It is compressed already if that pays (`columnar.format.pages`), and about fills a block.
