@@ -285,7 +285,8 @@ def _compile_decoder(shape: HeadShape, positions: Sequence[int | None]) -> Calla
         else:
             letters.append(f"{struct.calcsize('<' + shape.letters[position])}x")
     plain = "".join("None, " if at is None else f"{terms[at]}, " for at in positions)
-    nullable = "".join("None, " if at is None else f"None if bits & {1 << at} else {terms[at]}, " for at in positions)
+    nullable = "".join("None, " if at is None else f"None if nulls{at // 8} & {1 << at % 8} else {terms[at]}, " for at in positions)
+    bitmap = [f"nulls{at} = start[{LAYOUT_ID_BYTES + at}]" for at in sorted({at // 8 for at in wanted if at is not None})]
     source = f"""
 def decoder(referring):
     def decode(value):
@@ -295,7 +296,7 @@ def decoder(referring):
                 if start == {start + bytes(shape.bitmap_bytes)!r}:
                     return ({plain})
                 if start[:{LAYOUT_ID_BYTES}] == {start!r}:
-                    bits = from_bytes(start, "little") >> {8 * LAYOUT_ID_BYTES}
+                    {"; ".join(bitmap)}
                     return ({nullable})
             fail("layout or length")
         except malformed as error:

@@ -21,7 +21,7 @@ import struct
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Sequence
 from functools import cached_property, lru_cache
-from itertools import accumulate, chain, groupby, pairwise, repeat
+from itertools import accumulate, groupby, pairwise, repeat
 from operator import eq, itemgetter
 from typing import Any
 
@@ -269,7 +269,8 @@ class KeyRun:
         joined, length = bytearray(shared) * (end - begin), len(shared)
         for at, place in enumerate(self._differing_places, step - width):
             joined[place::length] = rests[at::step]
-        return [*chain.from_iterable(struct.iter_unpack(f"{length}s", joined))]
+        keys: list[bytes] = np.frombuffer(joined, f"V{length}").tolist()
+        return keys
 
     def packed(self, rows: Places | None = None) -> PackedKeys:
         """Return the keys of some rows, or of all."""
