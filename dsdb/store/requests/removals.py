@@ -27,7 +27,7 @@ GARBAGE_BYTES = 4 << 20
 GARBAGE_VALUES = 1_024
 """The same for the number of large values."""
 SLOW_DISK_PART = 8
-"""On a slow disk a command examines this part of the versions, because each replica reads those of the delta in its event loop."""
+"""On a slow disk a command examines only this part of the delta's versions, because each replica reads them in its event loop."""
 COUNT_S = 2.0
 """Time limit for counting the bytes of a span.  After it, the request continues without the count."""
 
@@ -123,14 +123,14 @@ class Removals:
     def _garbage_end(self, start: bytes, end: bytes) -> bytes | None:
         """Return the end of the part from `start` that one command may examine, or None for the whole rest."""
         part = SLOW_DISK_PART if self._disk.is_slow else 1
-        rows_max = -(-self._context.config.garbage_chunk_rows // part)
+        rows_max = self._context.config.garbage_chunk_rows
         # Versions in blocks count as well, because other replicas may have them in the delta.
         behind = measure.key_after_rows(self._context.blocks, Span(start, end), rows_max)
         names = chain.from_iterable(large_values.listed(self._context.engine, Span(start, behind or end)))
         for name in islice(names, GARBAGE_VALUES, GARBAGE_VALUES + 1):
             behind = key_after(large_values.owner_of(name))
-        rows = size = 0
-        for keys, values in self._context.engine.scan(Family.DELTA, start, end, chunk_rows=rows_max):
+        rows, size, rows_max = 0, 0, -(-rows_max // part)
+        for keys, values in self._context.engine.scan(Family.DELTA, start, behind or end, chunk_rows=rows_max):
             rows += len(keys)
             size += sum(map(len, values))
             last = keys[-1][:-VERSION_SUFFIX_BYTES]

@@ -31,6 +31,7 @@ from dsdb.store.maintenance.folding import RowPagePolicy, is_worth_folding
 from dsdb.store.maintenance.range_checksum import checksum
 from dsdb.store.requests.removals import Removals
 from dsdb.store.shared.cuts_ahead import CutsAhead
+from dsdb.store.shared.disk_reads import DiskReads
 from dsdb.store.state.state_machine import StateMachine
 from dsdb.store.state.stored_state import ReplicaKeys
 from tests.storage.merged_rows import merge_rows
@@ -547,3 +548,20 @@ def test_no_fold_overtakes_the_cut_of_a_split_that_the_disk_has_refused(monkeypa
         assert versions_on(cluster, 3) == before
 
     simulate(3, body, config=CONFIG)
+
+
+def test_a_slow_disk_does_not_shorten_the_collection_steps_of_blocks() -> None:
+    async def body(cluster: Cluster) -> None:
+        leader, commands = await filled(cluster), []
+        await trio.sleep(RESTED_S)
+        for is_slow in (False, True):
+            with (
+                mock.patch.object(DiskReads, "watch", lambda disk, _, is_slow=is_slow: setattr(disk, "is_slow", is_slow)),
+                mock.patch.object(Removals, "_collect_span", autospec=True, side_effect=Removals._collect_span) as collect,
+            ):
+                await trio.sleep(1)
+                await leader.serve(CollectGarbageRequest(TABLES, leader.resolved_ts(TABLES)))
+                commands.append(collect.call_count)
+        assert commands[0] == commands[1] > 1
+
+    simulate(3, body, config=msgspec.structs.replace(CONFIG, garbage_chunk_rows=12))
