@@ -14,7 +14,6 @@ import ctypes
 import os
 import sys
 import threading
-import time
 from contextlib import suppress
 from typing import IO
 
@@ -74,12 +73,6 @@ class DeletedFiles:
             step_bytes = max(step_bytes - self.sizes.pop(file), 0)
             _close(file)
 
-    def drain(self) -> None:
-        """Make steps until no file is left.  Blocks."""
-        while self.sizes:
-            self.step()
-            time.sleep(PAUSE_S)
-
     def close(self) -> None:
         """Free all files now."""
         while self.sizes:
@@ -93,9 +86,21 @@ def close_temporary(file: IO[bytes]) -> None:
         if not file.closed and os.fstat(file.fileno()).st_size > SMALL_BYTES_MAX:
             deleted.add(os.fdopen(os.dup(file.fileno()), "rb", buffering=0))
     _close(file)
+    _schedule_steps(deleted)
+
+
+def _schedule_steps(deleted: DeletedFiles) -> None:
+    """Have timers make steps until no file is left."""
+
+    def step() -> None:
+        deleted.step()
+        _schedule_steps(deleted)
+
     if deleted.sizes:
+        timer = threading.Timer(PAUSE_S, step)
+        timer.name, timer.daemon = "dsdb-free-file", True
         try:
-            threading.Thread(target=deleted.drain, name="dsdb-free-file", daemon=True).start()
+            timer.start()
         except RuntimeError:  # the interpreter exits, or has no thread left
             deleted.close()
 

@@ -4,6 +4,7 @@ import os
 import sys
 import tempfile
 import threading
+import time
 from contextlib import closing
 from pathlib import Path
 
@@ -58,11 +59,10 @@ def test_a_temporary_file_is_written_and_freed_in_steps(tmp_path: Path, sizes: l
         for _ in range(5):
             file_pacing.write_temporary(file, bytes(70))
         assert [step[1:] for step in steps if step[0] == file.fileno()] == [(100, 100), (200, 100)]
-        before = set(threading.enumerate())
         file_pacing.close_temporary(file)
         assert file.closed
         file_pacing.close_temporary(file)
-    for thread in set(threading.enumerate()) - before:
-        if thread.name == "dsdb-free-file":
-            thread.join()
+    # Each timer starts the next before it ends.
+    while any(thread.name == "dsdb-free-file" for thread in threading.enumerate()):
+        time.sleep(0.01)
     assert sizes == [250, 150, 50]
