@@ -45,6 +45,7 @@ class Rows:
         raise AssertionError("there are no intents")
 
     has_blocks = has_references = False
+    missed = ()
 
     def batches(self, *_: Any) -> Any:
         raise AssertionError("there are no blocks")

@@ -37,6 +37,7 @@ class Store:
     """A mock store with rows by key, and intents of other transactions at some keys until `clear_intents`."""
 
     has_blocks = has_references = False
+    missed = ()
     disk = DiskReads(MissGuard())
 
     def __init__(self, rows: dict[bytes, int], intents: Sequence[bytes] = ()) -> None:

@@ -207,7 +207,8 @@ def test_a_long_item_of_a_short_array_is_not_evaluated_on_the_event_loop(type_: 
     results, in_thread = [], worker_thread._run
     monkeypatch.setattr(worker_thread, "_run", noted)
     with_database(scenario)
-    assert any(isinstance(rows, list) and type(rows[0][0]) is int and rows[0][0] > 100_000 for rows in results)
+    computed = [result[0] for result in results if isinstance(result, tuple)]
+    assert any(isinstance(rows, list) and type(rows[0][0]) is int and rows[0][0] > 100_000 for rows in computed)
 
 
 def test_pending_trigger_events_count_shared_values_once() -> None:
