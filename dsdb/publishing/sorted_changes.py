@@ -1,9 +1,10 @@
 """Sorts any number of changes in bounded memory: ranges give them by key, and a consumer needs them by transaction.
 
-    changes ─▶ memory ─ full ─▶ a sorted run in a file ─▶ all runs, merged, with one chunk of each in memory
+    changes ─▶ memory ─ full ─▶ a sorted run in a file ─▶ all runs, merged, with at most one chunk of each in memory
 
 Invariants:
 - Changes that sort equally keep their order.
+- A chunk is read only when its first change is due, and a change above CHUNK_BYTES is a chunk by itself.  So no wide row waits in a merge.
 - The file has no name, so it disappears when it is closed, or when the process ends.
 """
 
@@ -44,10 +45,14 @@ class Kind(enum.IntEnum):
 
 Change: TypeAlias = tuple[int, int, int, int, bytes | None, bytes | None]
 """Commit timestamp, rank within the transaction, `Kind`, table id, and the row's stored values before and after."""
+_Chunk: TypeAlias = tuple[int, int, int, int]
+"""Timestamp and rank of its first change, and its offset and length in the file."""
 
 _order = itemgetter(0, 1)
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(list[Change]).decode
+_PLACEHOLDER = -1
+"""In place of a `Kind`: stands in the merge for a chunk that is not read yet."""
 _TABLES = 1 << 40
 PART_RANKS = 8 * _TABLES
 """The ranks of one part of a transaction (`dsdb.sql.catalog.published_cuts`)."""
@@ -75,8 +80,7 @@ class SortedChanges:
         self._changes: list[Change] = []
         self._size = BufferSize(RUN_BYTES)
         self._file: IO[bytes] | None = None
-        self._runs: list[list[tuple[int, int]]] = []
-        """Offset and length of each chunk."""
+        self._runs: list[list[_Chunk]] = []
 
     def __enter__(self) -> Self:
         return self
@@ -110,19 +114,23 @@ class SortedChanges:
         run, begin, size = [], 0, 0
         for end, change in enumerate(changes, start=1):
             size += _size(change)
-            if size >= CHUNK_BYTES or end == len(changes):
-                run.append((file.tell(), file.write(_encode(changes[begin:end]))))
+            if end == len(changes) or size + _size(changes[end]) > CHUNK_BYTES:
+                ts, rank = _order(changes[begin])
+                run.append((ts, rank, file.tell(), file.write(_encode(changes[begin:end]))))
                 begin, size = end, 0
         file.flush()
         self._runs.append(run)
 
     def __iter__(self) -> Iterator[Change]:
         self._changes.sort(key=_order)
-        return heapq.merge(*map(self._read, self._runs), self._changes, key=_order) if self._runs else iter(self._changes)
+        if not self._runs:
+            return iter(self._changes)
+        return (each for each in heapq.merge(*map(self._read, self._runs), self._changes, key=_order) if each[2] != _PLACEHOLDER)
 
-    def _read(self, run: list[tuple[int, int]]) -> Iterator[Change]:
+    def _read(self, run: list[_Chunk]) -> Iterator[Change]:
         assert self._file is not None, "it has the run"
-        for offset, length in run:
+        for ts, rank, offset, length in run:
+            yield ts, rank, _PLACEHOLDER, 0, None, None
             yield from _decode(os.pread(self._file.fileno(), length, offset))
 
     def close(self) -> None:
