@@ -44,6 +44,7 @@ from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.ports.cluster import Encryption, OpenTransactionInfo, SenderInfo, SessionInfo
 from dsdb.sql.ports.counters import Counters
 from dsdb.sql.ports.transaction_status import TransactionStatus
+from dsdb.sql.resources.memory_budget import clear_frames
 from dsdb.sql.session.state.client_inputs import NO_INPUTS
 from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.session.state.session_state import SessionState
@@ -470,7 +471,7 @@ class Session:
             self._running_statements.outcomes.record_error(shown)
             return shown
         finally:
-            _clear_frames(error)
+            clear_frames(error)
 
     def _error_for_client(self, error: Exception) -> SqlError:
         if isinstance(error, SqlError):
@@ -505,13 +506,3 @@ class Session:
         """Roll back the open transaction, drop temporary tables, and release locks."""
         if self.state.transaction is not None or self.state.temporary.schema_id is not None or self.state.locks.claims:
             await self.executor.end(self.state)
-
-
-def _clear_frames(error: BaseException | None) -> None:
-    """Free the local variables of a failed statement.  Its functions often refer to the error, which refers to their variables."""
-    seen: set[int] = set()
-    # `raise … from` can make an error its own cause.
-    while error is not None and id(error) not in seen:
-        seen.add(id(error))
-        error.__traceback__ = None
-        error = error.__cause__ or error.__context__

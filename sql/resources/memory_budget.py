@@ -255,6 +255,16 @@ def tied(rows: T, owner: object) -> T:
     return rows
 
 
+def clear_frames(error: BaseException | None) -> None:
+    """Free the local variables of failed work.  Its functions often refer to the error, which refers to their variables."""
+    seen: set[int] = set()
+    # `raise … from` can make an error its own cause.
+    while error is not None and id(error) not in seen:
+        seen.add(id(error))
+        error.__traceback__ = None
+        error = error.__cause__ or error.__context__
+
+
 class HeldRows(list[RowT]):
     """Rows of Python values that a statement gathers, with the memory for them and for what it makes of them.
 

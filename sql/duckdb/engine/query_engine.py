@@ -35,7 +35,7 @@ from dsdb.scheduler import charged, turn
 from dsdb.sql.duckdb.engine.python_pool import WorkerPool
 from dsdb.sql.duckdb.engine.spool import Spool
 from dsdb.sql.errors import OutOfMemoryError, SqlError
-from dsdb.sql.functions.memory_limits import LENGTHENING
+from dsdb.sql.functions.memory_limits import INLINE_CHARS_MAX, LENGTHENING
 from dsdb.sql.python.vector_functions import VectorFunction, functions_in
 from dsdb.sql.resources.memory_budget import MORE_MEMORY, tied
 from dsdb.storage.batch_sizes import fitting_rows
@@ -71,8 +71,6 @@ THREAD_BYTES = 128 << 20
 RESULT_BATCH_ROWS, RESULT_BATCH_BYTES = 65_536, 16 << 20
 RESULT_BATCH_ROWS_MIN = 128
 """Wide inputs may also give very many narrow rows."""
-LENGTHENED_BATCH_ROWS = 2_048
-"""For a query that may make long values of short ones: the rows of one call, whose results are limited (`python_functions`)."""
 LONG_PART = 16
 """The engine copies values several times, and cannot spill long ones.  So these may take only this part of its memory."""
 PARALLEL_ROWS_MIN = 100_000
@@ -397,10 +395,10 @@ def _batch_rows(relation: "duckdb.DuckDBPyRelation", sql: str, inputs: Mapping[s
     """Return the rows in a batch of a result, which may be as wide as all inputs together.  The engine does not limit its bytes."""
     if _OF_ANY_LENGTH.isdisjoint([type_.id for type_ in relation.types]):
         return RESULT_BATCH_ROWS
-    rows_max = LENGTHENED_BATCH_ROWS if any(f'"py {name}(' in sql for name in LENGTHENING) else RESULT_BATCH_ROWS
+    made = INLINE_CHARS_MAX if any(f'"py {name}(' in sql for name in LENGTHENING) else 0
     # A table of one row is a parameter, such as an array that the query takes apart.
     width = sum([sum(mean_lengths(table).values()) for table in inputs.values() if len(table) > 1])
-    return max(fitting_rows(1, width, rows_max, RESULT_BATCH_BYTES), RESULT_BATCH_ROWS_MIN)
+    return max(fitting_rows(1, width + made, RESULT_BATCH_ROWS, RESULT_BATCH_BYTES), RESULT_BATCH_ROWS_MIN)
 
 
 def mean_lengths(table: pa.Table) -> dict[str, float]:

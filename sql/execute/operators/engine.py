@@ -27,7 +27,7 @@ from dsdb.sql.execute.operators.run import ALL, Consumer, OverBudgetError, Produ
 from dsdb.sql.plan.operators import Adaptive, EngineQuery, EngineStep, KeySearch
 from dsdb.sql.plan.tree.engine_parts import ENGINE_COST, ENGINE_KEY_COST
 from dsdb.sql.plan.tree.scope import Executor
-from dsdb.sql.resources.memory_budget import RESULTS_NEED, TEXTS_TOO_LONG
+from dsdb.sql.resources.memory_budget import RESULTS_NEED, TEXTS_TOO_LONG, clear_frames
 from dsdb.sql.rows.client_tables import GivenTable
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Result, as_batches
@@ -78,7 +78,8 @@ class Trials:
         trial = run.with_budget(budget)
         try:
             rows = await self._rows_of(trial, ALL)
-        except (OverBudgetError, NumericOutOfRangeError, OutOfMemoryError):
+        except (OverBudgetError, NumericOutOfRangeError, OutOfMemoryError) as error:
+            clear_frames(error)
             # The engine can use files, and copes with a joined value that is too wide for the key that it is looked up in.
             self._failures = min(self._failures + 1, ENGINE_RUNS_MAX.bit_length())
             self.engine_runs = min(2**self._failures - (0 if self._is_unlikely else 2), ENGINE_RUNS_MAX)
@@ -124,6 +125,7 @@ async def _by_rows_instead(error: SqlError, query: EngineQuery, run: Run, compil
     is_long = error.message.startswith((TEXTS_TOO_LONG, RESULTS_NEED))
     if query.by_rows is None or not (is_long or error.sqlstate.startswith(_VALUE_ERROR_CLASSES)) or (is_forced and not is_doubtful):
         raise error
+    clear_frames(error)
     try:
         found = await gathered(compile_(query.by_rows()), run.with_budget(ALL if is_doubtful or is_long else RECHECK_COST), query.results)
     except (FeatureNotSupportedError, OutOfMemoryError, OverBudgetError):

@@ -15,7 +15,7 @@ from functools import partial
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.errors import InvalidEscapeError, InvalidParameterError, InvalidTextError, ProgramLimitError, SubstringError
-from dsdb.sql.functions.memory_limits import RESULT_CHARS_MAX, check_length
+from dsdb.sql.functions.memory_limits import INLINE_CHARS_MAX, RESULT_CHARS_MAX, check_length
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.texts.patterns.options import Options, read_options
@@ -200,12 +200,9 @@ def like(ignore_case: bool) -> Callable[..., bool]:
     return evaluate
 
 
-_INLINE_CHARS_MAX = 16_384
-"""Longest result that the engine's own repeat, lpad and replace build, for 2,048 rows at a time.  Longer ones use the Python UDF, which
-checks limits.  The engine also computes branches of CASE that are not taken if they are constant, so they must be harmless too."""
-_IS_SHORT = f"strlen({{0}}) * CAST({{1}} AS BIGINT) <= {_INLINE_CHARS_MAX}"
+_IS_SHORT = f"strlen({{0}}) * CAST({{1}} AS BIGINT) <= {INLINE_CHARS_MAX}"
 _REPEAT = f"(CASE WHEN {_IS_SHORT} THEN repeat({{0}}, CASE WHEN {_IS_SHORT} THEN {{1}} END) ELSE {{udf}} END)"
-_GROWS = f"strlen({{2}}) > strlen({{1}}) AND strlen({{0}}) * strlen({{2}}) > {_INLINE_CHARS_MAX}"
+_GROWS = f"strlen({{2}}) > strlen({{1}}) AND strlen({{0}}) * strlen({{2}}) > {INLINE_CHARS_MAX}"
 _REPLACE = f"(CASE WHEN {{1}} = '' OR {_GROWS} THEN {{udf}} ELSE replace({{0}}, {{1}}, CASE WHEN NOT ({_GROWS}) THEN {{2}} END) END)"
 
 
@@ -251,7 +248,7 @@ def _define_changes() -> None:
         )
     define("trim(text) -> text", engine="trim({0}, ' ')", evaluate=lambda text: text.strip(" "))
     for name, left in (("lpad", True), ("rpad", False)):
-        is_short, short = f"{{1}} BETWEEN 0 AND {_INLINE_CHARS_MAX}", f"least({{1}}, {_INLINE_CHARS_MAX})"
+        is_short, short = f"{{1}} BETWEEN 0 AND {INLINE_CHARS_MAX}", f"least({{1}}, {INLINE_CHARS_MAX})"
         define(
             f"{name}(text, int4) -> text",
             engine=f"(CASE WHEN {is_short} THEN {name}({{0}}, {short}, ' ') ELSE {{udf}} END)",
