@@ -17,7 +17,7 @@ from dsdb.kv.ids import AttemptId
 from dsdb.sql.errors import InvalidTransactionStateError, SqlError
 from dsdb.sql.ports.notifications import ChannelCommands, ListenChange, Notification
 from dsdb.sql.ports.transactions import PortError
-from dsdb.sql.resources.memory_budget import FREE_BYTES, Holding
+from dsdb.sql.resources.memory_budget import BUFFER_SPARE, FREE_BYTES, Holding
 from dsdb.storage.timestamp import Timestamp
 from dsdb.txn.buffer import WriteBuffer
 from dsdb.txn.cleanup.after_commit import TxnCleaner
@@ -35,6 +35,8 @@ from dsdb.txn.sender import BUDGET_S, Sender
 
 WRITE_BYTES = 400
 """Memory that a buffered write takes beside its key and value."""
+COMMIT_TIMES = 5
+"""A commit takes this many times the bytes of its buffer: also for its command, the log, and the writes to storage."""
 REFERENCES_SINCE = 6
 """The first version of the cluster that stores large values apart."""
 STEP_KEYS = 512
@@ -214,7 +216,7 @@ class TxnWrites(msgspec.Struct, eq=False):
         if size + keys * WRITE_BYTES <= FREE_BYTES:
             return False
         self._holding = self._holding or Holding()
-        return not self._holding.cover(size + keys * WRITE_BYTES)
+        return not self._holding.cover(COMMIT_TIMES * size + keys * WRITE_BYTES, BUFFER_SPARE)
 
     def _free_memory(self) -> None:
         if self._holding is not None:
