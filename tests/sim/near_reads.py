@@ -27,7 +27,10 @@ async def scan_near(txn: KvTransaction, node: SimNode, span: Span) -> Rows:
             # This replica cannot be read, so scan at the leaseholder.
             return dict(await txn.scan(span))
         raise txn.port_error(error) from error
-    return dict(overlay.merged(sorted(rows.items())))
+    rows = dict(overlay.merged(sorted(rows.items())))
+    # Buffered rows may refer to large values, which a leaf stage expands too.
+    own = [key for key in overlay.keys if key in rows]
+    return rows | dict(zip(own, await txn._expanded(own, [rows[key] for key in own], None)))
 
 
 async def _read(source: VouchedSource, txn: KvTransaction, range_id: RangeId, rest: Span, ts: Timestamp, rows: Rows) -> None:
