@@ -301,19 +301,24 @@ def refusal_of(view: ClusterView, node_id: NodeId, state: NodeState) -> str | No
         return f"node {node_id} is the last one that accepts leases: no other node could serve its ranges"
     if state is NodeState.DRAINING and (stuck := _nobody_else_leads(view, node_id)) is not None:
         return stuck
-    if state is NodeState.DECOMMISSIONING:
-        hosts = {store.host for store in others if store.keeps_replicas}
-        before = {store.host for store in [*others, *stores] if store.keeps_replicas}
-        if len(hosts) < REPLICAS <= len(before):
-            return (
-                f"without node {node_id} the cluster has {counted(len(hosts), 'node')}, too few for {REPLICAS} replicas of each range: "
-                "add a node first"
-            )
-        needed = max((len(range_view.desc.voters) for range_view in view.ranges.values()), default=1)
-        if len(hosts) < needed and len(hosts) < REPLICAS:
-            return f"without node {node_id} the cluster has {counted(len(hosts), 'node')} for ranges of {needed} replicas: add a node first"
-        return _refusal_by_placements(view, node_id, hosts)
-    return None
+    if state is not NodeState.DECOMMISSIONING or (reason := _refusal_by_hosts(view, node_id)) is None:
+        return None
+    members = [store for store in others if store.node_state in (NodeState.ACTIVE, NodeState.DRAINING)]
+    dead = ", ".join(map(str, sorted(store.node_id for store in members if store.state is StoreState.DEAD)))
+    return f"{reason} (dead nodes do not count: {dead})" if dead else reason
+
+
+def _refusal_by_hosts(view: ClusterView, node_id: NodeId) -> str | None:
+    """Say why too few hosts would be left without a node."""
+    keepers = [store for store in view.stores.values() if store.keeps_replicas]
+    hosts = {store.host for store in keepers if store.node_id != node_id}
+    left = f"without node {node_id} the cluster has {counted(len(hosts), 'node')}"
+    if len(hosts) < REPLICAS <= len({store.host for store in keepers}):
+        return f"{left}, too few for {REPLICAS} replicas of each range: add a node first"
+    needed = max((len(range_view.desc.voters) for range_view in view.ranges.values()), default=1)
+    if len(hosts) < needed and len(hosts) < REPLICAS:
+        return f"{left} for ranges of {needed} replicas: add a node first"
+    return _refusal_by_placements(view, node_id, hosts)
 
 
 def _refusal_by_placements(view: ClusterView, node_id: NodeId, hosts: set[Locality]) -> str | None:

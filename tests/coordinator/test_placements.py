@@ -131,6 +131,12 @@ def test_the_check_finds_a_planner_that_does_not_split_shared_ranges(monkeypatch
         check(world, world.view.ranges[RangeId(1)])
 
 
+def test_a_refused_decommission_names_the_dead_members() -> None:
+    view, _ = parse(["store 1", "store 2", "store 3", "store 4 dead", "store 5 dead decommissioning", "store 6 dead"])
+    assert str(refusal_of(view, NodeId(3), NodeState.DECOMMISSIONING)).endswith("add a node first (dead nodes do not count: 4, 6)")
+    assert refusal_of(view, NodeId(4), NodeState.DECOMMISSIONING) is None
+
+
 def test_a_node_that_a_constraint_needs_cannot_be_decommissioned() -> None:
     stores = [f"store {number} region={'eu' if number < 4 else 'us'}" for number in range(1, 8)]
 
