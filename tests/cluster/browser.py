@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from tests.cluster.cut_cluster import pause
+from tests.cluster.cut_cluster import WAIT_S, pause, wait_until
 
 CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser") or shutil.which("google-chrome")
 LOADING = "loading…"
@@ -50,7 +50,8 @@ class Browser:
         self._last_id, self._session = 0, ""
         self.events: list[dict[str, Any]] = []
         self._unread = b""
-        (page,) = [each for each in self.call("Target.getTargets")["targetInfos"] if each["type"] == "page"]
+        wait_until(lambda: bool(self._pages()))
+        (page,) = self._pages()
         self._session = self.call("Target.attachToTarget", targetId=page["targetId"], flatten=True)["sessionId"]
         self.call("Page.enable")
         self.call("Runtime.enable")
@@ -64,7 +65,7 @@ class Browser:
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None) -> None:
         self._out.close()  # the browser ends with its pipe
         self._process.terminate()
-        self._process.wait(20)
+        self._process.wait(WAIT_S)
         self._in.close()
 
     def call(self, method: str, **parameters: Any) -> dict[str, Any]:
@@ -79,6 +80,9 @@ class Browser:
                 assert "error" not in answer, (method, answer["error"])
                 return answer["result"]
             self.events.append(answer)
+
+    def _pages(self) -> list[dict[str, Any]]:
+        return [each for each in self.call("Target.getTargets")["targetInfos"] if each["type"] == "page"]
 
     def _next(self) -> dict[str, Any]:
         while b"\0" not in self._unread:
@@ -108,14 +112,18 @@ class Browser:
     def text(self, selector: str = "body") -> str:
         return str(self.run(f"[...document.querySelectorAll({json.dumps(selector)})].map((found) => found.innerText).join('\\n')"))
 
-    def wait_for(self, text: str, selector: str = "body", *, timeout_s: float = 20) -> str:
+    def wait_for(self, text: str, selector: str = "body", *, timeout_s: float = WAIT_S) -> str:
         """Wait until a part of the page has a text and all its cards have loaded, and return the part's text."""
         deadline = time.monotonic() + timeout_s
         while text not in (found := self.text(selector)) or LOADING in found:
             assert time.monotonic() < deadline, f"{text!r} does not appear, or a card is still loading, in:\n{found}"
             pause(deadline - timeout_s)
-            self.run("document.dispatchEvent(new Event('visibilitychange'))")  # pages refresh themselves when they are seen again
+            self.refresh()
         return found
+
+    def refresh(self) -> None:
+        """Make the page load its cards again, as it does when it becomes visible."""
+        self.run("document.dispatchEvent(new Event('visibilitychange'))")
 
     def complaints(self) -> list[str]:
         """Return what the page has written to its console as an error, and its exceptions.

@@ -1,13 +1,12 @@
-"""Clusters of node processes that tests share.  After each test all nodes run again and every range has a leaseholder."""
+"""Clusters of node processes that tests share.  After each test all nodes are live again and every range has a leaseholder."""
 
-from collections.abc import Callable, Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from dsdb.cli.processes import NodeProcess, ProcessCluster
-from tests.cluster.cut_cluster import CutCluster, ask, wait_until
+from dsdb.cli.processes import ProcessCluster
+from tests.cluster.cut_cluster import CutCluster, restore
 
 _running: dict[str, ProcessCluster | CutCluster] = {}
 """Running clusters by fixture name.  They start when a test first needs them, and stop after the last test that does."""
@@ -46,18 +45,6 @@ def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> 
         later = [other for other in items[items.index(nextitem) :] if other.path.parent == item.path.parent]
     for name in [name for name in _running if not any(name in other.fixturenames for other in later)]:  # type: ignore[attr-defined]
         _running.pop(name).close()
-
-
-def restore(nodes: Sequence[NodeProcess]) -> None:
-    """Start nodes that are down, and wait until each node knows every range's leaseholder."""
-    with ThreadPoolExecutor(len(nodes)) as pool:
-        list(pool.map(NodeProcess.start, [node for node in nodes if not node.is_running]))
-    for node in nodes:
-        wait_until(knows_all_leaders(node))
-
-
-def knows_all_leaders(node: NodeProcess) -> Callable[[], bool]:
-    return lambda: all(isinstance(leader, int) for (leader,) in ask(f"dsdb://{node.address}", "SHOW RANGES", column=3))
 
 
 @pytest.fixture

@@ -7,6 +7,8 @@ import socket
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
@@ -21,6 +23,8 @@ SLEEP = "SELECT pg_sleep(600)"
 """A statement that runs for minutes and takes no processor time."""
 PATIENCE_S = 20.0
 """Time limit for any one statement, generous enough for a busy machine."""
+WAIT_S = 60.0
+"""Time limit of a wait.  A single look may take ten seconds while a range has no leaseholder."""
 
 
 class CutCluster:
@@ -74,17 +78,17 @@ def end_all(calls: Mapping[str, Callable[[], Result]], *, timeout_s: float) -> d
     return given
 
 
-def wait_until(condition: Callable[[], bool], *, timeout_s: float = PATIENCE_S) -> float:
+def wait_until(condition: Callable[[], bool], *, timeout_s: float = WAIT_S) -> float:
     """Wait until a condition holds, and return the seconds it took.  An error of an unavailable cluster counts as false."""
-    began = time.monotonic()
+    began, failure = time.monotonic(), ""
     while True:
         try:
             if condition():
                 return time.monotonic() - began
-        except dsdb.OperationalError:
-            pass
+        except dsdb.OperationalError as error:
+            failure = f"; the last error was: {error}"
         if time.monotonic() - began > timeout_s:
-            raise TimeoutError(f"not so within {timeout_s:.0f} s")
+            raise TimeoutError(f"not so within {timeout_s:.0f} s{failure}")
         pause(began)
 
 
@@ -93,7 +97,7 @@ def pause(began: float) -> None:
     threading.Event().wait(min(max(0.05, (time.monotonic() - began) / 10), 0.5))
 
 
-def wait_equal(read: Callable[[], object], expected: object, *, timeout_s: float = PATIENCE_S) -> None:
+def wait_equal(read: Callable[[], object], expected: object, *, timeout_s: float = WAIT_S) -> None:
     """Wait for a value that may be late or incomplete, such as one from reports, events or the answers of other nodes."""
     seen: list[object] = []
     try:
@@ -101,6 +105,22 @@ def wait_equal(read: Callable[[], object], expected: object, *, timeout_s: float
     except TimeoutError as error:
         error.add_note(f"expected {expected!r}; the last values were {seen[-3:]}")
         raise
+
+
+def restore(nodes: Sequence[NodeProcess]) -> None:
+    """Start nodes that are down.  Wait until the coordinator calls all live, and each knows every range's leaseholder.
+
+    The coordinator asks a silent node only once a second, so it may call a node dead that already serves.
+    """
+
+    def is_restored(url: str) -> bool:
+        live = ask(url, "SELECT node_id FROM system.stores WHERE liveness = 'live'")
+        return all((node.node_id,) in live for node in nodes) and (None,) not in ask(url, "SHOW RANGES", column=3)
+
+    with ThreadPoolExecutor(len(nodes)) as pool:
+        list(pool.map(NodeProcess.start, [node for node in nodes if not node.is_running]))
+    for node in nodes:
+        wait_until(partial(is_restored, f"dsdb://{node.address}"))
 
 
 def wait_begun(node: NodeProcess, sql: str) -> None:

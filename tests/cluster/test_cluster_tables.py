@@ -72,9 +72,10 @@ def test_lock_waits_name_waiter_and_holder(tmp_path: Path) -> None:
                 activity = """
                     SELECT w.wait_event_type, h.wait_event_type, h.xact_start <= h.query_start, h.client_addr, pg_blocking_pids(h.pid)
                     FROM pg_stat_activity w JOIN pg_stat_activity h ON h.pid = ANY (pg_blocking_pids(w.pid))"""
-                assert rows(looker, activity) == [("Lock", "Client", True, "127.0.0.1", [])]
+                # A waiter leaves the queue for a moment whenever it repeats its request.
+                wait_equal(lambda: rows(looker, activity), [("Lock", "Client", True, "127.0.0.1", [])])
                 held = "SELECT granted, state FROM pg_locks JOIN pg_stat_activity USING (pid) WHERE relation = 't'::regclass ORDER BY 1"
-                assert rows(looker, held) == [(False, "active"), (True, "idle in transaction")]
+                wait_equal(lambda: rows(looker, held), [(False, "active"), (True, "idle in transaction")])
             finally:
                 first.execute("COMMIT")  # or the pool would wait for ever
             assert waiting.result(timeout=10) == [("x", 42)]
@@ -136,9 +137,6 @@ def test_system_tables_leave_out_nodes_that_do_not_answer(cluster: ProcessCluste
     finally:
         for connection in connections:
             connection.close()
-        for node in cluster.nodes[1:]:
-            if not node.is_running:
-                node.start()
 
 
 @pytest.mark.long

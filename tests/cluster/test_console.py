@@ -3,7 +3,7 @@
 import http.client
 import json
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
 from typing import Any
@@ -59,9 +59,9 @@ def test_statements_run_only_by_post_and_stop_with_their_client(cluster: Process
             query = "SELECT count(*) FROM system.sessions WHERE application_name = 'dsdb console' AND state = 'active'"
             return int(connection.execute(query).fetchall()[0][0])
 
-        wait_until(lambda: running() == 1, timeout_s=10)
+        wait_until(lambda: running() == 1)
         leaving.close()
-        wait_until(lambda: running() == 0, timeout_s=10)
+        wait_until(lambda: running() == 0)
 
 
 @needs_browser
@@ -77,7 +77,7 @@ def test_the_console_shows_the_cluster_and_runs_sql(cluster: ProcessCluster, bro
             connection.execute(f"ALTER INDEX {index} SPLIT AT VALUES ('A'), ('P')")
         # At any moment the coordinator may add a third group, by splitting where each index begins.
         groups = "SELECT count(group_id), count(DISTINCT group_id) FROM system.ranges WHERE start_key ~ '^/table/sales/[23]/[AP]$'"
-        wait_until(lambda: connection.execute(groups).fetchall() == [(4, 2)], timeout_s=30)
+        wait_until(lambda: connection.execute(groups).fetchall() == [(4, 2)])
         assert connection.execute("SELECT table_name FROM system.ranges WHERE start_key = '/table/sales/2/A'").fetchall() == [("sales",)]
     url = f"http://{cluster.nodes[0].http_address}/"
     browser.open(url)
@@ -86,7 +86,7 @@ def test_the_console_shows_the_cluster_and_runs_sql(cluster: ProcessCluster, bro
     browser.wait_for("defaultdb.sales", "#main")
     browser.wait_for("/table/sales/2/P", "#main")
     # The banner may move the map away from the pointer.
-    wait_until(lambda: browser.point_at(".band canvas") or "replicas on" in browser.text(".chosen"), timeout_s=20)
+    wait_until(lambda: browser.point_at(".band canvas") or "replicas on" in browser.text(".chosen"))
     browser.open(f"{url}#tables/public/sales")
     browser.wait_for("CREATE INDEX sales_city ON sales (city)", "#main")
     browser.open(f"{url}#regions")
@@ -131,13 +131,23 @@ def test_the_console_shows_load_plans_and_waits(cluster: ProcessCluster, browser
         browser.run("[...document.querySelectorAll('tr')].find((row) => row.innerText.includes('seats')).querySelector('button').click()")
         browser.wait_for("seats", ".plan pre")
 
-        holder.execute("BEGIN; SELECT * FROM seats WHERE id = 1 FOR UPDATE")
         ((pid,),) = holder.execute("SELECT pg_backend_pid()").fetchall()
-        waiting = pool.submit(ask, third, "POST", "/console/sql", {"sql": "SELECT taken FROM seats WHERE id = 1 FOR UPDATE"})
+        waiters: list[Future[tuple[int, bytes]]] = []
+
+        def is_wait_shown() -> bool:
+            # A row lock is lost when its lease moves, as the ranges of earlier tests spread.
+            if not waiters or waiters[-1].done():
+                holder.execute("ROLLBACK")
+                holder.execute("BEGIN; SELECT * FROM seats WHERE id = 1 FOR UPDATE")
+                waiters.append(pool.submit(ask, third, "POST", "/console/sql", {"sql": "SELECT taken FROM seats WHERE id = 1 FOR UPDATE"}))
+            browser.refresh()
+            shown = browser.text("table")
+            return "blocks 1 session" in shown and f"for a row lock of pid {pid}" in shown
+
         browser.open(f"{url}#statements")
-        assert f"for a row lock of pid {pid}" in browser.wait_for("blocks 1 session", "table")
+        wait_until(is_wait_shown)
         browser.run("window.confirm = () => true; document.querySelector('tbody button').click()")
-        assert json.loads(waiting.result()[1])["results"][0]["rows"] == [["1"]]
+        assert json.loads(waiters[-1].result()[1])["results"][0]["rows"] == [["1"]]
 
     browser.open(f"{url}#graphs/nodes/10m")
     browser.wait_for("node 3", ".legend")
@@ -156,7 +166,7 @@ def test_the_console_says_what_is_down(cluster: ProcessCluster, browser: Browser
     browser.wait_for("3 of 3", ".figures")
     for node in others:
         node.kill()
-    browser.wait_for("cannot serve statements: 2 of 3 replicas of the system range are unreachable", "#banner", timeout_s=30)
+    browser.wait_for("cannot serve statements: 2 of 3 replicas of the system range are unreachable", "#banner")
     browser.wait_for("1 of 3", ".figures")
     browser.wait_for("unreachable", "table")
     first.kill()

@@ -1,5 +1,6 @@
 """`dsdb debug check` finds errors in ranges and replicas, and a replica whose data was changed on disk."""
 
+import socket
 import subprocess
 import sys
 from pathlib import Path
@@ -152,4 +153,6 @@ def test_a_replica_that_lost_a_row_is_found_and_repaired(tmp_path: Path) -> None
 
 
 def test_a_cluster_that_does_not_answer() -> None:
-    assert check("dsdb://127.0.0.1:1")[0] == 2
+    with socket.socket() as refusing:
+        refusing.bind(("127.0.0.1", 0))
+        assert check(f"dsdb://127.0.0.1:{refusing.getsockname()[1]}")[0] == 2

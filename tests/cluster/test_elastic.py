@@ -20,6 +20,7 @@ from tests.cluster.test_health import metric, ranges_without_quorum
 from tests.cluster.writer import Writer
 
 DEAD_AFTER_S = 3
+"""One late report can make a node dead, until its next report."""
 PATIENCE_S = 90.0
 
 
@@ -79,9 +80,20 @@ def cluster(tmp_path: Path) -> Iterator[Nodes]:
 
 def call(node: NodeProcess, request: NodesRequest | SetNodeStateRequest) -> NodesReply:
     async def run() -> NodesReply:
-        return await administer(TcpNetwork(), SystemClock(), parse_address(node.address, default_port=0), request)
+        return await administer(TcpNetwork(), SystemClock(), parse_address(node.address, default_port=0), request, timeout_s=PATIENCE_S)
 
     return trio.run(run)
+
+
+def refusal(gateway: NodeProcess, node_id: int, state: NodeState) -> str | None:
+    """Set the state of a node, or return why the coordinator refuses that.  It may do so while another node stalls."""
+    try:
+        call(gateway, SetNodeStateRequest(NodeId(node_id), state))
+    except KvError as error:
+        if not isinstance(error.detail, InvalidRequest):
+            raise
+        return error.detail.reason
+    return None
 
 
 def problems(cluster: Nodes) -> list[tuple[object, ...]]:
@@ -104,13 +116,10 @@ def test_replicas_move_when_nodes_join_die_and_are_decommissioned(cluster: Nodes
         wait_equal(lambda: cluster.states()[2][1], 0)
         # A new coordinator would count the node as only suspect at first.
         wait_equal(lambda: ask(cluster.url, "SELECT liveness FROM system.stores WHERE node_id = 2"), [("dead",)])
-        with pytest.raises(KvError) as refused:
-            call(cluster.nodes[2], SetNodeStateRequest(NodeId(3), NodeState.DECOMMISSIONING))
-        assert isinstance(refused.value.detail, InvalidRequest)
-        assert "add a node first" in refused.value.detail.reason
+        assert "add a node first (dead nodes do not count: " in str(refusal(cluster.nodes[2], 3, NodeState.DECOMMISSIONING))
         cluster.add("--locality", "region=eu,zone=z2")
         wait_until(lambda: any(5 in found for found in cluster.replicas()), timeout_s=PATIENCE_S)
-        call(cluster.nodes[3], SetNodeStateRequest(NodeId(3), NodeState.DECOMMISSIONING))
+        wait_equal(lambda: refusal(cluster.nodes[3], 3, NodeState.DECOMMISSIONING), None)
         wait_until(cluster.have(1, 4, 5), timeout_s=PATIENCE_S)
         wait_until(lambda: cluster.states()[3] == ("decommissioned", 0, 0), timeout_s=PATIENCE_S)
         cluster.nodes[2].terminate()
@@ -120,7 +129,7 @@ def test_replicas_move_when_nodes_join_die_and_are_decommissioned(cluster: Nodes
             wait_until(lambda query=query: bool(ask(cluster.url, query)), timeout_s=PATIENCE_S)  # type: ignore[misc]
         # A stopped node is no problem once it is decommissioned; a dead one is, until it is decommissioned too.
         wait_equal(lambda: problems(cluster), [(2, "it does not answer")], timeout_s=PATIENCE_S)
-        call(cluster.nodes[3], SetNodeStateRequest(NodeId(2), NodeState.DECOMMISSIONING))
+        wait_equal(lambda: refusal(cluster.nodes[3], 2, NodeState.DECOMMISSIONING), None)
         wait_until(lambda: problems(cluster) == [], timeout_s=PATIENCE_S)
     finally:
         writer.stop()
@@ -152,7 +161,7 @@ def test_a_node_that_was_down_while_its_ranges_merged_removes_their_replicas(clu
 def test_a_draining_node_transfers_its_leases_and_refuses_sessions(cluster: Nodes) -> None:
     leader = next(number for number, row in cluster.states().items() if row[2])
     node, other = cluster.nodes[leader - 1], cluster.nodes[leader % 3]
-    call(other, SetNodeStateRequest(NodeId(leader), NodeState.DRAINING))
+    wait_equal(lambda: refusal(other, leader, NodeState.DRAINING), None)
 
     def left() -> tuple[int, str, float]:
         status = call(other, NodesRequest()).nodes[leader - 1]
@@ -168,19 +177,23 @@ def test_a_draining_node_transfers_its_leases_and_refuses_sessions(cluster: Node
 
 @pytest.mark.long
 def test_a_copy_that_outlasts_the_call_for_it_is_no_failure(tmp_path: Path) -> None:
+    """The system range keeps its one replica, because only the coordinator that begins a move can record its success."""
     cluster = Nodes(tmp_path)
     try:
-        cluster.add()
+        cluster.add("--locality", "zone=a")
         with dsdb.connect(cluster.url, autocommit=True) as connection:
+            connection.execute("ALTER CLUSTER CONFIGURE PLACEMENT (replicas = 1, constraints = 'zone=a')")
             connection.execute("CREATE TABLE noise (id INT PRIMARY KEY, body BYTEA)")
             for number in range(8):
                 connection.execute("INSERT INTO noise VALUES (?, ?)", (number, random.Random(number).randbytes(1 << 16)))
             connection.execute("SET CLUSTER SETTING snapshot_bytes_per_s = '64KiB'")
-        cluster.add_several(2)
-        wait_until(cluster.have(1, 2, 3), timeout_s=2 * PATIENCE_S)
-        moves = "SELECT is_done FROM system.events WHERE kind = 'replicas' AND range_id > 1"
-        wait_until(lambda: bool(ask(cluster.url, moves)), timeout_s=PATIENCE_S)
-        assert set(ask(cluster.url, moves)) == {(True,)}
+            cluster.add("--locality", "zone=b")
+            connection.execute("ALTER TABLE noise CONFIGURE PLACEMENT (constraints = 'zone=b')")
+        first_move = "SELECT is_done, what FROM system.events WHERE kind = 'replicas' ORDER BY event_id LIMIT 1"
+        wait_until(lambda: bool(ask(cluster.url, first_move)), timeout_s=2 * PATIENCE_S)
+        ((is_done, what),) = ask(cluster.url, first_move)
+        assert is_done, what
+        wait_until(lambda: {2} in cluster.replicas(), timeout_s=PATIENCE_S)
     finally:
         for node in reversed(cluster.nodes):
             node.terminate()

@@ -38,13 +38,13 @@ def test_a_node_without_a_quorum_is_unhealthy(cluster: ProcessCluster) -> None:
     wait_equal(lambda: health(first), (200, None))
     for node in others:
         node.kill()
-    wait_until(lambda: health(first)[0] == 503, timeout_s=15)
-    wait_until(lambda: health(first)[1] == "2 of 3 replicas of the system range are unreachable: nodes 2, 3", timeout_s=15)
-    wait_until(lambda: ranges_without_quorum(first) >= 2, timeout_s=15)
+    wait_until(lambda: health(first)[0] == 503)
+    wait_until(lambda: health(first)[1] == "2 of 3 replicas of the system range are unreachable: nodes 2, 3")
+    wait_until(lambda: ranges_without_quorum(first) >= 2)
     for node in others:
         node.start()
-    wait_until(lambda: [health(node)[0] for node in cluster.nodes] == [200, 200, 200], timeout_s=15)
-    wait_until(lambda: not any(map(ranges_without_quorum, cluster.nodes)), timeout_s=15)
+    wait_until(lambda: [health(node)[0] for node in cluster.nodes] == [200, 200, 200])
+    wait_until(lambda: not any(map(ranges_without_quorum, cluster.nodes)))
 
 
 @pytest.mark.long

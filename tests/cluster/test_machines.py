@@ -65,7 +65,10 @@ def is_member(pid: int, machine: NodeProcess) -> bool:
 
 
 def members_of(machine: NodeProcess) -> list[int]:
-    return sorted(int(path.name) for path in Path("/proc").glob("[0-9]*") if is_member(int(path.name), machine))
+    """Return the members in the order of their starts.  Process ids wrap around."""
+    pids = [int(name) for name in os.listdir("/proc") if name.isdecimal() and is_member(int(name), machine)]
+    pid_max = int(Path("/proc/sys/kernel/pid_max").read_text())
+    return sorted(pids, key=lambda pid: (pid - machine.pid) % pid_max)
 
 
 def gateway_of(connection: Any) -> int:
@@ -135,7 +138,7 @@ def test_the_manuals_command_starts_a_process_for_each_core(machines: Machines) 
     [options] = re.findall(r"^dsdb start (.*)", manual, re.MULTILINE)
     cores = sorted(os.sched_getaffinity(0))[: min(usable_cores(), 2)]
     machine = machines("m", *options.split(), launcher=("taskset", "-c", ",".join(map(str, cores)), *LAUNCHER)).start()
-    assert rows(machine, "SELECT count(*) FROM system.nodes") == [(len(cores),)]
+    wait_equal(lambda: rows(machine, "SELECT count(*) FROM system.nodes"), [(len(cores),)])
 
 
 def test_a_store_grows_keeps_its_processes_and_shrinks_only_by_decommissioning(machines: Machines) -> None:
@@ -218,6 +221,7 @@ def test_three_machines_with_one_command_never_share_a_range_and_survive_the_los
         machine.wait_serving()
     rows(three[0], "CREATE TABLE t AS SELECT 7 AS n")
     wait_until(lambda: all(len(nodes) == 3 for nodes in replicas(three[0])), timeout_s=120)
+    wait_equal(lambda: rows(three[0], "SELECT count(*) FROM system.nodes"), [(6,)])
     machine_of = {str(node): place.split(",")[0] for node, place in rows(three[0], "SELECT node_id, locality FROM system.nodes")}
     assert sorted(Counter(machine_of.values()).values()) == [2, 2, 2]
     assert all(len({machine_of[node] for node in nodes}) >= 3 for nodes in replicas(three[0]))

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import dsdb
-from tests.cluster.cut_cluster import ask, wait_equal, wait_until
+from tests.cluster.cut_cluster import ask, restore, wait_equal, wait_until
 from tests.cluster.test_elastic import DEAD_AFTER_S, PATIENCE_S, Nodes
 
 RANGES = 12
@@ -19,7 +19,7 @@ LAG_LEAST_S = 4.8
 
 
 @pytest.fixture(scope="module")
-def steered(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
+def started(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
     """Four nodes and a table `t` that is split into many ranges."""
     found = Nodes(tmp_path_factory.mktemp("steered"))
     try:
@@ -32,6 +32,23 @@ def steered(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
     finally:
         for node in reversed(found.nodes):
             node.terminate()
+
+
+@pytest.fixture
+def steered(started: Nodes) -> Nodes:
+    """The same cluster, with all nodes active and live, however the last test left them."""
+    activate(started, "draining", "decommissioning", "decommissioned")
+    restore(started.nodes)
+    # A stall must not make a node dead.  This is also the longest time for which a node gets no replicas after a stall.
+    set_dead_after(started, "20s")
+    return started
+
+
+def set_dead_after(cluster: Nodes, time_text: str) -> None:
+    """Change the setting through every node, because the others would read it only seconds later."""
+    for node in cluster.nodes:
+        with dsdb.connect(f"dsdb://{node.address}", autocommit=True) as connection:
+            connection.execute(f"SET CLUSTER SETTING dead_after = '{time_text}'")
 
 
 def execute(cluster: Nodes, *statements: str) -> None:
@@ -64,29 +81,8 @@ def test_a_node_is_drained_and_recommissioned(steered: Nodes) -> None:
     wait_until(lambda: ask(steered.url, "SELECT DISTINCT behind FROM system.nodes") == [(0,)], timeout_s=PATIENCE_S)
 
 
-@pytest.fixture
-def recommissioned(steered: Nodes) -> Iterator[Nodes]:
-    """The same cluster, with all nodes active again after the test, because a decommissioned node refuses sessions."""
-    yield steered
-    activate(steered, "draining", "decommissioning", "decommissioned")
-
-
 def activate(cluster: Nodes, *states: str) -> None:
     execute(cluster, *[f"ALTER NODE {node_id} SET STATE active" for node_id, row in cluster.states().items() if row[0] in states])
-
-
-@pytest.mark.long
-def test_a_node_that_does_not_answer_is_not_called_drained(recommissioned: Nodes) -> None:
-    victim = recommissioned.nodes[3]
-    victim.kill()
-    try:
-        wait_until(lambda: silence_s(recommissioned, victim.node_id) > 0, timeout_s=20)
-        assert f"node {victim.node_id} does not answer" in said(recommissioned, "node", "drain", str(victim.node_id))
-        assert "is active, but does not answer" in said(recommissioned, "node", "recommission", str(victim.node_id))
-    finally:
-        victim.start()
-        said(recommissioned, "node", "recommission", str(victim.node_id))
-    wait_until(lambda: ask(recommissioned.url, "SELECT DISTINCT behind FROM system.nodes") == [(0,)], timeout_s=PATIENCE_S)
 
 
 def hold_replica(cluster: Nodes, node_id: int) -> bool:
@@ -105,21 +101,23 @@ def hold_replica(cluster: Nodes, node_id: int) -> bool:
 
 
 @pytest.mark.long
-def test_a_node_is_still_emptied_after_the_waiting_command_is_interrupted(recommissioned: Nodes) -> None:
-    steered = recommissioned
+def test_a_node_is_still_emptied_after_the_waiting_command_is_interrupted(steered: Nodes) -> None:
     wait_until(lambda: hold_replica(steered, 3), timeout_s=PATIENCE_S)
-    process = subprocess.Popen(command(steered, "node", "decommission", "3"), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
-    assert process.stderr is not None
-    assert "replicas left" in process.stderr.readline()
-    process.send_signal(signal.SIGINT)
-    _, rest = process.communicate(timeout=30)
+    with subprocess.Popen(command(steered, "node", "decommission", "3"), stderr=subprocess.PIPE, text=True) as process:
+        try:
+            assert process.stderr is not None
+            assert "replicas left" in process.stderr.readline()
+            process.send_signal(signal.SIGINT)
+            _, rest = process.communicate(timeout=PATIENCE_S)
+        finally:
+            process.kill()
     assert process.returncode == 130
     assert "Interrupted. Node 3 goes on giving its replicas away. To wait again: dsdb node decommission 3" in rest
     assert steered.states()[3][0] == "decommissioning"
     assert ask(steered.url, "SELECT node_id, unit FROM system.jobs WHERE kind = 'decommission'") == [(3, "replicas")]
     activate(steered, "draining")
     assert "node 3 is decommissioned" in said(steered, "node", "decommission", "3")
-    assert steered.states()[3] == ("decommissioned", 0, 0)
+    wait_equal(lambda: steered.states()[3], ("decommissioned", 0, 0))
     refused = run(steered, "node", "decommission", "2")
     assert (refused.returncode, refused.stdout) == (1, "")
     assert "too few for 3 replicas" in refused.stderr
@@ -145,22 +143,34 @@ def test_ranges_are_listed_shown_and_scattered(steered: Nodes) -> None:
 
 
 @pytest.mark.long
+def test_a_node_that_does_not_answer_is_not_called_drained(steered: Nodes) -> None:
+    """This follows the tests that move replicas, which would have to wait until the restarted node is reliable."""
+    victim = steered.nodes[3]
+    victim.kill()
+    wait_equal(lambda: ask(steered.url, "SELECT node_id FROM system.stores WHERE liveness <> 'live'"), [(victim.node_id,)])
+    assert f"node {victim.node_id} does not answer" in said(steered, "node", "drain", str(victim.node_id))
+    assert "is active, but does not answer" in said(steered, "node", "recommission", str(victim.node_id))
+    victim.start()
+    wait_equal(lambda: ask(steered.url, "SELECT DISTINCT is_live, behind FROM system.nodes"), [(True, 0)], timeout_s=PATIENCE_S)
+
+
+@pytest.mark.long
 def test_settings_take_effect_at_all_nodes_within_seconds(steered: Nodes) -> None:
     """Two settings: the lag of follower reads at each node, and the silence after which the coordinator calls a node dead."""
     execute(steered, "CREATE TABLE past (n SERIAL PRIMARY KEY)")
-    execute(steered, "SET CLUSTER SETTING dead_after = '1h'", "SET CLUSTER SETTING closed_lag = '0.5s'")
+    set_dead_after(steered, "1h")
+    execute(steered, "SET CLUSTER SETTING closed_lag = '0.5s'")
     victim = steered.nodes[3]
     try:
         with ThreadPoolExecutor(len(steered.nodes)) as pool:
             assert all(pool.map(lambda node: has_short_lag(steered, node.address), steered.nodes)), "closed_lag has no effect"
         victim.kill()
-        wait_until(lambda: silence_s(steered, victim.node_id) > DEAD_AFTER_S + 0.2, timeout_s=20)
+        wait_until(lambda: silence_s(steered, victim.node_id) > DEAD_AFTER_S + 0.2)
         assert liveness(steered, victim.node_id) == "suspect", "the first setting, dead_after, has no effect"
         execute(steered, f"SET CLUSTER SETTING dead_after = '{DEAD_AFTER_S}s'")
-        wait_until(lambda: liveness(steered, victim.node_id) == "dead", timeout_s=20)
+        wait_until(lambda: liveness(steered, victim.node_id) == "dead")
     finally:
         execute(steered, "RESET CLUSTER SETTING closed_lag", "RESET CLUSTER SETTING dead_after")
-        victim.start()
 
 
 def has_short_lag(cluster: Nodes, address: str) -> bool:

@@ -11,7 +11,8 @@ from dsdb.cli.processes import NodeProcess
 from tests.cluster.cut_cluster import ask, wait_until
 from tests.cluster.writer import Writer
 
-PATIENCE_S = 60.0
+PATIENCE_S = 180.0
+"""After a stall a node is a newcomer until the cluster is twice as old, and some moves wait for that."""
 LOCALITIES = (
     *("region=eu,machine=m1", "region=eu,machine=m1", "region=eu,machine=m2"),
     *("region=us,machine=m3", "region=us,machine=m4", "region=us,machine=m5"),

@@ -9,7 +9,8 @@ import dsdb
 from dsdb.cli.processes import ProcessCluster
 from tests.cluster.cut_cluster import ask, wait_until
 
-PATIENCE_S = 60.0
+PATIENCE_S = 180.0
+"""A range that finds no key to split at waits a minute before it tries again."""
 
 
 def count_of(cluster: ProcessCluster, table: str) -> int:

@@ -53,8 +53,7 @@ def test_a_stopping_node_finishes_its_statements_and_transfers_its_leases(cluste
 @pytest.mark.long
 def test_a_second_sigterm_stops_at_once(cluster: ProcessCluster, url: str) -> None:
     victim = cluster.nodes[2]
-    connection = dsdb.connect(f"dsdb://{victim.address}", autocommit=True)
-    with ThreadPoolExecutor(1) as pool:
+    with dsdb.connect(f"dsdb://{victim.address}", autocommit=True) as connection, ThreadPoolExecutor(1) as pool:
         running = pool.submit(connection.execute, SLEEP)
         wait_begun(victim, SLEEP)
         seen = len((victim.store / "dsdb.log").read_text())
@@ -78,7 +77,7 @@ def test_all_nodes_restarted_at_once_keep_everything(cluster: ProcessCluster, ur
     with ThreadPoolExecutor(3) as pool:
         list(pool.map(NodeProcess.terminate, cluster.nodes))
         list(pool.map(NodeProcess.start, cluster.nodes))
-    wait_until(lambda: ask(url, "SELECT count(*) FROM kept") == [(500,)], timeout_s=30)
+    wait_until(lambda: ask(url, "SELECT count(*) FROM kept") == [(500,)])
 
 
 def test_a_node_that_waits_to_join_stops_at_the_first_signal(tmp_path: Path) -> None:

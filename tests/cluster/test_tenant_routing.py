@@ -9,7 +9,7 @@ import pytest
 
 import dsdb
 from dsdb.cli.processes import NodeProcess
-from dsdb.driver import lending
+from dsdb.driver import lending, tenants
 from dsdb.driver.io import BLOCKING
 from dsdb.driver.target import parse_target
 from dsdb.driver.tenants import NodeDialer, Tenant, find_leaseholder
@@ -43,10 +43,11 @@ def started(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[NodeProce
 
 
 @pytest.fixture
-def nodes(started: list[NodeProcess]) -> list[NodeProcess]:
-    """Node n has the lease of tenant n.  A node that an earlier test kept busy may have lost it for some seconds."""
+def nodes(started: list[NodeProcess], monkeypatch: pytest.MonkeyPatch) -> list[NodeProcess]:
+    """Node n has the lease of tenant n.  A node that stalls loses it for some seconds."""
+    monkeypatch.setattr(tenants, "CONNECT_S", 60.0)
     query = "SELECT node_id FROM generate_series(1, 3) n, dsdb_leaseholder('parts', n) ORDER BY n"
-    wait_equal(lambda: ask(started[0].address, query), [(1,), (2,), (3,)], timeout_s=60)
+    wait_equal(lambda: ask(started[0].address, query), [(1,), (2,), (3,)])
     return started
 
 
@@ -57,31 +58,35 @@ def node_of(pool: dsdb.Pool, tenant: Tenant) -> int:
 
 
 def test_connections_go_to_nodes_that_the_url_does_not_name(nodes: list[NodeProcess]) -> None:
-    async def main() -> None:
+    async def reached() -> list[int]:
         async with await dsdb.connect_async(nodes[0].address, tenant="part2") as single:
-            assert single.node_id == 2
+            found = [single.node_id]
         async with dsdb.AsyncPool(nodes[0].address) as pool:
             for number in (3, 1, 2, 3):
                 async with pool.connection(tenant=("parts", number)) as lent:
-                    assert lent.node_id == number
+                    found.append(lent.node_id)
+        return found
 
-    anyio.run(main)
-    with dsdb.connect(nodes[0].address, tenant=("parts", 3, 7)) as connection:
-        assert (connection.node_id, connection.in_transaction, connection.autocommit) == (3, False, False)
+    def opened() -> tuple[int, bool, bool]:
+        with dsdb.connect(nodes[0].address, tenant=("parts", 3, 7)) as connection:
+            return connection.node_id, connection.in_transaction, connection.autocommit
+
+    wait_equal(lambda: anyio.run(reached), [2, 3, 1, 2, 3])
+    wait_equal(opened, (3, False, False))
 
 
 def test_the_function_sees_splits_and_moves_of_another_node(nodes: list[NodeProcess]) -> None:
     query = "SELECT node_id FROM generate_series(0, 3) n, dsdb_leaseholder('plain', n) ORDER BY n"
-    listed = "SELECT leaseholder FROM system.ranges WHERE table_name = 'plain' ORDER BY range_id DESC LIMIT 3"
+    listed = "SELECT leaseholder FROM system.ranges WHERE start_key ~ '^/table/plain/1/[123]$' ORDER BY start_key"
     with dsdb.connect(nodes[0].address, autocommit=True) as mover, dsdb.connect(nodes[2].address, autocommit=True) as asker:
         mover.execute("CREATE TABLE plain (tenant INT, id INT, PRIMARY KEY (tenant, id))")
         asker.execute(query)
         mover.execute("ALTER TABLE plain SPLIT AT VALUES (1), (2), (3)")
-        mover.execute("ALTER TABLE plain SCATTER")
 
         def agree() -> bool:
-            found = sorted(asker.execute(query).fetchall()[1:])
-            return len(set(found)) > 1 and set(found) == set(mover.execute(listed).fetchall())
+            mover.execute("ALTER TABLE plain SCATTER")  # it skips ranges that are busy, or have no leaseholder yet
+            found = asker.execute(query).fetchall()[1:]
+            return len(set(found)) > 1 and found == mover.execute(listed).fetchall()
 
         wait_until(agree)
         hashed = "SELECT (dsdb_leaseholder('hashed', 5)).locality, (dsdb_leaseholder('hashed', 5, 6)).node_id"
@@ -92,6 +97,9 @@ def test_a_full_pool_keeps_its_size_and_seldom_reconnects(nodes: list[NodeProces
     monkeypatch.setattr(lending, "REPLACE_PAUSE_S", 3600.0)
     with dsdb.Pool(nodes[0].address, size_max=2) as pool, ThreadPoolExecutor(4) as threads:
         seen = set(threads.map(lambda number: pool.run(lambda lent: lent, tenant=("parts", number % 3 + 1)), range(60)))
+        # A connection that was slow to open may not have been lent yet.
+        with pool.connection() as one, pool.connection() as other:
+            seen |= {one, other}
         assert len(seen) <= 3
         assert sum(not connection.closed for connection in seen) == 2
 
@@ -115,14 +123,15 @@ def test_an_advertised_address_that_leads_elsewhere_is_not_used(nodes: list[Node
 def test_a_pool_follows_a_drain_and_outlives_a_node(nodes: list[NodeProcess], monkeypatch: pytest.MonkeyPatch) -> None:
     url = nodes[0].address
     with dsdb.Pool(url, size_max=1) as pool, dsdb.Pool(url) as outdated, dsdb.connect(url, autocommit=True) as operator:
+        monkeypatch.setattr(lending, "ROUTE_S", 0.0)
+        wait_equal(lambda: (node_of(pool, "part3"), node_of(outdated, "part3")), (3, 3))
         monkeypatch.setattr(lending, "ROUTE_S", 3600.0)
         assert node_of(outdated, "part3") == 3
         monkeypatch.setattr(lending, "ROUTE_S", 0.0)
-        assert node_of(pool, "part3") == 3
         operator.execute("ALTER NODE 3 SET STATE draining")
         wait_until(lambda: node_of(pool, "part3") != 3)
         operator.execute("ALTER NODE 3 SET STATE active")
         nodes[2].kill()
         assert [node_of(outdated, "part3") for _ in range(3)] == [1, 1, 1]
         nodes[2].start()
-        wait_until(lambda: node_of(pool, "part3") == 3, timeout_s=60)
+        wait_until(lambda: node_of(pool, "part3") == 3)
