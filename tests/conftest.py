@@ -9,6 +9,7 @@ import gc
 import logging
 import os
 import signal
+import socket
 import threading
 import time
 from collections.abc import Generator, Iterator
@@ -99,6 +100,14 @@ def both_loops(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) 
 
     if request.param == "poller":
         monkeypatch.setattr(trio, "run", run_with_poller)
+
+
+@pytest.fixture
+def closed_port() -> Iterator[str]:
+    """Hold an address that refuses connections.  Another worker could take a port that is only free."""
+    with socket.socket() as held:
+        held.bind(("127.0.0.1", 0))
+        yield f"127.0.0.1:{held.getsockname()[1]}"
 
 
 @pytest.fixture(autouse=True)

@@ -1,7 +1,6 @@
 """RESTORE CLUSTER brings back placement, and schedules and changefeeds paused.  It names what it leaves out."""
 
 import json
-import socket
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -27,14 +26,6 @@ def source() -> Iterator[Connection]:
     with dsdb.connect(autocommit=True) as opened:
         opened.execute("CREATE TABLE t (id INT PRIMARY KEY); INSERT INTO t VALUES (1), (2)")
         yield opened
-
-
-@pytest.fixture
-def closed_port() -> Iterator[str]:
-    """Hold a port that refuses connections."""
-    with socket.socket() as held:
-        held.bind(("127.0.0.1", 0))
-        yield f"127.0.0.1:{held.getsockname()[1]}"
 
 
 def warnings_of(connection: Connection, text: str) -> str:

@@ -316,12 +316,12 @@ def test_the_shell_ends_quietly_when_its_reader_closes_the_pipe(node: Node) -> N
     process.stderr.close()
 
 
-def test_an_unreachable_node_is_reported() -> None:
+def test_an_unreachable_node_is_reported(closed_port: str) -> None:
     done = subprocess.run(
-        [sys.executable, "-m", "dsdb.cli", "sql", "dsdb://127.0.0.1:1/d", "-e", "x"], capture_output=True, timeout=30, check=False
+        [sys.executable, "-m", "dsdb.cli", "sql", f"dsdb://{closed_port}/d", "-e", "x"], capture_output=True, timeout=30, check=False
     )
     assert done.returncode == 2
-    assert b"cannot connect to 127.0.0.1:1" in done.stderr
+    assert f"cannot connect to {closed_port}" in done.stderr.decode()
 
 
 @pytest.mark.skipif(not os.path.exists("/dev/full"), reason="this system has no full device")

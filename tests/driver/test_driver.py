@@ -348,13 +348,11 @@ def test_executemany_stops_at_the_first_failure(node: Node, connection: Connecti
         connection.cursor().executemany("echo ?", [(1,)])
 
 
-def test_connect_tries_the_next_host(node: Node) -> None:
-    with socket.create_server(("127.0.0.1", 0)) as unused:
-        dead = unused.getsockname()[1]
-    with dsdb.connect(f"dsdb://127.0.0.1:{dead},127.0.0.1:{node.port}/d", autocommit=True) as connection:
+def test_connect_tries_the_next_host(node: Node, closed_port: str) -> None:
+    with dsdb.connect(f"dsdb://{closed_port},127.0.0.1:{node.port}/d", autocommit=True) as connection:
         assert connection.node_id == 1
     with pytest.raises(dsdb.OperationalError, match="none of the 2 hosts"):
-        dsdb.connect(f"dsdb://127.0.0.1:{dead},127.0.0.1:{dead}/d?load_balance=random", autocommit=True)
+        dsdb.connect(f"dsdb://{closed_port},{closed_port}/d?load_balance=random", autocommit=True)
 
 
 def test_round_robin_and_least_loaded_balance_sessions(node: Node) -> None:
@@ -369,7 +367,7 @@ def test_round_robin_and_least_loaded_balance_sessions(node: Node) -> None:
             connection.close()
 
 
-def test_weighted_load_balancing_obeys_the_weights(node: Node) -> None:
+def test_weighted_load_balancing_obeys_the_weights(node: Node, closed_port: str) -> None:
     hosts = tuple((f"h{number}", 1) for number in range(4))
     target = Target(hosts=hosts, load_balance="weighted", weights=(3.0, 1.0, 0.0, 0.0))
     random.seed(7)
@@ -377,10 +375,8 @@ def test_weighted_load_balancing_obeys_the_weights(node: Node) -> None:
     assert all(sorted(order) == sorted(hosts) and set(order[2:]) == set(hosts[2:]) for order in orders)
     assert 0.70 < sum(order[0] == hosts[0] for order in orders) / len(orders) < 0.80
     assert 0.4 < sum(order[2] == hosts[2] for order in orders) / len(orders) < 0.6
-    with socket.create_server(("127.0.0.1", 0)) as unused:
-        dead = unused.getsockname()[1]
     # The only live host has weight 0.
-    with dsdb.connect(f"dsdb://127.0.0.1:{dead},127.0.0.1:{node.port}/d?load_balance=weighted&weights=1,0") as connection:
+    with dsdb.connect(f"dsdb://{closed_port},127.0.0.1:{node.port}/d?load_balance=weighted&weights=1,0") as connection:
         assert connection.node_id == 1
 
 
@@ -480,11 +476,9 @@ def test_a_reset_during_a_stream_is_reported(node: Node) -> None:
 
 
 @pytest.mark.parametrize("hosts", [1, 2])
-def test_a_refused_connection_has_a_hint(hosts: int) -> None:
-    with socket.socket() as unused:
-        unused.bind(("127.0.0.1", 0))
-        with pytest.raises(dsdb.OperationalError) as caught:
-            dsdb.connect(f"dsdb://{','.join([f'127.0.0.1:{unused.getsockname()[1]}'] * hosts)}/d")
+def test_a_refused_connection_has_a_hint(hosts: int, closed_port: str) -> None:
+    with pytest.raises(dsdb.OperationalError) as caught:
+        dsdb.connect(f"dsdb://{','.join([closed_port] * hosts)}/d")
     assert caught.value.sqlstate == "08001"
     assert caught.value.hint.count("that a node runs there") == 1
 

@@ -32,7 +32,7 @@ def url_of(embedded: Connection) -> str:
 
 
 def end_others(sender: Connection) -> None:
-    sender.execute("SELECT pg_terminate_backend(pid) FROM system.sessions WHERE pid <> pg_backend_pid()")
+    sender.execute("SELECT pg_terminate_backend(pid, 60000) FROM system.sessions WHERE pid <> pg_backend_pid()")
 
 
 def test_notifications_come_with_statements_and_between_them(sender: Connection) -> None:
@@ -42,7 +42,8 @@ def test_notifications_come_with_statements_and_between_them(sender: Connection)
         sender.execute("SELECT pg_notify('a', i::text) FROM generate_series(1, 5000) AS g(i)")
         assert listener.execute("SELECT * FROM generate_series(1, 1000)").fetchone() == (1,)
         assert payloads(listener, None, 4999) == [str(number) for number in range(1, 5000)]
-        assert payloads(listener, 0.01) == ["5000"]
+        assert payloads(listener, None, 1) == ["5000"]
+        assert payloads(listener, 0.01) == []
 
         # A thread that waits leaves the connection to others.
         found: list[str] = []

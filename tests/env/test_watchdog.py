@@ -10,7 +10,8 @@ import sys
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
+from fnmatch import fnmatch
 from pathlib import Path
 
 import pytest
@@ -26,10 +27,14 @@ PATIENCE_S = 120
 PLANTED_NODE = """
 import sys, time
 from dsdb.cli.main import main
+from dsdb.env.standstill import Standstill
 from dsdb.node.node import Node
-from tests.cluster.cut_cluster import wait_until
+
+# A slow disk may hold the loop of a new node for as long as the limit.
+extend, Standstill.extend = Standstill.extend, Standstill.end
 
 def planted_loop(node):
+    Standstill.extend = extend
     while True:
         time.sleep(0.01)
 
@@ -102,11 +107,18 @@ def test_an_embedded_node_only_logs_and_writes_an_event(tmp_path: Path, monkeypa
 
     monkeypatch.setitem(globals(), "__name__", "dsdb.planted")
     monkeypatch.setattr(watchdog.log, "filters", [note])
-    with dsdb.connect(str(tmp_path)) as connection:
-        node = open_embedded(str(tmp_path))
-        node._token.run_sync_soon(planted_wait)
-        node.close()
-        assert is_logged.wait(PATIENCE_S)
-        assert connection.execute("SELECT 1").fetchall() == [(1,)]
-        stalls = "SELECT 1 FROM system.events WHERE kind = 'stall' AND what LIKE '%in dsdb.planted.%planted_wait%'"
-        wait_until(lambda: connection.execute(stalls).fetchall(), timeout_s=PATIENCE_S)
+    with dsdb.connect(str(tmp_path), autocommit=True) as connection, closing(open_embedded(str(tmp_path))) as node:
+
+        def stalls() -> list[tuple[str]]:
+            return connection.execute("SELECT what FROM system.events WHERE kind = 'stall'").fetchall()
+
+        def next_event_names_a_planted_stall() -> bool:
+            before = stalls()
+            is_logged.clear()
+            node._token.run_sync_soon(planted_wait)
+            assert is_logged.wait(PATIENCE_S)
+            wait_until(lambda: len(stalls()) > len(before), timeout_s=PATIENCE_S)
+            return any(fnmatch(what, "*in dsdb.planted.*planted_wait*") for (what,) in stalls())
+
+        # An event names only the longest stall of its second, which may be one of the machine.
+        wait_until(next_event_names_a_planted_stall, timeout_s=PATIENCE_S)

@@ -76,7 +76,7 @@ def connection(monkeypatch: pytest.MonkeyPatch) -> Iterator[Connection]:
 
 
 def wait_for(check: Callable[[], object]) -> None:
-    until = time.monotonic() + 20
+    until = time.monotonic() + 60
     while not check():
         assert time.monotonic() < until
         time.sleep(0.02)
@@ -117,7 +117,8 @@ def test_feeds_reach_files_and_servers(connection: Connection, receiver: Receive
     assert "secret" not in str(jobs)
     connection.execute(f"CANCEL JOB {jobs[0][2]}")
     connection.execute("DROP CHANGEFEED posts")
-    # A paused feed continues where it was.
+    # A paused feed continues at its stored position, which follows its files.
+    wait_for(lambda: connection.execute("SELECT done FROM system.jobs WHERE job_id = ?", [jobs[1][2]]).fetchall() == [(len(whole),)])
     connection.execute("ALTER CHANGEFEED lines PAUSE")
     connection.execute("INSERT INTO t VALUES (3, NULL)")
     connection.execute("ALTER CHANGEFEED lines RESUME")

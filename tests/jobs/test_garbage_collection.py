@@ -16,20 +16,22 @@ from dsdb.storage.timestamp import Timestamp
 from tests.jobs.test_cleanup import execute, holds_of, stored_rows
 
 WRITES = 20
+AGE_S = 0.05
 
 
-async def collect(node: Node, *, seconds: float, age_s: float = 0.05, writes_min: int = 5) -> None:
+async def collect(node: Node, *, age_s: float = AGE_S, writes_min: int = 5) -> None:
+    """Run a new collector for some rounds, between which writes become old."""
     assert node.parts is not None
     collector = VersionCollector(
         store=node.parts.store,
         oracle=node.parts.oracle,
         clock=node._clock,
         holds=holds_of(node.parts, age_s),
-        interval_s=0.01,
         writes_min=writes_min,
     )
-    with trio.move_on_after(seconds):
-        await collector.run()
+    for _ in range(3):
+        await trio.sleep(1.2 * AGE_S)
+        await collector._step()
 
 
 def test_old_versions_are_removed_and_late_writes_land_above_the_threshold() -> None:
@@ -48,10 +50,10 @@ def test_old_versions_are_removed_and_late_writes_land_above_the_threshold() -> 
             await execute(node, "DELETE FROM t WHERE id = 2")
             assert stored_rows(engine) == WRITES + 3
 
-            await collect(node, seconds=0.2, age_s=60)
-            await collect(node, seconds=0.2, writes_min=1_000)
+            await collect(node, age_s=60)
+            await collect(node, writes_min=1_000)
             assert stored_rows(engine) == WRITES + 3, "the versions are too new, or too few to collect"
-            await collect(node, seconds=0.4)
+            await collect(node)
             assert stored_rows(engine) == 1, "only the newest version of the remaining row is left"
             assert await execute(node, "SELECT id, n FROM t WHERE id = 1") == [(1, WRITES)]
 
@@ -86,11 +88,11 @@ def test_versions_that_an_open_transaction_reads_are_kept_for_some_time(monkeypa
             assert await query("SELECT n FROM t WHERE id = 1") == [(0,)]
             for _ in range(WRITES):
                 await execute(node, "UPDATE t SET n = n + 1 WHERE id = 1")
-            await collect(node, seconds=0.4)
+            await collect(node)
             assert await query("SELECT sum(n) FROM t") == [(0,)], "the open transaction still reads the versions from its start"
             monkeypatch.setattr(version_holds, "HOLD_S", 0.0)
             monkeypatch.setattr(version_holds, "TRANSACTION_HOLD_MIN_S", 0.05)
-            await collect(node, seconds=0.4)
+            await collect(node)
             with pytest.raises(dsdb.Error):
                 await query("SELECT max(n) FROM t")
             await trio.to_thread.run_sync(connection.close)

@@ -10,6 +10,7 @@ import trio
 
 import dsdb
 from dsdb.env import Address
+from dsdb.env.network import parse_address
 from dsdb.node.embedded import open_embedded
 from dsdb.node.node import Node
 from dsdb.node.node_config import NodeConfig, StartError
@@ -59,7 +60,7 @@ def _start(config: NodeConfig) -> None:
         raise error from None
 
 
-def test_a_failed_start_creates_no_cluster(tmp_path: Path) -> None:
+def test_a_failed_start_creates_no_cluster(tmp_path: Path, closed_port: str) -> None:
     store = tmp_path / "store"
     with socket.create_server(("127.0.0.1", 0)) as taken:
         address = Address(*taken.getsockname())
@@ -68,7 +69,7 @@ def test_a_failed_start_creates_no_cluster(tmp_path: Path) -> None:
                 _start(config)
             assert ("--http" in str(refused.value)) == (config.http == address)
     with pytest.raises(StartError, match="no node to join answered"):
-        _start(NodeConfig(store=store, listen=HERE, join=(address,), join_timeout_s=0.1))
+        _start(NodeConfig(store=store, listen=HERE, join=(parse_address(closed_port, default_port=0),), join_timeout_s=0.1))
     assert not store.exists()
 
 

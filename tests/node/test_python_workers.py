@@ -1,6 +1,7 @@
 """A function in Python can fail its statement, but not its node; and its processes are few, know no secrets, and end with the node."""
 
 import sys
+import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -20,8 +21,8 @@ CREATE FUNCTION endless() RETURNS SETOF text LANGUAGE plpython3u AS 'while True:
 CREATE TABLE t (id INT PRIMARY KEY);
 INSERT INTO t SELECT generate_series(1, 5000);
 """
-BUSY = "sum(range(10 ** 15))"
-"""Keeps the GIL."""
+BUSY = "__import__('ctypes').PyDLL(None).sleep(1000)"
+"""Keeps the GIL, but uses no processor."""
 
 
 def connect(node: NodeProcess, user: str = "root") -> psycopg.Connection:
@@ -49,7 +50,7 @@ def is_running(pid: object) -> bool:
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
-    options = ("--python", "--python-workers", "2", "--python-timeout", "6", "--python-memory", "512")
+    options = ("--python", "--python-workers", "2", "--python-timeout", "120", "--python-memory", "512")
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("AWS_SECRET_ACCESS_KEY", "made up")
         started = NodeProcess(tmp_path_factory.mktemp("python") / "node", options=options).start()
@@ -68,16 +69,33 @@ CALLS = [("rows", "SELECT run(%s)"), *[(executor, "SELECT sum(each_of(%s, id)) F
 def test_a_fault_ends_only_the_statement(node: NodeProcess, executor: str, call: str) -> None:
     with connect(node) as connection:
         connection.execute(f"SET executor = {executor}")
-        for code, sqlstate in (("os.abort()", "38000"), ("exit(1)", "38000"), ("bytearray(1 << 30)", "53200"), (BUSY, "54000")):
+        for code, sqlstate in (("os.abort()", "38000"), ("exit(1)", "38000"), ("bytearray(1 << 30)", "53200")):
             with pytest.raises(psycopg.Error) as failure:
                 connection.execute(call, [code])
             assert failure.value.sqlstate == sqlstate
-        connection.execute("SET statement_timeout = 300")
         for _ in range(3):  # more often than there are workers
             with pytest.raises(psycopg.errors.QueryCanceled):
-                connection.execute(call, [BUSY])
-        connection.execute("RESET statement_timeout")
+                psycopg.ClientCursor(connection).execute(f"SET LOCAL statement_timeout = 300; {call}", [BUSY])
         assert value(connection, "SELECT run('1') || sum(each_of('v', id)) FROM t") == "112502500"
+
+
+def test_the_time_limit_ends_only_the_statement(tmp_path: Path) -> None:
+    """The start of a worker counts too, so only this node has a short limit."""
+
+    def exceed(executor: str, call: str) -> None:
+        with connect(node) as connection:
+            connection.execute(f"SET executor = {executor}")
+            with pytest.raises(psycopg.errors.ProgramLimitExceeded, match="has run for more than 8 s"):
+                connection.execute(call, [BUSY])
+
+    node = NodeProcess(tmp_path / "node", options=("--python", "--python-workers", "64", "--python-timeout", "8")).start()
+    try:
+        with connect(node) as connection, ThreadPoolExecutor(len(CALLS)) as threads:
+            connection.execute(FUNCTIONS)
+            list(threads.map(exceed, *zip(*CALLS)))
+            assert value(connection, "SELECT run('1') || sum(each_of('v', id)) FROM t") == "112502500"
+    finally:
+        node.kill()
 
 
 def test_endless_recursion_meets_the_limit_of_the_node(node: NodeProcess) -> None:
@@ -121,18 +139,27 @@ def test_results_are_limited(node: NodeProcess) -> None:
             connection.execute("SELECT count(*) FROM endless()")
 
 
-def test_a_function_cannot_catch_a_cancellation_but_keeps_its_state(node: NodeProcess) -> None:
-    body = "GD['k'] = 1\nfor _ in range(3):\n try: plpy.execute('SELECT pg_sleep(100)')\n except BaseException: pass"
+def cancel_when(has_begun: Callable[[], object], connection: psycopg.Connection, query: str, *parameters: object) -> None:
+    with ThreadPoolExecutor(1) as threads:
+        running = threads.submit(connection.execute, query, parameters)
+        try:
+            wait_until(lambda: running.done() or has_begun())
+        finally:
+            connection.cancel_safe()
+        with pytest.raises(psycopg.errors.QueryCanceled):
+            running.result()
+
+
+def test_a_function_cannot_catch_a_cancellation_but_keeps_its_state(node: NodeProcess, tmp_path: Path) -> None:
+    body = "GD['k'] = 1\nfor _ in range(3):\n try: plpy.execute('SELECT pg_advisory_lock(1)')\n except BaseException: pass"
     notices: list[str] = []
-    with connect(node) as connection:
+    with connect(node) as connection, connect(node) as holder:
         connection.add_notice_handler(lambda notice: notices.append(notice.message_primary))
-        connection.execute("SELECT run('1'); SET statement_timeout = 1000")
-        with pytest.raises(psycopg.errors.QueryCanceled):
-            connection.execute(f"DO LANGUAGE plpython3u $${body}$$")
+        holder.execute("SELECT pg_advisory_lock(1)")
+        waiters = "SELECT count(*) FROM pg_locks WHERE NOT granted"
+        cancel_when(lambda: value(holder, waiters), connection, f"DO LANGUAGE plpython3u $${body}$$")
         assert value(connection, "SELECT run('GD')") == "{'k': 1}"
-        with pytest.raises(psycopg.errors.QueryCanceled):
-            connection.execute("SELECT run(%s)", [BUSY])
-        connection.execute("RESET statement_timeout")
+        cancel_when((tmp_path / "begun").exists, connection, "SELECT run(%s)", f"os.mkdir('{tmp_path}/begun') or {BUSY}")
         assert value(connection, "SELECT run('GD')") == "{}"
         assert len(notices) == 1
         assert "SD and GD" in notices[0]
@@ -141,9 +168,12 @@ def test_a_function_cannot_catch_a_cancellation_but_keeps_its_state(node: NodePr
 def test_more_sessions_than_workers_keep_their_state_and_recurse(node: NodeProcess) -> None:
     nested = "plpy.execute(\"SELECT run('GD[0]') || sum(each_of('v', id)) AS v FROM t\")[0]['v'] + f' {os.getpid()}'"
 
+    all_have_state = threading.Barrier(6, timeout=60)
+
     def session(number: int) -> set[str]:
         with connect(node) as connection:
             assert value(connection, "SELECT run(%s)", f"GD.setdefault(0, {number})") == str(number)
+            all_have_state.wait()
             found = [value(connection, "SELECT run(%s)", nested).split() for _ in range(3)]
         assert {total for total, _ in found} == {f"{number}12502500"}
         return {pid for _, pid in found}

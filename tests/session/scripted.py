@@ -163,7 +163,7 @@ class Node:
         with self._scope:
             async with trio.open_nursery() as nursery:
                 await nursery.start(self.server.run)
-                listeners = await nursery.start(trio.serve_tcp, partial(serve_client, self.server), self.port)
+                listeners = await nursery.start(partial(trio.serve_tcp, partial(serve_client, self.server), self.port, host="127.0.0.1"))
                 self.port = listeners[0].socket.getsockname()[1]
                 self._ready.set()
 

@@ -72,10 +72,16 @@ def test_postgresqls_functions_cancel_sessions_found_by_a_query(operator: Connec
     assert operator.execute("SELECT NOT pg_terminate_backend(7)").fetchall() == [(True,)]
 
 
+def session_with_idle_timeout(operator: Connection, shown: str) -> Connection:
+    """Wait until new sessions get a timeout, and return the first."""
+    while (new := operator.clone()).execute("SHOW idle_in_transaction_session_timeout").fetchone() != (shown,):
+        new.close()
+    return new
+
+
 def test_new_sessions_take_their_timeouts_from_the_cluster_settings(operator: Connection) -> None:
     operator.execute("SET CLUSTER SETTING idle_in_transaction_session_timeout = '300ms'")
-    while (late := operator.clone()).execute("SHOW idle_in_transaction_session_timeout").fetchone() != ("300",):
-        late.close()
+    late = session_with_idle_timeout(operator, "300")
     pid = pid_of(late)
     late.execute("BEGIN; SELECT n FROM t")
     while operator.execute("SELECT pid FROM system.sessions WHERE pid = ?", [pid]).fetchall():
@@ -86,6 +92,8 @@ def test_new_sessions_take_their_timeouts_from_the_cluster_settings(operator: Co
     late.rollback()
     assert late.execute("SELECT 1").fetchone() == (1,)
     operator.execute("RESET CLUSTER SETTING idle_in_transaction_session_timeout")
+    late.close()
+    session_with_idle_timeout(operator, "0").close()
 
 
 def test_a_statement_that_timed_out_counts_as_an_error(operator: Connection) -> None:

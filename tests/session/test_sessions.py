@@ -89,7 +89,7 @@ class Gateway:
             await trio.sleep(0.01)
 
     async def connect_tcp(self) -> Client:
-        listeners = await self._nursery.start(trio.serve_tcp, partial(serve_client, self.server), 0)
+        listeners = await self._nursery.start(partial(trio.serve_tcp, partial(serve_client, self.server), 0, host="127.0.0.1"))
         self.clients.append(Client(await trio.open_tcp_stream(*listeners[0].socket.getsockname()[:2])))
         return self.clients[-1]
 

@@ -5,6 +5,7 @@ from functools import partial
 
 import pytest
 import trio
+import trio.testing
 
 from dsdb.sql.catalog.catalog import Fence
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
@@ -248,13 +249,17 @@ async def _cancelled(one: Client, two: Client) -> None:
     held = await two.database.catalogs.acquire()
     await one.run("BEGIN; SELECT * FROM t; DROP TABLE t")
 
-    async def let_go() -> None:
-        await trio.sleep(0.2)
+    scope = trio.CancelScope()
+
+    async def cancel_and_let_go() -> None:
+        await trio.testing.wait_all_tasks_blocked()
+        scope.cancel()
+        await trio.testing.wait_all_tasks_blocked()
         two.database.catalogs.release(held.edition)
 
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(let_go)
-        with trio.move_on_after(0.1) as scope:
+        nursery.start_soon(cancel_and_let_go)
+        with scope:
             await one.run("COMMIT")
     assert scope.cancelled_caught
     assert (await load_catalog(one.database.store.begin())).fences == {}
