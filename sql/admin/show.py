@@ -2,6 +2,8 @@
 
 from collections.abc import Awaitable, Callable, Sequence
 
+import trio
+
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.context.session import current_database, find_table, find_table_or_view
 from dsdb.sql.bind.definitions.deparse.constraint_text import constraints_of
@@ -35,9 +37,11 @@ from dsdb.sql.session.state.session_state import is_plain_setting
 from dsdb.sql.table.index_table import index_tables
 from dsdb.sql.table.table_rows import Row, rows_of
 from dsdb.sql.types.sql_type import BIGINT, BOOL, DOUBLE, TEXT, TIMESTAMPTZ, SqlType
-from dsdb.storage.keys import EVERYTHING
+from dsdb.storage.keys import EVERYTHING, Span
 
 _REPLICAS_ONLY = Notice("this compares replicas; SHOW CONSISTENCY FROM INDEXES compares indexes with their tables")
+_RECHECK_S = 2.5
+"""Time for a stalled node to return before its replicas are compared again."""
 
 
 class ShowPlan:
@@ -225,10 +229,29 @@ async def _consistency(statement: ShowStatement, execution: Execution) -> _Table
         if statement.table is None:
             found += await cluster.check_structure()
         if statement.subject != "structure":
-            for info in await _found_ranges(statement, execution):
-                found += await cluster.check_range(info.range_id)
+            found += await _compare_replicas(statement, execution, {each.node_id for each in found if each.range_id is None} - {None})
     execution.attempt.notices.extend([Notice(f"range {each.range_id}: {each.problem}") for each in found if each.is_harmless])
     return _PROBLEM, [(each.range_id, each.node_id, each.problem) for each in found if not each.is_harmless]
+
+
+async def _compare_replicas(statement: ShowStatement, execution: Execution, silent_nodes: set[int | None]) -> list[ProblemInfo]:
+    """Return the problems of the statement's ranges.  silent_nodes: those that are known not to answer.
+
+    In a healthy cluster, a range may merge before its turn, or a node may stall.  So the keys of an inconclusive check get a second one.
+    """
+    cluster, found, unchecked = execution.services.cluster, list[ProblemInfo](), list[RangeInfo]()
+    for info in await _found_ranges(statement, execution):
+        problems = await cluster.check_range(info.range_id)
+        if any(each.is_inconclusive and each.node_id not in silent_nodes for each in problems):
+            unchecked.append(info)
+            problems = [each for each in problems if not each.is_inconclusive]
+        found += problems
+    if unchecked:
+        await trio.sleep(_RECHECK_S)
+    for info in unchecked:
+        for successor in await cluster.ranges(Span(info.start_key, info.end_key)):
+            found += await cluster.check_range(successor.range_id)
+    return list(dict.fromkeys(found))
 
 
 async def _index_consistency(execution: Execution, binder: StatementBinder) -> _Table:

@@ -174,6 +174,8 @@ class ProblemInfo(msgspec.Struct, frozen=True, kw_only=True, order=True):
     problem: str
     is_harmless: bool = False
     """It also occurs in a healthy cluster, and ends by itself."""
+    is_inconclusive: bool = False
+    """The range or the replica did not take part in the comparison."""
 
 
 class NodeInfo(msgspec.Struct, frozen=True, kw_only=True):

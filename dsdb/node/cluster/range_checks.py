@@ -158,12 +158,12 @@ class RangeChecks:
             check = await self._check(RangeId(range_id))
         except (KvError, RpcError) as error:
             reason = sentence(error.detail) if isinstance(error, KvError) else str(error)
-            return [ProblemInfo(range_id=range_id, node_id=None, problem=f"it could not be checked: {reason}")]
+            return [ProblemInfo(range_id=range_id, node_id=None, problem=f"it could not be checked: {reason}", is_inconclusive=True)]
         found = []
         for replica in check.replicas:
             problem = "its replica did not answer" if replica.is_silent else replica.problem
             if problem:
-                found.append(ProblemInfo(range_id=range_id, node_id=replica.node_id, problem=problem))
+                found.append(ProblemInfo(range_id=range_id, node_id=replica.node_id, problem=problem, is_inconclusive=replica.is_silent))
         if check.orphans:
             problem = f"orphaned large values await garbage collection: {check.orphans:,}, with {check.orphaned_bytes:,} bytes"
             found.append(ProblemInfo(range_id=range_id, node_id=None, problem=problem, is_harmless=True))
