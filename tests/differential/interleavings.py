@@ -5,7 +5,8 @@
     1: COMMIT  ⇒ COMMIT, 2: UPDATE 1 | COMMIT, 2: 40001        by level, with the steps that it lets go on
        dsdb ⇒ …                                     where dsdb differs from PostgreSQL; a comment says why
 
-Session a has autocommit, at READ COMMITTED.  `python -m tests.differential.interleavings` writes PostgreSQL's outcomes into the file.
+Session a has autocommit, at READ COMMITTED.  The step that completes a deadlock belongs to session 1.
+`python -m tests.differential.interleavings` writes PostgreSQL's outcomes into the file.
 """
 
 from collections.abc import Callable, Sequence
@@ -124,8 +125,9 @@ class Postgres:
 
     def __init__(self, target: str) -> None:
         self._connections = {session: psycopg.connect(target, autocommit=True, prepare_threshold=None) for session in f"{SESSIONS}!"}
-        for connection in self._connections.values():
-            connection.execute("SET deadlock_timeout = '200ms'")
+        # A waiter searches for a deadlock once, and is the victim if it finds one.  With equal timeouts, either could be the first.
+        for session, connection in self._connections.items():
+            connection.execute(f"SET deadlock_timeout = '{'10ms' if session == '1' else '5min'}'")
 
     async def run(self, session: str, text: str) -> str:
         try:

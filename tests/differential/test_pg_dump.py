@@ -12,6 +12,7 @@ import pytest
 from psycopg.conninfo import make_conninfo
 
 from dsdb.cli.processes import ProcessCluster
+from tests.deployment.loopback import wait_until
 from tests.differential import definitions
 from tests.differential.pg_dump import Tools, compare, entries, installed_tools, new_database
 from tests.differential.postgres import NoPostgresError, run_postgres
@@ -163,18 +164,21 @@ def test_postgresql_loads_what_only_dsdb_has(servers: Servers) -> None:
 def test_a_dump_has_one_moment_while_writers_go_on(servers: Servers, tmp_path: Path, mode: str) -> None:
     tools, target, tables = servers.versions[-1], new_database(servers.nodes[0], "busy"), [f"t{number}" for number in range(6)]
     tools.load(target, f"ALTER DATABASE busy SET isolation_mode = '{mode}';" + "".join(f"CREATE TABLE {name} (n int);" for name in tables))
-    is_done = threading.Event()
+    is_done, commits = threading.Event(), list[None]()
 
     def write() -> None:
         with psycopg.connect(make_conninfo(servers.nodes[1], dbname="busy")) as connection:
             while not is_done.is_set():
                 connection.execute("".join(f"INSERT INTO {name} VALUES (1);" for name in tables))
                 connection.commit()
+                commits.append(None)
 
     with concurrent.futures.ThreadPoolExecutor() as pool:
         writing = pool.submit(write)
         try:
             tools.run("pg_dump", "-Fd", "-j3", "-d", target, "-f", str(tmp_path / "folder"))
+            wanted = len(commits) + 2  # the first dump may have a commit that is not acknowledged yet
+            wait_until(lambda: len(commits) >= wanted or writing.done())
             dumps = [tools.run("pg_restore", "-f-", str(tmp_path / "folder")), tools.dump(target)]
         finally:
             is_done.set()

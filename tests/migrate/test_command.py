@@ -29,6 +29,7 @@ pytestmark = pytest.mark.long
 
 PASSWORD = "s3cret pass'word"
 PATIENT = "--pause-limit=120"
+"""By default, a lag of 1.5 s already makes the answer a no."""
 WRITE = "SET default_transaction_read_only = off; COMMIT;"
 NOTES = "CREATE TABLE notes (id serial PRIMARY KEY, body text); INSERT INTO notes (body) VALUES ('first')"
 SHOP = """
@@ -67,7 +68,7 @@ class Move:
         self.cluster, self.url = conninfo_of(cluster, "defaultdb"), cluster.url
 
     def migrate(self, *options: str, code: int = 0) -> str:
-        result = CliRunner().invoke(main, ["migrate", self.source, self.url, *options], catch_exceptions=False)
+        result = CliRunner().invoke(main, ["migrate", self.source, self.url, PATIENT, *options], catch_exceptions=False)
         assert result.exit_code == code, result.output
         return result.output
 
@@ -189,7 +190,7 @@ def test_a_database_moves_in_back_and_in_again(move: Move) -> None:
     with psycopg.connect(source) as open_writer:
         run(source, "SET synchronous_commit = off; INSERT INTO notes (body) VALUES ('second')")
         open_writer.execute("INSERT INTO notes (body) VALUES ('never committed')")
-        assert "takes the writes now" in move.migrate("--switch", PATIENT)
+        assert "takes the writes now" in move.migrate("--switch")
         with pytest.raises(psycopg.OperationalError):
             open_writer.commit()
     assert refuses_writes(source)
@@ -205,13 +206,13 @@ def test_a_database_moves_in_back_and_in_again(move: Move) -> None:
         """UPDATE "My Shop"."order" SET total = 7; UPDATE visits SET page = 'b' WHERE page IS NULL; INSERT INTO visits VALUES ('c');
         UPDATE events SET id = 12 WHERE id = 1; UPDATE cache SET k = 'hot'; SELECT lo_put(7001, 0, 'K'), lo_unlink(7002)""",
     )
-    move.migrate("--switch-back", PATIENT)
+    move.migrate("--switch-back")
     assert refuses_writes(target)
     assert run(source, uncarried) == [(51, 3, "hot", b"Kept", 1)]
     assert run(source, "INSERT INTO notes (body) VALUES ('fourth') RETURNING id") == [(5,)]
     assert "Checksums are equal: 13 rows" in move.migrate()
 
-    assert "does not follow" in move.migrate("--switch", "--no-way-back", PATIENT)
+    assert "does not follow" in move.migrate("--switch", "--no-way-back")
     assert "has not followed" in move.migrate("--switch-back", code=1)
     move.migrate("--finish")
     assert run(target, "SELECT body FROM notes ORDER BY id") == [("first",), ("second",), ("third",), ("fourth",)]
@@ -223,7 +224,7 @@ def test_a_database_moves_in_back_and_in_again(move: Move) -> None:
 def test_postgres_opens_with_the_changes_that_it_has_when_dsdb_is_lost(move: Move) -> None:
     run(move.source, NOTES)
     move.migrate()
-    move.migrate("--switch", PATIENT)
+    move.migrate("--switch")
     run(move.target, "INSERT INTO notes (body) VALUES ('second')")
     wait_until(lambda: run(move.source, "SELECT FROM notes WHERE id = 2"), "the way back")
     assert "Checksums are equal: 2 rows" in move.migrate()
@@ -247,11 +248,11 @@ def test_changed_schemas_and_rows_are_noticed_and_a_failed_switch_is_undone(move
     assert "only PostgreSQL has: CREATE TABLE public.tags" in said
     assert set(re.findall(r"--copy-again (\w+)", said)) == {"TABLE"}
     run(move.target, f"{WRITE} SET ROLE postgres; {change}")
-    assert "Not followed: public.tags." in move.migrate("--switch", PATIENT, code=1)
+    assert "Not followed: public.tags." in move.migrate("--switch", code=1)
     # An interrupted run has published the table, and the subscription does not know it.
     [(name,)] = run(move.source, "SELECT pubname FROM pg_publication")
     run(move.source, f"ALTER PUBLICATION {name} ADD TABLE tags")
-    assert "Not followed: public.tags." in move.migrate("--switch", PATIENT, code=1)
+    assert "Not followed: public.tags." in move.migrate("--switch", code=1)
     assert "2 rows in 2 tables" in move.migrate()
     run(move.target, f"{WRITE} UPDATE notes SET body = 'other'")
     assert "public.notes: (id) = (1) has other values" in move.migrate(code=1)
@@ -261,7 +262,7 @@ def test_changed_schemas_and_rows_are_noticed_and_a_failed_switch_is_undone(move
     change = "CREATE UNLOGGED TABLE cache (n interval)"
     run(move.source, f"{change}; INSERT INTO cache VALUES ('9999999:00:00')")
     run(move.target, f"{WRITE} SET ROLE postgres; {change}")
-    assert "Nothing was switched" in move.migrate("--switch", PATIENT, code=1)
+    assert "Nothing was switched" in move.migrate("--switch", code=1)
     run(move.source, "UPDATE notes SET body = 'written again'")
     assert (move.remains(move.source), move.remains(move.target)) == (["publication", "schema", "slot"], ["subscription"])
     wait_until(lambda: run(move.target, "SELECT body FROM notes") == [("written again",)], "the subscription")
@@ -281,7 +282,7 @@ def test_a_switch_that_is_ended_in_its_pause_loses_nothing(move: Move, number: s
             process.send_signal(number)
             process.wait(PATIENCE_S)
     assert refuses_writes(move.source) == (number is signal.SIGKILL)
-    move.migrate("--switch" if number is signal.SIGKILL else "--give-up", PATIENT)
+    move.migrate("--switch" if number is signal.SIGKILL else "--give-up")
     leader = move.target if number is signal.SIGKILL else move.source
     assert run(leader, "INSERT INTO notes (body) VALUES ('second') RETURNING id") == [(2,)]
     move.migrate("--finish")

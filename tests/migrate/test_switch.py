@@ -55,37 +55,37 @@ def test_no_switch_goes_through_with_rows_that_differ(move: Move, monkeypatch: p
     assert "has begun" in move.migrate("--copy-again", "notes", code=1)
     assert verdicts(move.migrate()) == dict.fromkeys(("rows", "schema", "roles", "new tables", "lag", "way back"), "yes")
     pretend_comparison(move, took_s=3_600, age_s=4_000)
-    assert "min ago" not in move.migrate("--check", PATIENT)
+    assert "min ago" not in move.migrate("--check")
     pretend_comparison(move, took_s=3_600, age_s=600)
     with monkeypatch.context() as patches:
         patches.delattr(TableComparison, "run")
-        assert "min ago" in move.migrate("--check", PATIENT)
+        assert "min ago" in move.migrate("--check")
 
     on_both(move, "ALTER TABLE notes ADD public_id uuid NOT NULL DEFAULT gen_random_uuid()")
     ids = run(source, "SELECT public_id FROM notes")
-    said = move.migrate("--switch", PATIENT, code=1)
+    said = move.migrate("--switch", code=1)
     assert refused(said) == ["rows"]
     assert "--copy-again public.notes" in said
     assert shown(move)["rows"] == "no"
     assert not refuses_writes(source)
     assert "is not a table" in move.migrate("--copy-again", "absent", code=1)
     move.migrate("--copy-again", "notes")
-    move.migrate("--switch", PATIENT)
+    move.migrate("--switch")
     assert run(target, "SELECT public_id FROM notes") == ids
 
     # The dumps stay as they were.
     pretend_comparison(move, took_s=3_600, age_s=0)
     on_both(move, "ALTER TABLE notes DROP public_id, ADD public_id uuid NOT NULL DEFAULT gen_random_uuid()", dsdb_first=False)
     ids = run(target, "SELECT public_id FROM notes")
-    assert refused(move.migrate("--switch-back", PATIENT, code=1)) == ["rows"]
+    assert refused(move.migrate("--switch-back", code=1)) == ["rows"]
 
     # A change whose row PostgreSQL cannot take stops the way back, until that table is copied again.
     patience_s = stream.FAILURE_PATIENCE_S
     monkeypatch.setattr(stream, "FAILURE_PATIENCE_S", 0)
     run(source, f"{WRITE} SET session_replication_role = replica; DELETE FROM likes; INSERT INTO notes (id) VALUES (9)")
     run(target, "INSERT INTO notes (id, public_id) SELECT 9, public_id FROM notes")
-    assert "the way back is stuck" in move.migrate("--switch", PATIENT, code=1)
-    assert refused(move.migrate("--check", PATIENT, code=1)) == ["lag", "way back"]
+    assert "the way back is stuck" in move.migrate("--switch", code=1)
+    assert refused(move.migrate("--check", code=1)) == ["lag", "way back"]
     assert shown(move)["way back"] == "no"
     monkeypatch.setattr(stream, "FAILURE_PATIENCE_S", patience_s)
     move.migrate("--copy-again", "public.notes", "--copy-again", "likes")
@@ -103,7 +103,7 @@ def test_the_way_back_starts_again_after_a_change_that_it_cannot_take(move: Move
     run(servers[0].conninfo, f"CREATE DATABASE {move.name} TEMPLATE template0 ENCODING 'LATIN1' LOCALE 'C'")
     run(move.source, NOTES)
     move.migrate()
-    move.migrate("--switch", PATIENT)
+    move.migrate("--switch")
     run(move.target, "INSERT INTO notes (body) VALUES ('5 €')")
     with monkeypatch.context() as patches:
         patches.setattr(stream, "FAILURE_PATIENCE_S", 0)
@@ -144,7 +144,7 @@ def test_roles_and_rights_are_carried_in_both_directions(move: Move) -> None:
     residents = run(source, resident), run(move.cluster, resident)
     move.migrate()
     run(source, "SET password_encryption = md5; ALTER ROLE bob PASSWORD 'weak'")
-    assert refused(move.migrate("--switch", PATIENT, code=1)) == ["roles"]
+    assert refused(move.migrate("--switch", code=1)) == ["roles"]
     run(
         source,
         f'''ALTER ROLE bob PASSWORD 'new' CONNECTION LIMIT 3; REVOKE crew FROM bob; ALTER ROLE bob SET search_path = a, "B";
@@ -154,7 +154,7 @@ def test_roles_and_rights_are_carried_in_both_directions(move: Move) -> None:
         GRANT CREATE ON DATABASE {move.name} TO crew; ALTER DEFAULT PRIVILEGES IN SCHEMA public GRANT SELECT ON TABLES TO crew;
         ALTER DATABASE {move.name} OWNER TO bob; SET ROLE crew; GRANT INSERT ON notes TO bob''',
     )
-    said = move.migrate("--switch", PATIENT)
+    said = move.migrate("--switch")
     assert "password of bob" in said
     assert "SCRAM" not in said
     assert run(target, ROLES) == run(source, ROLES)
@@ -166,7 +166,7 @@ def test_roles_and_rights_are_carried_in_both_directions(move: Move) -> None:
         REVOKE INSERT ON notes FROM crew CASCADE; GRANT EXECUTE ON FUNCTION f TO PUBLIC; GRANT SELECT ON notes TO eve;
         ALTER DEFAULT PRIVILEGES FOR ROLE postgres REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC""",
     )
-    move.migrate("--switch-back", PATIENT)
+    move.migrate("--switch-back")
     assert run(source, ROLES) == run(target, ROLES)
     assert (run(source, resident), run(target, resident)) == residents
     assert run(source, "SELECT FROM pg_roles WHERE rolname = 'root'") == []
@@ -213,12 +213,12 @@ def test_a_failure_at_the_last_commit_opens_the_new_server_or_tells_the_next_ste
         finish(fence)
 
     monkeypatch.setattr(Fence, "finish_opening", failing)
-    assert "--give-up --force" in move.migrate("--switch", PATIENT)
+    assert "--give-up --force" in move.migrate("--switch")
     assert (refuses_writes(move.source), refuses_writes(move.target)) == (True, False)
 
     monkeypatch.setattr(switch, "PATIENCE_S", 0)
     failures += 2 * [ServerError("PostgreSQL", "the connection is lost", sqlstate="", is_lost=True)]
-    said = move.migrate("--switch-back", PATIENT, code=1)
+    said = move.migrate("--switch-back", code=1)
     assert "run the same command again" in said.splitlines()[-1]
     assert (refuses_writes(move.source), refuses_writes(move.target)) == (True, True)
     run(move.target, said.rpartition("run this in dsdb: ")[2])
@@ -233,9 +233,10 @@ def test_the_old_leader_ends_the_pause_without_the_command(move: Move, is_dsdb: 
         run(move.cluster, f"CREATE DATABASE {move.name}")
     run(database, NOTES)
     with contextlib.closing(Server(database, is_dsdb=is_dsdb)) as server:
-        # On a busy machine, a short pause may be over before it is seen.
+        # On a busy machine, a short pause may be over before it is seen.  Its guard may then end the next writer's session.
+        too_late = (TimeoutError, ServerError, psycopg.OperationalError)
         for pause_s in (1.5, 5, 20, 80):
-            with contextlib.closing(psycopg.connect(database)) as writer, contextlib.suppress(TimeoutError, ServerError):
+            with contextlib.suppress(*too_late), contextlib.closing(psycopg.connect(database)) as writer:
                 writer.execute("INSERT INTO notes (body) VALUES ('keeps the table from getting its trigger')")
                 (fence := Fence(server)).prepare()
                 fence.pause(time.monotonic() + pause_s)

@@ -34,11 +34,17 @@ class Theirs:
 
     def attempt(self, text: str) -> Outcome:
         outcome = self._run(text)
-        assert not self._run("ROLLBACK TO kept; DEALLOCATE ALL").sqlstate, f"the transaction has ended: {text}"
+        assert not self._complete("ROLLBACK TO kept; DEALLOCATE ALL").sqlstate, f"the transaction has ended: {text}"
         return outcome
 
     def keep(self, text: str) -> None:
         self._run("ROLLBACK TO kept" if self._run(text).sqlstate else "RELEASE kept; SAVEPOINT kept")
+
+    def _complete(self, text: str) -> Outcome:
+        """Repeat a short text if a stall lets it exceed the statement timeout."""
+        while (outcome := self._run(text)).sqlstate == CANCELLED:
+            pass
+        return outcome
 
     def _run(self, text: str) -> Outcome:
         result = self._connection.pgconn.exec_(text.encode())
