@@ -19,7 +19,7 @@ REPLICAS = 3
 WAIT_S = 120.0
 """Default limit of waits for the cluster.  They take seconds, but much longer on a busy machine."""
 ASK_S = 2
-"""Limit of one look at the ranges, through a node that may be frozen or cut off."""
+"""Limit of one look at the cluster, through a node that may be frozen or cut off."""
 POLL_S = 0.05
 
 T = TypeVar("T")
@@ -96,25 +96,32 @@ class Cluster:
         """
 
         def agreed() -> Node | None:
-            named = [ranges[0]["leaseholder"] for node in self.nodes if (ranges := _ranges(node, f"SHOW RANGES FROM TABLE {table}"))]
+            named = [ranges[0]["leaseholder"] for node in self.nodes if (ranges := _rows(node, f"SHOW RANGES FROM TABLE {table}"))]
             return next((node for node in self.nodes if node.is_running and named.count(node.node_id) > len(self.nodes) / 2), None)
 
         return _wait_for(agreed, f"the nodes agree on no leaseholder of {table}", timeout_s)
 
     def wait_healthy(self, *, timeout_s: float = WAIT_S) -> None:
-        """Wait until every node serves, and knows a leaseholder and three replicas of every range.  Raises TimeoutError.
+        """Wait until every node serves, sees the others live, and knows a leaseholder and three replicas of every range.
 
-        A cluster of one or two nodes needs only one replica.
+        A cluster of one or two nodes needs only one replica.  Raises TimeoutError.
         """
         replicas = REPLICAS if len(self.nodes) >= REPLICAS else 1
 
         def is_healthy(node: Node) -> bool:
             node.check_running()
-            ranges = _ranges(node, "SHOW RANGES")
+            ranges = _rows(node, "SHOW RANGES")
             return bool(ranges) and all(row["leaseholder"] and len(str(row["replicas"]).split(",")) >= replicas for row in ranges)
+
+        def sees_all(node: Node) -> bool:
+            rows = _rows(node, "SHOW NODES")
+            seen = {row["node_id"] for row in rows if (row["is_live"] and row["address"]) or row["state"] == "decommissioned"}
+            return all(other.node_id in seen for other in self.nodes)
 
         for node in self.nodes:
             _wait_for(partial(is_healthy, node), f"{node!r} does not answer, or a range lacks its leaseholder or a replica", timeout_s)
+        for node in self.nodes:
+            _wait_for(partial(sees_all, node), f"{node!r} does not see all nodes live", timeout_s)
 
     def close(self) -> None:
         """Kill all nodes, and close the network."""
@@ -129,8 +136,8 @@ class Cluster:
         self.close()
 
 
-def _ranges(node: Node, statement: str) -> list[dict[str, Any]]:
-    """Return the rows of a SHOW RANGES, or none if the node cannot answer now."""
+def _rows(node: Node, statement: str) -> list[dict[str, Any]]:
+    """Return the rows of a statement, or none if the node cannot answer now."""
     if not node.is_running:
         return []
     url = f"{node.database.dsdb_url}?sslmode=disable&connect_timeout={ASK_S}&statement_timeout={ASK_S}s"
