@@ -15,8 +15,8 @@ from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.keys import system_key
 from dsdb.txn import TransactionFactory
 
-ANSWER_S = 1.0
-"""How long a log-in waits for the secret."""
+ANSWER_S, RETRY_S = 5.0, 0.05
+"""How long a log-in waits for the secret, which outlasts a fail-over or a slow sync; and the pause between two tries."""
 _SECRET_KEY = system_key("log_in_secret")
 _SECRET_BYTES = 32
 
@@ -64,7 +64,7 @@ class NodeRoles:
                         txn.put(_SECRET_KEY, stored)
                         await txn.commit()
                 except PortError:
-                    await trio.sleep(ANSWER_S / 20)  # another node makes it now, or the range is not available
+                    await trio.sleep(RETRY_S)  # another node makes it now, or the range is not available
                     continue
                 self._secret = stored
         if not self._secret:
