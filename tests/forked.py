@@ -103,12 +103,13 @@ class Popen(subprocess.Popen):  # type: ignore[type-arg]
     """A `subprocess.Popen` that forks if possible."""
 
     forker: Forker | None = None
+    _starting = threading.Lock()
 
     def __init__(self, args: Any, **options: Any) -> None:
         self._is_forked = options.keys() <= OPTIONS and _arguments(args) is not None
         if self._is_forked:
-            if Popen.forker is None:
-                Popen.forker = Forker.start()
+            with Popen._starting:
+                Popen.forker = Popen.forker or Forker.start()
             # The supervisor of a machine gives its own path to its members.
             own = Popen.forker.environment
             self._is_forked = _of_python(options.get("env") or os.environ) in (own, own | {"PYTHONPATH": os.pathsep.join(sys.path)})

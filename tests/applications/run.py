@@ -11,7 +11,6 @@ docs/guides/applications.md (`table`).  Whole products run after the scripts, ea
 import argparse
 import contextlib
 import os
-import socket
 import subprocess
 import sys
 import tempfile
@@ -28,6 +27,7 @@ from dsdb.cli.processes import NodeProcess
 from tests.applications.packages import NotInstalledError, install, installed_version, packages_of
 from tests.applications.products.trial import product_names, try_product
 from tests.applications.table import SCRIPTS, Result, keep
+from tests.cluster.cut_cluster import free_ports
 from tests.differential.postgres import NoPostgresError, find_programs, run_postgres
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -97,8 +97,7 @@ def run_script(name: str, python: Path, server: str, *others: str, programs: Seq
     path = os.pathsep.join([str(python.parent), str(find_programs()), *map(str, programs), os.environ["PATH"]])
     command, environment = [python, SCRIPTS / f"{name}.py", f"{server}/{name}"], {**os.environ, **NO_TELEMETRY, "PATH": path}
     environment["OTHER_URLS"] = " ".join(f"{other}/{name}" for other in others)
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        environment["PORT"] = str(listener.getsockname()[1])
+    environment["PORT"] = str(free_ports(1))
     began = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="dsdb-application-") as folder:
         if (modules := python.parents[1] / "node_modules").exists():

@@ -82,6 +82,14 @@ def failure(url: str) -> dsdb.Error:
     return caught.value
 
 
+def sqlstate_of_log_in(url: str) -> str | None:
+    try:
+        dsdb.connect(url).close()
+    except dsdb.Error as error:
+        return error.sqlstate
+    return None
+
+
 def refusal_to_start(**settings: Any) -> str:
     """Start an in-memory node that must fail, and return its error message."""
     with pytest.RaisesGroup(StartError, allow_unwrapped=True, flatten_subgroups=True) as caught:
@@ -166,11 +174,12 @@ def test_connections_of_a_role_are_counted_over_the_cluster(secure: ProcessClust
         connection.execute("CREATE ROLE few LOGIN PASSWORD 'some password' CONNECTION LIMIT 1")
         try:
             with dsdb.connect(first):
-                assert failure(second).sqlstate == "53300"
-                shown = "usename, ssl, version, client_dn ~ '/CN=', client_serial > 0"
-                found = connection.execute(f"SELECT {shown} FROM pg_stat_ssl JOIN pg_stat_activity USING (pid)").fetchall()
-                assert ("few", True, "TLSv1.3", None, None) in found
-                assert (True, "TLSv1.3", True, True) in [row[1:] for row in found]
+                # The count and the tables leave out a node that takes a second to answer.
+                wait_equal(lambda: sqlstate_of_log_in(second), "53300")
+                shown = "usename = 'few', ssl, version, client_dn ~ '/CN=', client_serial > 0"
+                query = f"SELECT {shown} FROM pg_stat_ssl JOIN pg_stat_activity USING (pid)"
+                expected = {(True, True, "TLSv1.3", None, None), (False, True, "TLSv1.3", True, True)}
+                wait_equal(lambda: expected - set(connection.execute(query).fetchall()), set())
             wait_until(lambda: dsdb.connect(second).close() is None)  # the first node may not have seen the end of its session yet
         finally:
             connection.execute("DROP ROLE few")

@@ -1,5 +1,6 @@
 """Seeds of the search, and the cases of interruptions and fail-overs that it does not generate."""
 
+import select
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -34,9 +35,14 @@ def value(connection: Connection, query: str) -> object:
     return connection.execute(query).fetchall()[0][0]
 
 
-def end_session(connection: Connection, meanwhile: str = "") -> None:
+def end_session(connection: Connection, meanwhile: str = "SELECT") -> None:
     with connection.clone() as operator:
-        operator.execute(f"SELECT pg_terminate_backend({value(connection, 'SELECT pg_backend_pid()')}, 60000); {meanwhile}")
+        operator.execute(f"SELECT pg_terminate_backend({value(connection, 'SELECT pg_backend_pid()')})")
+        # Wait for the session's last message.  The function's own wait would add the second in which the node lets the client hang up.
+        poller = select.poll()
+        poller.register(connection._wire, select.POLLIN)
+        assert poller.poll(60_000)
+        operator.execute(meanwhile)
 
 
 @pytest.mark.parametrize("seed", seeds(quick=15, long=80))

@@ -213,7 +213,7 @@ def test_the_compose_file(site: Site) -> None:
         assert said in site.run(init, variables)
         site.wait_for(200, "/health/ready")
         check = site.local(services["db1"]["healthcheck"]["test"][-1])
-        subprocess.run([sys.executable, "-c", check], check=True)
+        wait_until(lambda check=check: subprocess.run([sys.executable, "-c", check], check=False).returncode == 0)
         site.run(*commands("services.md", "Docker Compose"))
         for number in (2, 1, 0):
             site.stop(number)

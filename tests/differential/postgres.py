@@ -15,13 +15,14 @@ import os
 import pathlib
 import shutil
 import signal
-import socket
 import subprocess
 import tempfile
 import time
 from collections.abc import Iterator, Mapping
 
 import psycopg
+
+from tests.cluster.cut_cluster import free_ports
 
 INSTALL_S = 300
 START_S = 30.0
@@ -51,7 +52,7 @@ class PostgresServer:
     def __init__(self, programs: pathlib.Path | None = None, settings: Mapping[str, object] | None = None) -> None:
         """programs: the folder of another version.  settings: further ones.  Raises NoPostgresError."""
         self.programs = programs or find_programs()
-        self.port = _free_port()
+        self.port = free_ports(1)
         self.conninfo = f"host=127.0.0.1 port={self.port} user=postgres dbname=postgres"
         self._settings = {
             "port": self.port, "listen_addresses": "127.0.0.1", "unix_socket_directories": "", "fsync": "off", "TimeZone": "UTC",
@@ -135,13 +136,6 @@ def _install() -> None:
     for command in (["update", "-qq"], ["install", "-y", "-qq", "--no-install-recommends", "postgresql"]):
         with contextlib.suppress(subprocess.TimeoutExpired):
             subprocess.run(["apt-get", *command], env=environment, capture_output=True, timeout=INSTALL_S, check=False)
-
-
-def _free_port() -> int:
-    with socket.socket() as listener:
-        listener.bind(("127.0.0.1", 0))
-        port: int = listener.getsockname()[1]
-        return port
 
 
 def _wait_for(server: subprocess.Popen[bytes], target: str) -> None:

@@ -132,7 +132,8 @@ class Chaos:
                 self.ranges[time.monotonic() - self.began] = self.cluster.replicas()
 
     def close(self) -> None:
-        """Stop all processes."""
+        """Stop all clients and processes."""
+        self._stop.set()
         self.tenants.stop()
         self.cluster.close()
 
@@ -142,7 +143,7 @@ class Chaos:
         """Run clients and faults for some time, then heal everything, and wait until all kinds of clients make progress."""
         self.tenants.start()
         self.began = time.monotonic()
-        self.ranges = {0.0: self.cluster.replicas()}
+        self.ranges = {0.0: self.cluster.replicas(timeout_s=int(PROGRESS_S))}
         threading.Thread(target=self._watch_ranges, daemon=True).start()
         number = 0
         for name, kind, count in LOADS:

@@ -102,6 +102,8 @@ class Client(threading.Thread):
                         connection = None
         except BaseException as error:  # the run reports it
             self.error = error
+        if connection is not None:
+            connection.close()
 
     def connect(self) -> Connection:
         """Connect to one of the nodes."""

@@ -132,9 +132,9 @@ class ChaosCluster:
             cursor = connection.execute(query)
             return cursor.fetchall() if cursor.description else []
 
-    def replicas(self) -> list[frozenset[int]]:
+    def replicas(self, *, timeout_s: int = 2) -> list[frozenset[int]]:
         """Return, for each range, the nodes that have its replicas.  Raises dsdb.Error."""
-        texts = [str(row[4]) for row in self.ask("SHOW RANGES")]
+        texts = [str(row[4]) for row in self.ask("SHOW RANGES", timeout_s=timeout_s)]
         return [frozenset(int(node_id) for node_id in text.strip("{}").split(",") if node_id) for text in texts]
 
     def is_replicated(self) -> bool:

@@ -201,12 +201,12 @@ class Case:
             raise Failure("the node starts again and again")
         if (ended := next((node for node in self._nodes if not node.is_running), None)) is None:
             return
-        time.sleep(0.2)  # for its last lines
-        code, said = ended._process.returncode, "".join(ended.lines[-3:])
+        code = ended._process.returncode
+        ended.kill()  # reads its last lines
+        said = "".join(ended.lines[-3:])
         named = re.findall(r"`dsdb (debug salvage [^`]*)`", said)
         if code != 1 or not named or len(self._nodes) > 1 or self._salvaged is not None:
             raise Failure(f"a node has ended with code {code}: {said}")
-        victim.kill()
         done = subprocess.run([*DSDB, *shlex.split(named[-1]), "--yes"], capture_output=True, text=True, check=False)
         self._salvaged = done.stdout + done.stderr
         if self._is_burst and ("RESTORE a backup" in self._salvaged or "the cluster's own data" in self._salvaged):

@@ -13,6 +13,7 @@ import sys
 import tempfile
 import threading
 import time
+import urllib.error
 import urllib.request
 from pathlib import Path
 
@@ -139,9 +140,11 @@ class WireFuzz:
         if not self.target.is_running or self.target.pid != self._pid:
             self.faults.append("the node's process ended")
             return
-        with urllib.request.urlopen(f"http://{self.target.http_address}/health", timeout=10) as response:
-            if response.status != 200:
-                self.faults.append(f"the node is not healthy: {response.status}")
+        try:
+            urllib.request.urlopen(f"http://{self.target.http_address}/health", timeout=10).close()
+        except urllib.error.HTTPError as error:
+            error.close()
+            self.faults.append(f"the node is not healthy: {error.code}")
         self.check_leases("the end")
         if self.worst_lag_s > LAG_MAX_S:
             self.faults.append(f"a ping took {self.worst_lag_s:.1f} s during {self.worst_by}")
