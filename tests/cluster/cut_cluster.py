@@ -6,6 +6,7 @@ import random
 import socket
 import threading
 import time
+from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -160,8 +161,8 @@ def cancelling(connection: Connection, url: str, sql: str) -> Iterator[None]:
         thread.join()
 
 
-_given_ports: set[int] = set()
-"""Their users may not have bound them yet."""
+_given_ports: deque[int] = deque(maxlen=500)
+"""The latest ones.  Their users may not have bound them yet."""
 
 
 def free_ports(count: int) -> int:
@@ -170,10 +171,10 @@ def free_ports(count: int) -> int:
     least = 25_000 + 1_750 * (int(os.environ.get("PYTEST_XDIST_WORKER", "gw0")[2:]) % 4)
     while True:
         first = random.SystemRandom().randrange(least, least + 1_700)
-        if not _given_ports.isdisjoint(ports := range(first, first + count)):
+        if not set(_given_ports).isdisjoint(ports := range(first, first + count)):
             continue
         with contextlib.suppress(OSError), contextlib.ExitStack() as stack:
             for port in ports:
                 stack.enter_context(socket.socket()).bind(("127.0.0.1", port))
-            _given_ports.update(ports)
+            _given_ports.extend(ports)
             return first

@@ -1,5 +1,7 @@
 """A node opens no session before it has read the defaults of sessions, and sends clients elsewhere while it is cut off."""
 
+import itertools
+
 import pytest
 import trio
 
@@ -49,6 +51,20 @@ def test_the_first_session_after_a_restart_has_the_stored_defaults(client: Clien
         await early.executor.run(early.state, show, ())
         assert (early.state.settings["isolation_mode"], early.state.settings["lock_timeout"]) == ("postgres", "7000")
         assert await defaults_at(two, client) == await defaults_at(three, client) == ("postgres", "7000")
+
+    simulate(body)
+
+
+def test_the_secret_of_passwords_is_awaited_through_a_short_outage() -> None:
+    async def body(hosts: Hosts) -> None:
+        nodes = await three_nodes(hosts)
+        for host, other in itertools.permutations(nodes, 2):
+            hosts.network.block(host.name, other.name)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(nodes[1].parts.sessions.log_ins.source.secret)
+            await trio.sleep(1.2)
+            hosts.network.heal()
+        assert len({await host.parts.sessions.log_ins.source.secret() for host in nodes}) == 1
 
     simulate(body)
 
