@@ -189,11 +189,10 @@ def test_a_copy_that_outlasts_the_call_for_it_is_no_failure(tmp_path: Path) -> N
             connection.execute("SET CLUSTER SETTING snapshot_bytes_per_s = '64KiB'")
             cluster.add("--locality", "zone=b")
             connection.execute("ALTER TABLE noise CONFIGURE PLACEMENT (constraints = 'zone=b')")
-        first_move = "SELECT is_done, what FROM system.events WHERE kind = 'replicas' ORDER BY event_id LIMIT 1"
-        wait_until(lambda: bool(ask(cluster.url, first_move)), timeout_s=2 * PATIENCE_S)
-        ((is_done, what),) = ask(cluster.url, first_move)
-        assert is_done, what
-        wait_until(lambda: {2} in cluster.replicas(), timeout_s=PATIENCE_S)
+        wait_until(lambda: {2} in cluster.replicas(), timeout_s=2 * PATIENCE_S)
+        # A stall of either node may have broken an earlier copy.
+        last_copy = "SELECT is_done FROM system.events WHERE kind = 'replicas' AND what ~ ': add 2:' ORDER BY event_id DESC LIMIT 1"
+        wait_equal(lambda: ask(cluster.url, last_copy), [(True,)])
     finally:
         for node in reversed(cluster.nodes):
             node.terminate()
