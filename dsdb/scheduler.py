@@ -39,7 +39,8 @@ from dsdb.timeline import Purpose, spending
 SLICE_S = 0.001
 """A task may keep the loop for so long, and then until its next turn."""
 FREE_SLICES = 32
-"""Work is short until it has had so many slices.  They are counted, not timed, so that an overloaded node makes no statement long."""
+"""Work is short until it has had so many slices.  They are counted, so that an overloaded node makes no statement long.  Only beside
+other sessions that fill no node, a slice that overruns counts by its processor time."""
 FORGOTTEN_SLICES_PER_S = 50.0
 """The account of a task that is no statement forgets slices at this rate.  So a task that does a little now and then stays short."""
 SHARE_MIN = 0.1
@@ -136,6 +137,11 @@ def charged(compute: Callable[[], T], *, holds_gil: bool = False) -> Callable[[]
     return partial(scheduler.compute, work, compute, holds_gil)
 
 
+def _count_overrun(work: Work, began_s: float) -> None:
+    """Count the further slices that the last one was worth.  began_s: the thread's processor time at its start."""
+    work.slices = min(work.slices + max((time.thread_time() - began_s) // SLICE_S - 1, 0), 2 * FREE_SLICES)
+
+
 class Scheduler:
     """One for each event loop that has a poller."""
 
@@ -150,13 +156,14 @@ class Scheduler:
         self.long_s = self.waited_s = 0.0
         """Sums over all long work: of its slices, and of its rests and waits."""
         self._share_min = SHARE_MIN
-        self._is_steady = False
+        self._is_steady = self._times_slices = False
         self._loop_thread = threading.get_ident()
         self._rests_end = trio.Event()
 
-    def adapt(self, *, is_steady: bool = False, is_full: bool = False, is_awaited: bool = False) -> None:
-        """Take the state of the cluster: whether statements arrive steadily, fill a node, and wait for locks."""
+    def adapt(self, *, is_steady: bool = False, has_company: bool = False, is_full: bool = False, is_awaited: bool = False) -> None:
+        """Take the state of the cluster: whether statements are steady, come from several sessions, fill a node, and wait for locks."""
         was_resting, self._is_steady = self.share < 1, is_steady
+        self._times_slices = has_company and not is_full
         self.share = SHARE_MIN if is_full and not is_awaited else 1.0
         self._share_min = SHARE_AWAITED if is_awaited else SHARE_MIN
         if was_resting and self.share == 1:
@@ -187,6 +194,8 @@ class Scheduler:
         work.slices = min(work.slices + 1, 2 * FREE_SLICES)
         self.task, self.slice_ends_at = task, now + SLICE_S
         self._loop.call_soon(self._end_slice)
+        if self._times_slices and work.slices < FREE_SLICES:
+            self._loop.call_soon(partial(_count_overrun, work, time.thread_time()))
 
     async def _wait_turn(self, work: Work, began: float) -> float:
         """Rest, and wait for an idle loop.  Return the time."""
@@ -226,6 +235,7 @@ class Scheduler:
         def pause(wait_idle: Callable[[float], bool], threads: int) -> bool:
             if slices() < FREE_SLICES:
                 return wait_idle(threads * SLICE_S)
+            work.slices = max(work.slices, FREE_SLICES)  # the loop learns it before the function returns
             paused_at = self.now()
             is_idle = (wait_idle if self.share == 1 else threading.Event().wait)(threads * SLICE_S * (1 / self._share_min - 1))
             now = self.now()

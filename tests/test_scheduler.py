@@ -249,6 +249,20 @@ async def test_time_in_a_thread_makes_work_long(loop, nursery):
     assert loop.now == pytest.approx(0.1 / SHARE_MIN)
 
 
+@scheduled
+async def test_slices_that_overrun_make_work_long_sooner_unless_a_node_is_full(loop, nursery):
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(time, "thread_time", loop.current_time)
+        for is_full in (False, True):
+            CURRENT.scheduler.adapt(has_company=True, is_full=is_full)
+            work = begin_work()
+            for _ in range(2):
+                await turn()
+                loop.step("large", FREE_SLICES / 2 * STEP_S)
+                await trio.sleep(0.01)
+            assert work.slices == (2 if is_full else FREE_SLICES)
+
+
 def test_without_a_poller_each_turn_is_a_checkpoint():
     async def main():
         for _ in range(2 * FREE_SLICES):

@@ -99,7 +99,9 @@ class Traffic:
             self.gates_writers = self.has_company and (is_awaited or not is_full)
             self.heeds_backlogs = self.has_long and self.has_company and not (is_full or is_awaited)
             is_behind = self.heeds_backlogs and any(report.is_behind for report in reports)
-            self.scheduler.adapt(is_steady=self.is_steady, is_full=is_full or is_behind, is_awaited=is_awaited)
+            self.scheduler.adapt(
+                is_steady=self.is_steady, has_company=self.has_company, is_full=is_full or is_behind, is_awaited=is_awaited
+            )
 
     async def wait_caught_up(self, wait_max_s: float = STEP_MAX_S) -> None:
         """Wait while clients are behind, but only briefly."""

@@ -77,7 +77,7 @@ class Foreground:
     async def run(self) -> NoReturn:
         """Report until cancelled."""
         nothing, running = ForegroundReport(), self._sessions.running
-        self._traffic.scheduler, running.on_sweep = CURRENT.scheduler, self._note_backlog
+        self._traffic.scheduler, running.on_sweep = CURRENT.scheduler, self._note_sweep
         while True:
             await sleep_to_beat(BEAT_S)
             report = self._report()
@@ -88,8 +88,13 @@ class Foreground:
                 self._send(report)
             self._traffic.review()
 
-    def _note_backlog(self, is_behind: bool) -> None:
-        """Report a change immediately, because a backlog would grow too long until the next beat."""
+    def _note_sweep(self, is_behind: bool) -> None:
+        """Report a second session, a long statement and a backlog immediately.  Until the next beat, clients would fall far behind."""
+        running, last = self._sessions.running, self._last
+        if self._traffic.is_steady and self._traffic.scheduler is not None and running.sessions:
+            is_alone, has_long = last.is_alone and len(running.sessions) < 2, last.has_long or running.has_long
+            if (report := replace(last, is_active=True, is_alone=is_alone, has_long=has_long)) != last:
+                self._send(report)
         is_behind = is_behind and self._last.samples > 0 and self._traffic.heeds_backlogs
         if is_behind != self._last.is_behind:
             self._send(replace(self._last, is_behind=is_behind))

@@ -3,11 +3,13 @@
 import pytest
 import trio
 
+from dsdb.env.beats import BEAT_S, sleep_to_beat
 from dsdb.env.processor import ProcessorTimes
 from dsdb.env.traffic import VALID_S, ForegroundReport
 from dsdb.node import foreground
 from dsdb.scheduler import SHARE_MIN, Scheduler
 from dsdb.session.backlog import CREDIT_S_MAX, Backlog
+from dsdb.session.session import SHORT_S
 from tests.node.hosts import Hosts, simulate
 from tests.sim.advisory_sessions import open_session
 from tests.sql.locks.test_advisory_locks import Background, two_nodes
@@ -142,6 +144,28 @@ def test_a_job_at_another_node_rests_while_a_client_is_behind_but_not_for_ever(h
             assert await rests_after(1, 0, 0.04) == has_job
             assert traffic.gates_writers
             assert not await rests_after(CREDIT_S_MAX - 0.9, 0, 0.04)
+
+    simulate(body)
+
+
+def test_all_nodes_hear_of_a_second_session_and_of_its_long_statement_before_the_next_beat() -> None:
+    async def body(hosts: Hosts) -> None:
+        one, two = await two_nodes(hosts)
+        nodes = [host.parts.tasks.traffic for host in (one, two)]
+        for traffic in nodes:
+            traffic.scheduler = Scheduler(None, trio.current_time)
+        client, *jobs = [await open_session(host.node) for host in (one, one, two)]
+        for job in jobs:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(send, client, 2)
+                await sleep_to_beat(1)
+                await trio.sleep(BEAT_S / 5)
+                assert not any(traffic.has_company for traffic in nodes)
+                nursery.start_soon(job.run, f"SELECT pg_sleep({SHORT_S + BEAT_S})")
+                await trio.sleep(BEAT_S / 3)
+                assert all(traffic.gates_writers and not traffic.has_long for traffic in nodes)
+                await trio.sleep(SHORT_S)
+                assert all(traffic.heeds_backlogs for traffic in nodes)
 
     simulate(body)
 
