@@ -49,7 +49,9 @@ def batches_of(rows: pa.Table) -> Iterator[pa.RecordBatch]:
     gathered: list[pa.RecordBatch] = []
     count = size = 0
     for batch in cut_all(rows.to_batches(), bulk_limits.GATHER_BYTES, bulk_limits.GATHER_ROWS):
-        if count and (count + batch.num_rows > bulk_limits.GATHER_ROWS or size + batch.nbytes > bulk_limits.GATHER_BYTES):
+        # Joining holds the event loop, and gains nothing if even a full batch has too few rows for the query engine.
+        is_wide = size >= bulk_limits.BLOCK_BYTES_MIN and size * bulk_limits.ROWS_ONE_BY_ONE_MAX > count * bulk_limits.GATHER_BYTES
+        if count and (is_wide or count + batch.num_rows > bulk_limits.GATHER_ROWS or size + batch.nbytes > bulk_limits.GATHER_BYTES):
             yield gathered[0] if len(gathered) == 1 else pa.concat_batches(gathered)
             gathered, count, size = [], 0, 0
         gathered.append(batch)

@@ -10,6 +10,7 @@ Invariants:
 
 from collections.abc import Sequence
 from contextlib import suppress
+from functools import partial
 
 import pyarrow as pa
 
@@ -29,12 +30,13 @@ from dsdb.sql.ir.rewriting import column_names, nodes_in, substitute_parameters
 from dsdb.sql.ir.scalars import Cast, ColumnRef, Scalar
 from dsdb.sql.plan.operators import PlannedQuery, subplans_in
 from dsdb.sql.plan.tree.scalars import is_immediate
-from dsdb.sql.resources.slices import pause, slices
-from dsdb.sql.resources.worker_thread import run_in_thread_if_heavy
+from dsdb.sql.resources.slices import pause, slice_rows
+from dsdb.sql.resources.worker_thread import evaluate_in_thread, run_in_thread_if_heavy
 from dsdb.sql.rows.result_columns import ResultColumn, arrow_type
 from dsdb.sql.table.column_changes import datum_rows
 from dsdb.sql.table.table_rows import Row, out_of_range
 from dsdb.sql.table.writer import RowFunction
+from dsdb.storage.batch_sizes import BATCH_BYTES, bytes_of, pieces
 from dsdb.storage.encoding.row_arrow import datums_to_arrow
 from dsdb.storage.errors import ValueRangeError
 
@@ -42,6 +44,8 @@ with deferrable_imports():
     from dsdb.sql.duckdb.engine import engine_errors
 
 ENGINE_BRANCHES_MAX = 200
+SLICE_BYTES = 512 << 10
+"""Operands that are evaluated row by row without a pause."""
 
 
 class ColumnValues:
@@ -107,20 +111,26 @@ class ColumnValues:
         step = self._steps[tuple(chosen)] = self._steps.get(tuple(chosen)) or await run_in_thread_if_heavy(self._step, chosen)
         read = {self._positions[name] for name in self._operands(scalars)}
         layouts = [layout_column(0, node.type) for node in scalars]
-        pieces: list[list[pa.Array]] = []
-        for part in slices(range(batch.num_rows), len(read) + len(chosen)):
+        parts: list[list[pa.Array]] = []
+        size_of = partial(bytes_of, batch.select(sorted(read)))
+        for part in pieces(range(batch.num_rows), size_of, SLICE_BYTES, slice_rows(len(read) + len(chosen))):
             made = await step(list(datum_rows(self._layouts, batch.slice(part.start, len(part)), read)) or [()] * len(part), run)
             try:
-                pieces.append(list(map(datums_to_arrow, layouts, zip(*made))))
+                parts.append(list(map(datums_to_arrow, layouts, zip(*made))))
             except ValueRangeError as error:
                 raise out_of_range("a computed value", error) from error
-            await pause(part)
-        return [pa.concat_arrays(arrays) for arrays in zip(*pieces)]
+            await pause(range(batch.num_rows))
+        return [await _joined(arrays) for arrays in zip(*parts)]
 
     def _step(self, chosen: Sequence[int]) -> Step:
         if callable(self._evaluator):
             return projecting([self._scalars[at] for at in chosen], list(self._positions), self._evaluator)
         return evaluating([self._evaluator[at] for at in chosen])
+
+
+async def _joined(arrays: Sequence[pa.Array]) -> pa.Array:
+    is_large = sum([array.get_total_buffer_size() for array in arrays]) > BATCH_BYTES
+    return await evaluate_in_thread(pa.concat_arrays, arrays) if is_large else pa.concat_arrays(arrays)
 
 
 def evaluating(functions: Sequence[RowFunction]) -> Step:

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
+import pyarrow as pa
 import pytest
 
 import dsdb
@@ -180,3 +181,9 @@ def test_a_block_is_not_taken_for_an_aborted_one_with_the_same_bytes(db: Connect
         totals.append((one(db, "SELECT sum(a) FROM t")[0], one(db, "SELECT a FROM t WHERE id = 31")[0]))
         db.execute("ROLLBACK")
     assert totals == [(6000, 100), (60, 1), (6000, 100), (6000, 100)]
+
+
+@pytest.mark.parametrize(("row_bytes", "count"), [(1 << 10, 1), (1 << 16, 3)])
+def test_batches_of_very_wide_rows_are_not_joined(row_bytes: int, count: int) -> None:
+    batch = pa.record_batch({"body": [bytes(row_bytes)] * ((1 << 20) // row_bytes)})
+    assert len(list(bulk_changes.batches_of(pa.Table.from_batches([batch] * 3)))) == count

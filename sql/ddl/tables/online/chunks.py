@@ -13,7 +13,7 @@ Invariants:
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import aclosing
-from functools import partial
+from functools import cache, partial
 from typing import Protocol, TypeVar
 
 import pyarrow as pa
@@ -194,7 +194,8 @@ async def read_span(
         async for batch in batches:
             await turn()
             found = dict(zip(scan.names, batch.columns))
-            yield pa.record_batch({name: found[name] if name in found else pa.nulls(len(batch), type_) for name, type_ in columns.items()})
+            nulls = cache(partial(pa.nulls, len(batch)))
+            yield pa.record_batch({name: found[name] if name in found else nulls(type_) for name, type_ in columns.items()})
 
 
 async def read_rows(
