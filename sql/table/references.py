@@ -25,6 +25,7 @@ from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.table.column_changes import datum_rows, differing, first_of_each, only_columns
 from dsdb.sql.table.exclusion.rule import ExclusionRule, NewRows
 from dsdb.sql.table.index_table import index_table
+from dsdb.sql.table.kept_columns import KeptBatch, KeptColumns
 from dsdb.sql.table.partitions.tree import Families, PartitionTree, partition_tree
 from dsdb.sql.table.table_rows import Row, TableRows, picker, rows_of
 from dsdb.sql.types.key_forms import compare_alike, key_form, unpadded
@@ -201,10 +202,12 @@ class ChangedKeys(msgspec.Struct, eq=False):
 
     added: dict[tuple[Reference, bytes], Row] = {}
     removed: dict[Reference, dict[bytes, RemovedKey]] = {}
-    added_rows: list[tuple[Reference, pa.RecordBatch]] = []
+    added_rows: list[tuple[Reference, KeptBatch]] = []
     """Instead of many entries in `added`: rows with the child's primary key, and the foreign key without NULL."""
-    removed_rows: dict[Reference, list[RemovedRows]] = {}
-    """Instead of many entries in `removed`, which has these foreign keys too."""
+    removed_rows: dict[Reference, list[tuple[KeptBatch, KeptBatch | None]]] = {}
+    """Instead of many entries in `removed`, which has these foreign keys too: the fields of `RemovedRows`."""
+    kept: KeptColumns | None = None
+    """Has the batches of both."""
     has_unknown_children: bool = False
     """Whether keys were removed that a table may refer to which this version of the catalogue does not have yet."""
     unique: dict[TableRows, dict[Span, None] | None] = {}
@@ -214,6 +217,16 @@ class ChangedKeys(msgspec.Struct, eq=False):
     def __bool__(self) -> bool:
         """Whether there are foreign keys to check."""
         return bool(self.added or self.removed or self.added_rows)
+
+    def keep(self, rows: pa.RecordBatch, positions: Collection[int]) -> KeptBatch:
+        """Keep some columns of a batch until they are checked.  Raises DiskFullError."""
+        self.kept = self.kept or KeptColumns()
+        return self.kept.keep(rows, positions)
+
+    def take_removed_rows(self) -> dict[Reference, list[RemovedRows]]:
+        """Return and forget `removed_rows`.  Raises DiskFullError."""
+        taken, self.removed_rows = self.removed_rows, {}
+        return {each: [RemovedRows(olds(), None if news is None else news()) for olds, news in kept] for each, kept in taken.items()}
 
     def note_unique(self, index: TableRows, spans: Iterable[Span]) -> None:
         """Note values that were added to a deferrable index."""
@@ -269,13 +282,14 @@ class TableReferences:
     async def note_referred(self, reference: Reference, olds: pa.RecordBatch | None, news: pa.RecordBatch, changed: ChangedKeys) -> bool:
         """Note the keys that Arrow rows newly refer to by a foreign key.  Return whether there are any."""
         positions = reference.child_positions
-        rows = only_columns(news, {*positions, *self._rows.key_positions})
+        needed = {*positions, *self._rows.key_positions}
+        rows = only_columns(news, needed)
         rows = rows if olds is None else rows.filter(differing(olds, news, positions))
         rows = rows.take(first_of_each([rows.column(position) for position in positions]))
         is_whole = reduce(pc.and_, [rows.column(position).is_valid() for position in positions])
         if reference.is_alike:
             if is_whole.true_count:
-                changed.added_rows.append((reference, rows.filter(is_whole)))
+                changed.added_rows.append((reference, changed.keep(rows.filter(is_whole), needed)))
             rows = rows.filter(pc.invert(is_whole)) if reference.foreign_key.is_full else rows[:0]
         await note_added(reference, rows, changed.added)
         return bool(is_whole.true_count)
@@ -286,13 +300,13 @@ class TableReferences:
         for reference in self._children:
             referenced = reference.parent_positions
             if news is None:
-                removed = RemovedRows(only_columns(olds, referenced), None)
+                before, after = changed.keep(olds, referenced), None
             elif not positions.isdisjoint(referenced) and (moves := differing(olds, news, referenced)).true_count:
-                removed = RemovedRows(only_columns(olds, referenced).filter(moves), only_columns(news, referenced).filter(moves))
+                before, after = (changed.keep(only_columns(rows, referenced).filter(moves), referenced) for rows in (olds, news))
             else:
                 continue
             changed.removed.setdefault(reference, {})
-            changed.removed_rows.setdefault(reference, []).append(removed)
+            changed.removed_rows.setdefault(reference, []).append((before, after))
 
 
 async def note_added(reference: Reference, rows: pa.RecordBatch, added: dict[tuple[Reference, bytes], Row]) -> None:

@@ -81,7 +81,8 @@ async def enforce_foreign_keys(changed: ChangedKeys, deferred: ChangedKeys, exec
         await _check_catalog(execution)
     first = None
     while changed.removed:
-        lost, lost_rows, changed.removed, changed.removed_rows = changed.removed, changed.removed_rows, {}, {}
+        lost, changed.removed = changed.removed, {}
+        lost_rows = changed.take_removed_rows() if changed.removed_rows else {}
         candidates = await search_together(lost, execution) if len(lost) > 1 and not lost_rows and not execution.is_weak else {}
         for reference, removed in lost.items():
             first = first or reference
@@ -89,8 +90,8 @@ async def enforce_foreign_keys(changed: ChangedKeys, deferred: ChangedKeys, exec
                 await _act_through_root(reference, lost, lost_rows, first, execution)
             await _enforce_removed(reference, removed, lost_rows.get(reference), deferred, first, execution, candidates)
     defers = execution.session.defers
-    for reference, rows in changed.added_rows:
-        rows = rows if defers(reference.foreign_key) else await _without_parents(reference, rows, execution)
+    for reference, kept in changed.added_rows:
+        rows = kept() if defers(reference.foreign_key) else await _without_parents(reference, kept(), execution)
         await note_added(reference, rows, changed.added)
     added: dict[tuple[Reference, bytes], Row] = {}
     count = len(deferred.added)

@@ -2,14 +2,16 @@
 
 import gc
 
+import pyarrow as pa
 import pytest
 
 import dsdb
 from dsdb.sql.duckdb.engine import query_engine
 from dsdb.sql.duckdb.engine.spool import SpoolPart
 from dsdb.sql.errors import OutOfMemoryError
-from dsdb.sql.execute.operators import engine, long_values
+from dsdb.sql.execute.operators import bulk_limits, engine, long_values
 from dsdb.sql.resources.memory_budget import ACCOUNT
+from dsdb.sql.table import kept_columns
 from dsdb.txn.transaction import KvTransaction
 
 INSERT = "INSERT INTO t SELECT g, repeat(md5(g::text), {}) FROM generate_series(1, 400) g"
@@ -65,3 +67,31 @@ def test_a_buffer_is_flushed_if_its_commit_would_exceed_the_memory(client, monke
     client.execute("DO $$ BEGIN FOR i IN 1..400 LOOP INSERT INTO t VALUES (i, repeat('x', 2000)); END LOOP; END $$")
     assert (max(sizes, default=0) > 800_000) == is_buffered
     assert client.execute("SELECT sum(length(doc)) FROM t").fetchone() == (800_000,)
+
+
+def test_kept_batches_share_their_nulls_and_leave_memory_beyond_a_limit(monkeypatch):
+    monkeypatch.setattr(kept_columns, "MEMORY_BYTES", 2_000)
+    keeper, written = kept_columns.KeptColumns(), measured(monkeypatch, kept_columns.KeptColumns, "_write", lambda _, rows: rows.nbytes)
+    kept = [keeper.keep(pa.record_batch({"doc": ["x"] * 100, "id": [number] * 100}), [1]) for number in range(5)]
+    batches = [each() for each in kept]
+    assert written == [800] * 3
+    assert [each.to_pydict() for each in batches] == [{"doc": [None] * 100, "id": [number] * 100} for number in range(5)]
+    assert len({each["doc"].buffers()[1].address for each in batches}) == 1
+
+
+def test_foreign_keys_check_and_cascade_from_keys_in_a_file(client, monkeypatch):
+    monkeypatch.setattr(kept_columns, "MEMORY_BYTES", 1)
+    monkeypatch.setattr(bulk_limits, "ROWS_ONE_BY_ONE_MAX", 10)
+    reads = measured(monkeypatch, kept_columns.KeptColumns, "_read", lambda _, offset: offset)
+    client.execute("SET executor = engine; INSERT INTO t SELECT generate_series(1, 200)")
+    for child, parent in ("ct", "dc"):
+        client.execute(f"CREATE TABLE {child} (doc text, id int PRIMARY KEY REFERENCES {parent} ON UPDATE CASCADE ON DELETE CASCADE)")
+        with pytest.raises(dsdb.IntegrityError, match="foreign key"):
+            client.execute(f"INSERT INTO {child} SELECT 'x', id + 1 FROM t")
+        client.execute(f"INSERT INTO {child} SELECT 'x', id FROM t")
+    assert len(reads) == 4
+    client.execute("UPDATE t SET id = -id")
+    reads.clear()
+    client.execute("DELETE FROM t WHERE id < -50")
+    assert len(reads) == 2
+    assert client.execute("SELECT count(doc), min(id), max(id) FROM d").fetchone() == (50, -50, -1)
