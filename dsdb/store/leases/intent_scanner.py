@@ -1,6 +1,7 @@
 """Find the intents of ranges whose replicas do not know them.  Their resolved timestamps depend on the oldest one.
 
-A replica tracks its intents in memory as it applies commands.  Only if it had some when it was loaded, a scan must find them.
+A replica tracks its intents in memory as it applies commands.  A scan must find them only if it had some when it was loaded, or too
+many to list.
 """
 
 from typing import NoReturn
@@ -12,6 +13,7 @@ from dsdb.storage.engine.port import Family
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import key_after
 from dsdb.storage.mvcc import get_intent
+from dsdb.storage.timestamp import Timestamp
 from dsdb.store.concurrency.waiter import Waiter
 from dsdb.store.replica.replica import Replica
 from dsdb.store.shared.context import StoreContext
@@ -72,11 +74,14 @@ class IntentScanner:
         engine, intents = self._context.engine, replica.machine.intents
         end = replica.descriptor.end_key
         keys: list[bytes] = next((keys for keys, _ in engine.scan(Family.DELTA, start, end, chunk_rows=SCAN_ROWS)), [])
+        found: dict[Timestamp, list[bytes]] = {}
         for key in keys:
             if key[-_SUFFIX_BYTES:] == _INTENT_SUFFIX:
                 intent = get_intent(engine, key[:-_SUFFIX_BYTES])
                 assert intent is not None, key
-                intents.lay((key[:-_SUFFIX_BYTES],), intent.ts)
+                found.setdefault(intent.ts, []).append(key[:-_SUFFIX_BYTES])
+        for ts, laid in found.items():
+            intents.lay(laid, ts)
         if not keys:
             intents.is_complete = True
             return None

@@ -422,6 +422,8 @@ class Replica(Leaseholder):
         """Return the timestamp at and below which this replica has all versions, and all are final.  It never falls (rule 23)."""
         if self.is_written:
             intents = self.machine.intents
+            if intents.unlisted is not None:
+                intents.expire_unlisted()
             if not intents.is_complete:
                 self.context.on_intents_unknown(self)
             oldest_ts = min(intents.oldest_ts(), self.machine.provisional.oldest_ts())

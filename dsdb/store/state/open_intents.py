@@ -3,9 +3,12 @@
 The applied index is stored with the number of intents.  When a store starts, that number is almost always 0, so there is nothing to find.
 Otherwise `leases/intent_scanner` scans the range, while commands are still applied, and until it ends the set is incomplete.
 
+A large transaction may lay any number of intents.  Beyond LISTED_MAX, the set lists one key of each of its commands, and keeps only the
+bounds of the others' timestamps.  Once the listed ones are resolved, the set becomes incomplete, so that a scan finds any that remain.
+
 Invariants:
-- A complete set has every intent of the range, with its timestamp.
-- An incomplete set has the intents that were laid, or found by the scan, and are not resolved yet.
+- A complete set covers every intent of the range: it lists it with its timestamp, or `unlisted.low` is at or below that.
+- An incomplete set covers the intents that were laid, or found by the scan, and are not resolved yet.
 
 Sans-I/O.
 """
@@ -14,6 +17,7 @@ import heapq
 from collections.abc import Sequence
 from itertools import repeat
 from operator import attrgetter
+from typing import NamedTuple
 
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp, after
@@ -27,10 +31,23 @@ HEAP_SLACK = 64
 """Stale entries that the heap may have in addition to the number of open intents."""
 KEPT_MAX, KEPT_BYTES_MAX = 2_048, 1_024
 """Intents of small commits that a range keeps whole, and the size of their values."""
+LISTED_MAX = 8_192
+"""Intents of a range beyond which those of large transactions are not listed: about 1.5 MB."""
 FEW = 256
 """Looking through so many intents costs about as much as the beginning of a scan."""
 
 _value_of = attrgetter("value")
+
+
+class Unlisted(NamedTuple):
+    """Timestamps of the intents that were not listed.  A scan is due when no listed intent is at or below `high`.
+
+    is_ending: the oldest listed ones are resolved.  `high` then stays, so that later transactions cannot put the scan off for ever.
+    """
+
+    low: Timestamp
+    high: Timestamp
+    is_ending: bool = False
 
 
 class OpenIntents:
@@ -44,11 +61,12 @@ class OpenIntents:
         """A heap with the entries of `_at`, and with stale ones."""
         self.kept: dict[bytes, Intent] = {}
         """Some of the intents, as the engine has them.  They are resolved within a second, and need not be read for that."""
+        self.unlisted: Unlisted | None = None
 
     @property
     def count(self) -> int:
-        """The number of intents, or UNKNOWN."""
-        return len(self._at) if self.is_complete else UNKNOWN
+        """The number of intents, or UNKNOWN.  Those that may be unlisted count as one."""
+        return len(self._at) + (self.unlisted is not None) if self.is_complete else UNKNOWN
 
     def lay(self, keys: Sequence[bytes], ts: Timestamp, intents: Sequence[Intent] = ()) -> None:
         """Add the intents of one command, which replace earlier ones on the same keys."""
@@ -58,6 +76,10 @@ class OpenIntents:
         else:
             for key in filter(self.kept.__contains__, keys):
                 del self.kept[key]
+        if (not intents or intents[0].sequence) and len(keys) > 1 and len(self._at) >= LISTED_MAX:
+            low, high, is_ending = self.unlisted or Unlisted(ts, ts)
+            self.unlisted = Unlisted(min(low, ts), high if is_ending else max(high, ts), is_ending)
+            keys = [*filter(self._at.__contains__, keys[:-1]), keys[-1]]
         self._at.update(zip(keys, repeat(ts)))
         for entry in zip(repeat(ts), keys):
             heapq.heappush(self._by_ts, entry)
@@ -85,16 +107,27 @@ class OpenIntents:
         if not self.is_complete:
             return after(MIN_TIMESTAMP)
         oldest = self.oldest()
-        return MAX_TIMESTAMP if oldest is None else oldest[0]
+        listed_ts = MAX_TIMESTAMP if oldest is None else oldest[0]
+        return listed_ts if self.unlisted is None else min(listed_ts, self.unlisted.low)
+
+    def expire_unlisted(self) -> None:
+        """Become incomplete if the unlisted intents are probably resolved.  Never during a scan, which may have passed some of them."""
+        if self.unlisted is None or not self.is_complete:
+            return
+        oldest = self.oldest()
+        if oldest is None or oldest[0] > self.unlisted.high:
+            self.unlisted, self.is_complete = None, False
+        elif oldest[0] > self.unlisted.low:
+            self.unlisted = self.unlisted._replace(is_ending=True)
 
     def oldest(self) -> tuple[Timestamp, bytes] | None:
-        """Return the timestamp and key of the oldest known intent, or None."""
+        """Return the timestamp and key of the oldest listed intent, or None."""
         self._pop_stale(len(self._by_ts))
         return self._by_ts[0] if self._by_ts else None
 
     def few_in(self, span: Span) -> list[bytes] | None:
         """Return the keys of all intents in a span, ascending; None unless the range is known to have few intents."""
-        if not self.is_complete or len(self._at) > FEW:
+        if not self.is_complete or self.unlisted is not None or len(self._at) > FEW:
             return None
         start, end = span
         return sorted([key for key in self._at if start <= key < end])
@@ -106,6 +139,7 @@ class OpenIntents:
     def hand_over(self, start: bytes) -> "OpenIntents":
         """Move the intents at or above a key to a new set, for the right side of a split."""
         moved = OpenIntents(is_complete=self.is_complete)
+        moved.unlisted = self.unlisted
         for key, ts in [(key, ts) for key, ts in self._at.items() if key >= start]:
             moved.lay((key,), ts)
             self.drop(key)

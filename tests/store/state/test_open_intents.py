@@ -1,7 +1,12 @@
 """The set of open intents of a range: its oldest timestamp, and the cost with very many intents."""
 
+from random import Random
+
+import pytest
+
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
+from dsdb.store.state import open_intents
 from dsdb.store.state.open_intents import HEAP_SLACK, OpenIntents
 
 
@@ -31,3 +36,44 @@ def test_whoever_asks_for_the_oldest_does_not_pay_for_all_that_were_resolved() -
         intents.drop(b"%05d" % number)
     assert len(intents._by_ts) <= HEAP_SLACK, "all of them on top of the heap"
     assert intents.oldest() == (2000, b"last")
+
+
+def test_a_large_transaction_is_listed_by_its_commands_and_asks_for_a_scan_at_its_end(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(open_intents, "LISTED_MAX", 100)
+    intents, commands = OpenIntents(is_complete=True), [[bytes([first, second]) for second in range(100)] for first in range(20)]
+    for ts, keys in enumerate(commands, start=1000):
+        intents.lay(keys, Timestamp(ts))
+    assert len(intents._at) == 119
+    monkeypatch.setattr(open_intents, "LISTED_MAX", 0)
+    for number, keys in enumerate(commands):
+        assert intents.is_complete
+        if number > 1:
+            intents.lay([b"later", b"transaction"], Timestamp(2000 + number))
+        intents.drop(*keys)
+        intents.expire_unlisted()
+    assert not intents.is_complete
+
+
+def test_unlisted_intents_stay_covered_through_splits_and_scans(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(open_intents, "LISTED_MAX", 1)
+    chance, intents, stored = Random(0), OpenIntents(is_complete=True), dict[bytes, Timestamp]()
+    keys, scanned, scans = [bytes([number]) for number in range(8)], 0, 0
+    for _ in range(5_000):
+        some, step = chance.sample(keys, 3), chance.randrange(10)
+        if step < 2:
+            intents.lay(some, ts := Timestamp(chance.randrange(10, 15)))
+            stored |= dict.fromkeys(some, ts)
+        elif step < 5:
+            intents.drop(*[key for key in some if stored.pop(key, None)])
+        elif step == 5:
+            intents, stored, scanned = intents.hand_over(some[0]), {key: ts for key, ts in stored.items() if key >= some[0]}, 0
+        elif not intents.is_complete:
+            for ts in sorted(set(stored.values())):
+                intents.lay([key for key in keys[scanned : scanned + 4] if stored.get(key) == ts], ts)
+            scanned, scans = (scanned + 4) % len(keys), scans + 1
+            intents.is_complete = not scanned
+        intents.expire_unlisted()
+        assert intents.oldest_ts() <= min(stored.values(), default=MAX_TIMESTAMP)
+        assert intents.few_in(Span(b"", b"z")) in (None, sorted(stored))
+        assert intents.count or not stored
+    assert scans > 100

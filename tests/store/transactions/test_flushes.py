@@ -38,6 +38,7 @@ from dsdb.storage.keys import Span, key_after, point_span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.store.evaluation.intents import SLICE_KEYS
 from dsdb.store.requests import intent_request_server
+from dsdb.store.state import open_intents
 from dsdb.store.transactions.conflicts import READ_THROUGH_MIN
 from tests.store.txn_desk import ABORTED, BORDER, COMMITTED, GONE, LEFT, PUSHED, A, B, C, TxnDesk, X, Y, on_two_ranges
 
@@ -530,5 +531,24 @@ def test_spans_are_worked_off_in_parts_and_over_splits() -> None:
         await resolve(desk, meta, c, span)
         assert [await desk.read(key) for key in keys[:4]] == [b"3", None, b"3", None]
         assert all(desk.intent(key) is None for key in keys)
+
+    on_two_ranges(body)
+
+
+def test_an_unlisted_intent_holds_the_resolved_timestamp_until_it_is_resolved(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(open_intents, "LISTED_MAX", 0)
+
+    async def body(desk: TxnDesk) -> None:
+        meta, store = desk.meta(), await desk.store()
+        await begin(desk, meta)
+        laid = await lay(desk, meta, desk.now(), {A: b"1", B: b"2", C: b"3"})
+        await desk.write(X, b"later")
+        for key in (C, B, A):
+            for _ in range(3):
+                await trio.sleep(1.0)
+                assert store.resolved_ts(LEFT) < laid
+            assert store._replicas[LEFT].machine.intents.oldest() == (laid, key)
+            await desk.resolve(meta, None, key)
+        assert store.resolved_ts(LEFT) >= laid
 
     on_two_ranges(body)
