@@ -23,7 +23,8 @@ WAIT_S = 120
 class Scene:
     """A database whose table has about so many bytes."""
 
-    def __init__(self, address: str, directory: Path, shape: str, size: int) -> None:
+    def __init__(self, address: str, directory: Path, shape: str, size: int, replicas: int) -> None:
+        self.replicas = replicas
         self.name, self._lengths = f"{shape}_{size}", SHAPES[shape]
         self.width = sum(self._lengths) // len(self._lengths)
         self.rows, self.folder = size // (self.width + 28), directory / self.name
@@ -40,26 +41,29 @@ class Scene:
     def connect(self, database: str) -> Connection:
         return dsdb.connect(f"dsdb://{self._address}/{database}", autocommit=True)
 
-    def batches(self) -> Iterator[pa.RecordBatch]:
+    def batches(self, repeats: int = 16) -> Iterator[pa.RecordBatch]:
         chance, step = np.random.default_rng(self.rows), (1 << 20) // self.width
         for begin in range(0, self.rows, step):
             numbers = np.arange(begin, min(begin + step, self.rows))
             ends = np.append(0, np.array(self._lengths)[numbers * len(self._lengths) // self.rows].cumsum()).astype(np.int32)
             # Repeated pieces spare the disk, and take as much memory.
-            letters = np.tile(chance.integers(ord("a"), ord("z"), (ends[-1] // 512 + 1, 32), np.uint8), 16)
+            letters = np.tile(chance.integers(ord("a"), ord("z"), (ends[-1] // 512 + 1, 512 // repeats), np.uint8), repeats)
             docs = pa.StringArray.from_buffers(len(numbers), pa.py_buffer(ends), pa.py_buffer(letters))
             ids = pa.Array.from_buffers(pa.uuid(), len(numbers), [None, pa.py_buffer(chance.bytes(16 * len(numbers)))])
             yield pa.record_batch({"id": ids, "n": numbers, "k": chance.integers(0, self.rows, len(numbers)), "doc": docs})
 
-    def ingest(self, table: str = "c") -> None:
-        reader = pa.RecordBatchReader.from_batches(next(self.batches()).schema, self.batches())
+    def ingest(self, table: str = "c", repeats: int = 16) -> None:
+        reader = pa.RecordBatchReader.from_batches(next(self.batches()).schema, self.batches(repeats))
         self.native.cursor().adbc_ingest(table, reader, mode="append")
 
     def statements(self, script: str) -> list[str]:
         return [*filter(None, script.format_map(vars(self)).split("; "))]
 
-    def run(self, script: str) -> None:
-        """Run statements, and read their rows."""
+    def run(self, script: "str | Callable[[Scene], None]") -> None:
+        """Call a function, or run statements and read their rows."""
+        if callable(script):
+            script(self)
+            return
         for statement in self.statements(script):
             cursor = self.native.execute(statement)
             for _ in cursor.fetch_record_batch() if cursor.description else ():
@@ -70,7 +74,7 @@ class Case(NamedTuple):
     """Only `measured` counts.  fills_engine: the engine may use all its memory, which takes a larger table."""
 
     measured: str | Callable[[Scene], None]
-    before: str = ""
+    before: str | Callable[[Scene], None] = ""
     fills_engine: bool = False
 
 
@@ -126,9 +130,25 @@ def _subscribe(scene: Scene) -> None:
         try:
             _wait_for(lambda: other.execute("SELECT count(*) FROM c").fetchone() == (scene.rows,))
             scene.run("UPDATE c SET k = -1")
-            _wait_for(lambda: other.execute("SELECT max(k) FROM c").fetchone() == (-1,))
+            _wait_for(lambda: other.execute("SELECT k FROM c ORDER BY id LIMIT 1").fetchone() == (-1,))
         finally:
             other.execute("DROP SUBSCRIPTION s")
+
+
+def _replicate(scene: Scene, replicas: int) -> None:
+    scene.run(f"ALTER TABLE c CONFIGURE PLACEMENT (replicas = {replicas})")
+
+    def counts() -> set[int]:
+        found = scene.native.execute("SHOW RANGES FROM TABLE c").fetch_arrow_table()
+        return {len(str(each).split(",")) for each in found["replicas"].to_pylist()}
+
+    _wait_for(lambda: counts() == {replicas})
+
+
+def _load_one_replica(scene: Scene) -> None:
+    scene.run(EMPTY)
+    _replicate(scene, 1)
+    scene.ingest(repeats=1)  # Raft snapshots carry compressed values
 
 
 EMPTY = f"CREATE TABLE c ({COLUMNS})"
@@ -141,6 +161,7 @@ _TRIGGER = (
     "CREATE TRIGGER same BEFORE INSERT OR UPDATE ON c FOR EACH ROW EXECUTE FUNCTION same()"
 )
 _PARENTS = "CREATE TABLE d (n int PRIMARY KEY); INSERT INTO d SELECT n FROM t"
+_MANY_COLUMNS = "ALTER TABLE c " + ", ".join([f"ADD c{number} int8" for number in range(30)])
 _QUERIES = {
     "sort": "SELECT * FROM t ORDER BY k",
     "sort with offset": "SELECT * FROM t ORDER BY k LIMIT 20 OFFSET {rows} * 4 / 5",
@@ -167,15 +188,22 @@ CASES = {
     "cursor over postgres": Case(_over_postgres(_CURSOR)),
     "copy to": Case(_copy_to),
     "scan by rows": Case("SELECT * FROM t", "SET executor = 'rows'"),
-    "lookups": Case("SELECT * FROM t ORDER BY n LIMIT {rows} - 1", "SET executor = 'rows'"),
+    # With bounds that it knows, the planner would scan the table and sort.
+    "lookups": Case(
+        "SELECT * FROM t WHERE n BETWEEN (SELECT min(n) FROM t) AND (SELECT max(n) FROM t) ORDER BY n", "SET executor = 'rows'"
+    ),
     "lookup join": Case(
         "SELECT * FROM generate_series(0, {rows}) g, LATERAL (SELECT * FROM t WHERE n = g LIMIT 1) q", "SET executor = 'rows'"
     ),
     "loop": Case("DO 'DECLARE r record;BEGIN FOR r IN SELECT * FROM t LOOP NULL;END LOOP;END'"),
     "ingest": Case(Scene.ingest, f"{EMPTY}; CREATE INDEX ON c (k); CREATE INDEX ON c (n)"),
+    "ingest with foreign key": Case(Scene.ingest, f"{EMPTY}; {_MANY_COLUMNS}; {_PARENTS}; ALTER TABLE c ADD FOREIGN KEY (n) REFERENCES d"),
     "insert select": Case("INSERT INTO c SELECT * FROM t", EMPTY),
+    # The engine makes 2,048 values at a time, within its memory.
     "insert generated": Case(
-        "INSERT INTO c SELECT gen_random_uuid(), g, g, repeat(md5(g::text), {width} / 32) FROM generate_series(1, {rows}) g", EMPTY
+        "INSERT INTO c SELECT gen_random_uuid(), g, g, repeat(md5(g::text), {width} / 32) FROM generate_series(1, {rows}) g",
+        EMPTY,
+        fills_engine=True,
     ),
     "create table as": Case("CREATE TABLE c AS SELECT * FROM t"),
     "upsert": Case("INSERT INTO c SELECT id, n, k, '' FROM t ON CONFLICT (id) DO UPDATE SET k = 0", FULL),
@@ -196,6 +224,7 @@ CASES = {
     "incremental backup": Case(f"{_BACKUP} INCREMENTAL", f"{EMPTY}; {_BACKUP}; INSERT INTO c SELECT * FROM t"),
     "restore": Case("RESTORE FROM '{folder}' INTO other", _BACKUP),
     "clone": Case("CREATE DATABASE other TEMPLATE {name}"),
+    "snapshot": Case(lambda scene: _replicate(scene, scene.replicas), _load_one_replica),
     "feed of json": Case(_feed("jsonl")),
     "feed of parquet": Case(_feed("parquet")),
     "subscription": Case(_subscribe, f"{FULL}; CREATE PUBLICATION p FOR TABLE c; CREATE DATABASE other"),

@@ -43,6 +43,7 @@ class Peaks:
             str(Path(__file__).with_name("small_budgets.py")),
         )
         self._cluster = ProcessCluster(directory, nodes=nodes, launcher=launcher, options=("--cache=2", f"--query-memory={ENGINE_MIB}"))
+        self._replicas = 3 if nodes >= 3 else 1
         self._directory, self._mebibytes = directory, mebibytes
         self._scenes: dict[tuple[str, int], Scene] = {}
 
@@ -67,7 +68,9 @@ class Peaks:
     def _rise(self, case: Case, shape: str, times: int) -> int:
         """Return the most MiB by which a node's memory rises during a case."""
         if (shape, times) not in self._scenes:
-            self._scenes[shape, times] = Scene(self._cluster.nodes[-1].address, self._directory, shape, times * self._mebibytes << 20)
+            self._cluster.wait_replicated(self._replicas)
+            address, size = self._cluster.nodes[-1].address, times * self._mebibytes << 20
+            self._scenes[shape, times] = Scene(address, self._directory, shape, size, self._replicas)
         scene = self._scenes[shape, times]
         processes = [Path(f"/proc/{node.pid}") for node in self._cluster.nodes]
         try:
@@ -78,10 +81,7 @@ class Peaks:
             for process in processes:
                 (process / "clear_refs").write_text("5")  # resets the peak
             before = [*map(_peak_mib, processes)]
-            if isinstance(case.measured, str):
-                scene.run(case.measured)
-            else:
-                case.measured(scene)
+            scene.run(case.measured)
             return max(_peak_mib(process) - first for process, first in zip(processes, before))
         finally:
             scene.native.close()

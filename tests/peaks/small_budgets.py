@@ -41,6 +41,7 @@ BUDGETS = {
     "sql.history.table_changes": "PAGE_BYTES",
     "sql.resources.mapped_files": "RESIDENT_BYTES_MAX LOOK_S",
     "sql.session.state.cursors": "KEPT_BYTES_MAX",
+    "sql.table.kept_columns": "MEMORY_BYTES",
     "storage.batch_sizes": "BATCH_BYTES",
     "storage.columnar.scans.expansion": "EXPANDED_BYTES_MAX",
     "store.evaluation.changed_rows": "CHANGED_BYTES_MAX",
