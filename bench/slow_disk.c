@@ -1,19 +1,21 @@
 /* Preloaded into a server, this delays each pread, as a disk without a page cache would (slow_disk.py).
 
-   SLOW_DISK names a file of three 64-bit numbers, which the benchmark maps too: the delay in microseconds, the count of reads, and the
-   count of those that the first thread of a process has made. */
+   SLOW_DISK names a file of four 64-bit numbers, which the benchmark maps too: the delay in microseconds, the count of reads, the
+   count of those that the first thread of a process has made, and the most of these in one iteration of its event loop. */
 
 #define _GNU_SOURCE
 #include <fcntl.h>
 #include <stdint.h>
 #include <stdlib.h>
+#include <sys/epoll.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/uio.h>
 #include <unistd.h>
 
-static struct { _Atomic int64_t delay_us, reads, main_reads; } *shared;
+static struct { _Atomic int64_t delay_us, reads, main_reads, iteration_reads_max; } *shared;
+static _Thread_local int64_t iteration_reads;
 
 __attribute__((constructor)) static void map_shared(void) {
     int file = open(getenv("SLOW_DISK"), O_RDWR);
@@ -26,7 +28,10 @@ static void delay(int file) {
     struct stat status;
     if (!shared || fstat(file, &status) || !status.st_size) return; /* the files of /proc have no size */
     shared->reads++;
-    shared->main_reads += syscall(SYS_gettid) == getpid();
+    if (syscall(SYS_gettid) == getpid()) {
+        shared->main_reads++;
+        if (++iteration_reads > shared->iteration_reads_max) shared->iteration_reads_max = iteration_reads;
+    }
     if (shared->delay_us) usleep(shared->delay_us);
 }
 
@@ -40,4 +45,9 @@ ssize_t pread64(int file, void *buffer, size_t size, off64_t offset) { return pr
 ssize_t preadv(int file, const struct iovec *parts, int count, off_t offset) {
     delay(file);
     return syscall(SYS_preadv, file, parts, count, offset, 0);
+}
+
+int epoll_wait(int poller, struct epoll_event *events, int count, int timeout_ms) {
+    iteration_reads = 0;
+    return epoll_pwait(poller, events, count, timeout_ms, NULL);
 }

@@ -89,6 +89,7 @@ class Round(NamedTuple):
     worst_probe_s: float
     reads: float
     loop_reads: float
+    iteration_reads_max: float
 
 
 class Shim:
@@ -99,7 +100,7 @@ class Shim:
         directory.chmod(0o755)
         library, shared = directory / "slow_disk.so", directory / "slow_disk.numbers"
         subprocess.run(["cc", "-O2", "-shared", "-fPIC", "-o", library, Path(__file__).with_suffix(".c")], check=True)
-        shared.write_bytes(bytes(24))
+        shared.write_bytes(bytes(32))
         shared.chmod(0o666)  # PostgreSQL may run as another user
         with shared.open("r+b") as file:
             self.numbers = memoryview(mmap.mmap(file.fileno(), 0)).cast("q")
@@ -230,9 +231,9 @@ def rounds_at(server: Server, delay_ms: float, case: Case, count: int, data: Wid
 
         def run(seconds: float) -> Round:
             numbers = server.shim.numbers
-            numbers[0], numbers[1], numbers[2] = round(1000 * delay_ms), 0, 0
+            numbers[0], numbers[1], numbers[2], numbers[3] = round(1000 * delay_ms), 0, 0, 0
             statements, rate, latencies = drive(probe, clients, partial(_parameter, case, data), seconds)
-            return Round(rate, statistics.mean(latencies), max(latencies), numbers[1] / statements, numbers[2] / statements)
+            return Round(rate, statistics.mean(latencies), max(latencies), numbers[1] / statements, numbers[2] / statements, numbers[3])
 
         run(WARM_UP_S)
         yield run
@@ -265,7 +266,8 @@ def report(title: str, rounds: list[Round], undelayed: list[Round]) -> Result:
     print(
         f"  {title} {median.rate:8.1f}/s ({statistics.median(ratios):.2f}; {min(ratios):.2f} to {max(ratios):.2f})  "
         f"SELECT 1: {1000 * median.probe_s:6.2f} ms ({probe_ratio:.2f}), worst {1000 * max(each.worst_probe_s for each in rounds):4.0f}  "
-        f"reads: {median.reads:6.2f}, in the loop {median.loop_reads:.3f}",
+        f"reads: {median.reads:6.2f}, in the loop {median.loop_reads:.3f}, "
+        f"in one iteration at most {max(each.iteration_reads_max for each in rounds)}",
         flush=True,
     )
     return Result(median.rate, statistics.median(ratios), probe_ratio)

@@ -419,8 +419,8 @@ class RocksEngine:
         """Read a span in the state at this call, without filling the block cache."""
         options = bounded_by(end)
         cast(Callable[[bool], None], options.fill_cache)(False)  # rocksdict's stub lacks the argument
-        if self.guard.is_on:
-            options.set_readahead_size(chunk_bytes)
+        # Also on a disk that seems fast: that of an idle store always does, and the iterator cannot change its options later.
+        options.set_readahead_size(chunk_bytes)
         return self._scans.add(self._stream(self._source(family).iter(options), (start, end), chunk_bytes))
 
     @staticmethod

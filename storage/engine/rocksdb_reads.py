@@ -48,6 +48,13 @@ READ_AHEAD_BYTES = 128 << 10
 """Of a long scan on a slow disk, which then waits once for 32 blocks."""
 READING_AHEAD: Final = total_order()
 READING_AHEAD.set_readahead_size(READ_AHEAD_BYTES)
+GUARDED_ROWS = 128
+"""Entries of a scan forwards that threads load, block after block.  For more, reading ahead is much faster, though it holds the GIL."""
+
+
+def slow_chunk_rows(row_bytes: int, rows_max: int) -> int:
+    """Return the rows in a chunk of a scan that reads ahead.  Compressed, they take about one read, after which the caller can pause."""
+    return min(max(2 * READ_AHEAD_BYTES // row_bytes, GUARDED_ROWS), rows_max)
 
 
 def bounded_by(end: bytes) -> ReadOptions:
@@ -177,7 +184,8 @@ class LiveScan:
         self._start, self._end, self._reverse, self._chunk_rows = start, end, reverse, chunk_rows
         options = total_order()
         options.set_iterate_upper_bound(end)
-        if reads_ahead and not reverse:
+        self._reads_ahead = reads_ahead and not reverse
+        if self._reads_ahead:
             options.set_readahead_size(READ_AHEAD_BYTES)
         self._checker = source.iter(options)
         (self._checker.seek_for_prev if reverse else self._checker.seek)(end if reverse else start)
@@ -204,7 +212,8 @@ class LiveScan:
             if keys:
                 yield keys, values
         while not is_over:
-            chunk, is_over = self._take(self._chunk_rows - len(keys))
+            rows_max = slow_chunk_rows(self._row_bytes, self._chunk_rows) if self._reads_ahead else self._chunk_rows
+            chunk, is_over = self._take(rows_max - len(keys))
             if chunk:
                 last_key = chunk[-1][0]
             if self._reverse and chunk and chunk[-1][0] < self._start:

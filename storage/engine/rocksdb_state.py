@@ -23,6 +23,7 @@ from dsdb.storage.engine.rocksdb_errors import classify
 from dsdb.storage.engine.rocksdb_misses import seek_keys
 from dsdb.storage.engine.rocksdb_options import DELTA_PREFIX_BYTES
 from dsdb.storage.engine.rocksdb_reads import (
+    GUARDED_ROWS,
     READING_AHEAD,
     SAME_PREFIX,
     SKIPPING_FEW,
@@ -34,6 +35,7 @@ from dsdb.storage.engine.rocksdb_reads import (
     seek,
     seek_back,
     seek_onwards,
+    slow_chunk_rows,
     values_at,
 )
 
@@ -41,8 +43,6 @@ _DELTA, _INDEX, _BLOCK = Family.DELTA, Family.INDEX, Family.BLOCK
 
 T = TypeVar("T")
 
-GUARDED_ROWS = 128
-"""Entries of a scan forwards that threads load, block after block.  For more, reading ahead is much faster, though it holds the GIL."""
 EMPTY_SPANS_MAX = 256
 BYTES_MAX = 4 << 20
 """Beyond that all gaps are forgotten.  It is enough for the directory entries of some 2,000 blocks."""
@@ -306,7 +306,8 @@ class State(msgspec.Struct, eq=False):
     def _scan_frozen(self, family: Family, start: bytes, end: bytes, reverse: bool, chunk_rows: int) -> Iterator[KeysAndValues]:
         """Read a span row by row.  Each chunk begins with a seek, because other readers may have moved the shared iterator."""
         iterator = self._frozen_iterator(family)
-        is_over = False
+        is_over, reads_ahead = False, self._guard.is_on and not reverse
+        rows_max = min(GUARDED_ROWS, chunk_rows) if reads_ahead else chunk_rows
         while not is_over:
             with self._frozen_lock:
                 if reverse:
@@ -315,8 +316,10 @@ class State(msgspec.Struct, eq=False):
                         iterator.prev()
                 else:
                     iterator.seek(start)
-                keys, values, is_over = read_singly(iterator, start, end, reverse, chunk_rows)
+                keys, values, is_over = read_singly(iterator, start, end, reverse, rows_max)
             if keys:
+                if reads_ahead:
+                    rows_max = slow_chunk_rows(sum(map(len, values)) // len(values) + 1, chunk_rows)
                 start, end = (start, keys[-1]) if reverse else (keys[-1] + b"\x00", end)
                 yield keys, values
 

@@ -122,7 +122,7 @@ class SnapshotScan:
     def _request(self, writes: Layer, bounds: Sequence[Bounds], tally: ScanCounts | None) -> Request:
         has_references = self.has_references or MARK in map(mark_of_row, filter(None, writes[1]))
         delta_rows = INTENT_ROWS_AT_ONCE if isinstance(self.snapshot, WithIntents) else DELTA_CHUNK_ROWS
-        return Request(self.span, self.view, writes, bounds, delta_rows, tally, self._dead, has_references, self.missed)
+        return Request(self.span, self.view, writes, bounds, delta_rows, tally, self._dead, has_references, self.missed, self.disk.is_slow)
 
     def __enter__(self) -> "SnapshotScan":
         return self

@@ -122,7 +122,7 @@ def _collect_regions(
             for chosen in region_groups(regions(blocks, request), at_once_max):
                 found += chosen
                 seen += [piece for region in chosen for piece in _pieces_of(region)]
-                if (last := chosen[-1]).entry is not None and last.end > last.entry.last_key:
+                if chosen and (last := chosen[-1]).entry is not None and last.end > last.entry.last_key:
                     checkpoint = (last.end, len(found), len(seen), tally.read, tally.pruned)
                 yield Step(None, begin)
             return
@@ -141,12 +141,12 @@ def _note_miss(request: Request, miss: CacheMiss) -> None:
 
 
 def span_regions(blocks: Blocks, request: Request) -> Iterator[Region]:
-    """Yield the regions of a span as `regions` does, perhaps without the empty ones, and cache them together."""
+    """Yield the regions of a span as `regions` does, without pauses and perhaps without the empty ones, and cache them together."""
     if (rows := _cached_rows(blocks, request)) is not None:
         yield from rows.regions
         return
     found: list[Region] | None = []
-    for region in regions(blocks, request):
+    for region in filter(None, regions(blocks, request)):
         found = None if found is None or region.decoded is None else [*found, region]
         yield region
     if found:

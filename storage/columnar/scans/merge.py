@@ -12,7 +12,6 @@ Invariants:
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from itertools import islice
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -81,7 +80,7 @@ def scan_steps(blocks: Blocks, request: Request, columns: Columns, *, at_once_ma
     dictionaries = _dictionaries(blocks, request, columns)
     forms, reached = _scan_forms(blocks, columns, dictionaries), request.span.start
     for chosen in region_groups(regions(blocks, request), at_once_max):
-        for region, over in zip(chosen, decode_overlays(chosen, columns, dictionaries)):
+        for region, over in zip(chosen, decode_overlays(chosen, columns, dictionaries) if chosen else ()):
             if region.entry is not None and region.entry.stored_bytes > 2 * STEP_BYTES and region.block_row_count > FEW_ROWS_MAX:
                 yield from _wide_steps(blocks, region, over, columns, dictionaries, reached)
             elif region.row_count:
@@ -172,18 +171,24 @@ def dictionaries_of(entries: Sequence[BlockEntry]) -> frozenset[LayoutColumn]:
     return common or frozenset()
 
 
-def region_groups(found: Iterator[Region], at_once_max: int) -> Iterator[list[Region]]:
-    """Group regions to decode them together.  Groups grow from one region to `at_once_max`, so that the first rows come early."""
+def region_groups(found: Iterator[Region | None], at_once_max: int) -> Iterator[list[Region]]:
+    """Group regions to decode them together.  Groups grow from one region to `at_once_max`, so that the first rows come early.
+
+    A pause gives an empty group.
+    """
     at_once = 1
     while True:
         chosen: list[Region] = []
         rows = 0
         conflict: IntentsFoundError | None = None
         try:
-            for region in islice(found, at_once):
+            for region in found:
+                if region is None:
+                    yield []
+                    continue
                 chosen.append(region)
                 rows += len(region.over[0])
-                if rows >= OVERLAY_ROWS_MAX:
+                if rows >= OVERLAY_ROWS_MAX or len(chosen) == at_once:
                     break
         except IntentsFoundError as error:
             conflict = error

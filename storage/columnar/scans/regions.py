@@ -108,6 +108,8 @@ class Request(NamedTuple):
     """The reader expects rows that refer to large values (`expansion`).  Any other would take these values for NULL."""
     missed: list[Place] | None = None
     """Where a scan that returns its rows at the end notes what it lacks from a slow disk.  The caller loads that before the next step."""
+    pauses: bool = False
+    """End a step after each chunk of the delta, because it may have waited for a slow disk."""
 
 
 class ScanCounts:
@@ -124,8 +126,8 @@ class ScanCounts:
         self.pruned += not is_wanted
 
 
-def regions(blocks: Blocks, request: Request) -> Iterator[Region]:
-    """Yield the regions of a span in order, including empty ones.  Raises IntentsFoundError and CorruptionError."""
+def regions(blocks: Blocks, request: Request) -> Iterator[Region | None]:
+    """Yield the regions of a span in order, including empty ones, and None for a pause.  Raises IntentsFoundError and CorruptionError."""
     span = request.span
     if span.is_empty:
         return
@@ -138,7 +140,7 @@ def regions(blocks: Blocks, request: Request) -> Iterator[Region]:
         yield from _block_and_gap(blocks, None, request._replace(span=Span(at, span.end), writes=cut_layer(request.writes, at, span.end)))
 
 
-def _block_and_gap(blocks: Blocks, entry: BlockEntry | None, request: Request) -> Iterator[Region]:
+def _block_and_gap(blocks: Blocks, entry: BlockEntry | None, request: Request) -> Iterator[Region | None]:
     """Yield the regions of a span with one block at its end, or with none.  They come from the cache, or are merged and then cached."""
     cache, (start, end), ts = blocks.scan_cache, request.span, request.view.ts
     is_wanted = entry is None or (entry.rows > 0 and may_match(entry, request.bounds))
@@ -157,6 +159,9 @@ def _block_and_gap(blocks: Blocks, entry: BlockEntry | None, request: Request) -
     may_keep, picker, rows, size_bytes = is_wanted and (entry is None or entry.max_ts <= ts), VersionPicker(request.view), 0, 0
     made: list[Region] = []
     for region in _merge(blocks, entry, request, picker):
+        if region is None:
+            yield None
+            continue
         rows += len(region.over[0])
         may_keep = may_keep and rows <= KEPT_ROWS_MAX
         if may_keep:
@@ -174,30 +179,28 @@ def without_block(region: Region) -> Region:
     return region._replace(entry=None, rows=_EMPTY, places=places, is_replacing=False, decoded=None)
 
 
-def _merge(blocks: Blocks, entry: BlockEntry | None, request: Request, picker: VersionPicker) -> Iterator[Region]:
+def _merge(blocks: Blocks, entry: BlockEntry | None, request: Request, picker: VersionPicker) -> Iterator[Region | None]:
     stream = LayerStream(_picked(blocks, request, picker), request.writes)
     at, end = request.span
     for over in stream.below(end if entry is None else entry.first_key):
         at = key_after(over[0][-1])
         yield _gap_region(over, at)
+        if request.pauses:
+            yield None
     if entry is None:
         yield _gap_region(NO_WRITES, end)
         return
-    for over, is_last in _portions(stream, end, request.delta_rows):
-        region_end = end if is_last else key_after(over[0][-1])
-        yield _block_region(blocks, entry, request, Span(at, region_end), over)
-        at = region_end
-
-
-def _portions(stream: LayerStream, bound: bytes, rows_max: int) -> Iterator[tuple[Layer, bool]]:
-    """Take the rows below a key in portions of bounded size, nearly always one.  Yields each with whether it is the last."""
-    over: Layer = ([], [])
-    for piece in stream.below(bound):
-        if len(over[0]) >= rows_max:
-            yield over, False
-            over = ([], [])
+    # A block with many rows over it gives several regions, so that their size is bounded.
+    over = NO_WRITES
+    for piece in stream.below(end):
+        if len(over[0]) >= request.delta_rows:
+            span = Span(at, key_after(over[0][-1]))
+            yield _block_region(blocks, entry, request, span, over)
+            at, over = span.end, NO_WRITES
         over = (over[0] + piece[0], over[1] + piece[1]) if over[0] else piece
-    yield over, True
+        if request.pauses:
+            yield None
+    yield _block_region(blocks, entry, request, Span(at, end), over)
 
 
 def _picked(blocks: Blocks, request: Request, picker: VersionPicker) -> Iterator[Layer]:

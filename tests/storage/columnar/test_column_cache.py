@@ -246,6 +246,22 @@ def test_a_span_is_cached_until_a_write_touches_it(world: World, reader: Countin
     assert [reader.read(), reader.read()] == [([*[0] * 14, 7, 7], False), ([*[0] * 14, 7, 7], True)]
 
 
+def test_pauses_end_steps_and_leave_the_same_regions(world: World, reader: CountingReader) -> None:
+    world.put(dict.fromkeys([b"b", *KEYS, b"x"], 1))
+    request, blocks, chunks = Request(SPAN, View(Timestamp(world.ts)), pauses=True), world.frozen(), []
+    scan = blocks.reader.scan
+
+    def by_rows(family, *span, **_):
+        for chunk in scan(family, *span, chunk_rows=1):
+            chunks.append(family)
+            yield chunk
+
+    blocks.reader.scan = by_rows
+    counts = [chunks.count(mvcc.DELTA) for _ in scan_tables(blocks, request, COLUMNS)]
+    assert sorted(set(counts)) == list(range(1, 23))
+    assert reader.read() == ([1] * 22, True)
+
+
 def test_a_scan_resumes_after_each_miss_and_fills_the_cache(world: World, reader: CountingReader) -> None:
     world.put({b"b": 1, KEYS[2]: 2, KEYS[7]: None, KEYS[9] + b"x": 3, KEYS[17]: 4, b"x": 5})
     expected, guard, loaded, missed = [*[0] * 17, 1, 2, 3, 4, 5], world.engine.guard, set(), []

@@ -330,7 +330,7 @@ def ask(history: History, question: Question) -> None:
     writes = {key: value_of(number) for key, number in question.writes.items()}
     layer = (sorted(writes), [writes[key] for key in sorted(writes)])
     view = View(ts, question.own, passable)
-    request = Request(question.span, view, layer, delta_rows=question.chunk_rows, has_references=history.detaches)
+    request = Request(question.span, view, layer, delta_rows=question.chunk_rows, has_references=history.detaches, pauses=question.reverse)
     try:
         plain: dict[bytes, bytes] = {}
         for chunk in mvcc.scan(world.plain, question.span, view):

@@ -84,6 +84,25 @@ def test_the_later_chunks_of_a_scan_are_loaded_too(engine: RocksEngine, rows: in
     assert loads >= 0.9 * (guard.disk_times().reads - began)
 
 
+@pytest.mark.parametrize("kind", ["live", "frozen", "stream"])
+def test_a_chunk_of_a_long_scan_takes_few_reads(tmp_path: Path, kind: str) -> None:
+    with closing(RocksEngine.open(tmp_path, create=True)) as engine:
+        (batch := engine.new_batch()).put_many(DELTA, KEYS, [random.Random(key).randbytes(600) for key in KEYS])
+        engine.write(batch)
+        engine.flush()
+        engine.guard.switch(kind != "stream")  # an idle store does not know its disk
+        snapshot = engine.snapshot()
+        if kind == "frozen":
+            (batch := engine.new_batch()).delete_range(DELTA, b"", END)
+            engine.write(batch)
+        found, before = [], engine.guard.disk_times().reads
+        for keys, _ in engine.stream(DELTA, b"", END, 256 << 10) if kind == "stream" else snapshot.scan(DELTA, b"", END):
+            after = engine.guard.disk_times().reads
+            assert after - before <= 4
+            found, before = found + keys, after
+        assert found == KEYS
+
+
 def test_a_search_for_a_gap_gives_up_instead_of_reading(engine: RocksEngine) -> None:
     assert engine.empty_until(DELTA, KEYS[500], END) == KEYS[500]
     engine.guard.load([(DELTA, ScanStart(KEYS[500], END, 1))])
