@@ -103,7 +103,7 @@ KNOWN = (
     ),
     Known(
         "(CREATE|ALTER).* DEFAULT", "22001", "ok",
-        "dsdb refuses a default that is too long for its column at once; PostgreSQL does at each INSERT.",
+        "dsdb refuses a default that is too long for an array, a row or a bit string at once; PostgreSQL does at each INSERT.",
     ),
     Known(
         "ALTER TABLE.*DROP CONSTRAINT|DROP INDEX", "ok", "2BP01 .*constraint .*fkey.* depends on index",

@@ -36,12 +36,18 @@ from dsdb.sql.catalog.roles import ROOT, Right
 from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.catalog.stored.texts import Use
 from dsdb.sql.catalog.virtual.system_tables import VIRTUAL_SCHEMAS
-from dsdb.sql.errors import DatatypeMismatchError, FeatureNotSupportedError, UndefinedTableError
+from dsdb.sql.errors import (
+    DatatypeMismatchError,
+    FeatureNotSupportedError,
+    NumericOutOfRangeError,
+    StringTruncationError,
+    UndefinedTableError,
+)
 from dsdb.sql.functions.formats import in_formats
 from dsdb.sql.ir.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.ir.properties import has_effects
 from dsdb.sql.ir.rewriting import first_position
-from dsdb.sql.ir.scalars import TESTED, ParameterTypes, Scalar
+from dsdb.sql.ir.scalars import TESTED, ParameterTypes, Scalar, cast_of
 from dsdb.sql.parse.dialect.nodes import without_parentheses
 from dsdb.sql.parse.parser import ParsedStatement, position_of
 from dsdb.sql.parse.trees import copy_of
@@ -236,10 +242,21 @@ class StatementBinder:
             fixed.context.is_fixed, fixed.context.access = True, None
             return fixed.bind_for(node, use, scope, column)
         if column is not None:
-            return self.bind_assignment(node, scope, column, use.value)
+            try:
+                return self.bind_assignment(node, scope, column, use.value)
+            except (NumericOutOfRangeError, StringTruncationError):
+                if use is not Use.DEFAULT or not (column.type.is_numeric or column.type.is_text):
+                    raise
+            return self._overflowing_default(node, scope, column.type.evaluated)
         if use is Use.TTL:
             return _as_expiry(self.bind_scalar(node, scope, use.value))
         return (self.bind_scalar if use is Use.INDEX_KEY else self.bind_condition)(node, scope, use.value)
+
+    def _overflowing_default(self, node: exp.Expr, scope: Scope, type_: SqlType) -> Scalar:
+        """Bind a constant that does not fit its column without folding the cast.  As in PostgreSQL, only the writes that use it fail."""
+        with self.formats():
+            bound = bind_scalar(node, scope, self.context.within(Use.DEFAULT.value))
+            return cast_of(coerce(bound, type_.plain) if bound.type.name is UNKNOWN.name else bound, type_)
 
     def bind_domain_check(self, text: str, value: SqlType) -> Scalar:
         """Bind the stored text of a domain's constraint, in which the value is the column TESTED of a type."""

@@ -20,6 +20,7 @@ from dsdb.sql.bind.queries.state import Clause, QueryState, allow_clauses
 from dsdb.sql.bind.scalars.conditions import compare
 from dsdb.sql.bind.scalars.rewritten_calls import MERGE_ACTION
 from dsdb.sql.bind.stored.notes import current_notes
+from dsdb.sql.bind.stored.reading import stored_tree
 from dsdb.sql.bind.writes.assignments import assigned, assignments, generated_always, is_default
 from dsdb.sql.bind.writes.bound_write import Action, Check, SequenceDefault, Write
 from dsdb.sql.bind.writes.partition_keys import bind_bounds, bind_partitions
@@ -113,7 +114,9 @@ class WriteBinder:
         """Bind the DEFAULT of a column that has no sequence."""
         if column.default is None:
             return constant(None, column.type)
-        return self.binder.bind_stored(column.default, Use.DEFAULT, self.table, _NO_COLUMNS, column)
+        # Unlike `bind_stored`, this fails for a default that does not fit, even if no row is written.
+        tree = stored_tree(column.default, Use.DEFAULT, self.table, self.binder.names)
+        return self.binder.bind_assignment(tree, _NO_COLUMNS, column, Use.DEFAULT.value)
 
     def numbered(self, position: int, rows: frozenset[int] | None = None) -> SequenceDefault:
         """Return the DEFAULT of a column that has a sequence.  Raises InsufficientPrivilegeError."""
