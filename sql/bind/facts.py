@@ -42,6 +42,10 @@ TAKES_JSON_PATH = Fact[bool]("takes json path")
 """Whether an operator `@@` is that of JSON."""
 IS_JSON_PATH = Flag("is json path")
 """PostgreSQL would call this type TEXT jsonpath."""
+CALLS_FUNCTION = Flag("calls function")
+"""PostgreSQL would call a function for this cast."""
+IS_WRITTEN_OUT = Flag("is written out")
+"""The condition stands for another form, such as a comparison of rows."""
 IS_DOMAIN_VALUE = Fact[bool]("is domain value")
 """Whether a column is printed as VALUE."""
 IS_BUILT_IN = Flag("is built in")

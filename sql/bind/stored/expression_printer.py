@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from sqlglot import exp
 
-from dsdb.sql.bind.facts import IS_DOMAIN_VALUE, IS_JSON_PATH, OF_EXTENSION, QUALIFIERS
+from dsdb.sql.bind.facts import CALLS_FUNCTION, IS_DOMAIN_VALUE, IS_JSON_PATH, IS_WRITTEN_OUT, OF_EXTENSION, QUALIFIERS
 from dsdb.sql.catalog.code.named_types import id_of_type
 from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.dialect.chains import operator_chain
@@ -97,7 +97,6 @@ _KEYWORD_CALLS = frozenset(
 """Calls that are keywords, so that quotes would change their meaning."""
 _CALLS = (exp.Filter, exp.Window, exp.WithinGroup, exp.Extract, exp.Substring, exp.Trim, exp.StrPosition, exp.Overlay, exp.AtTimeZone)
 """Other syntax that PostgreSQL takes for calls."""
-_CALLED_CASTS = frozenset({"bigint", "numeric", "double precision", "date"})
 _KEYWORD_VALUES = frozenset({"user", "current_role", "default"})
 """Keywords that the parser takes for columns."""
 
@@ -291,7 +290,7 @@ class ExpressionPrinter:
         level = Level.AND if isinstance(node, exp.And) else Level.OR
         # The tree of a long chain is deep on its left side, so use a loop.
         operands, left = [node.expression], without_parentheses(node.this)
-        while type(left) is type(node):
+        while type(left) is type(node) and not (self.style is Style.POSTGRES and IS_WRITTEN_OUT.is_on(left)):
             operands.append(left.expression)
             left = without_parentheses(left.this)
         return Printed(f" {level.name} ".join([self.operand(each, Level(level + 1)) for each in (left, *reversed(operands))]), level)
@@ -432,8 +431,7 @@ class ExpressionPrinter:
         inner = without_parentheses(node)
         is_call = isinstance(inner, _CALLS) or (isinstance(inner, exp.Anonymous) and inner.name not in _KEYWORD_CALLS)
         is_call |= isinstance(inner, exp.Dot) and isinstance(inner.expression, exp.Func)
-        # Casts from and to text are no calls there.
-        is_call |= isinstance(inner, exp.Cast) and not inner.this.is_string and self.type_name(inner.to) in _CALLED_CASTS
+        is_call |= bool(CALLS_FUNCTION.get(inner))
         is_simple = isinstance(inner, exp.Column | exp.Literal | exp.Tuple | exp.Rollup | exp.Cube | exp.GroupingSets)
         is_closed = is_call if self.style is Style.POSTGRES else self.style is Style.PRETTY and not is_simple
         return f"({self.text(node)})" if is_closed else self.text(node)

@@ -33,6 +33,13 @@ def expression_text(tree: exp.Expr, style: Style = Style.PLAIN, level: Level = L
     return _with_breaks(_Printer(style).operand(tree, level))
 
 
+def nested_text(tree: exp.Expr, style: Style) -> str:
+    """Print an expression with the indentation that it would have in a query."""
+    printer = _Printer(style)
+    printer.indent = _NESTED_BLANKS
+    return _with_breaks(printer.operand(tree, Level.OR))
+
+
 def line_text(tree: exp.Expr, style: Style) -> str:
     """Print an expression without line breaks."""
     return re.sub(f" *{BREAK} *", " ", _Printer(style).text(tree)).lstrip(" ")

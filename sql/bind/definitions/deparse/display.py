@@ -31,7 +31,7 @@ from dsdb.sql.bind.scalars.binder import Scope
 from dsdb.sql.bind.scalars.routines.arguments import call_in
 from dsdb.sql.bind.stored.expression_printer import Level, Style
 from dsdb.sql.bind.stored.object_names import put_collation_names, put_constant_names, put_type_names, type_of_name
-from dsdb.sql.bind.stored.printer import expression_text, line_text, query_text
+from dsdb.sql.bind.stored.printer import expression_text, line_text, nested_text, query_text
 from dsdb.sql.bind.stored.reading import (
     body_statements,
     default_tree,
@@ -168,7 +168,7 @@ class Display(NamedTuple):
 
     def trigger_condition(self, table: TableDescriptor, trigger: TriggerDescriptor) -> str:
         """Show WHEN of a trigger."""
-        return expression_text(self._named(trigger_condition(table, trigger, self.names), _in_scope(condition_scope(table))), self.style)
+        return nested_text(self._named(trigger_condition(table, trigger, self.names), _in_scope(condition_scope(table))), self.style)
 
     def of_rule(self, text: str, table: TableDescriptor, rule: RuleDescriptor, assigned: SqlType | None = None) -> str:
         """Show the condition of a rule, or its value for a column of a type."""

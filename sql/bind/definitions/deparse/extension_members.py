@@ -24,7 +24,7 @@ from functools import reduce
 from sqlglot import exp
 
 from dsdb.sql.bind.definitions.deparse.operand_types import annotated_type, column_types, is_query, quantified
-from dsdb.sql.bind.facts import OF_EXTENSION
+from dsdb.sql.bind.facts import IS_WRITTEN_OUT, OF_EXTENSION
 from dsdb.sql.bind.scalars.conditions import row_of
 from dsdb.sql.bind.stored.expression_printer import are_typed_alike
 from dsdb.sql.bind.stored.notes import ANNOTATION, Annotation, UsingPair, annotation_of
@@ -113,7 +113,7 @@ def write_out_operators(root: exp.Expr, names: Names) -> None:
     # PostgreSQL shows these in no other form.
     for node in reversed(list(find_all(root, exp.Escape, exp.SimilarTo, exp.In, exp.EQ, exp.NEQ))):
         if _is_always_written_out(node) and (written := _written_out(node)) is not None:
-            node.replace(written)
+            IS_WRITTEN_OUT.put(node.replace(written))
 
 
 def _is_always_written_out(node: exp.Expr) -> bool:

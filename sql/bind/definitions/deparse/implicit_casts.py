@@ -17,7 +17,7 @@ from sqlglot import exp
 
 from dsdb.sql.bind.definitions.deparse.operand_types import annotated_type, is_query, quantified
 from dsdb.sql.bind.definitions.deparse.query_names import branches_of, shows_names
-from dsdb.sql.bind.facts import TAKES_JSON_PATH
+from dsdb.sql.bind.facts import CALLS_FUNCTION, TAKES_JSON_PATH
 from dsdb.sql.bind.stored.notes import ANNOTATION, Annotation, annotation_of
 from dsdb.sql.bind.stored.object_names import type_of_name
 from dsdb.sql.bind.stored.routine_names import routine_id_of
@@ -66,6 +66,7 @@ def put_implicit_casts(root: exp.Expr, names: Names, assigned: SqlType | None = 
     for node in reversed(list(walk(root))):
         match node:
             case exp.Cast():
+                CALLS_FUNCTION.set(node, node.parent_select is not None and _calls_function(node))
                 _simplify_cast(node)
             case exp.Operator() if node.args["operator"] == "@@":
                 # Else it is full-text search.
@@ -108,6 +109,20 @@ def _type(node: exp.Expr) -> SqlType:
     if isinstance(node, exp.Cast):
         return (type_of_name(node.to) or UNKNOWN).base.plain
     return annotated_type(node).plain
+
+
+def _calls_function(cast: exp.Cast) -> bool:
+    """Tell whether PostgreSQL has a function for a cast, instead of relabelling the value or converting it through its text."""
+    source, target = _type(cast.this), type_of_name(cast.to) or UNKNOWN
+    if _is_untyped(cast.this) or target.is_array or target.is_row or target.domain is not None:
+        return False
+    if cast.to.expressions or target != target.plain:
+        return True
+    if source == target or (source.is_json and target.is_json) or {source.name, target.name} == {TypeName.INT, TypeName.OID}:
+        return False
+    if target.is_text:
+        return source in (_CHAR, BOOL) or source.is_name or target.is_name or source.definition.has_longer_cast
+    return not source.is_text
 
 
 def _is_untyped(node: exp.Expr) -> bool:

@@ -6,7 +6,8 @@ a renamed, too    SELECT u.b AS a FROM public.u
 the same with USING, NATURAL, or a text of a released version:     SELECT a FROM (SELECT u.b AS a FROM public.u) AS t
 
 stored            UPDATE public.t SET a = t.a + 1
-both renamed      UPDATE u AS t SET b = t.b + 1
+both renamed      UPDATE u SET b = u.b + 1
+the same if either name also means something else:     UPDATE u AS t SET b = t.b + 1
 """
 
 from collections import Counter
@@ -139,12 +140,16 @@ def aliased(item: exp.Expr, name: str) -> exp.Expr:
 
 def put_written_names(tree: exp.Expr, names: Names) -> None:
     """Change a tree in place.  The written tables lose their references."""
-    for write in writes_in(tree):
-        node = target_of(write)
-        reference = reference_of(node)
-        table = None if reference is None else names.catalog.table_by_id(reference.table_id)
-        if reference is None or table is None:
-            continue
+    written = [
+        (write, target_of(write), stored, current)
+        for write in writes_in(tree)
+        if (stored := reference_of(target_of(write))) and (current := names.catalog.table_by_id(stored.table_id))
+    ]
+    # On the left of SET, `t.f` is a field of the column t.
+    assignable = {old for _, _, reference, _ in written for _, old in reference.columns}
+    for write, node, reference, table in written:
+        if node.name != table.name and not node.alias and node.name not in assignable:
+            _rename_everywhere(tree, node.name, table)
         present = {old: table.column_by_id(number).name for number, old in reference.columns}
         for name in [name for name in _column_names(write, node.alias_or_name) if present.get(name.name, name.name) != name.name]:
             if isinstance(name.parent, exp.Column) and isinstance(name.parent.parent, exp.Returning | exp.Select):
@@ -156,6 +161,21 @@ def put_written_names(tree: exp.Expr, names: Names) -> None:
             node.set("this", identifier(table.name))
         node.set("db", None if names.relation((table.name,)) == table else identifier(names.schema_of(table)))
         REFERENCE.remove(node)
+
+
+def _rename_everywhere(tree: exp.Expr, old: str, table: TableDescriptor) -> None:
+    """Give a table its current name in all items and qualifiers, unless either name has another meaning in the statement."""
+    items, columns = [node for node in find_all(tree, exp.Table) if not node.alias], list(find_all(tree, exp.Column))
+    own = {id(node): node for node in items if node.name == old and (found := reference_of(node)) and found.table_id == table.table_id}
+    others = {"excluded", *ROW_VERSIONS, *[alias.name for alias in find_all(tree, exp.TableAlias)]}
+    others.update(node.this.name for node in items if id(node) not in own and node.this is not None)
+    others.update(returning.text(word) for returning in find_all(tree, exp.Returning) for word in ROW_VERSIONS)
+    others.update(column.table or column.name for column in columns if column.table != old)
+    if others.isdisjoint((old, table.name)):
+        for node in own.values():
+            node.set("this", identifier(table.name))
+        for column in [column for column in columns if column.table == old]:
+            _rename(column, table.name, column.name)
 
 
 def _column_names(write: exp.Expr, alias: str) -> Iterator[exp.Identifier]:
