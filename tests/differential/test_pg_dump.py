@@ -21,6 +21,16 @@ from tests.seeds import seeds
 pytestmark = pytest.mark.long
 SCHEMA = Path(__file__).with_name("pg_dump_schema.sql")
 ROLES = "".join([f"CREATE ROLE {name};" for name in ("pgdump_ann", '"pgdump Bob"', *definitions.ROLES)])
+RARE_DEFINITIONS = """\
+CREATE TABLE k (i int, n numeric, x text, v varchar, c char(2), s timestamp, o bool, j jsonb, a int[]);
+ALTER TABLE k ADD CHECK ((i, n) = (1, 2) AND o);
+CREATE VIEW w AS SELECT i FROM k ORDER BY n::int, x::bigint, x::varchar(5), v::text, c::text, o::text, i::text, j::int, s::date;
+CREATE VIEW w2 AS SELECT i FROM k ORDER BY x::name, a::bigint[], i::oid, i::bool, i::numeric;
+CREATE FUNCTION unchanged() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN new; END';
+CREATE TRIGGER g AFTER INSERT ON k FOR EACH ROW WHEN (new.i = CASE WHEN new.o THEN 1 END) EXECUTE FUNCTION unchanged();
+CREATE FUNCTION remove() RETURNS void BEGIN ATOMIC DELETE FROM k WHERE i > 1; END;
+ALTER TABLE k RENAME TO renamed;
+"""
 
 
 class Servers(NamedTuple):
@@ -70,7 +80,7 @@ def ours(servers: Servers) -> str:
 
 @pytest.mark.parametrize("seed", seeds(quick=0, long=1, first=1))
 def test_generated_schemas_have_the_same_dump_as_in_postgresql(servers: Servers, seed: int) -> None:
-    statements = definitions.Definitions(seed).make()
+    statements = [*definitions.Definitions(seed).make(), *RARE_DEFINITIONS.splitlines()]
     assert list(compare(statements, servers.versions[0], servers.postgres, servers.nodes[2])) == []
 
 

@@ -26,7 +26,7 @@ from dsdb.sql.catalog.search_path import Names
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions import BY_NAME, FunctionKind, choose
 from dsdb.sql.parse.dialect.nodes import COMPARISONS, UserOperator, XmlCall, without_parentheses
-from dsdb.sql.parse.trees import HAS_COMMAS, copy_of, walk
+from dsdb.sql.parse.trees import HAS_COMMAS, copy_of, find, find_all, walk
 from dsdb.sql.parse.type_names import KNOWN_TYPE, type_node
 from dsdb.sql.types.builtin.integers import NUMBERS
 from dsdb.sql.types.builtin.money import MONEY
@@ -66,7 +66,6 @@ def put_implicit_casts(root: exp.Expr, names: Names, assigned: SqlType | None = 
     for node in reversed(list(walk(root))):
         match node:
             case exp.Cast():
-                CALLS_FUNCTION.set(node, node.parent_select is not None and _calls_function(node))
                 _simplify_cast(node)
             case exp.Operator() if node.args["operator"] == "@@":
                 # Else it is full-text search.
@@ -101,6 +100,9 @@ def put_implicit_casts(root: exp.Expr, names: Names, assigned: SqlType | None = 
                 _of_operator(type(node), list(node.iter_expressions()))
     if assigned is not None and _is_untyped(root.this):
         _convert(root.this, assigned.base.plain)
+    # Only the sort keys of queries show this.
+    for cast in find_all(root, exp.Cast) if find(root, exp.Select) else ():
+        CALLS_FUNCTION.set(cast, _calls_function(cast))
 
 
 def _type(node: exp.Expr) -> SqlType:
