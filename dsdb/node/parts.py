@@ -217,6 +217,7 @@ class NodeParts:
             heartbeats=self.lock_heartbeats,
             counters=self.txn_counters,
             limits=self._config.transactions,
+            shortcuts=self.store.shortcuts,
             worker=worker,
             cluster_format=lambda: self.store.cluster_format.known,
             has_publications=lambda: self.leases.newest is not None and self.leases.newest.has_publications(),

@@ -166,6 +166,7 @@ class Store(LoopEvents):
 
     def _add_readers(self) -> None:
         self.disk_reads = self._context.disk_reads
+        self.shortcuts = self._context.shortcuts
         self.read_fences = ReadFences(self._context)
         self.read_leases = ReadLeases(self._context, self._replicas, self._loop, self.read_fences)
         self.local_reads = LocalReads(self._context, self._replicas, self.read_fences, self.read_leases)

@@ -7,6 +7,7 @@ import msgspec
 
 from dsdb.env.disk import Offload
 from dsdb.kv.ids import AttemptId, NodeId
+from dsdb.kv.shortcuts import Shortcuts
 from dsdb.oracle import OracleClient
 from dsdb.ranges import Router
 from dsdb.sql.ports.guessing import PAUSE_RUNS_MAX, GuessRecord
@@ -46,6 +47,7 @@ class TransactionFactory:
         local: LocalRanges,
         replicas: LocalReplicas | None = None,
         limits: TxnLimits | None = None,
+        shortcuts: Shortcuts | None = None,
         worker: Offload | None = None,
         has_publications: Callable[[], bool] = lambda: False,
         cluster_format: Callable[[], int] = lambda: formats.CLUSTER,
@@ -65,6 +67,7 @@ class TransactionFactory:
             cleaner=cleaner,
             heartbeats=heartbeats,
             limits=limits or TxnLimits(),
+            shortcuts=shortcuts or Shortcuts(),
             worker=worker,
             has_publications=has_publications,
             cluster_format=cluster_format,
@@ -96,6 +99,8 @@ class TransactionFactory:
 
     def optimistic(self, unused: object, record: GuessRecord, is_bound: bool) -> OptimisticTransaction | None:
         """Return an optimistic attempt in place of one that has done nothing yet; None if this node has no follower to guess at."""
+        if not self._services.shortcuts.speculative_reads:
+            return None
         if (replicas := self._replicas) is None or not replicas.follows(None) or not isinstance(unused, KvTransaction):
             record.pause = PAUSE_RUNS_MAX
             return None

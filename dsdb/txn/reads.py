@@ -315,7 +315,8 @@ class TxnReads(TxnWrites, eq=False):
         return snapshot.ts == reads.ts
 
     def _begin_fencing(self) -> FencedSnapshot | None:
-        if self._flushed is None and self._sender.now() < self.fence_until and (known_ts := self._sender.oracle.latest):
+        may_begin = self._services.shortcuts.latched_reads and self._flushed is None
+        if may_begin and self._sender.now() < self.fence_until and (known_ts := self._sender.oracle.latest):
             self.fenced = FencedSnapshot(known_ts)
         return self.fenced
 
@@ -498,6 +499,7 @@ class TxnReads(TxnWrites, eq=False):
         """Send a request for the first keys, and give the snapshot the timestamp of its reply.  Raises KvError."""
         weak = self._weak
         may_borrow = weak is not None and weak.may_borrow and weak.statement.ts is None and self._flushed is None
+        may_borrow = may_borrow and self._services.shortcuts.borrowed_timestamps
         while True:
             ts = snapshot.ts
             earlier = snapshot.reads.few_keys(EARLIER_KEYS_MAX) if weak is None and ts is not None else None
@@ -580,7 +582,7 @@ class TxnReads(TxnWrites, eq=False):
 
     def expect_lookups(self, lookups: ExpectedLookups) -> None:
         """Let the leaseholder of the next read add the rows that its rows lead to."""
-        if self._expected is None and self._flushed is None and self._past is None:
+        if self._expected is None and self._flushed is None and self._past is None and self._services.shortcuts.lookup_prefetch:
             self._expected = lookups
 
     def has_created(self, key: bytes) -> bool:

@@ -14,6 +14,7 @@ import msgspec
 from dsdb.env.disk import Offload
 from dsdb.kv.errors import BelowThreshold, KvError
 from dsdb.kv.ids import AttemptId
+from dsdb.kv.shortcuts import Shortcuts
 from dsdb.sql.errors import InvalidTransactionStateError, SqlError
 from dsdb.sql.ports.notifications import ChannelCommands, ListenChange, Notification
 from dsdb.sql.ports.transactions import PortError
@@ -51,6 +52,7 @@ class TxnServices(msgspec.Struct, frozen=True, kw_only=True):
     cleaner: TxnCleaner
     heartbeats: LockHeartbeats
     limits: TxnLimits
+    shortcuts: Shortcuts
     worker: Offload | None
     has_publications: Callable[[], bool]
     cluster_format: Callable[[], int]

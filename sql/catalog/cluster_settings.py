@@ -25,6 +25,16 @@ SETTINGS_KEY = system_key("settings")
 """Holds the values that were set, by name."""
 NEW_CLUSTER_VALUES = {"merge_after": 3600.0}
 """What a new cluster sets.  Released defaults never change, so that an upgrade does not change how a cluster behaves."""
+SHORTCUTS = {
+    "borrowed_timestamps": "Under READ COMMITTED, a transaction block may lock rows without asking for a new timestamp.",
+    "follower_commits": "A distant node may learn of its commits from its own replicas. Needs enable_speculative_reads.",
+    "index_copies": "A node without a replica may keep a copy of a small, rarely written index. Needs enable_read_leases.",
+    "latched_reads": "A small query may leave read latches instead of asking for a timestamp.",
+    "lookup_prefetch": "A leaseholder may add to its reply the rows that a join will look up next.",
+    "read_leases": "A follower may read a rarely written index without asking the leaseholder.",
+    "speculative_reads": "A write outside a transaction block may read its node's replicas, and validate the rows at its commit.",
+}
+"""The descriptions of the settings enable_NAME, which switch the shortcuts of transactions."""
 
 _DURATION_UNITS = {"ms": 0.001, "s": 1.0, "min": 60.0, "h": 3600.0, "d": 86_400.0}
 _BYTE_UNITS = {"b": 1.0, "kib": 2.0**10, "mib": 2.0**20, "gib": 2.0**30, "kb": 1e3, "mb": 1e6, "gb": 1e9}
@@ -139,6 +149,10 @@ CLUSTER_SETTINGS = {
             least=2.0,
             most=30 * 86_400.0,
             description="A store that does not answer for so long is dead: its replicas are replaced.",
+        ),
+        *(
+            ClusterSetting(name=f"enable_{name}", kind=SettingKind.WORD, words=("off", "on"), default=1, least=0, most=1, description=text)
+            for name, text in SHORTCUTS.items()
         ),
         ClusterSetting(
             name="fold_percent",

@@ -11,6 +11,7 @@ from dsdb.coordinator.coordinator import DEAD_AFTER_S
 from dsdb.coordinator.plan_context import Settings
 from dsdb.env import Address
 from dsdb.jobs import table_statistics, version_holds
+from dsdb.kv.shortcuts import Shortcuts
 from dsdb.node.node import Node
 from dsdb.node.node_config import NodeConfig
 from dsdb.sql.catalog.cluster_settings import CLUSTER_SETTINGS, NEW_CLUSTER_VALUES, SettingKind
@@ -30,6 +31,7 @@ def test_defaults_match_the_modules_that_use_them() -> None:
         "check_interval": StoreConfig().check_interval_s,
         "closed_lag": StoreConfig().closed_lag_s,
         "dead_after": DEAD_AFTER_S,
+        **{f"enable_{name}": getattr(Shortcuts(), name) for name in Shortcuts.__struct_fields__},
         "fold_percent": 100 * StoreConfig().fold_share,
         "merge_after": 0,
         "password_chars_min": PASSWORD_CHARS_MIN,

@@ -190,6 +190,7 @@ class SimNode:
             oracle=self.oracle,
             local=store.local_reads,
             replicas=store.local_guesses,
+            shortcuts=store.shortcuts,
             attempts=attempt_ids(node_id, host.starts),
             cleaner=self.cleaner,
             heartbeats=self.heartbeats,

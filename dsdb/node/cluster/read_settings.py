@@ -24,7 +24,7 @@ from dsdb.kv.ids import SYSTEM_RANGE
 from dsdb.kv.requests import ScanReply, ScanRequest
 from dsdb.ranges import Router
 from dsdb.session import SessionServer
-from dsdb.sql.catalog.cluster_settings import CLUSTER_SETTINGS, NEW_CLUSTER_VALUES, SETTINGS_KEY, decode_settings
+from dsdb.sql.catalog.cluster_settings import CLUSTER_SETTINGS, NEW_CLUSTER_VALUES, SETTINGS_KEY, SHORTCUTS, decode_settings
 from dsdb.sql.ports.transactions import RangeUnavailableError, TransactionRetryError
 from dsdb.storage.keys import KEY_MIN, point_span
 from dsdb.store.maintenance.folding import RowPagePolicy
@@ -151,6 +151,8 @@ class ClusterSettings:
         self._store.loads.cold_ranges.rest_s = values.get("merge_after", CLUSTER_SETTINGS["merge_after"].default)
         self._store.folding.share = values.get("fold_percent", CLUSTER_SETTINGS["fold_percent"].default) / 100
         self._store.folding.use_row_pages(RowPagePolicy(int(values.get("row_pages", CLUSTER_SETTINGS["row_pages"].default))))
+        for name in SHORTCUTS:
+            setattr(self._store.shortcuts, name, bool(values.get(f"enable_{name}", True)))
         self._sessions().default_settings = _session_defaults(values)
         self._version_holds.age_s = values.get("version_age", CLUSTER_SETTINGS["version_age"].default)
         self._version_holds.limit_s = values.get("version_hold", CLUSTER_SETTINGS["version_hold"].default)

@@ -166,6 +166,9 @@ class ReadLeases:
 
     def reader(self, replica: Replica | None, start: bytes, end: bytes, now: float) -> Replica | IndexCopy | None:
         """Count a read of a span, and return the follower or the copy that may serve it at this moment.  replica: of its range."""
+        shortcuts = self._context.shortcuts
+        if not shortcuts.read_leases or (replica is None and not shortcuts.index_copies):
+            return None
         index = _NO_REPLICA if replica is None else replica.range_id, start[:INDEX_PREFIX_BYTES]
         if (demand := self._demands.get(index)) is None:
             if len(self._demands) >= INDEXES_MAX:

@@ -99,6 +99,8 @@ class LocalGuesses:
 
     def watcher(self, key: bytes) -> StoreId | None:
         """Return this store if it follows a distant leader in the range of a key."""
+        if not self._context.shortcuts.follower_commits:
+            return None
         leader = None if (replica := self._replica_at(key)) is None else replica.stores.get(replica.raft.leader)
         return self._context.store_id if leader is not None and self._liveness.is_far.get(leader) else None
 

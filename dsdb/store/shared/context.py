@@ -12,6 +12,7 @@ from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import KvError, Unavailable
 from dsdb.kv.ids import AttemptId, RangeId, StoreId
 from dsdb.kv.intent_requests import Pusher, TxnMeta
+from dsdb.kv.shortcuts import Shortcuts
 from dsdb.storage.columnar.blocks.block import Blocks, SnapshotBlocks
 from dsdb.storage.columnar.blocks.provisional import IntentRows
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
@@ -107,7 +108,7 @@ class StoreContext:
         self.deadlines, self.commit_latency = Deadlines(), CommitLatency()
         self.waits = WaitGraph()
         """Requests that wait for other transactions."""
-        self.log_waits, self.commit_watches = LogWaits(), CommitWatches()
+        self.log_waits, self.commit_watches, self.shortcuts = LogWaits(), CommitWatches(), Shortcuts()
         """Requests that wait until a log index, or a commit, is applied here."""
         self.disk_health = DiskHealth(clock, engine)
         """Whether this store's disk, and those of other stores, accept writes."""
