@@ -1,6 +1,6 @@
 """Command line of the simulators of nodes and of the protocol: runs one seed, or searches for failing seeds and shrinks the first one.
 
-    python -m tests.sim.node_sim --seed N [--seconds S] [--faults a,b] [--clients a,b] [--keep FILE] [--verbose]
+    python -m tests.sim.node_sim --seed N [--seconds S] [--faults a,b] [--clients a,b] [--switches] [--keep FILE] [--verbose]
     python -m tests.sim.node_sim --search MINUTES [--seed N] [--seconds S] …
 
 `tests.sim.protocol_sim` takes the same options (`protocol_search`).
@@ -13,6 +13,7 @@ import logging
 import time
 import traceback
 from collections import Counter
+from contextlib import nullcontext
 from pathlib import Path
 from typing import ClassVar
 
@@ -20,6 +21,7 @@ import msgspec
 import trio
 
 from tests.sim import node_faults, node_sim
+from tests.sim.random_switches import random_switches
 from tests.sim.rare_events import RARE
 
 SHRINK_S = 240.0
@@ -43,6 +45,8 @@ class Run(msgspec.Struct, frozen=True):
     """Size of the cluster.  Only for whole nodes."""
     added: tuple[str, ...] = ()
     """Faults beside those that the seed draws.  Only for the protocol."""
+    switches: bool = False
+    """Switch shortcuts off and on at random."""
 
     module: ClassVar[str] = "tests.sim.node_sim"
     usual_seconds: ClassVar[float] = 20.0
@@ -70,6 +74,11 @@ class Run(msgspec.Struct, frozen=True):
             f"trace {model.trace:08x}\n  slowest statement {model.slowest_s:.1f} s; back {model.slowest_back_s:.1f} s after the last fault"
         )
 
+    def execute(self, events: Counter[str], keep: Path | None = None) -> str:
+        """Call `simulate`, with random switches if the run has them."""
+        with random_switches(self.seed, events) if self.switches else nullcontext():
+            return self.simulate(events, keep)
+
     def command(self) -> str:
         """Return the shell command that repeats this run."""
         text = f"python -m {self.module} --seed {self.seed} --seconds {self.seconds:g}"
@@ -83,6 +92,8 @@ class Run(msgspec.Struct, frozen=True):
             text += " --elastic"
         if self.ingests:
             text += " --ingests"
+        if self.switches:
+            text += " --switches"
         if self.hosts != node_sim.HOSTS:
             text += f" --hosts {self.hosts}"
         return text
@@ -90,7 +101,7 @@ class Run(msgspec.Struct, frozen=True):
     def error(self, events: Counter[str] | None = None) -> Exception | None:
         """Run the seed.  Return its error, or None."""
         try:
-            self.simulate(Counter() if events is None else events)
+            self.execute(Counter() if events is None else events)
         except Exception as error:  # any error is a finding of the search
             return error
         return None
@@ -169,6 +180,7 @@ def _options(kind: type[Run]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--seed", type=int, default=1, help="the first one, of a search")
     parser.add_argument("--search", "--minutes", type=float, metavar="MINUTES", help="run seed after seed, and print the failing ones")
+    parser.add_argument("--switches", action="store_true", help="each node switches its shortcuts off and on at random")
     parser.add_argument("--verbose", action="store_true")
     adjustments = parser if kind.is_adjustable else argparse.ArgumentParser()
     adjustments.add_argument("--seconds", type=float, default=kind.usual_seconds)
@@ -198,13 +210,13 @@ def main(kind: type[Run] = Run) -> None:
     faults = tuple(options.faults.split(",")) if options.faults else None
     clients = tuple(options.clients.split(",")) if options.clients else None
     added = tuple(options.add.split(",")) if options.add else ()
-    run = kind(options.seed, options.seconds, faults, clients, options.elastic, options.ingests, options.hosts, added)
+    run = kind(options.seed, options.seconds, faults, clients, options.elastic, options.ingests, options.hosts, added, options.switches)
     if options.search is not None:
         raise SystemExit(0 if search(options.search, run) else 1)
     began = time.perf_counter()
     events: Counter[str] = Counter()
     try:
-        told = run.simulate(events, options.keep)
+        told = run.execute(events, options.keep)
     except Exception as error:
         if options.verbose:
             traceback.print_exc()

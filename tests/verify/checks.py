@@ -70,6 +70,9 @@ _SIMULATORS = {
     "nodes-cold": "node_sim --faults cold,crash,transfer,storm,split,splits,merges",
     "missed-changes": "missed_changes",
     "six-nodes": "node_sim --hosts 6",
+    "protocol-switches": "protocol_sim --switches",
+    "nodes-switches": "node_sim --hosts 4 --switches",
+    "read-switches": "read_sim --switches",
     **{name: f"{name}_sim" for name in ("advisory", "exclusion", "link", "migration", "publication", "read")},
 }
 _COMPARISONS = (
