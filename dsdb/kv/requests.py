@@ -272,9 +272,9 @@ class RefreshRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     is_filtered: bool = False
     """Reply with the rows that have changed, if they are few, in place of a conflict (rule 61)."""
 
-    def low_of(self, at: int) -> Timestamp:
-        """Return the low of the span at a position."""
-        return self.lows[at] if self.lows else self.low
+    def unchanged(self) -> list[tuple[Span, Timestamp]]:
+        """Return each span with its low."""
+        return list(zip(self.spans, self.lows or [self.low] * len(self.spans)))
 
 
 class RefreshReply(msgspec.Struct, frozen=True, array_like=True, tag=True):

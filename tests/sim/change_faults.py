@@ -19,7 +19,7 @@ import trio
 from dsdb.kv.intent_requests import LayChangesRequest, PrewriteRequest, RollBackRequest
 from dsdb.storage.columnar.folding import merge_changes
 from dsdb.storage.errors import WriteStallError
-from dsdb.store.evaluation import block_changes, intents
+from dsdb.store.evaluation import block_changes, intents, validation
 from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.requests import intent_request_server, request_server
 from dsdb.store.state import block_merging
@@ -72,7 +72,7 @@ class ChangeFaults:
         """Lower the limits, and slow lookups and merges down."""
         hooks, chance = self._simulation.hooks, self._chance
         lower_limits(hooks, chance)
-        hooks.wrap(request_server, "READS_AT_ONCE", lambda _: 1)
+        hooks.wrap(validation, "SLICE_SPANS", lambda _: 1)
         hooks.wrap(intent_request_server, "SPANS_S", lambda usual: chance.choice((0.005, usual)))
         slice_keys = chance.choice((2, intents.SLICE_KEYS))
         hooks.wrap(intent_request_server, "SLICE_KEYS", lambda _: slice_keys)

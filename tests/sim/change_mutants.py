@@ -66,7 +66,7 @@ def changes_are_laid_below_versions(patch: Patch) -> None:
 
 def changes_overwrite_what_was_not_read(patch: Patch) -> None:
     """Below SERIALIZABLE, changes overwrite versions that are newer than their statement."""
-    rewrite(patch, _Lookup._bound, ("if newest > ts:", "if False:"))
+    rewrite(patch, _Lookup._bound, ("if self._request.is_checked:", "if False:"))
 
 
 def changes_insert_rows_that_exist(patch: Patch) -> None:

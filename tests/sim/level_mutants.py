@@ -6,8 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from dsdb.sql.ports.transactions import Isolation
-from dsdb.store.evaluation import intents
-from dsdb.store.requests.node_commits import _Commit
+from dsdb.store.evaluation import validation
 from dsdb.txn import commit_plan
 from dsdb.txn.buffered_commit import BufferedCommit
 from dsdb.txn.isolation import checks
@@ -33,8 +32,8 @@ def checks_begin_at_the_last_statement(patch: pytest.MonkeyPatch) -> None:
 
 def commits_ignore_the_checks_they_carry(patch: pytest.MonkeyPatch) -> None:
     """A leaseholder does not make the checks of keys that a commit carries (rules 36 and 51)."""
-    check = _Commit._check
-    patch.setattr(_Commit, "_check", lambda self, part, *args: check(self, replace(part, unchanged=[]), *args))
+    check = validation.validate
+    patch.setattr(validation, "validate", lambda replica, part, *args: check(replica, replace(part, unchanged=[]), *args))
 
 
 def checked_reads_are_forgotten(patch: pytest.MonkeyPatch) -> None:
@@ -78,7 +77,7 @@ def statements_keep_nested_snapshots(patch: pytest.MonkeyPatch) -> None:
 
 def flushes_do_not_check(patch: pytest.MonkeyPatch) -> None:
     """A leaseholder lays a weaker transaction's flushed intent over a version that is newer than its statement (rule 37)."""
-    patch.setattr(intents, "_check_unchanged", lambda *_: None)
+    patch.setattr(validation, "require_unchanged", lambda *_: None)
 
 
 def intents_carry_no_checks(patch: pytest.MonkeyPatch) -> None:

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from dsdb.kv.intent_requests import ResolveItem
 from dsdb.kv.requests import NodeCommitRequest
 from dsdb.storage.versions import KeyState
-from dsdb.store.evaluation import guesses
+from dsdb.store.evaluation import validation
 from dsdb.store.replica.cleanup_queue import CleanupKind, CleanupStep
 from dsdb.store.replica.leaseholder import Leaseholder
 from dsdb.store.requests import lock_request_server
@@ -24,7 +24,7 @@ from tests.sim.protocol_mutants import Mutant
 
 def nodes_ignore_checks(patch: pytest.MonkeyPatch) -> None:
     """A node that runs a commit does not refresh its reads (rule 51)."""
-    patch.setattr(_Commit, "_check", lambda *_: None)
+    patch.setattr(validation, "validate", lambda *_: 0)
 
 
 def nodes_choose_beside_other_checks(patch: pytest.MonkeyPatch) -> None:
@@ -119,14 +119,14 @@ def kept_intents_outlive_raft_snapshots(patch: pytest.MonkeyPatch) -> None:
 
 def guessed_keys_are_not_compared(patch: pytest.MonkeyPatch) -> None:
     """A leaseholder checks only the scans of an optimistic attempt (rule 65)."""
-    check = guesses.check_rows
-    patch.setattr(guesses, "check_rows", lambda replica, guessed, *rest: check(replica, replace(guessed, keys=()), *rest))
+    check = validation._require_equal
+    patch.setattr(validation, "_require_equal", lambda replica, guessed, *rest: check(replica, replace(guessed, keys=()), *rest))
 
 
 def guessed_scans_are_not_compared(patch: pytest.MonkeyPatch) -> None:
     """A leaseholder checks only the keys of an optimistic attempt (rule 65)."""
-    check = guesses.check_rows
-    patch.setattr(guesses, "check_rows", lambda replica, guessed, *rest: check(replica, replace(guessed, scans=[]), *rest))
+    check = validation._require_equal
+    patch.setattr(validation, "_require_equal", lambda replica, guessed, *rest: check(replica, replace(guessed, scans=[]), *rest))
 
 
 def gateways_trust_their_guesses(patch: pytest.MonkeyPatch) -> None:

@@ -31,7 +31,7 @@ from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.statements import executor
 from dsdb.storage import mvcc
 from dsdb.storage.columnar.span_cache import SpanCache
-from dsdb.store.evaluation import evaluate, intents
+from dsdb.store.evaluation import evaluate, intents, validation
 from dsdb.store.evaluation.intents import PushWait
 from dsdb.store.load import key_sample
 from dsdb.store.load.range_settings import CLUSTER_TABLE, StoredSettings
@@ -336,6 +336,7 @@ class Hooks:
             return wrapped
 
         self.wrap(evaluate, "_refresh", refresh)
+        self.wrap(validation, "refresh", refresh)
         self.wrap(evaluate, "recorded_outcome", recorded_outcome)
         self.wrap(IntentClearer, "clear", clear)
 

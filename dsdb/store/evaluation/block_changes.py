@@ -20,7 +20,7 @@ import msgspec
 import numpy as np
 import numpy.typing as npt
 
-from dsdb.kv.errors import BelowThreshold, Conflict, InvalidRequest, KvError
+from dsdb.kv.errors import InvalidRequest, KvError
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.intent_requests import LayChangesReply, LayChangesRequest, PrewriteReply, RollBackRequest
 from dsdb.storage import mvcc
@@ -32,7 +32,7 @@ from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import index_span_of
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import Intent
-from dsdb.store.evaluation import block_intents
+from dsdb.store.evaluation import block_intents, validation
 from dsdb.store.evaluation.evaluate import IntentConflict, require_written
 from dsdb.store.replica.replica import Replica
 from dsdb.store.state.commands import BlockRows, LayBlockCommand, LayChangesCommand, RollBackBlockCommand
@@ -178,11 +178,7 @@ class _Lookup:
         place = int((self._newest * is_live).argmax())
         newest = Timestamp(int(self._newest[place])) if is_live[place] else MIN_TIMESTAMP
         if self._request.is_checked:
-            if ts < (threshold := replica.machine.state.threshold):
-                # Garbage collection may have removed a deletion.
-                raise KvError(BelowThreshold(threshold))
-            if newest > ts:
-                raise KvError(Conflict(self._keys[place], newest))
+            validation.require_unchanged(replica, self._keys[place], newest, ts)
         read = replica.cache.bound(list(compress(self._keys, is_live.tolist())), ts, self._attempt)
         return max(read, newest if newest >= ts else MIN_TIMESTAMP)
 

@@ -43,7 +43,6 @@ from dsdb.kv.requests import (
     CommitRequest,
     ReadReply,
     ReadRequest,
-    RefreshRequest,
     Reply,
     ScanReply,
     ScanRequest,
@@ -526,37 +525,6 @@ def _refresh(
         raise IntentConflict(met, high, is_write=False)
     for span in spans:
         replica.cache.note_span(span, high, attempt)
-
-
-def refresh(replica: Replica, request: RefreshRequest) -> None:
-    """Check that spans are unchanged in (low, high], and record them as read at `high` (rule 7).
-
-    Raises Blocked, IntentConflict, KvError.
-    """
-    for span in request.spans:
-        check_span_read(replica, span, request.high)
-    searched = zip(request.spans, request.lows or repeat(request.low))
-    _refresh(replica, request.spans, request.low, request.high, request.attempt, searched=searched)
-
-
-def record_refresh(replica: Replica, request: RefreshRequest, spans: Sequence[Span]) -> None:
-    """Record spans as read at `high` before they are examined, so that no write at or below it can follow.  Raises Blocked, KvError."""
-    for span in spans:
-        check_span_read(replica, span, request.high)
-    threshold = replica.machine.state.threshold
-    if request.low < threshold:
-        raise KvError(BelowThreshold(threshold))
-    for span in spans:
-        replica.cache.note_span(span, request.high, request.attempt)
-
-
-def check_block_intents(replica: Replica, spans: Sequence[Span], view: View) -> None:
-    """Check that no block intent stops a search for changes in an engine snapshot.  Raises IntentsFoundError.
-
-    Call it before the first pause: no latch keeps a block intent from being resolved, and its rows would be missing from the snapshot.
-    """
-    for span in spans if replica.machine.provisional else ():
-        replica.machine.provisional.check_refresh(span, view.ts, view.own, replica.passable)
 
 
 def next_floor(replica: Replica, ts: Timestamp) -> Timestamp:

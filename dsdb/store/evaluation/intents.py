@@ -18,7 +18,7 @@ from itertools import compress, pairwise
 
 import msgspec
 
-from dsdb.kv.errors import BelowThreshold, Conflict, InvalidRequest, KeyExists, KvError
+from dsdb.kv.errors import Conflict, InvalidRequest, KeyExists, KvError
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.intent_requests import (
     RECORD_SPANS_MAX,
@@ -44,6 +44,7 @@ from dsdb.storage.keys import Span
 from dsdb.storage.mvcc import Intent, get_intent
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp, after, before, to_milliseconds
 from dsdb.storage.versions import KeyState, View
+from dsdb.store.evaluation import validation
 from dsdb.store.evaluation.block_changes import own_rows, replaced_rows
 from dsdb.store.evaluation.evaluate import IntentConflict, require_unlocked
 from dsdb.store.replica.replica import Replica
@@ -138,7 +139,7 @@ def prewrite(replica: Replica, meta: TxnMeta, ts: Timestamp, writes: Writes) -> 
             if kept:
                 older.append((len(missing), kept))
         elif lows and (low := lows[at]) is not None:
-            _check_unchanged(key, current, low, threshold)
+            validation.require_unchanged(replica, key, current.ts, low)
         if writes.absent and writes.absent[at] and existing is None:
             existing = _existing_since(key, current, intent)
         missing.append(key)
@@ -168,15 +169,6 @@ def prewrite(replica: Replica, meta: TxnMeta, ts: Timestamp, writes: Writes) -> 
         older=tuple(older),
         replaced=replaced_rows(replica, [in_blocks[key] for key in missing if key in in_blocks]) if in_blocks else (),
     )
-
-
-def _check_unchanged(key: bytes, standing: KeyState, since: Timestamp, threshold: Timestamp) -> None:
-    """Raise KvError unless a key has no version above `since` (rules 36 and 37).  From then on, its intent keeps other writers out."""
-    if since < threshold:
-        # Garbage collection may have removed a deletion.
-        raise KvError(BelowThreshold(threshold))
-    if standing.ts > since:
-        raise KvError(Conflict(key, standing.ts))
 
 
 def kept_writes(intent: Intent, marks: Sequence[int]) -> tuple[tuple[int, bytes | None], ...]:

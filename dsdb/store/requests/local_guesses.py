@@ -8,7 +8,7 @@ Invariants:
 - A follower answers only while its leader's store is heard from.  A commit sent into an outage would have an unknown outcome, where the
   read of an ordinary attempt fails cleanly.
 
-Not here: the check of the guesses (`dsdb.store.evaluation.guesses`).
+Not here: the check of the guesses (`dsdb.store.evaluation.validation`).
 """
 
 from collections.abc import Callable

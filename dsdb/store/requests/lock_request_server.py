@@ -40,13 +40,13 @@ from dsdb.kv.lock_requests import (
     UnlockRequest,
     mode_of_write,
 )
-from dsdb.kv.requests import CommitRequest, RefreshRequest, Reply
+from dsdb.kv.requests import CommitRequest, Reply
 from dsdb.storage.errors import StorageError
 from dsdb.storage.keys import point_span
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 from dsdb.store.concurrency.lock_table import ClaimState, Hold, LockClaim
 from dsdb.store.concurrency.wait_graph import Blockers
-from dsdb.store.evaluation.evaluate import Blocked, EvaluationBlocked, IntentConflict, LockConflict, refresh
+from dsdb.store.evaluation.evaluate import Blocked, EvaluationBlocked, IntentConflict, LockConflict
 from dsdb.store.evaluation.locked_reads import (
     check,
     check_served,
@@ -57,6 +57,7 @@ from dsdb.store.evaluation.locked_reads import (
     newest_committed,
     read_locked,
 )
+from dsdb.store.evaluation.validation import refresh
 from dsdb.store.replica.replica import Replica
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.transactions.conflicts import IntentClearer
@@ -309,8 +310,7 @@ class LockRequestServer:
         """
         try:
             for range_id, keys in request.earlier or ():
-                spans = tuple(map(point_span, keys))
-                refresh(self._replica_of(range_id), RefreshRequest(range_id, request.attempt, spans, request.ts or ts, ts))
+                refresh(self._replica_of(range_id), [(point_span(key), request.ts or ts) for key in keys], request.attempt, ts)
             return read_locked(replica, request, locked, ts)
         except (EvaluationBlocked, KvError, StorageError):
             return None

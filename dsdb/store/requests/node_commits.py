@@ -9,14 +9,14 @@ Invariants:
   requests over several ranges cannot deadlock.
 """
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from operator import itemgetter
 
 import msgspec
 
 from dsdb.env.pending import Pending
-from dsdb.kv.errors import AmbiguousResult, BelowThreshold, Conflict, DeadlinePassed, InvalidRequest, KeyExists, KvError, Unavailable
+from dsdb.kv.errors import AmbiguousResult, DeadlinePassed, InvalidRequest, KeyExists, KvError, Unavailable
 from dsdb.kv.ids import AttemptId, RangeId
 from dsdb.kv.intent_requests import PrewriteReply, Pusher, RecordReply, TxnStatus
 from dsdb.kv.requests import (
@@ -25,8 +25,6 @@ from dsdb.kv.requests import (
     CommitPart,
     CommitReply,
     NodeCommitRequest,
-    ReadRequest,
-    RefreshRequest,
     RefuseRequest,
     Reply,
     key_of,
@@ -35,13 +33,10 @@ from dsdb.kv.requests import (
 from dsdb.large_imports import deferrable_imports
 from dsdb.storage.encoding.references import MARK, mark_of_row
 from dsdb.storage.errors import StorageError
-from dsdb.storage.keys import point_span
 from dsdb.storage.timestamp import Timestamp
-from dsdb.storage.versions import IntentsFoundError, View
-from dsdb.storage.wanted_columns import NO_LARGE_VALUES
 from dsdb.store.concurrency.latches import Latch
 from dsdb.store.concurrency.waiter import Waiter
-from dsdb.store.evaluation import evaluate, guesses
+from dsdb.store.evaluation import evaluate, validation
 from dsdb.store.evaluation.evaluate import Blocked, EvaluationBlocked, IntentConflict, Started
 from dsdb.store.evaluation.intents import record_latch
 from dsdb.store.replica.replica import Replica
@@ -210,8 +205,6 @@ class _Commit(msgspec.Struct, eq=False):
                     raise EvaluationBlocked
                 latches.append(latch)
             return self._evaluate(ts) or self._propose_all(ts, latches)
-        except IntentsFoundError as error:
-            raise IntentConflict(error.intents, ts, is_write=False) from None
         except StorageError as error:
             raise self.replica.context.on_unreadable(self.replica.range_id, error) from error
         finally:
@@ -241,7 +234,7 @@ class _Commit(msgspec.Struct, eq=False):
             existing = existing or key
         for part in self._parts:
             self.replica = part.replica
-            self._check(part.asked, part.newest, ts)
+            self._steps += validation.validate(part.replica, part.asked, meta.attempt, ts, part.newest, SEARCH_STEPS_MAX - self._steps)
         if existing is not None:
             for part in self._written:
                 evaluate.note_refused(part.replica, part.keys, ts)
@@ -257,37 +250,6 @@ class _Commit(msgspec.Struct, eq=False):
                 self.replica = part.replica
                 part.values = checked_rows(part.replica, part.keys, [write.value for write in part.asked.writes], ts)
         return None
-
-    def _check(self, part: CommitPart, written: Mapping[bytes, Timestamp], ts: Timestamp) -> None:
-        """Refresh the checks of one range up to `ts` (rules 7, 36 and 38).  written: as `_Part.newest`."""
-        replica, attempt = self.replica, self._request.meta.attempt
-        threshold = replica.machine.state.threshold
-        if part.guessed is not None:
-            # Locks come first, because a recorded read would bump their holders.
-            guesses.check_locks(replica, part.guessed, written, attempt, ts)
-            guesses.check_rows(replica, part.guessed, attempt, ts)
-        # Most checks are of written keys, whose newest versions have just been looked up.
-        if others := [(key, low) for key, low in part.unchanged if (written.get(key, ts) > low or low < threshold) and low < ts]:
-            keys, lows = zip(*others)
-            evaluate.refresh(replica, RefreshRequest(part.range_id, attempt, tuple(map(point_span, keys)), min(lows), ts, lows))
-        for span, low in part.spans:
-            if low >= ts:
-                continue
-            if low < threshold:
-                raise KvError(BelowThreshold(threshold))
-            evaluate.check_span_read(replica, span, ts)
-            replica.machine.provisional.check_refresh(span, ts, attempt, replica.passable)
-            for found in replica.rows.changes(span, low, View(ts, attempt, replica.passable, replica.committed)):
-                if found is not None:
-                    raise KvError(Conflict(*found))
-                self._steps += 1
-                if self._steps > SEARCH_STEPS_MAX:
-                    raise KvError(Unavailable("the spans of a commit are too long for one step"))
-            replica.cache.note_span(span, ts, attempt)
-        if part.present and (present := tuple([key for key, low in part.present if low < ts])):
-            values = evaluate.read(replica, ReadRequest(part.range_id, present, ts, attempt, wanted=NO_LARGE_VALUES), ts).values
-            if None in values:
-                raise KvError(Conflict(present[values.index(None)], ts))
 
     def _propose_all(self, ts: Timestamp, latches: list[Latch]) -> Waiter[Reply]:
         proposals: list[Waiter[Reply]] = []

@@ -11,6 +11,7 @@ Invariants:
 """
 
 from collections.abc import Awaitable, Callable
+from contextlib import closing
 from functools import partial
 from typing import Any, cast
 
@@ -52,7 +53,7 @@ from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp, from_milliseconds
 from dsdb.storage.versions import View
 from dsdb.store.concurrency.latches import Latch
 from dsdb.store.concurrency.waiter import Waiter
-from dsdb.store.evaluation import evaluate, fenced_reads
+from dsdb.store.evaluation import evaluate, fenced_reads, validation
 from dsdb.store.evaluation.changed_rows import RefreshedRows
 from dsdb.store.evaluation.evaluate import Blocked, IntentConflict, LockConflict, Started, Starter
 from dsdb.store.replica.read_fences import ReadFences
@@ -72,8 +73,6 @@ from dsdb.store.state.commands import CommitCommand, RaiseMarkCommand, RefuseCom
 from dsdb.store.transactions.cleanups import Cleanups
 from dsdb.store.transactions.conflicts import IntentClearer
 
-READS_AT_ONCE = 64
-"""Short spans refreshed without a pause: some milliseconds."""
 TRIED_ITEMS_MAX = 8
 """Keys or spans of a read that is tried without a task while the disk is slow."""
 _READS = (ReadRequest, ScanRequest)
@@ -167,8 +166,8 @@ class RequestServer:
                 started = None if ts is None else evaluate.scan(replica, request, ts)
             elif isinstance(request, (UnlockRequest, KeepLocksRequest)):
                 started = self._lock_requests.serve_at_once(replica, request)
-            elif isinstance(request, RefreshRequest) and len(request.spans) <= READS_AT_ONCE and _has_only_keys(request):
-                evaluate.refresh(replica, request)
+            elif isinstance(request, RefreshRequest) and len(request.spans) <= validation.SLICE_SPANS and _has_only_keys(request):
+                validation.refresh(replica, request.unchanged(), request.attempt, request.high)
                 started = RefreshReply()
         except (Blocked, IntentConflict, LockConflict):
             pass
@@ -310,16 +309,16 @@ class RequestServer:
 
     async def _refresh(self, replica: Replica, request: RefreshRequest) -> Reply:
         # Each slice stands for itself, as a request of its own would.  A filtered request has one reply with all changed rows.
-        while len(request.spans) > READS_AT_ONCE and not request.is_filtered:
+        while len(request.spans) > validation.SLICE_SPANS and not request.is_filtered:
             first, request = [
                 msgspec.structs.replace(request, spans=request.spans[part], lows=request.lows[part])
-                for part in (slice(READS_AT_ONCE), slice(READS_AT_ONCE, None))
+                for part in (slice(validation.SLICE_SPANS), slice(validation.SLICE_SPANS, None))
             ]
             await self._refresh(replica, first)
             await turn(is_urgent=True)
 
         def attempt() -> Reply:
-            evaluate.refresh(replica, request)
+            validation.refresh(replica, request.unchanged(), request.attempt, request.high)
             return RefreshReply()
 
         if _has_only_keys(request):
@@ -331,33 +330,19 @@ class RequestServer:
 
         The spans are first recorded as read, so no write at or below the timestamp can follow.
         """
-        rest, changed = list(request.spans), RefreshedRows()
-        until = 0.0
+        rest, changed, until = request.unchanged(), RefreshedRows(), 0.0
+        terms = replica, rest, request.attempt, request.high
         while rest:
             try:
-                evaluate.record_refresh(replica, request, rest)
+                validation.record(*terms)
+                with closing(validation.search_snapshot(*terms, changed if request.is_filtered else None)) as steps:
+                    for _ in steps:
+                        await turn(is_urgent=True)
             except Blocked as blocked:
                 await replica.wait_applied(blocked.latch)
-                continue
-            view = View(request.high, request.attempt, dict(replica.passable), dict(replica.committed))
-            met: list[tuple[bytes, Intent]] = []
-            try:
-                evaluate.check_block_intents(replica, rest, view)
-                with self._context.snapshot() as snapshot:
-                    rows, blocks = replica.rows_of(snapshot), self._context.blocks_of(snapshot)
-                    while rest:
-                        asked = rest[0], request.low_of(-len(rest)), view
-                        for found in changed.search(blocks, *asked) if request.is_filtered else rows.changes(*asked):
-                            if found is not None:
-                                raise KvError(Conflict(*found))
-                            await turn(is_urgent=True)
-                        del rest[0]
-            except IntentsFoundError as error:
-                met = error.intents
-            if met:
+            except IntentConflict as met:
                 until = until or self._clearer.deadline()
-                intents_met = IntentConflict(met, request.high, is_write=False, is_read=True)
-                await self._clearer.clear(replica, intents_met, Pusher(request.high), until)
+                await self._clearer.clear(replica, met, Pusher(request.high), until)
         return RefreshReply(tuple(changed.rows))
 
     # ---- Commits ----
@@ -503,29 +488,19 @@ class RequestServer:
         assert request.read_ts is not None
         high = MAX_TIMESTAMP if ts is None else ts
         evaluate.require_current(replica, lookup)
-        # The latches keep writes out.  The snapshot keeps blocks that are folded meanwhile.
-        snapshot = self._context.engine.snapshot()
-        rows = replica.rows_of(snapshot)
-        view = View(high, request.attempt, dict(replica.passable), dict(replica.committed))
-        met: list[tuple[bytes, Intent]] = []
+        unchanged = [(span, request.read_ts) for span in request.reads]
         try:
-            evaluate.check_block_intents(replica, request.reads, view)
-            for number, span in enumerate(request.reads, 1):
-                for step, found in enumerate(rows.changes(span, request.read_ts, view)):
-                    if found is not None:
-                        return lookup
-                    if step:
-                        await turn(is_urgent=True)
-                        evaluate.require_current(replica, lookup)
-                if number % READS_AT_ONCE == 0:
+            with closing(validation.search_snapshot(replica, unchanged, request.attempt, high)) as steps:
+                for _ in filter(None, steps):
                     await turn(is_urgent=True)
                     evaluate.require_current(replica, lookup)
-        except IntentsFoundError as error:
-            met = error.intents
-        finally:
-            snapshot.release()
-        if met:
-            raise IntentConflict(met, await self.fresh() if ts is None else ts, is_write=False, is_read=True)
+        except IntentConflict as met:
+            met.ts = ts or await self.fresh()
+            raise
+        except KvError as error:
+            if isinstance(error.detail, Conflict):
+                return lookup
+            raise
         return msgspec.structs.replace(lookup, unchanged_to=high)
 
     async def _refuse(self, replica: Replica, request: RefuseRequest) -> Reply:

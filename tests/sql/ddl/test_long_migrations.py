@@ -5,7 +5,7 @@ import trio
 
 from bench.migrations import alterations, small_tables
 from dsdb.sql.catalog import catalog, catalog_rows, leases
-from dsdb.store.requests import request_server
+from dsdb.store.evaluation import validation
 from tests.node.hosts import Hosts, simulate
 from tests.sql.ddl.test_changes_at_once import count_traffic, three_nodes, version_at
 from tests.sql.locks.test_advisory_locks import Background
@@ -101,7 +101,7 @@ def test_names_pass_between_tables_of_different_slices(is_large: bool, monkeypat
         monkeypatch.setattr(catalog_rows, "READ_ROWS_MAX", 2)
         for limit in ("NOTICE_BYTES_MAX", "PROMISED_TABLES_MAX") if is_large else ():
             monkeypatch.setattr(leases, limit, 2)
-        monkeypatch.setattr(request_server, "READS_AT_ONCE", 2)
+        monkeypatch.setattr(validation, "SLICE_SPANS", 2)
         await c.all("; ".join(["BEGIN", *[f"UPDATE m{number} SET name = '{number}'" for number in range(5)]]))
         for old, new in [("m0", "spare"), *[(f"m{number + 1}", f"m{number}") for number in range(4)], ("spare", "m4")]:
             await c.run(f"ALTER TABLE {old} RENAME TO {new}")

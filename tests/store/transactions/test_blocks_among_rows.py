@@ -14,6 +14,7 @@ from dsdb.storage.columnar.blocks.provisional import RowAction
 from dsdb.storage.errors import WriteStallError
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
+from dsdb.store.evaluation import validation
 from dsdb.store.requests import request_server
 from dsdb.store.transactions import conflicts
 from tests.store.transactions.test_block_intents import BELOW, FIRST, KEYS, LAST, block_of, engine_of, laid, value
@@ -51,7 +52,7 @@ def test_a_block_intent_that_is_resolved_during_a_lookup_is_not_missed(what: str
 
     for module in (conflicts, request_server):
         monkeypatch.setattr(module, "turn", slow_turn)
-    monkeypatch.setattr(request_server, "READS_AT_ONCE", 1)
+    monkeypatch.setattr(validation, "SLICE_SPANS", 1)
 
     async def body(desk: TxnDesk) -> None:
         store, late, read_ts = await desk.store(), desk.meta(), desk.now()
