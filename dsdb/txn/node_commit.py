@@ -50,8 +50,9 @@ from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.txn.cleanup.after_commit import CleanupJob, TxnCleaner
 from dsdb.txn.cleanup.conflict_resolution import ConflictResolver
 from dsdb.txn.counters import TxnCounters
-from dsdb.txn.isolation.checks import Check, Checks
-from dsdb.txn.optimistic.guesses import Guesses, LocalReplicas
+from dsdb.txn.isolation import validation
+from dsdb.txn.isolation.read_set import ReadSet, Since
+from dsdb.txn.optimistic.guesses import LocalReplicas
 from dsdb.txn.sender import Groups, Sender
 
 TRIES_MAX = 2
@@ -76,7 +77,7 @@ class NodeCommit(msgspec.Struct, eq=False):
     _home: CachedRange
     """The range of the anchor."""
     _parts: dict[CachedRange, CommitPart] = {}
-    _far: Checks | None = None
+    _far: ReadSet | None = None
     """The checks that the gateway refreshes."""
     unreleased: list[bytes] = []
     """Locked keys, ascending, whose locks the commit itself does not release."""
@@ -87,7 +88,7 @@ class NodeCommit(msgspec.Struct, eq=False):
     _replicas: LocalReplicas | None = None
     """Set if the request carries guesses."""
 
-    def divide(self, writes: Mapping[bytes, Write], checks: Checks, locked: Sequence[bytes]) -> None:
+    def divide(self, writes: Mapping[bytes, Write], checks: ReadSet, locked: Sequence[bytes]) -> None:
         """Divide writes and checks among the ranges of the node, and the gateway.  locked: as in `CommitPlan`."""
         parts, router, unchanged = self._parts, self._sender.router, checks.keys
         parts[self._home] = CommitPart(self._home.desc.range_id)
@@ -97,7 +98,7 @@ class NodeCommit(msgspec.Struct, eq=False):
             groups = [*groups, *self._grouped(others)]
         for entry, keys in groups:
             if (part := self._part_at(entry)) is None:
-                self._far = far = self._far or Checks()
+                self._far = far = self._far or ReadSet()
                 far.keys |= {key: unchanged[key] for key in keys if key in unchanged}
                 far.present |= {key: present[key] for key in keys if key in present}
                 continue
@@ -110,7 +111,7 @@ class NodeCommit(msgspec.Struct, eq=False):
             if entry is not None and span.end <= entry.end_key and (part := self._part_at(entry)) is not None:
                 part.spans.append((span, check.low))
             else:
-                self._far = far = self._far or Checks()
+                self._far = far = self._far or ReadSet()
                 far.spans[span] = check
         for entry, keys in self._grouped(locked) if locked else ():
             if entry is not None and entry in parts:
@@ -118,7 +119,7 @@ class NodeCommit(msgspec.Struct, eq=False):
             else:
                 self.unreleased += keys
 
-    def carry(self, guesses: Guesses, replicas: LocalReplicas) -> bool:
+    def carry(self, guesses: ReadSet, replicas: LocalReplicas) -> bool:
         """Add the guesses of an optimistic attempt (rule 65).  Return False if another node would have to check some."""
         values, locks, found = guesses.values, guesses.locks, dict[CachedRange | None, Guessed]()
         for entry, keys in self._grouped(sorted(values.keys() | locks.keys())) if values or locks else ():
@@ -168,7 +169,7 @@ class NodeCommit(msgspec.Struct, eq=False):
             if first_ts is None or needs_ts:
                 first_ts = await sender.fresh()
                 ts = ts or first_ts
-            if ts is not None and far is not None and await far.refresh(sender, attempt, ts):
+            if ts is not None and far is not None and await validation.refresh(sender, attempt, far, ts):
                 self._counters.refreshes += 1
             meta = TxnMeta(attempt, self._anchor, first_ts, start_ts or MIN_TIMESTAMP)
             request = NodeCommitRequest(home.desc.range_id, meta, ts, tuple(self._parts.values()), far is not None, deadline, watcher)
@@ -232,6 +233,6 @@ class NodeCommit(msgspec.Struct, eq=False):
         return None if reply.ts is None else CommitReply(reply.ts)
 
 
-def _lows(checks: Mapping[bytes, Check], keys: Sequence[bytes]) -> Iterator[tuple[bytes, Timestamp]]:
+def _lows(checks: Mapping[bytes, Since], keys: Sequence[bytes]) -> Iterator[tuple[bytes, Timestamp]]:
     """Pair those keys that have a check with its low."""
     return zip(filter(checks.__contains__, keys), map(_low_of, filter(None, map(checks.get, keys))))

@@ -15,7 +15,7 @@ Invariants:
 - A range may answer only the first keys or scans of a request.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import filterfalse
 from typing import Any, Protocol, TypeAlias, TypeVar
@@ -28,7 +28,7 @@ from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import KvError, RangeKeyMismatch, Unavailable
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.lock_requests import LockMode
-from dsdb.kv.requests import ReadReply, ReadRequest, ScanReply, ScanRequest
+from dsdb.kv.requests import ReadAhead, ReadReply, ReadRequest, ScanReply, ScanRequest
 from dsdb.ranges.cache import CachedRange
 from dsdb.ranges.router import FirstTry
 from dsdb.scheduler import turn
@@ -39,7 +39,6 @@ from dsdb.storage.wanted_columns import NO_LARGE_VALUES, WantedColumns
 from dsdb.store.shared.disk_reads import DiskReads
 from dsdb.txn.buffer import Overlay
 from dsdb.txn.isolation.fenced_snapshot import FencedSnapshot
-from dsdb.txn.isolation.rows_ahead import ExpectedLookups, RowsAhead
 from dsdb.txn.sender import BUDGET_MIN_S, CUTS_MAX, FEW_ITEMS, Sender
 
 READ_KEYS_MAX = 512
@@ -55,6 +54,8 @@ SCAN_ROWS_MAX = 10_000
 T = TypeVar("T")
 ScanAsked: TypeAlias = tuple[Span, int | None, bool, bool, WantedColumns]
 """The arguments of a `Cursor` after its overlay."""
+ExpectedLookups: TypeAlias = Callable[[], Lookups | None] | None
+"""It is called only for a request to another node."""
 _Read: TypeAlias = tuple[CachedRange, ReadRequest | ScanRequest]
 
 
@@ -158,9 +159,9 @@ class RangeReads(msgspec.Struct, eq=False):
     _sequence: int | None = None
     """As in `ReadRequest`."""
     _expected: ExpectedLookups = None
-    ahead: RowsAhead | None = None
-    """The rows that were read ahead, before and by this read.  Fenced ones have MIN_TIMESTAMP."""
     _fenced: FencedSnapshot | None = None
+    ahead: tuple[ReadAhead, ...] = ()
+    """The rows that leaseholders have prefetched."""
     _known_ts: Timestamp = MIN_TIMESTAMP
     """Set while the requests ask for fenced replies."""
     _cuts: int = 0
@@ -169,8 +170,8 @@ class RangeReads(msgspec.Struct, eq=False):
     async def get(self, keys: Sequence[bytes], wanted: WantedColumns = None, *, is_large: bool = False) -> dict[bytes, bytes | None]:
         """Return the values of some keys, at least one.  is_large: as in `ReadRequest`.  Raises KvError."""
         sender, owner, is_many, keys_max = self._sender, self._owner, len(keys) > FEW_ITEMS, READ_KEYS_MAX
-        found = self.ahead.values_of(keys) if self.ahead is not None and (self.ts or MIN_TIMESTAMP) == self.ahead.ts else {}
-        rest = sorted(set(keys).difference(found))
+        found: dict[bytes, bytes | None] = {}
+        rest = sorted(set(keys))
         while part := rest[:ROUND_KEYS_MAX]:
             groups = sender.router.cached_groups(part) or await sender.router.group_keys_by_range(part)
             reads: list[tuple[CachedRange, ReadRequest]] = []
@@ -203,8 +204,6 @@ class RangeReads(msgspec.Struct, eq=False):
     async def scan(self, cursors: list[Cursor]) -> None:
         """Run scans, at least one and none of them empty, to their ends.  Raises KvError."""
         router = self._sender.router
-        if self.ahead is not None and (self.ts or MIN_TIMESTAMP) == self.ahead.ts:
-            cursors = list(filter(partial(_needs_request, self.ahead), cursors))
         while cursors:
             # The next piece of a scan is its part in its first range, or in its last one if it runs backwards.
             pieces: dict[CachedRange, dict[Cursor, Span]] = {}
@@ -292,8 +291,7 @@ class RangeReads(msgspec.Struct, eq=False):
                 self.ts = reply.ts
                 sender.oracle.observe_fresh(reply.ts)
             if reply.ahead is not None:
-                ts = self.ts or MIN_TIMESTAMP
-                self.ahead = RowsAhead(ts, reply.ahead) if self.ahead is None else self.ahead.joined(ts, reply.ahead)
+                self.ahead += (reply.ahead,)
         return replies
 
     def _take_fenced(self, replies: list[Any]) -> None:
@@ -328,12 +326,6 @@ class RangeReads(msgspec.Struct, eq=False):
         if self._cuts == CUTS_MAX:
             raise KvError(Unavailable("ranges were split too often during a read"))
         return [None if isinstance(result, KvError) else result for result in results]
-
-
-def _needs_request(ahead: RowsAhead, cursor: Cursor) -> bool:
-    """Give a new scan the rows that were read ahead, and tell whether it must go on."""
-    reply = ahead.scan_reply_for(cursor.span, cursor.limit, cursor.reverse) if cursor.reached is None else None
-    return reply is None or cursor.take(cursor.span, reply)
 
 
 def _unless_split(request: ReadRequest | ScanRequest, asked: RangeDescriptor, desc: RangeDescriptor) -> ReadRequest | ScanRequest:

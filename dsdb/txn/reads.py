@@ -1,7 +1,7 @@
 """The reads of a transaction: at a timestamp from the oracle, under its own writes, and recorded for the refresh at its commit.
 
-    get, scan ──▶ the timestamp of the `ReadSnapshot` ──▶ leaseholders (`range_reads`) ──▶ buffered writes are merged in
-              └─▶ before `fence_until`: no timestamp, but a `FencedSnapshot`
+    get, scan ──▶ buffered writes ──▶ `KnownRows` ──▶ this node's store ──▶ leaseholders (`range_reads`) ──▶ the snapshot's `ReadSet`
+                  at the timestamp of the `ReadSnapshot`; before `fence_until` without one, in a `FencedSnapshot`
     get_locked ──▶ a newer version? ──┬─ SERIALIZABLE: refresh all reads, and move the timestamp
                                       ├─ READ COMMITTED: refresh the statement's reads, and move it; else StatementRetryError
                                       └─ REPEATABLE READ: ConcurrentUpdateError
@@ -20,7 +20,7 @@ import contextlib
 from collections.abc import AsyncGenerator, Iterator, Sequence
 from contextlib import AbstractContextManager
 from functools import partial
-from itertools import compress, filterfalse, repeat
+from itertools import compress, filterfalse, repeat, zip_longest
 from operator import call, itemgetter
 from typing import Self, TypeAlias
 
@@ -48,17 +48,18 @@ from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.storage.wanted_columns import NO_LARGE_VALUES, WantedColumns
 from dsdb.txn.buffer import Mark, Overlay
 from dsdb.txn.change_reads import ChangesQuery, read_changes
-from dsdb.txn.commit_plan import CommitPlan, refresh
-from dsdb.txn.isolation.checks import Check
+from dsdb.txn.commit_plan import CommitPlan
+from dsdb.txn.isolation import validation
 from dsdb.txn.isolation.fenced_snapshot import FencedSnapshot
-from dsdb.txn.isolation.read_snapshot import ReadSnapshot
-from dsdb.txn.isolation.rows_ahead import ExpectedLookups, RowsAhead
+from dsdb.txn.isolation.known_rows import KnownRows
+from dsdb.txn.isolation.read_set import ReadSet, Since
+from dsdb.txn.isolation.read_snapshot import ReadSnapshot, UnrecordedReads
 from dsdb.txn.isolation.weak_level import WeakLevel
 from dsdb.txn.locking.row_locks import TxnLocks
 from dsdb.txn.marked_reader import MarkedReader
 from dsdb.txn.port_errors import changes_collected_error, future_read_error
-from dsdb.txn.range_reads import SCAN_ROWS_MAX, Cursor, RangeReads, ScanAsked
-from dsdb.txn.read_spans import CACHED_KEYS_MAX, ReadSpans, UnrecordedReadSpans
+from dsdb.txn.range_reads import SCAN_ROWS_MAX, Cursor, ExpectedLookups, RangeReads, ScanAsked
+from dsdb.txn.sampling import TxnSample
 from dsdb.txn.sender import FEW_ITEMS
 from dsdb.txn.writes import TxnWrites
 
@@ -96,8 +97,8 @@ class TxnReads(TxnWrites, eq=False):
     """None under SERIALIZABLE."""
     _expected: ExpectedLookups = None
     """For the next read."""
-    _ahead: RowsAhead | None = None
-    """Not used after a flush, because these rows lack the flushed writes."""
+    _known: KnownRows = msgspec.field(default_factory=KnownRows)
+    """Emptied whenever flushed writes change."""
     skipping_ts: Timestamp | None = None
     """The read timestamp at the first `note_skipping`."""
     fence_until: float = 0.0
@@ -162,9 +163,8 @@ class TxnReads(TxnWrites, eq=False):
         super().rollback_to(savepoint)
         if self._weak is not None:
             self._weak.checks.rollback_to(savepoint)
-            self._weak.held.clear()
         if self._undo_to is not None:
-            self._forget_values()
+            self._known.clear()
 
     # ---- Reading ----
 
@@ -199,7 +199,7 @@ class TxnReads(TxnWrites, eq=False):
 
     def note_read(self, span: Span) -> None:
         """Record a span that a leaf stage reads for this transaction."""
-        self._snapshot.reads.add(span)
+        self._snapshot.reads.note_span(span)
 
     def overlay(self, spans: Sequence[Span], mark: Mark | None = None) -> Overlay:
         """Return the writes that are buffered now, or were at a mark, in disjoint, ascending spans, for a leaf stage that reads them."""
@@ -216,53 +216,78 @@ class TxnReads(TxnWrites, eq=False):
         """Read values by key.  mark: see only the writes up to it.  is_recorded: the reads join those of the snapshot."""
         if self._flushed is not None or self._past is not None:
             await (self._undo_flushed() if self._past is None else self.read_timestamp())
-        snapshot, expected, self._expected = self._snapshot, self._expected, None
-        asked, found = keys, None
-        if snapshot.reads.values or self._buffer.by_key:
-            found = self._known_values(keys, mark)
-            asked = list(filterfalse(found.__contains__, keys)) if found else keys
-        if not asked:
-            known = list(map(found.__getitem__, keys)) if found else []
-            return await self._expanded(keys, known, wanted) if MARK in map(mark_of_row, filter(None, known)) else known
+        expected, self._expected = self._expected, None
         if self._sample is not None:
-            self._sample.note_read(asked, expected is not None, is_lookup=True)
-        if (ts := snapshot.ts) is None and (ts := self._sender.oracle.fresh_nowait()) is not None:
-            self._set_read_ts(snapshot, ts)
-        owner, sequence = self.attempt if self._past is None else None, None if mark is None else mark.sequence
-        local, fenced = self._services.local, None if ts or not self.fence_until else self.fenced or self._begin_fencing()
-        values: list[bytes | None] | None = None
-        if len(asked) <= FEW_ITEMS:
+            self._sample_lookup(self._sample, keys, expected)
+        if not (self._known.rows or self._buffer.by_key) or not (found := self._recall(keys, mark, is_recorded)):
+            return await self._fetch(keys, wanted, mark, expected, is_recorded) if keys else []
+        if len(found) < len(keys) and (asked := [key for key in keys if key not in found]):
+            found.update(zip(asked, await self._fetch(asked, wanted, mark, expected, is_recorded)))
+        values = [found[key] for key in keys]
+        return await self._expanded(keys, values, wanted) if MARK in map(mark_of_row, filter(None, values)) else values
+
+    def _sample_lookup(self, sample: TxnSample, keys: Sequence[bytes], expected: ExpectedLookups) -> None:
+        """Add the keys of a read that are new to the transaction.  Prefetched ones count, because another layout may not prefetch them."""
+        written, read = self._buffer.by_key, self._snapshot.reads.keys
+        if new := [key for key in keys if key not in written and key not in read]:
+            sample.note_read(new, expected is not None, is_lookup=True)
+
+    def _recall(self, keys: Sequence[bytes], mark: Mark | None, is_recorded: bool) -> dict[bytes, bytes | None]:
+        """Read those keys that need no range, because they are buffered or known."""
+        written = self._buffered_values(keys, mark) if self._buffer.by_key else {}
+        # Known rows include the newest flushed writes, which a reader at a mark may not see.
+        if self._known.rows.keys().isdisjoint(keys) or (mark is not None and self._flushed is not None):
+            return written
+        known = self._known.in_snapshot([key for key in keys if key not in written] if written else keys, self._snapshot)
+        if is_recorded:
+            self._snapshot.reads.note_keys(known)
+        return known | written
+
+    def _buffered_values(self, keys: Sequence[bytes], mark: Mark | None) -> dict[bytes, bytes | None]:
+        found = {}
+        for key in self._buffer.by_key.keys() & keys:
+            if (write := self._buffer.get(key, mark)) is not None:
+                found[key] = write.value
+        return found
+
+    async def _fetch(
+        self, keys: Sequence[bytes], wanted: WantedColumns, mark: Mark | None, expected: ExpectedLookups, is_recorded: bool
+    ) -> list[bytes | None]:
+        """Read keys from their ranges: a few from this node's own store if it can answer without a wait, else by requests."""
+        snapshot, local, sequence = self._snapshot, self._services.local, None if mark is None else mark.sequence
+        fenced = None if snapshot.ts else self._begin_snapshot(snapshot)
+        ts, values = snapshot.ts, None
+        if len(keys) <= FEW_ITEMS:
             if fenced is not None:
-                read_fenced = partial(local.read_fenced, known_ts=fenced.high, wanted=wanted)
-                if (reply := await local.disk.run(read_fenced, asked) if local.disk.is_slow else read_fenced(asked)) is not None:
-                    fenced.add(reply)
-                    values = list(reply.values)
-            elif ts or local.serves(asked[0]):
+                values = await self._read_latched(keys, wanted, fenced)
+            elif ts or local.serves(keys[0]):
                 ts = ts or await self._take_timestamp(snapshot)
                 if local.disk.is_slow:
-                    values = await local.disk.run(partial(local.read, ts=ts, attempt=owner, sequence=sequence, wanted=wanted), asked)
+                    values = await local.disk.run(partial(local.read, ts=ts, attempt=self.owner, sequence=sequence, wanted=wanted), keys)
                 else:
-                    values = local.read(asked, ts, owner, sequence, wanted)
-        # Another read may have moved the timestamp during a wait for the disk, which `_adopt` handles.
-        if values is None or snapshot.ts != ts:
-            reads = RangeReads(self._sender, owner, ts, sequence, expected, self._ahead if self._flushed is None else None, fenced)
+                    values = local.read(keys, ts, self.owner, sequence, wanted)
+        # Another read may set or move the timestamp during any wait.
+        while values is None or snapshot.ts != ts:
+            reads = RangeReads(self._sender, self.owner, snapshot.ts, sequence, expected, fenced)
             try:
-                stored = await reads.get(asked, wanted)
+                stored = await reads.get(keys, wanted)
             except KvError as error:
                 raise self.port_error(error) from error
-            if self._adopt(reads, snapshot):
-                values = list(map(stored.__getitem__, asked))
-            else:
-                values, is_recorded = await self.get(asked, wanted, mark, is_recorded=is_recorded), False
+            ts, values = self._adopt(reads, snapshot), [stored[key] for key in keys]
         if is_recorded:
-            snapshot.reads.add_rows(asked, values)
-            if mark is not None and self._flushed is not None:
-                snapshot.reads.values.clear()
-        if found:
-            values = list(map((found | dict(zip(asked, values))).__getitem__, keys))
-        if (found or self._ahead) and MARK in map(mark_of_row, filter(None, values)):
-            return await self._expanded(keys, values, wanted)
+            snapshot.reads.note_keys(keys)
+            if mark is None or self._flushed is None:
+                self._known.add(keys, values, snapshot.tag, ts)
         return values
+
+    async def _read_latched(self, keys: Sequence[bytes], wanted: WantedColumns, fenced: FencedSnapshot) -> list[bytes | None] | None:
+        """Read a few keys from this node's own store, without a timestamp (rule 62).  Return None if they need a request."""
+        local = self._services.local
+        read = partial(local.read_fenced, known_ts=fenced.high, wanted=wanted)
+        if (reply := await local.disk.run(read, keys) if local.disk.is_slow else read(keys)) is None:
+            return None
+        fenced.add(reply)
+        return list(reply.values)
 
     async def _expanded(self, keys: Sequence[bytes], values: Sequence[bytes | None], wanted: WantedColumns) -> list[bytes | None]:
         """Return the rows at some keys with their wanted large values.  These never change, so no timestamp matters.  Raises PortError."""
@@ -295,24 +320,21 @@ class TxnReads(TxnWrites, eq=False):
     def stop_guessing(self) -> None:
         """Do nothing, because this attempt does not guess."""
 
-    def _known_values(self, keys: Sequence[bytes], mark: Mark | None) -> dict[bytes, bytes | None]:
-        """Return the values of those keys that the transaction has written, or has read at its timestamp."""
-        # The snapshot has the values of the newest flushed writes, which a reader at a mark may not see.
-        known = self._snapshot.reads.values if mark is None or self._flushed is None else {}
-        buffer, found = self._buffer, {}
-        for key in known.keys() & keys if known else ():
-            found[key] = known[key]
-        for key in buffer.by_key.keys() & keys if buffer.by_key else ():
-            if (write := buffer.get(key, mark)) is not None:
-                found[key] = write.value
-        return found
-
-    def _adopt(self, reads: RangeReads, snapshot: ReadSnapshot) -> bool:
-        """Take over the timestamp of a finished read, and its rows ahead.  Return False if another read has set a different one."""
-        self._ahead = reads.ahead
+    def _adopt(self, reads: RangeReads, snapshot: ReadSnapshot) -> Timestamp | None:
+        """Give a snapshot the timestamp and the prefetched rows of a finished read, unless it has another timestamp.  Return the read's."""
         if snapshot.ts is None and reads.ts is not None:
             self._set_read_ts(snapshot, reads.ts)
-        return snapshot.ts == reads.ts
+        for ahead in reads.ahead:
+            if snapshot.ts == reads.ts and self._flushed is None:
+                self._known.add_prefetched(ahead, snapshot)
+        return reads.ts
+
+    def _begin_snapshot(self, snapshot: ReadSnapshot) -> FencedSnapshot | None:
+        """Give a snapshot its timestamp if that needs no wait.  Otherwise return the state of reads without one, if these are allowed."""
+        if (ts := self._sender.oracle.fresh_nowait()) is not None:
+            self._set_read_ts(snapshot, ts)
+            return None
+        return self.fenced or self._begin_fencing() if self.fence_until else None
 
     def _begin_fencing(self) -> FencedSnapshot | None:
         may_begin = self._services.shortcuts.latched_reads and self._flushed is None
@@ -327,7 +349,7 @@ class TxnReads(TxnWrites, eq=False):
         if not fenced.low:
             counters.fenced_queries_failed += fenced.is_declined
             return Fencing.DECLINED if fenced.is_declined else Fencing.UNUSED
-        self._snapshot.reads, self._ahead = ReadSpans(), None
+        self._snapshot.forget_reads()
         if fenced.has_timestamp or fenced.low > fenced.high:
             counters.fenced_queries_failed += 1
             return Fencing.FAILED
@@ -345,12 +367,11 @@ class TxnReads(TxnWrites, eq=False):
         with self.checked():
             if self._flushed is not None:
                 await self._undo_flushed()
-            snapshot, own = self._snapshot, self._buffer.by_key
-            found = {key: snapshot.reads.values[key] is not None for key in keys if key in snapshot.reads.values}
-            asked = [key for key in keys if key not in own and key not in found and key not in snapshot.reads.present]
-            found.update(zip(asked, [value is not None for value in await self.get(asked, NO_LARGE_VALUES, is_recorded=False)]))
-            snapshot.reads.add_present([key for key in asked if found[key]])
-            snapshot.reads.add_keys([key for key in asked if not found[key]])
+            reads, own = self._snapshot.reads, self._buffer.by_key
+            asked = [key for key in keys if key not in own and key not in reads.present]
+            found = {key: value is not None for key, value in zip(asked, await self.get(asked, NO_LARGE_VALUES, is_recorded=False))}
+            reads.note_present([key for key in asked if found[key] and key not in reads.keys])
+            reads.note_keys([key for key in asked if not found[key]])
         return [own[key].value is not None if key in own else found.get(key, True) for key in keys]
 
     async def get_locked(
@@ -412,7 +433,7 @@ class TxnReads(TxnWrites, eq=False):
                 if found > newest:
                     newest, newer_key = found, keys[0]
                 if is_checked and self._weak is not None:
-                    self._weak.checks.add_packed(keys, Check(max(ts, found), self._buffer.sequence))
+                    self._weak.checks.add_packed(keys, Since(max(ts, found), self._buffer.sequence))
             # Writes are checked from the statement's timestamp, so under READ COMMITTED that moves within `checked` too.
             is_moving = self._weak is not None and self._weak.isolation is Isolation.READ_COMMITTED
             for snapshot in (self._weak.statement, self._snapshot) if self._weak is not None and is_moving else (self._snapshot,):
@@ -431,8 +452,6 @@ class TxnReads(TxnWrites, eq=False):
         keys = sorted(set(keys))
         if self._weak.borrowed:
             await self._refresh_borrowed(self._weak, keys, savepoint)
-        for key in keys:
-            self._weak.held.pop(key, None)
         is_locked = self._weak.checks.remove_after(keys, savepoint)
         # A refused request for one key has taken nothing.
         if (is_locked or len(keys) > 1) and self._locks is not None:
@@ -443,7 +462,9 @@ class TxnReads(TxnWrites, eq=False):
         checks = weak.checks.of_keys(keys)
         if any(check.sequence > savepoint for table in (checks.keys, checks.present) for check in table.values()):
             try:
-                await checks.refresh(self._sender, self.attempt, weak.statement.ts or await self._take_timestamp(weak.statement))
+                await validation.refresh(
+                    self._sender, self.attempt, checks, weak.statement.ts or await self._take_timestamp(weak.statement)
+                )
             except KvError as error:
                 if isinstance(error.detail, Conflict):
                     raise StatementRetryError("another transaction changed a row that this statement had read", error.detail.key) from error
@@ -452,7 +473,7 @@ class TxnReads(TxnWrites, eq=False):
     async def _lock(self, rest: list[bytes], ask: _LockOptions, snapshot: ReadSnapshot | None) -> _Locked:
         """Lock keys (ascending), and read them in a snapshot; without one, as existence checks.  Raises KvError."""
         moves, weak, locks, found = 0, self._weak, self._locks or self._own_locks(), _Locked()
-        if self._flushed is None and not (locks.granted if weak is None else weak.held).keys().isdisjoint(rest):
+        if self._flushed is None and not locks.granted.keys().isdisjoint(rest):
             found = self._locked_before(rest, ask.strength, snapshot)
             rest = list(filterfalse(found.__contains__, rest))
         if self._sample is not None:
@@ -483,14 +504,13 @@ class TxnReads(TxnWrites, eq=False):
                     raise TransactionRetryError("other transactions changed locked rows too often", rest[0])
                 await self._move_read_ts(current, reply.ts, rest[0])
                 continue
+            self._known.add(keys, values, None if snapshot is None else snapshot.tag, ts)
             if snapshot is not None:
-                snapshot.reads.add_rows(keys, values)
+                snapshot.reads.note_keys(keys)
             if weak is not None:
                 weak.note_locked(keys, values, ts, snapshot)
-                if weak.may_borrow:
-                    weak.note_held(keys, values, ask.strength)
-            elif len(locks.granted) + len(keys) <= CACHED_KEYS_MAX:
-                locks.granted |= dict.fromkeys(keys, ask.strength)
+            if weak is None or weak.may_borrow:
+                locks.note_granted(keys, ask.strength)
         return found
 
     async def _ask_for_locks(
@@ -502,7 +522,7 @@ class TxnReads(TxnWrites, eq=False):
         may_borrow = may_borrow and self._services.shortcuts.borrowed_timestamps
         while True:
             ts = snapshot.ts
-            earlier = snapshot.reads.few_keys(EARLIER_KEYS_MAX) if weak is None and ts is not None else None
+            earlier = snapshot.reads.few_keys(EARLIER_KEYS_MAX) if weak is None and ts is not None and not snapshot.suspended else None
             wait, mode = _WAITS[ask.wait], _MODES[ask.strength]
             reply = await locks.read(keys, ts, wait, ask.timeout_s, mode, self._latest_savepoint, may_borrow, earlier, ask.wanted)
             if isinstance(reply, NewerReply) or reply.ts == ts:
@@ -519,15 +539,18 @@ class TxnReads(TxnWrites, eq=False):
 
     def _locked_before(self, keys: list[bytes], strength: LockStrength, snapshot: ReadSnapshot | None) -> _Locked:
         """Read the keys that the transaction has locked before, without a request.  If a lock was lost, the commit still finds a change."""
-        weak = self._weak
+        weak, granted = self._weak, self._own_locks().granted
+        keys = [key for key in keys if key in granted and granted[key] >= strength]
         if weak is None:
-            granted, known = self._own_locks().granted, self._snapshot.reads.values
-            return {key: (True, known[key]) for key in keys if key in granted and granted[key] >= strength and key in known}
-        is_query = strength is _KEY_SHARE and self._snapshot is weak.statement
-        held = {} if is_query else weak.held_values(keys, strength)
+            held = self._known.in_snapshot(keys, self._snapshot)
+        elif not weak.may_borrow or (strength is _KEY_SHARE and self._snapshot is weak.statement):
+            return {}  # a query needs the values, and KEY SHARE does not keep them
+        else:
+            held = weak.held_values(self._known, keys, strength)
         if snapshot is not None:
-            snapshot.reads.add_rows(list(held), held.values())
-        return dict(zip(held, zip(repeat(True), held.values())))
+            snapshot.reads.note_keys(held)
+            self._known.add(held, held.values(), snapshot.tag, None)
+        return {key: (True, value) for key, value in held.items()}
 
     async def _lock_weakly(self, keys: list[bytes], ask: _LockOptions, weak: WeakLevel) -> _Locked:
         """Lock keys below SERIALIZABLE, under KEY SHARE or within `checked`."""
@@ -569,9 +592,8 @@ class TxnReads(TxnWrites, eq=False):
             raise ConcurrentUpdateError("another transaction changed a row after this transaction had begun", key)
         ts = await self._sender.fresh(above=above)
         if snapshot.ts is not None:
-            plan = self._plan(snapshot, None, has_writes=False)
             try:
-                await refresh(self._sender, self._services.counters, plan, plan.reads, ts)
+                await self._refresh(snapshot.conditions(self._buffer.by_key, keeps_filters=True), ts)
             except KvError as error:
                 if weak is not None and isinstance(error.detail, Conflict):
                     raise StatementRetryError("another transaction changed a row that this statement had read", error.detail.key) from error
@@ -590,9 +612,12 @@ class TxnReads(TxnWrites, eq=False):
         write = self._buffer.by_key.get(key)
         if write is None or write.value is None or self._flushed is not None:
             return False
+        if write.must_be_absent:
+            return True
         if self._weak is None:
-            return write.must_be_absent or self._snapshot.reads.values.get(key, b"") is None
-        return write.must_be_absent or ((held := self._weak.held.get(key)) is not None and held[1] is None)
+            return self.has_read((key,)) and self._known.rows[key].value is None
+        row = self._known.under_condition(key, self._weak.checks.keys.get(key))
+        return row is not None and row.value is None
 
     def has_written_row(self, key: bytes) -> bool:
         """Tell whether the buffer has a row at a key."""
@@ -600,15 +625,16 @@ class TxnReads(TxnWrites, eq=False):
         return write is not None and write.value is not None
 
     def has_read(self, keys: Sequence[bytes]) -> bool:
-        """Tell whether `get` would return these keys from the cache, without a request."""
-        return all(map(self._snapshot.reads.values.__contains__, keys))
+        """Tell whether these keys are in the read set, and `get` would return them without a request."""
+        snapshot, distinct = self._snapshot, set(keys)
+        return snapshot.reads.keys.keys() >= distinct and len(self._known.in_snapshot(distinct, snapshot)) == len(distinct)
 
     @contextlib.contextmanager
-    def unrecorded(self) -> Iterator[UnrecordedReadSpans]:
-        """Keep reads out of the spans that a refresh covers, until the context ends."""
+    def unrecorded(self) -> Iterator[UnrecordedReads]:
+        """Keep reads out of the read set, until the context ends."""
         snapshot = self._snapshot
-        reads, found = snapshot.reads, UnrecordedReadSpans(snapshot.reads)
-        snapshot.reads = found.spans
+        found, suspended = UnrecordedReads(snapshot.reads, ReadSet()), snapshot.suspended
+        snapshot.reads, snapshot.suspended = found.reads, (*suspended, found.recorded)
         try:
             yield found
         except SqlError:
@@ -617,7 +643,7 @@ class TxnReads(TxnWrites, eq=False):
                 found.keep()
             raise
         finally:
-            snapshot.reads = reads
+            snapshot.reads, snapshot.suspended = found.recorded, suspended
 
     def note_skipping(self) -> None:
         """Note that a read has left rows out, which no refresh will cover."""
@@ -633,50 +659,54 @@ class TxnReads(TxnWrites, eq=False):
         if self._flushed is not None or self._past is not None:
             await self.begin_read([scan[0] for scan in scans])
         snapshot, expected, self._expected = self._snapshot, self._expected, None
-        owner, sequence = self.attempt if self._past is None else None, None if mark is None else mark.sequence
-        ts, local, fenced, found, wanted, unfinished = snapshot.ts, self._services.local, None, [], [], []
+        found, cursors = [], []
         for scan in scans:
             cursor = Cursor(self._buffer.overlay(scan[:1], mark), *scan)
             found.append(cursor.rows)
             if cursor.limit != 0 and cursor.span.start < cursor.span.end:
-                wanted.append(cursor)
-        if wanted and ts is None:
-            if (ts := self._sender.oracle.fresh_nowait()) is not None:
-                self._set_read_ts(snapshot, ts)
-            elif not (self.fence_until and (fenced := self.fenced or self._begin_fencing())) and local.serves(wanted[0].span.start):
-                ts = await self._take_timestamp(snapshot)
-        calls = []
-        for cursor in wanted:
+                cursors.append(cursor)
+        if not cursors:
+            return found
+        if await self._run_scans(cursors, snapshot, None if mark is None else mark.sequence, expected) != snapshot.ts:
+            return await self.scan_many(scans, mark)  # another read has set or moved the timestamp during a wait
+        for cursor in cursors:
+            snapshot.reads.note_span(cursor.covered())
+        for cursor in cursors:
+            if (cursor.overlay.keys or self._known.has_prefetched) and MARK in map(mark_of_row, map(_value_of, cursor.rows)):
+                await self._expand_rows(cursor)
+        if self._sample is not None:
+            self._sample.note_read([row[0] for rows in found for row in rows] or [scans[0][0].start], expected is not None)
+        return found
+
+    async def _run_scans(
+        self, cursors: list[Cursor], snapshot: ReadSnapshot, sequence: int | None, expected: ExpectedLookups
+    ) -> Timestamp | None:
+        """Run scans to their ends: from this node's own store or from prefetched spans, then by requests.  Return their timestamp."""
+        local, fenced = self._services.local, None if snapshot.ts else self._begin_snapshot(snapshot)
+        if (ts := snapshot.ts) is None and fenced is None and local.serves(cursors[0].span.start):
+            ts = await self._take_timestamp(snapshot)
+        calls, unfinished = [], []
+        for cursor in cursors:
             terms = cursor.limit or SCAN_ROWS_MAX, cursor.reverse, cursor.only_keys, cursor.wanted
             if fenced is not None:
                 calls.append(partial(local.scan_fenced, cursor.span, fenced.high, *terms))
             elif ts:
-                calls.append(partial(local.scan, cursor.span, ts, owner, sequence, *terms))
-            else:
-                unfinished.append(cursor)
-        for cursor, reply in zip(wanted, await local.disk.gather(calls) if local.disk.is_slow else map(call, calls)):
-            if fenced is not None and reply is not None:
+                calls.append(partial(local.scan, cursor.span, ts, self.owner, sequence, *terms))
+        for cursor, reply in zip_longest(cursors, await local.disk.gather(calls) if local.disk.is_slow else map(call, calls)):
+            if reply is None:
+                reply = self._known.scan(cursor.span, cursor.limit, cursor.reverse, snapshot)
+            elif fenced is not None:
                 fenced.add(reply)
             if reply is None or cursor.take(cursor.span, reply):
                 unfinished.append(cursor)
-        if unfinished:
-            reads = RangeReads(self._sender, owner, ts, sequence, expected, self._ahead if self._flushed is None else None, fenced)
-            try:
-                await reads.scan(unfinished)
-            except KvError as error:
-                raise self.port_error(error) from error
-            if not self._adopt(reads, snapshot):
-                return await self.scan_many(scans, mark)
-        elif snapshot.ts != ts:  # another read has moved it during a wait for the disk
-            return await self.scan_many(scans, mark)
-        for cursor in wanted:
-            snapshot.reads.add(cursor.covered())
-        for cursor in wanted:
-            if (cursor.overlay.keys or self._ahead) and MARK in map(mark_of_row, map(_value_of, cursor.rows)):
-                await self._expand_rows(cursor)
-        if self._sample is not None and wanted:
-            self._sample.note_read([row[0] for rows in found for row in rows] or [scans[0][0].start], expected is not None)
-        return found
+        if not unfinished:
+            return ts
+        reads = RangeReads(self._sender, self.owner, ts, sequence, expected, fenced)
+        try:
+            await reads.scan(unfinished)
+        except KvError as error:
+            raise self.port_error(error) from error
+        return self._adopt(reads, snapshot)
 
     @contextlib.contextmanager
     def reader(self) -> Iterator[MarkedReader]:
@@ -720,6 +750,8 @@ class TxnReads(TxnWrites, eq=False):
     # ---- Snapshots ----
 
     def _set_read_ts(self, snapshot: ReadSnapshot, ts: Timestamp) -> None:
+        if snapshot.ts is not None:
+            self._known.keep_refreshed(snapshot)
         snapshot.ts, snapshot.taken_at_s = ts, self._sender.now()
         if self._weak is not None:
             self._weak.note_timestamp(ts, snapshot.taken_at_s)
@@ -728,22 +760,26 @@ class TxnReads(TxnWrites, eq=False):
         if self.fenced is not None:
             self.fenced.note_timestamp()
 
-    def _forget_values(self) -> None:
-        """Empty the caches of values, because flushed writes have changed."""
-        for snapshot in (self._snapshot,) if self._weak is None else (self._weak.statement, *self._weak.outer, *self._weak.checked):
-            snapshot.reads.values.clear()
+    def _read_set(self, *, keeps_filters: bool = False) -> ReadSet:
+        """Return the conditions of the commit, each with its low.  keeps_filters: as in `ReadSet.since`."""
+        if self._weak is None:
+            return self._snapshot.conditions(self._buffer.by_key, keeps_filters=keeps_filters)
+        return self._weak.complete_checks()
+
+    async def _refresh(self, reads: ReadSet, ts: Timestamp) -> None:
+        if await validation.refresh(self._sender, self.attempt, reads, ts):
+            self._services.counters.refreshes += 1
 
     def _plan(self, snapshot: ReadSnapshot, deadline: Timestamp | None, *, has_writes: bool = True) -> CommitPlan:
-        reads = snapshot.reads
-        if reads.present:
-            reads.note_written(self._buffer.by_key)
+        reads = snapshot.conditions(self._buffer.by_key, keeps_filters=not has_writes)
+        filtered, reads.filtered = reads.filtered, ()
         return CommitPlan(
             attempt=self.attempt,
             writes=self._buffer.writes() if has_writes else (),
             read_ts=snapshot.ts,
             read_age_s=0.0 if snapshot.ts is None else self._sender.now() - snapshot.taken_at_s,
-            reads=reads.merged(with_filtered=has_writes),
-            filtered=() if has_writes else reads.filtered,
+            reads=reads.all_spans(),
+            filtered=filtered,
             present=tuple(sorted(reads.present)) if reads.present else (),
             deadline=deadline,
             start_ts=self.start_ts,

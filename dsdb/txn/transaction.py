@@ -44,10 +44,10 @@ from dsdb.storage.keys import Span, key_after
 from dsdb.storage.timestamp import SPACING, Timestamp
 from dsdb.txn.block_writer import BlockPlace, BlockWriter
 from dsdb.txn.buffered_commit import BufferedCommit, finish_commit
-from dsdb.txn.commit_plan import refresh
 from dsdb.txn.flushed_commit import FlushedCommit
 from dsdb.txn.flushing import BLOCKED_MAX, MARKS_MAX, FlushedWrites
-from dsdb.txn.isolation.checks import Check, Checks
+from dsdb.txn.isolation import validation
+from dsdb.txn.isolation.read_set import ReadSet
 from dsdb.txn.isolation.read_snapshot import ReadSnapshot
 from dsdb.txn.isolation.weak_level import WeakLevel
 from dsdb.txn.locking.query_locks import QueryLocks
@@ -187,7 +187,7 @@ class KvTransaction(TxnReads, eq=False):
         if weak is not None:
             weak.after_flush()
         # From now on, reads must find these writes in the ranges.
-        self._forget_values()
+        self._known.clear()
         self._buffer.clear()
         self._free_memory()
 
@@ -217,7 +217,7 @@ class KvTransaction(TxnReads, eq=False):
             self._flushed = await self._new_flushed_writes(first_key, snapshot)
             self._own_locks().has_laid = True
         await self._flushed.register_span(span := Span(first_key, key_after(last_key)))
-        self._forget_values()
+        self._known.clear()
         mark = max([self._latest_savepoint, *[mark.sequence for mark in self._buffer.marks]])
         prepare = partial(self._before_block, snapshot, ts)
         # A newer version of a row that was read would fail the commit, after all the other blocks.
@@ -226,7 +226,7 @@ class KvTransaction(TxnReads, eq=False):
 
     async def _before_block(self, snapshot: ReadSnapshot, ts: Timestamp, keys: Sequence[bytes]) -> set[bytes]:
         """Do for the keys of a block what a flush does for its own (rules 37 and 38).  Return those with buffered writes."""
-        self._forget_values()
+        self._known.clear()
         if snapshot.reads.present:
             snapshot.reads.note_written(set(keys))
         if self._weak is not None:
@@ -239,7 +239,7 @@ class KvTransaction(TxnReads, eq=False):
         """Make the commit's checks of locked rows now; see `dsdb.sql.ports.transactions.Transaction.check_locks`."""
         if self._weak is not None and (checks := self._weak.checks.of_keys_before(savepoint)):
             try:
-                await checks.refresh(self._sender, self.attempt, await self._sender.fresh())
+                await validation.refresh(self._sender, self.attempt, checks, await self._sender.fresh())
             except KvError as error:
                 raise self.port_error(error) from error
 
@@ -353,25 +353,24 @@ class KvTransaction(TxnReads, eq=False):
         try:
             if self._weak is not None:
                 self._weak.note_timestamp(await sender.fresh(), sender.now())
-            elif all(end == key_after(key) for key, end in self._snapshot.reads.merged()):
+            elif not self._read_set().spans:
                 await self._move_unless_changed(await sender.fresh())
         except KvError as error:
             raise self.port_error(error) from error
 
     async def _move_unless_changed(self, ts: Timestamp) -> None:
         """Move reads of single keys to a timestamp, unless a key has changed that the transaction does not write.  Raises KvError."""
-        plan, laid = self._plan(self._snapshot, None, has_writes=False), () if self._flushed is None else self._flushed.spans
-        written, others = list[Span](), list[Span]()
-        for span in plan.reads:
-            (written if span.start in self._buffer.by_key or any(map(span.overlaps, laid)) else others).append(span)
+        others, laid = self._read_set(), () if self._flushed is None else self._flushed.spans
+        written = others.of_keys([key for key in others.keys if key in self._buffer.by_key or any(span.contains(key) for span in laid)])
+        others.remove(written.keys)
         try:
             # These come first, because a refresh of written keys keeps the commit from its read timestamp, also if it fails.
-            await refresh(self._sender, self._services.counters, plan, others, ts)
+            await self._refresh(others, ts)
         except KvError as error:
             if isinstance(error.detail, Conflict):
                 return
             raise
-        await refresh(self._sender, self._services.counters, replace(plan, present=()), written, ts)
+        await self._refresh(written, ts)
         self._set_read_ts(self._snapshot, ts)
 
     async def _before_commit(self, step: Awaitable[T]) -> T:
@@ -477,7 +476,7 @@ class KvTransaction(TxnReads, eq=False):
         checks = weak.complete_checks().keys
         return {key: checks[key].low for key in writes if key in checks}
 
-    def _node_commit(self, checks: Checks | None = None) -> NodeCommit | None:
+    def _node_commit(self, checks: ReadSet | None = None) -> NodeCommit | None:
         """Prepare a commit at one node.  None if the transaction is too large or too widely spread, or one range can check all of it."""
         writes, services, sender = self._buffer.by_key, self._services, self._sender
         is_small = len(writes) <= NODE_COMMIT_ITEMS_MAX and self._buffer.size_bytes <= services.limits.node_commit_bytes_max
@@ -497,18 +496,14 @@ class KvTransaction(TxnReads, eq=False):
         commit.divide(writes, checks, () if self._locks is None else self._locks.keys_besides(writes))
         return commit
 
-    def _checks_of_reads(self, only: CachedRange | None) -> Checks | None:
+    def _checks_of_reads(self, only: CachedRange | None) -> ReadSet | None:
         """Return the reads of a serializable transaction as checks.  None if its only written range has them all."""
-        ts, reads, checks = self._snapshot.ts, self._snapshot.reads, Checks()
+        reads = self._snapshot.reads
         if only is not None and not reads.present:
-            spans = reads.merged()
+            spans = reads.all_spans()
             if not spans or (only.start_key <= spans[0].start and spans[-1].end <= only.end_key):
                 return None
-        if ts is not None:
-            if reads.present:
-                reads.note_written(self._buffer.by_key)
-            checks.add_reads(reads, Check(ts, 0))
-        return checks
+        return self._read_set()
 
     def _end_commit(self, is_committed: bool, unreleased: Sequence[bytes] | None = None) -> None:
         """unreleased: as in `TxnLocks.end`."""

@@ -1,23 +1,15 @@
 """Planted faults in the weaker isolation levels and in existence checks (rules 36 to 38), which the protocol simulator must find."""
 
-from typing import Any
-
 import pytest
 from msgspec.structs import replace
 
 from dsdb.sql.ports.transactions import Isolation
 from dsdb.store.evaluation import validation
-from dsdb.txn import commit_plan
 from dsdb.txn.buffered_commit import BufferedCommit
-from dsdb.txn.isolation import checks
-from dsdb.txn.isolation.checks import Checks
+from dsdb.txn.isolation.read_set import ReadSet
 from dsdb.txn.isolation.read_snapshot import ReadSnapshot
 from dsdb.txn.isolation.weak_level import WeakLevel
 from tests.sim.protocol_mutants import Mutant
-
-
-async def _nothing(*_: Any) -> None:
-    pass
 
 
 def written_keys_are_not_checked(patch: pytest.MonkeyPatch) -> None:
@@ -27,7 +19,7 @@ def written_keys_are_not_checked(patch: pytest.MonkeyPatch) -> None:
 
 def checks_begin_at_the_last_statement(patch: pytest.MonkeyPatch) -> None:
     """All keys are checked from the latest read timestamp, not from their own (rule 36)."""
-    patch.setattr(Checks, "has_any_below", lambda self, ts: False)
+    patch.setattr(ReadSet, "has_any_below", lambda self, ts: False)
 
 
 def commits_ignore_the_checks_they_carry(patch: pytest.MonkeyPatch) -> None:
@@ -38,7 +30,7 @@ def commits_ignore_the_checks_they_carry(patch: pytest.MonkeyPatch) -> None:
 
 def checked_reads_are_forgotten(patch: pytest.MonkeyPatch) -> None:
     """The commit does not check the reads of constraints (rule 36)."""
-    patch.setattr(Checks, "add_reads", lambda self, reads, check: None)
+    patch.setattr(ReadSet, "add_reads", lambda self, reads, check: None)
 
 
 def locked_reads_are_trusted(patch: pytest.MonkeyPatch) -> None:
@@ -48,8 +40,8 @@ def locked_reads_are_trusted(patch: pytest.MonkeyPatch) -> None:
 
 def rollbacks_forget_earlier_checks(patch: pytest.MonkeyPatch) -> None:
     """A rollback to a savepoint also forgets the checks before it (rule 36)."""
-    rollback_to = Checks.rollback_to
-    patch.setattr(Checks, "rollback_to", lambda self, savepoint: rollback_to(self, 0))
+    rollback_to = ReadSet.rollback_to
+    patch.setattr(ReadSet, "rollback_to", lambda self, savepoint: rollback_to(self, 0))
 
 
 def repeatable_reads_take_new_snapshots(patch: pytest.MonkeyPatch) -> None:
@@ -88,14 +80,12 @@ def intents_carry_no_checks(patch: pytest.MonkeyPatch) -> None:
 
 def flushes_skip_earlier_statements(patch: pytest.MonkeyPatch) -> None:
     """A flush checks the keys of earlier statements only from the timestamp of the last one (rule 37)."""
-    patch.setattr(Checks, "of_keys", lambda self, keys: Checks())
+    patch.setattr(ReadSet, "of_keys", lambda self, keys: ReadSet())
 
 
 def existence_is_not_refreshed(patch: pytest.MonkeyPatch) -> None:
     """A key that was found to exist is not read again at the commit timestamp (rule 38)."""
-    for module in (commit_plan, checks):
-        patch.setattr(module, "refresh_present", _nothing)
-    patch.setattr(Checks, "needed_present", lambda self: [])
+    patch.setattr(ReadSet, "needed_present", lambda self: [])
 
 
 def borrowed_reads_are_not_checked(patch: pytest.MonkeyPatch) -> None:

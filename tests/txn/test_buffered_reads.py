@@ -11,7 +11,8 @@ import dsdb
 from dsdb.sql.errors import ProgramLimitError
 from dsdb.storage.keys import Span, joined_spans, key_after
 from dsdb.txn.buffer import BUFFER_BYTES_MAX, WriteBuffer
-from dsdb.txn.read_spans import SPANS_MAX, ReadSpans, spans_outside
+from dsdb.txn.isolation.read_set import SPANS_MAX, ReadSet
+from dsdb.txn.read_spans import spans_outside
 from tests.sim.simulated_time import run_in_simulated_time
 from tests.txn.fake_ranges import FakeCluster, Gateway, Link
 
@@ -80,9 +81,9 @@ def test_spans_are_merged_and_cut_without_loss(spans: list[tuple[int, int]], who
 
 
 def test_too_many_reads_of_one_table_are_not_joined_with_those_of_another() -> None:
-    reads, many = ReadSpans(), [b"\x10rows%08d" % number for number in range(2 * SPANS_MAX)]
-    reads.add_keys([b"\x03catalog", *many, b"\x11other"])
-    first, *between, last = reads.merged()
+    reads, many = ReadSet(), [b"\x10rows%08d" % number for number in range(2 * SPANS_MAX)]
+    reads.note_keys([b"\x03catalog", *many, b"\x11other"])
+    first, *between, last = reads.all_spans()
     assert (first, last) == (Span(b"\x03catalog", key_after(b"\x03catalog")), Span(b"\x11other", key_after(b"\x11other")))
     assert len(between) < SPANS_MAX
     assert joined_spans([*between, *[Span(key, key_after(key)) for key in many]]) == between

@@ -11,7 +11,7 @@ from dsdb.sql.errors import InvalidTransactionStateError
 from dsdb.sql.ports.transactions import ConcurrentUpdateError, Isolation, LockStrength, StatementRetryError, TransactionRetryError
 from dsdb.storage.keys import Span
 from dsdb.txn import KvTransaction
-from dsdb.txn.isolation import checks
+from dsdb.txn.isolation import read_set
 from tests.txn.test_large_transactions import ROWS, Cluster, engine_in_the_loop, on_nodes  # noqa: F401 (a fixture)
 
 SERIALIZABLE, REPEATABLE_READ, READ_COMMITTED = Isolation
@@ -245,7 +245,7 @@ def test_no_update_is_lost_if_checks_are_joined(monkeypatch: pytest.MonkeyPatch)
     async def body(cluster: Cluster) -> None:
         await cluster.wait_balanced()
         with monkeypatch.context() as patch:
-            patch.setattr(checks, "KEYS_MAX", 3)
+            patch.setattr(read_set, "KEYS_MAX", 3)
             async with fresh(cluster, READ_COMMITTED) as txn:
                 await txn.get_locked(ROWS[:8])
                 await lose_locks(txn)

@@ -13,7 +13,7 @@ from dsdb.sql.execute.writes import source_rows
 from dsdb.sql.ports.transactions import Isolation, LockStrength, RowLockedError, RowWait
 from dsdb.store.requests import lock_request_server
 from dsdb.txn import KvTransaction
-from dsdb.txn.isolation import checks
+from dsdb.txn.isolation import validation
 from dsdb.txn.locking import row_locks
 from tests.differential.test_interleavings import Nodes
 from tests.sim.rare_events import _in_the_loop
@@ -28,7 +28,7 @@ PACKED = MANY[3]
 def few_are_many(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(row_locks, "AWAITED_KEYS", 1)
     monkeypatch.setattr(row_locks, "FURTHER_KEYS_MAX", 8)
-    monkeypatch.setattr(checks, "_FEW_KEYS", 2)
+    monkeypatch.setattr(validation, "_FEW_KEYS", 2)
     monkeypatch.setattr(bulk_limits, "ROWS_ONE_BY_ONE_MAX", 4)
     monkeypatch.setattr(bulk_limits, "LOOKED_UP_KEYS_MAX", 4)
     monkeypatch.setattr(QueryEngine, "_on_thread", _in_the_loop)

@@ -1,9 +1,9 @@
-"""The state of a transaction under READ COMMITTED or REPEATABLE READ (rules 36 and 37).
+"""Decides what enters the read set under READ COMMITTED and REPEATABLE READ (rules 36 and 37).
 
-    plain reads ──▶ the statement's read snapshot; the commit ignores them
-    written keys ─▶ `Checks`, from the timestamp of that snapshot ─┐
-    locked and checked reads ─▶ `Checks`, from their timestamps ───┴─▶ refresh up to one timestamp ─▶ commit as a serializable
-                                                                                                      transaction with these reads
+    plain reads ──────────────▶ only the statement's read snapshot; the commit ignores them
+    written keys ─────────────▶ `checks`, from the timestamp of that snapshot
+    locked and checked reads ─▶ `checks`, from their own timestamps
+
 Invariants:
 - Before the statement's timestamp changes, the keys written so far are noted with the old one.
 - The commit timestamp lies at or above every timestamp at which the transaction has read.
@@ -21,9 +21,10 @@ from dsdb.sql.ports.transactions import Isolation, LockStrength
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 from dsdb.txn.buffer import WriteBuffer, sequence_of
 from dsdb.txn.counters import TxnCounters
-from dsdb.txn.isolation.checks import Check, Checks
+from dsdb.txn.isolation import validation
+from dsdb.txn.isolation.known_rows import KnownRows
+from dsdb.txn.isolation.read_set import ReadSet, Since
 from dsdb.txn.isolation.read_snapshot import ReadSnapshot
-from dsdb.txn.read_spans import CACHED_BYTES_MAX, CACHED_KEYS_MAX, ReadSpans
 from dsdb.txn.sender import Sender
 
 LATEST_AGE_MAX_S = 0.1
@@ -41,15 +42,14 @@ class WeakLevel(msgspec.Struct, eq=False):
     """The snapshots of the statements around a nested one, the outermost first."""
     checked: list[ReadSnapshot] = []
     """The snapshots of checked reads in progress, the innermost last."""
-    checks: Checks = msgspec.field(default_factory=Checks)
+    checks: ReadSet = msgspec.field(default_factory=ReadSet)
+    """The read set of the commit."""
     _noted_to: int = 0
     """Writes up to this sequence are among the checks, unless their statement has read nothing."""
     latest: Timestamp | None = None
     """The highest timestamp of any read."""
     _latest_at_s: float = 0.0
     """Time at which it was taken, by this node's clock."""
-    held: dict[bytes, tuple[LockStrength, bytes | None]] = {}
-    """The latest locked reads, which later statements need not repeat: their checks fail the commit if they no longer hold."""
     may_borrow: bool = False
     """Locked reads may do without a timestamp (rule 53).  A statement outside a block gains nothing: its commit needs one."""
     borrowed: Timestamp = MIN_TIMESTAMP
@@ -75,40 +75,31 @@ class WeakLevel(msgspec.Struct, eq=False):
             self._noted_to = self._buffer.savepoint()
             if (low := self.statement.ts) is not None:
                 for sequence, entries in groupby(written, sequence_of):
-                    self.checks.add_keys(map(itemgetter(0), entries), Check(low, sequence))
+                    self.checks.add_keys(map(itemgetter(0), entries), Since(low, sequence))
 
     def note_locked(self, keys: Sequence[bytes], values: Sequence[bytes | None], ts: Timestamp, snapshot: ReadSnapshot | None) -> None:
         """Add a locked read at `ts` to the checks.  snapshot: in which it was made; None for an existence check."""
-        check = Check(ts, self._buffer.sequence)
+        check = Since(ts, self._buffer.sequence)
         if snapshot is self.statement:
             self.checks.add_keys(keys, check)
             return
         if None in values:
             self.checks.add_keys(
-                [key for key, value in zip(keys, values) if value is None], Check(ts, check.sequence, snapshot is not None)
+                [key for key, value in zip(keys, values) if value is None], Since(ts, check.sequence, snapshot is not None)
             )
             keys = [key for key, value in zip(keys, values) if value is not None]
         (self.checks.add_present if snapshot is None else self.checks.add_keys)(keys, check)
 
-    def note_held(self, keys: Sequence[bytes], values: Sequence[bytes | None], strength: LockStrength) -> None:
-        """Remember locked reads."""
-        if len(self.held) + len(keys) > CACHED_KEYS_MAX:
-            self.held.clear()
-        for key, value in zip(keys[:CACHED_KEYS_MAX], values):
-            if value is None or len(value) <= CACHED_BYTES_MAX:
-                self.held[key] = strength, value
-
-    def held_values(self, keys: Sequence[bytes], strength: LockStrength) -> dict[bytes, bytes | None]:
-        """Return the values of those keys that are locked strongly enough, and checked from the statement's timestamp or earlier.
+    def held_values(self, known: KnownRows, keys: Sequence[bytes], strength: LockStrength) -> dict[bytes, bytes | None]:
+        """Return the values of those locked keys that are known, and checked from the statement's timestamp or earlier.
 
         Under KEY SHARE a value only tells whether the row exists.
         """
         found, checks, ts = {}, self.checks, self.statement.ts or MAX_TIMESTAMP
         for key in keys:
-            if (held := self.held.get(key)) is not None and held[0] >= strength:
-                check = checks.keys.get(key) or (checks.present.get(key) if strength is LockStrength.KEY_SHARE else None)
-                if check is not None and check.low <= ts:
-                    found[key] = held[1]
+            since = checks.keys.get(key) or (checks.present.get(key) if strength is LockStrength.KEY_SHARE else None)
+            if since is not None and since.low <= ts and (row := known.under_condition(key, since)) is not None:
+                found[key] = row.value
         return found
 
     def begin_statement(self) -> ReadSnapshot:
@@ -132,28 +123,29 @@ class WeakLevel(msgspec.Struct, eq=False):
     def close(self, checked: ReadSnapshot) -> None:
         """Add the reads of a snapshot of checked reads to the checks, and empty it."""
         if checked.ts is not None:
-            self.checks.add_reads(checked.reads, Check(checked.ts, checked.sequence))
-        checked.ts, checked.reads = None, ReadSpans()
+            self.checks.add_reads(checked.reads, Since(checked.ts, checked.sequence))
+        checked.ts = None
+        checked.forget_reads()
 
     async def before_flush(self, sender: Sender, attempt: AttemptId, ts: Timestamp) -> None:
         """Refresh the checks of the buffered keys up to `ts`, from which their flush checks them (rule 37).  Raises KvError."""
         self.note_writes()
-        await self.checks.of_keys(self._buffer.by_key).refresh(sender, attempt, ts)
+        await validation.refresh(sender, attempt, self.checks.of_keys(self._buffer.by_key), ts)
 
     async def before_block(self, sender: Sender, attempt: AttemptId, ts: Timestamp, keys: Sequence[bytes]) -> None:
         """Do the same for the keys of a block.  Existence checks become checks from `ts` on, because the block may leave rows out."""
         if self.checks.keys or self.checks.present:
             chosen = self.checks.of_keys(keys)
-            await chosen.refresh(sender, attempt, ts)
+            await validation.refresh(sender, attempt, chosen, ts)
             for key, check in chosen.present.items():
                 self.checks.present.pop(key, None)
-                self.checks.add_keys((key,), Check(max(ts, check.low), check.sequence))
+                self.checks.add_keys((key,), Since(max(ts, check.low), check.sequence))
 
     def after_flush(self) -> None:
         """Forget the checks of the buffered keys, which have intents now."""
         self.checks.remove(self._buffer.by_key)
 
-    def complete_checks(self) -> Checks:
+    def complete_checks(self) -> ReadSet:
         """Return all that the commit must check."""
         self.note_writes()
         for checked in self.checked:
@@ -178,6 +170,6 @@ class WeakLevel(msgspec.Struct, eq=False):
             return ReadSnapshot()
         if ts is None:
             ts, taken_at_s = await sender.fresh(), sender.now()
-        if checks.has_any_below(ts) and await (checks.besides(carried) if carried else checks).refresh(sender, attempt, ts):
+        if checks.has_any_below(ts) and await validation.refresh(sender, attempt, checks.besides(carried) if carried else checks, ts):
             counters.refreshes += 1
-        return ReadSnapshot(ts, taken_at_s, checks.as_reads())
+        return ReadSnapshot(ts, taken_at_s, checks)

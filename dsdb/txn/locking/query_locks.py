@@ -16,7 +16,8 @@ from dsdb.kv.ids import AttemptId
 from dsdb.kv.lock_requests import LOCKED_KEYS_MAX, KeepLocksReply, KeepLocksRequest
 from dsdb.sql.ports.transactions import Isolation, LockStrength, RowTakenError, TransactionRetryError
 from dsdb.storage.timestamp import Timestamp
-from dsdb.txn.isolation.checks import Check, Checks
+from dsdb.txn.isolation import validation
+from dsdb.txn.isolation.read_set import ReadSet, Since
 from dsdb.txn.isolation.weak_level import WeakLevel
 from dsdb.txn.sender import Sender
 
@@ -69,7 +70,7 @@ class QueryLocks:
         if all(reply.are_held for _, reply in replies if isinstance(reply, KeepLocksReply)):
             return
         try:
-            await self._checks(read_ts, weak).refresh(sender, attempt, await sender.fresh())
+            await validation.refresh(sender, attempt, self._checks(read_ts, weak), await sender.fresh())
         except KvError as error:
             if isinstance(error.detail, Conflict):
                 message = "this transaction lost its lock on the row, and another one changed the row"
@@ -78,13 +79,13 @@ class QueryLocks:
         if weak is not None and weak.isolation is Isolation.READ_COMMITTED and not is_large:
             raise TransactionRetryError("this transaction lost a lock, and another one may have had it meanwhile")
 
-    def _checks(self, read_ts: Timestamp | None, weak: WeakLevel | None) -> Checks:
+    def _checks(self, read_ts: Timestamp | None, weak: WeakLevel | None) -> ReadSet:
         if weak is not None:
             checks = weak.checks.of_keys(self._keys)
             checks.packed = weak.checks.packed
             return checks
         assert read_ts is not None, "a query has read the rows"
-        checks = Checks()
+        checks = ReadSet()
         for key, (_, strength) in self._keys.items():
-            (checks.add_present if strength is LockStrength.KEY_SHARE else checks.add_keys)((key,), Check(read_ts, 0))
+            (checks.add_present if strength is LockStrength.KEY_SHARE else checks.add_keys)((key,), Since(read_ts))
         return checks

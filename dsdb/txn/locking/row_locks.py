@@ -73,6 +73,8 @@ RANGES_AT_ONCE = 16
 """Ranges that a locking read asks in one round."""
 AWAITED_KEYS = 32
 """Keys of a large statement for which one request may wait, if others hold many.  It locks the further ones only if they are free."""
+GRANTED_KEYS_MAX = 512
+"""Locks whose strengths an attempt remembers."""
 RELEASE_WAIT_S = 0.5
 """Longest wait of an ended transaction for the release of its locks."""
 UNLOCKING_MAX = 8
@@ -262,6 +264,12 @@ class TxnLocks(msgspec.Struct, eq=False):
     def holds_any(self) -> bool:
         """Other transactions may be waiting for this one."""
         return bool(self._noted) or self.has_laid
+
+    def note_granted(self, keys: Sequence[bytes], strength: int) -> None:
+        """Remember locks, so that another read of their rows needs no request."""
+        if len(self.granted) > GRANTED_KEYS_MAX:
+            self.granted.clear()
+        self.granted |= dict.fromkeys(keys, strength)
 
     def read_free(
         self, local: LocalRanges, keys: Sequence[bytes], ts: Timestamp, mode: LockMode, savepoint: int, wanted: WantedColumns
@@ -530,7 +538,8 @@ class TxnLocks(msgspec.Struct, eq=False):
 
     async def unlock_keys(self, keys: Sequence[bytes], savepoint: int) -> None:
         """Release the locks that were taken on some keys (ascending) after a savepoint."""
-        self.granted.clear()
+        for key in keys:
+            self.granted.pop(key, None)
         await self._heartbeats.unlock_keys(self.attempt, keys, savepoint)
 
     def note_release(self, is_done: trio.Event) -> None:

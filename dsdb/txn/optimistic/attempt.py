@@ -12,7 +12,7 @@ Invariants:
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from itertools import filterfalse, repeat
+from itertools import repeat
 from operator import itemgetter
 from typing import NoReturn
 
@@ -24,13 +24,13 @@ from dsdb.sql.ports.guessing import GuessFailedError, GuessOutcome, GuessRecord
 from dsdb.sql.ports.transactions import AmbiguousCommitError, LockStrength, RowLockedError, RowWait, TransactionRetryError
 from dsdb.storage.encoding.references import MARK, mark_of_row
 from dsdb.storage.encoding.row_codec import RowLayout
-from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
+from dsdb.storage.timestamp import Timestamp
 from dsdb.storage.wanted_columns import NO_LARGE_VALUES, WantedColumns
 from dsdb.txn.block_writer import BlockWriter
 from dsdb.txn.buffer import Mark, WriteBuffer
-from dsdb.txn.isolation.checks import Check, Checks
+from dsdb.txn.isolation.read_set import NO_LOW, ReadSet
 from dsdb.txn.isolation.read_snapshot import ReadSnapshot
-from dsdb.txn.optimistic.guesses import RECENT_BYTES_MAX, Guesses, LocalReplicas
+from dsdb.txn.optimistic.guesses import RECENT_BYTES_MAX, LocalReplicas
 from dsdb.txn.range_reads import Cursor, ScanAsked
 from dsdb.txn.transaction import SPACED_WRITES_MAX, KvTransaction
 
@@ -40,7 +40,6 @@ CONFIRMING_READS = 4
 """If the gateway must confirm the guesses itself, they have paid only beyond so many reads."""
 PROMPT_S = 0.5
 """The timestamp of a commit that took no longer counts as issued just now."""
-_ALWAYS = Check(MIN_TIMESTAMP, 0)
 
 
 class OptimisticTransaction(KvTransaction, eq=False, kw_only=True):
@@ -50,7 +49,7 @@ class OptimisticTransaction(KvTransaction, eq=False, kw_only=True):
     record: GuessRecord
     is_bound: bool
     """Whether it cannot become an ordinary attempt any more, because it has guessed, or its statement relies on that."""
-    _guesses: Guesses = msgspec.field(default_factory=Guesses)
+    _guesses: ReadSet = msgspec.field(default_factory=ReadSet)
     _reads: int = 0
     _items_left: int = NODE_COMMIT_ITEMS_MAX
     """Keys, scans and rows that it may still read.  Repeated reads count too, which ends a loop that waits for a change."""
@@ -86,18 +85,22 @@ class OptimisticTransaction(KvTransaction, eq=False, kw_only=True):
     # ---- Reading ----
 
     def _guess(self, keys: Sequence[bytes], mark: Mark | None = None, *, only_existence: bool = False) -> list[bytes | None]:
-        guesses, found = self._guesses, self._known_values(keys, mark) if self._buffer.by_key else {}
-        for key in filterfalse(found.__contains__, filter(guesses.values.__contains__, keys)):
-            found[key] = guesses.values[key]
-        if asked := list(filterfalse(found.__contains__, keys)):
+        guesses, found = self._guesses, self._buffered_values(keys, mark) if self._buffer.by_key else {}
+        for key in guesses.values.keys() & keys:
+            found.setdefault(key, guesses.values[key])
+        if asked := [key for key in keys if key not in found] if found else keys:
             if (new := self._services.recent_writes.guess(asked, self.replicas)) is None:
                 self._fail()
             for key, value in new.items():
-                found[key] = (guesses.present if only_existence and value is not None else guesses.values)[key] = value
+                if only_existence and value is not None:
+                    guesses.present[key] = NO_LOW
+                else:
+                    guesses.values[key] = value
+            found |= new
             self._bytes_left -= sum(map(len, filter(None, new.values())))
             if self._sample is not None:
                 self._sample.note_read(asked)
-        return list(map(found.__getitem__, keys))
+        return [found[key] for key in keys]
 
     async def get(
         self, keys: Sequence[bytes], wanted: WantedColumns = None, mark: Mark | None = None, *, is_recorded: bool = True
@@ -214,11 +217,10 @@ class OptimisticTransaction(KvTransaction, eq=False, kw_only=True):
 
     async def _commit_guesses(self, deadline: Timestamp | None) -> Timestamp | None:
         """Commit with one request.  Return None, without an effect, if that is not possible."""
-        writes, checks = self._buffer.by_key, Checks()
+        writes = self._buffer.by_key
         if not writes or self.channel_commands is not None or (len(writes) > SPACED_WRITES_MAX and self._services.has_publications()):
             return None
-        checks.present = dict.fromkeys(self._guesses.present, _ALWAYS)
-        if (commit := self._node_commit(checks)) is None or not commit.carry(self._guesses, self.replicas):
+        if (commit := self._node_commit(self._guesses)) is None or not commit.carry(self._guesses, self.replicas):
             return None
         self._is_committing, began = True, self._sender.now()
         try:
@@ -263,7 +265,7 @@ class OptimisticTransaction(KvTransaction, eq=False, kw_only=True):
         self.has_guesses = False
         self.record.note(GuessOutcome.PAID if self._reads > CONFIRMING_READS else GuessOutcome.RESTARTED)
 
-    async def _are_right(self, guesses: Guesses) -> bool:
+    async def _are_right(self, guesses: ReadSet) -> bool:
         for strength in sorted(set(guesses.locks.values()), reverse=True):
             keys = [key for key, each in guesses.locks.items() if each is strength]
             await self.get_locked(keys, wait=RowWait.NOWAIT, strength=strength, wanted=NO_LARGE_VALUES)

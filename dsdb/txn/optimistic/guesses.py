@@ -1,21 +1,17 @@
-"""The rows that an optimistic attempt has guessed, and their sources: the replicas of its node, and the node's latest commits.
+"""The sources of speculative reads: the replicas of this node, and its latest commits.
 
 Invariants:
 - Correctness never depends on a source.  A wrong guess only costs another attempt.
 - A guess is a row as it is stored, with references in place of its large values.
-- A guess is never changed or removed, not even by a rollback to a savepoint.
 """
 
 from collections import deque
 from collections.abc import Sequence
 from typing import Protocol
 
-import msgspec
-
 from dsdb.env.pending import Pending
 from dsdb.kv.ids import AttemptId, StoreId
-from dsdb.kv.requests import GuessedScan, Reply, ScanReply, Write
-from dsdb.sql.ports.transactions import LockStrength
+from dsdb.kv.requests import Reply, ScanReply, Write
 from dsdb.storage.encoding.references import MARK, stored_form
 from dsdb.storage.keys import TABLE_PREFIX, Span
 from dsdb.storage.timestamp import Timestamp
@@ -46,17 +42,6 @@ class LocalReplicas(Protocol):
 
     def unwatch(self, attempt: AttemptId) -> None:
         """End that."""
-
-
-class Guesses(msgspec.Struct, eq=False):
-    """What the commit of one attempt must find true."""
-
-    values: dict[bytes, bytes | None] = {}
-    present: dict[bytes, bytes | None] = {}
-    """Rows that only have to exist (rule 38)."""
-    scans: list[GuessedScan] = []
-    locks: dict[bytes, LockStrength] = {}
-    """The locks that an ordinary attempt would have taken.  They must be free."""
 
 
 class RecentWrites:
