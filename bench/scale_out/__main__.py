@@ -1,183 +1,134 @@
-"""`python -m bench.scale_out`: how many lone nodes' work would a cluster do, if each node had a machine of its own?
+"""`python -m bench.scale_out`: how many lone nodes' work does a cluster do, if each node has a machine of its own?
 
-    projected rate = a lone node's processor time for a transaction ÷ that of the cluster's busiest node
-
-Processes that share a core slow each other down.  So as many lone nodes run at once as the cluster has nodes, on the same core, in turns
-with the cluster and with one of a released version.  The clients use the other cores.
-The exit code is 1 if a goal is missed or the tables are inconsistent.
+Nodes run on virtual processors (`virtual`), or with --real as slowed processes (`slowed`).  The exit code is 1 if a statement fails or the
+tables are inconsistent.
 """
 
-import os
-import subprocess
-import tempfile
-import time
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+import statistics
+from collections import Counter
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
 import click
 
-from bench.links.regions import measure_regions
-from bench.scale_out import counts
-from bench.scale_out.clients import check
-from bench.scale_out.load import COMMITTED, Load, StatementError
+from bench.scale_out.counts import describe, kinds_of
+from bench.scale_out.experiment import BYTECODES, SYSTEM_CALLS, Experiment, Result
+from bench.scale_out.load import COMMITTED
 from bench.scale_out.loads import LOADS
-from bench.scale_out.sides import Side, start_cluster, start_lone_nodes, start_released, url_of
+from bench.scale_out.worker import measure
 from bench.sides.port import end_servers_on_sigterm
 from bench.table import keep
 
-RELEASED = "96ead508"
-GOAL_NODES, GOAL, ROUTED_GOAL, RELEASED_GOAL = 6, 3.5, 4.5, 2.5
-"""In lone nodes, and the last in clusters of the RELEASED version."""
-GATEWAY_NODES, GATEWAY_GOAL = 3, 0.9
-WARM_UP_S, SETTLED_S, POLL_S, SECONDS, TURNS, PROFILE_S = 120, 45, 5, 2, 3, 15
-LONE, CLUSTER, ROUTED, OTHER = "lone nodes", "cluster", "routed", "other commit"
-LEASES = "SELECT leaseholder, count(*) FROM system.ranges GROUP BY 1 ORDER BY 1"
+SIZES, REGION_NODES, PACKAGES_SHOWN = (1, 3, 6), 6, 10
+USUAL = Experiment(load="", nodes=0)
 
 
-class Options(NamedTuple):
-    """The command's options that are the same for each load and size."""
-
-    warm_up: int
-    settled: int
-    by_hand: bool
-    against: str
-    core: int | None
-    clients: int | None
-    seconds: int
-    turns: int
-    profile: Path | None
-    show: bool
+def per_transaction(result: Result, what: str) -> Counter[str]:
+    return Counter({kind: count / result.outcomes[COMMITTED] for kind, count in kinds_of(result.used.counts, what).items()})
 
 
-def warm_up(cluster: Side, options: Options) -> float:
-    """Run the load until ranges have stopped splitting and moving.  Return the seconds until the last change."""
-    began = changed = time.monotonic()
-    moves = cluster.moves()
-    while (left_s := min(began + options.warm_up, changed + options.settled) - time.monotonic()) > 0:
-        cluster.clients.run_for(min(left_s, POLL_S))
-        if moves != (moves := cluster.moves()):
-            changed = time.monotonic()
-    return changed - began
-
-
-def start(stack: ExitStack, load: Load, nodes: int, options: Options) -> dict[str, Side]:
-    """Start all sides at the same time."""
-    directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="dsdb-scale-out-")))
-    gateways = 1 if load.has_one_gateway else nodes
-    clients = gateways * (options.clients or load.clients)
-    starts = {
-        LONE: lambda: start_lone_nodes(stack, directory, load, gateways),
-        CLUSTER: lambda: start_cluster(stack, directory, load, nodes, is_by_hand=options.by_hand),
-    }
-    if options.against and not (options.by_hand or load.has_one_gateway):
-        starts[OTHER] = lambda: start_released(stack, directory, load, nodes, options.against)
-    with ThreadPoolExecutor() as threads:
-        return dict(zip(starts, threads.map(lambda name: Side(stack, load, starts[name](), clients, is_counted=name != OTHER), starts)))
-
-
-def settle(stack: ExitStack, sides: dict[str, Side], options: Options) -> str:
-    """Warm the clusters up at the same time, on a core each, and then pin all nodes to one core.  Return a word on the layout."""
-    cores, layout = os.sched_getaffinity(0), "laid out by hand"
-    core = max(cores) if options.core is None else options.core
-    if not options.by_hand:
-        clusters = [side for name, side in sides.items() if name != LONE]
-        for side, own in zip(clusters, (core, min(cores - {core} or cores))):
-            side.pin(own)
-        with ThreadPoolExecutor() as threads:
-            changes_s = list(threads.map(lambda side: warm_up(side, options), clusters))
-        layout = f"last change after {changes_s[0]:.0f} s of warm-up"
-    for side in sides.values():
-        side.pin(core)
-    os.sched_setaffinity(0, cores - {core} or cores)
-    stack.callback(os.sched_setaffinity, 0, cores)
-    return layout
-
-
-def project(letter: str, nodes: int, options: Options) -> dict[str, float]:
-    """Measure a load, print its costs, and return each side's projected transactions a second; for LONE, those of one node."""
-    load = LOADS[letter]
-    with ExitStack() as stack:
-        sides = start(stack, load, nodes, options)
-        layout, cluster = settle(stack, sides, options), sides[CLUSTER]
-        moves = cluster.moves()
-        if load.homes:
-            sides[ROUTED] = Side(stack, load, cluster.nodes, nodes * (options.clients or load.clients), is_routed=True)
-        for side in [*sides.values()] * options.turns:
-            side.measure(options.seconds)
-        click.echo(f"({letter}) {load.name}, {nodes} nodes")
-        for name, side in sides.items():
-            click.echo(f"  {name:14}{side.summary()}")
-            if name in (CLUSTER, ROUTED):
-                click.echo(counts.describe(side.counts, side.outcomes[COMMITTED]))
-            if name in (CLUSTER, OTHER):
-                click.echo(f"  ranges        by leaseholder {dict(side.query(LEASES))}")
-        click.echo(f"  layout        {layout}; {cluster.moves() - moves} moves since")
-        for query in ("SHOW RANGES", "SELECT happened_at, what FROM system.events ORDER BY event_id") if options.show else ():
-            click.echo("\n".join("    " + " | ".join(map(str, row)) for row in cluster.query(query)))
-        if options.profile is not None:
-            options.profile.mkdir(parents=True, exist_ok=True)
-            cluster.profile(options.profile / f"{letter}{nodes}.txt", PROFILE_S)
-        check(load, url_of(cluster.nodes[0]))
-    return {name: side.projected_rate() for name, side in sides.items()} | {LONE: 1e6 / sum(sides[LONE].cpu_us())}
-
-
-def report(load: Load, nodes: int, rates: dict[str, float], options: Options) -> list[str]:
-    """Print the projected rates.  After a full run with default options, keep them and return the missed goals."""
-    is_full = options.warm_up == WARM_UP_S and options.seconds * options.turns >= SECONDS * TURNS
-    is_kept = is_full and not (options.by_hand or options.clients)
-    name, missed = f"projected rate of {nodes} nodes, {load.name}", []
-    figures = [
-        (name, CLUSTER, LONE, {GOAL_NODES: GOAL}),
-        (f"{name}, routed clients", ROUTED, LONE, {GOAL_NODES: ROUTED_GOAL}),
-        (name, CLUSTER, OTHER, {GOAL_NODES: RELEASED_GOAL} if options.against == RELEASED else {}),
+def print_result(title: str, result: Result) -> None:
+    """Print the rate, and the costs of a mean transaction over all nodes."""
+    used, committed = result.used, result.outcomes[COMMITTED]
+    failed = "".join(f", {count} × {state}" for state, count in result.outcomes.items() if state != COMMITTED)
+    click.echo(f"{title}: {result.rate:,.1f}/s ({committed:,} in {used.seconds:.6f} s{failed})")
+    latencies = [
+        f"{kind} {1000 * statistics.mean(times):.2f} ({1000 * times[len(times) * 99 // 100]:.1f})"
+        for kind, times in sorted(result.latencies_s.items())
     ]
-    if load.has_one_gateway:
-        figures = [(f"{load.name} of {nodes} nodes, projected", CLUSTER, LONE, {GATEWAY_NODES: GATEWAY_GOAL})]
-    for name, side, base, goals in figures:
-        if side in rates and base in rates:
-            ratio, unit = rates[side] / rates[base], "one node" if base == LONE else options.against
-            goal = f"; goal {goals[nodes]}×" if nodes in goals else ""
-            click.echo(f"{name}: {rates[side]:,.0f}/s, {ratio:.2f}× {unit}{goal}")
-            if is_kept and base == LONE:
-                keep(name, f"{ratio:.1f}× one node", f"{rates[side]:,.0f}/s against {rates[base]:,.0f}/s{goal}")
-            if is_kept and ratio < goals.get(nodes, 0):
-                missed.append(f"{name}, against {unit}")
-    return missed
+    click.echo(f"  latency       mean ms (99 %): {', '.join(latencies)}")
+    cpu_us, blocked_us = 1e6 * (sum(used.busy_s) - used.blocked_s) / committed, 1e6 * used.blocked_s / committed
+    shares = " ".join(f"{busy_s / used.seconds:.2f}" for busy_s in used.busy_s)
+    click.echo(f"  processor     {cpu_us:,.0f} µs, and {blocked_us:,.0f} µs blocked in syncs; busy share of each node: {shares}")
+    packages = Counter[str]()
+    for function, count in per_transaction(result, BYTECODES).items():
+        packages[function.split()[0].partition("/")[0]] += count
+    for what, kinds, digits in ((BYTECODES, packages, 0), (SYSTEM_CALLS, per_transaction(result, SYSTEM_CALLS), 2)):
+        if parts := [f"{kind} {count:,.{digits}f}" for kind, count in kinds.most_common(PACKAGES_SHOWN)]:
+            click.echo(f"  {what:14}{kinds.total():,.{digits}f}: {', '.join(parts)}")
+    click.echo(f"{describe(used.counts, committed)}\n  layout        {result.layout}")
+
+
+def print_functions(result: Result, other: Result | None, count: int) -> None:
+    """Print the functions with the most bytecodes, or with the largest differences from another result."""
+    functions = per_transaction(result, BYTECODES)
+    functions.subtract(per_transaction(other, BYTECODES) if other else {})
+    for name in sorted(functions, key=lambda name: -abs(functions[name]))[:count]:
+        click.echo(f"  {functions[name]:{'+' if other else ''}12,.1f}  {name}")
+
+
+def report(experiment: Experiment, lone: Result | None, against: str | None, functions: int) -> Result:
+    """Measure and print an experiment, and return its first result.  Keep the figures of one with the usual options."""
+    name, results = experiment.chosen_load().name, measure(experiment)
+    free = {field: getattr(experiment, field) for field in ("load", "nodes", "real", "by_hand", "routed")}
+    is_kept = experiment.load in LOADS and experiment == Experiment(**free) and not against
+    for result, other in zip(results, measure(experiment, against) if against else [None] * len(results)):
+        nodes = f"{experiment.nodes} {'slowed' if experiment.real else 'virtual'} node{'s' * (experiment.nodes > 1)}"
+        title = ", ".join(filter(None, (nodes, name, "laid out by hand" * experiment.by_hand, result.variant)))
+        if other is not None:
+            print_result(f"{title}, at {against}", other)
+        print_result(title, result)
+        for unit, base in (("one node", lone), (against, other), ("the first measurement", results[0])):
+            if base is not None and base is not result:
+                click.echo(f"  rate          {result.rate / base.rate:.3f}× {unit}")
+        print_functions(result, other, functions)
+        if is_kept and lone is not None:
+            keep(title, f"{result.rate / lone.rate:.1f}× one node", f"{result.rate:,.0f}/s against {lone.rate:,.0f}/s")
+    return results[0]
+
+
+def _loads(_: object, __: object, names: tuple[str, ...]) -> list[str]:
+    for name in names:
+        if name not in LOADS and not Path(name).is_file():
+            raise click.BadParameter(f"{name} is neither one of {', '.join(LOADS)} nor a file")
+    return [name if name in LOADS else str(Path(name).resolve()) for name in names]
 
 
 @click.command(context_settings={"show_default": True})
-@click.option("--load", "letters", type=click.Choice(list(LOADS)), multiple=True, default=list(LOADS), help="May be repeated.")
-@click.option("--nodes", "sizes", type=click.IntRange(1, 30), multiple=True, help="May be repeated; by default 6, and 3 for (f).")
-@click.option("--against", default=RELEASED, help="The commit of a second cluster, or '' for none.  Not for (f) or with --by-hand.")
-@click.option("--warm-up", type=click.IntRange(0, WARM_UP_S), default=WARM_UP_S, help="Seconds of load before measuring, at most.")
-@click.option("--settled", type=click.IntRange(min=1), default=SETTLED_S, help="End the warm-up after so many seconds without a move.")
+@click.option("--load", "loads", multiple=True, default=list(LOADS), callback=_loads, help="* A letter, or a Python file with a LOAD.")
+@click.option("--nodes", "sizes", type=click.IntRange(1, 100), multiple=True, help="* By default 1, 3 and 6.")
+@click.option("--real", is_flag=True, help="Use slowed processes in place of virtual processors.")
+@click.option("--against", help="Also measure another checkout, or a commit from version 0.5 on.")
 @click.option("--by-hand", is_flag=True, help="Give each node an equal share of the tenants or tables, without a warm-up.")
-@click.option("--core", type=click.IntRange(min=0), help="The core of all nodes; by default the last.")
-@click.option("--clients", type=click.IntRange(min=1), help="At each node; by default 16, and 4 for TPC-C.")
-@click.option("--seconds", type=click.IntRange(min=1), default=SECONDS, help="Length of a slice.")
-@click.option("--turns", type=click.IntRange(min=1), default=TURNS, help="Slices of each side.")
-@click.option("--profile", type=click.Path(file_okay=False, path_type=Path), help="A folder for py-spy's stacks of the busiest node.")
+@click.option("--warm-up", type=click.IntRange(min=0), default=USUAL.warm_up, help="The coordinator's seconds to spread the load, at most.")
+@click.option("--slowdown", type=click.IntRange(min=1), default=USUAL.slowdown, help="Of real nodes, and of virtual ones in the warm-up.")
+@click.option("--transactions", type=click.IntRange(min=1), help="To measure; by default about 4,000, and 800 for TPC-C.")
+@click.option("--clients", type=click.IntRange(min=1), help="At each gateway; by default 16, and 4 for TPC-C.")
+@click.option("--gateway", "gateways", type=click.IntRange(min=1), multiple=True, help="* A node that has clients; by default all.")
+@click.option("--kind", "kinds", multiple=True, help="* Run only this kind of the load's transactions.")
+@click.option("--set", "settings", multiple=True, help="* A statement to run after the tables are filled, such as ALTER CLUSTER.")
+@click.option("--then", "variants", multiple=True, help="* Run this statement afterwards, and measure the same cluster again.")
+@click.option("--routed", is_flag=True, help="Also measure clients that send each transaction to its tenant's leaseholder.")
+@click.option("--round-trip-ms", type=click.FloatRange(min=0), default=0.0, help="Put virtual nodes in eu, us, ap, eu, …, so far apart.")
+@click.option("--disk-ms", type=click.FloatRange(min=0), default=USUAL.disk_ms, help="The wait of a sync.")
+@click.option("--seed", default=USUAL.seed, help="Of the clients and the virtual nodes.")
+@click.option("--functions", type=click.IntRange(min=0), default=0, help="List so many by bytecodes; with --against, by their change.")
 @click.option("--show", is_flag=True, help="Print the ranges and the cluster's events.")
 @click.option("--regions", is_flag=True, help="In place of the loads: round trips between three regions, and the loss of each.")
-def main(letters: tuple[str, ...], sizes: tuple[int, ...], regions: bool, **given: Any) -> None:
-    """Project the rate of clusters.
+def main(loads: list[str], sizes: tuple[int, ...], against: str | None, functions: int, regions: bool, **options: Any) -> None:
+    """Measure the rate of clusters.  Options with a * may be repeated.
 
     Loads: (a) tenants in keys, (b) a schema for each tenant, (c) Django, (d) TPC-C, (e) no tenants, (f) reads through one gateway.
     """
     end_servers_on_sigterm()
-    options, missed = Options(**given), []
-    for nodes in (sizes or [GOAL_NODES]) if regions else ():
-        missed += measure_regions(nodes)
-    for letter in () if regions else letters:
-        for nodes in sizes or [GATEWAY_NODES if LOADS[letter].has_one_gateway else GOAL_NODES]:
-            try:
-                missed += report(LOADS[letter], nodes, project(letter, nodes, options), options)
-            except (RuntimeError, TimeoutError, StatementError, subprocess.CalledProcessError) as error:
-                raise click.ClickException(str(error)) from error
-    if missed:
-        raise click.ClickException(f"missed the goal of: {'; '.join(missed)}")
+    if regions:
+        from bench.links.regions import measure_regions
+
+        if missed := [goal for nodes in sizes or [REGION_NODES] for goal in measure_regions(nodes)]:
+            raise click.ClickException(f"missed the goal of: {'; '.join(missed)}")
+        return
+    if options["real"] and (options["round_trip_ms"] or options["slowdown"] == 1):
+        raise click.UsageError("--real needs a --slowdown of at least 2, and takes no --round-trip-ms")
+    if any(1 < nodes < gateway for nodes in sizes or SIZES for gateway in options["gateways"]):
+        raise click.UsageError("--gateway names a node beyond --nodes")
+    try:
+        for load in loads:
+            lone = None
+            for nodes in sorted(set(sizes or SIZES)):
+                result = report(Experiment(load=load, nodes=nodes, **options), lone, against, functions)
+                lone = result if nodes == 1 else lone
+    except (RuntimeError, ValueError) as error:
+        raise click.ClickException(str(error)) from error
 
 
 if __name__ == "__main__":

@@ -1,0 +1,111 @@
+"""A node on each of some virtual machines, and the links between them.  A process can have only one such cluster, which never stops."""
+
+import logging
+import math
+import random
+from collections import Counter
+from contextlib import ExitStack
+from functools import partial
+from pathlib import Path
+
+import trio
+
+from bench.links.region_load import REGIONS
+from bench.scale_out.clients import ANSWER_S
+from bench.scale_out.counts import counting
+from bench.scale_out.experiment import BYTECODES, SYSTEM_CALLS, Experiment, Reading
+from bench.scale_out.orders import ORDER_S, ORDERS
+from bench.scale_out.virtual import meter
+from bench.scale_out.virtual.machine import Clock, Disk, Events, Machine, PricedEngine, Socket, make_repeatable
+from bench.scale_out.virtual.wire import VirtualConnection
+from dsdb.env import Address, InlineDisk, TcpStream
+from dsdb.node.node import Node
+from dsdb.node.node_config import NodeConfig
+
+
+class Host:
+    """A node with its machine.  It is that node's `Network` and `NodeListener`."""
+
+    def __init__(self, hosts: dict[str, "Host"], events: Events, experiment: Experiment, directory: Path) -> None:
+        """hosts: all by their addresses, which are only names.  This one adds itself."""
+        number, join = len(hosts) + 1, tuple(host.address for host in hosts.values())[:1]
+        self.address, self.machine = Address("127.0.0.1", number), Machine(events)
+        self._hosts, self._far_s = hosts, experiment.round_trip_ms / 2000
+        self._locality = (("region", REGIONS[(number - 1) % len(REGIONS)]),) if self._far_s else ()
+        self._offers, self._backlog = trio.open_memory_channel[Socket](math.inf)
+        self.node = Node(
+            NodeConfig(listen=self.address, join=join, locality=self._locality),
+            clock=Clock(),
+            processor=self.machine.processor_times,
+            network=self,
+            disk=Disk(self.machine),
+            worker=InlineDisk(),
+            chance=random.Random(f"{experiment.seed} {number}"),
+            engine=PricedEngine.create(directory / f"node{number}", self.machine, experiment.disk_ms / 1000),
+        )
+        hosts[str(self.address)] = self
+        self.machine.run(lambda: self.machine.nursery.start(self.node.run), ANSWER_S)
+
+    async def listen(self, _: Address) -> "Host":
+        return self
+
+    async def connect(self, address: Address) -> TcpStream:
+        other = self._hosts[str(address)]
+        delay_s = meter.LINK_S if other._locality == self._locality else self._far_s
+        near, far = Socket(self.machine, delay_s), Socket(other.machine, delay_s)
+        near.deliver, far.deliver = far.arrive, near.arrive
+        self.machine.events.at(meter.now() + delay_s, partial(other.offer, far))
+        await trio.sleep(2 * delay_s)
+        return TcpStream(near)
+
+    def offer(self, socket: Socket) -> None:
+        self.machine.call_soon(partial(self._offers.send_nowait, socket))
+
+    async def accept(self) -> TcpStream:
+        return TcpStream(await self._backlog.receive())
+
+    async def aclose(self) -> None:
+        pass
+
+
+class VirtualCluster:
+    """Implements `procedure.Instrument`.  Its nodes run only while a method waits.  Use it outside the main thread, which has signals."""
+
+    def __init__(self, stack: ExitStack, experiment: Experiment, directory: Path) -> None:
+        logging.disable(logging.WARNING)
+        make_repeatable(experiment.seed)
+        self._read_counts = stack.enter_context(counting())
+        self._events, self._slowdown = Events(), experiment.slowdown
+        self._hosts: dict[str, Host] = {}
+        self._machines = [Host(self._hosts, self._events, experiment, directory).machine for _ in range(experiment.nodes)]
+        self._answered: list[VirtualConnection] = []
+        self.urls = list(self._hosts)
+
+    def connect(self, url: str) -> VirtualConnection:
+        connection = VirtualConnection(self._hosts[url].machine, self._answered.append)
+        self._hosts[url].offer(connection.socket)
+        return connection
+
+    def wait_readable(self) -> list[VirtualConnection]:
+        self._events.run_until(lambda: self._answered, ANSWER_S)
+        return [self._answered.pop()]
+
+    def now(self) -> float:
+        return self._events.now
+
+    def sleep(self, seconds: float) -> None:
+        self._machines[0].run(partial(trio.sleep, seconds), seconds + ANSWER_S)
+
+    def order(self, url: str, name: str, *arguments: object) -> None:
+        host = self._hosts[url]
+        host.machine.run(partial(ORDERS[name], host.node.parts, *arguments), ORDER_S)
+
+    def set_pace(self, pace: str) -> None:
+        for machine in self._machines:
+            machine.counts_bytecodes, machine.slowdown = pace != "set-up", self._slowdown if pace == "warm-up" else 1
+
+    def read(self) -> Reading:
+        counts = self._read_counts() + Counter({f"{BYTECODES}:{name}": count for name, count in meter.bytecodes().items()})
+        for machine in self._machines:
+            counts.update({f"{SYSTEM_CALLS}:{name}": count for name, count in machine.system_calls.items()})
+        return Reading(self.now(), [each.busy_s for each in self._machines], sum(each.blocked_s for each in self._machines), counts)
