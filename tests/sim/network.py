@@ -10,6 +10,7 @@ A broken link (`break_link`) also holds back the end of a connection, so the oth
 import math
 import random
 from collections import deque
+from collections.abc import Callable
 
 import trio
 
@@ -163,6 +164,7 @@ class Pipe:
         self._is_unread = False
         """The target has closed its end, and the source will learn of it when their link is mended."""
         self._changed = trio.Event()
+        self.on_change: Callable[[], None] = lambda: None
 
     def put(self, data: bytes) -> None:
         if self._is_reset_next:
@@ -205,34 +207,50 @@ class Pipe:
 
     def wake(self) -> None:
         self._changed.set()
+        self.on_change()
+
+    @property
+    def is_closed(self) -> bool:
+        """Whether nothing follows the bytes that are on their way."""
+        return self._is_ended or self._is_broken or self._is_unread
+
+    def is_readable(self) -> bool:
+        """Return whether bytes, the end of the stream or an error have arrived."""
+        if self._is_broken or self._is_unread:
+            return True
+        if self._queue:
+            return not self._network.is_blocked(self.source, self.target) and self._queue[0][0] <= event_heap().now
+        return self._is_ended and not self._network.hides_ends(self.source, self.target)
+
+    def get_nowait(self, max_bytes: int) -> bytes:
+        """Return bytes of one send from a readable pipe; b"" at its end."""
+        if self._is_broken or self._is_unread:
+            raise trio.BrokenResourceError("connection broken")
+        if not self._queue:
+            return b""
+        at, data = self._queue.popleft()
+        if len(data) > max_bytes:
+            self._queue.appendleft((at, data[max_bytes:]))
+        return data[:max_bytes]
 
     async def get(self, max_bytes: int) -> bytes:
-        while True:
-            if self._is_broken or self._is_unread:
-                raise trio.BrokenResourceError("connection broken")
-            if self._queue and not self._network.is_blocked(self.source, self.target):
-                if self._queue[0][0] <= event_heap().now:
-                    at, data = self._queue.popleft()
-                    if len(data) > max_bytes:
-                        self._queue.appendleft((at, data[max_bytes:]))
-                    return data[:max_bytes]
-            elif self._is_ended and not self._queue and not self._network.hides_ends(self.source, self.target):
-                return b""
+        while not self.is_readable():
             self._changed = trio.Event()
             await self._changed.wait()
+        return self.get_nowait(max_bytes)
 
 
 class SimStream(NodeStream):
     """One end of a connection; a NodeStream."""
 
     def __init__(self, out: Pipe, into: Pipe) -> None:
-        self._out, self._into = out, into
+        self._out, self.into = out, into
         self._is_closed = False
 
     async def receive_some(self, max_bytes: int | None = None) -> bytes:
         if self._is_closed:
             raise trio.ClosedResourceError
-        return await self._into.get(max_bytes or 65536)
+        return await self.into.get(max_bytes or 65536)
 
     async def send_all(self, data: bytes | bytearray | memoryview) -> None:
         await trio.lowlevel.checkpoint()
@@ -249,12 +267,15 @@ class SimStream(NodeStream):
         return len(data)
 
     async def aclose(self) -> None:
+        self.close()
+        await trio.lowlevel.checkpoint()
+
+    def close(self) -> None:
         if not self._is_closed:
             self._is_closed = True
             if self._out.lost_host != self._out.source:  # a host without power says nothing
                 self._out.end()
-                self._into.stop_reading()
-        await trio.lowlevel.checkpoint()
+                self.into.stop_reading()
 
 
 class SimListener:

@@ -113,11 +113,7 @@ class _HeapIO:
 
     def get_events(self, timeout: float) -> tuple[()]:
         heap, runner = self._heap, trio_run.GLOBAL_RUN_CONTEXT.runner
-        if timeout <= 0 or runner.waiting_for_idle:
-            return ()
-        if runner.entry_queue.queue and self._reader is not None:
-            task, self._reader = self._reader, None
-            trio.lowlevel.reschedule(task)
+        if timeout <= 0 or runner.waiting_for_idle or self.wake_for_entries():
             return ()
         deadline = self._clock.next_deadline
         while not runner.runq:
@@ -136,6 +132,14 @@ class _HeapIO:
             raise AssertionError(f"nothing happens any more at {heap.now:.3f} s")
         heap.now = max(deadline, heap.now)
         return ()
+
+    def wake_for_entries(self) -> bool:
+        """Wake the task that runs calls from outside of tasks, if there are any.  Return whether it was woken."""
+        if not trio_run.GLOBAL_RUN_CONTEXT.runner.entry_queue.queue or self._reader is None:
+            return False
+        task, self._reader = self._reader, None
+        trio.lowlevel.reschedule(task)
+        return True
 
     def process_events(self, _: tuple[()]) -> None:
         pass

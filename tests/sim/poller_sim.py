@@ -1,0 +1,75 @@
+"""The simulation of whole nodes on the real poller and scheduler, with the faults, invariants and options of `node_sim`.
+
+    python -m tests.sim.poller_sim --search MINUTES [--seed N]
+
+With a poller, as in production, messages and Raft turns are handled outside tasks, sends and timestamp requests wait for the end of the
+loop iteration, and `turn()` seldom yields.  A seed also draws the size of reads, how soon work is long, and whether nodes seem busy.
+"""
+
+import random
+from collections import Counter
+from pathlib import Path
+from types import SimpleNamespace
+from typing import ClassVar
+
+import trio
+
+from dsdb import scheduler
+from dsdb.env import network, poller
+from dsdb.env.processor import ProcessorTimes
+from dsdb.node import foreground
+from tests.sim import node_search, node_sim
+from tests.sim.node_clients import Model
+from tests.sim.simulated_poller import FULL_READ, PARTIAL_SEND, PolledNetwork, SimEpoll
+from tests.sim.simulated_time import event_heap
+
+DIRECT_STEP, WAITED, RESTED = "poller: direct step", "scheduler: long work waited", "scheduler: long work rested"
+
+
+class PolledSimulation(node_sim.Simulation):
+    """One run."""
+
+    async def run(self) -> Model:
+        chance, hooks, heap = random.Random(f"poller {self.seed}"), self.hooks, event_heap()
+        self._count(poller.DirectRuns, "step", DIRECT_STEP)
+        self._count(poller.Poller, "wait_idle", WAITED)
+        self._count(scheduler.Scheduler, "rest_until", RESTED)
+        hooks.wrap(scheduler, "time", lambda _: SimpleNamespace(thread_time=lambda: heap.now))
+        hooks.wrap(scheduler, "FREE_SLICES", lambda usual: chance.choice((usual, 2)))
+        if chance.random() < 0.5:
+            for module, name in ((network, "RECEIVE_BYTES"), (poller, "RECEIVE_BYTES"), (poller, "RECEIVE_BYTES_MORE")):
+                hooks.wrap(module, name, lambda usual: usual >> 8)
+        if chance.random() < 0.5:
+            hooks.wrap(foreground.Foreground, "__init__", lambda init: lambda own, parts, _: init(own, parts, _always_busy))
+            hooks.wrap(foreground, "STATEMENT_MAX_S", lambda _: 1.0)
+        self.network = PolledNetwork(self.chance, delay_ms=self.mix.delay_ms)
+        self.network.epoll = SimEpoll(chance, self.model.events)
+        return await super().run()
+
+    def _count(self, owner: type, name: str, event: str) -> None:
+        method = getattr(owner, name)
+
+        def counted(*arguments: object) -> object:
+            self.model.events[event] += 1
+            return method(*arguments)
+
+        self.hooks.wrap(owner, name, lambda _: counted)
+
+
+def _always_busy() -> ProcessorTimes:
+    return ProcessorTimes(trio.current_time(), trio.current_time())
+
+
+class Run(node_search.Run, frozen=True):
+    """One seed."""
+
+    module: ClassVar[str] = "tests.sim.poller_sim"
+    rare: ClassVar[tuple[str, ...]] = (DIRECT_STEP, PARTIAL_SEND, FULL_READ, WAITED, RESTED)
+
+    def simulate(self, events: Counter[str], keep: Path | None = None) -> str:
+        model = node_sim.simulate(self.seed, self.seconds, self.faults, keep, self.clients, events, kind=PolledSimulation)
+        return f"trace {model.trace:08x}"
+
+
+if __name__ == "__main__":
+    node_search.main(Run)
