@@ -12,9 +12,9 @@ A folder imports only folders that are listed below it:
     snapshots/      sends and receives Raft snapshots
     leases/         the ticker, and the tasks that begin, use and give up leases
     raft_loop/      writes, syncs, sends and applies for all Raft groups
-    requests/       takes a request through lease, latches and proposal: the waits
-    transactions/   resolves conflicts with intents, and cleans up after commits
-    evaluation/     turns a request into a reply or a command, without a wait
+    requests/       the operation for each kind of request
+    transactions/   the request loop (`driver`), its waits for intents and locks, and the clean-up after commits
+    evaluation/     turns a request into a reply, a command or an obstacle, without a wait
     replica/        one copy of a range: Raft core, log, lease and proposals
     load/           the size and load of one range, and their limits
     shared/         what all replicas of a store share: ports, messages, liveness, disk health

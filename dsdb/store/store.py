@@ -1,6 +1,6 @@
 """The store: the public class, which creates the parts and connects them.
 
-    Store ─┬─ RequestServer                 (`requests/request_server`, `evaluation/evaluate`)
+    Store ─┬─ RequestServer                 (`requests/request_server`, `transactions/driver`)
            ├─ RaftLoop  write, sync, apply  (`raft_loop/loop`, `state/state_machine`)
            ├─ Ticker    ticks and support   (`leases/ticker`, `shared/liveness`)
            ├─ RangeSplitter, MembershipChanges, SnapshotSender, SnapshotReceiver: ranges change and move
@@ -31,13 +31,12 @@ from dsdb.raft.messages import InstallSnapshot, ReplicaId
 from dsdb.raft.ready import Ready, Role, RoleChange
 from dsdb.storage.columnar.blocks.block import ROW_OBJECTS
 from dsdb.storage.engine.port import Engine, WriteBatch
-from dsdb.storage.errors import CorruptionError, DamagedFileError, StorageError
+from dsdb.storage.errors import CorruptionError, DamagedFileError
 from dsdb.storage.keys import Span
 from dsdb.storage.mvcc import Intent
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.store.concurrency.lock_table import LockEntry
 from dsdb.store.concurrency.wait_graph import WaitGraph
-from dsdb.store.evaluation.evaluate import EvaluationBlocked
 from dsdb.store.identity import StoreIdentity, check_identity, create_store
 from dsdb.store.leases.closed_timestamp_exchange import ClosedTimestampExchange
 from dsdb.store.leases.intent_scanner import IntentScanner
@@ -140,8 +139,8 @@ class Store(LoopEvents):
         self.ticker = Ticker(self._context, self._replicas, self._loop, self.closed_timestamps)
         self._lock_handover = LockHandover(self._context, self._loop.outbox)
         self._serving = RequestServer(self._context, self._replicas, self.read_fences)
-        self.abandoned_txns = AbandonedTxns(self._context, self._replicas)
-        self._splitter = RangeSplitter(self._context, self._replicas, self._loop)
+        self.abandoned_txns = AbandonedTxns(self._context, self._replicas, self._serving.driver)
+        self._splitter = RangeSplitter(self._context, self._replicas, self._loop, self._serving.driver)
         self._sender = SnapshotSender(self._context, self._replicas, self._loop, transport)
         self._receiver = SnapshotReceiver(self._context, self._replicas, self._loop, self._on_installed)
         self.snapshot_rates, self.cluster_format = (self._sender.throttle, self._receiver.throttle), self._context.cluster_format
@@ -158,7 +157,7 @@ class Store(LoopEvents):
         self._add_handlers(disk)
         self.merges = RangeMerger(self._context, self._replicas, disk, self._serving)
         self._inbox = self._make_inbox()
-        self._low_waters = LowWaterFetcher(self._serving.fresh, self._context)
+        self._low_waters = LowWaterFetcher(self._serving.driver.fresh, self._context)
         self._fatal: CorruptionError | None = None
         """The error with which the store must stop."""
         self._add_callbacks()
@@ -254,7 +253,7 @@ class Store(LoopEvents):
                 tasks.start_soon(nursery, "disk space", self._reclaim.run)
                 tasks.start_soon(nursery, "replica checks", self.consistency.run)
                 tasks.start_soon(nursery, "replica repairs", self._repairing.run)
-                tasks.start_soon(nursery, "node commits cleaned up", self._serving.cleanups.run)
+                tasks.start_soon(nursery, "node commits cleaned up", self._serving.driver.cleanups.run)
                 tasks.start_soon(nursery, "rereading", self._serving.column_refresh.run)
                 task_status.started()
         finally:
@@ -289,10 +288,7 @@ class Store(LoopEvents):
 
     async def serve(self, request: Request) -> Reply:
         """Serve any request.  Raises KvError.  Cancelling it does not undo a command that was already proposed."""
-        try:
-            return await self._serving.serve(request)
-        except (StorageError, EvaluationBlocked) as error:
-            raise self._repairing.on_read_error(request.range_id, error) from error
+        return await self._serving.serve(request)
 
     async def scan_snapshot(
         self,
@@ -308,19 +304,11 @@ class Store(LoopEvents):
 
         any_replica: read without the lease if the replica is resolved up to `ts`.  vouch: the leaseholder's permission to read here.
         """
-        try:
-            if vouch is not None:
-                return await self._serving.scan_follower(range_id, span, ts, attempt, vouch)
-            return await self._serving.scan_snapshot(range_id, span, ts, attempt, any_replica=any_replica)
-        except (StorageError, EvaluationBlocked) as error:
-            raise self._repairing.on_read_error(range_id, error) from error
+        return await self._serving.scans.open(self._serving.replica(range_id), span, ts, attempt, any_replica, vouch)
 
     async def clear_intents(self, range_id: RangeId, intents: list[tuple[bytes, Intent]], ts: Timestamp) -> None:
         """Resolve intents that a `SnapshotScan` met, for reads at `ts`.  Then open a new view of the rest.  Raises KvError."""
-        try:
-            await self._serving.clear_intents(range_id, intents, ts)
-        except (StorageError, EvaluationBlocked) as error:
-            raise self._repairing.on_read_error(range_id, error) from error
+        await self._serving.scans.clear_intents(self._serving.replica(range_id), intents, ts)
 
     def use_pusher(self, pusher: TxnPusher) -> None:
         """Set the resolver of other transactions' intents.  Until then, requests that meet such intents fail."""

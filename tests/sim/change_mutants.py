@@ -22,8 +22,8 @@ from dsdb.store.evaluation.changed_rows import RefreshedRows
 from dsdb.store.maintenance.folding import Folding
 from dsdb.store.raft_loop import large_commands
 from dsdb.store.requests.change_reads import ChangeReads
-from dsdb.store.requests.intent_request_server import IntentRequestServer
-from dsdb.store.requests.request_server import RequestServer
+from dsdb.store.requests.intent_request_server import _WriteChanges
+from dsdb.store.requests.snapshot_scans import SnapshotScans
 from dsdb.store.state import provisional_blocks
 from dsdb.store.state.provisional_blocks import ProvisionalBlocks
 from dsdb.store.state.state_machine import StateMachine
@@ -51,7 +51,7 @@ def rewrite(patch: Patch, function: Callable[..., Any], *changes: tuple[str, str
 
 def changes_are_laid_under_a_latch_of_one_key(patch: Patch) -> None:
     """Laying changes takes a latch on the first key only."""
-    rewrite(patch, IntentRequestServer._lay_changes, ("steps(replica, span,", "steps(replica, Span(span.start, span.start + b'\\0'),"))
+    rewrite(patch, _WriteChanges.evaluate, ("(), (block_intents.span_of(self.request.block),)", "(self.request.block.first_key,)"))
 
 
 def changes_are_laid_below_reads(patch: Patch) -> None:
@@ -166,7 +166,7 @@ def readers_miss_committed_rows(patch: Patch) -> None:
 
 def followers_miss_rows_of_block_intents(patch: Patch) -> None:
     """A scan of an engine snapshot, as at a follower, does not read the rows of block intents."""
-    rewrite(patch, RequestServer._open_scan, ("evaluate.intents_seen_by(replica, view, span)", "()"))
+    rewrite(patch, SnapshotScans._scan, ("evaluate.intents_seen_by(replica, view, span)", "()"))
 
 
 def change_reads_pass_by_block_intents(patch: Patch) -> None:

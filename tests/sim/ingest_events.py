@@ -158,11 +158,11 @@ class IngestEvents:
     # ---- Meeting ----
 
     def _clear(self, original: Any) -> Any:
-        async def wrapped(clearing: Any, replica: Any, met: Any, *args: Any) -> Any:
+        async def wrapped(clearing: Any, replica: Any, met: Any, *args: Any, **options: Any) -> Any:
             named = replica.machine.provisional.named
             if any(named([key], intent.attempt_id) for key, intent in met.intents):
                 self._count("block intent met by a writer" if met.is_write else "block intent met by a reader")
-            return await original(clearing, replica, met, *args)
+            return await original(clearing, replica, met, *args, **options)
 
         return wrapped
 

@@ -11,7 +11,7 @@ from dsdb.storage.versions import KeyState
 from dsdb.store.evaluation import validation
 from dsdb.store.replica.cleanup_queue import CleanupKind, CleanupStep
 from dsdb.store.replica.leaseholder import Leaseholder
-from dsdb.store.requests import lock_request_server
+from dsdb.store.requests import locks
 from dsdb.store.requests.node_commits import _Commit
 from dsdb.store.snapshots.receiver import SnapshotReceiver
 from dsdb.store.state.open_intents import OpenIntents
@@ -78,7 +78,7 @@ def records_are_removed_without_an_outcome(patch: pytest.MonkeyPatch) -> None:
 
 def locked_reads_move_without_a_refresh(patch: pytest.MonkeyPatch) -> None:
     """A leaseholder moves a transaction to a fresh timestamp, and does not refresh its earlier reads (rule 41)."""
-    patch.setattr(lock_request_server, "refresh", lambda *_: None)
+    patch.setattr(locks, "refresh", lambda *_: None)
 
 
 def kept_intents_outlive_their_resolution(patch: pytest.MonkeyPatch) -> None:

@@ -27,7 +27,7 @@ from dsdb.store.concurrency.timestamp_cache import TimestampCache
 from dsdb.store.evaluation import evaluate, intents
 from dsdb.store.leases import ticker
 from dsdb.store.replica.replica import Replica
-from dsdb.store.requests import follower_reads
+from dsdb.store.requests import snapshot_scans
 from dsdb.store.shared.liveness import Liveness
 from dsdb.store.state.open_intents import OpenIntents
 from dsdb.txn.parallel_commit import ParallelCommit
@@ -140,7 +140,7 @@ def stages_lay_unread_keys(patch: pytest.MonkeyPatch) -> None:
 def local_reads_need_no_lease(patch: pytest.MonkeyPatch) -> None:
     """A gateway reads at its own node's replica, although another one has the lease (rule 2)."""
     holds_lease = Replica.holds_lease
-    patch.setattr(Replica, "holds_lease", lambda self, now: sys._getframe(1).f_code.co_name == "_serving" or holds_lease(self, now))
+    patch.setattr(Replica, "holds_lease", lambda self, now: sys._getframe(2).f_code.co_name == "_serving" or holds_lease(self, now))
 
 
 class AllPassable(dict[bytes, Timestamp]):
@@ -165,7 +165,7 @@ def spans_are_vouched_for_and_not_noted(patch: pytest.MonkeyPatch) -> None:
     note_span = TimestampCache.note_span
 
     def note(self: TimestampCache, *args: Any) -> None:
-        if sys._getframe(1).f_code.co_name != "_vouch":
+        if sys._getframe(2).f_code.co_name != "_read_index":
             note_span(self, *args)
 
     patch.setattr(TimestampCache, "note_span", note)
@@ -173,7 +173,7 @@ def spans_are_vouched_for_and_not_noted(patch: pytest.MonkeyPatch) -> None:
 
 def replicas_do_not_wait_for_what_was_vouched_for(patch: pytest.MonkeyPatch) -> None:
     """A follower reads before it has applied the index that its leaseholder vouched for (rule 34)."""
-    patch.setattr(follower_reads, "VouchReply", lambda _, *rest: VouchReply(0, *rest))
+    patch.setattr(snapshot_scans, "VouchReply", lambda _, *rest: VouchReply(0, *rest))
 
 
 def vouchers_come_from_any_range(patch: pytest.MonkeyPatch) -> None:

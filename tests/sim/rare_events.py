@@ -329,9 +329,9 @@ class Hooks:
             return wrapped
 
         def clear(original: Any) -> Any:
-            async def wrapped(clearing: Any, replica: Any, met: Any, *args: Any) -> Any:
+            async def wrapped(clearing: Any, replica: Any, met: Any, *args: Any, **options: Any) -> Any:
                 self._count("intents met by a write" if met.is_write else "intents met by a read")
-                return await original(clearing, replica, met, *args)
+                return await original(clearing, replica, met, *args, **options)
 
             return wrapped
 

@@ -38,8 +38,8 @@ from dsdb.store.leases.ticker import Ticker
 from dsdb.store.peer_inbox import Inbox
 from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.replica.volatile_txn_state import VolatileTxnState
-from dsdb.store.requests.lock_request_server import LockRequestServer
 from dsdb.store.state.state_machine import StateMachine
+from dsdb.store.transactions.lock_waits import LockWaits
 from dsdb.txn import KvTransaction
 from dsdb.txn.one_range_commit import OneRangeCommit
 from tests.node import hosts
@@ -211,7 +211,7 @@ ARRANGED: dict[str, tuple[Plant, Callable[[], None]]] = {
         undo(RaftLoop.abandon, 'self._context.deadlines.sweep(float("inf"))', "pass"),
         kill_while_a_commit_is_applied,
     ),
-    "a deadlock across a slow link is not found": (undo(LockRequestServer._wait, "if has_changed or", "if True or"), slow_deadlock),
+    "a deadlock across a slow link is not found": (undo(LockWaits.wait_granted, "if has_changed or", "if True or"), slow_deadlock),
     "a commit with an unknown outcome is replayed": (replay_mutants.unknown_outcomes_are_replayed, lose_the_answer_to_a_commit),
 }
 """Faults, and the tests that arrange their moments."""

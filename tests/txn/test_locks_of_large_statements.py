@@ -11,7 +11,7 @@ from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.operators.locks import in_parts
 from dsdb.sql.execute.writes import source_rows
 from dsdb.sql.ports.transactions import Isolation, LockStrength, RowLockedError, RowWait
-from dsdb.store.requests import lock_request_server
+from dsdb.store.requests import locks
 from dsdb.txn import KvTransaction
 from dsdb.txn.isolation import validation
 from dsdb.txn.locking import row_locks
@@ -114,7 +114,7 @@ async def the_commit_finds_a_lost_lock_of_a_query(cluster: Cluster) -> None:
 
 
 def test_many_keys_are_locked_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    read_locked = lock_request_server.read_locked
+    read_locked = locks.read_locked
 
     def as_released_nodes_do(*arguments):
         reply = read_locked(*arguments)
@@ -127,8 +127,8 @@ def test_many_keys_are_locked_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
         await it_waits_for_locks_and_intents_and_reads_after_them(cluster)
         await a_newer_version_moves_the_statement(cluster)
         await the_commit_finds_a_lost_lock_of_a_query(cluster)
-        monkeypatch.setattr(lock_request_server, "read_locked", as_released_nodes_do)
-        monkeypatch.setattr(lock_request_server.LockRequestServer, "_lock_further", lambda *arguments: arguments[-1])
+        monkeypatch.setattr(locks, "read_locked", as_released_nodes_do)
+        monkeypatch.setattr(locks.LockedRead, "_lock_further", lambda *arguments: arguments[-1])
         await a_newer_version_moves_the_statement(cluster)
 
     on_nodes(body)

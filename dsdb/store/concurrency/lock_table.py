@@ -17,7 +17,7 @@ Invariants:
 - A key in a pack (`PackedLocks`) gets an ordinary lock as well, before any other attempt is refused it or waits for it.
 - Memory is bounded by `locks_max` and `packed_bytes_max`.  The caller limits the waiting claims (`waiting`).
 
-Not here: deadlocks (`wait_graph`); reads under the locks, deadlines, the lease (`requests/lock_request_server`).  Time is an argument.
+Not here: deadlocks (`wait_graph`); reads under the locks, deadlines, the lease (`requests/locks`).  Time is an argument.
 """
 
 import math

@@ -33,7 +33,8 @@ from dsdb.storage.keys import index_span_of
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import Intent
 from dsdb.store.evaluation import block_intents, validation
-from dsdb.store.evaluation.evaluate import IntentConflict, require_written
+from dsdb.store.evaluation.evaluate import require_written
+from dsdb.store.evaluation.obstacles import IntentConflict
 from dsdb.store.replica.replica import Replica
 from dsdb.store.state.commands import BlockRows, LayBlockCommand, LayChangesCommand, RollBackBlockCommand
 from dsdb.store.state.provisional_blocks import ProvisionalBlock
@@ -67,8 +68,7 @@ def lay(
     running: attempts that have not ended; the rows that meet their intents are left out.
     """
     block = request.block
-    replica.require_writable()
-    replica.require_keys(block.first_key, block.last_key)
+    replica.require_writable(block.first_key, block.last_key)
     standing = replica.machine.provisional.find(block.last_key, block.meta.attempt, block.sequence)
     if standing is not None:
         # The request was sent twice.
@@ -220,8 +220,7 @@ def replaced_rows(replica: Replica, rows: Sequence[OwnRow]) -> tuple[BlockRows, 
 
 def roll_back(replica: Replica, request: RollBackRequest, asked: ProvisionalBlock) -> RollBackBlockCommand | PrewriteReply:
     """Take back all rows of a block intent that was laid after a savepoint (rule 29).  Raises KvError."""
-    replica.require_writable()
-    replica.require_keys(asked.first_key, asked.last_key)
+    replica.require_writable(asked.first_key, asked.last_key)
     provisional = replica.machine.provisional
     block = provisional.find(asked.last_key, asked.meta.attempt, asked.sequence)
     if block is None or not len(rows := provisional.rows_of(block).live_rows()):

@@ -44,8 +44,7 @@ def span_of(request: LayBlockRequest) -> Span:
 
 def lay(replica: Replica, request: LayBlockRequest) -> LayBlockCommand | LayBlockReply:
     """Lay a block intent, if its span is empty and others have locked nothing there.  Raises KvError."""
-    replica.require_writable()
-    replica.require_keys(request.first_key, request.last_key)
+    replica.require_writable(request.first_key, request.last_key)
     meta, ts, span = request.meta, request.ts, span_of(request)
     standing = replica.machine.provisional.find(request.last_key, meta.attempt, request.sequence)
     if standing is not None:

@@ -15,14 +15,12 @@ Invariants:
 
 import sys
 from bisect import bisect_right
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from itertools import accumulate, repeat
 from operator import attrgetter, itemgetter
-from typing import Any, TypeAlias
 
 import msgspec
 
-from dsdb.env.pending import Pending
 from dsdb.kv.errors import (
     BelowThreshold,
     Conflict,
@@ -31,7 +29,6 @@ from dsdb.kv.errors import (
     InvalidRequest,
     KeyExists,
     KvError,
-    LockNotAvailable,
     Refused,
     Unavailable,
 )
@@ -43,7 +40,6 @@ from dsdb.kv.requests import (
     CommitRequest,
     ReadReply,
     ReadRequest,
-    Reply,
     ScanReply,
     ScanRequest,
     Write,
@@ -61,8 +57,8 @@ from dsdb.storage.mvcc import Intent, IntentsFoundError
 from dsdb.storage.timestamp import COUNTER_BITS, MIN_TIMESTAMP, Timestamp, before
 from dsdb.storage.versions import View
 from dsdb.storage.wanted_columns import WantedColumns
-from dsdb.store.concurrency.latches import Latch
-from dsdb.store.replica.replica import Replica
+from dsdb.store.evaluation.obstacles import Blocked, IntentConflict, LockConflict
+from dsdb.store.replica.replica import Authority, Replica
 from dsdb.store.state.commands import CommitCommand
 
 with deferrable_imports():
@@ -77,11 +73,6 @@ SLICE_WRITES = 512
 """Most writes of a commit that is evaluated without a pause."""
 SLICE_KEYS = 128
 """Keys of a larger commit whose newest versions are looked up without a pause: 1 ms, and 3 ms or more if they are in columnar blocks."""
-
-Started: TypeAlias = Reply | Pending[Reply] | None
-"""The reply to a request, or to the command that it has proposed; None if it has to wait before that, and has had no effect."""
-Starter: TypeAlias = Callable[[Replica, Any], Started]
-"""Evaluates one type of write without waiting.  Raises IntentConflict, KvError."""
 
 _ts_of, _intent_of, _must_be_absent = attrgetter("ts"), attrgetter("intent"), attrgetter("must_be_absent")
 
@@ -100,53 +91,19 @@ class CommitLookup(msgspec.Struct, frozen=True, gc=False):
     """Up to this timestamp, the spans that the commit read in this range are unchanged, and no foreign intent can change them."""
 
 
-class EvaluationBlocked(Exception):
-    """Base of the exceptions after which evaluation must start again.  They never leave the store."""
-
-
-class Blocked(EvaluationBlocked):
-    """A read must wait for a write that is evaluated and not applied yet."""
-
-    def __init__(self, latch: Latch) -> None:
-        super().__init__("blocked by a latch")
-        self.latch = latch
-
-
-class IntentConflict(EvaluationBlocked):
-    """A request at `ts` met foreign intents.  Clear them without holding latches, then evaluate again."""
-
-    def __init__(
-        self, intents: list[tuple[bytes, Intent]], ts: Timestamp, *, is_write: bool, is_read: bool = False, sees_blocks: bool = False
-    ) -> None:
-        super().__init__(f"{len(intents)} intents in the way")
-        self.intents = intents
-        """User keys and intents.  There may be more."""
-        self.ts = ts
-        self.is_write = is_write
-        """Their transactions must end.  For a read, it is enough to push them above `ts`."""
-        self.is_read = is_read
-        """The request reads values, so it can also read through an intent whose commit timestamp is known."""
-        self.sees_blocks = sees_blocks
-        """The same for block intents that are not exclusive."""
-
-
-class LockConflict(KvError):
-    """A write met the lock of another attempt.  Wait for it without holding latches, or pass the error on."""
-
-    def __init__(self, key: bytes) -> None:
-        super().__init__(LockNotAvailable(key))
-
-
 # ---- Reads ----
 
 
 def read(replica: Replica, request: ReadRequest, ts: Timestamp) -> ReadReply:
     """Answer a request for keys at `ts`.  Raises Blocked, IntentConflict, KvError."""
-    if request.any_replica and not request.is_large and replica.serves_past_read(ts):
-        return _read_past(replica, request, ts)
-    replica.require_lease()
-    if request.keys:
-        replica.require_keys(min(request.keys), max(request.keys))
+    if not (keys := request.keys):
+        replica.require_lease()
+    else:
+        is_historical = request.any_replica and not request.is_large
+        authority = replica.require_authority(min(keys), max(keys) + b"\x00", ts if is_historical else None)
+        if is_historical and authority is Authority.RESOLVED:
+            replica.context.follower_reads += 1
+            return _read_past(replica, request, ts)
     if request.is_large:
         return ReadReply(ts, _read_payloads(replica, request))
     before, values = replica.read_bytes, read_keys(replica, request.keys, ts, request.attempt, request.sequence)
@@ -229,9 +186,7 @@ def first_values(values: Sequence[bytes | None]) -> tuple[bytes | None, ...]:
 
 
 def _read_past(replica: Replica, request: ReadRequest, ts: Timestamp) -> ReadReply:
-    keys = request.keys
-    replica.require_keys(min(keys), max(keys))
-    threshold = replica.machine.state.threshold
+    keys, threshold = request.keys, replica.machine.state.threshold
     if ts < threshold:
         raise KvError(BelowThreshold(threshold))
     try:
@@ -243,28 +198,19 @@ def _read_past(replica: Replica, request: ReadRequest, ts: Timestamp) -> ReadRep
     return ReadReply(ts, first_values(values) if request.may_cut else tuple(values))
 
 
-def check_span_read(replica: Replica, span: Span, ts: Timestamp, *, is_past: bool = False) -> None:
-    """Check whether this replica may read a span at `ts` now.  Raises Blocked, KvError.
-
-    is_past: the replica may lack the lease, because it has applied everything that will ever lie at or below `ts`.  Latches may be left
-    from an earlier lease of this replica and are ignored, so Blocked is not raised.
-    """
-    if not is_past:
-        replica.require_lease()
-    replica.require_span(span)
-    state = replica.machine.state
-    if ts < state.threshold:
-        raise KvError(BelowThreshold(state.threshold))
-    latch = None if is_past else replica.latches.blocking_span(span, ts)
-    if latch is not None:
+def check_span_read(replica: Replica, span: Span, ts: Timestamp, is_historical: bool = False, read_index: int | None = None) -> Authority:
+    """Return why this replica may read a span at `ts` now.  Raises Blocked, KvError."""
+    authority = replica.require_authority(span.start, span.end, ts if is_historical else None, read_index)
+    if ts < (threshold := replica.machine.state.threshold):
+        raise KvError(BelowThreshold(threshold))
+    # Any other authority has applied all that will ever lie at or below `ts`, and its latches are left from an earlier lease.
+    if authority is Authority.LEASE and (latch := replica.latches.blocking_span(span, ts)) is not None:
         raise Blocked(latch)
+    return authority
 
 
 def scan(replica: Replica, request: ScanRequest, ts: Timestamp) -> ScanReply:
     """Answer a request for the rows of spans at `ts`, up to its limits.  Raises Blocked, IntentConflict, KvError."""
-    is_past = request.any_replica and replica.serves_past_read(ts)
-    if not is_past:
-        replica.require_lease()
     config = replica.context.config
     view = View(ts, request.attempt, replica.passable, replica.committed, request.sequence)
     rows_left, bytes_left = config.scan_rows_max, min(max(request.bytes_max, 1), config.scan_read_bytes_max)
@@ -272,7 +218,9 @@ def scan(replica: Replica, request: ScanRequest, ts: Timestamp) -> ScanReply:
     for span, rows_max, reverse in ((request.span, request.rows_max, request.reverse), *request.more):
         if rows_max < 1 or span.start >= span.end:
             raise KvError(InvalidRequest(f"a scan of {rows_max} rows in {span.start.hex()} to {span.end.hex()}"))
-        replica.require_span(span)
+        is_past = replica.require_authority(span.start, span.end, ts if request.any_replica else None) is Authority.RESOLVED
+        if is_past and not replies:
+            replica.context.follower_reads += 1
         reply, size = scan_span(
             replica,
             span,
@@ -309,7 +257,7 @@ def scan_span(
 ) -> tuple[ScanReply, int]:
     """Read the first rows of a span that the replica serves, and record the part that was read.  Return them and the bytes of their values.
 
-    is_past: as in `check_span_read`.  Raises Blocked, IntentConflict, KvError.
+    is_past: its authority is RESOLVED, so it needs neither latches nor a record.  Raises Blocked, IntentConflict, KvError.
     """
     machine, ts = replica.machine, view.ts
     if ts < machine.state.threshold:
@@ -509,7 +457,7 @@ def _refresh(
         # Garbage collection may have removed a deletion in (low, high].
         raise KvError(BelowThreshold(threshold))
     for span in spans:
-        replica.require_span(span)
+        replica.require_authority(*span)
     view = View(high, attempt, replica.passable, replica.committed)
     met: list[tuple[bytes, Intent]] = []
     for span, since in searched:

@@ -34,13 +34,12 @@ SCANS_MAX = 3
 
 def serve(replica: Replica, request: ReadRequest | ScanRequest, fences: ReadFences) -> ReadReply | ScanReply | None:
     """Answer a request at the leaseholder.  Raises KvError."""
-    replica.require_lease()
     if isinstance(request, ReadRequest):
-        replica.require_keys(min(request.keys), max(request.keys))
+        replica.require_authority(min(request.keys), max(request.keys) + b"\x00")
         return read(replica, request.keys, request.known_ts, fences, request.wanted)
     replies, rows = list[ScanReply](), 0
     for span, rows_max, reverse in ((request.span, request.rows_max, request.reverse), *request.more):
-        replica.require_span(span)
+        replica.require_authority(*span)
         if rows > ROWS_MAX:
             return None
         if (reply := scan(replica, span, request.known_ts, rows_max, reverse, request.only_keys, fences, request.wanted)) is None:

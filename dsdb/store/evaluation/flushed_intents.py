@@ -22,9 +22,8 @@ from dsdb.store.state.commands import BeginTxnCommand, PrewriteCommand
 
 def begin(replica: Replica, request: BeginTxnRequest) -> BeginTxnCommand | RecordReply:
     """Create a record as PENDING, or add spans to it (rule 28).  Raises KvError."""
-    replica.require_writable()
     meta = request.meta
-    replica.require_keys(meta.anchor, meta.anchor)
+    replica.require_writable(meta.anchor, meta.anchor)
     if len(request.spans) > RECORD_SPANS_MAX:
         raise KvError(InvalidRequest(f"a record names {RECORD_SPANS_MAX} spans at most, not {len(request.spans)}"))
     txn_state = replica.txn_state
@@ -48,8 +47,7 @@ def roll_back(replica: Replica, request: RollBackRequest, keys: Sequence[bytes])
     The new intents have the highest timestamp of the old ones.  They need no bump, because every read or version that could demand one lies
     below, or has pushed the transaction.
     """
-    replica.require_writable()
-    replica.require_keys(keys[0], keys[-1])
+    replica.require_writable(keys[0], keys[-1])
     attempt, to = request.meta.attempt, request.to_sequence
     ts = MIN_TIMESTAMP
     found: list[bytes] = []

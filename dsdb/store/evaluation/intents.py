@@ -13,7 +13,7 @@ Invariants:
 """
 
 import enum
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from itertools import compress, pairwise
 
 import msgspec
@@ -37,7 +37,7 @@ from dsdb.kv.intent_requests import (
     TxnMeta,
     TxnStatus,
 )
-from dsdb.kv.requests import BumpReply
+from dsdb.kv.requests import BumpReply, Reply
 from dsdb.large_imports import deferrable_imports
 from dsdb.storage.encoding.references import MARK, mark_of_row
 from dsdb.storage.keys import Span
@@ -46,13 +46,13 @@ from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp, afte
 from dsdb.storage.versions import KeyState, View
 from dsdb.store.evaluation import validation
 from dsdb.store.evaluation.block_changes import own_rows, replaced_rows
-from dsdb.store.evaluation.evaluate import IntentConflict, require_unlocked
+from dsdb.store.evaluation.evaluate import require_unlocked
+from dsdb.store.evaluation.obstacles import IntentConflict
+from dsdb.store.evaluation.operation import Operation
 from dsdb.store.replica.replica import Replica
 from dsdb.store.state.commands import (
+    Command,
     EndTxnCommand,
-    IntentCommand,
-    LayBlockCommand,
-    LayChangesCommand,
     PrewriteCommand,
     RemoveRecordsCommand,
     ResolveCommand,
@@ -76,6 +76,20 @@ RECORD_LATCHES = Span(_RECORD_LATCH, b"\xff" * 32)
 def record_latch(attempt: AttemptId) -> bytes:
     """Return the latch key of an attempt's record.  It lies in no range."""
     return _RECORD_LATCH + attempt
+
+
+class LatchedRange(Operation[Reply]):
+    """A split or a step of a merge: one command under a latch on all keys and records of the range (rule 24)."""
+
+    decide: Callable[[], Command]
+    added: Sequence[Span] = ()
+    """Spans that the range is about to get."""
+
+    def evaluate(self) -> Command:
+        """Take the latch, and make the command."""
+        self.latch((), (self.replica.descriptor.span, *self.added, RECORD_LATCHES))
+        self.replica.require_writable()
+        return self.decide()
 
 
 # ---- Intents ----
@@ -109,9 +123,8 @@ def prewrite(replica: Replica, meta: TxnMeta, ts: Timestamp, writes: Writes) -> 
 
     Raises IntentConflict, KvError.
     """
-    replica.require_writable()
     keys, sequence = writes.keys, writes.sequence
-    replica.require_keys(keys[0], keys[-1])
+    replica.require_writable(keys[0], keys[-1])
     # Collected versions can no longer bump a write, so the threshold does (rule 31).
     threshold = replica.machine.state.threshold
     bound, own_ts = threshold if ts <= threshold else MIN_TIMESTAMP, MIN_TIMESTAMP
@@ -209,9 +222,8 @@ def _existed_at(replica: Replica, key: bytes, ts: Timestamp, attempt: AttemptId)
 
 def query(replica: Replica, request: QueryIntentsRequest) -> QueryIntentsReply:
     """Look for promised writes, and prevent the missing ones (rule 19).  Raises KvError."""
-    replica.require_writable()
     keys, ts = request.keys, request.ts
-    replica.require_keys(min(keys), max(keys))
+    replica.require_writable(min(keys), max(keys))
     is_found = True
     for key in keys:
         intent = get_intent(replica.context.engine, key)
@@ -263,9 +275,8 @@ def stage(replica: Replica, request: StageRequest) -> StageCommand | PrewriteCom
     If it returns a PrewriteCommand, only these intents are laid, above `ts`, and the reply must be a BumpReply.  Raises IntentConflict,
     KvError.
     """
-    replica.require_writable()
     meta, ts = request.meta, request.ts
-    replica.require_keys(meta.anchor, meta.anchor)
+    replica.require_writable(meta.anchor, meta.anchor)
     keys = request.keys if len(request.keys) <= STAGED_KEYS_MAX else ()
     txn_state = replica.txn_state
     record = replica.machine.records.get(meta.attempt)
@@ -330,9 +341,8 @@ class PushWait(enum.Enum):
 
 def push(replica: Replica, request: PushRequest, patience: frozenset[PushWait]) -> EndTxnCommand | RecordReply | PushWait:
     """Find or decide the state of an attempt (rules 16 and 28).  patience: what the caller still waits for.  Raises KvError."""
-    replica.require_writable()
     meta = request.meta
-    replica.require_keys(meta.anchor, meta.anchor)
+    replica.require_writable(meta.anchor, meta.anchor)
     txn_state = replica.txn_state
     record = replica.machine.records.get(meta.attempt)
     if record is not None:
@@ -387,10 +397,9 @@ def _push_pending(replica: Replica, request: PushRequest, patience: frozenset[Pu
 
 def end(replica: Replica, request: EndTxnRequest, resolved: tuple[bytes, ...]) -> EndTxnCommand | RecordReply:
     """Finish a record (rules 17 to 20), and resolve some keys in the same command.  Raises KvError."""
-    replica.require_writable()
     meta, expected = request.meta, request.expected
     touched = (meta.anchor, *request.resolve)
-    replica.require_keys(min(touched), max(touched))
+    replica.require_writable(min(touched), max(touched))
     txn_state = replica.txn_state
     record = replica.machine.records.get(meta.attempt)
     if record is None:
@@ -426,23 +435,3 @@ def remove(replica: Replica, attempts: Sequence[AttemptId]) -> RemoveRecordsComm
             replica.txn_state.forget_gateway(attempt)
             finished.append(attempt)
     return RemoveRecordsCommand(replica.lease_term, tuple(finished)) if finished else None
-
-
-# ---- Latches ----
-
-
-def evaluated_ts(command: IntentCommand) -> Timestamp | None:
-    """Return the timestamp from which on reads must wait until a command is applied, or None if they need not."""
-    match command:
-        case PrewriteCommand() | LayBlockCommand():
-            return command.ts
-        case LayChangesCommand():
-            return command.block.ts
-        case StageCommand() if command.laid:
-            return command.ts
-        case EndTxnCommand():
-            return command.commit_ts
-        case ResolveCommand():
-            return min([item.commit_ts for item in command.items if item.commit_ts is not None], default=None)
-        case _:
-            return None

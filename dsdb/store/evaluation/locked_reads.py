@@ -3,7 +3,7 @@
 A locked read returns the newest version of each row, or reports that this lies above its timestamp.  Under KEY_SHARE, only the existence of
 the row must be up to date, so the read passes the intents and versions that merely change it (rule 41).
 
-Not here: the waits for locks, latches and intents (`lock_request_server`).
+Not here: the waits for locks, latches and intents (`requests/locks`).
 """
 
 import operator
@@ -21,14 +21,9 @@ from dsdb.storage.mvcc import Intent, get_intent, key_states, stored_keys
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import View
 from dsdb.store.evaluation import evaluate
-from dsdb.store.evaluation.evaluate import Blocked, IntentConflict, first_values
+from dsdb.store.evaluation.evaluate import first_values
+from dsdb.store.evaluation.obstacles import Blocked, IntentConflict
 from dsdb.store.replica.replica import Replica
-
-
-def check_served(replica: Replica, keys: Sequence[bytes]) -> None:
-    """Raise KvError unless this replica serves these keys (ascending) now."""
-    replica.require_lease()
-    replica.require_keys(keys[0], keys[-1])
 
 
 def check(request: LockedReadRequest) -> None:
@@ -82,7 +77,7 @@ def read_locked(replica: Replica, request: LockedReadRequest, locked: Sequence[b
     is_borrowed, is_sharing = request.ts is None and ts == request.known_ts, request.mode is LockMode.KEY_SHARE
     if not keys:
         return LockedReadReply(ts, (None,) * len(request.keys), tuple(locked), is_borrowed=is_borrowed)
-    check_served(replica, keys)
+    replica.require_authority(keys[0], keys[-1] + b"\x00")
     newest, values = read_newest(replica, keys, ts, request.attempt, is_sharing, at_ts=not (request.write_modes or is_borrowed))
     if values is None:
         return NewerReply(newest)

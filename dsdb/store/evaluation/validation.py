@@ -27,8 +27,9 @@ from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import View
 from dsdb.storage.wanted_columns import NO_LARGE_VALUES
 from dsdb.store.evaluation.changed_rows import RefreshedRows
-from dsdb.store.evaluation.evaluate import REPLY_BYTES_MAX, IntentConflict, LockConflict, check_span_read, read_keys, scan_span
+from dsdb.store.evaluation.evaluate import REPLY_BYTES_MAX, check_span_read, read_keys, scan_span
 from dsdb.store.evaluation.locked_reads import read_newest
+from dsdb.store.evaluation.obstacles import IntentConflict, LockConflict
 from dsdb.store.replica.replica import Replica
 
 SLICE_SPANS = 64
@@ -173,7 +174,7 @@ def _require_equal(replica: Replica, guessed: Guessed, attempt: AttemptId, ts: T
         if digest_of(read_keys(replica, keys, ts, attempt, None)) != guessed.digest:
             raise KvError(Conflict(keys[0], ts))
     for scan in guessed.scans:
-        replica.require_span(scan.span)
+        replica.require_authority(*scan.span)
         view = View(ts, attempt, replica.passable, replica.committed)
         reply, _ = scan_span(replica, scan.span, attempt, view, scan.rows + 1, REPLY_BYTES_MAX, False, scan.only_keys, NO_LARGE_VALUES)
         if reply.resume is not None or guessed_scan(scan.span, list(zip(reply.keys, reply.values)), scan.only_keys) != scan:

@@ -25,7 +25,7 @@ from typing import NoReturn
 import trio
 
 from dsdb.kv.descriptor import RangeDescriptor, ReplicaDescriptor, ReplicaKind
-from dsdb.kv.errors import DiskTrouble, KvError, Unavailable
+from dsdb.kv.errors import DiskTrouble, KvError
 from dsdb.kv.ids import RangeId, StoreId
 from dsdb.kv.requests import ChangeReplicasRequest
 from dsdb.large_imports import deferrable_imports
@@ -33,7 +33,6 @@ from dsdb.raft.messages import ReplicaId
 from dsdb.scheduler import turn
 from dsdb.storage.errors import CorruptionError, StorageError, UnknownLayoutError
 from dsdb.store.concurrency.waiter import Waiter
-from dsdb.store.evaluation.evaluate import EvaluationBlocked
 from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.range_changes.replica_changes import MembershipChanges
 from dsdb.store.replica.replica import Replica
@@ -91,10 +90,8 @@ class ReplicaRepair:
 
     # ---- Confirming damage ----
 
-    def on_read_error(self, range_id: RangeId, error: StorageError | EvaluationBlocked) -> KvError:
+    def on_read_error(self, range_id: RangeId, error: StorageError) -> KvError:
         """Have the replica read again if its data seems damaged; return the error for the reader."""
-        if isinstance(error, EvaluationBlocked):
-            return KvError(Unavailable(f"a write in range {range_id} is not finished"))
         reason = self._unreadable(range_id, error)
         replica = self._replicas.get(range_id)
         is_damaged = isinstance(error, CorruptionError)

@@ -17,8 +17,6 @@ Invariants:
 - The system range is never merged.
 """
 
-from collections.abc import Callable
-
 from dsdb.env.disk import Offload
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import InvalidRequest, KvError, Unavailable
@@ -37,12 +35,8 @@ from dsdb.kv.requests import Reply
 from dsdb.scheduler import turn
 from dsdb.storage.engine.port import Family
 from dsdb.storage.errors import CorruptionError
-from dsdb.storage.keys import Span
-from dsdb.storage.timestamp import MIN_TIMESTAMP
 from dsdb.storage.versions import INTENT_SUFFIX
-from dsdb.store.concurrency.latches import Latch
-from dsdb.store.concurrency.waiter import Waiter
-from dsdb.store.evaluation.intents import RECORD_LATCHES
+from dsdb.store.evaluation.intents import LatchedRange
 from dsdb.store.replica.replica import Replica
 from dsdb.store.requests.request_server import RequestServer
 from dsdb.store.shared.context import StoreContext
@@ -53,7 +47,6 @@ from dsdb.store.state.stored_state import MergePhase, MergeState, read_replicate
 
 CONTENTS_BYTES_MAX = 2 << 20
 """Most bytes of a range that is merged into its left neighbour.  A store writes them to its log and in place, 4 ms a megabyte each."""
-_Make = Callable[[], Command]
 
 
 class RangeMerger:
@@ -62,7 +55,7 @@ class RangeMerger:
     def __init__(self, context: StoreContext, replicas: dict[RangeId, Replica], disk: Offload, serving: RequestServer) -> None:
         self._context = context
         self._replicas = replicas
-        self._disk = disk
+        self._disk, self._driver = disk, serving.driver
         serving.handlers |= {MergeStepRequest: self._step, ReadFrozenRequest: self._read, MergeRequest: self._merge}
 
     def unfinished(self) -> list[tuple[RangeId, MergeAttempt]]:
@@ -132,8 +125,7 @@ class RangeMerger:
 
     async def _freeze(self, replica: Replica, attempt: MergeAttempt) -> Reply:
         self._check_quiet(replica)
-        latch = await self._latch_all(replica)
-        reply = await self._propose(replica, latch, lambda: self._freeze_command(replica, attempt))
+        reply = await self._driver.run(LatchedRange(replica, lambda: self._freeze_command(replica, attempt)))
         for member in replica.descriptor.replicas:
             if member.replica_id != replica.replica_id:
                 replica.raft.announce_commit(member.replica_id)
@@ -154,39 +146,12 @@ class RangeMerger:
         if machine.records or machine.intents.count > 0 or machine.provisional or (replica.has_served and len(replica.locks)):
             raise KvError(InvalidRequest(f"range {replica.range_id} takes part in transactions"))
 
-    async def _latch_all(self, replica: Replica, *added: Span) -> Latch:
-        """Wait until nothing is being evaluated or applied in a range, nor in a span that it is about to get."""
-        replica.require_lease()
-        if replica.low_water_term != replica.lease_term:
-            await replica.wait_low_water()
-        latch = replica.latches.acquire((), (replica.descriptor.span, *added, RECORD_LATCHES))
-        await replica.wait_latch(latch)
-        return latch
-
-    async def _propose(self, replica: Replica, latch: Latch, make: _Make) -> Reply:
-        """Propose a command that is made under the latch, and keep the latch until it is applied."""
-        is_proposed = False
-        try:
-            replica.require_writable()
-            waiter = replica.propose(make(), latch)
-            is_proposed = True
-            latch.evaluated_ts = MIN_TIMESTAMP
-        finally:
-            if not is_proposed:
-                replica.latches.release(latch)
-        return await waiter.wait()
-
     # ---- The right range's contents ----
 
     async def _read(self, replica: Replica, request: ReadFrozenRequest) -> Reply:
         """Wait until a step is applied here and synced.  In the right range, check that it is frozen, and return the contents if wanted."""
         context = self._context
-        if replica.raft.log.applied < request.index:
-            waiter: Waiter[None] = Waiter()
-            context.log_waits.add(replica.range_id, request.index, waiter)
-            detail = Unavailable(f"range {replica.range_id} is late on store {context.store_id}")
-            context.deadlines.add(waiter, context.clock.now(), context.config.vouched_wait_s, detail)
-            await waiter.wait()
+        await replica.wait_index(request.index)
         if replica.is_installing:
             # The Raft core counts a Raft snapshot as applied at once, but the replica has its old descriptor until the copy ends.
             raise KvError(Unavailable(f"range {replica.range_id} installs a Raft snapshot on store {context.store_id}"))
@@ -229,15 +194,14 @@ class RangeMerger:
         attempt, contents = request.attempt, request.contents
         for chunk in contents.chunks:
             open_chunk(chunk)
-        # While the engine refuses the batch of the merge, the range has the new keys, but neither their rows nor a new low water.
-        latch = await self._latch_all(replica, contents.descriptor.span)
 
         def make() -> Command:
             if not may_absorb(replica.machine.state, attempt):
                 raise KvError(InvalidRequest(f"range {replica.range_id} has given up this merge"))
             return MergeCommand(replica.lease_term, attempt, contents)
 
-        return await self._propose(replica, latch, make)
+        # While the engine refuses the batch of the merge, the range has the new keys, but neither their rows nor a new low water.
+        return await self._driver.run(LatchedRange(replica, make, (contents.descriptor.span,)))
 
 
 def _check_chunk(replica: Replica, chunk: bytes) -> None:

@@ -27,8 +27,7 @@ from dsdb.storage.columnar.scans import measure
 from dsdb.storage.engine.port import Family, WriteBatch
 from dsdb.storage.keys import Span
 from dsdb.storage.mvcc import stored_prefix_of
-from dsdb.storage.timestamp import MIN_TIMESTAMP
-from dsdb.store.evaluation.intents import RECORD_LATCHES
+from dsdb.store.evaluation.intents import LatchedRange
 from dsdb.store.load.range_size import count_bytes
 from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.replica.replica import Replica
@@ -51,6 +50,7 @@ from dsdb.store.state.stored_state import (
     read_tombstone,
 )
 from dsdb.store.state.txn_records import put_record
+from dsdb.store.transactions.driver import Driver
 
 EARLY_RANGES_MAX = 256
 EARLY_VOTES_MAX = 4
@@ -60,33 +60,24 @@ EARLY_VOTES_MAX = 4
 class RangeSplitter:
     """Splits ranges at their leaseholders, and creates the right sides on all replicas."""
 
-    def __init__(self, context: StoreContext, replicas: dict[RangeId, Replica], loop: RaftLoop) -> None:
-        self._context = context
+    def __init__(self, context: StoreContext, replicas: dict[RangeId, Replica], loop: RaftLoop, driver: Driver) -> None:
+        self._context, self._driver = context, driver
         self._replicas = replicas
         self._loop = loop
         self._early_votes: dict[RangeId, list[Vote]] = {}
 
     async def serve(self, replica: Replica, request: SplitRequest) -> Reply:
         """Split a range at a key."""
-        replica.require_lease()
-        if replica.low_water_term != replica.lease_term:
-            await replica.wait_low_water()
+        await replica.wait_low_water()
         await self._context.disk_reads.gather([lambda: self._check(replica, request)])
         await self._prepare_cut(replica, request.key)
         counted = await self._count_left(replica, request.key)
-        latch = replica.latches.acquire((), (replica.descriptor.span, RECORD_LATCHES))
-        await replica.wait_latch(latch)
-        is_proposed = False
-        try:
-            replica.require_lease()
+
+        def decide() -> SplitCommand:
             self._check(replica, request)
-            waiter = replica.propose(self._command(replica, request, counted), latch)
-            is_proposed = True
-            latch.evaluated_ts = MIN_TIMESTAMP
-        finally:
-            if not is_proposed:
-                replica.latches.release(latch)
-        return await waiter.wait()
+            return self._command(replica, request, counted)
+
+        return await self._driver.run(LatchedRange(replica, decide))
 
     def _check(self, replica: Replica, request: SplitRequest) -> None:
         descriptor = replica.descriptor

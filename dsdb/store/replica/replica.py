@@ -16,7 +16,8 @@ Not here: the checks of a request (`evaluation/evaluate`); when the effects of t
 import contextlib
 import logging
 import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from enum import Enum
 from functools import cached_property
 from itertools import islice
 
@@ -74,6 +75,15 @@ from dsdb.store.state.state_machine import Result, StateMachine, is_error
 from dsdb.store.state.stored_state import Installing, ReplicaKeys, ReplicatedState, log_prefix, read_applied, read_hard_state
 
 log = logging.getLogger("dsdb.store")
+
+
+class Authority(Enum):
+    """The reason why a replica may serve a span."""
+
+    LEASE = "it holds the lease (rule 2); only this allows writes"
+    READ_LEASE = "every possible leaseholder holds writes back for it (rule 63)"
+    RESOLVED = "the read is historical, at or below its resolved timestamp (rule 23)"
+    READ_INDEX = "the leaseholder has recorded the read, and this replica has applied as much as it had (rule 34)"
 
 
 class Proposal(Waiter[Reply]):
@@ -299,13 +309,19 @@ class Replica(Leaseholder):
     def require_lease(self) -> None:
         """Raise KvError unless this replica may serve at this moment."""
         if not self.holds_lease(self.context.clock.now()):
-            if self.wake_at < math.inf:
-                self.context.on_wake_wanted(self.range_id)
-            raise KvError(self.lease_error())
+            raise self._not_serving()
 
-    def require_writable(self) -> None:
-        """Raise KvError unless this replica may serve now and knows the low water of its lease."""
-        self.require_lease()
+    def _not_serving(self) -> KvError:
+        if self.wake_at < math.inf:
+            self.context.on_wake_wanted(self.range_id)
+        return KvError(self.lease_error())
+
+    def require_writable(self, first: bytes = b"", last: bytes | None = None) -> None:
+        """Raise KvError unless this replica holds the lease, for the keys from first to last if given, and knows its low water."""
+        if last is None:
+            self.require_lease()
+        else:
+            self.require_authority(first, last + b"\x00")
         # Timestamps that the store closed for all ranges at once (`closed_timestamp_exchange`) bind this range from here on.
         if self.context.closed_target > self.closed_here:
             self.close_timestamps()
@@ -357,6 +373,7 @@ class Replica(Leaseholder):
 
     async def wait_low_water(self) -> None:
         """Wait until writes may be evaluated.  Raises KvError when the lease is lost or it takes too long."""
+        self.require_lease()
         while self.low_water_term != self.lease_term:
             waiter: Waiter[None] = Waiter()
             self._low_waiters += (waiter,)
@@ -441,26 +458,42 @@ class Replica(Leaseholder):
             return False
         return self.is_readable and ts <= self.resolved_ts()
 
-    def serves_past_read(self, ts: Timestamp) -> bool:
-        """Return whether to answer a read of the past without the lease, and count it.  A leaseholder serves it like any other read."""
-        if self.holds_lease(self.context.clock.now()) or not self.reads_past(ts):
-            return False
-        self.context.follower_reads += 1
-        return True
-
     # ---- Requests' common checks ----
 
+    def authority(
+        self,
+        start: bytes,
+        end: bytes,
+        historical_ts: Timestamp | None = None,
+        read_index: int | None = None,
+        has_read_lease: "Callable[[Replica, bytes, bytes, float], object] | None" = None,
+    ) -> Authority | None:
+        """Return why this replica may serve a span at this moment, or None.  Each optional argument admits a reason besides the lease."""
+        descriptor, now = self.machine.state.descriptor, self.context.clock.now()
+        if start < descriptor.start_key or end > descriptor.end_key:
+            return None
+        if read_index is not None:
+            return Authority.READ_INDEX if self.is_readable and self.raft.log.applied >= read_index else None
+        if self.holds_lease(now):
+            return Authority.LEASE
+        if historical_ts is not None and self.reads_past(historical_ts):
+            return Authority.RESOLVED
+        return Authority.READ_LEASE if has_read_lease is not None and has_read_lease(self, start, end, now) else None
+
+    def require_authority(
+        self, start: bytes, end: bytes, historical_ts: Timestamp | None = None, read_index: int | None = None
+    ) -> Authority:
+        """Do as `authority`, but raise the KvError that tells a gateway where to ask."""
+        if (authority := self.authority(start, end, historical_ts, read_index)) is not None:
+            return authority
+        # A replica that serves nothing may have an outdated descriptor.
+        raise self._mismatch(start) if self.authority(*self.descriptor.span, historical_ts, read_index) else self._not_serving()
+
     def require_keys(self, first: bytes, last: bytes) -> None:
-        """Raise RangeKeyMismatch unless both keys lie in the range."""
+        """Raise RangeKeyMismatch unless both keys lie in the range.  For further keys, once a step has checked the lease."""
         descriptor = self.machine.state.descriptor
         if not (descriptor.start_key <= first and last < descriptor.end_key):
             raise self._mismatch(first)
-
-    def require_span(self, span: Span) -> None:
-        """Raise RangeKeyMismatch unless the span lies in the range."""
-        descriptor = self.machine.state.descriptor
-        if not (descriptor.start_key <= span.start and span.end <= descriptor.end_key):
-            raise self._mismatch(span.start)
 
     def _mismatch(self, first: bytes) -> KvError:
         """Return the error for keys from `first` on.  It also names the range that has them, whose meta entry may be unwritten yet."""
@@ -498,6 +531,15 @@ class Replica(Leaseholder):
         detail = Unavailable(f"waited {context.config.latch_wait_s:g} s for a write in range {self.range_id}")
         context.deadlines.add(waiter, context.clock.now(), context.config.latch_wait_s, detail)
         await waiter.wait()
+
+    async def wait_index(self, index: int) -> None:
+        """Wait until the log is applied up to an index.  Raises KvError."""
+        if self.raft.log.applied < index:
+            context, waiter = self.context, Waiter[None]()
+            context.log_waits.add(self.range_id, index, waiter)
+            detail = Unavailable(f"range {self.range_id} has not applied on store {context.store_id} what its leaseholder has")
+            context.deadlines.add(waiter, context.clock.now(), context.config.vouched_wait_s, detail)
+            await waiter.wait()
 
     # ---- Proposing ----
 

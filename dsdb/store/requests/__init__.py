@@ -1,5 +1,5 @@
 """Serves requests to the ranges of a store: reads, scans, commits, intents and locks.
 
-Start with `request_server`, which takes each request through lease, latches and proposal.  The checks are in `dsdb.store.evaluation`.
+Start with `request_server`, which names the operation for each request.  The checks are in `dsdb.store.evaluation`.
 `local_reads` serves the transactions of this node without a request.
 """

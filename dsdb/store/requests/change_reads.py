@@ -16,7 +16,6 @@ from msgspec.structs import replace
 
 from dsdb.kv.change_requests import ChangesReply, ChangesRequest
 from dsdb.kv.errors import BelowThreshold, InvalidRequest, KvError
-from dsdb.kv.intent_requests import Pusher
 from dsdb.large_imports import deferrable_imports
 from dsdb.scheduler import turn
 from dsdb.storage.columnar.rows import FoldedRows
@@ -27,11 +26,10 @@ from dsdb.storage.keys import Span, key_after
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import SUFFIX_BYTES, IntentsFoundError, View, decode_version, suffix_ts, version_suffix
 from dsdb.store.evaluation import evaluate
-from dsdb.store.evaluation.evaluate import Blocked, IntentConflict
+from dsdb.store.evaluation.obstacles import IntentConflict
 from dsdb.store.replica.replica import Replica
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.shared.disk_reads import ROUNDS_MAX
-from dsdb.store.transactions.conflicts import IntentClearer
 
 with deferrable_imports():
     from dsdb.storage.large_values import expand_row
@@ -65,26 +63,17 @@ class _Versions(NamedTuple):
 class ChangeReads:
     """One for each store."""
 
-    def __init__(self, context: StoreContext, clearer: IntentClearer) -> None:
+    def __init__(self, context: StoreContext) -> None:
         self._context, self._disk = context, context.disk_reads
-        self._clearer = clearer
 
     async def serve(self, replica: Replica, request: ChangesRequest) -> ChangesReply:
-        """Return the first versions of a span, and what is left of it.  Raises KvError."""
+        """Return the first versions of a span, and what is left of it.  Raises Obstacle, KvError."""
         if request.span.is_empty or request.after >= request.until:
             raise KvError(InvalidRequest(f"changes after {request.after} until {request.until}"))
-        until = 0.0
-        while True:
-            try:
-                return await self._read(request, self._begin(replica, request))
-            except Blocked as blocked:
-                await replica.wait_applied(blocked.latch)
-                continue
-            except IntentsFoundError as error:
-                met = error.intents
-            until = until or self._clearer.deadline()
-            intents = IntentConflict(met, request.until, is_write=False, is_read=True)
-            await self._clearer.clear(replica, intents, Pusher(request.until), until)
+        try:
+            return await self._read(request, self._begin(replica, request))
+        except IntentsFoundError as error:
+            raise IntentConflict(error.intents, request.until, is_write=False, is_read=True) from None
 
     def _begin(self, replica: Replica, request: ChangesRequest) -> View:
         """Record the span as read, and return the view for a snapshot made at once.  Raises Blocked, IntentsFoundError, KvError."""

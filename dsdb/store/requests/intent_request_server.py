@@ -1,17 +1,19 @@
-"""Serves requests about intents and transaction records.
+"""The operations on intents and transaction records.  A request about spans is a series of operations.
 
 Invariants:
-- Every wait has a limit.  While a request holds a latch, it waits only for other latches and for its command to be applied.
 - Every request may arrive twice.  Evaluation finds the effects of the first copy (`intents`, `flushed_intents`).
 - The keys and bytes of a command are limited, and other tasks run between two commands.
 """
 
-from collections.abc import Awaitable, Callable
+import math
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from functools import partial
 from typing import Any
 
+import msgspec
 import trio
 
+from dsdb.env.pending import Pending
 from dsdb.kv.errors import InvalidRequest, KvError
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.intent_requests import (
@@ -36,27 +38,30 @@ from dsdb.kv.intent_requests import (
     RollBackRequest,
     SpansReply,
     StageRequest,
-    TxnMeta,
     TxnStatus,
 )
+from dsdb.kv.lock_requests import mode_of_write
 from dsdb.kv.requests import BumpReply, Reply
 from dsdb.scheduler import turn
 from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.provisional import RowAction
+from dsdb.storage.columnar.format.key_run import KeyRun
 from dsdb.storage.keys import Span
-from dsdb.storage.timestamp import MIN_TIMESTAMP
-from dsdb.store.concurrency.waiter import Waiter
+from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
+from dsdb.store.concurrency.lock_table import LockClaim
 from dsdb.store.evaluation import block_changes, block_intents, flushed_intents, intents
-from dsdb.store.evaluation.evaluate import IntentConflict, Started, Starter
 from dsdb.store.evaluation.intents import SLICE_KEYS, PushWait, Writes, record_latch
+from dsdb.store.evaluation.obstacles import IntentConflict, TxnUndecided
+from dsdb.store.evaluation.operation import Decided, Evaluated, Latched, Operation, Unlatched
 from dsdb.store.replica.cleanup_queue import CleanupKind
 from dsdb.store.replica.replica import Replica
 from dsdb.store.requests.cold_requests import Need, warm
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.state.block_merging import MERGED_AT_ONCE
-from dsdb.store.state.commands import IntentCommand, PrewriteCommand, StageCommand
-from dsdb.store.transactions.cleanups import Cleanups, propose_step_of
-from dsdb.store.transactions.conflicts import IntentClearer, evaluate_in_steps, evaluate_latched, evaluate_latched_nowait
+from dsdb.store.state.commands import EndTxnCommand, PrewriteCommand
+from dsdb.store.transactions.cleanups import propose_step_of
+from dsdb.store.transactions.conflicts import resolution
+from dsdb.store.transactions.driver import Driver
 
 SLICE_BYTES = 512 * 1024
 """Limit for the values of one command that lays intents.  A larger single value gets a command of its own."""
@@ -72,232 +77,87 @@ SPANS_ROWS_MAX = 200_000
 SPANS_S = 1.0
 """Time after which such a request begins nothing more, because the work takes longer on a busy node.  A request that exceeds the time limit
 of a call (`dsdb.ranges.router`) would be repeated, and might never end."""
+LATCHED_REST_S = 0.001
+"""Rest between two steps under a latch: enough for the loop iterations of a small request, which would else each wait for a step."""
 
 
 class IntentRequestServer:
     """One for each store."""
 
-    def __init__(self, context: StoreContext, clearer: IntentClearer, cleanups: Cleanups) -> None:
-        self._cleanups = cleanups
-        self._context = context
-        self._clearer = clearer
-        self.handlers: dict[type, Callable[[Replica, Any], Awaitable[Reply]]] = {
-            PrewriteRequest: self._prewrite,
-            QueryIntentsRequest: self._query,
+    def __init__(self, context: StoreContext, driver: Driver) -> None:
+        self._context, self._driver, self._clearer, self._cleanups = context, driver, driver.clearer, driver.cleanups
+        self.operations: dict[type, Callable[[Replica, Any], Operation[Reply]]] = {
+            PrewriteRequest: _Prewrite,
+            StageRequest: _Stage,
+            PushRequest: _Push,
+            QueryIntentsRequest: _query,
+            BeginTxnRequest: _begin,
+            EndTxnRequest: partial(_End, driver=driver),
             ResolveRequest: self._resolve,
-            StageRequest: self._stage,
-            PushRequest: self._push,
-            EndTxnRequest: self._end,
             RemoveRecordsRequest: self._remove,
-            BeginTxnRequest: self._begin,
+        }
+        self.handlers: dict[type, Callable[[Replica, Any], Coroutine[Any, Any, Reply]]] = {
             RollBackRequest: self._roll_back,
             ResolveSpansRequest: self._resolve_spans,
             LayBlockRequest: self._lay_block,
             LayChangesRequest: self._lay_changes,
         }
-        """Handlers by request type."""
-        self.starters: dict[type, Starter] = {
-            PrewriteRequest: _start_prewrite,
-            StageRequest: _start_stage,
-            EndTxnRequest: self._start_end,
-            ResolveRequest: self._start_resolve,
-            RemoveRecordsRequest: self._start_remove,
-        }
-        """The same for small requests that meet nothing to wait for."""
+        """Both as in `RequestServer`."""
 
-    async def _writable(self, replica: Replica) -> None:
+    # ---- Clean-up: with `wait_s`, another command carries it (rule 52) ----
+
+    def _resolve(self, replica: Replica, request: ResolveRequest) -> Operation[Reply]:
         replica.require_lease()
-        if replica.low_water_term != replica.lease_term:
-            await replica.wait_low_water()
-
-    # ---- Intents ----
-
-    async def _prewrite(self, replica: Replica, request: PrewriteRequest) -> Reply:
-        intents.check_prewrite(request)
-        await self._writable(replica)
-        answers: list[Waiter[Reply] | PrewriteReply] = []
-        until = 0.0
-        begin = 0
-        while begin < len(request.keys):
-            writes = _slice(request, begin)
-
-            def decide(writes: Writes = writes) -> IntentCommand | PrewriteReply:
-                return intents.prewrite(replica, request.meta, request.ts, writes)
-
-            try:
-                answers.append(await evaluate_latched(replica, writes.keys, decide))
-            except IntentConflict as intents_met:
-                met = intents_met
-            else:
-                begin += len(writes.keys)
-                if begin < len(request.keys):
-                    await turn(is_urgent=True)
-                continue
-            until = until or self._clearer.deadline()
-            await self._clearer.clear(replica, met, pusher_of(request.meta), until)
-        highest = MIN_TIMESTAMP
-        for answer in answers:
-            reply = await answer.wait() if isinstance(answer, Waiter) else answer
-            assert isinstance(reply, PrewriteReply), reply
-            highest = max(highest, reply.ts)
-        return PrewriteReply(highest)
-
-    async def _query(self, replica: Replica, request: QueryIntentsRequest) -> Reply:
-        if not request.keys:
-            raise KvError(InvalidRequest("a query for intents needs keys"))
-        await self._writable(replica)
-        keys = sorted(set(request.keys))
-        return await self._answer(await evaluate_latched(replica, keys, lambda: intents.query(replica, request)))
-
-    async def _resolve(self, replica: Replica, request: ResolveRequest) -> Reply:
-        replica.require_lease()
-        return await self._clearer.resolve(replica, request.items)
-
-    # ---- Records ----
-
-    async def _answer(self, decided: "Waiter[Reply] | Reply") -> Reply:
-        return await decided.wait() if isinstance(decided, Waiter) else decided
-
-    async def _stage(self, replica: Replica, request: StageRequest) -> Reply:
-        intents.check_stage(request)
-        latch_keys = (*request.laid, record_latch(request.meta.attempt))
-        until = 0.0
-
-        def decide() -> StageCommand | PrewriteCommand | RecordReply | BumpReply:
-            return intents.stage(replica, request)
-
-        while True:
-            await self._writable(replica)
-            try:
-                decided: Waiter[Reply] | Reply = await evaluate_latched(replica, latch_keys, decide)
-            except IntentConflict as intents_met:
-                met = intents_met
-            else:
-                return _stage_reply(await self._answer(decided))
-            until = until or self._clearer.deadline()
-            await self._clearer.clear(replica, met, pusher_of(request.meta), until)
-
-    async def _push(self, replica: Replica, request: PushRequest) -> Reply:
-        config, clock = self._context.config, self._context.clock
-        # A commit that was bumped needs more rounds.  A push that did not wait for them would bump it again, or abort it.
-        rounds_s = min(config.commit_round_trips * self._context.liveness.round_trip_s(clock.now()), config.push_wait_s)
-        writer_s = config.push_wait_short_s if request.pusher.rank < request.meta.rank else config.push_wait_s
-        waits = {
-            PushWait.RECORD: writer_s if request.abort else max(config.push_wait_short_s, rounds_s),
-            PushWait.OUTCOME: max(config.staging_wait_s, rounds_s),
-            PushWait.GATEWAY: config.gateway_wait_s,
-        }
-        until: dict[PushWait, float] = {}
-        latch_keys = (record_latch(request.meta.attempt),)
-        while True:
-            await self._writable(replica)
-            now = clock.now()
-            patience = frozenset(awaited for awaited in PushWait if until.get(awaited, now + 1) > now)
-            answer = await evaluate_latched(replica, latch_keys, lambda patience=patience: intents.push(replica, request, patience))  # type: ignore[misc]  # a default
-            decided = await answer.wait() if isinstance(answer, Waiter) else answer
-            if isinstance(decided, PushWait):
-                propose_step_of(replica, request.meta.attempt)
-                await replica.wait_for_news(request.meta.attempt, until.setdefault(decided, clock.now() + waits[decided]))
-            else:
-                assert isinstance(decided, RecordReply), decided
-                return decided
-
-    async def _end(self, replica: Replica, request: EndTxnRequest) -> Reply:
-        await self._writable(replica)
-        attempt = request.meta.attempt
-        resolved = tuple(sorted(set(request.resolve)))
-        part, rest = resolved[:SLICE_KEYS], resolved[SLICE_KEYS:]
-        decided = await evaluate_latched(replica, (*part, record_latch(attempt)), lambda: intents.end(replica, request, part))
-        if not isinstance(decided, Waiter):
-            # The record had ended before, and its intents in this range may still be unresolved.
-            rest = resolved
-        reply = await self._answer(decided)
-        assert isinstance(reply, RecordReply), reply
-        if rest and intents.ended_as_asked(request, reply):
-            await self._clearer.resolve(replica, (ResolveItem(attempt, rest, request.commit_ts),))
-        return reply
-
-    async def _remove(self, replica: Replica, request: RemoveRecordsRequest) -> Reply:
-        await self._writable(replica)
-        attempts = sorted(set(request.attempts))
-        latch_keys = [record_latch(attempt) for attempt in attempts]
-        decided = await evaluate_latched(replica, latch_keys, lambda: intents.remove(replica, attempts))
-        return RemoveRecordsReply() if decided is None else await self._answer(decided)
-
-    # ---- Clean-up without a task ----
-
-    def _start_end(self, replica: Replica, request: EndTxnRequest) -> Started:
-        attempt, resolved = request.meta.attempt, tuple(sorted(set(request.resolve)))
-        record = replica.machine.records.get(attempt)
-        # The intents of a record that has ended before may need a command of their own.
-        if len(resolved) > SLICE_KEYS or record is None or record.is_final:
-            return None
-        if request.wait_s is None or record.ts != request.commit_ts:
-            return evaluate_latched_nowait(replica, (*resolved, record_latch(attempt)), lambda: intents.end(replica, request, resolved))
-        items, reply = [ResolveItem(attempt, resolved, record.ts)], RecordReply(TxnStatus.COMMITTED, record.ts)
-        return self._cleanups.serve(replica, CleanupKind.END, items, request.wait_s, reply)
-
-    def _start_resolve(self, replica: Replica, request: ResolveRequest) -> Started:
-        keys = [key for item in request.items for key in item.keys]
-        if not 0 < len(keys) <= SLICE_KEYS or replica.machine.provisional:
-            return None
-        if request.wait_s is not None:
-            return self._cleanups.serve(replica, CleanupKind.RESOLVE, request.items, request.wait_s, ResolveReply())
-        return evaluate_latched_nowait(replica, sorted(set(keys)), lambda: intents.resolve(replica, request.items, only_existing=False))
-
-    def _start_remove(self, replica: Replica, request: RemoveRecordsRequest) -> Started:
+        items = request.items
+        if not 0 < sum([len(item.keys) for item in items]) <= SLICE_KEYS or replica.machine.provisional:
+            return Unlatched(replica, partial(self._clearer.resolve, replica, items))
         if request.wait_s is None:
-            return None
-        if (removal := intents.remove(replica, request.attempts)) is None:
-            return RemoveRecordsReply()
-        items = [ResolveItem(attempt, (), None) for attempt in removal.attempts]
-        return self._cleanups.serve(replica, CleanupKind.REMOVE, items, request.wait_s, RemoveRecordsReply())
+            return resolution(replica, [item for item in items if item.keys], only_existing=False)
+        return Unlatched(replica, partial(self._cleanups.serve, replica, CleanupKind.RESOLVE, items, request.wait_s, ResolveReply()))
+
+    def _remove(self, replica: Replica, request: RemoveRecordsRequest) -> Operation[Reply]:
+        attempts = sorted(set(request.attempts))
+
+        def decide() -> Decided[Reply]:
+            if (removal := intents.remove(replica, attempts)) is None or request.wait_s is None:
+                return removal or RemoveRecordsReply()
+            items = [ResolveItem(attempt, (), None) for attempt in removal.attempts]
+            return self._cleanups.serve(replica, CleanupKind.REMOVE, items, request.wait_s, RemoveRecordsReply())
+
+        return Latched(replica, decide, [record_latch(attempt) for attempt in attempts] if request.wait_s is None else ())
 
     # ---- Large transactions ----
 
-    async def _begin(self, replica: Replica, request: BeginTxnRequest) -> Reply:
-        await self._writable(replica)
-        latch_keys = (record_latch(request.meta.attempt),)
-        return await self._answer(await evaluate_latched(replica, latch_keys, lambda: flushed_intents.begin(replica, request)))
-
     async def _roll_back(self, replica: Replica, request: RollBackRequest) -> Reply:
-        await self._writable(replica)
-        highest = MIN_TIMESTAMP
+        await replica.wait_low_water()
 
-        async def act(keys: list[bytes]) -> list[Waiter[Reply]]:
-            nonlocal highest
-            answer = await evaluate_latched(replica, keys, lambda: flushed_intents.roll_back(replica, request, keys))
-            if isinstance(answer, Waiter):
-                return [answer]
-            highest = max(highest, answer.ts)
-            return []
+        async def act(keys: list[bytes]) -> list[Pending[Reply]]:
+            answer = await self._driver.propose(Latched(replica, partial(flushed_intents.roll_back, replica, request, keys), keys))
+            return [answer] if isinstance(answer, Pending) else []
 
         until = self._context.clock.now() + SPANS_S
         for span in request.spans:
-            replica.require_span(span)
+            replica.require_authority(*span)
             for block in replica.machine.provisional.own_in(span, request.meta.attempt):
                 if request.to_sequence < block.sequence < request.sequence:
-                    decided = await evaluate_latched(replica, (), partial(block_changes.roll_back, replica, request, block), (block.span,))
-                    if isinstance(decided, Waiter):
+                    operation = Latched(replica, partial(block_changes.roll_back, replica, request, block), (), (block.span,))
+                    if isinstance(decided := await self._driver.propose(operation), Pending):
                         await decided.wait()
                         if self._context.clock.now() > until:
                             return SpansReply(request.spans)
         rest, replies = await self._over_spans(replica, request.spans, request.meta.attempt, act)
-        for reply in replies:
-            assert isinstance(reply, PrewriteReply), reply
-            highest = max(highest, reply.ts)
-        return SpansReply(rest, highest)
+        return SpansReply(rest, _highest(replies))
 
     async def _resolve_spans(self, replica: Replica, request: ResolveSpansRequest) -> Reply:
         replica.require_lease()
 
-        async def act(keys: list[bytes]) -> list[Waiter[Reply]]:
+        async def act(keys: list[bytes]) -> list[Pending[Reply]]:
             return await self._clearer.begin_resolving(replica, (ResolveItem(request.attempt, tuple(keys), request.commit_ts),))
 
         # A request that meets one of the intents resolves it itself, so it does not wait for the pauses here.
         traffic, until = self._context.traffic, self._context.clock.now() + SPANS_S
         for span in request.spans:
-            replica.require_span(span)
+            replica.require_authority(*span)
             while blocks := replica.machine.provisional.own_in(span, request.attempt)[:BLOCKS_AT_ONCE]:
                 if self._context.clock.now() > until:
                     return SpansReply(request.spans)
@@ -321,31 +181,15 @@ class IntentRequestServer:
 
     async def _lay_block(self, replica: Replica, request: LayBlockRequest) -> Reply:
         block_intents.check_lay(request)
-        await self._writable(replica)
-        span = block_intents.span_of(request)
-        return await self._answer(await evaluate_latched(replica, (), lambda: block_intents.lay(replica, request), (span,)))
+        return await self._driver.run(Latched(replica, partial(block_intents.lay, replica, request), (), (block_intents.span_of(request),)))
 
     async def _lay_changes(self, replica: Replica, request: LayChangesRequest) -> Reply:
-        keys, span = block_changes.check_changes(request), block_intents.span_of(request.block)
+        keys = block_changes.check_changes(request)
         if self._context.disk_reads.is_slow and RowAction.INSERT in request.actions:
             # So many keys share their pages, and a sample finds these.
             await warm(self._context, [(keys.key(row), Need.EXISTENCE) for row in range(0, keys.rows, keys.rows // SAMPLED_KEYS + 1)])
-        running: set[bytes] = set()
-        until = 0.0
-        while True:
-            await self._writable(replica)
-            try:
-                decided = await evaluate_in_steps(replica, span, block_changes.lay(replica, request, keys, running))
-            except IntentConflict as intents_met:
-                met = intents_met
-            else:
-                reply = await self._answer(decided)
-                return LayChangesReply(reply.ts, b"") if isinstance(reply, LayBlockReply) and reply.ts is not None else reply
-            until = until or self._clearer.deadline()
-            if found := await self._clearer.running(met, until):
-                running.update([intent.attempt_id for _, intent in found])
-            else:
-                await self._clearer.push_and_resolve(replica, met, pusher_of(request.block.meta), until)
+        reply = await self._driver.run(_WriteChanges(replica, request, keys))
+        return LayChangesReply(reply.ts, b"") if isinstance(reply, LayBlockReply) and reply.ts is not None else reply
 
     def _next_intents(self, replica: Replica, span: Span, attempt: AttemptId) -> tuple[list[tuple[bytes, mvcc.Intent]], bytes | None]:
         """Find an attempt's intents at the start of a span, in the current engine.  Also return the key to continue from, if any."""
@@ -356,25 +200,24 @@ class IntentRequestServer:
         return mvcc.intents_of(engine, span, attempt, rows_max=LOOKED_AT_ROWS)
 
     async def _over_spans(
-        self, replica: Replica, spans: tuple[Span, ...], attempt: AttemptId, act: Callable[[list[bytes]], Awaitable[list[Waiter[Reply]]]]
+        self, replica: Replica, spans: tuple[Span, ...], attempt: AttemptId, act: Callable[[list[bytes]], Awaitable[list[Pending[Reply]]]]
     ) -> tuple[tuple[Span, ...], list[Reply]]:
         """Call `act` with the keys of an attempt's intents in spans, some at a time, and wait for all commands that it proposes.
 
         Return the spans that are left, and the replies.  Raises KvError.
         """
         for span in spans:
-            replica.require_span(span)
+            replica.require_authority(*span)
         clock, until = self._context.clock, self._context.clock.now() + SPANS_S
         rest = list(reversed(spans))
-        waiters: list[Waiter[Reply]] = []
+        waiters: list[Pending[Reply]] = []
         keys_done = rows_done = 0
         while rest and keys_done < SPANS_KEYS_MAX and rows_done < SPANS_ROWS_MAX and clock.now() <= until:
             span = rest.pop()
             keys: list[bytes] = []
             while len(keys) < SLICE_KEYS:
                 # After a split or a move during a pause, the search would miss intents and report their spans as done.
-                replica.require_lease()
-                replica.require_span(span)
+                replica.require_authority(*span)
                 found, resume = self._next_intents(replica, span, attempt)
                 keys += [key for key, _ in found]
                 rows_done += LOOKED_AT_ROWS if resume is not None else max(len(found), 1)
@@ -398,28 +241,90 @@ class IntentRequestServer:
         return tuple([span for span in reversed(rest) if not span.is_empty]), replies
 
 
-def _start_prewrite(replica: Replica, request: PrewriteRequest) -> Started:
-    intents.check_prewrite(request)
-    writes = _slice(request, 0)
-    if len(writes.keys) < len(request.keys):
-        return None
-    return evaluate_latched_nowait(replica, writes.keys, lambda: intents.prewrite(replica, request.meta, request.ts, writes))
+# ---- Intents ----
 
 
-def _start_stage(replica: Replica, request: StageRequest) -> Started:
-    intents.check_stage(request)
-    decided = evaluate_latched_nowait(replica, (*request.laid, record_latch(request.meta.attempt)), lambda: intents.stage(replica, request))
-    return decided.then(_stage_reply) if isinstance(decided, Waiter) else decided
+class _Prewrite(Operation[Reply]):
+    """Writes intents, with one command for each slice of the keys."""
+
+    request: PrewriteRequest
+    _done: int = 0
+    """Keys of the slices that are evaluated, …"""
+    _answers: tuple[Reply | Pending[Reply], ...] = ()
+    """… and their replies."""
+
+    def evaluate(self) -> Evaluated[Reply]:
+        if not self._done:
+            intents.check_prewrite(self.request)
+        writes = _slice(self.request, 0)
+        return self._write(writes) if len(writes.keys) == len(self.request.keys) else self._write_slices()
+
+    def _write(self, writes: Writes) -> PrewriteCommand | PrewriteReply:
+        self.latch(writes.keys)
+        return intents.prewrite(self.replica, self.request.meta, self.request.ts, writes)
+
+    async def _write_slices(self) -> Reply:
+        while True:
+            decided = self._write(writes := _slice(self.request, self._done))
+            self._answers += (self.propose(decided) if isinstance(decided, PrewriteCommand) else decided,)
+            self.release_latches()
+            self._done += len(writes.keys)
+            if self._done == len(self.request.keys):
+                return PrewriteReply(_highest([await each.wait() if isinstance(each, Pending) else each for each in self._answers]))
+            await turn(is_urgent=True)
+
+    def pusher(self, met: IntentConflict) -> Pusher:
+        return Pusher(*self.request.meta.rank)
+
+    def write_claim(self) -> LockClaim:
+        return _claim_of(self.request, self.request.keys)
 
 
-def _stage_reply(reply: Reply) -> Reply:
-    """Return the answer to a StageRequest.  If it could only lay its intents, above its timestamp, that is a bump."""
-    return BumpReply(reply.ts) if type(reply) is PrewriteReply else reply
+class _WriteChanges(Operation[Reply]):
+    """Writes a block intent among other rows (rule 48)."""
+
+    request: LayChangesRequest
+    keys: KeyRun
+    _running: frozenset[bytes] = frozenset()
+    """Attempts that have not ended.  It leaves out the rows that meet their intents."""
+
+    async def evaluate(self) -> Decided[Reply]:
+        self.latch((), (block_intents.span_of(self.request.block),))
+        context, steps = self.replica.context, block_changes.lay(self.replica, self.request, self.keys, self._running)
+        try:
+            while True:
+                began = context.clock.now()
+                next(steps)
+                await context.traffic.rest(began, LATCHED_REST_S)
+                await turn(is_urgent=True)
+        except StopIteration as end:
+            decided: Decided[Reply] = end.value
+            return decided
+
+    def pusher(self, met: IntentConflict) -> Pusher:
+        return Pusher(*self.request.block.meta.rank)
+
+    def meet_running(self, met: IntentConflict) -> None:
+        self._running |= {intent.attempt_id for _, intent in met.intents}
 
 
-def pusher_of(meta: TxnMeta) -> Pusher:
-    """Return the pusher of an attempt that lays intents."""
-    return Pusher(meta.rank[0], meta.attempt)
+def _query(replica: Replica, request: QueryIntentsRequest) -> Latched:
+    if not request.keys:
+        raise KvError(InvalidRequest("a query for intents needs keys"))
+    return Latched(replica, partial(intents.query, replica, request), sorted(set(request.keys)))
+
+
+def _claim_of(request: PrewriteRequest | StageRequest, keys: Sequence[bytes]) -> LockClaim:
+    return LockClaim(request.meta.attempt, request.meta.rank[0], keys, [mode_of_write(value) for value in request.values])
+
+
+def _highest(replies: Sequence[Reply]) -> Timestamp:
+    """Return the highest timestamp at which some commands have written intents."""
+    highest = MIN_TIMESTAMP
+    for reply in replies:
+        assert isinstance(reply, PrewriteReply), reply
+        highest = max(highest, reply.ts)
+    return highest
 
 
 def _slice(request: PrewriteRequest, begin: int) -> Writes:
@@ -435,3 +340,86 @@ def _slice(request: PrewriteRequest, begin: int) -> Writes:
             end += 1
     keys, absent, lows = request.keys[begin:end], request.absent[begin:end], request.lows[begin:end]
     return Writes(keys, request.values[begin:end], request.sequence, request.marks, absent, request.read_ts, request.is_checked, lows)
+
+
+# ---- Records ----
+
+
+def _begin(replica: Replica, request: BeginTxnRequest) -> Latched:
+    return Latched(replica, partial(flushed_intents.begin, replica, request), (record_latch(request.meta.attempt),))
+
+
+class _Stage(Operation[Reply]):
+    """Stages a record, and writes some of its intents."""
+
+    request: StageRequest
+
+    def evaluate(self) -> Decided[Reply]:
+        request = self.request
+        intents.check_stage(request)
+        self.latch((*request.laid, record_latch(request.meta.attempt)))
+        if isinstance(decided := intents.stage(self.replica, request), PrewriteCommand):
+            # It could only write its intents, above its timestamp.
+            return self.propose(decided).then(lambda reply: BumpReply(reply.ts) if isinstance(reply, PrewriteReply) else reply)
+        return decided
+
+    def pusher(self, met: IntentConflict) -> Pusher:
+        return Pusher(*self.request.meta.rank)
+
+    def write_claim(self) -> LockClaim:
+        return _claim_of(self.request, self.request.laid)
+
+
+class _Push(Operation[Reply]):
+    """Finds or decides the state of an attempt, after giving its gateway some time."""
+
+    request: PushRequest
+    _until: dict[PushWait, float] = msgspec.field(default_factory=dict)
+    """When each wait ends that has begun."""
+
+    def evaluate(self) -> Decided[Reply]:
+        replica, attempt, now = self.replica, self.request.meta.attempt, self.replica.context.clock.now()
+        self.latch((record_latch(attempt),))
+        patience = frozenset([awaited for awaited in PushWait if self._until.get(awaited, math.inf) > now])
+        if not isinstance(decided := intents.push(replica, self.request, patience), PushWait):
+            return decided
+        propose_step_of(replica, attempt)
+        raise TxnUndecided(attempt, self._until.setdefault(decided, now + self._wait_s(decided, now)))
+
+    def _wait_s(self, awaited: PushWait, now: float) -> float:
+        request, config = self.request, self.replica.context.config
+        if awaited is PushWait.GATEWAY:
+            return config.gateway_wait_s
+        if awaited is PushWait.RECORD and request.abort:
+            return config.push_wait_short_s if request.pusher.rank < request.meta.rank else config.push_wait_s
+        # A commit that was bumped needs more rounds.  A push that did not wait for them would bump it again, or abort it.
+        rounds_s = min(config.commit_round_trips * self.replica.context.liveness.round_trip_s(now), config.push_wait_s)
+        return max(config.staging_wait_s if awaited is PushWait.OUTCOME else config.push_wait_short_s, rounds_s)
+
+
+class _End(Operation[Reply]):
+    """Ends a record, and resolves its intents in this range."""
+
+    request: EndTxnRequest
+    driver: Driver
+
+    def evaluate(self) -> Evaluated[Reply]:
+        replica, request, attempt = self.replica, self.request, self.request.meta.attempt
+        self.require_low_water()
+        keys, record = tuple(sorted(set(request.resolve))), replica.machine.records.get(attempt)
+        if request.wait_s is not None and len(keys) <= SLICE_KEYS and record and not record.is_final and record.ts == request.commit_ts:
+            items, reply = [ResolveItem(attempt, keys, record.ts)], RecordReply(TxnStatus.COMMITTED, record.ts)
+            return self.driver.cleanups.serve(replica, CleanupKind.END, items, request.wait_s, reply)
+        self.latch((*keys[:SLICE_KEYS], record_latch(attempt)))
+        decided = intents.end(replica, request, keys[:SLICE_KEYS])
+        # If the record had ended before, all its intents here may still be unresolved.
+        rest = keys[SLICE_KEYS:] if isinstance(decided, EndTxnCommand) else keys
+        return self._resolve_after(decided, rest) if rest else decided
+
+    async def _resolve_after(self, decided: EndTxnCommand | RecordReply, keys: tuple[bytes, ...]) -> Reply:
+        reply = await self.propose(decided).wait() if isinstance(decided, EndTxnCommand) else decided
+        assert isinstance(reply, RecordReply), reply
+        self.release_latches()
+        if intents.ended_as_asked(self.request, reply):
+            await self.driver.clearer.resolve(self.replica, (ResolveItem(self.request.meta.attempt, keys, self.request.commit_ts),))
+        return reply

@@ -30,16 +30,17 @@ from dsdb.storage.versions import View
 from dsdb.storage.wanted_columns import WantedColumns
 from dsdb.store.concurrency.lock_table import Hold
 from dsdb.store.evaluation import fenced_reads
-from dsdb.store.evaluation.evaluate import EvaluationBlocked, expanded, read_keys, scan_span
+from dsdb.store.evaluation.evaluate import expanded, read_keys, scan_span
 from dsdb.store.evaluation.locked_reads import read_newest
+from dsdb.store.evaluation.obstacles import Obstacle
 from dsdb.store.leases.read_leases import ReadLeases
 from dsdb.store.replica.read_fences import ReadFences
-from dsdb.store.replica.replica import Replica
+from dsdb.store.replica.replica import Authority, Replica
 from dsdb.store.requests.cold_requests import warm
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.shared.index_copy import IndexCopy
 
-_OBSTACLES = (EvaluationBlocked, KvError, StorageError)
+_OBSTACLES = (Obstacle, KvError, StorageError)
 _KEY_SHARE = LockMode.KEY_SHARE
 
 
@@ -90,14 +91,15 @@ class LocalReads:
         replica = self._ordered[place]
         return replica if replica is not None and key < replica.machine.state.descriptor.end_key else None
 
-    def _serving(self, key: bytes, end: bytes = b"") -> Replica | IndexCopy | None:
-        """Return the replica that serves a key at this moment.  end: a follower or a copy will do if its read lease reaches so far."""
-        place, now = bisect_right(self._starts or self._index(), key), self._now()
+    def _serving(self, start: bytes, end: bytes, is_read: bool = True, may_cut: bool = False) -> Replica | IndexCopy | None:
+        """Return the replica or copy that serves a span now.  is_read: a read lease will do.  may_cut: up to the end of its range."""
+        place, reader = bisect_right(self._starts or self._index(), start), self._read_leases.reader if is_read else None
         replica = self._ordered[place]
-        if replica is not None and not (descriptor := replica.machine.state.descriptor).start_key <= key < descriptor.end_key:
-            replica = None
-        if replica is None or not replica.holds_lease(now):
-            return self._read_leases.reader(replica, key, end, now) if end else None
+        if replica is None or start >= (range_end := replica.machine.state.descriptor.end_key):
+            return None if reader is None else reader(None, start, end, self._now())
+        authority = replica.authority(start, range_end if may_cut and range_end < end else end, None, None, reader)
+        if authority is not Authority.LEASE:
+            return None if authority is None else replica
         self._context.requests += 1
         if replica.load is None:
             self._context.to_measure.add(replica.range_id)
@@ -107,7 +109,7 @@ class LocalReads:
         self, keys: Sequence[bytes], ts: Timestamp, attempt: AttemptId | None, sequence: int | None, wanted: WantedColumns = None
     ) -> list[bytes | None] | None:
         """Read a few keys, in any order and in any ranges, as a ReadRequest does."""
-        if (replica := self._serving(min(keys), max(keys) + b"\x00")) is None:
+        if (replica := self._serving(min(keys), max(keys) + b"\x00", may_cut=True)) is None:
             return None
         if isinstance(replica, IndexCopy):
             return replica.get(keys) if ts >= replica.ts else None
@@ -148,7 +150,7 @@ class LocalReads:
         """Read the first rows of a span that lies in one range, as a ScanRequest does."""
         if isinstance(replica := self._serving(*span), IndexCopy):
             return replica.scan(span, rows_max, reverse, ts) if ts >= replica.ts else None
-        if replica is None or replica.machine.state.descriptor.end_key < span.end:
+        if replica is None:
             return None
         config, view = self._context.config, View(ts, attempt, replica.passable, replica.committed, sequence)
         rows_max = min(rows_max, config.scan_rows_max)
@@ -163,10 +165,10 @@ class LocalReads:
 
     def read_fenced(self, keys: Sequence[bytes], known_ts: Timestamp, wanted: WantedColumns = None) -> ReadReply | None:
         """Read a few keys of one range without a timestamp."""
-        if isinstance(replica := self._serving(min(keys), end := max(keys) + b"\x00"), IndexCopy):
+        if isinstance(replica := self._serving(min(keys), max(keys) + b"\x00"), IndexCopy):
             ts = max(known_ts, replica.ts)
             return ReadReply(ts, tuple(replica.get(keys)), None, max(ts, self._context.timestamps.latest))
-        if replica is None or replica.machine.state.descriptor.end_key < end:
+        if replica is None:
             return None
         try:
             reply = fenced_reads.read(replica, keys, known_ts, self._fences if replica.lease_term else None, wanted)
@@ -185,7 +187,7 @@ class LocalReads:
         if isinstance(replica := self._serving(*span), IndexCopy):
             ts = max(known_ts, replica.ts)
             return replica.scan(span, rows_max, reverse, ts, max(ts, self._context.timestamps.latest))
-        if replica is None or replica.machine.state.descriptor.end_key < span.end:
+        if replica is None:
             return None
         try:
             reply = fenced_reads.scan(
@@ -201,8 +203,7 @@ class LocalReads:
 
     def serves(self, key: bytes, end: bytes = b"") -> bool:
         """Tell whether one replica here may read a key, or the span from there to an end."""
-        replica = self._serving(key, end or key + b"\x00")
-        return replica is not None and (isinstance(replica, IndexCopy) or end <= replica.machine.state.descriptor.end_key)
+        return self._serving(key, end or key + b"\x00") is not None
 
     async def load_for_lock(self, keys: Sequence[bytes], wanted: WantedColumns) -> None:
         """Wait for the disk, so that `lock` need not."""
@@ -220,9 +221,8 @@ class LocalReads:
         wanted: WantedColumns = None,
     ) -> list[bytes | None] | None:
         """Lock and read free keys (ascending) of one range at `ts`, as a LockedReadRequest does."""
-        if not isinstance(replica := self._serving(keys[0]), Replica):
-            return None
-        if replica.machine.state.descriptor.end_key <= keys[-1] or not replica.locks.is_free_for(attempt, keys, mode):
+        replica = self._serving(keys[0], keys[-1] + b"\x00", is_read=False)
+        if not isinstance(replica, Replica) or not replica.locks.is_free_for(attempt, keys, mode):
             return None
         try:
             _, values = read_newest(replica, keys, ts, attempt, mode is _KEY_SHARE)

@@ -16,7 +16,7 @@ from operator import itemgetter
 import msgspec
 
 from dsdb.env.pending import Pending
-from dsdb.kv.errors import AmbiguousResult, DeadlinePassed, InvalidRequest, KeyExists, KvError, Unavailable
+from dsdb.kv.errors import AmbiguousResult, DeadlinePassed, InvalidRequest, KeyExists, KvError, LockNotAvailable, Unavailable
 from dsdb.kv.ids import AttemptId, RangeId
 from dsdb.kv.intent_requests import PrewriteReply, Pusher, RecordReply, TxnStatus
 from dsdb.kv.requests import (
@@ -37,8 +37,9 @@ from dsdb.storage.timestamp import Timestamp
 from dsdb.store.concurrency.latches import Latch
 from dsdb.store.concurrency.waiter import Waiter
 from dsdb.store.evaluation import evaluate, validation
-from dsdb.store.evaluation.evaluate import Blocked, EvaluationBlocked, IntentConflict, Started
 from dsdb.store.evaluation.intents import record_latch
+from dsdb.store.evaluation.obstacles import Blocked, IntentConflict, Obstacle
+from dsdb.store.evaluation.operation import Started
 from dsdb.store.replica.replica import Replica
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.state.commands import CommitCommand, PrewriteCommand, RefuseCommand, StageCommand
@@ -94,7 +95,7 @@ class NodeCommits:
                     return started
             ts = self._context.timestamps.fresh_nowait()
             return None if ts is None else commit.propose(ts)
-        except EvaluationBlocked:
+        except Obstacle:
             return None
 
     async def serve(self, home: Replica, request: NodeCommitRequest) -> Reply:
@@ -105,7 +106,7 @@ class NodeCommits:
             ts, latches = await commit.wait_latched(ts, self._fresh)
             try:
                 started = commit.propose(ts, latches)
-            except EvaluationBlocked as obstacle:
+            except Obstacle as obstacle:
                 await self._wait(commit.replica, obstacle, request, until)
                 continue
             if isinstance(started, Waiter):
@@ -115,13 +116,15 @@ class NodeCommits:
             ts, fetched = None, fetched + 1
         raise KvError(Unavailable("other transactions were in the way of a commit again and again"))
 
-    async def _wait(self, replica: Replica, obstacle: EvaluationBlocked, request: NodeCommitRequest, until: float) -> None:
+    async def _wait(self, replica: Replica, obstacle: Obstacle, request: NodeCommitRequest, until: float) -> None:
         if isinstance(obstacle, Blocked):
             await replica.wait_applied(obstacle.latch)
         else:
             assert isinstance(obstacle, IntentConflict), obstacle
             other = AttemptId(obstacle.intents[0][1].attempt_id)
             if (home := self._cleanups.unrecorded.get(other)) is None or self._context.clock.now() >= until:
+                if obstacle.is_write and (running := await self._clearer.running(obstacle, until)):
+                    raise KvError(LockNotAvailable(running[0][0]))
                 await self._clearer.clear(replica, obstacle, Pusher(*request.meta.rank), until)
             else:
                 # Once the record is ended, this commit can carry the resolution.
@@ -197,12 +200,12 @@ class _Commit(msgspec.Struct, eq=False):
         return ts, latches
 
     def propose(self, ts: Timestamp, granted: Sequence[Latch] = ()) -> Waiter[Reply] | CommitReply | BumpReply:
-        """Evaluate at `ts`, and propose the commands.  granted: its latches, if it has them.  Raises EvaluationBlocked, KvError."""
+        """Evaluate at `ts`, and propose the commands.  granted: its latches, if it has them.  Raises Obstacle, KvError."""
         latches = list(granted)
         try:
             for part in () if granted else self._written:
                 if (latch := part.replica.latches.acquire_nowait(part.keys if latches else self._first_latched)) is None:
-                    raise EvaluationBlocked
+                    raise Obstacle
                 latches.append(latch)
             return self._evaluate(ts) or self._propose_all(ts, latches)
         except StorageError as error:

@@ -25,7 +25,7 @@ from dsdb.storage.errors import CorruptionError, ValueRangeError
 from dsdb.storage.keys import prefix_span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.storage.wanted_columns import WantedColumns
-from dsdb.store.evaluation.evaluate import Started
+from dsdb.store.evaluation.operation import Started
 from dsdb.store.requests.cold_requests import run_read
 from dsdb.store.requests.local_reads import LocalReads
 

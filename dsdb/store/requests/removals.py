@@ -12,11 +12,13 @@ from dsdb.storage.columnar.scans import measure
 from dsdb.storage.engine.port import Family
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import Span, key_after
-from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
+from dsdb.storage.timestamp import Timestamp
+from dsdb.store.evaluation.operation import Latched
 from dsdb.store.load.range_size import VERSION_SUFFIX_BYTES, count_bytes
 from dsdb.store.replica.replica import Replica
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.state.commands import ClearSpanCommand, CollectGarbageCommand
+from dsdb.store.transactions.driver import Driver
 
 with deferrable_imports():
     from dsdb.storage import large_values
@@ -35,33 +37,23 @@ COUNT_S = 2.0
 class Removals:
     """One for each store."""
 
-    def __init__(self, context: StoreContext) -> None:
-        self._context, self._disk = context, context.disk_reads
+    def __init__(self, context: StoreContext, driver: Driver) -> None:
+        self._context, self._disk, self._driver = context, context.disk_reads, driver
 
     async def clear_span(self, replica: Replica, request: ClearSpanRequest) -> Reply:
         """Remove all data of a span.  Raises KvError."""
-        replica.require_lease()
-        replica.require_span(request.span)
-        latch = replica.latches.acquire((), (request.span,))
-        await replica.wait_latch(latch)
-        is_proposed = False
-        try:
-            replica.require_lease()
-            replica.require_span(request.span)
+
+        async def decide() -> ClearSpanCommand:
+            replica.require_authority(*request.span)
             # The latch keeps writes out while the bytes are counted.  Damaged data is cleared without a count.
             until, counted = self._context.clock.now() + COUNT_S, None
             with self._context.snapshot() as snapshot, suppress(CorruptionError):
                 counted = await count_bytes(snapshot, request.span, is_over=lambda: self._context.clock.now() > until)
-            replica.require_lease()
-            replica.require_span(request.span)
-            command = ClearSpanCommand(replica.descriptor.generation, replica.lease_term, request.span, counted or 0)
-            waiter = replica.propose(command, latch)
-            is_proposed = True
-            latch.evaluated_ts = MIN_TIMESTAMP
-        finally:
-            if not is_proposed:
-                replica.latches.release(latch)
-        return await waiter.wait()
+            replica.require_authority(*request.span)
+            return ClearSpanCommand(replica.descriptor.generation, replica.lease_term, request.span, counted or 0)
+
+        replica.require_authority(*request.span)
+        return await self._driver.run(Latched(replica, decide, (), (request.span,), needs_low_water=False))
 
     async def collect_garbage(self, replica: Replica, request: CollectGarbageRequest) -> Reply:
         """Collect in steps: one command examines only as many versions as fit without a long pause."""
@@ -87,22 +79,14 @@ class Removals:
         """Collect garbage of one span.  The latch waits for evaluated writes, which may lie at or below the threshold (rule 31)."""
         # Most spans have no orphans, which this search finds out without keeping writers waiting.
         orphans = await self._orphans(replica, span, threshold) if any(map(span.overlaps, replica.machine.state.large_indexes)) else {}
-        latch = replica.latches.acquire((), (span,), passes_fences=True)
-        await replica.wait_latch(latch)
-        is_proposed = False
-        try:
-            if orphans:
-                # A write may have referred to one of them again.  Under the latch none can (rule 67).
-                orphans = await self._orphans(replica, span_of_owners(orphans), threshold)
-            replica.require_lease()
-            replica.require_span(span)
-            command = CollectGarbageCommand(replica.descriptor.generation, replica.lease_term, span, threshold, orphans)
-            waiter = replica.propose(command, latch)
-            is_proposed = True
-        finally:
-            if not is_proposed:
-                replica.latches.release(latch)
-        return await waiter.wait()
+
+        async def decide() -> CollectGarbageCommand:
+            # A write may have referred to one of them again.  Under the latch none can (rule 67).
+            removed = orphans and await self._orphans(replica, span_of_owners(orphans), threshold)
+            replica.require_authority(*span)
+            return CollectGarbageCommand(replica.descriptor.generation, replica.lease_term, span, threshold, removed)
+
+        return await self._driver.run(Latched(replica, decide, (), (span,), needs_low_water=False, passes_fences=True))
 
     async def _orphans(self, replica: Replica, span: Span, threshold: Timestamp) -> dict[bytes, int]:
         """Return the names and sizes of the large values of a span that nothing at or above a threshold refers to.  Raises KvError."""

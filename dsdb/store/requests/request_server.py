@@ -1,28 +1,24 @@
-"""Takes each kind of request through lease, latches, evaluation and proposal to its reply.
+"""Finds the replica and the operation for each request, and gives that to the driver (`transactions/driver`).
 
-    serve ─▶ replica ─▶ lease ─▶ [low water] ─▶ latches ─▶ evaluate (`evaluate`) ─▶ propose ─▶ applied ─▶ reply
-                                                  ▲           └─▶ foreign intents ─▶ release latches ─▶ clear them (`conflicts`) ─┐
-                                                  └───────────────────────────────────────────────────────────────────────────────┘
-    try_start ─▶ reads, and small writes up to their proposal, if nothing has to be waited for: they need no task
+    try_start ─▶ a reply, or a proposal that will bring it: most requests need no task
+        └─ None ─▶ serve, in a task: the same operation, which may now wait
 
 Invariants:
-- Every wait has a limit: for the first lease of a new range, latches, low water, timestamps, foreign intents and proposals.
-- After every wait, evaluation checks the lease and the keys again.
+- Both run the same evaluation, so `try_start` is only an optimisation.
 """
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable, Coroutine
 from contextlib import closing
 from functools import partial
 from typing import Any, cast
 
 import msgspec
-import trio
 
 from dsdb.kv.change_requests import ChangesRequest
 from dsdb.kv.errors import Conflict, InvalidRequest, KvError, RangeNotFound, Unavailable
-from dsdb.kv.ids import SYSTEM_RANGE, AttemptId, RangeId
-from dsdb.kv.intent_requests import PrewriteRequest, Pusher, StageRequest
-from dsdb.kv.lock_requests import KeepLocksRequest, LockedReadRequest, UnlockRequest
+from dsdb.kv.ids import SYSTEM_RANGE, RangeId
+from dsdb.kv.intent_requests import Pusher
+from dsdb.kv.lock_requests import KeepLocksRequest, LockedReadRequest, UnlockRequest, mode_of_write
 from dsdb.kv.requests import (
     BumpReply,
     ClearSpanRequest,
@@ -34,7 +30,6 @@ from dsdb.kv.requests import (
     RaiseMarkReply,
     RaiseMarkRequest,
     ReadRequest,
-    RefreshReply,
     RefreshRequest,
     RefuseRequest,
     Reply,
@@ -42,41 +37,34 @@ from dsdb.kv.requests import (
     ScanRequest,
     TransferLeaseReply,
     TransferLeaseRequest,
-    VouchReply,
     VouchRequest,
 )
 from dsdb.scheduler import turn
-from dsdb.storage.errors import StorageError
-from dsdb.storage.keys import Span
-from dsdb.storage.mvcc import Intent, IntentsFoundError
 from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp, from_milliseconds
-from dsdb.storage.versions import View
 from dsdb.store.concurrency.latches import Latch
+from dsdb.store.concurrency.lock_table import LockClaim
 from dsdb.store.concurrency.waiter import Waiter
-from dsdb.store.evaluation import evaluate, fenced_reads, validation
-from dsdb.store.evaluation.changed_rows import RefreshedRows
-from dsdb.store.evaluation.evaluate import Blocked, IntentConflict, LockConflict, Started, Starter
+from dsdb.store.evaluation import evaluate, validation
+from dsdb.store.evaluation.obstacles import IntentConflict, Obstacle
+from dsdb.store.evaluation.operation import Evaluated, Operation, Started, Unlatched
 from dsdb.store.replica.read_fences import ReadFences
 from dsdb.store.replica.replica import Replica
 from dsdb.store.replica.write_admission import why_no_transfer
+from dsdb.store.requests import locks, reads
 from dsdb.store.requests.change_reads import ChangeReads
-from dsdb.store.requests.cold_requests import is_warm, lookups_of, run_read, warm
+from dsdb.store.requests.cold_requests import is_warm, lookups_of, warm
 from dsdb.store.requests.column_refresh import ColumnRefresh
-from dsdb.store.requests.follower_reads import FollowerReads
 from dsdb.store.requests.intent_request_server import IntentRequestServer
-from dsdb.store.requests.lock_request_server import LockRequestServer
 from dsdb.store.requests.node_commits import NodeCommits, refuse_at_anchor
 from dsdb.store.requests.removals import Removals
+from dsdb.store.requests.snapshot_scans import SnapshotScans
 from dsdb.store.shared.context import StoreContext
-from dsdb.store.shared.snapshot_scan import SnapshotScan
 from dsdb.store.state.commands import CommitCommand, RaiseMarkCommand, RefuseCommand
-from dsdb.store.transactions.cleanups import Cleanups
-from dsdb.store.transactions.conflicts import IntentClearer
+from dsdb.store.transactions.driver import Driver
 
 TRIED_ITEMS_MAX = 8
 """Keys or spans of a read that is tried without a task while the disk is slow."""
 _READS = (ReadRequest, ScanRequest)
-_SERVED_AT_ONCE = (ReadRequest, LockedReadRequest, ScanRequest, UnlockRequest, KeepLocksRequest, RefreshRequest)
 READ_TS_AGE_MAX = from_milliseconds(100)
 """A commit at an older read timestamp would make its rows seem older than they are."""
 
@@ -85,40 +73,38 @@ class RequestServer:
     """One for each store."""
 
     def __init__(self, context: StoreContext, replicas: dict[RangeId, Replica], fences: ReadFences) -> None:
-        self._context, self._fences, self._disk = context, fences, context.disk_reads
-        self._replicas = replicas
-        self._clearer = IntentClearer(context)
-        self._lock_requests = LockRequestServer(context, self._clearer, self.fresh, self.replica)
-        self._follower_reads = FollowerReads(context, self._clearer, self._retry_blocked)
+        self._context, self._replicas, self._disk = context, replicas, context.disk_reads
+        self.driver = driver = Driver(context)
         self.column_refresh = ColumnRefresh(context, replicas)
-        self.cleanups = Cleanups(context)
-        node_commits = NodeCommits(context, self.replica, self._clearer, self.cleanups, self.fresh)
-        intent_requests = IntentRequestServer(context, self._clearer, self.cleanups)
-        intents, removals = intent_requests.handlers, Removals(context)
-        self._starters: dict[type, Starter] = {
-            CommitRequest: self._start_commit,
-            NodeCommitRequest: node_commits.start,
-            **intent_requests.starters,
+        self.scans = SnapshotScans(context, driver, self.column_refresh)
+        intents, removals = IntentRequestServer(context, driver), Removals(context, driver)
+        node_commits = NodeCommits(context, self.replica, driver.clearer, driver.cleanups, driver.fresh)
+        self._reads: dict[type, Callable[[Replica, Any], Operation[Reply]]] = {
+            **dict.fromkeys(_READS, partial(reads.Read, fences=fences)),
+            RefreshRequest: partial(reads.refresh, driver),
+            LockedReadRequest: partial(locks.LockedRead, replica_of=self.replica),
+            UnlockRequest: locks.Unlock,
+            KeepLocksRequest: locks.KeepLocks,
         }
-        self.handlers: dict[type, Callable[[Replica, Any], Awaitable[Reply]]] = {
-            ReadRequest: self._read,
-            ScanRequest: self._scan,
-            CommitRequest: self._lock_requests.after_locks(self._commit),
-            NodeCommitRequest: node_commits.serve,
-            RefreshRequest: self._refresh,
+        """The operations that propose nothing."""
+        self._operations: dict[type, Callable[[Replica, Any], Operation[Reply]]] = {
+            **self._reads,
+            **intents.operations,
+            CommitRequest: partial(_FormerCommit, start=self._start_commit, serve=self._commit),
+            NodeCommitRequest: partial(_FormerCommit, start=node_commits.start, serve=lambda *asked: node_commits.serve(*asked[:2])),
+        }
+        """Request type → makes its operation.  That has no effect, and may raise KvError."""
+        self.handlers: dict[type, Callable[[Replica, Any], Coroutine[Any, Any, Reply]]] = {
+            **intents.handlers,
             RefuseRequest: self._refuse,
             RaiseMarkRequest: self._raise_mark,
             TransferLeaseRequest: self._transfer,
-            ChangesRequest: ChangeReads(context, self._clearer).serve,
-            VouchRequest: self._follower_reads.serve,
+            ChangesRequest: ChangeReads(context).serve,
+            VouchRequest: self.scans.serve_read_index,
             ClearSpanRequest: removals.clear_span,
             CollectGarbageRequest: removals.collect_garbage,
-            **intents,
-            PrewriteRequest: self._lock_requests.after_locks(intents[PrewriteRequest]),
-            StageRequest: self._lock_requests.after_locks(intents[StageRequest]),
-            **self._lock_requests.handlers,
         }
-        """Handlers by request type.  `Store` adds those for requests that describe or change ranges."""
+        """Evaluations of long or rare requests, which always get a task.  `Store` adds those that describe or change ranges."""
 
     def replica(self, range_id: RangeId, request: Request | None = None) -> Replica:
         """Return the replica of a range, and add the keys of a request to its load sample.  Raises RangeNotFound."""
@@ -135,12 +121,11 @@ class RequestServer:
 
     def try_serve(self, request: Request) -> Reply | None:
         """Do as `try_start`, but propose nothing."""
-        return None if type(request) in self._starters else cast(Reply | None, self.try_start(request))
+        return cast(Reply | None, self.try_start(request)) if type(request) in self._reads else None
 
     def try_start(self, request: Request) -> Started:
         """Serve a read, or propose a small write, if nothing has to be waited for.  Return None if it needs `serve`.  Raises KvError."""
-        start = self._starters.get(type(request))
-        if start is None and not isinstance(request, _SERVED_AT_ONCE):
+        if (make := self._operations.get(type(request))) is None:
             return None
         if self._disk.is_slow and self._disk.guard.loaded is None:
             if isinstance(request, _READS):
@@ -148,31 +133,7 @@ class RequestServer:
             if not is_warm(self._context, lookups_of(request)):
                 return None
         replica = self.replica(request.range_id)
-        started: Started = None
-        try:
-            if replica.first_lease_due:
-                pass  # `serve` waits for it
-            elif start is not None:
-                started = start(replica, request) if replica.low_water_term == replica.lease_term != 0 else None
-            elif isinstance(request, _READS) and request.known_ts and (fenced := fenced_reads.serve(replica, request, self._fences)):
-                started = fenced
-            elif isinstance(request, ReadRequest):
-                ts = self._context.timestamps.fresh_nowait() if request.ts is None else request.ts
-                started = None if ts is None else evaluate.read(replica, request, ts)
-            elif isinstance(request, LockedReadRequest):
-                started = self._lock_requests.try_read(replica, request)
-            elif isinstance(request, ScanRequest):
-                ts = self._scan_ts(request)
-                started = None if ts is None else evaluate.scan(replica, request, ts)
-            elif isinstance(request, (UnlockRequest, KeepLocksRequest)):
-                started = self._lock_requests.serve_at_once(replica, request)
-            elif isinstance(request, RefreshRequest) and len(request.spans) <= validation.SLICE_SPANS and _has_only_keys(request):
-                validation.refresh(replica, request.unchanged(), request.attempt, request.high)
-                started = RefreshReply()
-        except (Blocked, IntentConflict, LockConflict):
-            pass
-        except StorageError as error:
-            raise self._context.on_unreadable(request.range_id, error) from error
+        started = None if replica.first_lease_due else self.driver.start(make(replica, request))
         if started is None:
             replica.requests -= 1  # `serve` counts it again
         elif replica.sample is not None:
@@ -189,161 +150,13 @@ class RequestServer:
         """Serve any request.  Raises KvError."""
         if self._disk.is_slow and (replica := self._replicas.get(request.range_id)) is not None and replica.lease_term:
             await warm(self._context, lookups_of(request))
-        replica, handle = self.replica(request.range_id, request), self.handlers[type(request)]
+        replica = self.replica(request.range_id, request)
         if replica.first_lease_due:
             await replica.wait_first_lease()
             return await self.serve(request)
-        return await handle(replica, request)
-
-    def _scan_ts(self, request: ScanRequest) -> Timestamp | None:
-        """Return the timestamp of a scan, or None if it must be fetched from the oracle.
-
-        A scan without an attempt needs no newly issued timestamp, because no transaction writes at the timestamp of such a scan.  So the
-        settings that nodes read every few seconds cause no writes and no closed timestamps in an idle cluster.
-        """
-        if request.ts is not None:
-            return request.ts
-        timestamps = self._context.timestamps
-        return timestamps.newest_nowait() if request.attempt is None else timestamps.fresh_nowait()
-
-    async def fresh(self) -> Timestamp:
-        """Take a timestamp from the oracle.  Raises KvError."""
-        timestamps = self._context.timestamps
-        ts = timestamps.fresh_nowait()
-        if ts is not None:
-            return ts
-        clock = self._context.clock
-        until = clock.now() + self._context.config.timestamp_wait_s
-        # The first try has a time limit of its own, and so needs no cancel scope.
-        if (answer := timestamps.begin_fresh()) is not None:
-            await answer.wait_settled()
-            if (ts := answer.peek()) is not None:
-                return ts
-        with trio.move_on_after(max(until - clock.now(), 0.0)):
-            return await timestamps.fresh()
-        raise KvError(Unavailable("no timestamp from the oracle"))
-
-    # ---- Reads ----
-
-    async def _retry_blocked(
-        self, replica: Replica, attempt: Callable[..., Reply], request: ReadRequest | ScanRequest | None = None
-    ) -> Reply:
-        """Evaluate a read, and repeat it after each wait for a latch, for foreign intents or for the disk.  request: for `attempt`."""
-        until = 0.0
-        while True:
-            met = None
-            try:
-                if request is None:
-                    return attempt()
-                return await run_read(self._disk, request, attempt) if self._disk.is_slow else attempt(request)
-            except Blocked as blocked:
-                await replica.wait_applied(blocked.latch)
-            except IntentConflict as error:
-                met = error
-            if met is not None:
-                until = until or self._clearer.deadline()
-                await self._clearer.clear(replica, met, Pusher(met.ts), until)
-
-    async def _read(self, replica: Replica, request: ReadRequest) -> Reply:
-        ts = await self.fresh() if request.ts is None else request.ts
-        return await self._retry_blocked(replica, lambda asked: evaluate.read(replica, asked, ts), request)
-
-    async def _scan(self, replica: Replica, request: ScanRequest) -> Reply:
-        ts = self._scan_ts(request)
-        if ts is None:
-            ts = await self.fresh()
-        return await self._retry_blocked(replica, lambda asked: evaluate.scan(replica, asked, ts), request)
-
-    async def scan_follower(
-        self, range_id: RangeId, span: Span, ts: Timestamp, attempt: AttemptId | None, vouch: VouchReply
-    ) -> SnapshotScan:
-        """Open a scan of a span on this replica after its leaseholder has vouched for it (rule 34).  Raises KvError."""
-        replica = self.replica(range_id)
-        return self._open_scan(replica, span, await self._follower_reads.view(replica, span, ts, attempt, vouch))
-
-    async def scan_snapshot(
-        self, range_id: RangeId, span: Span, ts: Timestamp, attempt: AttemptId | None, *, any_replica: bool = False
-    ) -> SnapshotScan:
-        """Open a scan of a span at `ts`, after waiting for earlier writes.  Raises KvError."""
-        until = 0.0
-        while True:
-            replica = self.replica(range_id)
-            if replica.sample is not None:
-                replica.sample.note_span(span)
-            if any_replica and replica.serves_past_read(ts):
-                evaluate.check_span_read(replica, span, ts, is_past=True)
-                return self._open_scan(replica, span, View(ts))
-            try:
-                return self.scan_snapshot_nowait(replica, span, ts, attempt)
-            except Blocked as blocked:
-                await replica.wait_applied(blocked.latch)
-                continue
-            except IntentConflict as error:
-                met = error
-            until = until or self._clearer.deadline()
-            await self._clearer.clear(replica, met, Pusher(met.ts), until)
-
-    def scan_snapshot_nowait(self, replica: Replica, span: Span, ts: Timestamp, attempt: AttemptId | None) -> SnapshotScan:
-        """Open a scan of a span at `ts`.  Raises Blocked, IntentConflict, KvError."""
-        evaluate.check_span_read(replica, span, ts)
-        view = View(ts, attempt, dict(replica.passable), dict(replica.committed))
-        try:
-            replica.machine.provisional.check_span_read(span, view)
-        except IntentsFoundError as error:
-            raise IntentConflict(error.intents, ts, is_write=False, is_read=True, sees_blocks=True) from None
-        replica.cache.note_span(span, ts, attempt)
-        return self._open_scan(replica, span, view)
-
-    def _open_scan(self, replica: Replica, span: Span, view: View) -> SnapshotScan:
-        scan = self._context.open_scan(span, view, evaluate.intents_seen_by(replica, view, span), has_blocks=replica.has_blocks)
-        scan.has_references = any(map(span.overlaps, replica.machine.state.large_indexes))
-        scan.on_unreadable = partial(self._context.on_unreadable, replica.range_id)
-        scan.on_tables = partial(self.column_refresh.note, replica.range_id, span)
-        return scan
-
-    async def clear_intents(self, range_id: RangeId, intents: list[tuple[bytes, Intent]], ts: Timestamp) -> None:
-        """Resolve or push intents that stopped a `SnapshotScan` at `ts`.  Raises KvError."""
-        replica = self.replica(range_id)
-        replica.require_lease()
-        await self._clearer.clear(replica, IntentConflict(intents, ts, is_write=False, is_read=True), Pusher(ts), self._clearer.deadline())
-
-    async def _refresh(self, replica: Replica, request: RefreshRequest) -> Reply:
-        # Each slice stands for itself, as a request of its own would.  A filtered request has one reply with all changed rows.
-        while len(request.spans) > validation.SLICE_SPANS and not request.is_filtered:
-            first, request = [
-                msgspec.structs.replace(request, spans=request.spans[part], lows=request.lows[part])
-                for part in (slice(validation.SLICE_SPANS), slice(validation.SLICE_SPANS, None))
-            ]
-            await self._refresh(replica, first)
-            await turn(is_urgent=True)
-
-        def attempt() -> Reply:
-            validation.refresh(replica, request.unchanged(), request.attempt, request.high)
-            return RefreshReply()
-
-        if _has_only_keys(request):
-            return await self._retry_blocked(replica, attempt)
-        return await self._refresh_long_spans(replica, request)
-
-    async def _refresh_long_spans(self, replica: Replica, request: RefreshRequest) -> Reply:
-        """Refresh long spans from an engine snapshot, with pauses for other tasks.
-
-        The spans are first recorded as read, so no write at or below the timestamp can follow.
-        """
-        rest, changed, until = request.unchanged(), RefreshedRows(), 0.0
-        terms = replica, rest, request.attempt, request.high
-        while rest:
-            try:
-                validation.record(*terms)
-                with closing(validation.search_snapshot(*terms, changed if request.is_filtered else None)) as steps:
-                    for _ in steps:
-                        await turn(is_urgent=True)
-            except Blocked as blocked:
-                await replica.wait_applied(blocked.latch)
-            except IntentConflict as met:
-                until = until or self._clearer.deadline()
-                await self._clearer.clear(replica, met, Pusher(request.high), until)
-        return RefreshReply(tuple(changed.rows))
+        if (make := self._operations.get(type(request))) is not None:
+            return await self.driver.run(make(replica, request))
+        return await self.driver.run(Unlatched[Reply](replica, partial(self.handlers[type(request)], replica, request)))
 
     # ---- Commits ----
 
@@ -381,42 +194,30 @@ class RequestServer:
             if waiter is None:
                 replica.latches.release(latch)
 
-    async def _commit(self, replica: Replica, request: CommitRequest) -> Reply:
+    async def _commit(self, replica: Replica, request: CommitRequest, ts: Timestamp | None) -> Reply:
         """Commit, at the timestamp of the reads if they cover long spans and no write there was bumped.
 
         Such a commit needs no refresh.  Otherwise steady writes to a table would fail each attempt of a statement that scans it.
         """
         read_ts = request.read_ts
-        if request.ts is None and read_ts is not None and evaluate.spans_to_refresh(request):
+        if ts is None and read_ts is not None and evaluate.spans_to_refresh(request):
             if read_ts <= replica.closed_here:
                 self._context.late_commits.note(read_ts, self._context.timestamps.latest, self._context.clock.now())
             # If others have read there since, save the work of a first try.
             elif not replica.cache.bound(sorted([write.key for write in request.writes]), read_ts, request.attempt):
                 early = msgspec.structs.replace(request, ts=read_ts, reads=(), has_other_reads=True)
-                reply = await self._commit_writes(replica, early)
+                reply = await self._commit_writes(replica, early, read_ts)
                 if not isinstance(reply, BumpReply):
                     return reply
-        return await self._commit_writes(replica, request)
+        return await self._commit_writes(replica, request, ts)
 
-    async def _commit_writes(self, replica: Replica, request: CommitRequest) -> Reply:
-        keys, writes = evaluate.check_commit(request)
-        ts = request.ts
-        until = 0.0
-        while True:
-            try:
-                return await self._commit_at(replica, request, keys, writes, ts)
-            except IntentConflict as error:
-                met = error
-            except KvError as error:
-                if isinstance(error.detail, Conflict):
-                    replica.locks.release(request.attempt, self._context.clock.now())
-                raise
-            # Intents in the spans it read were pushed above this timestamp, so keep it.  Cleared intents on its written keys may have left
-            # newer versions, so start from the requested timestamp.
-            ts = request.ts if met.is_write else met.ts
-            until = until or self._clearer.deadline()
-            pusher = Pusher(request.start_ts or request.first_ts, request.attempt)
-            await self._clearer.clear(replica, met, pusher, until)
+    async def _commit_writes(self, replica: Replica, request: CommitRequest, ts: Timestamp | None) -> Reply:
+        try:
+            return await self._commit_at(replica, request, *evaluate.check_commit(request), ts)
+        except KvError as error:
+            if isinstance(error.detail, Conflict):
+                replica.locks.release(request.attempt, self._context.clock.now())
+            raise
 
     async def _commit_at(
         self, replica: Replica, request: CommitRequest, keys: tuple[bytes, ...], writes: tuple[Any, ...], ts: Timestamp | None
@@ -433,7 +234,7 @@ class RequestServer:
         try:
             if not latch.is_granted:
                 if not request.has_other_reads and replica.latches.is_fenced(latch):
-                    ts = await self.fresh()  # the same round lifts the fence
+                    ts = await self.driver.fresh()  # the same round lifts the fence
                 await replica.wait_latch(latch)
             decided = await self._evaluate_commit(replica, request, keys, writes, ts)
             if not isinstance(decided, CommitCommand):
@@ -460,12 +261,12 @@ class RequestServer:
         if ts is None:
             ts = self._context.timestamps.fresh_nowait()
             if ts is None:
-                ts = await self.fresh()
+                ts = await self.driver.fresh()
         for _ in range(self._context.config.fresh_timestamps_max):
             decided = evaluate.evaluate_commit(replica, request, keys, writes, ts, lookup)
             if request.has_other_reads or not isinstance(decided, BumpReply):
                 return decided
-            ts = await self.fresh()
+            ts = await self.driver.fresh()
         return decided
 
     async def _look_up(self, replica: Replica, keys: tuple[bytes, ...], writes: tuple[Any, ...]) -> evaluate.CommitLookup:
@@ -495,7 +296,7 @@ class RequestServer:
                     await turn(is_urgent=True)
                     evaluate.require_current(replica, lookup)
         except IntentConflict as met:
-            met.ts = ts or await self.fresh()
+            met.ts = ts or await self.driver.fresh()
             raise
         except KvError as error:
             if isinstance(error.detail, Conflict):
@@ -551,5 +352,28 @@ def _propose_commit(replica: Replica, command: CommitCommand, latch: Latch) -> W
     return waiter
 
 
-def _has_only_keys(request: RefreshRequest) -> bool:
-    return all(span.end == span.start + b"\x00" for span in request.spans)
+class _FormerCommit(Operation[Reply]):
+    """Runs a commit that takes its latches itself."""
+
+    request: Any
+    start: Callable[[Replica, Any], Started]
+    serve: Callable[..., Coroutine[Any, Any, Reply]]
+
+    def evaluate(self) -> Evaluated[Reply]:
+        if self.has_task:
+            return self.serve(self.replica, self.request, self.ts or self.request.ts)
+        self.require_low_water()
+        if (started := self.start(self.replica, self.request)) is None:
+            raise Obstacle
+        return started
+
+    def pusher(self, met: IntentConflict) -> Pusher:
+        return Pusher(self.request.start_ts or self.request.first_ts, self.request.attempt)
+
+    def write_claim(self) -> LockClaim | None:
+        if not isinstance(request := self.request, CommitRequest):
+            return None
+        keys, writes = evaluate.check_commit(request)
+        return LockClaim(
+            request.attempt, request.start_ts or request.read_ts or request.first_ts, keys, [mode_of_write(each.value) for each in writes]
+        )

@@ -16,10 +16,11 @@ from dsdb.kv.ids import RangeId
 from dsdb.kv.intent_requests import Pusher, RecordReply, TxnMeta
 from dsdb.storage.mvcc import Intent, get_intent
 from dsdb.storage.timestamp import MAX_TIMESTAMP, Timestamp
-from dsdb.store.evaluation.evaluate import IntentConflict
+from dsdb.store.evaluation.obstacles import IntentConflict
 from dsdb.store.replica.replica import Replica
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.transactions.conflicts import IntentClearer
+from dsdb.store.transactions.driver import Driver
 
 log = logging.getLogger("dsdb.store")
 
@@ -30,10 +31,11 @@ RESOLVED_MAX = 1_000
 class AbandonedTxns:
     """One for each store."""
 
-    def __init__(self, context: StoreContext, replicas: dict[RangeId, Replica]) -> None:
+    def __init__(self, context: StoreContext, replicas: dict[RangeId, Replica], driver: Driver) -> None:
         self._context = context
         self._replicas = replicas
-        self._clearer = IntentClearer(context)
+        self._clearer = IntentClearer(context, driver.propose)
+        """Its own, because the janitor's pushes are more patient, and must not answer those of requests."""
 
     def _to_clean_up(self) -> Iterator[Replica]:
         """Yield the replicas led here that may have records or intents; drop ranges without any."""
@@ -89,7 +91,7 @@ class AbandonedTxns:
                 tried = oldest
                 met = IntentConflict([(oldest[1], intent)], oldest[0], is_write=True)
                 try:
-                    await self._clearer.push_and_resolve(replica, met, Pusher(MAX_TIMESTAMP), self._clearer.deadline())
+                    await self._clearer.clear(replica, met, Pusher(MAX_TIMESTAMP), self._clearer.deadline())
                 except KvError as error:
                     log.info("range %d: an old intent stays until the next pass: %s", replica.range_id, error)
                     break
@@ -105,7 +107,7 @@ class AbandonedTxns:
         while (block := blocks.oldest()) is not None and block.ts < below and replica.holds_lease(self._context.clock.now()):
             met = IntentConflict([(block.first_key, block.intent())], block.ts, is_write=True)
             try:
-                await self._clearer.push_and_resolve(replica, met, Pusher(MAX_TIMESTAMP), self._clearer.deadline(), is_paced=True)
+                await self._clearer.clear(replica, met, Pusher(MAX_TIMESTAMP), self._clearer.deadline(), is_paced=True)
             except KvError as error:
                 log.info("range %d: an old block intent stays until the next pass: %s", replica.range_id, error)
                 break

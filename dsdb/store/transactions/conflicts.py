@@ -8,115 +8,59 @@
 Invariants:
 - No request waits here while it holds a latch, nor longer than `intent_wait_s` in total.
 - A passable attempt stays passable: an attempt that was pushed above a timestamp never commits at or below it.
-- An error means that the request had no effect: IntentInTheWay, LockNotAvailable, or the reason why this replica does not serve.
+- An error means that the request had no effect: IntentInTheWay, or the reason why this replica does not serve.
 """
 
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import TypeAlias, TypeVar
+from typing import TypeAlias
 
 import trio
 
-from dsdb.kv.errors import AmbiguousResult, IntentInTheWay, KvError, LockNotAvailable
+from dsdb.env.pending import Pending
+from dsdb.kv.errors import AmbiguousResult, IntentInTheWay, KvError
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.intent_requests import Pusher, ResolveItem, ResolveReply, TxnMeta, TxnStatus
 from dsdb.kv.requests import Reply
-from dsdb.scheduler import turn
-from dsdb.storage.keys import Span
 from dsdb.storage.mvcc import Intent
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
-from dsdb.store.concurrency.latches import Latch
 from dsdb.store.concurrency.waiter import Waiter
 from dsdb.store.evaluation import intents
-from dsdb.store.evaluation.evaluate import IntentConflict
+from dsdb.store.evaluation.obstacles import IntentConflict
+from dsdb.store.evaluation.operation import Latched
 from dsdb.store.replica.replica import Replica
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.shared.messages import PushResult
 from dsdb.store.state.block_merging import MERGED_AT_ONCE, merge_items
-from dsdb.store.state.commands import INTENT_COMMANDS, IntentCommand
 
 READ_THROUGH_MIN = 64
 """Above so many intents of one ended attempt, a reader resolves none itself, because its gateway or a janitor does so.  A scan must meet
 that many in its first chunk."""
 PUSHED_AT_ONCE = 32
 """Attempts that one request pushes concurrently."""
-LATCHED_REST_S = 0.001
-"""Rest between two steps under a latch: enough for the turns of a small request, which would else each wait for a step."""
 
-R = TypeVar("R")
 _Lane: TypeAlias = tuple[AttemptId, bool]
 """The attempt, and whether to abort it.  Different kinds of pushes do not wait for each other."""
 
 
-async def evaluate_latched(
-    replica: Replica, keys: Sequence[bytes], decide: Callable[[], IntentCommand | R], spans: Sequence[Span] = ()
-) -> "Waiter[Reply] | R":
-    """Evaluate under latches on keys (ascending, distinct) and spans; if the result is a command, propose it.  Raises KvError."""
-    latch = replica.latches.acquire(keys, spans)
-    if not latch.is_granted:
-        await replica.wait_latch(latch)
-    return _evaluate_under(replica, latch, decide)
-
-
-async def evaluate_in_steps(replica: Replica, span: Span, steps: Generator[None, None, IntentCommand | R]) -> "Waiter[Reply] | R":
-    """Do the same as `evaluate_latched` for a span, and let other tasks run whenever the evaluation yields."""
-    latch = replica.latches.acquire((), (span,))
-    await replica.wait_latch(latch)
-    try:
-        while True:
-            began = replica.context.clock.now()
-            next(steps)
-            await replica.context.traffic.rest(began, LATCHED_REST_S)
-            await turn(is_urgent=True)
-    except StopIteration as end:
-        decided: IntentCommand | R = end.value
-    except BaseException:
-        replica.latches.release(latch)
-        raise
-    return _evaluate_under(replica, latch, lambda: decided)
-
-
-def evaluate_latched_nowait(replica: Replica, keys: Sequence[bytes], decide: Callable[[], IntentCommand | R]) -> "Waiter[Reply] | R | None":
-    """Do the same as `evaluate_latched` if the latches are free; otherwise return None."""
-    latch = replica.latches.acquire_nowait(keys)
-    return None if latch is None else _evaluate_under(replica, latch, decide)
-
-
-def _evaluate_under(replica: Replica, latch: Latch, decide: Callable[[], IntentCommand | R]) -> "Waiter[Reply] | R":
-    is_proposed = False
-    try:
-        decided = decide()
-        if not isinstance(decided, INTENT_COMMANDS):
-            return decided
-        waiter = replica.propose(decided, latch)
-        is_proposed = True
-        latch.evaluated_ts = intents.evaluated_ts(decided)
-        return waiter
-    finally:
-        if not is_proposed:
-            replica.latches.release(latch)
+def resolution(replica: Replica, items: Sequence[ResolveItem], *, only_existing: bool) -> Latched:
+    """Return the operation that resolves some intents with one command."""
+    keys = sorted({key for item in items for key in item.keys})
+    # A latch over the span of an exclusive block intent is needed, because reads there change once it is resolved.
+    spans = [block.span for item in items for block in replica.machine.provisional.named(item.keys, item.attempt) if block.is_exclusive]
+    return Latched(replica, partial(intents.resolve, replica, items, only_existing=only_existing), keys, spans, needs_low_water=False)
 
 
 class IntentClearer:
-    """One for each store."""
+    """Pushes transactions and resolves their intents.  propose: `Driver.propose`."""
 
-    def __init__(self, context: StoreContext) -> None:
-        self._context = context
+    def __init__(self, context: StoreContext, propose: Callable[[Latched], Awaitable[Reply | Pending[Reply]]]) -> None:
+        self._context, self._propose = context, propose
         self._pushes = MergedPushes(context)
 
     def deadline(self) -> float:
         """Return the time at which a request gives up that meets its first intent now."""
         return self._context.clock.now() + self._context.config.intent_wait_s
-
-    async def clear(self, replica: Replica, met: IntentConflict, pusher: Pusher, until: float) -> None:
-        """Clear the intents that a request met.  The caller must evaluate the request again.  Raises KvError.
-
-        A write does not wait here for a large transaction that is still running, because such a wait has no limit and may be part of a
-        deadlock.  It gets LockNotAvailable, and its gateway waits with a locked read (rule 41).
-        """
-        if met.is_write and (running := await self.running(met, until)):
-            raise KvError(LockNotAvailable(running[0][0]))
-        await self.push_and_resolve(replica, met, pusher, until)
 
     async def running(self, met: IntentConflict, until: float) -> list[tuple[bytes, Intent]]:
         """Return the flushed intents, among those met, whose transactions have not ended.  Raises KvError IntentInTheWay."""
@@ -132,10 +76,8 @@ class IntentClearer:
             return [(key, intent) for key, intent in met.intents if intent.attempt_id in attempts]
         raise KvError(IntentInTheWay(met.intents[0][0]))
 
-    async def push_and_resolve(
-        self, replica: Replica, met: IntentConflict, pusher: Pusher, until: float, *, is_paced: bool = False
-    ) -> None:
-        """Do the same as `clear`, but wait for running transactions, for a limited time.  Raises KvError.
+    async def clear(self, replica: Replica, met: IntentConflict, pusher: Pusher, until: float, *, is_paced: bool = False) -> None:
+        """Push the transactions of some intents, and resolve those that have ended.  Raises KvError.
 
         is_paced: no statement waits for this.
         """
@@ -214,27 +156,20 @@ class IntentClearer:
         if replica.is_written and (ended := self._context.merges_ahead.begin(replica.machine, (item,))) is not None:
             await ended.wait()
 
-    async def begin_resolving(self, replica: Replica, items: Sequence[ResolveItem], *, only_existing: bool = False) -> list[Waiter[Reply]]:
+    async def begin_resolving(self, replica: Replica, items: Sequence[ResolveItem], *, only_existing: bool = False) -> list[Pending[Reply]]:
         """Propose commands of limited size that resolve intents.  Return the waiters for their replies.  Raises KvError.
 
         only_existing: leave out keys whose intents are already resolved.
         """
-        waiters: list[Waiter[Reply]] = []
+        waiters: list[Pending[Reply]] = []
         for item in merge_items(replica.machine.provisional, items, 1 if self._context.traffic.is_steady else MERGED_AT_ONCE):
             # No other command of the range is applied during a merge, so each command has few block intents, and follows the one before.
-            merged = await evaluate_latched(replica, item.keys, partial(intents.resolve, replica, (item,), only_existing=True))
-            if isinstance(merged, Waiter):
+            merged = await self._propose(resolution(replica, (item,), only_existing=True))
+            if isinstance(merged, Pending):
                 await merged.wait()
         for part in split_items(items):
-            keys = sorted({key for item in part for key in item.keys})
-
-            def decide(part: list[ResolveItem] = part) -> "IntentCommand | ResolveReply":
-                return intents.resolve(replica, part, only_existing=only_existing)
-
-            # A latch over the span of an exclusive block intent is needed, because reads there change once it is resolved.
-            blocks = [block for item in part for block in replica.machine.provisional.named(item.keys, item.attempt)]
-            decided = await evaluate_latched(replica, keys, decide, [block.span for block in blocks if block.is_exclusive])
-            if isinstance(decided, Waiter):
+            decided = await self._propose(resolution(replica, part, only_existing=only_existing))
+            if isinstance(decided, Pending):
                 waiters.append(decided)
         return waiters
 

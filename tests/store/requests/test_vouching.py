@@ -9,15 +9,13 @@ from dsdb.env import SystemClock, TcpNetwork
 from dsdb.flow.local_scan import VouchedSource
 from dsdb.kv.errors import KvError, NotLeaseholder, RangeKeyMismatch, Unavailable
 from dsdb.kv.ids import AttemptId, RangeId
-from dsdb.kv.requests import ReadRequest, SplitRequest, TransferLeaseRequest, VouchReply, VouchRequest
+from dsdb.kv.requests import SplitRequest, TransferLeaseRequest, VouchReply, VouchRequest
 from dsdb.ranges import Router
 from dsdb.rpc import Peers
 from dsdb.storage.keys import Span
 from dsdb.storage.mvcc import Intent, IntentsFoundError
-from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
+from dsdb.storage.timestamp import Timestamp
 from dsdb.store import Store
-from dsdb.store.concurrency.latches import Latch
-from dsdb.store.evaluation.evaluate import Blocked, IntentConflict
 from tests.store.store_cluster import Cluster, simulate
 from tests.store.txn_desk import LEFT, A, B, C, TxnDesk, X, on_two_ranges
 
@@ -143,28 +141,6 @@ def test_latches_of_an_earlier_lease_are_in_no_readers_way() -> None:
             assert [keys for keys, _ in frozen.chunks()] == [[A]]
 
     simulate(3, body)
-
-
-@pytest.mark.parametrize("error", [IntentConflict([], MIN_TIMESTAMP, is_write=False), Blocked(Latch((), (), ()))])
-def test_what_sends_an_evaluation_back_never_leaves_the_store(error: Exception) -> None:
-    async def body(cluster: Cluster) -> None:
-        store = await cluster.wait_leaseholder(LEFT)
-
-        async def fail(*_: object, **__: object) -> None:
-            raise error
-
-        store._serving.serve = store._serving.scan_snapshot = store._serving.scan_follower = store._serving.clear_intents = fail  # type: ignore[assignment,method-assign]
-        for ask in (
-            lambda: store.serve(ReadRequest(LEFT, (A,), None)),
-            lambda: store.scan_snapshot(LEFT, SPAN, MIN_TIMESTAMP),
-            lambda: store.scan_snapshot(LEFT, SPAN, MIN_TIMESTAMP, vouch=VouchReply(0, {}, {})),
-            lambda: store.clear_intents(LEFT, [], MIN_TIMESTAMP),
-        ):
-            with pytest.raises(KvError) as raised:
-                await ask()
-            assert isinstance(raised.value.detail, Unavailable)
-
-    simulate(1, body)
 
 
 def test_a_replica_that_has_missed_a_split_is_not_read_with_the_index_of_the_right_side() -> None:

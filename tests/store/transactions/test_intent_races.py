@@ -24,7 +24,7 @@ from dsdb.storage.keys import Span, point_span
 from dsdb.storage.mvcc import IntentsFoundError
 from dsdb.storage.timestamp import Timestamp, after
 from dsdb.store import StoreConfig
-from dsdb.store.evaluation.evaluate import IntentConflict
+from dsdb.store.evaluation.obstacles import IntentConflict
 from dsdb.store.shared.messages import PushResult
 from dsdb.store.state.txn_records import TxnRecord
 from tests.store.store_cluster import Cluster, simulate
@@ -590,7 +590,7 @@ def test_whose_time_is_over_when_it_meets_an_intent_again_is_told_of_the_intent(
         txn = desk.meta()
         await desk.prewrite(txn, txn.first_ts, {A: b"1"})
         store = await desk.store(LEFT)
-        clearing, replica = store._serving._clearer, store._replicas[LEFT]
+        clearing, replica = store._serving.driver.clearer, store._replicas[LEFT]
         intent = mvcc.get_intent(store._context.engine, A)
         assert intent is not None
         met = IntentConflict([(A, intent)], desk.now(), is_write=True)
