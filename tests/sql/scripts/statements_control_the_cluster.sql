@@ -6,6 +6,13 @@ check_bytes_per_s | 8MiB | 8MiB | Most bytes a second that a store reads to comp
 check_interval | 86400s | 86400s | How often the replicas of each changed range are compared.
 closed_lag | 3s | 3s | A timestamp is closed so long after it was issued; follower_read_timestamp() reads two seconds further back.
 dead_after | 300s | 300s | A store that does not answer for so long is dead: its replicas are replaced.
+enable_borrowed_timestamps | on | on | Under READ COMMITTED, a transaction block may lock rows without asking for a new timestamp.
+enable_follower_commits | on | on | A distant node may learn of its commits from its own replicas. Needs enable_speculative_reads.
+enable_index_copies | on | on | A node without a replica may keep a copy of a small, rarely written index. Needs enable_read_leases.
+enable_latched_reads | on | on | A small query may leave read latches instead of asking for a timestamp.
+enable_lookup_prefetch | on | on | A leaseholder may add to its reply the rows that a join will look up next.
+enable_read_leases | on | on | A follower may read a rarely written index without asking the leaseholder.
+enable_speculative_reads | on | on | A write outside a transaction block may read its node's replicas, and validate the rows at its commit.
 fold_percent | 10 | 10 | Part of the time for which a busy store folds old rows into columnar blocks, at most; 0: never.
 idle_in_transaction_session_timeout | 0s | 0s | Default of the session setting of this name, for sessions that begin later; 0: no limit.
 isolation_mode | strict | strict | Default of the session setting of this name, for sessions that begin later: strict or postgres.
@@ -92,7 +99,7 @@ hint: did you mean "dead_after"?
 SHOW CLUSTER SETTING nothing_like_it;
 ---
 42704 there is no cluster setting "nothing_like_it"
-hint: There are audit_bytes, check_bytes_per_s, check_interval, closed_lag, dead_after, fold_percent, idle_in_transaction_session_timeout, isolation_mode, merge_after, password_chars_min, rebalance_moves_max, row_pages, snapshot_bytes_per_s, statement_timeout, statistics_percent, version, version_age, version_hold.
+hint: There are audit_bytes, check_bytes_per_s, check_interval, closed_lag, dead_after, enable_borrowed_timestamps, enable_follower_commits, enable_index_copies, enable_latched_reads, enable_lookup_prefetch, enable_read_leases, enable_speculative_reads, fold_percent, idle_in_transaction_session_timeout, isolation_mode, merge_after, password_chars_min, rebalance_moves_max, row_pages, snapshot_bytes_per_s, statement_timeout, statistics_percent, version, version_age, version_hold.
 
 SHOW CLUSTER SETTING version;
 ---
