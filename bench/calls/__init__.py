@@ -1,1 +1,1 @@
-"""`python -m bench.calls`: the Python calls of standard statements, as counts and as trees.  `tests/bench/test_calls.py` has budgets."""
+"""`python -m bench.calls`: the bytecodes of standard statements, in sum and call by call, compared with their budgets."""

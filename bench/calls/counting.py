@@ -1,4 +1,4 @@
-"""Runs cases on a lone node, or on a cluster with a node for each role, and counts their calls.
+"""Runs cases on a lone node, or on a cluster with a node for each role, and counts their bytecodes.
 
 A count covers all that the nodes do from a statement's first byte until they are idle again, also after the answer.  It leaves out the
 work that timers start, such as heartbeats and delayed clean-ups.
@@ -10,14 +10,14 @@ import tempfile
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
 import psycopg
 
 import dsdb
 from bench.calls.cases import CASES, RUNS, STEP, Case
 from bench.calls.lockstep import Lockstep, Member
-from bench.calls.tracing import Call, Record, Tracer
+from bench.calls.tracing import Record, Tracer
 from bench.scale_out import by_hand
 from bench.scale_out.load import POSTGRES_MODE, Rows, Statement, Transaction, with_literals
 from dsdb.kv.ids import StoreId
@@ -25,19 +25,11 @@ from dsdb.kv.ids import StoreId
 NODE = "node"
 GATEWAY, LEASEHOLDER, FOLLOWERS, ORACLE = ROLES = ("gateway", "leaseholder", "followers", "oracle")
 COUNTED_RUNS = 3
-"""The last runs of a case.  The least count is taken, since a thread or a periodic step may add calls to one of them."""
+"""The last runs of a case.  The least count is taken, since a thread or a periodic step may add work to one of them."""
 
 
-class Cost(NamedTuple):
-    """The calls and the bytecodes of a case by role, and the calls of one run."""
-
-    counts: dict[str, float]
-    bytecodes: dict[str, float]
-    calls: list[Call]
-
-
-def count(names: Sequence[str], tracer: Tracer, *, is_remote: bool) -> Iterator[tuple[str, Cost]]:
-    """Yield the costs of some cases, in the order of CASES."""
+def count(names: Sequence[str], tracer: Tracer, *, is_remote: bool) -> Iterator[tuple[str, Record]]:
+    """Yield a record of each named case, in the order of CASES."""
     with contextlib.ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="dsdb-calls-")))
         stack.enter_context(by_hand.without_moves())
@@ -100,7 +92,7 @@ def _connect(member: Member, client: str) -> Iterator[Callable[[Statement], Rows
         yield send
 
 
-def _count_case(lockstep: Lockstep, case: Case, send: Callable[[Statement], Rows]) -> Cost:
+def _count_case(lockstep: Lockstep, case: Case, send: Callable[[Statement], Rows]) -> Record:
     def run(work: Transaction) -> None:
         with contextlib.suppress(StopIteration):
             statement = next(work)
@@ -110,21 +102,18 @@ def _count_case(lockstep: Lockstep, case: Case, send: Callable[[Statement], Rows
                 statement = work.send(rows)
 
     def record(number: int) -> Record:
-        lockstep.tracer.begin()
-        run(case.work(number))
-        return lockstep.tracer.end()
+        with lockstep.tracer.recording() as found:
+            run(case.work(number))
+        return found
 
     def least(numbers: Sequence[int]) -> Record:
         for number in numbers[:-COUNTED_RUNS]:
             run(case.work(number))
-        return min(map(record, numbers[-COUNTED_RUNS:]), key=lambda found: len(found.calls))
+        return min(map(record, numbers[-COUNTED_RUNS:]), key=lambda found: found.bytecodes.total())
 
     if not case.is_per_row:
-        found = least(range(1, RUNS + 1))
-        return Cost(dict(found.counts), dict(found.bytecodes), found.calls)
-    fewer, more = (least([rows] * (RUNS // 2)) for rows in (STEP, 2 * STEP))
-    return Cost(_per_row(more.counts - fewer.counts), _per_row(more.bytecodes - fewer.bytecodes), more.calls)
-
-
-def _per_row(difference: Counter[str]) -> dict[str, float]:
-    return {role: number / STEP for role, number in difference.items()}
+        return least(range(1, RUNS + 1))
+    # The larger size runs first, so that code which is compiled after some rows serves both.
+    more, fewer = (least([rows] * (RUNS // 2)) for rows in (2 * STEP, STEP))
+    per_row = {role: round(bytecodes / STEP) for role, bytecodes in (more.bytecodes - fewer.bytecodes).items()}
+    return Record(more.calls, Counter(per_row))

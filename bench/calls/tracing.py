@@ -1,5 +1,7 @@
-"""Records the Python calls of nodes.  Each resumption of a coroutine or a generator counts as a call."""
+"""Counts the bytecodes that nodes run, call by call.  Each resumption of a coroutine or a generator is a call of its own."""
 
+import contextlib
+import gc
 import sys
 import threading
 from collections import Counter
@@ -20,30 +22,32 @@ class Call:
         self.bytecodes = 0
         """Without those of the functions that it calls."""
 
-    def count_bytecode(self, _frame: FrameType, event: str, _argument: object) -> Any:
-        """Trace the frame of this call."""
+    def watch(self, frame: FrameType) -> None:
+        """Count the further bytecodes of a frame for this call."""
+        frame.f_trace, frame.f_trace_lines, frame.f_trace_opcodes = self._count, False, True
+
+    def _count(self, _frame: FrameType, event: str, _argument: object) -> Any:
         self.bytecodes += event == "opcode"
-        return self.count_bytecode
+        return self._count
 
 
 class Record(NamedTuple):
-    """The calls of one run, and their sums by role."""
+    """The calls of one run, and its bytecodes by role."""
 
     calls: list[Call]
-    counts: Counter[str]
     bytecodes: Counter[str]
 
 
 class Tracer:
     """Traces an event loop between `enter` and `leave`, and all threads that start later and call neither."""
 
-    def __init__(self, *, has_depths: bool = False, has_bytecodes: bool = False) -> None:
+    def __init__(self, *, has_depths: bool = False) -> None:
         self.calls: list[Call] | None = None
         """Receives the calls; None records nothing."""
         self.loops: dict[str, Call] = {}
         """By role: the bytecodes of the frames that were running when a turn began."""
         self.skipped: set[CodeType] = {Tracer.leave.__code__}
-        self._has_depths, self._has_bytecodes = has_depths, has_bytecodes
+        self._has_depths = has_depths
         self._has_ended = False
         self._role = ""
         """Of the node that ran last.  Worker threads count for it."""
@@ -60,26 +64,30 @@ class Tracer:
         """Trace this thread as a node's.  The loops of trio and of the poller run already, so their bytecodes get a `Call` of no frame."""
         self._role = role
         if self.calls is not None:
-            if self._has_bytecodes:
-                loop = self.loops.setdefault(role, Call(role, sys._getframe(), 0))
-                for frame in _stack(sys._getframe(2)):
-                    frame.f_trace, frame.f_trace_lines, frame.f_trace_opcodes = loop.count_bytecode, False, True
+            loop = self.loops.setdefault(role, Call(role, sys._getframe(), 0))
+            for frame in _stack(sys._getframe(2)):
+                loop.watch(frame)
             sys.settrace(self._trace)
 
     def leave(self) -> None:
         """Stop tracing this thread."""
         sys.settrace(None)
 
-    def begin(self) -> None:
-        """Begin a record, while all nodes are idle."""
-        self.calls, self.loops = [], {}
-
-    def end(self) -> Record:
-        """End it, while all nodes are idle."""
-        calls, self.calls, bytecodes = self.calls or [], None, Counter[str]()
-        for call in (*calls, *self.loops.values()) if self._has_bytecodes else ():
-            bytecodes[call.role] += call.bytecodes
-        return Record(calls, Counter(call.role for call in calls), bytecodes)
+    @contextlib.contextmanager
+    def recording(self) -> Iterator[Record]:
+        """Yield a record, which is complete at the exit.  Enter and exit while all nodes are idle."""
+        record, was_collecting = Record([], Counter()), gc.isenabled()
+        # A collection would run callbacks and finalisers of unrelated code in a traced thread.
+        gc.disable()
+        self.calls, self.loops = record.calls, {}
+        try:
+            yield record
+        finally:
+            self.calls = None
+            if was_collecting:
+                gc.enable()
+        for call in (*record.calls, *self.loops.values()):
+            record.bytecodes[call.role] += call.bytecodes
 
     def _trace(self, frame: FrameType, _event: str, _argument: object) -> Any:
         calls = self.calls
@@ -88,10 +96,8 @@ class Tracer:
         if calls is None or frame.f_code in self.skipped:
             return None
         calls.append(call := Call(self._role, frame, sum(1 for _ in _stack(frame)) if self._has_depths else 0))
-        if not self._has_bytecodes:
-            return None
-        frame.f_trace_lines, frame.f_trace_opcodes = False, True
-        return call.count_bytecode
+        call.watch(frame)
+        return frame.f_trace
 
 
 def _stack(frame: FrameType | None) -> Iterator[FrameType]:
@@ -108,4 +114,13 @@ def tree_lines(calls: list[Call]) -> Iterator[str]:
             role = call.role
             yield f"── {role}"
         name = f"{'~' * call.is_resumed}{call.code.co_qualname}  {call.module.removeprefix('dsdb.')}"
-        yield f"{call.bytecodes or '':>5} {' ' * (call.depth - top)}{name}"
+        yield f"{call.bytecodes:5} {' ' * (call.depth - top)}{name}"
+
+
+def function_lines(calls: list[Call]) -> Iterator[str]:
+    """Yield a line for each function, with its bytecodes and its number of calls."""
+    by_name: dict[str, list[int]] = {}
+    for call in calls:
+        by_name.setdefault(f"{call.module.removeprefix('dsdb.')}  {call.code.co_qualname}", []).append(call.bytecodes)
+    for name, bytecodes in sorted(by_name.items()):
+        yield f"{sum(bytecodes):7}{len(bytecodes):5}  {name}"

@@ -1,12 +1,8 @@
-"""The Python calls that parse, bind, plan and compile a new statement.  The budgets only go down."""
-
-import itertools
-import sys
-import threading
-
-import pytest
+"""The bytecodes that parse, bind, plan and compile a new statement.  The budgets only go down."""
 
 import dsdb
+from bench.calls.budgets import breaches
+from bench.calls.tracing import Tracer
 
 TABLES = """
     CREATE TABLE customer (id int PRIMARY KEY, name text, city text);
@@ -18,34 +14,24 @@ TABLES = """
 """
 JOIN = "SELECT c.name, o.total, l.item FROM customer c JOIN orders o ON o.customer_id = c.id JOIN line l ON l.order_id = o.id"
 BUDGETS = {
-    "SELECT name FROM customer WHERE id = 7": 900,
-    "SELECT id, total FROM orders WHERE customer_id = 7": 1_130,
-    "UPDATE orders SET total = 3 WHERE id = 7 RETURNING day": 1_320,
-    f"{JOIN} WHERE o.id = 7": 3_080,
-    f"{JOIN} WHERE c.id = 7 ORDER BY l.n": 3_850,
+    "SELECT name FROM customer WHERE id = 7": 23_101,
+    "SELECT id, total FROM orders WHERE customer_id = 7": 30_835,
+    "UPDATE orders SET total = 3 WHERE id = 7 RETURNING day": 36_011,
+    f"{JOIN} WHERE o.id = 7": 89_044,
+    f"{JOIN} WHERE c.id = 7 ORDER BY l.n": 109_296,
 }
 COUNTED = ("sqlglot", *[f"dsdb.sql.{name}" for name in ("parse", "bind", "ir", "plan", "types", "execute")])
 
 
-@pytest.mark.parametrize("text", BUDGETS)
-def test_a_first_run_keeps_to_its_budget_of_calls(text: str) -> None:
-    calls = itertools.count()
+def test_first_runs_keep_their_budgets() -> None:
+    def count(text: str) -> int:
+        with tracer.recording() as record:
+            connection.execute(text).fetchall()
+        return sum(call.bytecodes for call in record.calls if call.module.startswith(COUNTED))
 
-    def count(frame, event, _) -> None:
-        if event == "call" and frame.f_globals.get("__name__", "").startswith(COUNTED):
-            next(calls)
-
-    threading.setprofile(count)
-    try:
-        connection = dsdb.connect(autocommit=True)
-    finally:
-        threading.setprofile(sys.getprofile())
-    with connection:
+    with Tracer() as tracer, dsdb.connect(autocommit=True) as connection:
         connection.execute(TABLES)
-        counts = []
         # Each text is new.  The least count has neither the caches of the tables nor the node's own work.
-        for blanks in range(1, 5):
-            before = next(calls)
-            connection.execute(text.replace(" ", " " * blanks, 1)).fetchall()
-            counts.append(next(calls) - before)
-    assert 100 < min(counts) <= BUDGETS[text]
+        counts = {text: min(count(text.replace(" ", " " * blanks, 1)) for blanks in range(1, 5)) for text in BUDGETS}
+    found = breaches(counts, BUDGETS)
+    assert not found, "\n".join(found)
