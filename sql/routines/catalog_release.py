@@ -38,7 +38,6 @@ async def follow_catalog(caller: Execution, locks: int) -> None:
     locks: the number of the transaction's locks that its statements so far have used.
     Raises DeadlineExceededError if the outermost statement must start again instead.
     """
-    caller.attempt.stop_guessing()  # its commit would check earlier guesses in the old versions of their tables
     root, present = caller.root, await present_catalog(caller)
     transaction, base = root.session.transaction, root.attempt.held
     is_same = all(base.family(each) == present.family(each) for outer in caller.outwards() for each in outer.tables)

@@ -21,6 +21,7 @@ from dsdb.sql.session.commands.definers import own_settings
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.attempt import PAUSE_COST, Nesting
 from dsdb.sql.session.state.client_inputs import NO_INPUTS
+from dsdb.sql.session.state.speculation import effect_of_language
 from dsdb.sql.session.state.trigger_queue import TriggerEvent
 from dsdb.storage.datum import Datum
 
@@ -76,6 +77,8 @@ async def call_routine(execution: Execution, call: RoutineCall, arguments: Seque
     attempt.work += CALL_WORK
     if attempt.work >= PAUSE_COST:
         await attempt.pause()
+    if attempt.optimistic is not None:
+        attempt.admit(effect_of_language(routine.language))
     body = _compiled(execution, call, trigger)
     frame: Frame = execution.services.new_frame(execution, nesting, call, trigger, NO_INPUTS if trigger is None else trigger.inputs)
     has_settings = routine.is_security_definer or bool(routine.settings)

@@ -19,6 +19,7 @@ from dsdb.sql.session.commands.settings import change_setting
 from dsdb.sql.session.commands.transaction_ids import current_snapshot
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.locks.advisory import ADVISORY_FUNCTIONS
+from dsdb.sql.session.state.speculation import Effect, effect_of_function
 from dsdb.storage.datum import Datum
 
 with deferrable_imports():
@@ -121,10 +122,15 @@ _REPEATED = frozenset({"set_config", "pg_notify", "CURSOR_KEY", *_OF_SEQUENCES, 
 """Functions that run again with their statement, because they record their effects themselves, or have none outside the attempt."""
 
 
-def _recorded(name: str) -> Callable[..., Awaitable[Any]]:
-    """Return a function that gives its earlier results, without another effect, when its statement runs again."""
-    return lambda execution, *values: execution.once((name, *values), partial(_FUNCTIONS[name], execution, *values))
+def _dispatch(name: str, effect: Effect, execution: Execution, *values: Datum) -> Awaitable[Any]:
+    """Call a function, if the attempt admits its effect.  Most give their earlier results instead when their statement runs again."""
+    execution.attempt.admit(effect)
+    if name in _REPEATED:
+        return _FUNCTIONS[name](execution, *values)
+    return execution.once((name, *values), partial(_FUNCTIONS[name], execution, *values))
 
 
-EFFECTS = {name: function if name in _REPEATED else _recorded(name) for name, function in _FUNCTIONS.items()}
+EFFECTS = {name: partial(_dispatch, name, effect_of_function(name)) for name in _FUNCTIONS}
 """For `StatementServices.effects`."""
+EXTERNAL_FUNCTIONS = frozenset(name for name in _FUNCTIONS if effect_of_function(name) is Effect.EXTERNAL)
+"""A plan that calls one of these does not speculate."""

@@ -5,32 +5,43 @@ Invariants:
 - Its result counts only if the node could still trust its catalogue without a timestamp after the last read (rule 64).
 """
 
-from dsdb.sql.catalog.virtual.system_tables import is_virtual
 from dsdb.sql.execute.plans.query_plan import QueryPlan
-from dsdb.sql.ports.transactions import Fencing
-from dsdb.sql.rows.client_tables import is_given
+from dsdb.sql.ports.transactions import Fencing, TimestampNeededError
+from dsdb.sql.session.context.counts import undo_tentative_counts
 from dsdb.sql.session.context.execution import Execution
-from dsdb.sql.statements.plan_cache import CachedPlan
+from dsdb.sql.session.state.result import Result
+from dsdb.sql.statements.plan_cache import PlanHistory
 
 PAUSE_RUNS_MAX = 64
 """After failures in a row, a plan takes timestamps for twice as many runs each time, up to this number."""
 
 
-def may_read_fenced(cached: CachedPlan) -> bool:
-    """Tell whether a plan only reads stored tables."""
-    plan = cached.plan
-    if not (cached.is_plain_read and type(plan) is QueryPlan and plan.is_only_tree) or plan.query.effects.has_volatile:
-        return False
-    return plan.is_reading and not any(is_virtual(table) or is_given(table) for table in plan.query.effects.reads)
+async def run_fenced(plan: QueryPlan, history: PlanHistory, execution: Execution) -> Result:
+    """Run a query that `Duties.may_read_latched` allows."""
+    txn = execution.txn
+    if history.unfenced_runs:
+        history.unfenced_runs -= 1
+    elif execution.draft is None:
+        txn.fence_until, execution.session.tentative_counts = execution.services.catalogs.trusted_until, []
+    try:
+        result = await plan.run_tree(execution)
+    except TimestampNeededError:
+        pass  # the outcome is FAILED
+    finally:
+        txn.fence_until, runs_again = 0.0, txn.fenced is not None and _end_fenced_run(history, execution)
+    if runs_again:
+        undo_tentative_counts(execution.session)
+        return await plan.run_tree(execution)
+    return result
 
 
-def end_fenced_run(cached: CachedPlan, execution: Execution) -> bool:
+def _end_fenced_run(history: PlanHistory, execution: Execution) -> bool:
     """End a run that was allowed to read without a timestamp.  Return whether the query must run again."""
-    outcome, tries = execution.txn.end_fencing(), cached.attempts
+    outcome = execution.txn.end_fencing()
     if outcome is Fencing.FENCED:
-        tries.fence_pause = 0
+        history.fence_pause = 0
         execution.attempt.is_fenced = execution.services.catalogs.is_trusted(execution.attempt.leased)
         return not execution.attempt.is_fenced
     if outcome is not Fencing.UNUSED:
-        tries.unfenced_runs, tries.fence_pause = tries.fence_pause, min(2 * tries.fence_pause + 1, PAUSE_RUNS_MAX)
+        history.unfenced_runs, history.fence_pause = history.fence_pause, min(2 * history.fence_pause + 1, PAUSE_RUNS_MAX)
     return outcome is Fencing.FAILED

@@ -1,24 +1,15 @@
-"""Lets a statement outside a transaction block begin with an optimistic attempt (rule 65).
-
-Such an attempt may see old rows, and rows that never existed together.  So nothing of it may be noticed before its commit has checked them.
+"""Lets a statement outside a transaction block begin with a speculative attempt (rule 65).
 
 Invariants:
-- An error, a call with an effect, a nested statement that is not about rows, a ROLLBACK and long work all call `stop_guessing` first.
-- So does `nextval`, once rows have been guessed.
 - The attempt after a failed one is ordinary, and has the same values of sequences.  The failure does not count as a conflict.
+
+Not here: the code that such an attempt may run (`dsdb.sql.session.state.speculation`).
 """
 
-from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.ports.guessing import GuessRecord
-from dsdb.sql.rows.client_tables import is_given
-from dsdb.sql.session.context.execution import Execution, Plan, StatementServices
+from dsdb.sql.session.context.execution import Execution, StatementServices
 from dsdb.sql.session.state.open_transaction import OpenTransaction
 from dsdb.sql.session.state.session_state import SessionState
-
-
-def may_guess(plan: Plan) -> bool:
-    """Tell whether a plan is a query or a change of rows that takes no rows from its client."""
-    return isinstance(plan, QueryPlan) and not any(map(is_given, plan.query.effects.reads))
 
 
 def guess_in_statement(execution: Execution, record: GuessRecord) -> None:

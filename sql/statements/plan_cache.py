@@ -21,6 +21,7 @@ from dsdb.sql.ports.guessing import GuessRecord
 from dsdb.sql.resources.memory_budget import hold_items
 from dsdb.sql.session.context.execution import Plan
 from dsdb.sql.session.state.result import Parameter, value_of_parameter
+from dsdb.sql.statements.duties import Duties
 from dsdb.sql.types.builtin.integers import SAFE_DIGITS
 from dsdb.sql.types.builtin.strings import PLAIN_TEXTS
 from dsdb.sql.types.sql_type import TEXT, SqlType
@@ -43,16 +44,16 @@ _CASES = (
 """Parameters with a declared type, short integers and plain texts need no parser."""
 
 
-class AttemptFunctions(dict[int, Any]):
-    """The functions that run a plan, by scope (`attempt`)."""
+class PlanHistory(msgspec.Struct, eq=False):
+    """The lessons of a plan's earlier runs at this node."""
 
-    needs_block = False
+    needs_block: bool = False
     """Whether the routines of the plan have needed a transaction block.  Its next runs then begin with one."""
-    unfenced_runs = fence_pause = 0
-    """The next runs that take a timestamp without trying fenced reads, and their number after a further failure."""
-
-    def __init__(self) -> None:
-        self.guesses = GuessRecord()
+    unfenced_runs: int = 0
+    """The next runs that take a timestamp without trying latched reads."""
+    fence_pause: int = 0
+    """Their number after a further failure."""
+    guesses: GuessRecord = msgspec.field(default_factory=GuessRecord)
 
 
 class CachedPlan(SharedPlan, frozen=True, kw_only=True):
@@ -79,8 +80,9 @@ class CachedPlan(SharedPlan, frozen=True, kw_only=True):
     """Whether its parameters may be many or large."""
     is_plain_read: bool
     """Whether it is a query that writes nothing, locks no rows, and calls no function with effects or of a user."""
-    attempts: AttemptFunctions = msgspec.field(default_factory=AttemptFunctions)
-    """Its copies for other literals and versions share them."""
+    duties: Duties
+    history: PlanHistory = msgspec.field(default_factory=PlanHistory)
+    """Its copies for other literals and versions share it."""
 
     def values(self, parameters: Sequence[Parameter], last: tuple[Datum, ...]) -> tuple[Datum, ...]:
         """Return the plan's parameter values: the converted parameters, the literals, the statement values (`binder.STATEMENT_VALUES`)."""

@@ -77,6 +77,7 @@ from dsdb.sql.session.locks.tables import LockPlan
 from dsdb.sql.session.state.result import Parameter, type_of_parameter
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.discard import DiscardPlan
+from dsdb.sql.statements.duties import duties_of
 from dsdb.sql.statements.plan_cache import CachedPlan, parameter_converter
 from dsdb.sql.statements.prepared import DeallocatePlan, PreparePlan
 from dsdb.sql.text.fingerprint import ROW_VALUES_MIN, SCANNED_CHARS_MAX, AssignedLiterals
@@ -368,6 +369,7 @@ def make_plan(session: SessionState, statement: ParsedStatement, parameters: Seq
         recording.release_others()
     tables, is_long = recording.named_tables, len(statement.text) > SCANNED_CHARS_MAX
     locks = {table_lock(table, mode, is_implicit=True): None for table, mode in modes}
+    is_plain_read = type(plan) is QueryPlan and _only_reads(plan.query.effects)
     return CachedPlan(
         version=catalog.version,
         plan=plan,
@@ -381,7 +383,8 @@ def make_plan(session: SessionState, statement: ParsedStatement, parameters: Seq
         size=2 * TREE_BYTES_PER_CHAR * len(statement.text) + COLUMN_BYTES * sum(len(table.columns) for table in tables),
         is_long=is_long,
         may_be_heavy=len(types) > VALUES_MAX or not all(type_.kind in _SMALL_KINDS for type_ in types),
-        is_plain_read=type(plan) is QueryPlan and _only_reads(plan.query.effects),
+        is_plain_read=is_plain_read,
+        duties=duties_of(statement, plan, is_plain_read=is_plain_read),
     )
 
 

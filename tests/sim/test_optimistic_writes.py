@@ -174,6 +174,29 @@ def test_a_serial_key_still_guesses_and_a_failed_commit_shows_no_guess() -> None
     on_cluster(scenario)
 
 
+def test_only_declared_effects_run_on_speculative_reads() -> None:
+    async def scenario(cluster: SlowCluster) -> None:
+        await cluster.wait_replicated()
+        await cluster.session(1).execute(*SCHEMA[:4], "CREATE TABLE log (id INT PRIMARY KEY, n INT DEFAULT setval('s', 100))")
+        await trio.sleep(1)
+        session, counters = cluster.session(FAR), cluster.parts[FAR].txn_counters
+        await session.execute("SELECT FROM t, log")
+        with lagging(cluster), mock.patch.object(GuessRecord, "note"):
+            await cluster.session(1).execute("DELETE FROM t WHERE id = 2")
+            # The plan shows this call, so it does not even try.
+            await session.execute("UPDATE t SET v = setval('s', 100) WHERE id = 2")
+            assert counters.optimistic_attempts_failed == 0
+            await session.execute("INSERT INTO log (id) SELECT id FROM t WHERE id = 2")
+            await session.execute("CREATE PROCEDURE q(n BIGINT) LANGUAGE sql AS 'SELECT n'", "SELECT FROM t")
+            failed = counters.optimistic_attempts_failed
+            # No query has this call, so only its dispatcher can refuse it.
+            await session.execute("DO $$ BEGIN IF EXISTS (SELECT FROM t WHERE id = 2) THEN CALL q(setval('s', 100)); END IF; END $$")
+            assert counters.optimistic_attempts_failed == failed + 1
+        assert await session.execute("SELECT nextval('s')") == [(1,)]
+
+    on_cluster(scenario)
+
+
 def test_failed_guesses_and_fenced_runs_do_not_count_in_pg_stat() -> None:
     async def scenario(cluster: SlowCluster) -> None:
         await cluster.wait_replicated()

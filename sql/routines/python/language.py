@@ -64,7 +64,6 @@ class PythonBody:
     async def run(self, frame: Frame, arguments: Sequence[Datum]) -> Any:
         """Return its value, its set, or the row of its trigger."""
         routine, session, trigger = self._call.routine, frame.execution.session, frame.trigger
-        frame.execution.attempt.stop_guessing()
         if frame.execution.attempt.own_block != routine:
             frame.execution.services.python.check_trust(routine.name, self._digest)
         if frame.is_volatile and session.transaction is not None:

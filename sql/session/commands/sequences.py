@@ -22,6 +22,7 @@ from dsdb.sql.sequences.own_sequences import OwnSequences
 from dsdb.sql.session.context.catalog_moves import check_sequence
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.locks.tables import take_implicit
+from dsdb.sql.session.state.speculation import Effect
 from dsdb.sql.text.names import checked_name_parts
 
 
@@ -63,8 +64,7 @@ async def _lock(sequence: SequenceDescriptor, execution: Execution) -> None:
 
 async def take_values(sequence: SequenceDescriptor, count: int, execution: Execution) -> list[int]:
     """Take the next values of a sequence for a statement, which currval and lastval know afterwards."""
-    if execution.txn.has_guesses:
-        execution.txn.stop_guessing()  # the true rows may need fewer values (rule 65)
+    execution.attempt.admit(Effect.REUSED)  # operators and write steps call this directly
     await _lock(sequence, execution)
     values = await draw_values(execution, sequence, count)
     execution.session.sequence_values[sequence.sequence_id] = values[-1]

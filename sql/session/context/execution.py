@@ -154,7 +154,6 @@ class Execution(msgspec.Struct, eq=False):
 
     def once(self, call: Call, make: Callable[[], Awaitable[T]]) -> Awaitable[T]:
         """Make a call with an effect, unless an earlier run of the statement has.  Raises OtherCallsError."""
-        self.attempt.stop_guessing()
         return make() if (calls := self.attempt.calls) is None else calls.once(call, make)
 
     def within(self, txn: Transaction) -> "Execution":

@@ -24,6 +24,7 @@ from dsdb.sql.sequences.own_sequences import OwnSequences
 from dsdb.sql.session.state.journal import JournalStatement
 from dsdb.sql.session.state.open_transaction import OpenObject
 from dsdb.sql.session.state.result import Notice
+from dsdb.sql.session.state.speculation import Effect
 from dsdb.storage.timestamp import Timestamp
 
 PAUSE_COST = 1_000
@@ -162,10 +163,10 @@ class Attempt(Pace, eq=False):
     guess_record: GuessRecord | None = None
     """That of its plan, if it has found that it needs a block, which may be optimistic."""
 
-    def stop_guessing(self) -> None:
-        """Call it before anything that must not rest on guessed rows (rule 65).  Raises GuessFailedError."""
-        if self.optimistic is not None:
-            self.optimistic.stop_guessing()
+    def admit(self, effect: Effect) -> None:
+        """End speculation unless it allows an effect (rule 65).  Raises GuessFailedError if the statement must run again for that."""
+        if (txn := self.optimistic) is not None and (effect is Effect.EXTERNAL or (effect is Effect.REUSED and txn.has_guesses)):
+            txn.stop_guessing()
 
     def enter(self, context: AbstractContextManager[object]) -> None:
         """Enter a context until the end of the attempt."""
@@ -173,7 +174,8 @@ class Attempt(Pace, eq=False):
         self.exits.enter_context(context)
 
     def rebase(self, catalog: Catalog) -> None:
-        """Go on as if the attempt had begun with another version of the catalogue."""
+        """Go on as if the attempt had begun with another version of the catalogue.  Raises GuessFailedError."""
+        self.admit(Effect.EXTERNAL)  # the commit would validate speculative reads in old versions of their tables
         self.held, self.leased, self.left = catalog, catalog, ()
 
     def version_at(self, read_ts: Timestamp) -> Catalog:
@@ -193,5 +195,5 @@ class Attempt(Pace, eq=False):
                 raise OutOfStepError
         self.pauses += 1
         if self.pauses == GUESSING_PAUSES_MAX:
-            self.stop_guessing()
+            self.admit(Effect.EXTERNAL)  # the client would notice an endless loop
         await Pace.pause(self)

@@ -29,6 +29,7 @@ from dsdb.sql.session.state.attempt import Nesting
 from dsdb.sql.session.state.open_transaction import OpenTransaction
 from dsdb.sql.session.state.result import Notice, Parameter, Result
 from dsdb.sql.session.state.session_state import SessionState
+from dsdb.sql.session.state.speculation import Effect
 from dsdb.sql.statements.attempt import Scope, run_attempt
 from dsdb.sql.statements.optimistic import guess_in_block
 from dsdb.sql.statements.planning import StatementPlanner
@@ -128,6 +129,7 @@ class ProcedureRun:
         finally:
             if ended.txn.has_guesses:
                 root.attempt.notices.clear()  # they may show rows that never existed together
+        root.attempt.optimistic = None
         session.locks.keep_first(0)
         await session.locks.settle()
         transaction = self._begin(ended if chain else None)
@@ -173,7 +175,7 @@ class ProcedureRun:
         session, transaction = self._session, self._session.transaction
         assert transaction is not None, "each part of the procedure has one"
         if not commit:
-            self._execution.attempt.stop_guessing()  # its variables would keep unchecked rows
+            self._execution.attempt.admit(Effect.EXTERNAL)  # its variables outlive the transaction, whose reads nothing validates
             await self._transactions.end(session)
             return ()
         assert self._execution.plan is not None, "it is running"

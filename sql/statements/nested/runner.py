@@ -231,6 +231,8 @@ class NestedFrame(Frame, kw_only=True):
             if not is_volatile and not cached.is_plain_read:
                 _check_only_reads(statement, cached.plan)
             await _prepare_transaction(statement, cached.plan, root, nesting)
+            if attempt.optimistic is not None:
+                attempt.admit(cached.duties.effect)
             txn = root.whole_txn if is_volatile and not session.reads_past else caller.txn
             if not is_volatile or txn.isolation is not Isolation.READ_COMMITTED or isinstance(cached.plan, CallPlan | DoPlan):
                 return await _run_once(statement, cached, parameters, self, run, txn)
@@ -343,7 +345,6 @@ async def _prepare_transaction(statement: ParsedStatement, plan: Plan, root: Exe
             raise FeatureNotSupportedError("a function can only run queries in a statement AS OF SYSTEM TIME")
         return
     if not isinstance(plan, _REPLAYED) and not isinstance(statement.tree, ShowStatement):
-        root.attempt.stop_guessing()
         transaction.journal.close()
     if session.cursors:
         await session.cursors.hold(with_cursors=not isinstance(statement.tree, FetchStatement | CloseStatement))

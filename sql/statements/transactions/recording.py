@@ -16,7 +16,6 @@ from dsdb.sql.session.state.journal import JournalStatement, Outcome, StreamReco
 from dsdb.sql.session.state.open_transaction import OpenTransaction
 from dsdb.sql.session.state.result import Result
 from dsdb.sql.session.state.session_state import SessionState
-from dsdb.sql.statements.prepared import PreparePlan
 
 with deferrable_imports():
     from dsdb.sql.admin.show import ShowPlan
@@ -28,14 +27,8 @@ _TRANSIENT_SQLSTATES = ("08", "40", "53", "55P03", "57", "58")
 """Beginnings of the SQLSTATEs that tell the client nothing about rows, such as that of a timeout."""
 
 
-def is_recorded(plan: Plan) -> bool:
-    """Tell whether a plan may read rows, or leave something for the commit."""
-    may_notify = isinstance(plan, ChannelPlan | DeclarePlan) or (isinstance(plan, QueryPlan) and plan.has_effects)
-    return type(plan) is not PreparePlan and (plan.is_reading or plan.is_writing or may_notify)
-
-
 def record_result(execution: Execution, transaction: OpenTransaction, plan: Plan, result: Result) -> None:
-    """Record a statement that has succeeded, and whose plan `is_recorded`."""
+    """Record a statement that has succeeded, if `Duties.is_recorded` asks for that."""
     session, step, journal = execution.session, execution.attempt.step, transaction.journal
     if step is None or step.calls.is_replay or not journal.is_open:
         return
