@@ -154,6 +154,8 @@ class NodeParts:
             alone_since=opened.since,
             tasks=self.tasks,
         )
+        if any(other != node_id for other in self.directory.node_ids()):
+            self.store.read_leases.note_earlier_peers()
         self._wire_transactions(own, worker)
         self._wire_cluster(processor)
         self._wire_membership(own)

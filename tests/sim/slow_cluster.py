@@ -32,22 +32,25 @@ class SlowCluster:
 
     async def start(self, nursery: trio.Nursery) -> None:
         for number in self._numbers:
-            address = Address(f"10.0.0.{number}", 7432)
-            join = (Address("10.0.0.1", 7432),) if number > 1 else ()
-            region = [("region", self._regions[number])] if self._regions else []
-            node = Node(
-                NodeConfig(store=None, listen=address, http=None, join=join, locality=(*region, ("zone", str(number)))),
-                clock=SimClock(),
-                network=self.network.host(str(number)),
-                disk=InlineDisk(),
-                worker=InlineDisk(),
-                chance=random.Random(number),
-                engine=MemoryEngine(),
-            )
-            await nursery.start(node.run)
-            assert node.parts is not None
-            self.parts[number] = node.parts
+            await self.start_node(nursery, number, MemoryEngine())
         await self.session(ORACLE).execute(f"ALTER CLUSTER CONFIGURE PLACEMENT (lease_preference = 'zone={ORACLE}')")
+
+    async def start_node(self, nursery: trio.Nursery, number: int, engine: MemoryEngine) -> None:
+        address = Address(f"10.0.0.{number}", 7432)
+        join = (Address("10.0.0.1", 7432),) if number > 1 else ()
+        region = [("region", self._regions[number])] if self._regions else []
+        node = Node(
+            NodeConfig(store=None, listen=address, http=None, join=join, locality=(*region, ("zone", str(number)))),
+            clock=SimClock(),
+            network=self.network.host(str(number)),
+            disk=InlineDisk(),
+            worker=InlineDisk(),
+            chance=random.Random(number),
+            engine=engine,
+        )
+        await nursery.start(node.run)
+        assert node.parts is not None
+        self.parts[number] = node.parts
 
     async def wait_replicated(self) -> None:
         replicas = 3 if len(self.parts) >= 3 else 1

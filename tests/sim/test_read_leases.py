@@ -1,6 +1,7 @@
 """Fenced reads and read leases on simulated nodes that are far apart: what they save, and what they cost writers."""
 
 import logging
+import random
 from collections import Counter
 from unittest import mock
 
@@ -8,6 +9,7 @@ import pytest
 import trio
 
 from dsdb.sql.errors import SqlError
+from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.store.leases import read_leases
 from dsdb.txn.range_reads import RangeReads
 from tests.sim import read_sim
@@ -112,6 +114,28 @@ def test_a_node_without_a_replica_reads_a_copy_of_a_small_table() -> None:
             assert await reader.execute(READ) == [(1,)]
             await writer.execute(more.format(601, read_leases.COPY_ROWS_MAX))
             assert {await round_trips(reader, READ) for _ in range(40)} == {1}
+            nursery.cancel_scope.cancel()
+
+    run_in_simulated_time(main)
+
+
+def test_an_only_replica_that_restarts_waits_for_the_copies_that_it_has_forgotten() -> None:
+    async def main() -> None:
+        cluster, engine = SlowCluster(2), MemoryEngine()
+        async with trio.open_nursery() as nursery:
+            async with trio.open_nursery() as first_run:
+                await cluster.start_node(first_run, 1, engine)
+                await cluster.session(1).execute("ALTER CLUSTER CONFIGURE PLACEMENT (constraints = '-zone=2')")
+                await cluster.start_node(nursery, 2, MemoryEngine())
+                await make_tables(cluster)
+                await read_until_local(reader := cluster.session(2))
+                assert not cluster.parts[2].store.descriptors()
+                first_run.cancel_scope.cancel()
+                cluster.network.silence("1")
+            cluster.lengthen(2)
+            await cluster.start_node(nursery, 1, engine.crash(random.Random(0)))
+            await cluster.session(1).execute(WRITE)
+            assert await reader.execute(READ) == [(1,)]
             nursery.cancel_scope.cancel()
 
     run_in_simulated_time(main)

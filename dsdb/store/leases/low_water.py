@@ -46,8 +46,8 @@ class LowWaterFetcher:
             if not self._waiting:
                 self._waiter = Waiter()
                 await self._waiter.wait()
-            is_barred = self._context.liveness.is_barred(self._context.clock.now())
-            if is_barred and any(len(replica.descriptor.replicas) > 1 for replica, _ in self._waiting):
+            liveness, now = self._context.liveness, self._context.clock.now()
+            if any(liveness.may_have_read_leases(len(replica.descriptor.replicas), now) for replica, _ in self._waiting):
                 await trio.sleep(self._retry_s)
                 continue
             count = len(self._waiting)

@@ -124,6 +124,10 @@ class ReadLeases:
         self.locate: Callable[[bytes], tuple[RangeId, StoreId] | None] = lambda _: None
         """Returns the range of a key and its leaseholder, if the node knows them and a copy can pay; set by the node."""
 
+    def note_earlier_peers(self) -> None:
+        """Note that other nodes may hold copies from this store's earlier run.  Call it before the store runs."""
+        self._context.liveness.had_peers = True
+
     async def run(self) -> NoReturn:
         """Renew leases, and end promises."""
         while True:

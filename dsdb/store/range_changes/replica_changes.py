@@ -219,9 +219,9 @@ class MembershipChanges:
 
     async def _end_read_leases(self, replica: Replica) -> None:
         """Wait until the range has no read lease, because a new replica would not have promised it (rule 63)."""
-        context, latches, has_others = self._context, replica.latches, len(replica.descriptor.replicas) > 1
+        context, latches, replicas = self._context, replica.latches, len(replica.descriptor.replicas)
         fences = latches.want_fences((), [replica.descriptor.span])
-        while any(fence in latches.fences for fence in fences) or (has_others and context.liveness.is_barred(context.clock.now())):
+        while any(fence in latches.fences for fence in fences) or context.liveness.may_have_read_leases(replicas, context.clock.now()):
             await trio.sleep(context.config.tick_interval_s)
             replica.require_lease()
 

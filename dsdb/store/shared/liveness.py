@@ -55,6 +55,8 @@ class Liveness:
         self._drift_max = drift_max
         self.barred_until = now + duration_s * (1 + 2 * drift_max)
         """The end of the longest promise that an earlier run may have given."""
+        self.had_peers = False
+        """Whether an earlier run may have known other stores."""
         self._supports: dict[StoreId, _Support] = {}
         self._promises: dict[StoreId, float] = {}
         """Store → end of our promise to it, on our clock; removed by `lapsed`."""
@@ -152,3 +154,10 @@ class Liveness:
     def is_barred(self, now: float) -> bool:
         """Return whether a promise of an earlier run of this store may still stand."""
         return now < self.barred_until
+
+    def may_have_read_leases(self, replicas: int, now: float) -> bool:
+        """Return whether a read lease from an earlier run may still stand, in a range with so many replicas (rule 63).
+
+        Even a range's only replica grants them, to stores that take a copy.
+        """
+        return self.is_barred(now) and (replicas > 1 or self.had_peers)
