@@ -29,7 +29,7 @@ class Snapshot(NamedTuple):
     written: list[tuple[int, str]]
     """(sequence, key) of its writes that were not rolled back."""
     is_newest: bool = False
-    """A locked read without a timestamp.  It need only show the earlier commits that wrote its key."""
+    """A read without a timestamp.  The commit need only follow the earlier commits that wrote its keys."""
 
 
 class Attempt:

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple
 
 from tests.model.history import history
-from tests.model.rules import RULES
+from tests.model.profiles import PROFILES
 
 BATCH_HISTORIES = 500
 
@@ -47,21 +47,18 @@ class Tally(NamedTuple):
 NOTHING = Tally(0, Counter(), Counter(), Counter(), None)
 
 
-def rules_of(name: str) -> frozenset[str]:
-    """Return the rules to remove: names joined by +, or `all` to keep all rules.  Raises ValueError for an unknown name."""
-    off = frozenset(() if name == "all" else name.split("+"))
-    if unknown := sorted(off - RULES.keys()):
-        raise ValueError(f"no such rule: {', '.join(unknown)}")
-    return off
+def profile_of(seed: int) -> str:
+    """Return the profile of a seed in a campaign that takes all in turn."""
+    return list(PROFILES)[seed % len(PROFILES)]
 
 
-def batch(args: tuple[frozenset[str], int, int, int, bool]) -> Tally:
-    """Run histories.  Arguments: removed rules, first seed, number of histories, violations after which to stop (0: never), is_mixed."""
-    off, first, count, stop, is_mixed = args
+def batch(args: tuple[frozenset[str], int, int, int, str | None]) -> Tally:
+    """Run histories.  Arguments: removed clauses, first seed, number of histories, violations after which to stop (0: never), profile."""
+    off, first, count, stop, profile = args
     violations, told, seen = Counter[str](), Counter[str](), Counter[str]()
     first_seed, done = None, 0
     for seed in range(first, first + count):
-        kind, world, clients = history(seed, off, is_mixed=is_mixed)
+        kind, world, clients = history(profile or profile_of(seed), seed, off)
         done += 1
         seen.update(world.seen)
         told.update(client.told for client in clients)
@@ -74,12 +71,12 @@ def batch(args: tuple[frozenset[str], int, int, int, bool]) -> Tally:
 
 
 def campaign(
-    off: frozenset[str], seeds: range, stop: int = 0, until: float | None = None, run: Run = map, jobs: int = 1, is_mixed: bool = False
+    off: frozenset[str], seeds: range, stop: int = 0, until: float | None = None, run: Run = map, jobs: int = 1, profile: str | None = None
 ) -> Tally:
     """Run the histories of `seeds`, until `stop` violations (0: all of them) or `until` on the monotonic clock."""
     total = NOTHING
     starts = range(seeds.start, seeds.stop, BATCH_HISTORIES)
-    todo = ((off, first, min(BATCH_HISTORIES, seeds.stop - first), stop, is_mixed) for first in starts)
+    todo = ((off, first, min(BATCH_HISTORIES, seeds.stop - first), stop, profile) for first in starts)
     for part in parts(todo, 2 * jobs):
         for tally in run(batch, part):
             total = total.plus(tally)

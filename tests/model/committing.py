@@ -1,11 +1,11 @@
-"""Commits of a gateway in one range or several.  Compare `dsdb/txn/transaction.py`."""
+"""Commits of a gateway in one range or several.  Compare `dsdb/txn`."""
 
 from typing import Any
 
 from tests.model.anyone import NEVER, Anyone, Attempt, Steps
 from tests.model.leaseholder import Range
-from tests.model.node_commits import DECLINED, clean_up, commit_node, refuse_node
-from tests.model.state import MISMATCH, TIMEOUT
+from tests.model.node_commits import clean_up, commit_node, refuse_node
+from tests.model.state import DECLINED, MISMATCH, TIMEOUT
 
 REFRESH_TRIES_MAX = 6
 PREWRITE_TRIES_MAX = 6
@@ -138,6 +138,9 @@ class Committing(Anyone):
             return "refused"
         near = {k: low for k, low in checks.items() if k not in far}
         reply = yield world.at[attempt.anchor], commit_node, (attempt, ts, near, list(attempt.present), not far)
+        return (yield from self.outcome_at_node(attempt, reply))
+
+    def outcome_at_node(self, attempt: Attempt, reply: Any) -> Steps:
         if reply == DECLINED:
             return None
         if reply is TIMEOUT or reply[0] != "committed":
@@ -259,7 +262,7 @@ class Committing(Anyone):
         anchor = attempt.anchor
         reply = yield from self.ask(anchor, Range.end, attempt.id, anchor, attempt.first_ts, "ABORTED", 0, None, attempt.was_one)
         may_be_committed = attempt.may_be_staged or attempt.was_one
-        if reply is TIMEOUT or (reply[0] == "gone" and may_be_committed and "gone_unknown" not in self.off):
+        if may_be_committed and (reply is TIMEOUT or (reply[0] == "gone" and "gone_unknown" not in self.off)):
             return "unknown"
         if reply[0] == "committed":
             attempt.commit_ts = reply[1]
@@ -270,7 +273,7 @@ class Committing(Anyone):
         """After answering the client, finish the record, resolve the intents and remove the record."""
         off, anchor = self.off, attempt.anchor
         committed = outcome == "committed"
-        if committed and self.world.has_nodes and not attempt.laid:
+        if committed and self.world.profile.node_commits and not attempt.laid:
             parts = {self.world.at[k]: tuple(self.together([k, *attempt.writes])[1:]) for k in attempt.writes}
             yield [self.ask(k, Range.learn_commit, attempt.id, attempt.commit_ts) for k in attempt.writes]
             yield from clean_up(attempt.id, anchor, attempt.commit_ts, parts)

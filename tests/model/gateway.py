@@ -16,10 +16,12 @@ READ_TRIES_MAX = 12
 class Client:
     """One client transaction: its program, and the outcome that the client got."""
 
-    def __init__(self, number: int, program: Program) -> None:
+    def __init__(self, number: int, program: Program, level: str | None = None) -> None:
         self.id, self.program = number, program
-        self.level: str | None = None
+        self.level = level
         """Its isolation level, in a history of mixed levels."""
+        self.replays = False
+        """Whether its gateway replays it after a conflict."""
         self.invoked = self.returned = None
         self.told = "unknown"
         self.attempt: Attempt | None = None
@@ -133,12 +135,13 @@ class Gateway(Flushing):
 
     def attempt(self, client: Client, attempt: Attempt) -> Steps:
         """Run one attempt.  Returns committed, refused, unknown or restart."""
-        world = self.world
-        op, keys = client.program[0]
-        if "read_timestamp" in self.off and len(client.program) == 1 and op == "r":
-            return (yield from self.read_latest(attempt, keys[0]))
         attempt.read_ts = yield "oracle"
         ok = yield from self.execute(attempt, client.program)
+        return (yield from self.conclude(client, attempt, ok))
+
+    def conclude(self, client: Client, attempt: Attempt, ok: bool) -> Steps:
+        """Commit an attempt, or abort it if its statements have failed."""
+        world = self.world
         if attempt.laid and not (ok and attempt.writes):
             outcome = "committed" if ok else "restart"
             attempt.commit_ts = attempt.read_ts
@@ -154,7 +157,7 @@ class Gateway(Flushing):
             if attempt.laid:
                 outcome = yield from self.commit_flushed(attempt)
                 world.start(self.finish_many(attempt, outcome) if outcome != "unknown" else nothing(), client)
-            elif world.has_nodes and world.chance(0.8) and (ended := (yield from self.commit_at_node(attempt))):
+            elif world.profile.node_commits and world.chance(0.8) and (ended := (yield from self.commit_at_node(attempt))):
                 outcome = ended
             elif self.is_one(attempt) and world.chance(0.85):
                 outcome = yield from self.commit_one(attempt)
@@ -166,18 +169,6 @@ class Gateway(Flushing):
         if outcome == "refused" and world.chance(0.5):
             return "restart"
         return outcome
-
-    def read_latest(self, attempt: Attempt, key: str) -> Steps:
-        """Read a key without a timestamp (rule read_timestamp removed)."""
-        for _ in range(6):
-            reply = yield from self.ask(key, Range.read_latest, attempt.id, key)
-            if reply is TIMEOUT:
-                return "refused"
-            if reply[0] == "ok":
-                attempt.reads = list(reply[1].items())
-                return "committed"
-            yield from self.clear(attempt, reply, NEVER, False)
-        return "refused"
 
     def unlock_all(self, attempt: Attempt) -> Steps:
         for rg in list(self.world.ranges):

@@ -1,38 +1,31 @@
 """Runs one history from a seed: creates the world and its clients, runs them, ends all faults and checks the result."""
 
-from tests.model.gateway import Client, Gateway
-from tests.model.levels import LEVELS, MixedGateway, mixed_programs
-from tests.model.rules import LEVEL_RULES, NEWEST_RULES, NODE_RULES
+from tests.model.gateway import Client
+from tests.model.levels import LEVELS, SERIALIZABLE, mixed_programs
+from tests.model.profiles import PROFILES
+from tests.model.read_leases import renew_leases
+from tests.model.replaying import ReplayingGateway
 from tests.model.verdict import verdict
-from tests.model.workload import programs
+from tests.model.workload import program, programs
 from tests.model.world import World
 
 
-def history(
-    seed: int, off: frozenset[str] = frozenset(), trace: bool = False, is_mixed: bool = False, gateways: type[Gateway] = Gateway
-) -> tuple[str | None, World, list[Client]]:
-    """Run one history without the rules `off`.  Returns the kind of violation or None, the world at its end, and the clients.
-
-    is_mixed: the clients have different isolation levels, as they also do if a rule about levels is removed.
-    """
-    world = World(seed, off, trace)
-    world.has_nodes = gateways is Gateway and (not off.isdisjoint(NODE_RULES | NEWEST_RULES) if off else seed % 3 == 2)
-    rng = world.rng
-    if is_mixed or not off.isdisjoint(LEVEL_RULES):
-        gateway: Gateway = MixedGateway(world)
-        first = [Client(0, [("w", k) for k in world.keys])]
+def history(profile: str, seed: int, off: frozenset[str] = frozenset(), trace: bool = False) -> tuple[str | None, World, list[Client]]:
+    """Run one history without the clauses `off`.  Returns the kind of violation or None, the world at its end, and the clients."""
+    world = World(seed, off, PROFILES[profile], trace)
+    rng, gateway, first = world.rng, ReplayingGateway(world), []
+    if world.profile.levels:
         # Existence checks need rows.
+        first = [Client(0, [("w", k) for k in world.keys], SERIALIZABLE)]
         world.start(gateway.run(first[0]), first[0])
         world.run()
-        clients = [Client(number, program) for number, program in enumerate(mixed_programs(rng, world.keys, world.p_flush), 1)]
-        for client in clients:
-            client.level = rng.choice((*LEVELS, LEVELS[-1]))
-    else:
-        gateway, first = gateways(world), []
-        made = programs(rng, world.keys, world.p_flush)
-        if world.drill:
-            made[:2] = [[("w", k) for k in rng.sample(world.keys, 2)] for _ in range(2)]
-        clients = [Client(number, program) for number, program in enumerate(made)]
+    if world.profile.read_leases and world.chance(0.6):
+        # Otherwise the first transactions would never meet a read lease.
+        for key in rng.sample(world.keys, 2):
+            group = world.at[key].group
+            group.ask(rng.choice((None, *group.followers())), key)
+        world.run()
+    clients = draw_clients(world)
     for client in clients:
         if rng.random() < world.p_crash:
             client.crash_at = rng.randint(4, 30)
@@ -45,11 +38,32 @@ def history(
     held = [event for event in world.events if rng.random() < 0.4]
     world.events[:] = [event for event in world.events if event not in held]
     world.late.extend(held)
+    for key in rng.choices(world.keys, k=2) if world.profile.read_leases else ():
+        world.start(renew_leases(world.at, key))
     world.run()
     # All messages have arrived.  Now clean up with normal requests.
     world.quiet()
-    if not world.problem:
-        world.start(gateway.sweep())
-        world.run()
+    world.start(gateway.sweep())
+    world.run()
     clients = first + clients
     return verdict(world, clients), world, clients
+
+
+def draw_clients(world: World) -> list[Client]:
+    """Draw three to six transactions."""
+    rng, profile = world.rng, world.profile
+    if profile.levels:
+        made = mixed_programs(rng, world.keys, world.p_flush)
+        clients = [Client(number, steps, rng.choice((*LEVELS, LEVELS[-1]))) for number, steps in enumerate(made, 1)]
+        if profile.replays:
+            clients.append(Client(clients[-1].id + 1, program(rng, world.keys, 0)))
+    else:
+        made = programs(rng, world.keys, world.p_flush)
+        if world.drill:
+            made[:2] = [[("w", k) for k in rng.sample(world.keys, 2)] for _ in range(2)]
+        clients = [Client(number, steps) for number, steps in enumerate(made)]
+    for client in clients:
+        client.replays = profile.replays and client.level is None and (not profile.speculation or world.chance(0.4))
+    if profile.latched_reads:
+        clients.append(Client(clients[-1].id + 1, [("r", k) for k in rng.sample(world.keys, 2)]))
+    return clients

@@ -13,7 +13,7 @@ A handler runs under the latches of its keys.  It returns a reply, WAIT (a latch
 from typing import Any
 
 from tests.model.split import Splitting
-from tests.model.state import MISMATCH, NOTHING, WAIT, AttemptId, Command, Intent, Record, Step
+from tests.model.state import DECLINED, MISMATCH, NOTHING, WAIT, AttemptId, Command, Intent, Record, Step
 
 Ignored = dict[AttemptId, int]
 """attempt → timestamp below which its intents may be ignored, because it was pushed or aborted."""
@@ -22,6 +22,19 @@ Own = dict[str, int] | int | None
 
 class Range(Splitting):
     """A range at its leaseholder."""
+
+    def apply(self, command: Command) -> tuple[tuple, list[tuple]]:
+        """Apply a command, here or at a follower.  Returns its reply, and those of the steps that it carries."""
+        carried = [self.apply_step(step) for step, _ in command.steps]
+        if self.lacks(command.home) and "split_fits_at_apply" not in self.off:
+            return MISMATCH, carried
+        result = command.apply.__func__(self, *command.args)
+        self.closed = max(self.closed, command.closed)
+        return result, carried
+
+    def apply_members(self, members: tuple) -> tuple:
+        self.members, self.generation = members, self.generation + 1
+        return ("ok",)
 
     # ---- Reads ----
 
@@ -70,18 +83,28 @@ class Range(Splitting):
             return intent.value
         return intent.kept[1] if intent.kept else NOTHING
 
-    def read_latest(self, attempt: AttemptId, key: str) -> object:
-        """Return the newest value without a timestamp (rule read_timestamp removed)."""
-        if self.lacks((key,)):
+    def read_index(self, *args: Any) -> object:
+        """Do all of a read but return the applied index, so that a follower can read the values (rule 34)."""
+        reply = self.read(*args)
+        return ("ok", self.group.applied) if reply[0] == "ok" else reply
+
+    def read_latched(self, keys: list[str], known: int) -> tuple:
+        """Read without a timestamp, and leave a read latch (rule 62)."""
+        if self.lacks(keys):
             return MISMATCH
-        if self.latched((key,)):
-            return WAIT
-        if key in self.intents:
-            return "intent", key, self.intents[key], None
-        newest = self.versions[key][-1] if self.versions[key] else None
-        if newest:
-            self.note(key, newest[0], None)
-        return "ok", {key: newest[1] if newest else None}
+        if self.latched(keys) and "latched_no_writer" not in self.off:
+            return DECLINED
+        if (reply := self.newest_rows(keys, known)) != DECLINED and "read_timestamp" not in self.off:
+            self.add_read_latch(keys)
+        return reply
+
+    def newest_rows(self, keys: list[str], known: int) -> tuple:
+        """Return the newest values, and two timestamps between which they hold.  known: any issued timestamp."""
+        if any(self.undecided(k) for k in keys) and "latched_no_intent" not in self.off:
+            return DECLINED
+        collected = 0 if "latched_threshold" in self.off else self.threshold
+        ts = max(known, collected, *[version[0] for k in keys for version in self.history(k)])
+        return "ok", {k: self.visible(k, ts) for k in keys}, ts, max(ts, self.world.recent())
 
     def read_newest(self, attempt: AttemptId, key: str, known: int, is_existence: bool) -> object:
         """Return the newest value of a key, and the low of its check (rule 53).  known: any issued timestamp.  Locks do not matter."""
@@ -160,11 +183,12 @@ class Range(Splitting):
 
     # ---- One-range commit ----
 
-    def forget(self, floor: int) -> None:
-        """Forget outcomes.  In the product this is a replicated command; here it applies at once."""
+    def forget(self, floor: int) -> tuple:
+        """Forget outcomes."""
         self.floor = max(self.floor, floor)
         for attempt in [attempt for attempt in self.outcomes if self.world.attempts[attempt].first_ts <= self.floor]:
             del self.outcomes[attempt]
+        return ("ok",)
 
     def forgotten(self, first_ts: int) -> bool:
         """Return whether the outcome of an attempt may be forgotten."""
@@ -185,7 +209,7 @@ class Range(Splitting):
         """Check and commit in one command.  ts: the proposed commit timestamp; spans: the reads in this range; lows: checks."""
         if self.lacks(writes) or (self.lacks(spans) and "split_spans_checked" not in self.off):
             return MISMATCH
-        if self.latched([*writes, *spans]):
+        if self.latched([*writes, *spans]) or self.has_readers(writes):
             return WAIT
         if attempt in self.outcomes and "one_applied_once" not in self.off:
             return self.outcomes[attempt]
@@ -251,7 +275,7 @@ class Range(Splitting):
         """Lay an intent at or above ts.  It keeps the write that stood at the mark.  since: a version above it is a conflict."""
         if self.lacks((key,)):
             return MISMATCH
-        if self.latched((key,)):
+        if self.latched((key,)) or self.has_readers((key,)):
             return WAIT
         intent = self.intents.get(key)
         if intent and intent.attempt != attempt:

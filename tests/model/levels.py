@@ -69,12 +69,15 @@ class MixedGateway(Gateway):
     """The gateways of a history whose clients have different levels."""
 
     def attempt(self, client: Client, attempt: Attempt) -> Steps:
-        attempt.level = client.level or SERIALIZABLE
-        attempt.snapshots.append(Snapshot(self.world.clock, [], []))
+        if client.level:
+            attempt.level = client.level
+            attempt.snapshots.append(Snapshot(self.world.clock, [], []))
         return super().attempt(client, attempt)
 
     def execute(self, attempt: Attempt, program: Program) -> Steps:
         """Run the statements, and leave what the commit must refresh in `spans` and `present`.  Returns False for a restart."""
+        if not attempt.snapshots:
+            return (yield from super().execute(attempt, program))  # a program of `workload`
         statements: list[Program] = [[]]
         for step in program:
             statements.append([]) if step[0] == "n" else statements[-1].append(step)
@@ -82,8 +85,8 @@ class MixedGateway(Gateway):
         for number, statement in enumerate(statements):
             for tries in range(STATEMENT_TRIES_MAX):
                 if attempt.level == READ_COMMITTED and (number or tries):
-                    yield from self.begin_statement(attempt)
-                if attempt.level == READ_COMMITTED and self.world.has_nodes and not attempt.laid:
+                    yield from self.begin_statement(attempt, self.is_latchable(statement) and not attempt.laid)
+                if attempt.level == READ_COMMITTED and self.world.profile.node_commits and not attempt.laid:
                     attempt.read_ts = 0  # the first plain read takes it
                 mark = self.savepoint(attempt)
                 if (ok := (yield from self.statement(attempt, statement))) is not None:
@@ -103,10 +106,14 @@ class MixedGateway(Gateway):
             yield from self.stamp(attempt)
         return (not attempt.laid or (yield from self.flush_checked(attempt))) and (yield from self.settle_checks(attempt))
 
-    def begin_statement(self, attempt: Attempt) -> Steps:
+    def is_latchable(self, steps: Program) -> bool:
+        """Return whether a statement may do without a timestamp (rule 62)."""
+        return self.world.profile.latched_reads and all(op in "rs" for op, _ in steps)
+
+    def begin_statement(self, attempt: Attempt, is_latchable: bool = False) -> Steps:
         attempt.snapshots.append(Snapshot(self.world.clock, [], []))
         attempt.spans = {}
-        if "level_statement" not in self.off:
+        if not is_latchable and "level_statement" not in self.off:
             attempt.read_ts = attempt.latest = yield "oracle"
 
     def stamp(self, attempt: Attempt) -> Steps:
@@ -116,7 +123,7 @@ class MixedGateway(Gateway):
 
     def read_newest(self, attempt: Attempt, op: str, key: str) -> Steps:
         """Read the newest version of a key without a fresh timestamp (rule 53).  Returns whether it has succeeded."""
-        known, invoked = self.world.issued - self.world.rng.randint(0, 3), self.world.clock
+        known, invoked = self.world.recent(), self.world.clock
         reply = yield from self.ask(key, Range.read_newest, attempt.id, key, known, op == "e")
         if reply is TIMEOUT or reply[0] != "ok":
             return False
@@ -257,7 +264,7 @@ class MixedGateway(Gateway):
             ts = max([low for low, _ in (*attempt.checks.values(), *attempt.present.values())], default=ts)
         if not attempt.laid and self.is_one(attempt) and self.world.chance(0.7):
             attempt.lows = {k: low for k, (low, _) in attempt.checks.items() if k in attempt.writes and k not in attempt.present}
-        elif not attempt.laid and self.world.has_nodes:
+        elif not attempt.laid and self.world.profile.node_commits:
             attempt.lows = {k: low for k, (low, _) in attempt.checks.items() if k not in attempt.present}
         elif not attempt.laid and not self.is_one(attempt) and ts % 2:
             attempt.lows = {k: low for k, (low, _) in attempt.checks.items() if k in attempt.writes and k not in attempt.present}

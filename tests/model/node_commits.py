@@ -1,33 +1,52 @@
 """Commits that one node runs in all their ranges, and clean-up that other commands carry (rules 51 and 52).
 
-Any ranges may have one leaseholder node at the moment of a request.  Their leases still move separately afterwards.  Compare
-`dsdb/store/requests/node_commits.py` and `dsdb/store/transactions/cleanups.py`.
+Any ranges may have one leaseholder node at the moment of a request.  Their leases still move separately afterwards.
 """
 
 from collections.abc import Generator
-from typing import Any
+from typing import Any, NamedTuple
 
 from tests.model.leaseholder import Range
-from tests.model.state import MISMATCH, PARK, TIMEOUT, WAIT, AttemptId, Command, Intent, Proposals, Step
+from tests.model.replicas import Watch
+from tests.model.state import DECLINED, MISMATCH, PARK, TIMEOUT, WAIT, AttemptId, Command, Future, Intent, Proposals, Step
 
-DECLINED = ("declined",)
+
+class Speculated(NamedTuple):
+    """The values that a speculative attempt has used, and the locks that it has skipped (rule 65)."""
+
+    values: dict[str, Any]
+    locks: list[str]
 
 
-def commit_node(home: Range, attempt: Any, ts: int, checks: dict[str, int], present: list[str], may_choose: bool) -> object:
-    """Evaluate a whole commit at one moment, and propose all its commands or none.  checks: key → low."""
+def commit_node(
+    home: Range,
+    attempt: Any,
+    ts: int | None,
+    checks: dict[str, int],
+    present: list[str],
+    may_choose: bool,
+    speculated: Speculated | None = None,
+    answer: Future | None = None,
+) -> object:
+    """Evaluate a whole commit at one moment, and propose all its commands or none.
+
+    ts: None lets the node choose.  checks: key → low.  answer: the gateway's followers may settle it.
+    """
     world, off, at, name = home.world, home.off, home.world.at, attempt.id
     if home.lacks((attempt.anchor,)):
         return DECLINED
-    if home.latched((name,)) or any(at[k].latched((k,)) for k in (*attempt.writes, *checks, *present)):
-        return WAIT
     ranges = list(dict.fromkeys(at[k] for k in attempt.writes))
+    if (len(ranges) > 1 and home.latched((name,))) or any(at[k].latched((k,)) for k in (*attempt.writes, *checks, *present)):
+        return WAIT
+    if any(at[k].has_readers((k,)) for k in attempt.writes):
+        return WAIT
     if (name in home.outcomes or home.forgotten(attempt.first_ts)) and "node_outcome_first" not in off:
         return DECLINED
     if len(ranges) > 1 and (name in home.tombs or home.before_lease(attempt.first_ts)):
         return DECLINED
     if not all(at[k].may_overwrite(k) for k in attempt.writes):
         return DECLINED
-    if any(at[k].bump(k, ts, name) for k in attempt.writes):
+    if ts is None or any(at[k].bump(k, ts, name) for k in attempt.writes):
         ts = world.issue() if may_choose or "node_chooses" in off else 0
         if not ts or any(at[k].bump(k, ts, name) for k in attempt.writes):
             return DECLINED
@@ -36,6 +55,40 @@ def commit_node(home: Range, attempt: Any, ts: int, checks: dict[str, int], pres
             return DECLINED
         if any((found := at[k].read(name, {}, [k], ts, None))[0] != "ok" or found[1][k] is None for k in present):
             return DECLINED
+    if speculated and (obstacle := _compare(home, attempt, ts, speculated)):
+        return obstacle
+    proposed = _commands(home, attempt, ts, ranges)
+    if answer:
+        watch = Watch(answer, ts, len(ranges))
+        for rg, command in zip(ranges, proposed.commands if len(ranges) > 1 else [proposed]):
+            rg.group.watch(rg.group.any_follower(), command, watch)
+    return proposed
+
+
+def _compare(home: Range, attempt: Any, ts: int, speculated: Speculated) -> object:
+    """Check that the skipped locks are free, and that ordinary reads at ts return the same values.  Returns WAIT, DECLINED or None."""
+    world, off = home.world, home.off
+    if any(k in world.at[k].locks for k in speculated.locks) and "speculated_locks" not in off:
+        return DECLINED
+    for k, value in speculated.values.items():
+        rg = world.at[k]
+        if k not in attempt.writes and "speculated_unwritten" in off:
+            continue
+        cache = dict(rg.cache)
+        if "speculated_waits" in off:
+            rg.note(k, ts, attempt.id)
+            reply = "ok", {k: rg.visible(k, ts)}
+        else:
+            reply = rg.read(attempt.id, {}, [k], ts, None)
+        if "speculated_recorded" in off:
+            rg.cache = cache
+        if reply != ("ok", {k: value}):
+            return WAIT if reply is WAIT else DECLINED
+    return None
+
+
+def _commands(home: Range, attempt: Any, ts: int, ranges: list[Range]) -> Command | Proposals:
+    at, name = home.world.at, attempt.id
     if len(ranges) == 1:
         return Command(attempt.writes, home.apply_one, name, attempt.first_ts, attempt.writes, ts)
     parts = {

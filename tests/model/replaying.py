@@ -1,4 +1,4 @@
-"""Gateways that replay a transaction after a conflict (rules 39 and 40), in the world of the commit protocol.
+"""Gateways that replay a transaction after a conflict (rules 39 and 40).
 
 The client sees the values of plain reads, and a number from a sequence.  It does not see what a locking update has read.  The verdict
 must explain everything that the client saw in *any* attempt by the attempt that committed.
@@ -6,24 +6,15 @@ must explain everything that the client saw in *any* attempt by the attempt that
 
 from __future__ import annotations
 
-from collections import Counter
 from typing import Any
 
 from tests.model.anyone import Attempt, Steps
-from tests.model.gateway import Client, Gateway, nothing
-from tests.model.history import history
+from tests.model.gateway import Client, nothing
+from tests.model.speculation import SpeculatingGateway
 from tests.model.workload import Program
 from tests.model.world import World
 
 ATTEMPTS_MAX = 4
-
-RULES = {
-    "replay_compare": "a replay goes on only if every read gives what the client has seen",
-    "replay_compare_absent": "... also if the client has seen no row",
-    "replay_known": "a transaction with an unknown outcome is not replayed",
-    "replay_effects": "a replay takes the numbers that were drawn before",
-    "replay_new_id": "an attempt that has sent a write or a commit does not pass its id on",
-}
 
 
 class Seen:
@@ -39,7 +30,7 @@ class Seen:
         """Whether the attempt ended in a statement, before it had sent a write."""
 
 
-class ReplayingGateway(Gateway):
+class ReplayingGateway(SpeculatingGateway):
     """The gateways of a history."""
 
     def __init__(self, world: World) -> None:
@@ -49,6 +40,9 @@ class ReplayingGateway(Gateway):
 
     def run(self, client: Client) -> Steps:
         """Run a client's transaction, and replay it while it conflicts."""
+        if not client.replays:
+            yield from super().run(client)
+            return
         world, seen = self.world, self.seen.setdefault(client.id, Seen())
         client.invoked, outcome = world.clock, "restart"
         for number in range(ATTEMPTS_MAX):
@@ -69,6 +63,8 @@ class ReplayingGateway(Gateway):
 
     def execute(self, attempt: Attempt, program: Program) -> Steps:
         """Draw the client's number, and run its statements."""
+        if attempt.client not in self.seen:
+            return (yield from super().execute(attempt, program))
         seen, number = self.seen[attempt.client], self.seen[attempt.client].number
         if number is None or "replay_effects" in self.off:
             number = self.drawn = self.drawn + 1
@@ -80,6 +76,8 @@ class ReplayingGateway(Gateway):
 
     def query(self, attempt: Attempt, op: str, keys: str) -> Steps:
         """Run a statement that reads, and show its values or compare them."""
+        if attempt.client not in self.seen:
+            return (yield from super().query(attempt, op, keys))
         seen, before = self.seen[attempt.client], len(attempt.reads)
         if not (yield from super().query(attempt, op, keys)):
             return False
@@ -95,25 +93,4 @@ class ReplayingGateway(Gateway):
 
     def unlock_all(self, attempt: Attempt) -> Steps:
         """Release the locks, unless the replay takes them over."""
-        return nothing() if self.seen[attempt.client].keeps_locks else super().unlock_all(attempt)
-
-
-def violations(off: frozenset[str], histories: int, *, stop: int = 0) -> tuple[Counter[str], Counter[str]]:
-    """Run histories, until `stop` violations if that is not 0.  Return the violations by kind, and the counts of events."""
-    kinds, events = Counter[str](), Counter[str]()
-    for seed in range(histories):
-        kind, world, _ = history(seed, off, gateways=ReplayingGateway)
-        events.update(world.seen)
-        kinds.update([kind] if kind else [])
-        if stop and kinds.total() >= stop:
-            break
-    return kinds, events
-
-
-def show(histories: int) -> bool:
-    """Print the violations with all rules, and without each.  Return whether there are none with all."""
-    kinds, events = violations(frozenset(), histories)
-    print(f"{'all':24s}{dict(kinds)}  { ({what: count for what, count in sorted(events.items()) if what.startswith('replay')}) }")
-    for rule in RULES:
-        print(f"{rule:24s}{dict(violations(frozenset({rule}), histories, stop=10)[0])}")
-    return not kinds
+        return nothing() if attempt.client in self.seen and self.seen[attempt.client].keeps_locks else super().unlock_all(attempt)

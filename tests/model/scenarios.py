@@ -1,12 +1,17 @@
 """Written histories that random runs hardly reach.
 
-Each is a function that takes the removed rules and returns a kind of violation as in `verdict`, or None.
+Each is a function that takes the removed clauses and returns a kind of violation as in `verdict`, or None.
 """
 
 from collections.abc import Callable, Iterable
 
-from tests.model.gateway import Gateway
+from tests.model.anyone import Attempt
+from tests.model.gateway import Client, Gateway
+from tests.model.latched_reads import LatchingGateway
 from tests.model.leaseholder import Range
+from tests.model.levels import READ_COMMITTED
+from tests.model.node_commits import Speculated, commit_node
+from tests.model.profiles import Profile
 from tests.model.state import MISMATCH, NOTHING, WAIT, Command
 from tests.model.world import World
 
@@ -18,12 +23,10 @@ class Stage:
     """Some ranges that serve and apply requests one after another."""
 
     def __init__(self, off: Iterable[str], *ranges: str, split_way: str = "fresh") -> None:
-        self.world = World(0, frozenset(off))
+        self.world = World(0, frozenset(off), Profile())
         self.world.split_way = split_way
         self.world.next, self.world.mark = 20, 100
-        self.world.ranges = [Range(self.world, keys) for keys in ranges]
-        self.world.at = {k: rg for rg in self.world.ranges for k in rg.keys}
-        self.world.attempts = {}
+        self.world.set_ranges(*ranges)
 
     def do(self, key: str, handler: Callable, *args: object) -> tuple:
         """Deliver one request to the range of a key, and apply its command at once."""
@@ -143,7 +146,7 @@ def closed_before_a_split(off: Iterable[str]) -> str | None:
     rg.closing = rg.closed = 15
     stage.do("a", Range.split, "b")
     stage.do("b", Range.commit_one, T, 11, {}, {"b": "vb"}, {}, 11, 11, True)
-    return "past" if stage.versions("b")[0][0] <= 15 else None
+    return "changed" if stage.versions("b")[0][0] <= 15 else None
 
 
 def late_copy_after_a_split(off: Iterable[str]) -> str | None:
@@ -263,7 +266,7 @@ def collected_under_a_reader(off: Iterable[str], splits: bool) -> str | None:
         stage.do("a", Range.split, "b")
     if stage.do("b", Range.refresh, T, {}, {"b": True}, 11, 20) == ("ok",):
         return "order"
-    return "past" if stage.do("b", Range.read, W, {}, ["b"], 12, None) == ("ok", {"b": None}) else None
+    return "changed" if stage.do("b", Range.read, W, {}, ["b"], 12, None) == ("ok", {"b": None}) else None
 
 
 def read_what_is_collected(off: Iterable[str]) -> str | None:
@@ -281,28 +284,80 @@ def flush_over_a_collected_deletion(off: Iterable[str]) -> str | None:
     return "update" if stage.do("b", Range.prewrite, T, "b", "tb", 11, "b", 11, 1, 0, 11)[0] == "ok" else None
 
 
-SCENARIOS: dict[Callable[[Iterable[str]], str | None], tuple[str, ...]] = {
-    told_behind_its_back: ("remove_tombstone", "remove_tombstone_outcome", "gone_unknown", "push_before_lease"),
-    told_after_a_split: ("split_stage_outcome", "split_stage_floor", "split_end_outcome", "split_end_floor"),
-    resent_after_a_split: ("split_outcomes", "split_floor"),
-    aborted_before_a_split: ("split_copy_tombstones",),
-    closed_before_a_split: ("split_closed",),
-    rolled_back_comes_late: ("savepoint_nothing", "savepoint_resolve_notes"),
-    read_below_a_pending_one: ("stage_push", "pending_low_water", "full_pushes"),
-    committed_under_the_janitor: ("pending_keys",),
-    read_while_splitting: ("split_latch",),
-    aborted_before_it_began: ("pending_tombstone",),
-    flush_over_a_collected_deletion: ("level_flush_gc",),
-    read_what_is_collected: ("gc_reads", "gc_refresh", "gc_split"),
-    collected_and_laid_again: ("gc_bumps",),
-    late_copy_after_a_split: ("split_spans_checked",),
-}
-"""Scenario → the rules without which it shows a violation."""
+def collected_under_a_latched_query(off: Iterable[str]) -> str | None:
+    """A latched query reads a.  U writes a and deletes b, whose versions are collected.  Then the query reads b."""
+    stage = Stage(off, "ab")
+    stage.world.quiet()
+    stage.do("a", Range.commit_one, W, 10, {}, {"b": "wb"}, {}, 10, 10, True)
+    _, first, _, high = stage.do("a", Range.read_latched, ["a"], 10)
+    stage.world.run()
+    _, ts = stage.do("a", Range.commit_one, U, 13, {}, {"a": "ua", "b": None}, {}, 13, 13, True)
+    stage.do("b", Range.collect, ts)
+    _, second, low, _ = stage.do("b", Range.read_latched, ["b"], high)
+    assert first | second == {"a": None, "b": None}
+    return "query" if low <= high else None
 
 
-def show() -> bool:
-    """Print the results of the scenarios.  Returns whether all are right with all rules."""
-    for scenario, rules in SCENARIOS.items():
-        for off in ("", *rules):
-            print(f"{scenario.__name__:26s} {off or 'all':26s} {scenario({off} - {''}) or 'ok'}")
-    return not any(scenario(()) for scenario in SCENARIOS)
+def read_during_a_round(off: Iterable[str]) -> str | None:
+    """The oracle answers the round of a read latch on a.  Before that arrives, T takes a timestamp, and a query reads b.  T writes b."""
+    stage = Stage(off, "ab")
+    world = stage.world
+    world.quiet()
+    stage.do("a", Range.read_latched, ["a"], 10)
+    while world.issued == 10:
+        world.step(world.events.pop())
+    ts = world.issue()
+    stage.do("b", Range.read_latched, ["b"], 10)
+    world.run()
+    return "query" if stage.do("b", Range.commit_one, T, ts, {}, {"b": "tb"}, {}, ts, ts, True) == ("committed", ts) else None
+
+
+def speculation_meets_a_lock(off: Iterable[str]) -> str | None:
+    """U locks a.  T has read a speculatively for an update, and commits."""
+    stage, attempt = Stage(off, "ab"), Attempt(T, None)
+    stage.do("a", Range.read, U, {}, ["a"], 11, U)
+    attempt.anchor, attempt.first_ts, attempt.writes = "a", 11, {"a": "ta"}
+    reply = stage.do("a", commit_node, attempt, None, {}, [], True, Speculated({"a": None}, ["a"]))
+    return "lock" if reply[0] == "committed" else None
+
+
+def pushed_below_a_refresh(off: Iterable[str]) -> str | None:
+    """W pushes T and reads below its intent at 15.  T commits at 17, and W refreshes up to 20 before the intent is resolved."""
+    stage = Stage(off, "ab")
+    stage.do("b", Range.prewrite, T, "b", "vb", 11, "b", 11, 1)
+    assert stage.do("b", Range.push, T, "b", 11, 15, False) == ("pushed",)
+    assert stage.do("b", Range.commit_flushed, T, 17, 11, ("b",), "b", False) == ("committed", 17)
+    return "order" if stage.do("b", Range.refresh, W, {T: 15}, {"b": False}, 15, 20) == ("ok",) else None
+
+
+def later_statement_reads_more(off: Iterable[str], profile: Profile) -> str | None:
+    """Under READ COMMITTED, T updates a.  U writes b, and T's next statement reads it."""
+    stage = Stage(off, "ab")
+    world, client = stage.world, Client(1, [("r", "a"), ("w", "a"), ("n", ""), ("r", "b")], READ_COMMITTED)
+    world.quiet()
+    world.profile, world.chance = profile, lambda p: p > 0.5
+    world.start(LatchingGateway(world).run(client), client)
+    while not (client.attempts and client.attempts[0].writes):
+        world.step(world.events.pop())
+    ts = world.issue()
+    stage.do("b", Range.commit_one, U, ts, {}, {"b": "ub"}, {}, ts, ts, True)
+    world.run()
+    assert client.attempt.snapshots[-1].reads == [("b", "ub")]
+    return "view" if client.attempt.commit_ts < ts else None
+
+
+def commit_after_a_plain_query(off: Iterable[str]) -> str | None:
+    return later_statement_reads_more(off, Profile())
+
+
+def commit_after_a_latched_query(off: Iterable[str]) -> str | None:
+    return later_statement_reads_more(off, Profile(node_commits=True, latched_reads=True))
+
+
+def read_just_before_a_split(off: Iterable[str]) -> str | None:
+    """b is read at the oracle's newest timestamp and split off.  T commits b at that timestamp."""
+    stage = Stage(off, "ab")
+    ts = stage.world.issue()
+    stage.do("b", Range.read, W, {}, ["b"], ts, None)
+    stage.do("a", Range.split, "b")
+    return "changed" if stage.do("b", Range.commit_one, T, ts, {}, {"b": "tb"}, {}, ts, ts, True) == ("committed", ts) else None

@@ -27,15 +27,18 @@ class Splitting(Records):
             return MISMATCH
         if self.log and ("split_latch" not in self.off or any(command.is_split for command in self.log)):
             return WAIT
+        if "revoke_before_split" not in self.off and self.has_readers(self.keys):
+            return WAIT
         low = self.world.issue() if self.world.split_way == "command" else 0
         command = Command((), self.apply_split, key, low, self.closing)
         command.is_split = True
         return command
 
     def apply_split(self, key: str, low: int, closed: int) -> tuple:
-        """Apply the split on the left leaseholder.  The right side may have begun already."""
+        """Apply the split on a replica of the left side.  The right side may have begun already."""
         if self.world.at[key] is self:
             self.begin_right(key, low, closed)
+        self.generation += 1
         gone = [k for k in self.keys if k >= key]
         self.keys = "".join(k for k in self.keys if k < key)
         for k in gone:

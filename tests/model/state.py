@@ -8,13 +8,16 @@ Invariants:
 from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterable
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple, Self
 
 if TYPE_CHECKING:
     from tests.model.world import World
 
 TIMEOUT, WAIT, MISMATCH = "timeout", "wait", ("mismatch",)
 """No reply in time; a latch is held, so deliver the request again later; the range lacks some of the request's keys."""
+
+DECLINED = ("declined",)
+"""An optimisation does not apply, and has had no effect."""
 
 PARK = "park"
 """A task yields this to wait for the result of one of its `Proposals`."""
@@ -71,10 +74,24 @@ class Proposals(NamedTuple):
     conclude: Generator
 
 
+class Future:
+    """A task yields this to wait for the first of several answers."""
+
+    def __init__(self, world: World) -> None:
+        self.world = world
+        self.task: Any = None
+
+    def settle(self, answer: object) -> bool:
+        """Resume the task.  Return False if an earlier answer has done so."""
+        task, self.task = self.task, None
+        self.world.reply(task, answer)
+        return task is not None
+
+
 class Command:
     """A Raft command in the log that is not applied yet.  Its keys are latched until then."""
 
-    __slots__ = ("apply", "args", "closed", "home", "is_split", "keys", "steps", "task")
+    __slots__ = ("apply", "args", "closed", "home", "is_split", "keys", "steps", "task", "term")
 
     def __init__(self, keys: Iterable[Any], apply: Callable[..., tuple], *args: Any, home: tuple[str, ...] | None = None) -> None:
         self.keys, self.apply, self.args = tuple(keys), apply, args
@@ -84,6 +101,7 @@ class Command:
         """Whether this is a split, which latches the whole range."""
         self.task: Any = None
         """The task that waits for the reply of `apply`."""
+        self.term = 0
         self.closed = 0
         """The closed timestamp that travels with it."""
         self.steps: list[tuple[Step, Any]] = []
@@ -107,10 +125,17 @@ class RangeState:
         """Versions that no read at or above this can see may be collected."""
         self.floor = 0
         """Outcomes of attempts with a first_ts at or below this are forgotten."""
+        self.members: tuple[Any, ...] = ()
+        self.generation = 0
+        """Counts splits and changes of members."""
+        # Not replicated.
+        self.group: Any = None
+        """Its `ReadLeases`, in a history with followers."""
+        self.is_follower = False
         self.log: list[Command] = []
         """Commands that are not applied yet."""
-        self.old: Stale | None = None
-        """An old leaseholder that still serves (rule lease_fence removed)."""
+        self.old: RangeState | None = None
+        """An old leaseholder that still serves (rule lease_exclusive removed)."""
         self.lease_ts = 0
         self.told: tuple[int, Command | None] = (0, None)
         """The last closed timestamp that was sent outside the log, and the command after which it counts."""
@@ -118,10 +143,29 @@ class RangeState:
         """Volatile state that the first lease took over at a split, or None."""
         self.reset(0)
 
+    def replicated(self) -> Self:
+        """Return a copy of the replicated state."""
+        copy = type(self)(self.world, self.keys)
+        copy.versions = {k: list(versions) for k, versions in self.versions.items()}
+        copy.intents, copy.records, copy.outcomes = dict(self.intents), dict(self.records), dict(self.outcomes)
+        copy.closed, copy.threshold, copy.floor = self.closed, self.threshold, self.floor
+        copy.members, copy.generation, copy.is_follower = self.members, self.generation, True
+        return copy
+
+    def visible_rows(self) -> Self:
+        """Return a copy with only the newest rows, which serves no earlier timestamp."""
+        copy = self.replicated()
+        copy.versions, copy.intents = {k: self.history(k)[-1:] for k in self.keys}, {}
+        if "copy_not_below" not in self.off:
+            copy.threshold = max([self.threshold, *[ts for newest in copy.versions.values() for ts, _, _ in newest]])
+        return copy
+
     def reset(self, low: int) -> None:
         """Begin a lease, without the volatile state of the old one."""
         self.cache: dict[str, tuple[int, AttemptId | None]] = {}
         """The timestamp cache: key → (ts, the attempt that read there, or None for several or none)."""
+        self.read_latches: dict[object, list[str]] = {}
+        """The keys of reads that are not in the timestamp cache yet, by the round to the oracle that will record them."""
         self.low = low
         """Every key counts as read at this timestamp."""
         self.record_low = low
@@ -161,7 +205,7 @@ class RangeState:
 
     def latched(self, keys: Iterable[Any]) -> bool:
         """Return whether an unapplied command has a latch on any of these keys."""
-        if self.log and "read_latch" not in self.off:
+        if self.log and "read_waits" not in self.off:
             for command in self.log:
                 if command.is_split and "split_latch" not in self.off:
                     return True
@@ -169,6 +213,29 @@ class RangeState:
                     if k in keys:
                         return True
         return False
+
+    def has_readers(self, keys: Iterable[str]) -> bool:
+        """Return whether a write must wait for a read lease, which this revokes, or for a read latch (rules 62 and 63)."""
+        if self.group and self.group.blocks(keys):
+            return True
+        return "latched_writes_wait" not in self.off and any(k in latched for latched in self.read_latches.values() for k in keys)
+
+    def add_read_latch(self, keys: list[str]) -> None:
+        """Keep writers from some keys until a round to the oracle has given their read a timestamp."""
+        latches = self.read_latches
+        if latches and "latched_later_round" in self.off:
+            next(iter(latches.values())).extend(keys)
+            return
+
+        def record() -> Generator:
+            ts = yield "oracle"
+            for k in latches.pop(round_):
+                if latches is self.read_latches and "latched_recorded" not in self.off:
+                    self.note(k, ts - 1, None)
+
+        round_ = record()
+        latches[round_] = list(keys)
+        self.world.start(round_)
 
     def lacks(self, keys: Iterable[str]) -> bool:
         """Return whether the range lacks any of these keys."""
@@ -232,7 +299,8 @@ class RangeState:
         """Insert a committed version in order."""
         if key not in self.versions:
             return  # without split_latch and split_fits_at_apply: the write is lost
-        self.world.applied.append((key, ts, value, attempt))
+        if not self.is_follower:
+            self.world.applied.append((key, ts, value, attempt))
         versions = self.versions[key]
         versions.append((ts, value, attempt))
         if len(versions) > 1 and versions[-2][0] > ts:
@@ -254,13 +322,3 @@ class Volatile(NamedTuple):
         state.reset(self.low)
         state.cache, state.pushes, state.tombs = dict(self.cache), dict(self.pushes), dict(self.tombs)
         state.record_low, state.push_low = self.record_low, self.push_low
-
-
-class Stale:
-    """The state that an old leaseholder still sees (rule lease_fence removed)."""
-
-    visible, history, undecided = RangeState.visible, RangeState.history, RangeState.undecided
-
-    def __init__(self, state: RangeState) -> None:
-        self.versions = {k: list(v) for k, v in state.versions.items()}
-        self.intents, self.committed = dict(state.intents), dict(state.committed)

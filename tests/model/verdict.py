@@ -1,19 +1,5 @@
-"""Checks a history.  Kinds of violations:
+"""Checks a history.  `tests/model/README.md` explains the kinds of violations."""
 
-order   no serial order of the committed transactions explains their reads and respects real time; below SERIALIZABLE only locked and
-        checked reads count
-lost    an acknowledged transaction is not visible as a whole at one timestamp
-zombie  an aborted transaction is visible, or a write that no client requested
-twice   one client transaction is applied more than once, including restarts, or writes a key in two versions
-past    a read of the past (at the leaseholder, or on a follower at or below the closed timestamp) has another result later
-dirty   below SERIALIZABLE: a read returned a value that no transaction has committed
-view    ... no one state between its start and its commit explains the plain reads of a statement, or under REPEATABLE READ of all
-update  ... another transaction wrote a key between that state and the commit that overwrote it
-own     a transaction did not read its own write
-stuck   an intent or a record cannot be cleaned up, or a task waits for ever
-"""
-
-import itertools
 from collections import defaultdict
 from collections.abc import Sequence
 from typing import Any, NamedTuple
@@ -61,13 +47,15 @@ def verdict(world: World, clients: list[Client]) -> str | None:
             return found
         if found is not None:
             committed.append(found)
-    if not past_is_final(world, final):
-        return "past"
+    if not all(holds_at(ts, [(k, value)], final) for k, ts, value in world.past):
+        return "changed"
+    if not all(any(holds_at(ts, rows, final) for ts in range(began, ended + 1)) for began, ended, rows in world.queries):
+        return "query"
     for txn in committed:
         for snapshot in txn.snapshots:
             if kind := snapshot_violation(snapshot, txn, committed, final):
                 return kind
-    return None if serializable(committed) else "order"
+    return None if serializable(sorted(committed, key=lambda txn: txn.ts), {}) else "order"
 
 
 def effect(client: Client, applied: Applied) -> Committed | str | None:
@@ -108,7 +96,7 @@ def snapshot_violation(
         return "dirty"
     others = [other for other in committed if other is not txn and other.writes]
     if snapshot.is_newest:
-        others = [other for other in others if snapshot.reads[0][0] in other.writes]
+        others = [other for other in others if any(k in other.writes for k, _ in snapshot.reads)]
     least = max([other.ts for other in others if other.returned < snapshot.invoked], default=0)
     most = txn.ts if txn.writes else NEVER
 
@@ -122,38 +110,16 @@ def snapshot_violation(
     return "update" if any(max(states) < at < txn.ts for _, k in snapshot.written for at, _ in final[k]) else None
 
 
-def past_is_final(world: World, final: dict[str, list[tuple[int, Any]]]) -> bool:
-    """Return whether every read of the past would have the same result at the end."""
-    for k, ts, value in world.past:
-        found = None
-        for version in final[k]:
-            if version[0] <= ts:
-                found = version
-        if (found[1] if found else None) != value:
-            return False
-    return True
+def holds_at(ts: int, rows: list[tuple[str, Any]], final: dict[str, list[tuple[int, Any]]]) -> bool:
+    """Return whether a read at a timestamp would return these rows at the end of the history."""
+    return all(next((found for at, found in reversed(final[k]) if at <= ts), None) == value for k, value in rows)
 
 
-def serializable(committed: list[Committed]) -> bool:
-    """Return whether a serial order respects real time and gives these reads.  The order of commit timestamps is tried first."""
-    first = sorted(committed, key=lambda txn: txn.ts)
-    return any(respects_real_time(order) and replays(order) for order in itertools.chain((first,), itertools.permutations(committed)))
-
-
-def respects_real_time(order: tuple[Committed, ...] | list[Committed]) -> bool:
-    latest = -1
-    for txn in order:
-        if txn.returned < latest:
-            return False
-        latest = max(latest, txn.invoked)
-    return True
-
-
-def replays(order: tuple[Committed, ...] | list[Committed]) -> bool:
-    state: dict[str, Any] = {}
-    for txn in order:
-        for k, value in txn.reads:
-            if state.get(k) is None if value == PRESENT else state.get(k) != value:
-                return False
-        state.update(txn.writes)
-    return True
+def serializable(left: list[Committed], state: dict[str, Any]) -> bool:
+    """Return whether some transactions can follow a state in a serial order that respects real time and gives their reads."""
+    for txn in left:
+        may_be_next = all(other.returned >= txn.invoked for other in left)
+        has_reads = all(state.get(k) is not None if value == PRESENT else state.get(k) == value for k, value in txn.reads)
+        if may_be_next and has_reads and serializable([other for other in left if other is not txn], state | txn.writes):
+            return True
+    return not left

@@ -5,8 +5,8 @@ resumed.  Gateways are generators.  A `Task` is a running generator and the task
 
     gateway (generator) ──request──▶ Range handler ──Command──▶ Range.log ──apply──▶ replicated state ──reply──▶ gateway
 
-Not here: ranges (`tests/model/leaseholder.py`), gateways (`tests/model/gateway.py`), and Raft.  A lease move keeps a prefix
-of the log.
+Not here: ranges (`tests/model/leaseholder.py`), gateways (`tests/model/gateway.py`), and followers (`tests/model/replicas.py`).
+In a history without followers, a lease move keeps any prefix of the log.
 """
 
 from __future__ import annotations
@@ -18,7 +18,10 @@ from typing import Any
 
 from tests.model.leaseholder import Range
 from tests.model.node_commits import commit_node
-from tests.model.state import MISMATCH, PARK, TIMEOUT, WAIT, Command, Proposals, Stale, Step
+from tests.model.profiles import Profile
+from tests.model.read_leases import ReadLeases
+from tests.model.replicas import Replica, replace_replica
+from tests.model.state import PARK, TIMEOUT, WAIT, Command, Future, Proposals, Step
 
 STEPS_MAX = 40_000
 """A history with more events has a task that waits for ever."""
@@ -42,19 +45,18 @@ class Task:
 class World:
     """One history's events, ranges and oracle, and its mix of faults."""
 
-    def __init__(self, seed: int, off: frozenset[str], trace: bool = False) -> None:
+    def __init__(self, seed: int, off: frozenset[str], profile: Profile, trace: bool = False) -> None:
         self.rng = random.Random(seed)
         self.rnd = self.rng.random
         self.off = off
         self.trace = trace
-        self.has_nodes = False
-        """Whether gateways use rules 51 to 53."""
+        self.profile = profile
         self.events: list[tuple] = []
         self.late: list[tuple] = []
         self.clock = 0
-        self.draw_profile()
+        self.draw_faults()
         pick = self.rng.choice
-        # Oracle: next timestamp and replicated mark, and those of an old holder (rule oracle_fence removed).
+        # Oracle: next timestamp and replicated mark, and those of an old holder (rule oracle_exclusive removed).
         self.next, self.mark, self.mark_step = 10, 12, pick((2, 8))
         self.old_oracle: list[int] | None = None
         self.prefetched: list[int] = []
@@ -63,19 +65,25 @@ class World:
         keys = "abcd"[:n]
         cuts = pick((0, 0, 1)) if self.p_split else pick((1, 2)) if n > 2 else 1
         at = sorted(self.rng.sample(range(1, n), cuts))
-        self.keys = keys
-        self.ranges = [Range(self, keys[i:j]) for i, j in zip([0, *at], [*at, n])]
-        self.at = {k: r for r in self.ranges for k in r.keys}
+        self.set_ranges(*[keys[i:j] for i, j in zip([0, *at], [*at, n])])
         self.applied: list[tuple] = []
         """(key, ts, value, attempt) of every written version."""
-        self.past: list[tuple] = []
-        """(key, ts, value) of reads of the past."""
+        self.past: set[tuple] = set()
+        """(key, ts, value) of reads outside transactions."""
+        self.queries: list[tuple] = []
+        """The oracle's newest timestamp at the beginning and the end of each latched query, and its rows."""
         self.attempts: dict[Any, Any] = {}
         self.problem: str | None = None
         self.seen: Counter[str] = Counter()
         """Counts of events."""
 
-    def draw_profile(self) -> None:
+    def set_ranges(self, *spans: str) -> None:
+        self.keys, self.ranges = "".join(spans), [Range(self, keys) for keys in spans]
+        self.at = {k: rg for rg in self.ranges for k in rg.keys}
+        for rg in self.ranges if self.profile.has_followers else ():
+            rg.group = ReadLeases(rg)
+
+    def draw_faults(self) -> None:
         """Draw the frequency of each fault, so that histories have different mixes."""
         pick = self.rng.choice
         # Storm: all faults at once, impatient gateways and busy janitors.  Drill: slow gateways, whose records others recover and remove
@@ -105,11 +113,18 @@ class World:
         # Delay of applied commands and background work.
         self.p_lazy = pick((0.1, 0.6))
         self.p_shared = pick((0, 0.5)) if "oracle_unique" in self.off else 0
+        self.p_append = self.p_restart = self.p_power_loss = self.p_replace = self.p_probe = 0.0
+        if self.profile.has_followers:
+            self.voters, self.grant_ticks = pick((1, 3, 3, 3, 3, 3, 5)), pick((40, 150))
+            self.p_append, self.p_replace, self.p_lazy = pick((0.02, 0.08)), pick((0, 0, 0.02)), pick((0.1, 0.6, 0.85))
+            self.p_restart, self.p_power_loss = pick(((0, 0), (0, 0), (0.005, 0), (0, 0.5)))
+            self.p_lease, self.p_probe = self.p_lease or pick((0, 0.01)), 0.25 * self.profile.read_leases
 
     def quiet(self) -> None:
         """End all faults."""
         self.tries = 4
         self.p_fault = self.p_lease = self.p_oracle = self.p_closed = self.p_past = self.p_split = self.p_gc = self.p_full = 0
+        self.p_append = self.p_restart = self.p_power_loss = self.p_replace = 0
 
     def chance(self, p: float) -> bool:
         return self.rnd() < p
@@ -117,7 +132,21 @@ class World:
     def later(self, function: Callable, *args: Any) -> None:
         self.events.append((CALL, function, args))
 
+    def post(self, function: Callable, *args: Any) -> None:
+        """Send a message between stores, which may be lost, late or doubled."""
+        queues = self.rng.choice(((), (self.late,), (self.events, self.late))) if self.chance(self.p_fault) else (self.events,)
+        for queue in queues:
+            queue.append((CALL, function, args))
+
+    def reply(self, task: Task | None, value: Any) -> None:
+        if task is not None:
+            self.events.append((RESUME, task, value))
+
     # ---- Oracle ----
+
+    def recent(self) -> int:
+        """Return the highest issued timestamp that some node knows."""
+        return self.issued - self.rng.randint(0, 3)
 
     def issue(self) -> int:
         """Issue a timestamp."""
@@ -127,7 +156,7 @@ class World:
                 return self.old_oracle[0]
             self.old_oracle = None
         if self.next + 1 >= self.mark:
-            self.mark += self.mark_step  # one Raft command; the term fences commands of an old holder
+            self.mark += self.mark_step  # one Raft command; the term refuses commands of an old holder
         self.next += 1
         if self.next > self.issued:
             self.issued = self.next
@@ -144,7 +173,7 @@ class World:
     def move_oracle(self) -> None:
         """Move the oracle's lease."""
         self.seen["oracle moved"] += 1
-        if "oracle_fence" in self.off:
+        if "oracle_exclusive" in self.off:
             self.old_oracle = [self.next, self.mark - 1]
         if "oracle_mark" in self.off:
             self.next = max(10, self.mark - 2 * self.mark_step)  # a mark below issued timestamps
@@ -155,13 +184,16 @@ class World:
 
     # ---- Leases ----
 
-    def move_lease(self, rg: Range) -> None:
+    def move_lease(self, rg: Range, quorum: list[Replica] | None = None, crashes: bool = False) -> None:
         """Move the lease of a range.  A prefix of its log survives, and volatile state is lost."""
         off = self.off
         self.seen["lease moved"] += 1
-        if "lease_fence" in off and self.chance(0.7):
-            rg.old = Stale(rg)
-        keep = self.rng.randint(0, len(rg.log))
+        if self.trace:
+            print(f"{self.clock:5d} {rg.keys} lease moves")
+        if "lease_exclusive" in off and self.chance(0.7):
+            rg.old = rg.replicated()
+            rg.old.committed = dict(rg.committed)
+        keep = rg.group.elect(quorum, crashes) if rg.group else self.rng.randint(0, len(rg.log))
         if rg.log and self.has_right_begun(rg):
             keep = max(keep, 1)  # another replica has applied it, so it is committed
         log, rg.log = rg.log, []
@@ -176,6 +208,8 @@ class World:
                     self.later(self.apply, command)
                 else:
                     self.apply(command)
+        if rg.group:
+            rg.group.begin_term()
         if rg.inherited and "split_first_lease" in off and self.chance(0.5):
             rg.inherited.give(rg)
             return
@@ -188,19 +222,38 @@ class World:
         rg.lease_ts = low
         rg.reset(low)
 
-    @staticmethod
-    def apply(command: Command) -> tuple:
-        """Apply a command to its range.  Returns its reply."""
-        rg = command.apply.__self__  # type: ignore[attr-defined]
-        for step, task in command.steps:
-            done = rg.apply_step(step)
-            rg.world.events += [(RESUME, task, done)] if task else []
-        if rg.lacks(command.home) and "split_fits_at_apply" not in rg.off:
-            return MISMATCH
-        result = command.apply(*command.args)
-        if command.closed > rg.closed:
-            rg.closed = command.closed
+    def apply(self, command: Command) -> tuple:
+        """Apply a command at its leaseholder.  Returns its reply."""
+        result, carried = command.apply.__self__.apply(command)  # type: ignore[attr-defined]
+        for (_, task), done in zip(command.steps, carried):
+            self.reply(task, done)
         return result
+
+    # ---- Followers ----
+
+    def append_somewhere(self) -> None:
+        """Send a follower the log, or the announcement that another client's commit asks for."""
+        group = self.rng.choice(self.ranges).group
+        (group.announce if self.profile.speculation and self.chance(0.3) else group.send_append)(group.any_follower())
+
+    def restart_somewhere(self) -> None:
+        rg = self.rng.choice(self.ranges)
+        if (replica := self.rng.choice(rg.members)) is rg.group.leader:
+            self.move_lease(rg, crashes=True)
+        else:
+            rg.group.restart(replica)
+
+    def replace_somewhere(self) -> None:
+        rg = self.rng.choice(self.ranges)
+        self.ask_range(rg, replace_replica, rg.group.any_follower())
+
+    def probe_read_leases(self) -> None:
+        """Read the present under every read lease.  That leaves no trace, so it hides no other fault."""
+        for rg in self.ranges:
+            for k in self.keys if rg.group.leases else ():
+                for state in rg.group.readers(k):
+                    if (reply := state.read(("probe", 0), {}, [k], self.issued, None))[0] == "ok":
+                        self.past.add((k, self.issued, reply[1][k]))
 
     # ---- Splits, closed timestamps, collections ----
 
@@ -222,7 +275,11 @@ class World:
         if "closed_lease" in self.off and rg.lease_ts:
             rg.told = (self.issued, None)  # sent by an old leaseholder; the new one does not know of it
         if self.rnd() < 0.3:
-            rg.forget(self.issued - int(self.rnd() * 10))
+            floor = self.issued - int(self.rnd() * 10)
+            if not rg.group:
+                rg.forget(floor)
+            elif not any(command.is_split for command in rg.log):
+                self.propose(rg, Command((), rg.forget, floor), None)
 
     def collect_somewhere(self) -> None:
         """Request a garbage collection of a random range."""
@@ -243,8 +300,9 @@ class World:
         self.seen["split"] += 1
         self.ranges.insert(self.ranges.index(left) + 1, right)
         self.at.update(dict.fromkeys(right.keys, right))
+        right.group = left.group and ReadLeases(right)
 
-    # ---- Reads of the past ----
+    # ---- Reads outside transactions ----
 
     def read_past(self) -> None:
         """Read on a follower at or below the closed timestamp, or at the leaseholder at any issued timestamp."""
@@ -257,12 +315,12 @@ class World:
             if not ts or self.is_collected(rg, ts) or is_open:
                 return
         else:
-            ts = self.issued - self.rng.randint(0, 3)
+            ts = self.recent()
             if ts <= 10 or self.is_collected(rg, ts) or rg.latched((k,)) or (intent and intent.ts <= ts):
                 return
             if "read_cache" not in self.off:
                 rg.note(k, ts, None)
-        self.past.append((k, ts, rg.visible(k, ts)))
+        self.past.add((k, ts, rg.visible(k, ts)))
 
     def closed_at_follower(self, rg: Range) -> int:
         """Return the closed timestamp of a follower that has applied the same commands as the leaseholder."""
@@ -281,7 +339,7 @@ class World:
         self.events.append((RESUME, Task(gen, client, parent, slot), None))
 
     def send(self, task: Task, request: tuple) -> None:
-        """Send one request with the faults that the profile draws."""
+        """Send one request with the faults of this history."""
         rg, handler, args = request
         events = self.events
         if self.rnd() >= self.p_fault:
@@ -325,6 +383,8 @@ class World:
                 self.start(gen, client, task, i)
         elif request == "oracle":
             self.events.append((ORACLE, task))
+        elif type(request) is Future:
+            request.task = task
         elif request != PARK:
             self.send(task, request)
 
@@ -339,9 +399,13 @@ class World:
             (self.p_gc, self.collect_somewhere),
             (self.p_full, lambda: self.rng.choice(self.ranges).forget_half()),
             (self.p_past, self.read_past),
+            (self.p_append, self.append_somewhere),
+            (self.p_restart, self.restart_somewhere),
+            (self.p_replace, self.replace_somewhere),
+            (self.p_probe, self.probe_read_leases),
         )
         moves = sum(p for p, _ in self.moves)
-        while True:
+        while not self.problem:
             self.clock += 1
             if self.clock > STEPS_MAX:
                 self.problem = "stuck"
@@ -390,6 +454,8 @@ class World:
             case 3:  # APPLY
                 self.apply_next(event)
             case _:
+                if self.trace:
+                    print(f"{self.clock:5d} {event[1].__name__}{event[2]}")
                 event[1](*event[2])
 
     def apply_next(self, event: tuple) -> None:
@@ -398,15 +464,15 @@ class World:
         if not rg.log:
             return
         command = rg.log[0]
+        if rg.group:
+            rg.group.reach_quorum(rg.group.applied + 1)
         if command.is_split and self.split_way == "fresh" and not self.has_right_begun(rg) and self.chance(0.3):
             # Another node has applied the split first, and leads the right side.
             rg.begin_right(*command.args)
             self.events.append(event)
             return
         del rg.log[0]
-        result = self.apply(command)
-        if command.task is not None:
-            self.events.append((RESUME, command.task, result))
+        self.reply(command.task, self.apply(command))
 
     def deliver(self, event: tuple) -> None:
         """Deliver a request to its range."""
@@ -437,12 +503,13 @@ class World:
         if not command.is_split:
             command.steps, rg.steps = rg.steps, []
         rg.log.append(command)
+        if rg.group:
+            rg.group.propose(command)
         self.events.append((APPLY, rg))
 
     def answer(self, task: Task | None, conclude: Generator) -> Generator:
         """Send the result of a generator to a task."""
-        reply = yield from conclude
-        self.events += [(RESUME, task, reply)] if task else []
+        self.reply(task, (yield from conclude))
 
     def answer_oracle(self, task: Task) -> None:
         """Answer one request to the oracle.  Without the rule oracle_unique, others of the same batch get the same timestamp."""
