@@ -66,7 +66,7 @@ nav:
       - Transactions and isolation: sql/transactions.md
       - Locks: sql/locks.md
       - Notifications: sql/notifications.md
-      - Reads of the past: sql/past.md
+      - Historical reads: sql/past.md
       - Tables: sql/tables.md
       - Indexes: sql/indexes.md
       - Schema changes: sql/schema-changes.md

@@ -874,6 +874,35 @@ def _anchors(page: Path) -> set[str]:
     return {re.sub(r"[^\w -]", "", heading).strip().lower().replace(" ", "-") for heading in HEADING.findall(page.read_text())}
 
 
+HOME_MADE_WORDS = {
+    r"(?:un)?fenc(?:e[sd]?|ing)": "read latch, schema barrier or write freeze",
+    r"(?:the|query) engine": "DuckDB or storage engine",
+    r"outside a block": "outside a transaction block",
+    r"guessed (?:read|row|scan|value)s?": "speculative read",
+    r"vouch\w*": "read index",
+    r"(?:lays?|laid|laying) (?:\w+ )?intents?": "write an intent",
+    r"promised (?:intent|write|key)s?": "in-flight write",
+    r"rights": "privileges",
+    r"read(?:s|ing)? (?:of )?the past": "historical read",
+    r"way back": "reverse replication",
+    r"at once": "immediately, concurrently or atomically",
+}
+"""Patterns that have no other meaning in the manual, and the field's terms for them."""
+_HOME_MADE = re.compile(rf"\b(?:{'|'.join(f'({words})' for words in HOME_MADE_WORDS)})\b", re.IGNORECASE)
+_NO_PROSE = re.compile(r"```.*?```|`[^`\n]*`|\]\([^)\n]*\)|Executor: [^\n]*", re.DOTALL)
+"""Code, targets of links and the output of EXPLAIN, which keep their released names."""
+
+
+def pages_use_standard_terms(tree: Tree) -> Iterator[Fault]:
+    """The prose of README.md and docs/ has no home-made word for which the field has a term."""
+    for path in (tree.root / "README.md", *sorted((tree.root / "docs").rglob("*.md"))):
+        prose = _NO_PROSE.sub(lambda code: "`" + "\n" * code[0].count("\n"), path.read_text())
+        for found in _HOME_MADE.finditer(prose):
+            term = list(HOME_MADE_WORDS.values())[found.groups().index(found[0])]
+            line = prose.count("\n", 0, found.start()) + 1
+            yield Fault(path.relative_to(tree.root).as_posix(), line, f'the home-made "{found[0]}"', f"write {term}")
+
+
 def the_top_level_is_complete(tree: Tree) -> Iterator[Fault]:
     """The top level has exactly the listed entries.  Ignored files do not count."""
     ignored = (tree.root / ".gitignore").read_text().split() if (tree.root / ".gitignore").exists() else []
@@ -913,5 +942,6 @@ RULES: tuple[Rule, ...] = (
     text_is_finished,
     prose_names_modules_that_exist,
     pages_name_what_is_there,
+    pages_use_standard_terms,
     the_top_level_is_complete,
 )

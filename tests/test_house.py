@@ -35,6 +35,7 @@ from tests.house_rules import (
     nothing_is_pickled,
     only_the_binder_reads_parse_trees,
     pages_name_what_is_there,
+    pages_use_standard_terms,
     pauses_read_snapshots,
     possessive_groups_are_guarded,
     printed_sql_is_not_parsed,
@@ -178,6 +179,7 @@ PLANTED: tuple[tuple[Rule, str, str, int], ...] = (
     (pages_name_what_is_there, "docs/a.md", "see [this](#part)", 2),
     (pages_name_what_is_there, "docs/a.md", "see `storage/gone.py`", 2),
     (pages_name_what_is_there, "docs/a.md", "see `store/test_gone.py::test_a`", 2),
+    (pages_use_standard_terms, "docs/a.md", "`fence` [a](b.md#rights), the storage engine\n```\nway back\n```\nThe engine", 6),
     (the_top_level_is_complete, "scripts/a.py", "", 1),
 )
 

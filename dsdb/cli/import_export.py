@@ -113,14 +113,14 @@ def _with_csv_options(command: click.decorators.FC) -> click.decorators.FC:
 @_with_reading_options
 @click.option("--columns", help="Columns of the table in the order of the files: a,b,c. Default: those that the files name, else all.")
 @click.option("--ignore-extra", flag_value="true", default=None, help="Leave out columns and JSON keys that the table lacks.")
-@click.option("--create", is_flag=True, help="Create the table. Column types come from the files, or are guessed.")
+@click.option("--create", is_flag=True, help="Create the table. Column types come from the files, or are inferred.")
 @click.option("--primary-key", help="With --create: the columns of the primary key, a,b.")
 @click.option("--reject-file", help="Write bad rows of csv and jsonl here (file, line, column, reason, text), and import the others.")
 @click.option("--reject-max", default=1_000, show_default=True, help="Import nothing if there are more bad rows.")
 @click.option("--resumable", is_flag=True, help="Import in parts. After an interruption the same command continues.")
 @click.option("--upsert", is_flag=True, help="Update the rows whose primary keys exist, with the columns that the files have.")
 @click.option("--dump", "directory", help="Load a dump of `dsdb dump`, instead of files.")
-@click.option("--no-privileges", is_flag=True, help="With --dump: leave out owners, rights and policies.")
+@click.option("--no-privileges", is_flag=True, help="With --dump: leave out owners, privileges and policies.")
 @_url_option
 @certs_dir_option
 def import_command(

@@ -27,7 +27,7 @@ _COMMANDS = {
     "import": _Command("dsdb.cli.import_export", "import_command", "Put rows of files into a table: all of them, or none."),
     "export": _Command("dsdb.cli.import_export", "export_command", "Write a table or the result of a query to a file."),
     "dump": _Command("dsdb.cli.import_export", "dump_command", "Write the schema and the rows of a database to a directory."),
-    "migrate": _Command("dsdb.cli.migrate.command", "migrate_command", "Move a running PostgreSQL database to dsdb, with a way back."),
+    "migrate": _Command("dsdb.cli.migrate.command", "migrate_command", "Move a running PostgreSQL database to dsdb, reversibly."),
     "node": _Command("dsdb.cli.node_commands", "node_command", "List the nodes; drain, decommission or recommission one."),
     "range": _Command("dsdb.cli.range_commands", "range_command", "List the ranges of a cluster, look at one, spread those of a table."),
     "cert": _Command("dsdb.cli.cert", "cert_command", "Make certificates for TLS."),

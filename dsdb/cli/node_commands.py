@@ -37,7 +37,7 @@ _COLUMNS = {
 }
 """Column of system.nodes → title."""
 _node_argument = click.argument("node_id", type=click.IntRange(1), metavar="NODE")
-_no_wait_option = click.option("--no-wait", is_flag=True, help="Return at once; the cluster continues alone.")
+_no_wait_option = click.option("--no-wait", is_flag=True, help="Return immediately; the cluster continues alone.")
 
 
 @click.group("node")

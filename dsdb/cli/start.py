@@ -207,8 +207,7 @@ def _check_together(config: NodeConfig, key: KeySource | None, *, insecure: bool
     default=QUERY_BYTES >> 20,
     show_default=True,
     metavar="MIB",
-    help="Memory for the query engine, and for the rows that a query collects; beyond it they go to files. "
-    "With little memory the default is lower.",
+    help="Memory for DuckDB, and for the rows that a query collects; beyond it they go to files. With little memory the default is lower.",
 )
 @click.option(
     "--stall-limit",
@@ -225,7 +224,7 @@ def _check_together(config: NodeConfig, key: KeySource | None, *, insecure: bool
     metavar="N|auto",
     help="Run so many nodes as one machine, which share --listen and the memory; auto: one a core; default: those of the store, or 1.",
 )
-@click.option("--python", is_flag=True, help="Run superusers' functions in Python, with the rights of this process's user.")
+@click.option("--python", is_flag=True, help="Run superusers' functions in Python, with the privileges of this process's user.")
 @click.option(
     "--python-workers",
     type=click.IntRange(min=1),

@@ -44,7 +44,7 @@ def _patterns(_: click.Context, __: click.Parameter, patterns: tuple[str, ...]) 
 @click.option("--restart-way-back", is_flag=True, help="Skip what PostgreSQL cannot apply, and copy the tables that differ again.")
 @click.option("--switch", is_flag=True, help="Move the writes to dsdb.")
 @click.option("--switch-back", is_flag=True, help="Move the writes to PostgreSQL again.")
-@click.option("--finish", is_flag=True, help="After the switch: end the way back.")
+@click.option("--finish", is_flag=True, help="After the switch: end reverse replication.")
 @click.option("--give-up", is_flag=True, help="While PostgreSQL has the writes: remove the slot and the publication.")
 @click.option("--force", is_flag=True, help="With --give-up: also after the switch. Changes that have not reached PostgreSQL are lost.")
 @click.option("--way-back/--no-way-back", default=True, show_default=True, help="After a switch, the other server follows.")
@@ -59,7 +59,7 @@ def _patterns(_: click.Context, __: click.Parameter, patterns: tuple[str, ...]) 
 @click.option("--skip", multiple=True, callback=_patterns, metavar="REGEX", help="Leave out the statements of the schema that match.")
 @click.option("--accept-schema", is_flag=True, help="Go on although the two schemas differ.")
 @click.option("--source-from-target", metavar="URL", help="How dsdb's nodes reach PostgreSQL.  [default: SOURCE]")
-@click.option("--target-from-source", metavar="URL", help="How PostgreSQL reaches dsdb, for the way back.  [default: TARGET]")
+@click.option("--target-from-source", metavar="URL", help="How PostgreSQL reaches dsdb, for reverse replication.  [default: TARGET]")
 @certs_dir_option
 def migrate_command(
     source: str,
@@ -74,7 +74,7 @@ def migrate_command(
     target_from_source: str | None,
     **flags: bool,
 ) -> None:
-    """Move a running PostgreSQL database to dsdb, with a way back.
+    """Move a running PostgreSQL database to dsdb, reversibly.
 
     SOURCE is postgresql://user@host/database, and TARGET dsdb://root@host:7432[/database].  Without options, the command copies roles,
     schema and rows, compares the tables, and leaves dsdb following.  After any interruption, run it again.

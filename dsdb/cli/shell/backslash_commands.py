@@ -44,10 +44,10 @@ Tables
   \\dt [PATTERN]   tables; \\dt+ adds rows and sizes as estimated by statistics
   \\di [TABLE]     indexes                \\dv [PATTERN]  views
   \\ds             sequences              \\dn            schemas
-  \\df [PATTERN]   routines, or if there are none, built-in functions; \\df+ adds languages, owners and rights
+  \\df [PATTERN]   routines, or if there are none, built-in functions; \\df+ adds languages, owners and privileges
   \\sf NAME        a routine's definition \\dD [PATTERN]  domains
   \\du             roles and their sessions
-  \\dp [PATTERN]   rights                 \\ddp           rights on what will be created
+  \\dp [PATTERN]   privileges             \\ddp           default privileges
   \\l              databases              \\dT [PATTERN]  types
 
 Results

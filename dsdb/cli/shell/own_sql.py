@@ -218,7 +218,7 @@ OWN_FUNCTIONS = {
     "dsdb_leaseholder": Entry(
         "dsdb_leaseholder('table' [, value, …]) → one row: node_id, host, port, locality",
         "Name the node that serves the rows whose primary key begins with the values. The rows need not exist. Each value is cast to "
-        "text, and from there to its column's type. You need some right on the table or one of its columns (`42501`). It fails for a "
+        "text, and from there to its column's type. You need a privilege on the table or one of its columns (`42501`). It fails for a "
         "name that is no stored table (`42P01`, `42809`), for NULL (`22004`), and for values that are too many or fit no partition "
         "(`22023`).",
         "guides/tenants.md",

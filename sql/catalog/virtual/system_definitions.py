@@ -51,7 +51,7 @@ _TEXTS = {
         user_name     text        The session's user.
         database_name text        The session's database.
         host          text        The client's address; empty if unknown.
-        kind          text        `log-in`, `denied`, `change` of roles, rights or schemas, or `read` or `write` of a marked table.
+        kind          text        `log-in`, `denied`, `change` of roles, privileges or schemas, or `read` or `write` of a marked table.
         what          text        The statement, or the application that logged in.
         outcome       text        `ok`, or an SQLSTATE.""",
     "events": """The newest 10,000 moves, splits, changes of nodes, fail-overs and stalls.

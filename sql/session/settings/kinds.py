@@ -278,7 +278,7 @@ SETTINGS: Mapping[str, Setting] = {
         "error", "What a name means that is a variable and a column.", "enum", words=("error", "use_variable", "use_column")
     ),
     "quote_all_identifiers": _bool("off", "Without effect: definitions quote the names that need it."),
-    "role": Setting("none", "The role whose rights the session has, by SET ROLE; none: those of its user."),
+    "role": Setting("none", "The role whose privileges the session has, by SET ROLE; none: those of its user."),
     "row_security": _bool("on", "off: raise an error instead of leaving out rows that a policy hides."),
     "search_path": Setting("public", "Schemas in which names without one are looked for.", read=_search_path),
     "session_replication_role": Setting(

@@ -1,5 +1,5 @@
 # needs: langgraph langgraph-checkpoint-postgres psycopg[binary]
-"""A graph with checkpoints, three conversations at once, and the long-term store."""
+"""A graph with checkpoints, three concurrent conversations, and the long-term store."""
 
 import concurrent.futures
 import operator

@@ -1,6 +1,6 @@
 # needs: psycopg[binary]
 # npm: --ignore-scripts parse-server@8 express@5
-"""Parse Server: classes that grow with their objects, users and rights, arrays, relations, search, aggregates, a place on the map."""
+"""Parse Server: classes that grow with their objects, users and privileges, arrays, relations, search, aggregates, a place on the map."""
 
 import json
 import os
