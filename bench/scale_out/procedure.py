@@ -20,7 +20,7 @@ REPLICATED_S, SETTLED_S, LOOK_S = 60, 45, 5
 """The limit for the first replicas; the time without a move that ends a warm-up; and the time between two looks at the moves."""
 REST_S, BURSTS, BURST_PAUSE_S = 6.0, 6, 0.5
 """Nodes get read leases only for tables that were not written lately, and that they have read for a while."""
-MEASURED_WARM_UPS, LEAD_IN_PART = 10, 0.2
+MEASURED_WARM_UPS, LEAD_IN_PART = 10, 0.3
 """A measurement has so many times `Load.warm_up` transactions for every six nodes, and a part of that runs before it."""
 MOVES = "SELECT count(*) FROM system.events WHERE kind IN ('split', 'merge', 'lease', 'replicas')"
 LEASES = "SELECT leaseholder, count(*) FROM system.ranges GROUP BY 1 ORDER BY 1"

@@ -7,6 +7,7 @@ from collections import Counter
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
+from unittest.mock import patch
 
 import trio
 
@@ -18,6 +19,8 @@ from bench.scale_out.orders import ORDER_S, ORDERS
 from bench.scale_out.virtual import meter
 from bench.scale_out.virtual.machine import Clock, Disk, Events, Machine, PricedEngine, Socket, make_repeatable
 from bench.scale_out.virtual.wire import VirtualConnection
+from dsdb.coordinator.groups.grouping import Steps
+from dsdb.coordinator.load.balancer import LoadBalancer
 from dsdb.env import Address, InlineDisk, TcpStream
 from dsdb.node.node import Node
 from dsdb.node.node_config import NodeConfig
@@ -31,10 +34,10 @@ class Host:
         number, join = len(hosts) + 1, tuple(host.address for host in hosts.values())[:1]
         self.address, self.machine = Address("127.0.0.1", number), Machine(events)
         self._hosts, self._far_s = hosts, experiment.round_trip_ms / 2000
-        self._locality = (("region", REGIONS[(number - 1) % len(REGIONS)]),) if self._far_s else ()
+        self._region = (("region", REGIONS[(number - 1) % len(REGIONS)]),) if self._far_s else ()
         self._offers, self._backlog = trio.open_memory_channel[Socket](math.inf)
         self.node = Node(
-            NodeConfig(listen=self.address, join=join, locality=self._locality),
+            NodeConfig(listen=self.address, join=join, locality=(*self._region, ("zone", str(number)))),
             clock=Clock(),
             processor=self.machine.processor_times,
             network=self,
@@ -51,7 +54,7 @@ class Host:
 
     async def connect(self, address: Address) -> TcpStream:
         other = self._hosts[str(address)]
-        delay_s = meter.LINK_S if other._locality == self._locality else self._far_s
+        delay_s = meter.LINK_S if other._region == self._region else self._far_s
         near, far = Socket(self.machine, delay_s), Socket(other.machine, delay_s)
         near.deliver, far.deliver = far.arrive, near.arrive
         self.machine.events.at(meter.now() + delay_s, partial(other.offer, far))
@@ -75,11 +78,26 @@ class VirtualCluster:
         logging.disable(logging.WARNING)
         make_repeatable(experiment.seed)
         self._read_counts = stack.enter_context(counting())
-        self._events, self._slowdown = Events(), experiment.slowdown
+        self._events, self._slowdown, self._pace = Events(), experiment.slowdown, "set-up"
         self._hosts: dict[str, Host] = {}
         self._machines = [Host(self._hosts, self._events, experiment, directory).machine for _ in range(experiment.nodes)]
         self._answered: list[VirtualConnection] = []
         self.urls = list(self._hosts)
+        compute = LoadBalancer.compute
+        stack.enter_context(patch.object(LoadBalancer, "compute", lambda balancer, steps: compute(balancer, self._hastened(steps))))
+
+    def _hastened(self, steps: Steps[object]) -> Steps[object]:
+        """Let a plan take as long in a slowed warm-up as at full speed.  It gets a fixed time in each loop iteration, which are fewer."""
+        while True:
+            slowdown = self._slowdown if self._pace == "warm-up" else 1
+            usual = meter.set_clock(meter.now(), 1 / slowdown)
+            try:
+                next(steps)
+            except StopIteration as end:
+                return end.value
+            finally:
+                meter.set_clock(meter.now(), usual)
+            yield
 
     def connect(self, url: str) -> VirtualConnection:
         connection = VirtualConnection(self._hosts[url].machine, self._answered.append)
@@ -101,6 +119,7 @@ class VirtualCluster:
         host.machine.run(partial(ORDERS[name], host.node.parts, *arguments), ORDER_S)
 
     def set_pace(self, pace: str) -> None:
+        self._pace = pace
         for machine in self._machines:
             machine.counts_bytecodes, machine.slowdown = pace != "set-up", self._slowdown if pace == "warm-up" else 1
 

@@ -61,8 +61,8 @@ static PyObject *set_prices(PyObject *module, PyObject *arguments) {
 }
 
 static PyObject *set_clock(PyObject *module, PyObject *arguments) {
-    if (!PyArg_ParseTuple(arguments, "dd", &time_s, &slowdown)) return NULL;
-    Py_RETURN_NONE;
+    double before = slowdown;
+    return PyArg_ParseTuple(arguments, "dd", &time_s, &slowdown) ? PyFloat_FromDouble(before) : NULL;
 }
 
 static PyObject *count(PyObject *module, PyObject *is_on) {
@@ -93,7 +93,7 @@ static PyObject *bytecodes(PyObject *module, PyObject *unused) {
 
 static PyMethodDef methods[] = {
     {"set_prices", set_prices, METH_VARARGS, "Take the seconds of a bytecode, and a function that prices the call of a code object."},
-    {"set_clock", set_clock, METH_VARARGS, "Take the time, and the factor by which all prices grow."},
+    {"set_clock", set_clock, METH_VARARGS, "Take the time, and the factor by which all prices grow.  Return the former factor."},
     {"count", count, METH_O, "Switch the counting of bytecodes on or off, and return whether it was on."},
     {"now", now, METH_NOARGS, "Return the time in seconds."},
     {"charge", charge, METH_O, "Advance the clock by a price in seconds, and return the time."},
