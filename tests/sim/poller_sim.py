@@ -3,7 +3,7 @@
     python -m tests.sim.poller_sim --search MINUTES [--seed N]
 
 With a poller, as in production, messages and Raft turns are handled outside tasks, sends and timestamp requests wait for the end of the
-loop iteration, and `turn()` seldom yields.  A seed also draws the size of reads, how soon work is long, and whether nodes seem busy.
+loop iteration, and `turn()` seldom yields.  A seed also draws the size of reads, how soon work is long, and when nodes seem busy.
 """
 
 import random
@@ -12,18 +12,18 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import ClassVar
 
-import trio
-
 from dsdb import scheduler
 from dsdb.env import network, poller
-from dsdb.env.processor import ProcessorTimes
-from dsdb.node import foreground
+from dsdb.env.traffic import ForegroundReport
+from dsdb.node.foreground import Foreground
 from tests.sim import node_search, node_sim
 from tests.sim.node_clients import Model
 from tests.sim.simulated_poller import FULL_READ, PARTIAL_SEND, PolledNetwork, SimEpoll
 from tests.sim.simulated_time import event_heap
 
 DIRECT_STEP, WAITED, RESTED = "poller: direct step", "scheduler: long work waited", "scheduler: long work rested"
+REPORTS = (ForegroundReport(), ForegroundReport(True, 100, is_alone=False), ForegroundReport(True, 100, 100, is_alone=False))
+"""An idle node, a steady one and a full one.  Each second has one of them, because simulated clients bypass the count of statements."""
 
 
 class PolledSimulation(node_sim.Simulation):
@@ -39,9 +39,7 @@ class PolledSimulation(node_sim.Simulation):
         if chance.random() < 0.5:
             for module, name in ((network, "RECEIVE_BYTES"), (poller, "RECEIVE_BYTES"), (poller, "RECEIVE_BYTES_MORE")):
                 hooks.wrap(module, name, lambda usual: usual >> 8)
-        if chance.random() < 0.5:
-            hooks.wrap(foreground.Foreground, "__init__", lambda init: lambda own, parts, _: init(own, parts, _always_busy))
-            hooks.wrap(foreground, "STATEMENT_MAX_S", lambda _: 1.0)
+        hooks.wrap(Foreground, "_report", lambda _: lambda _: random.Random(f"{self.seed} {int(heap.now)}").choice(REPORTS))
         self.network = PolledNetwork(self.chance, delay_ms=self.mix.delay_ms)
         self.network.epoll = SimEpoll(chance, self.model.events)
         return await super().run()
@@ -54,10 +52,6 @@ class PolledSimulation(node_sim.Simulation):
             return method(*arguments)
 
         self.hooks.wrap(owner, name, lambda _: counted)
-
-
-def _always_busy() -> ProcessorTimes:
-    return ProcessorTimes(trio.current_time(), trio.current_time())
 
 
 class Run(node_search.Run, frozen=True):
