@@ -111,6 +111,7 @@ nav:
           - Reads and commits: internals/rules-commits.md
           - Isolation, locks and versions: internals/rules-isolation.md
           - The catalogue and SQL objects: internals/rules-sql.md
+          - Optimisations: internals/rules-optimisations.md
       - Decisions:
           - Overview: decisions/README.md
           - Transactions: decisions/transactions.md

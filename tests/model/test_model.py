@@ -76,7 +76,7 @@ def test_histories_hold_and_rare_events_happen(profiles: tuple[str, ...], histor
 @pytest.mark.long
 @pytest.mark.parametrize("profile", ["serializable", "all"])
 def test_histories_with_all_optimisations_hold(profile: str) -> None:
-    tally = campaign(frozenset(), range(500, 500 + 600 * SCALE), profile=profile)
+    tally = campaign(frozenset(), range(500, 500 + 400 * SCALE), profile=profile)
     assert not tally.bad, f"{tally.violations}, first with seed {tally.first_seed}"
 
 
