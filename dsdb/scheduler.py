@@ -17,7 +17,7 @@ Invariants:
 - Unless a node is full, the loop never sleeps while long work waits.
 - Long work gets its slices in the order of its arrival, so all of it ends.
 - While a statement waits for a lock, nothing rests, and long work gets SHARE_AWAITED.  Urgent turns never wait for an idle loop.
-- Without a poller, as in simulations, a turn is one checkpoint.  So no real clock decides anything there.
+- Without a poller, as in most simulations, a turn is one checkpoint.  So no real clock decides anything there.
 
 Not here: finding out that the loop is idle (`dsdb.env.poller`).
 """

@@ -10,7 +10,7 @@ a small message.  The poller registers a socket once, edge-triggered, reads it, 
 (docs/decisions/cluster.md).  It also continues the tasks that bytes, timers or results have woken (`DirectRuns`).
 
 Trio has no public hook for this, so `install_poller` replaces trio's private epoll object, and looks at its run queue and its deadlines.
-Where these do not exist, and in simulations, there is no poller, and tasks do the same work.  On Linux the log warns of missing names.
+Where these do not exist, and in most simulations, tasks do the same work without a poller.  On Linux the log warns of missing names.
 
 Invariants:
 - Callbacks run in trio's thread between two batches of tasks, and in no task.  They must not wait.

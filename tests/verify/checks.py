@@ -73,7 +73,7 @@ _SIMULATORS = {
     "protocol-switches": "protocol_sim --switches",
     "nodes-switches": "node_sim --hosts 4 --switches",
     "read-switches": "read_sim --switches",
-    **{name: f"{name}_sim" for name in ("advisory", "exclusion", "link", "migration", "publication", "read")},
+    **{name: f"{name}_sim" for name in ("advisory", "exclusion", "link", "migration", "poller", "publication", "read")},
 }
 _COMPARISONS = (
     *("compare_calls", "compare_queries", "pg_dump", "pitfalls", "fuzz", "text_forms", "rewrites", "grammar", "cliffs"),
