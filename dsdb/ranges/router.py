@@ -18,6 +18,7 @@ Invariants:
   again.  (The leaseholder of another range would answer NotLeaseholder forever.)
 - Every request ends within `deadline_s`: with a reply, with a KvError of the range, with Unavailable (it had no effect) or with
   AmbiguousResult (its effect is unknown) (B22).  Once the node ends, no try follows, even where a commit shields the request.
+- The error of a repeated request is that of its last copy.  `SentCopies` tells whether an earlier one may have had an effect.
 
 Not here: transactions (`dsdb.txn`), and the checks of a leaseholder (`dsdb.store`).
 """
@@ -36,15 +37,12 @@ from dsdb.kv.change_requests import ChangesRequest
 from dsdb.kv.descriptor import RangeDescriptor, ReplicaDescriptor
 from dsdb.kv.errors import (
     AmbiguousResult,
-    Conflict,
-    DeadlinePassed,
     InvalidRequest,
     KvError,
     KvErrorDetail,
     NotLeaseholder,
     RangeKeyMismatch,
     RangeNotFound,
-    Refused,
     Unavailable,
 )
 from dsdb.kv.ids import SYSTEM_RANGE, NodeId, RangeId, StoreId
@@ -101,13 +99,9 @@ _LATER_TYPES = frozenset(LaterRequest.__args__)
 _Read = ReadRequest | ScanRequest
 _WithoutLease = DescribeRequest | KeepLocksRequest | LaterRequest | UnlockRequest
 """Requests whose reply does not show that a replica holds the lease."""
-_Commit = CommitRequest | RefuseRequest
-_Repeatable = _Commit | IntentRequest
+_Repeatable = CommitRequest | RefuseRequest | IntentRequest
 """Requests with effects that may be sent again after a lost reply."""
 _WithoutEffect = ChangesRequest | DescribeRequest | LockRequest | ReadRequest | RefreshRequest | ScanRequest | VouchRequest
-_FINAL = AmbiguousResult | Conflict | DeadlinePassed | Refused
-"""Outcomes that no other copy of the same attempt can turn into a commit.  KeyExists is not one of them, because the key may be removed
-meanwhile."""
 _DECODE_DESCRIPTOR = msgspec.msgpack.Decoder(RangeDescriptor).decode
 
 
@@ -234,17 +228,10 @@ class Router:
             except (KvError, RpcError) as error:
                 failure = error
         search = _Search(self.clock.now() + deadline_s if first is None else first.deadline, SentCopies() if copies is None else copies)
-        try:
-            if first is not None and failure is not None:
-                search.note_try(first.target, first.request)
-                await self._recover(failure, first.entry, first.target, first.request, search)
-            return await self._send(key, make, search)
-        except KvError as error:
-            if search.is_ambiguous and not isinstance(error.detail, _FINAL | RangeKeyMismatch):
-                # An earlier copy may have been applied or still be in flight, so this error does not decide the outcome.  After a mismatch
-                # the caller splits the request again and checks `copies`.
-                raise KvError(AmbiguousResult(str(error))) from error
-            raise
+        if first is not None and failure is not None:
+            search.note_try(first.target)
+            await self._recover(failure, first.entry, first.target, first.request, search)
+        return await self._send(key, make, search)
 
     async def send_once(self, entry: CachedRange, request: Request, first: FirstTry | None, deadline_s: float) -> Reply:
         """Return the reply of the cached leaseholder, without a second try.  first: from `begin_at`.
@@ -269,7 +256,7 @@ class Router:
             near = self._local_replica(entry, request, search)
             target = near or search.next_replica(entry)
             if near is None:
-                search.note_try(target, request)
+                search.note_try(target)
             try:
                 reply = await self._ask(target, request, search)
             except (KvError, RpcError) as error:
@@ -297,7 +284,9 @@ class Router:
             # A busy store would need as long again, for instance for a large commit.  Connections to silent nodes end sooner.
             search.call_timeout_s = DEADLINE_S
         if not (isinstance(error, NotSent) and search.has_answer):
-            search.note(f"range {entry.desc.range_id}: {error}", in_doubt=isinstance(error, ReplyLost) and isinstance(request, _Repeatable))
+            # A handler that has failed unexpectedly may have proposed its command before.
+            in_doubt = not isinstance(error, NotSent) and isinstance(request, _Repeatable)
+            search.note(f"range {entry.desc.range_id}: {error}", in_doubt=in_doubt)
         entry.leaseholder = None
         await self._pause(search, entry.desc)
 
@@ -490,7 +479,6 @@ class _Search:
         self.reason = "no replica was asked"
         self.has_answer = False
         """A replica has said why it does not serve.  That tells more than that another one cannot be reached."""
-        self.is_commit = False
         self.call_timeout_s = CALL_TIMEOUT_S
         self.tried_local = False
         """This node's own replica was asked, because any replica may serve the read."""
@@ -510,11 +498,10 @@ class _Search:
             self._turn += 1
         return replica
 
-    def note_try(self, replica: ReplicaDescriptor, request: Request) -> None:
+    def note_try(self, replica: ReplicaDescriptor) -> None:
         """Record that a replica is asked."""
         self.tries_without_update += 1
         self._asked = replica.store_id
-        self.is_commit = isinstance(request, _Commit)
 
     def has_fresh_hint(self, entry: CachedRange) -> bool:
         """Return whether the cache now names another leaseholder than the replica just asked, so that no pause is needed."""
@@ -522,14 +509,6 @@ class _Search:
             self._turn += 1
             return self._turn < 8  # pause also if two replicas keep naming each other
         return False
-
-    @property
-    def is_ambiguous(self) -> bool:
-        """Return whether this is a commit that an unanswered copy may have decided.
-
-        For intents and records the sender reads the transaction record after any error instead.
-        """
-        return self.is_commit and self._copies.in_doubt
 
     def note(self, reason: str, *, in_doubt: bool = False) -> None:
         """Record why a try failed, and whether it may take effect all the same."""

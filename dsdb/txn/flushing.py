@@ -10,7 +10,7 @@ Invariants:
 - Every request is acknowledged before the next step.  If one is not, the transaction can only be rolled back.
 - Memory use is bounded: it keeps a limited number of spans, however much was written.
 
-Not here: the buffer (`buffer`), the commit (`flushed_commit`).
+Not here: the buffer (`buffer`), the commit (`commit.staged`).
 """
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
@@ -270,12 +270,12 @@ class FlushedWrites:
 
     # ---- The end ----
 
-    async def finish(self, commit_ts: Timestamp | None) -> None:
-        """Resolve the intents and remove the record in the background.  The record must already have the outcome."""
-        if not self._has_ended:
-            self._has_ended = True
-            job = CleanupJob(self.meta, (), commit_ts, is_recorded=True, spans=self.spans, ended=self._forget)
-            await self._cleaner.clean_up(job)
+    def cleanup_job(self, commit_ts: Timestamp | None) -> CleanupJob | None:
+        """Return the job that resolves the intents and removes the record, once.  The record must already have the outcome."""
+        if self._has_ended:
+            return None
+        self._has_ended = True
+        return CleanupJob(self.meta, (), commit_ts, is_recorded=True, spans=self.spans, ended=self._forget)
 
     async def wait_merged(self) -> None:
         """After a commit, wait until the leaseholders have merged its block intents.
@@ -287,7 +287,7 @@ class FlushedWrites:
             with trio.move_on_after(MERGE_WAIT_S + self.rows_to_merge * MERGE_ROW_WAIT_S, shield=True):
                 await self._cleaner.wait_for(self.meta.attempt)
 
-    async def abandon(self) -> None:
+    def abandon(self) -> None:
         """Stop heartbeats and leave the clean-up to other nodes, because the outcome is unknown here."""
         self._has_ended = True
         self._forget()
@@ -303,23 +303,17 @@ class FlushedWrites:
 
     async def _abort(self, is_recorded: trio.Event) -> None:
         try:
-            reply = await self.abort()
+            reply = await self.sender().send(self.meta.anchor, lambda desc: EndTxnRequest(desc.range_id, self.meta, None))
         except KvError:
-            await self.abandon()
+            self.abandon()
             raise
         finally:
             is_recorded.set()
-        if reply.status in (TxnStatus.ABORTED, TxnStatus.GONE):
-            await self.finish(None)
-        else:
-            await self.abandon()
-
-    async def abort(self, sender: Sender | None = None) -> RecordReply:
-        """Abort the record, unless it has an outcome, and return its state (rule 17).  Raises KvError."""
-        meta = self.meta
-        reply = await (sender or self.sender()).send(meta.anchor, lambda desc: EndTxnRequest(desc.range_id, meta, None))
         assert isinstance(reply, RecordReply)
-        return reply
+        if reply.status not in (TxnStatus.ABORTED, TxnStatus.GONE):
+            self.abandon()
+        elif (job := self.cleanup_job(None)) is not None:
+            await self._cleaner.clean_up(job)
 
     def _forget(self) -> None:
         self._heartbeats.stop_record_heartbeats(self.meta.attempt)

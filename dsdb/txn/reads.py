@@ -48,7 +48,6 @@ from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.storage.wanted_columns import NO_LARGE_VALUES, WantedColumns
 from dsdb.txn.buffer import Mark, Overlay
 from dsdb.txn.change_reads import ChangesQuery, read_changes
-from dsdb.txn.commit_plan import CommitPlan
 from dsdb.txn.isolation import validation
 from dsdb.txn.isolation.fenced_snapshot import FencedSnapshot
 from dsdb.txn.isolation.known_rows import KnownRows
@@ -769,23 +768,6 @@ class TxnReads(TxnWrites, eq=False):
     async def _refresh(self, reads: ReadSet, ts: Timestamp) -> None:
         if await validation.refresh(self._sender, self.attempt, reads, ts):
             self._services.counters.refreshes += 1
-
-    def _plan(self, snapshot: ReadSnapshot, deadline: Timestamp | None, *, has_writes: bool = True) -> CommitPlan:
-        reads = snapshot.conditions(self._buffer.by_key, keeps_filters=not has_writes)
-        filtered, reads.filtered = reads.filtered, ()
-        return CommitPlan(
-            attempt=self.attempt,
-            writes=self._buffer.writes() if has_writes else (),
-            read_ts=snapshot.ts,
-            read_age_s=0.0 if snapshot.ts is None else self._sender.now() - snapshot.taken_at_s,
-            reads=reads.all_spans(),
-            filtered=filtered,
-            present=tuple(sorted(reads.present)) if reads.present else (),
-            deadline=deadline,
-            start_ts=self.start_ts,
-            holds_locks=self._locks is not None and self._locks.holds_any,
-            locked=() if self._locks is None else self._locks.keys_besides(self._buffer.by_key),
-        )
 
 
 class _CheckedReads(msgspec.Struct):

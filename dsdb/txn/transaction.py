@@ -2,10 +2,7 @@
 
     get, scan (`reads`) ──▶ read_ts ──▶ leaseholders; buffered writes are merged in; read spans are recorded
     put, insert, delete (`writes`) ──▶ buffer ── if full ──▶ `flushing`: intents and a PENDING record
-    commit ──▶ all writes in one range ──▶ `one_range_commit`: one request
-          ├──▶ all writes at one node ───▶ `node_commit`: one request, with the checks in that node's ranges
-          ├──▶ writes at several nodes ──▶ `parallel_commit`: one round; intents are resolved after the client has its answer
-          └──▶ intents were flushed    ──▶ `flushed_commit`: flush the rest, then commit the record
+    commit ──▶ the cheapest route that fits the writes ──▶ `commit.committer` ── if the route declines ──▶ the next one
 
 Invariants:
 - An attempt that has sent a write or a commit passes its id to no other (rule 40).  It takes a new one if a lock has aborted its commit.
@@ -24,8 +21,6 @@ from msgspec.structs import replace
 from dsdb.kv.errors import Conflict, KvError
 from dsdb.kv.intent_requests import TxnMeta
 from dsdb.kv.lock_requests import LockMode, LockWait, mode_of_write
-from dsdb.kv.requests import NODE_COMMIT_ITEMS_MAX
-from dsdb.ranges import CachedRange
 from dsdb.sql.errors import InvalidTransactionStateError
 from dsdb.sql.ports.notifications import Notification
 from dsdb.sql.ports.transactions import (
@@ -41,28 +36,25 @@ from dsdb.sql.ports.transactions import (
 )
 from dsdb.storage.encoding.row_codec import RowLayout
 from dsdb.storage.keys import Span, key_after
-from dsdb.storage.timestamp import SPACING, Timestamp
+from dsdb.storage.timestamp import MIN_TIMESTAMP, SPACING, Timestamp
 from dsdb.txn.block_writer import BlockPlace, BlockWriter
-from dsdb.txn.buffered_commit import BufferedCommit, finish_commit
-from dsdb.txn.flushed_commit import FlushedCommit
+from dsdb.txn.commit.committer import ABORTED, CommitPlan, Committer, Route
+from dsdb.txn.commit.delegated import NodeRoute, RangeRoute
+from dsdb.txn.commit.staged import READ_AGE_MAX_S, FlushedRoute, StagedRoute
 from dsdb.txn.flushing import BLOCKED_MAX, MARKS_MAX, FlushedWrites
 from dsdb.txn.isolation import validation
 from dsdb.txn.isolation.read_set import ReadSet
 from dsdb.txn.isolation.read_snapshot import ReadSnapshot
-from dsdb.txn.isolation.weak_level import WeakLevel
 from dsdb.txn.locking.query_locks import QueryLocks
 from dsdb.txn.marked_reader import MarkedReader
-from dsdb.txn.node_commit import NodeCommit
 from dsdb.txn.notifications.sending import COMMIT_MS, FIRST_TRY_MS
-from dsdb.txn.optimistic.guesses import RECENT_BYTES_MAX
+from dsdb.txn.optimistic.guesses import RECENT_BYTES_MAX, LocalReplicas
 from dsdb.txn.port_errors import deadline_exceeded
 from dsdb.txn.reads import TxnReads
 from dsdb.txn.sender import FEW_ITEMS
 
 T = TypeVar("T")
 
-FIRST_TS_AGE_MAX_S = 1.0
-"""If the last read is older, the record gets a fresh first_ts.  An old one restarts the transaction if the lease has moved since."""
 MANY_WRITES = 1_024
 """With at least so many writes, a commit first waits until this node has resolved its own large transactions."""
 SPACED_WRITES_MAX = SPACING // 2 - 8
@@ -193,7 +185,7 @@ class KvTransaction(TxnReads, eq=False):
 
     async def _new_flushed_writes(self, anchor: bytes, snapshot: ReadSnapshot) -> FlushedWrites:
         sender = self._sender
-        first_ts = await sender.fresh() if sender.now() - snapshot.taken_at_s > FIRST_TS_AGE_MAX_S else snapshot.ts
+        first_ts = await sender.fresh() if sender.now() - snapshot.taken_at_s > READ_AGE_MAX_S else snapshot.ts
         assert first_ts is not None
         meta = TxnMeta(self.attempt, anchor, first_ts, self.start_ts or first_ts)
         shared = self._services
@@ -272,38 +264,28 @@ class KvTransaction(TxnReads, eq=False):
             await self._before_commit(self._flush())
         if (self._flushed is not None or len(self._buffer.by_key) > SPACED_WRITES_MAX) and self._services.has_publications():
             await self._before_commit(self._take_room())
-        while self._flushed is None:
+        if self._flushed is not None:
+            # The last flush may wait for other transactions, so it must not delay a cancellation as the commit does.
+            self._is_committing = True
+            await self._before_commit(self._flush())
+        while True:
             try:
-                committed_at = await self._commit_buffer(deadline)
-                if self._buffer.size_bytes <= RECENT_BYTES_MAX:
-                    self._services.recent_writes.commits.append((committed_at, [*self._buffer.by_key.values()]))
-                if self._locks is not None:
-                    await self._locks.wait_released()
-                return committed_at
+                ts = await self._commit_writes(deadline)
+                break
             except WriteBlockedError as error:
                 self._note_blocked(error)
                 if not may_wait:
                     raise
-            except CommitDisturbedError:
-                self._is_disturbed = True
+            except BaseException as error:
+                self._is_disturbed = isinstance(error, CommitDisturbedError) and self._flushed is None
+                self._fail_commit(error)
                 raise
             await self._before_commit(self.lock_writes())
-        self._is_committing = True
-        # The last flush may wait for other transactions, so it must not delay a cancellation as the commit does.
-        await self._before_commit(self._flush())
-        snapshot = self._snapshot if self._weak is None else await self._before_commit(self._settle(self._weak))
-        plan = self._plan(snapshot, deadline, has_writes=False)
-        commit = FlushedCommit(self._flushed, self._services.counters, plan, self._sender.for_commit(self._flushed.sender_type))
-        try:
-            committed_at = await finish_commit(commit.run(), self._services.counters)
-        except BaseException:
-            self._end_commit(False)
-            raise
-        self._sender.oracle.observe(committed_at)
-        self._end_commit(True)
-        await self.wait_unlocked()
-        await self._flushed.wait_merged()
-        return committed_at
+        if self._locks is not None:
+            await self._locks.wait_released()
+        if self._flushed is not None:
+            await self._flushed.wait_merged()
+        return ts
 
     def _should_commit_in_parts(self) -> bool:
         """Return whether small commits would wait behind a large buffer, and a flush can divide it."""
@@ -378,12 +360,17 @@ class KvTransaction(TxnReads, eq=False):
         try:
             return await step
         except BaseException as error:
-            self._end_commit(False)
-            if self._flushed is not None:
-                self._flushed.abort_later()
-            if isinstance(error, PortError):
-                self._services.counters.note_end(error)
+            self._fail_commit(error)
             raise
+
+    def _fail_commit(self, error: BaseException) -> None:
+        self._is_committing = True
+        if self._locks is not None:
+            self._locks.end()
+        if self._flushed is not None:
+            self._flushed.abort_later()
+        if isinstance(error, PortError):
+            self._services.counters.note_end(error)
 
     def _note_blocked(self, error: WriteBlockedError) -> None:
         """Prepare another commit after one that has met a lock (rule 41).  Raises TransactionRetryError."""
@@ -391,7 +378,7 @@ class KvTransaction(TxnReads, eq=False):
         self._services.counters.blocked_commits += 1
         self._blocked += 1
         if self._blocked == BLOCKED_MAX:
-            self._end_commit(False)
+            self._fail_commit(error)
             raise TransactionRetryError("other transactions locked its rows again and again", error.key) from error
         self._start_ts = self.start_ts
         if error.is_aborted:
@@ -419,99 +406,87 @@ class KvTransaction(TxnReads, eq=False):
             self._locks.end()
         self.attempt, self._locks = self._services.new_attempt(), None
 
-    async def _settle(self, weak: WeakLevel, carried: Collection[bytes] = ()) -> ReadSnapshot:
-        """Return the reads that the commit must refresh, all at one timestamp.  Raises PortError, SqlError."""
+    # ---- Routes ----
+
+    async def _commit_writes(self, deadline: Timestamp | None) -> Timestamp:
+        """Take the routes that fit, the cheapest first.  After WriteBlockedError the transaction keeps its locks for another commit."""
+        self._is_committing, sender, weak = True, self._sender, self._weak
+        read_ts = self._snapshot.ts if weak is None else weak.commit_ts(sender.now())
+        plan = self._plan(deadline, self._read_set(keeps_filters=self._flushed is not None), read_ts)
+        if self._flushed is not None:
+            plan = replace(await self._at_one_timestamp(plan), sender=sender.for_commit(self._flushed.sender_type))
+            return await self._commit_staged(FlushedRoute(plan, flushed=self._flushed))
+        in_range = RangeRoute.of(plan, sender.router.cache.lookup(plan.keys[0])) if weak is None else None
+        if in_range is None or not in_range.carries_all():
+            if (ts := await self._commit_at_node(plan)) is not None:
+                return ts
+            lows = {} if weak is None else _lows_for_intents(plan)
+            plan = await self._at_one_timestamp(replace(plan, attempt=self.attempt, locks=self._locks), lows)
+            try:
+                in_range = None if lows else RangeRoute.of(plan, await sender.lookup(plan.keys[0]))
+            except KvError as error:
+                raise self.port_error(error) from error
+            if in_range is None:
+                return await self._commit_staged(StagedRoute(plan, lows=lows))
+        return await self._commit_by(in_range) or await self._commit_staged(StagedRoute(plan, in_range.ts or MIN_TIMESTAMP))
+
+    def _plan(self, deadline: Timestamp | None, reads: ReadSet, read_ts: Timestamp | None) -> CommitPlan:
+        writes, at_s = self._buffer.by_key, self._snapshot.taken_at_s
+        return CommitPlan(
+            self._services, self._sender, self.attempt, self.start_ts, writes, sorted(writes), self._locks, deadline, reads, read_ts, at_s
+        )
+
+    async def _at_one_timestamp(self, plan: CommitPlan, carried: Collection[bytes] = ()) -> CommitPlan:
+        """Refresh the conditions of a weaker level up to one timestamp, but for some keys (rule 36).  Raises PortError, SqlError."""
+        if self._weak is None:
+            return plan
         try:
-            return await weak.settle(self._sender, self._services.counters, self.attempt, carried)
+            snapshot = await self._weak.settle(self._sender, self._services.counters, self.attempt, carried)
         except KvError as error:
             raise self.port_error(error) from error
+        return replace(plan, reads=snapshot.conditions(plan.writes), read_ts=snapshot.ts, read_at_s=snapshot.taken_at_s)
 
-    async def _commit_buffer(self, deadline: Timestamp | None) -> Timestamp:
-        """Commit writes that were not flushed.  After WriteBlockedError the transaction keeps its locks for another commit."""
-        services, weak = self._services, self._weak
-        try:
-            if (at_node := self._node_commit()) is not None:
-                self._is_committing = True
-                first_try = self._snapshot.ts if weak is None else weak.commit_ts(self._sender.now())
-                try:
-                    ts = await at_node.run(self.attempt, self.start_ts, first_try, deadline)
-                except KvError as error:
-                    found = self.port_error(error)
-                    services.counters.note_end(found)
-                    raise found from error
-                if ts is not None:
-                    self._sender.oracle.observe(ts)
-                    self._end_commit(True, None if at_node.is_recovered else at_node.unreleased)
-                    return ts
-                if at_node.is_refused:
-                    self._take_new_attempt()
-            lows = {} if weak is None else self._lows_for_intents(weak)
-            snapshot = self._snapshot if weak is None else await self._before_commit(self._settle(weak, lows))
-            self._is_committing = True
-            commit = BufferedCommit(self._sender, services.counters, services.cleaner)
-            try:
-                ts = await commit.run(replace(self._plan(snapshot, deadline), lows=lows))
-            except KeyExistsError:
-                if weak is not None and lows:
-                    await self._settle(weak)  # a conflict goes first, because the next attempt may write another key
-                raise
-        except WriteBlockedError:
-            raise
-        except BaseException:
-            self._end_commit(False)
-            raise
-        self._sender.oracle.observe(ts)
-        if self._locks is not None and commit.many is not None:
-            self._locks.announce_commit(self._buffer.by_key, ts)
-        self._end_commit(True, None if self._locks is None else self._locks.keys_outside(self._buffer.by_key))
+    async def _commit_at_node(self, plan: CommitPlan, replicas: LocalReplicas | None = None) -> Timestamp | None:
+        if self._buffer.size_bytes > self._services.limits.node_commit_bytes_max or (route := NodeRoute.of(plan, replicas)) is None:
+            return None
+        self._is_committing = True
+        if (ts := await self._commit_by(route)) is None:
+            self._services.counters.node_commits_declined += 1
         return ts
 
-    def _lows_for_intents(self, weak: WeakLevel) -> dict[bytes, Timestamp]:
-        """Return the checks of written keys, if the requests that lay their intents can make them, which saves a round (rule 36)."""
-        writes = self._buffer.by_key
-        if len(writes) > FEW_ITEMS:
-            return {}
-        if len(self._sender.router.cached_groups(sorted(writes)) or ()) < 2:
-            return {}
-        checks = weak.complete_checks().keys
-        return {key: checks[key].low for key in writes if key in checks}
+    async def _commit_staged(self, route: StagedRoute) -> Timestamp:
+        try:
+            ts = await self._commit_by(route)
+        except KeyExistsError:
+            if route.lows:
+                await self._at_one_timestamp(route.plan)  # a conflict goes first, because the next attempt may write another key
+            raise
+        assert ts is not None, "it never declines"
+        return ts
 
-    def _node_commit(self, checks: ReadSet | None = None) -> NodeCommit | None:
-        """Prepare a commit at one node.  None if the transaction is too large or too widely spread, or one range can check all of it."""
-        writes, services, sender = self._buffer.by_key, self._services, self._sender
-        is_small = len(writes) <= NODE_COMMIT_ITEMS_MAX and self._buffer.size_bytes <= services.limits.node_commit_bytes_max
-        if not is_small or sender.room or not (groups := sender.router.cached_groups(sorted(writes))):
+    async def _commit_by(self, route: Route) -> Timestamp | None:
+        """Commit, and end the transaction.  Return None if the route has declined."""
+        committer = Committer(route)
+        if (ts := await committer.run()) is None:
+            if committer.state is ABORTED:
+                self._take_new_attempt()
             return None
-        anchor, home = next(iter(writes)), groups[0][0]
-        for entry, _ in groups:
-            if entry.leaseholder is None or entry.leaseholder != home.leaseholder:
-                return None
-            if entry.start_key <= anchor:
-                home = entry
-        if checks is None:
-            checks = self._checks_of_reads(home if len(groups) == 1 else None) if self._weak is None else self._weak.complete_checks()
-        if checks is None or checks.packed or len(checks.keys) + len(checks.spans) + len(checks.present) > NODE_COMMIT_ITEMS_MAX:
-            return None
-        commit = NodeCommit(sender, services.counters, services.cleaner, groups, anchor, home)
-        commit.divide(writes, checks, () if self._locks is None else self._locks.keys_besides(writes))
-        return commit
-
-    def _checks_of_reads(self, only: CachedRange | None) -> ReadSet | None:
-        """Return the reads of a serializable transaction as checks.  None if its only written range has them all."""
-        reads = self._snapshot.reads
-        if only is not None and not reads.present:
-            spans = reads.all_spans()
-            if not spans or (only.start_key <= spans[0].start and spans[-1].end <= only.end_key):
-                return None
-        return self._read_set()
-
-    def _end_commit(self, is_committed: bool, unreleased: Sequence[bytes] | None = None) -> None:
-        """unreleased: as in `TxnLocks.end`."""
-        self._is_committing = not is_committed
-        if is_committed and self._holding is not None:
-            self._holding.close()
+        self._sender.oracle.observe(ts)
+        self._is_committing = False
+        self._free_memory()
         if self._locks is not None:
-            self._locks.end(unreleased)
+            route.release_locks(self._locks, ts)
+        if self._buffer.size_bytes <= RECENT_BYTES_MAX:
+            self._services.recent_writes.commits.append((ts, [*self._buffer.by_key.values()]))
+        return ts
+
+
+def _lows_for_intents(plan: CommitPlan) -> dict[bytes, Timestamp]:
+    """Return the lows of written keys, if the requests that write their intents can validate them, which saves a round (rule 36)."""
+    if len(plan.keys) > FEW_ITEMS or len(plan.sender.router.cached_groups(plan.keys) or ()) < 2:
+        return {}
+    unchanged = plan.reads.keys
+    return {key: unchanged[key].low for key in plan.keys if key in unchanged}
 
 
 StageTransaction = KvTransaction | MarkedReader

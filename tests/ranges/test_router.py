@@ -12,7 +12,7 @@ from dsdb.kv.errors import AmbiguousResult, Conflict, KeyExists, KvError, KvErro
 from dsdb.kv.ids import SYSTEM_RANGE, AttemptId, NodeId, RangeId, StoreId
 from dsdb.kv.requests import CommitReply, CommitRequest, ReadRequest, Reply, Request, Write
 from dsdb.raft.messages import ReplicaId
-from dsdb.ranges import RangeCache, Router
+from dsdb.ranges import RangeCache, Router, SentCopies
 from dsdb.ranges.router import CALL_TIMEOUT_S
 from dsdb.rpc import Peers, ReplyLost
 from dsdb.storage.keys import KEY_MAX, SYSTEM_END
@@ -86,11 +86,16 @@ def test_a_commit_is_resent_until_its_result_is_known() -> None:
     assert answer_to(LOST, Unavailable("wait"), CommitReply(Timestamp(9))) == CommitReply(Timestamp(9))
 
 
-@pytest.mark.parametrize(
-    "later", [KeyExists(KEY), Unavailable("no quorum"), NotLeaseholder(RANGE, None, None)], ids=lambda detail: type(detail).__name__
-)
-def test_the_error_of_a_resent_commit_leaves_its_result_ambiguous(later: KvErrorDetail) -> None:
-    assert isinstance(answer_to(LOST, later), AmbiguousResult)
+@pytest.mark.parametrize("later", [KeyExists(KEY), Conflict(KEY, Timestamp(7)), Unavailable("no quorum"), NotLeaseholder(RANGE)], ids=repr)
+def test_the_error_of_a_resent_commit_leaves_it_in_doubt(later: KvErrorDetail) -> None:
+    async def main() -> None:
+        for answers in ([later], [LOST, later]):
+            copies = SentCopies()
+            with pytest.raises(KvError):
+                await router_to(ScriptedStore(*answers)).send(KEY, lambda _: COMMIT, copies=copies)
+            assert copies.in_doubt == (LOST in answers)
+
+    run_in_simulated_time(main)
 
 
 def test_the_replica_that_answers_is_remembered_as_the_leaseholder() -> None:
@@ -101,10 +106,6 @@ def test_the_replica_that_answers_is_remembered_as_the_leaseholder() -> None:
         assert router.cache.by_id(RANGE).leaseholder == HERE.store_id
 
     run_in_simulated_time(main)
-
-
-def test_a_conflict_is_final_for_all_copies() -> None:
-    assert answer_to(LOST, Conflict(KEY, Timestamp(7))) == Conflict(KEY, Timestamp(7))
 
 
 def test_the_error_of_a_commit_sent_once_is_final() -> None:
@@ -169,14 +170,13 @@ class StuckStore(ScriptedStore):
         raise AssertionError
 
 
-@pytest.mark.parametrize(
-    ("request_", "expected"), [(COMMIT, AmbiguousResult), (ReadRequest(RANGE, (KEY,), Timestamp(5)), Unavailable)], ids=["commit", "read"]
-)
-def test_the_router_waits_for_a_silent_store_until_the_deadline(request_: Request, expected: type[KvErrorDetail]) -> None:
+@pytest.mark.parametrize("request_", [COMMIT, ReadRequest(RANGE, (KEY,), Timestamp(5))], ids=["commit", "read"])
+def test_the_router_waits_for_a_silent_store_until_the_deadline(request_: Request) -> None:
     async def main() -> None:
+        copies = SentCopies()
         with trio.fail_after(10.5), pytest.raises(KvError) as caught:
-            await send(StuckStore(), request_)
-        assert isinstance(caught.value.detail, expected)
+            await router_to(StuckStore()).send(KEY, lambda _: request_, copies=copies)
+        assert (type(caught.value.detail), copies.in_doubt) == (Unavailable, request_ is COMMIT)
 
     run_in_simulated_time(main)
 

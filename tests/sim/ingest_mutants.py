@@ -27,7 +27,7 @@ from dsdb.store.state import chunks, provisional_blocks
 from dsdb.store.state.provisional_blocks import ProvisionalBlocks
 from dsdb.store.state.stored_state import META
 from dsdb.txn.block_writer import BlockWriter
-from dsdb.txn.flushed_commit import FlushedCommit
+from dsdb.txn.commit.staged import FlushedRoute
 from dsdb.txn.flushing import FlushedWrites
 from tests.sim.node_mutants import _snapshots_without
 from tests.sim.protocol_ingest import KINDS
@@ -140,13 +140,14 @@ def a_key_may_come_twice(patch: pytest.MonkeyPatch) -> None:
 
 def blocks_are_resolved_before_the_record(patch: pytest.MonkeyPatch) -> None:
     """Block intents become blocks before their record is committed (rule 20)."""
-    commit_record = FlushedCommit._commit_record
+    commit_record = FlushedRoute.complete
 
-    async def committed(self: FlushedCommit, ts: Any) -> Any:
-        await self._flushed.finish(ts)
-        return await commit_record(self, ts)
+    async def committed(self: FlushedRoute, firsts: Any) -> Any:
+        if (job := self.flushed.cleanup_job(self.ts)) is not None:
+            await self.plan.services.cleaner.clean_up(job)
+        return await commit_record(self, firsts)
 
-    patch.setattr(FlushedCommit, "_commit_record", committed)
+    patch.setattr(FlushedRoute, "complete", committed)
 
 
 def aborted_blocks_become_visible(patch: pytest.MonkeyPatch) -> None:

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from dsdb.sql.ports.transactions import Isolation
 from dsdb.store.evaluation import validation
-from dsdb.txn.buffered_commit import BufferedCommit
+from dsdb.txn import KvTransaction
 from dsdb.txn.isolation.read_set import ReadSet
 from dsdb.txn.isolation.read_snapshot import ReadSnapshot
 from dsdb.txn.isolation.weak_level import WeakLevel
@@ -74,8 +74,8 @@ def flushes_do_not_check(patch: pytest.MonkeyPatch) -> None:
 
 def intents_carry_no_checks(patch: pytest.MonkeyPatch) -> None:
     """A parallel commit drops the checks that its gateway has left to the intents (rule 36)."""
-    run = BufferedCommit.run
-    patch.setattr(BufferedCommit, "run", lambda self, plan: run(self, replace(plan, lows={})))
+    commit = KvTransaction._commit_staged
+    patch.setattr(KvTransaction, "_commit_staged", lambda self, route: commit(self, replace(route, lows={})))
 
 
 def flushes_skip_earlier_statements(patch: pytest.MonkeyPatch) -> None:

@@ -16,10 +16,10 @@ from dsdb.store.requests.node_commits import _Commit
 from dsdb.store.snapshots.receiver import SnapshotReceiver
 from dsdb.store.state.open_intents import OpenIntents
 from dsdb.store.transactions.cleanups import Cleanups, _OwnCleanup, propose_steps
-from dsdb.txn import node_commit
-from dsdb.txn.node_commit import NodeCommit
+from dsdb.txn.commit import delegated
+from dsdb.txn.commit.delegated import NodeRoute
 from dsdb.txn.optimistic.attempt import OptimisticTransaction
-from tests.sim.protocol_mutants import Mutant
+from tests.sim.protocol_mutants import Mutant, assume_aborted
 
 
 def nodes_ignore_checks(patch: pytest.MonkeyPatch) -> None:
@@ -29,16 +29,12 @@ def nodes_ignore_checks(patch: pytest.MonkeyPatch) -> None:
 
 def nodes_choose_beside_other_checks(patch: pytest.MonkeyPatch) -> None:
     """A node takes a fresh commit timestamp although the gateway has refreshed reads only up to its own (rule 51)."""
-    patch.setattr(node_commit, "NodeCommitRequest", lambda *fields: replace(NodeCommitRequest(*fields), has_other_checks=False))
+    patch.setattr(delegated, "NodeCommitRequest", lambda *fields: replace(NodeCommitRequest(*fields), has_other_checks=False))
 
 
 def unanswered_commits_count_as_refused(patch: pytest.MonkeyPatch) -> None:
     """A gateway commits again under a new attempt, without asking for the outcome of its unanswered request (rule 51)."""
-
-    async def learn_outcome(self: NodeCommit, meta: Any) -> None:
-        self.is_refused = True
-
-    patch.setattr(NodeCommit, "_learn_outcome", learn_outcome)
+    assume_aborted(patch, NodeRoute)
 
 
 def writes_replace_intents_without_resolving(patch: pytest.MonkeyPatch) -> None:

@@ -52,9 +52,8 @@ from dsdb.sql.catalog.leases import NOTIFY_SECONDS
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.errors import StorageError
-from dsdb.txn.flushed_commit import FlushedCommit
+from dsdb.txn.commit.staged import StagedRoute
 from dsdb.txn.flushing import FlushedWrites
-from dsdb.txn.parallel_commit import ParallelCommit
 from tests.sim.bulk_clients import BULK, split_bins
 from tests.sim.cold_reads import COLD, ColdReads
 from tests.sim.column_clients import COLUMNS
@@ -62,6 +61,7 @@ from tests.sim.node_clients import KINDS, PAST, execute
 from tests.sim.node_members import change_members
 from tests.sim.node_merges import MERGES
 from tests.sim.notify_clients import NOTIFY, split_tallies
+from tests.sim.rare_events import counters_of
 from tests.sim.recovery_clients import RECOVERED
 from tests.sim.replay_clients import TICKETS
 from tests.sim.schema_clients import SCHEMA, STRICT_BLOCKS, STRICT_UNIQUE, TABLE, split_schema_table
@@ -386,11 +386,11 @@ class Faults:
         except (SqlError, PortError) as error:
             self._events[f"old version not checked: {type(error).__name__}"] += 1
 
-    def _on_commit(self, commit: ParallelCommit | FlushedCommit | FlushedWrites) -> None:
+    def _on_commit(self, commit: StagedRoute | FlushedWrites) -> None:
         if self._watched is None or self._watched.is_set() or self._chance.random() < 0.5:
             return
         for host in self._simulation.founders:
-            if host.is_up and host.node is not None and host.node.parts is not None and host.node.parts.txn_counters is commit._counters:
+            if host.is_up and host.node is not None and host.node.parts is not None and host.node.parts.txn_counters is counters_of(commit):
                 self._gateway = host
                 self._watched.set()
 

@@ -48,15 +48,16 @@ from dsdb.store.replica.volatile_txn_state import VolatileTxnState
 from dsdb.store.state import chunks, state_machine
 from dsdb.store.state.state_machine import StateMachine
 from dsdb.store.store_config import StoreConfig
-from dsdb.txn import KvTransaction, flushed_commit, parallel_commit
+from dsdb.txn import KvTransaction
 from dsdb.txn.cleanup import after_commit
 from dsdb.txn.cleanup.after_commit import TxnCleaner
 from dsdb.txn.cleanup.conflict_resolution import ConflictResolver
-from dsdb.txn.flushed_commit import FlushedCommit
+from dsdb.txn.commit.staged import FlushedRoute, StagedRoute
 from dsdb.txn.flushing import FlushedWrites
-from dsdb.txn.parallel_commit import ParallelCommit
+from dsdb.txn.sender import Sender
 from tests.checkers.history import Violation
 from tests.sim.node_sim import simulate
+from tests.sim.protocol_mutants import assume_aborted
 
 SEED_S = 40.0
 """CPU time after which a seed is given up: a broken cluster may retry for ever."""
@@ -204,16 +205,17 @@ def forgets_soon(patch: pytest.MonkeyPatch) -> None:
 
 def nothing_is_refreshed_before_staging(patch: pytest.MonkeyPatch) -> None:
     """A transaction commits above its read timestamp without refreshing its reads (rule 12)."""
+    prepare = StagedRoute.prepare
 
-    async def nothing(*_: Any) -> None:
-        await trio.lowlevel.checkpoint()
+    async def without_conditions(self: StagedRoute) -> None:
+        await prepare(self)
 
-    patch.setattr(parallel_commit, "refresh", nothing)
+    patch.setattr(StagedRoute, "prepare", without_conditions)
 
 
 def commits_with_an_intent_above(patch: pytest.MonkeyPatch) -> None:
     """The gateway commits although some intents lie above the commit timestamp (rule 14)."""
-    patch.setattr(parallel_commit, "_bound", lambda *_: MIN_TIMESTAMP)
+    patch.setattr(StagedRoute, "_bump", lambda self, prewrites, bump=None: bump)
 
 
 def low_water_is_forgotten(patch: pytest.MonkeyPatch) -> None:
@@ -258,13 +260,7 @@ def staging_is_aborted_without_recovery(patch: pytest.MonkeyPatch) -> None:
 
 def abort_does_not_ask_the_record(patch: pytest.MonkeyPatch) -> None:
     """A gateway reports an abort without asking the record, which recovery may have committed (rule 17)."""
-    abort = ParallelCommit._abort
-
-    async def without(self: ParallelCommit, why: Any, known: Any = None) -> Any:
-        self._has_staged = False
-        return await abort(self, why, known)
-
-    patch.setattr(ParallelCommit, "_abort", without)
+    assume_aborted(patch, StagedRoute)
 
 
 # ---- Recovery and clean-up ----
@@ -298,7 +294,7 @@ def intents_are_resolved_before_the_record(patch: pytest.MonkeyPatch) -> None:
 
     async def too_soon(self: TxnCleaner, jobs: Any, wait_s: float | None = None) -> Any:
         items = [ResolveItem(job.meta.attempt, job.keys, job.commit_ts) for job in jobs if job.commit_ts and not job.is_recorded]
-        await after_commit.resolve(parallel_commit.Sender.of(self._router, self._oracle), items)
+        await after_commit.resolve(Sender.of(self._router, self._oracle), items)
         return await settle(self, jobs, wait_s)
 
     patch.setattr(TxnCleaner, "resolve_intents", too_soon)
@@ -391,21 +387,19 @@ def flushes_are_not_waited_for(patch: pytest.MonkeyPatch) -> None:
 def flushed_intents_above_are_counted(patch: pytest.MonkeyPatch) -> None:
     """The record is committed at a timestamp below some of its intents (rule 27)."""
     flushes_at_once(patch)
+    prepare = FlushedRoute.prepare
 
-    async def where_it_read(self: FlushedCommit) -> Timestamp:
-        return self._plan.read_ts or await self._flushed.sender().fresh()
+    def where_it_read(self: FlushedRoute) -> Any:
+        self.flushed.highest_ts = MIN_TIMESTAMP
+        return prepare(self)
 
-    patch.setattr(FlushedCommit, "_next_c", where_it_read)
+    patch.setattr(FlushedRoute, "prepare", where_it_read)
 
 
 def nothing_is_refreshed_before_a_pending_record_commits(patch: pytest.MonkeyPatch) -> None:
     """A large transaction commits above its read timestamp without refreshing its reads (rule 27)."""
     flushes_at_once(patch)
-
-    async def nothing(*_: Any) -> None:
-        await trio.lowlevel.checkpoint()
-
-    patch.setattr(flushed_commit, "refresh", nothing)
+    nothing_is_refreshed_before_staging(patch)
 
 
 def pending_records_forget_pushes(patch: pytest.MonkeyPatch) -> None:
@@ -429,14 +423,14 @@ def pending_records_commit_below_the_low_water(patch: pytest.MonkeyPatch) -> Non
 def spans_are_resolved_before_the_record(patch: pytest.MonkeyPatch) -> None:
     """Intents become versions before the record is COMMITTED, and the commit may still fail (rules 20 and 27)."""
     flushes_at_once(patch)
-    commit = FlushedCommit._commit_record
+    commit = FlushedRoute.complete
 
-    async def too_soon(self: FlushedCommit, ts: Timestamp) -> Any:
-        flushed = self._flushed
-        await after_commit.resolve_spans(flushed._router, flushed._oracle, flushed.meta.attempt, flushed.spans, ts)
-        return await commit(self, ts)
+    async def too_soon(self: FlushedRoute, firsts: Any) -> Any:
+        flushed = self.flushed
+        await after_commit.resolve_spans(flushed._router, flushed._oracle, flushed.meta.attempt, flushed.spans, self.ts)
+        return await commit(self, firsts)
 
-    patch.setattr(FlushedCommit, "_commit_record", too_soon)
+    patch.setattr(FlushedRoute, "complete", too_soon)
 
 
 def flushed_writes_are_not_rolled_back(patch: pytest.MonkeyPatch) -> None:

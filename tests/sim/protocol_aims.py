@@ -34,10 +34,10 @@ from dsdb.store.load.range_settings import CLUSTER_TABLE, StoredSettings
 from dsdb.store.reports import range_load
 from dsdb.store.state import open_intents
 from dsdb.txn import flushing
-from dsdb.txn.parallel_commit import ParallelCommit
+from dsdb.txn.commit.staged import StagedRoute
 from dsdb.txn.sender import BUDGET_S
 from tests.sim.protocol_clients import LIST_KEYS, LISTS, RANGES
-from tests.sim.rare_events import Hooks
+from tests.sim.rare_events import Hooks, counters_of
 
 if TYPE_CHECKING:
     from tests.sim.protocol_node import Host, SimNode
@@ -115,7 +115,7 @@ class Aims:
 
         def look(commit: Any) -> None:
             for host in () if found else self._hosts:
-                if host.node is not None and host.node.counters is commit._counters and is_wanted(host.node, commit):
+                if host.node is not None and host.node.counters is counters_of(commit) and is_wanted(host.node, commit):
                     found.append((host, commit))
                     caught.set()
 
@@ -152,7 +152,7 @@ class Aims:
             self._network.cut(other.node_id, host.node_id)
         # Wait until its writes have arrived and others have met them.
         await trio.sleep(0.05)
-        self._meet(commit._keys, self._chance.choice(others))
+        self._meet(commit.plan.keys, self._chance.choice(others))
         await trio.sleep(self._chance.choice((0.5, 0.8, 1.2)))
         for other in others:
             self._network.reset(host.node_id, other.node_id)
@@ -281,9 +281,9 @@ class Aims:
 
 def _others_can_finish(node: "SimNode", commit: Any) -> bool:
     """Return whether this is a parallel commit whose gateway leads neither the oracle nor a range that it writes to."""
-    if not isinstance(commit, ParallelCommit) or commit._is_two_round:
+    if not isinstance(commit, StagedRoute) or commit.is_two_round:
         return False
-    descs = [node.descriptor_for(key) for key in commit._keys]
+    descs = [node.descriptor_for(key) for key in commit.plan.keys]
     return not any(node.store.holds_lease(range_id) for range_id in (SYSTEM_RANGE, *[desc.range_id for desc in descs if desc is not None]))
 
 

@@ -54,6 +54,7 @@ from tests.sim.protocol_merges import LATE_MERGE, MERGE, Merges
 from tests.sim.protocol_retirement import Retirement
 from tests.sim.protocol_stalls import STALL, Stalls
 from tests.sim.queue_clients import QUEUE
+from tests.sim.rare_events import counters_of
 
 if TYPE_CHECKING:
     from tests.sim.protocol_node import Host, SimNode
@@ -335,7 +336,7 @@ class Faults:
         if self._watched is None or self._watched.is_set() or self._chance.random() < 0.5:
             return
         for host in self._hosts:
-            if host.node is not None and host.node.counters is commit._counters:
+            if host.node is not None and host.node.counters is counters_of(commit):
                 self._gateway = host
                 self._watched.set()
 

@@ -15,6 +15,7 @@ import pytest
 from msgspec.structs import replace
 
 from dsdb.flow.local_scan import VouchedSource
+from dsdb.kv.intent_requests import RecordReply, TxnStatus
 from dsdb.kv.requests import ReadReply, VouchReply, VouchRequest
 from dsdb.raft.node import RaftNode
 from dsdb.sql.errors import SqlError
@@ -30,7 +31,8 @@ from dsdb.store.replica.replica import Replica
 from dsdb.store.requests import snapshot_scans
 from dsdb.store.shared.liveness import Liveness
 from dsdb.store.state.open_intents import OpenIntents
-from dsdb.txn.parallel_commit import ParallelCommit
+from dsdb.txn.commit.committer import Committer
+from dsdb.txn.commit.staged import StagedRoute
 from tests.sim import node_mutants
 from tests.sim.node_mutants import _bounded, _TooLong
 from tests.sim.protocol_sim import simulate
@@ -124,17 +126,17 @@ def nothing_is_noted_where_nothing_was_resolved(patch: pytest.MonkeyPatch) -> No
 
 def prewrites_do_not_check(patch: pytest.MonkeyPatch) -> None:
     """The prewrites of a parallel commit do not check the keys that must be absent (rule 12)."""
-    request = ParallelCommit._prewrite_request
-    patch.setattr(ParallelCommit, "_prewrite_request", lambda *args: replace(request(*args), absent=b""))
+    request = StagedRoute._prewrite_request
+    patch.setattr(StagedRoute, "_prewrite_request", lambda *args: replace(request(*args), absent=b""))
 
 
 def stages_lay_unread_keys(patch: pytest.MonkeyPatch) -> None:
     """A stage lays the intent of a key that must be absent, although nobody has read it (rule 12)."""
 
-    async def forget(self: ParallelCommit) -> None:
-        self._unchecked.difference_update(await self._missing_in_record_range())
+    async def forget(self: StagedRoute, keys: Any) -> None:
+        pass
 
-    patch.setattr(ParallelCommit, "_check_absent", forget)
+    patch.setattr(StagedRoute, "_check_absent", forget)
 
 
 def local_reads_need_no_lease(patch: pytest.MonkeyPatch) -> None:
@@ -199,6 +201,18 @@ class Mutant:
     def run(self, seed: int) -> None:
         """Run a seed, with or without the fault.  Raises if an invariant breaks."""
         simulate(seed, self.seconds, self.faults, clients=self.clients, ingests=self.ingests)
+
+
+def assume_aborted(patch: pytest.MonkeyPatch, route: type) -> None:
+    """Let the commits of one route count as aborted, without a request to their anchor's range."""
+    abort = Committer._abort_at_anchor
+
+    async def assume(self: Committer) -> RecordReply:
+        if type(self.route) is not route:
+            return await abort(self)
+        return RecordReply(TxnStatus.ABORTED)
+
+    patch.setattr(Committer, "_abort_at_anchor", assume)
 
 
 MUTANTS = (

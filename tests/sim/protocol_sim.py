@@ -39,7 +39,7 @@ from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.columnar.caches import column_cache
 from dsdb.storage.columnar.format import row_pages
 from dsdb.storage.engine.memory import MemoryEngine
-from dsdb.txn import one_range_commit
+from dsdb.txn.commit import delegated
 from tests.checkers.history import Violation
 from tests.checkers.large_values import check_large_values
 from tests.sim.change_events import ChangeEvents
@@ -112,7 +112,7 @@ class Simulation:
             self.config = elastic(self.config, mix.faults)
             if mix.is_coordinated:
                 # Nodes without replicas hear of no timestamps, so their oldest first timestamps must stay within the shorter outcome time.
-                hooks.wrap(one_range_commit, "FIRST_TS_AGE_MAX_S", lambda _: self.config.outcome_keep_ms / 3000)
+                hooks.wrap(delegated, "FIRST_TS_AGE_MAX_S", lambda _: self.config.outcome_keep_ms / 3000)
             if VISITS in mix.faults:
                 hooks.wrap(store_reports, "NEWCOMER_S", lambda _: NEWCOMER_S)
             elif RETIRING in mix.faults or mix.is_single:

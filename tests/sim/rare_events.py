@@ -43,10 +43,11 @@ from dsdb.store.reports.range_load import LoadMonitor
 from dsdb.store.state.commands import CommitCommand, EndTxnCommand
 from dsdb.store.state.state_machine import StateMachine
 from dsdb.store.transactions.conflicts import IntentClearer
-from dsdb.txn import parallel_commit
-from dsdb.txn.flushed_commit import FlushedCommit
+from dsdb.txn import TxnCounters
+from dsdb.txn.commit import staged
+from dsdb.txn.commit.committer import Committer
+from dsdb.txn.commit.staged import StagedRoute
 from dsdb.txn.flushing import FlushedWrites
-from dsdb.txn.parallel_commit import ParallelCommit
 from dsdb.txn.writes import TxnWrites
 from tests.checkers.history import Violation
 from tests.sim.simulated_time import event_heap
@@ -179,7 +180,7 @@ class Hooks:
         """
         self.wrap(QueryEngine, "_on_thread", lambda _: _in_the_loop)
         if staged_keys is not None:
-            self.wrap(parallel_commit, "STAGED_KEYS_MAX", lambda _: staged_keys)
+            self.wrap(staged, "STAGED_KEYS_MAX", lambda _: staged_keys)
         if flush_keys is not None:
             self.wrap(TxnWrites, "is_full", lambda _: property(lambda txn: len(txn._buffer) >= flush_keys))
         interval_s = min(0.15, closed_lag_s * 3)
@@ -385,7 +386,6 @@ class Hooks:
         self.wrap(intents, "prewrite", prewrite)
         self.wrap(mvcc, "resolve_intents", resolve_stored)
         self.wrap(FlushedWrites, "_lay", acted)
-        self.wrap(FlushedCommit, "_commit_record", acted)
 
     def _wrap_schema_changes(self) -> None:
         def can_outlive(original: Any) -> Any:
@@ -451,29 +451,22 @@ class Hooks:
 
         def run(original: Any) -> Any:
             async def wrapped(commit: Any) -> Any:
-                moves, splits = len(self._moves), self._splits
+                if type(commit.route) is not StagedRoute:
+                    return await original(commit)
+                moves, splits, keys = len(self._moves), self._splits, commit.route.plan.keys
                 try:
                     return await original(commit)
                 finally:
                     spans = [replica.descriptor.span for replica in self._moves[moves:]]
-                    self._count("lease moved during a commit", any(span.contains(key) for span in spans for key in commit._keys))
+                    self._count("lease moved during a commit", any(span.contains(key) for span in spans for key in keys))
                     self._count("split during a commit", self._splits > splits)
-
-            return wrapped
-
-        def tried(original: Any) -> Any:
-            async def wrapped(commit: Any, ts: Any) -> Any:
-                if commit._begun is None:
-                    self.on_commit(commit)
-                return await original(commit, ts)
 
             return wrapped
 
         def begin(original: Any) -> Any:
             def wrapped(commit: Any) -> Any:
                 firsts = original(commit)
-                if firsts:
-                    self.on_commit(commit)
+                self.on_commit(commit)
                 return firsts
 
             return wrapped
@@ -492,10 +485,13 @@ class Hooks:
         self.wrap(StateMachine, "_apply_split", apply_split)
         self.wrap(StateMachine, "_resolve", resolve_intents)
         self.wrap(Replica, "start_lease", start_lease)
-        self.wrap(ParallelCommit, "run", run)
-        self.wrap(ParallelCommit, "begin", begin)
-        self.wrap(ParallelCommit, "_try_parallel", tried)
-        self.wrap(ParallelCommit, "_try_two_rounds", tried)
+        self.wrap(Committer, "run", run)
+        self.wrap(StagedRoute, "send", begin)
+
+
+def counters_of(commit: StagedRoute | FlushedWrites) -> TxnCounters:
+    """Return the counters of what `on_commit` gets, which tell its gateway."""
+    return commit.plan.services.counters if isinstance(commit, StagedRoute) else commit._counters
 
 
 def _fail(why: str) -> None:

@@ -41,7 +41,7 @@ from dsdb.store.replica.volatile_txn_state import VolatileTxnState
 from dsdb.store.state.state_machine import StateMachine
 from dsdb.store.transactions.lock_waits import LockWaits
 from dsdb.txn import KvTransaction
-from dsdb.txn.one_range_commit import OneRangeCommit
+from dsdb.txn.commit.delegated import RangeRoute
 from tests.node import hosts
 from tests.node import test_sessions_across_nodes as sessions
 from tests.node.cluster import test_missing_nodes as missing_nodes
@@ -257,7 +257,7 @@ def damaged_intents(seed: int) -> None:
 
 SIMULATED: dict[str, tuple[Plant, int, Callable[[int], object]]] = {
     "a node without replicas begins commits at an old timestamp": (
-        undo(OneRangeCommit._recent_ts, "self._sender.oracle.silence_s", "0"),
+        undo(RangeRoute._recent_ts, "oracle.silence_s", "0"),
         9,
         lambda seed: protocol_sim.simulate(seed, 20.0, (EMPTYING,)),
     ),

@@ -19,7 +19,7 @@ from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.types.sql_type import INT
 from dsdb.storage.engine.memory import MemoryEngine
-from dsdb.txn import KvTransaction
+from dsdb.txn.commit.delegated import NodeRoute
 from tests.sim.network import SimClock, SimNetwork
 from tests.sim.simulated_time import run_in_simulated_time
 
@@ -164,7 +164,7 @@ def test_a_reader_at_another_node_does_not_wait_for_a_batch_of_clean_ups(monkeyp
             await cluster.start(nursery)
             await cluster.fill()
             # The gateway runs these commits, as it does if their ranges have different leaseholders.
-            monkeypatch.setattr(KvTransaction, "_node_commit", lambda self: None)
+            monkeypatch.setattr(NodeRoute, "of", lambda *_: None)
             await cluster.execute("SELECT * FROM accounts WHERE id = $1", 0, node=2)
             for number in range(3):
                 await cluster.transfer(number)

@@ -8,12 +8,13 @@ import pytest
 import trio
 
 from dsdb.env.pending import Pending
-from dsdb.kv.errors import AmbiguousResult, KvError, Refused
+from dsdb.kv.errors import Refused
 from dsdb.kv.intent_requests import PrewriteReply, RecordReply, TxnMeta, TxnStatus
 from dsdb.kv.requests import CommitReply
 from dsdb.sql.catalog.node_lease import NodeLease
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.guessing import GuessRecord
+from dsdb.sql.ports.transactions import AmbiguousCommitError
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.transactions.session_transaction import SessionTransactions
 from dsdb.storage.timestamp import MAX_TIMESTAMP
@@ -21,7 +22,7 @@ from dsdb.storage.versions import View
 from dsdb.store.requests.local_guesses import LocalGuesses
 from dsdb.store.shared.commit_watches import CommitWatch, CommitWatches
 from dsdb.store.state.commands import PrewriteCommand, StageCommand
-from dsdb.txn.node_commit import NodeCommit
+from dsdb.txn.commit.committer import Committer
 from tests.sim.slow_cluster import NODES, Session, SlowCluster
 from tests.sim.test_slow_links import FAR, ROUND_TRIP_MS, on_cluster, round_trips
 
@@ -167,7 +168,7 @@ def test_a_serial_key_still_guesses_and_a_failed_commit_shows_no_guess() -> None
         await session.execute("SELECT FROM t", "INSERT INTO log (parent) VALUES (1), (2)")
         assert (counters.optimistic_commits, counters.optimistic_attempts_failed) == (1, 0)
         for end in ("", "COMMIT;"):
-            with mock.patch.object(NodeCommit, "run", side_effect=KvError(AmbiguousResult("lost"))), pytest.raises(SqlError) as raised:
+            with mock.patch.object(Committer, "run", side_effect=AmbiguousCommitError("lost")), pytest.raises(SqlError) as raised:
                 await session.execute(f"DO $$ BEGIN {body} {end} END $$")
             assert (raised.value.sqlstate, list(raised.value.notices)) == ("40003", [])
 

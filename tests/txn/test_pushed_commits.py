@@ -3,12 +3,12 @@
 import pytest
 import trio
 
-from dsdb.txn import parallel_commit
+from dsdb.txn.commit import committer, staged
 from tests.txn.test_large_transactions import ROWS, Cluster, engine_in_the_loop, on_nodes  # noqa: F401 (a fixture)
 
 
 def test_a_commit_in_two_rounds_ends_although_readers_push_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    refresh, keys = parallel_commit.refresh, [ROWS[0], ROWS[-1]]
+    refresh, keys = committer.refresh, [ROWS[0], ROWS[-1]]
 
     async def slow_refresh(*arguments) -> None:
         await trio.sleep(0.1)
@@ -21,8 +21,8 @@ def test_a_commit_in_two_rounds_ends_although_readers_push_it(monkeypatch: pytes
 
     async def body(cluster: Cluster) -> None:
         await cluster.wait_balanced()
-        monkeypatch.setattr(parallel_commit, "refresh", slow_refresh)
-        monkeypatch.setattr(parallel_commit, "STAGED_KEYS_MAX", 1)
+        monkeypatch.setattr(committer, "refresh", slow_refresh)
+        monkeypatch.setattr(staged, "STAGED_KEYS_MAX", 1)
         txn, counters = cluster.begin(), cluster.of(cluster.hosts[0]).txn_counters
         for key in keys:
             txn.put(key, b"1")
@@ -31,5 +31,18 @@ def test_a_commit_in_two_rounds_ends_although_readers_push_it(monkeypatch: pytes
             await txn.commit()
             nursery.cancel_scope.cancel()
         assert (counters.two_round_commits, counters.bumps >= 3) == (1, True)
+
+    on_nodes(body)
+
+
+def test_a_flushed_commit_moves_above_a_push_at_its_own_timestamp() -> None:
+    async def body(cluster: Cluster) -> None:
+        await cluster.wait_balanced()
+        txn, parts = cluster.begin(), cluster.of(cluster.hosts[0])
+        ts = await txn.read_timestamp()
+        txn.put(ROWS[0], b"1")
+        await txn.flush()
+        assert await parts.transactions.begin(read_ts=ts).get([ROWS[0]]) == [None]
+        assert await txn.commit() > ts
 
     on_nodes(body)

@@ -110,7 +110,7 @@ class LocalGuesses:
 
     def unwatch(self, attempt: AttemptId) -> None:
         """End that."""
-        del self._context.commit_watches[attempt]
+        self._context.commit_watches.pop(attempt, None)
 
 
 def _logged_write(log: RaftLog, key: bytes) -> tuple[Timestamp, bytes | None] | None:

@@ -155,7 +155,9 @@ class TxnCleaner:
             self._large[job.meta.attempt] = job.spans, trio.Event()
         if self.is_full:
             self._counters.finishes_waited += 1
-            await self._run([job])
+            # A commit must not be reported as cancelled.  The job gives up on ranges that do not answer.
+            with trio.CancelScope(shield=True):
+                await self._run([job])
         else:
             self.clean_up_later(job)
 

@@ -18,7 +18,6 @@ from typing import NoReturn
 
 import msgspec
 
-from dsdb.kv.errors import KvError
 from dsdb.kv.requests import NODE_COMMIT_ITEMS_MAX, guessed_scan
 from dsdb.sql.ports.guessing import GuessFailedError, GuessOutcome, GuessRecord
 from dsdb.sql.ports.transactions import AmbiguousCommitError, LockStrength, RowLockedError, RowWait, TransactionRetryError
@@ -30,7 +29,7 @@ from dsdb.txn.block_writer import BlockWriter
 from dsdb.txn.buffer import Mark, WriteBuffer
 from dsdb.txn.isolation.read_set import NO_LOW, ReadSet
 from dsdb.txn.isolation.read_snapshot import ReadSnapshot
-from dsdb.txn.optimistic.guesses import RECENT_BYTES_MAX, LocalReplicas
+from dsdb.txn.optimistic.guesses import LocalReplicas
 from dsdb.txn.range_reads import Cursor, ScanAsked
 from dsdb.txn.transaction import SPACED_WRITES_MAX, KvTransaction
 
@@ -220,33 +219,24 @@ class OptimisticTransaction(KvTransaction, eq=False, kw_only=True):
         writes = self._buffer.by_key
         if not writes or self.channel_commands is not None or (len(writes) > SPACED_WRITES_MAX and self._services.has_publications()):
             return None
-        if (commit := self._node_commit(self._guesses)) is None or not commit.carry(self._guesses, self.replicas):
-            return None
-        self._is_committing, began = True, self._sender.now()
+        sender, plan, began = self._sender, self._plan(deadline, self._guesses, None), self._sender.now()
         try:
-            ts = await commit.run(self.attempt, None, self._sender.oracle.fresh_nowait(), deadline)
-        except KvError as error:
-            found = self.port_error(error)
-            self._services.counters.unknown_outcomes += isinstance(found, AmbiguousCommitError)
-            raise found from error
+            ts = await self._commit_at_node(plan, self.replicas)
+        except AmbiguousCommitError:
+            self._services.counters.unknown_outcomes += 1
+            raise
+        finally:
+            self.replicas.unwatch(plan.attempt)
         if ts is not None:
-            self._note_commit(ts, is_prompt=self._sender.now() - began < PROMPT_S)
-        elif commit.is_refused:
-            self._take_new_attempt()
+            if sender.now() - began < PROMPT_S:
+                # With a recent timestamp, the next commit needs no round to the oracle for its first_ts.
+                sender.oracle.observe_fresh(ts)
+            self.has_guesses = False
+            self._services.counters.optimistic_commits += 1
+            self.record.note(GuessOutcome.PAID)
+            if self._sample is not None:
+                self._sample.note_commit(writes)
         return ts
-
-    def _note_commit(self, ts: Timestamp, *, is_prompt: bool) -> None:
-        services, oracle = self._services, self._sender.oracle
-        # With a recent timestamp, the next commit needs no round to the oracle for its first_ts.
-        (oracle.observe_fresh if is_prompt else oracle.observe)(ts)
-        self._end_commit(True)
-        self.has_guesses = False
-        services.counters.optimistic_commits += 1
-        self.record.note(GuessOutcome.PAID)
-        if self._buffer.size_bytes <= RECENT_BYTES_MAX:
-            services.recent_writes.commits.append((ts, [*self._buffer.by_key.values()]))
-        if self._sample is not None:
-            self._sample.note_commit(self._buffer.by_key)
 
     async def confirm_guesses(self) -> None:
         """Lock and read all that it has guessed, and go on as a serializable attempt.  Raises GuessFailedError, PortError."""

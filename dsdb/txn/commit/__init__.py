@@ -1,0 +1,1 @@
+"""The commit at the gateway.  Start with `committer`; `delegated` and `staged` build its requests."""
