@@ -21,7 +21,7 @@ from dsdb.storage.columnar.folding import merge_changes
 from dsdb.storage.errors import WriteStallError
 from dsdb.store.evaluation import block_changes, intents, validation
 from dsdb.store.raft_loop.loop import RaftLoop
-from dsdb.store.requests import intent_request_server, reads, request_server
+from dsdb.store.requests import commits, intent_request_server, reads
 from dsdb.store.state import block_merging
 from tests.sim.rare_events import Hooks
 from tests.storage.small_pages import SMALL_LIMITS
@@ -75,7 +75,7 @@ class ChangeFaults:
         hooks.wrap(intent_request_server, "SPANS_S", lambda usual: chance.choice((0.005, usual)))
         slice_keys = chance.choice((2, intents.SLICE_KEYS))
         hooks.wrap(intent_request_server, "SLICE_KEYS", lambda _: slice_keys)
-        for module in (intent_request_server, reads, request_server):
+        for module in (intent_request_server, reads, commits):
             hooks.wrap(module, "turn", lambda _: self._pause)
         hooks.wrap(RaftLoop, "_apply", self._apply_slowly)
 

@@ -19,9 +19,10 @@ from dsdb.storage.keys import point_span, prefix_end
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP
 from dsdb.storage.versions import SUFFIXES_END
 from dsdb.store.concurrency.timestamp_cache import TimestampCache
-from dsdb.store.evaluation import block_intents, evaluate, intents
+from dsdb.store.evaluation import block_intents, intents
 from dsdb.store.range_changes import split
 from dsdb.store.range_changes.split import RangeSplitter
+from dsdb.store.requests import commits
 from dsdb.store.snapshots.receiver import SnapshotReceiver
 from dsdb.store.state import chunks, provisional_blocks
 from dsdb.store.state.provisional_blocks import ProvisionalBlocks
@@ -58,7 +59,7 @@ def writers_pass_by_block_intents(patch: pytest.MonkeyPatch) -> None:
 
 def commits_in_one_range_pass_by_block_intents(patch: pytest.MonkeyPatch) -> None:
     """Commits in one range ignore block intents."""
-    _hide_block_intents(patch, evaluate.look_up, evaluate.bound_of_writes)
+    _hide_block_intents(patch, commits.Part.look_up)
 
 
 def _hide_block_intents(patch: pytest.MonkeyPatch, *callers: Callable[..., Any]) -> None:

@@ -12,7 +12,7 @@ from dsdb.store.evaluation import validation
 from dsdb.store.replica.cleanup_queue import CleanupKind, CleanupStep
 from dsdb.store.replica.leaseholder import Leaseholder
 from dsdb.store.requests import locks
-from dsdb.store.requests.node_commits import _Commit
+from dsdb.store.requests.commits import Commit
 from dsdb.store.snapshots.receiver import SnapshotReceiver
 from dsdb.store.state.open_intents import OpenIntents
 from dsdb.store.transactions.cleanups import Cleanups, _OwnCleanup, propose_steps
@@ -62,13 +62,13 @@ def intents_are_resolved_before_the_record(patch: pytest.MonkeyPatch) -> None:
 
 def records_are_removed_without_an_outcome(patch: pytest.MonkeyPatch) -> None:
     """The record of a commit at a node leaves no outcome, and goes although a resolution has failed (rules 51 and 52)."""
-    command, resolved = _Commit._command, _OwnCleanup._resolved
+    command, resolved = Commit._command, _OwnCleanup._resolved
 
-    def without(self: _Commit, *args: Any) -> Any:
+    def without(self: Commit, *args: Any) -> Any:
         made = command(self, *args)
         return replace(made, floor=None) if hasattr(made, "laid") else made
 
-    patch.setattr(_Commit, "_command", without)
+    patch.setattr(Commit, "_command", without)
     patch.setattr(_OwnCleanup, "_resolved", lambda self, is_applied: resolved(self, True))
 
 

@@ -40,11 +40,12 @@ from dsdb.storage.errors import StorageError
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 from dsdb.store.concurrency.latches import Latches
 from dsdb.store.concurrency.timestamp_cache import TimestampCache
-from dsdb.store.evaluation import evaluate, intents
+from dsdb.store.evaluation import intents
 from dsdb.store.leases.closed_timestamp_exchange import ClosedTimestampExchange
 from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.replica.replica import Replica
 from dsdb.store.replica.volatile_txn_state import VolatileTxnState
+from dsdb.store.requests import commits
 from dsdb.store.state import chunks, state_machine
 from dsdb.store.state.state_machine import StateMachine
 from dsdb.store.store_config import StoreConfig
@@ -102,7 +103,7 @@ def leases_start_without_low_water(patch: pytest.MonkeyPatch) -> None:
 
 def outcomes_are_ignored(patch: pytest.MonkeyPatch) -> None:
     """A commit that the gateway sends twice is applied twice."""
-    patch.setattr(evaluate, "recorded_outcome", lambda replica, request: None)
+    patch.setattr(commits, "recorded_outcome", lambda replica, request: None)
     patch.setattr(state_machine, "read_outcomes", lambda engine, keys: NoOutcomes())
 
 
@@ -191,7 +192,7 @@ def floor_is_not_checked(patch: pytest.MonkeyPatch) -> None:
                 self.state = state
         return result
 
-    patch.setattr(evaluate, "recorded_outcome", recorded)
+    patch.setattr(commits, "recorded_outcome", recorded)
     patch.setattr(StateMachine, "_apply_commit", apply)
 
 

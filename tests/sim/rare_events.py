@@ -31,7 +31,7 @@ from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.statements import executor
 from dsdb.storage import mvcc
 from dsdb.storage.columnar.span_cache import SpanCache
-from dsdb.store.evaluation import evaluate, intents, validation
+from dsdb.store.evaluation import intents, validation
 from dsdb.store.evaluation.intents import PushWait
 from dsdb.store.load import key_sample
 from dsdb.store.load.range_settings import CLUSTER_TABLE, StoredSettings
@@ -40,6 +40,7 @@ from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.replica.replica import Replica
 from dsdb.store.reports import range_load
 from dsdb.store.reports.range_load import LoadMonitor
+from dsdb.store.requests import commits
 from dsdb.store.state.commands import CommitCommand, EndTxnCommand
 from dsdb.store.state.state_machine import StateMachine
 from dsdb.store.transactions.conflicts import IntentClearer
@@ -336,9 +337,8 @@ class Hooks:
 
             return wrapped
 
-        self.wrap(evaluate, "_refresh", refresh)
         self.wrap(validation, "refresh", refresh)
-        self.wrap(evaluate, "recorded_outcome", recorded_outcome)
+        self.wrap(commits, "recorded_outcome", recorded_outcome)
         self.wrap(IntentClearer, "clear", clear)
 
     def _wrap_flushes(self) -> None:

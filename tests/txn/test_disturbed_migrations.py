@@ -11,19 +11,18 @@ from dsdb.txn.transaction import KvTransaction
 
 @pytest.mark.parametrize("mode", ["strict", "postgres"])
 def test_a_migration_commits_again(mode: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    commit_buffer, left = KvTransaction._commit_buffer, [1, 2]
+    commit_writes, left = KvTransaction._commit_writes, [1, 2]
 
     async def disturbed(txn, deadline):
         if left and VERSION_KEY in txn._buffer.by_key and any(write.value and b"noted" in write.value for write in txn._buffer.writes()):
             left.pop()
-            txn._end_commit(False)
             raise lost_error(TxnStatus.GONE)
-        return await commit_buffer(txn, deadline)
+        return await commit_writes(txn, deadline)
 
     with dsdb.connect(autocommit=True) as db:
         db.execute(f"SET isolation_mode = {mode}; CREATE TABLE t (id int PRIMARY KEY, n int); INSERT INTO t VALUES (1, 1)")
         db.execute("BEGIN; ALTER TABLE t ADD note text; UPDATE t SET n = n + 1, note = 'noted'; CREATE INDEX ON t (n)")
-        monkeypatch.setattr(KvTransaction, "_commit_buffer", disturbed)
+        monkeypatch.setattr(KvTransaction, "_commit_writes", disturbed)
         db.execute("COMMIT")
         assert not left
         assert db.execute("SELECT * FROM t WHERE n = 2").fetchall() == [(1, 2, "noted")]

@@ -1,94 +1,44 @@
-"""Evaluates reads, refreshes and commits of one range at its leaseholder.  Rule numbers refer to docs/internals/rules.md.
+"""Evaluates the reads of one range.  Rule numbers refer to docs/internals/rules.md.
 
-Each function runs without a wait, so it is atomic for all other tasks of the store.  It returns a reply or a command to propose, or it asks
-to be called again: with a fresh timestamp (BumpReply), after a latch (`Blocked`), or after foreign intents are cleared (`IntentConflict`).
+Each function runs without a wait, so it is atomic for all other tasks of the store.  It returns a reply, or raises an obstacle.
 
-Not here: commits over many ranges (`dsdb.store.evaluation.intents`).
+Not here: refreshes (`validation`), `intents`, and commits (`dsdb.store.requests.commits`).
 
 Invariants:
 - A read is in the timestamp cache before any other request is evaluated (rule 4).
-- A commit is evaluated once, under its latches, and everything that decides it is read at one moment (rule 8).  A large commit looks up the
-  versions of its keys and of the spans it read beforehand (`CommitLookup`).  No other transaction can change them while the latches and the
-  lease are held.
 - The replica holds the lease when it evaluates a reply.
 """
 
 import sys
 from bisect import bisect_right
 from collections.abc import Iterable, Sequence
-from itertools import accumulate, repeat
-from operator import attrgetter, itemgetter
+from itertools import accumulate
 
 import msgspec
 
-from dsdb.kv.errors import (
-    BelowThreshold,
-    Conflict,
-    DeadlinePassed,
-    Gone,
-    InvalidRequest,
-    KeyExists,
-    KvError,
-    Refused,
-    Unavailable,
-)
+from dsdb.kv.errors import BelowThreshold, InvalidRequest, KvError, Unavailable
 from dsdb.kv.ids import AttemptId
-from dsdb.kv.intent_requests import TxnMeta
-from dsdb.kv.requests import (
-    BumpReply,
-    CommitReply,
-    CommitRequest,
-    ReadReply,
-    ReadRequest,
-    ScanReply,
-    ScanRequest,
-    Write,
-    key_of,
-    value_of,
-)
+from dsdb.kv.requests import ReadReply, ReadRequest, ScanReply, ScanRequest
 from dsdb.large_imports import deferrable_imports
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.blocks.provisional import IntentRows
 from dsdb.storage.columnar.rows import CachedRows, FoldedRows, Rows, cut_after, expand_first
 from dsdb.storage.columnar.scans.with_intents import WithIntents
-from dsdb.storage.encoding.references import MARK, mark_of_row
 from dsdb.storage.keys import Span, key_after
-from dsdb.storage.mvcc import Intent, IntentsFoundError
-from dsdb.storage.timestamp import COUNTER_BITS, MIN_TIMESTAMP, Timestamp, before
+from dsdb.storage.mvcc import IntentsFoundError
+from dsdb.storage.timestamp import Timestamp
 from dsdb.storage.versions import View
 from dsdb.storage.wanted_columns import WantedColumns
 from dsdb.store.evaluation.obstacles import Blocked, IntentConflict, LockConflict
 from dsdb.store.replica.replica import Authority, Replica
-from dsdb.store.state.commands import CommitCommand
 
 with deferrable_imports():
     from dsdb.storage import large_values
-    from dsdb.store.evaluation.written_values import checked_rows
 
 REPLY_BYTES_MAX = 16 * 1024 * 1024
 """Bytes of values in the reply to a read by key.  A frame between nodes has at most four times as many."""
 EXPANDED_BYTES_MAX = 4 << 20
 """The same in a range with large values, which are read and decompressed without a pause."""
-SLICE_WRITES = 512
-"""Most writes of a commit that is evaluated without a pause."""
-SLICE_KEYS = 128
-"""Keys of a larger commit whose newest versions are looked up without a pause: 1 ms, and 3 ms or more if they are in columnar blocks."""
-
-_ts_of, _intent_of, _must_be_absent = attrgetter("ts"), attrgetter("intent"), attrgetter("must_be_absent")
-
-
-class CommitLookup(msgspec.Struct, frozen=True, gc=False):
-    """Versions that a large commit looked up under its latches.  Valid while it holds them and the lease does not change."""
-
-    lease_term: int
-    has_versions: bool = False
-    """`newest_ts` and `existing` cover all keys of the commit."""
-    newest_ts: Timestamp = MIN_TIMESTAMP
-    """Timestamp of the newest version of any key."""
-    existing: bytes | None = None
-    """The first key that exists and must be absent."""
-    unchanged_to: Timestamp = MIN_TIMESTAMP
-    """Up to this timestamp, the spans that the commit read in this range are unchanged, and no foreign intent can change them."""
 
 
 # ---- Reads ----
@@ -282,210 +232,10 @@ def scan_span(
     return ScanReply(ts, keys, values, resume), size
 
 
-# ---- Commits ----
-
-
-def check_commit(request: CommitRequest) -> tuple[tuple[bytes, ...], tuple[Write, ...]]:
-    """Return the keys and writes of a commit in key order.  Raises InvalidRequest."""
-    writes = request.writes
-    if len(writes) > 1:
-        writes = tuple(sorted(writes, key=key_of))
-    keys = tuple(map(key_of, writes))
-    if not keys or len(set(keys)) != len(keys):
-        raise KvError(InvalidRequest("a commit needs writes, and one of each key"))
-    if request.ts is None and request.has_other_reads:
-        raise KvError(InvalidRequest("a commit with reads in other ranges must say at which timestamp they hold"))
-    return keys, writes
-
-
-def recorded_outcome(replica: Replica, request: CommitRequest | TxnMeta) -> CommitReply | None:
-    """Return the recorded outcome of the attempt (rule 8a), or None.  Raises Refused, Gone (rule 8b)."""
-    machine = replica.machine
-    outcome = machine.outcomes.get(request.attempt)
-    if outcome is not None:
-        if outcome.ts is None:
-            raise KvError(Refused())
-        return CommitReply(outcome.ts)
-    if request.first_ts <= machine.state.floor:
-        raise KvError(Gone())
-    return None
-
-
-def look_up(replica: Replica, keys: Sequence[bytes], writes: Sequence[Write], lookup: CommitLookup) -> CommitLookup:
-    """Add the newest versions of more keys to the lookup of a large commit, under its latches.  Raises IntentConflict, KvError."""
-    require_current(replica, lookup)
-    newest_ts, existing = lookup.newest_ts, lookup.existing
-    met = replica.machine.provisional.foreign_at(keys, None)
-    for write, state in zip(writes, replica.rows.key_states(keys)):
-        if state.intent is not None:
-            met.append((write.key, state.intent))
-        if state.ts > newest_ts:
-            newest_ts = state.ts
-        if state.is_there and write.must_be_absent and existing is None:
-            existing = write.key
-    if met:
-        raise IntentConflict(met, newest_ts, is_write=True)
-    return CommitLookup(lookup.lease_term, has_versions=True, newest_ts=newest_ts, existing=existing, unchanged_to=lookup.unchanged_to)
-
-
-def spans_to_refresh(request: CommitRequest) -> list[Span]:
-    """Return the spans whose refresh may take long; single keys do not."""
-    if request.read_ts is None or (request.ts is not None and request.ts <= request.read_ts):
-        return []
-    return [span for span in request.reads if span.end != span.start + b"\x00"]
-
-
-def require_current(replica: Replica, lookup: CommitLookup) -> None:
-    """Raise KvError if the lease has changed since the lookup."""
-    replica.require_lease()
-    if replica.lease_term != lookup.lease_term:
-        # Even if this replica has the lease again, another leaseholder may have written the keys in between.
-        raise KvError(replica.lease_error())
-
-
-def evaluate_commit(
-    replica: Replica,
-    request: CommitRequest,
-    keys: Sequence[bytes],
-    writes: Sequence[Write],
-    ts: Timestamp,
-    lookup: CommitLookup | None = None,
-) -> CommitCommand | CommitReply | BumpReply:
-    """Evaluate a commit at `ts`, under its latches.  Returns a BumpReply if `ts` is too low.  Raises IntentConflict, KvError."""
-    replica.require_writable()
-    replica.require_keys(keys[0], keys[-1])
-    recorded = recorded_outcome(replica, request)
-    if recorded is not None:
-        return recorded
-    attempt = request.attempt
-    cache = replica.cache
-    if lookup is not None:
-        require_current(replica, lookup)
-    if lookup is None or not lookup.has_versions:
-        bound, newest, existing = bound_of_writes(replica, keys, writes, ts, attempt, request.read_ts or ts)
-    else:
-        bound = cache.bound(keys, ts, attempt)
-        if lookup.newest_ts >= ts:
-            bound = max(bound, lookup.newest_ts)
-        newest, existing = dict.fromkeys(keys, lookup.newest_ts), lookup.existing
-    least = max(cache.low, replica.machine.state.threshold)
-    if bound or ts <= least:
-        return BumpReply(max(bound, least))
-    if request.reads and (low := request.read_ts) is not None and ts > low:
-        # Rule 8d.  Most reads are of written keys.  Their newest versions have just been looked up, and the new ones keep writers above.
-        spans = [span for span in request.reads if newest.get(span.start, ts) > low or span.end != span.start + b"\x00"]
-        searched = () if lookup is not None and ts <= lookup.unchanged_to else spans
-        _refresh(replica, spans, low, ts, attempt, searched=zip(searched, repeat(low)))
-    if existing is not None:
-        note_refused(replica, keys, ts)
-        raise KvError(KeyExists(existing))
-    if request.deadline is not None and ts >= request.deadline:
-        raise KvError(DeadlinePassed(ts))
-    values = tuple(map(value_of, writes))
-    require_unlocked(replica, attempt, keys, values)
-    if MARK in map(mark_of_row, filter(None, values)):
-        values = checked_rows(replica, keys, values, ts)
-    if request.last_locked:
-        replica.require_keys(request.last_locked, request.last_locked)
-    state = replica.machine.state
-    return CommitCommand(
-        generation=state.descriptor.generation,
-        lease_term=replica.lease_term,
-        floor=next_floor(replica, ts),
-        attempt=attempt,
-        first_ts=request.first_ts,
-        ts=ts,
-        keys=tuple(keys),
-        values=values,
-        closed=replica.newly_closed(),
-    )
-
-
-def note_refused(replica: Replica, keys: Sequence[bytes], ts: Timestamp) -> None:
-    """Record the written keys of a commit that fails with KeyExists as read.
-
-    The error tells the client that a key exists at this timestamp.  Its reads of the others must hold there too, without new versions.
-    """
-    replica.cache.note_keys(keys, ts, None)
+# ---- Writes ----
 
 
 def require_unlocked(replica: Replica, attempt: AttemptId, keys: Sequence[bytes], values: Iterable[bytes | None]) -> None:
     """Raise LockConflict if a write would overtake the holder of a lock (rule 41).  Later locked reads wait for the write's latch."""
     if locked := replica.locks.locked_keys(attempt, keys, values):
         raise LockConflict(locked[0])
-
-
-def bound_of_writes(
-    replica: Replica, keys: Sequence[bytes], writes: Sequence[Write], ts: Timestamp, attempt: AttemptId, low: Timestamp
-) -> tuple[Timestamp, dict[bytes, Timestamp], bytes | None]:
-    """Return a lower bound for the writes (0 if `ts` is high enough), the timestamp of each key's newest version, and the first key that
-    exists and must be absent.  Raises IntentConflict.
-
-    low: the oldest read that the caller compares with these timestamps.  A timestamp at or below `low` may be returned as 0.
-    """
-    absent = set(map(key_of, filter(_must_be_absent, writes)))
-    states = dict(zip(keys, replica.rows.key_states(keys, min(low, before(ts)), absent)))
-    met = replica.machine.provisional.foreign_at(keys, None)
-    for key, intent in filter(itemgetter(1), zip(keys, list(map(_intent_of, states.values())))):
-        if (resolved := replica.state_after_cleanup(key, intent)) is None:
-            met.append((key, intent))
-        else:
-            states[key] = resolved
-    if met:
-        raise IntentConflict(met, ts, is_write=True)
-    newest = dict(zip(keys, map(_ts_of, states.values())))
-    existing = min([key for key in absent if states[key].is_there], default=None) if absent else None
-    bound, newest_ts = replica.cache.bound(keys, ts, attempt), max(newest.values())
-    return max(bound, newest_ts) if newest_ts >= ts else bound, newest, existing
-
-
-def _refresh(
-    replica: Replica,
-    spans: Sequence[Span],
-    low: Timestamp,
-    high: Timestamp,
-    attempt: AttemptId,
-    *,
-    searched: Iterable[tuple[Span, Timestamp]],
-) -> None:
-    """Record spans as read at `high`, unless one of `searched` has changed since its timestamp, which is `low` or later.
-
-    The caller knows that the others have not.
-    """
-    threshold = replica.machine.state.threshold
-    if low < threshold:
-        # Garbage collection may have removed a deletion in (low, high].
-        raise KvError(BelowThreshold(threshold))
-    for span in spans:
-        replica.require_authority(*span)
-    view = View(high, attempt, replica.passable, replica.committed)
-    met: list[tuple[bytes, Intent]] = []
-    for span, since in searched:
-        try:
-            replica.machine.provisional.check_refresh(span, high, attempt, replica.passable)
-            found = replica.rows.changed(span, since, view)
-        except IntentsFoundError as error:
-            met += error.intents
-            continue
-        if found is not None:
-            raise KvError(Conflict(*found))
-    if met:
-        raise IntentConflict(met, high, is_write=False)
-    for span in spans:
-        replica.cache.note_span(span, high, attempt)
-
-
-def next_floor(replica: Replica, ts: Timestamp) -> Timestamp:
-    """Return the floor for a command at `ts`: the current one, or a higher one from time to time (rule 11)."""
-    config = replica.context.config
-    machine = replica.machine
-    floor = machine.state.floor
-    keep = config.outcome_keep_ms << COUNTER_BITS
-    if len(machine.outcomes) > config.outcomes_max and ts > floor:
-        # Drop the older half of the time span that the outcomes cover.
-        oldest = max(floor, machine.oldest_first_ts())
-        return Timestamp(max(floor, oldest + (ts - oldest) // 2)) if ts > oldest else floor
-    wanted = ts - keep
-    if wanted > floor + (config.outcome_floor_step_ms << COUNTER_BITS):
-        return Timestamp(wanted)
-    return floor

@@ -18,7 +18,16 @@ from msgspec.structs import replace
 
 from dsdb.kv.intent_requests import PrewriteRequest, StageRequest
 from dsdb.kv.lock_requests import LockedReadRequest
-from dsdb.kv.requests import CommitRequest, NodeCommitRequest, ReadRequest, RefreshRequest, Request, ScanRequest, Write
+from dsdb.kv.requests import (
+    NODE_COMMIT_ITEMS_MAX,
+    CommitRequest,
+    NodeCommitRequest,
+    ReadRequest,
+    RefreshRequest,
+    Request,
+    ScanRequest,
+    Write,
+)
 from dsdb.large_imports import deferrable_imports
 from dsdb.scheduler import turn
 from dsdb.storage.encoding.references import decode_references, has_references, missing_names
@@ -26,7 +35,7 @@ from dsdb.storage.errors import StorageError
 from dsdb.storage.keys import TABLE_PREFIX, Span, key_after
 from dsdb.storage.timestamp import MAX_TIMESTAMP
 from dsdb.storage.wanted_columns import WantedColumns
-from dsdb.store.evaluation.evaluate import SLICE_KEYS, SLICE_WRITES
+from dsdb.store.requests.commits import SLICE_KEYS
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.shared.disk_reads import DiskReads
 
@@ -86,7 +95,7 @@ def lookups_of(request: Request) -> list[Lookup]:
 
 
 def _of_writes(writes: Sequence[Write]) -> list[Lookup]:
-    own = [(write.key, Need.EXISTENCE if write.must_be_absent or len(writes) > SLICE_WRITES else Need.CHANGES) for write in writes]
+    own = [(write.key, Need.EXISTENCE if write.must_be_absent or len(writes) > NODE_COMMIT_ITEMS_MAX else Need.CHANGES) for write in writes]
     return [*own, *_of_references([(write.key, write.value) for write in writes])]
 
 

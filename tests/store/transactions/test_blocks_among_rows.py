@@ -15,7 +15,7 @@ from dsdb.storage.errors import WriteStallError
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import Timestamp
 from dsdb.store.evaluation import validation
-from dsdb.store.requests import intent_request_server, request_server
+from dsdb.store.requests import commits, intent_request_server
 from tests.store.transactions.test_block_intents import BELOW, FIRST, KEYS, LAST, block_of, engine_of, laid, value
 from tests.store.transactions.test_flushes import begin, commit, lay, own, resolve
 from tests.store.txn_desk import LEFT, TxnDesk, on_two_ranges
@@ -49,7 +49,7 @@ def test_a_block_intent_that_is_resolved_during_a_lookup_is_not_missed(what: str
     async def slow_turn(**_: bool) -> None:
         await trio.sleep(0.5)
 
-    for module in (intent_request_server, request_server):
+    for module in (intent_request_server, commits):
         monkeypatch.setattr(module, "turn", slow_turn)
     monkeypatch.setattr(validation, "SLICE_SPANS", 1)
 
