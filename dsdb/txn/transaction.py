@@ -48,7 +48,7 @@ from dsdb.txn.isolation.read_snapshot import ReadSnapshot
 from dsdb.txn.locking.query_locks import QueryLocks
 from dsdb.txn.marked_reader import MarkedReader
 from dsdb.txn.notifications.sending import COMMIT_MS, FIRST_TRY_MS
-from dsdb.txn.optimistic.guesses import RECENT_BYTES_MAX, LocalReplicas
+from dsdb.txn.optimistic.guesses import RECENT_BYTES_MAX
 from dsdb.txn.port_errors import deadline_exceeded
 from dsdb.txn.reads import TxnReads
 from dsdb.txn.sender import FEW_ITEMS
@@ -418,7 +418,7 @@ class KvTransaction(TxnReads, eq=False):
             return await self._commit_staged(FlushedRoute(plan, flushed=self._flushed))
         in_range = RangeRoute.of(plan, sender.router.cache.lookup(plan.keys[0])) if weak is None else None
         if in_range is None or not in_range.carries_all():
-            if (ts := await self._commit_at_node(plan)) is not None:
+            if (at_node := NodeRoute.of(plan, self._buffer.size_bytes)) and (ts := await self._commit_by(at_node)):
                 return ts
             lows = {} if weak is None else _lows_for_intents(plan)
             plan = await self._at_one_timestamp(replace(plan, attempt=self.attempt, locks=self._locks), lows)
@@ -446,14 +446,6 @@ class KvTransaction(TxnReads, eq=False):
             raise self.port_error(error) from error
         return replace(plan, reads=snapshot.conditions(plan.writes), read_ts=snapshot.ts, read_at_s=snapshot.taken_at_s)
 
-    async def _commit_at_node(self, plan: CommitPlan, replicas: LocalReplicas | None = None) -> Timestamp | None:
-        if self._buffer.size_bytes > self._services.limits.node_commit_bytes_max or (route := NodeRoute.of(plan, replicas)) is None:
-            return None
-        self._is_committing = True
-        if (ts := await self._commit_by(route)) is None:
-            self._services.counters.node_commits_declined += 1
-        return ts
-
     async def _commit_staged(self, route: StagedRoute) -> Timestamp:
         try:
             ts = await self._commit_by(route)
@@ -468,6 +460,7 @@ class KvTransaction(TxnReads, eq=False):
         """Commit, and end the transaction.  Return None if the route has declined."""
         committer = Committer(route)
         if (ts := await committer.run()) is None:
+            self._services.counters.node_commits_declined += isinstance(route, NodeRoute)
             if committer.state is ABORTED:
                 self._take_new_attempt()
             return None

@@ -19,7 +19,8 @@ from dsdb.store.transactions.cleanups import Cleanups, _OwnCleanup, propose_step
 from dsdb.txn.commit import delegated
 from dsdb.txn.commit.delegated import NodeRoute
 from dsdb.txn.optimistic.attempt import OptimisticTransaction
-from tests.sim.protocol_mutants import Mutant, assume_aborted
+from tests.sim.node_mutants import assume_aborted
+from tests.sim.protocol_mutants import Mutant
 
 
 def nodes_ignore_checks(patch: pytest.MonkeyPatch) -> None:

@@ -24,7 +24,7 @@ import trio
 from msgspec.structs import replace
 
 from dsdb.kv.errors import Gone
-from dsdb.kv.intent_requests import QueryIntentsReply, QueryIntentsRequest, ResolveItem, StageRequest
+from dsdb.kv.intent_requests import QueryIntentsReply, QueryIntentsRequest, RecordReply, ResolveItem, StageRequest, TxnStatus
 from dsdb.node import parts
 from dsdb.node.store_ports import SystemRange
 from dsdb.oracle import OracleClient
@@ -53,12 +53,12 @@ from dsdb.txn import KvTransaction
 from dsdb.txn.cleanup import after_commit
 from dsdb.txn.cleanup.after_commit import TxnCleaner
 from dsdb.txn.cleanup.conflict_resolution import ConflictResolver
+from dsdb.txn.commit.committer import Committer
 from dsdb.txn.commit.staged import FlushedRoute, StagedRoute
 from dsdb.txn.flushing import FlushedWrites
 from dsdb.txn.sender import Sender
 from tests.checkers.history import Violation
 from tests.sim.node_sim import simulate
-from tests.sim.protocol_mutants import assume_aborted
 
 SEED_S = 40.0
 """CPU time after which a seed is given up: a broken cluster may retry for ever."""
@@ -257,6 +257,18 @@ def staging_is_aborted_without_recovery(patch: pytest.MonkeyPatch) -> None:
         return False
 
     patch.setattr(ConflictResolver, "_query", nothing_found)
+
+
+def assume_aborted(patch: pytest.MonkeyPatch, route: type) -> None:
+    """Let the commits of one route count as aborted, without a request to their anchor's range."""
+    abort = Committer._abort_at_anchor
+
+    async def assume(self: Committer) -> RecordReply:
+        if type(self.route) is not route:
+            return await abort(self)
+        return RecordReply(TxnStatus.ABORTED)
+
+    patch.setattr(Committer, "_abort_at_anchor", assume)
 
 
 def abort_does_not_ask_the_record(patch: pytest.MonkeyPatch) -> None:

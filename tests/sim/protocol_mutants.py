@@ -15,7 +15,6 @@ import pytest
 from msgspec.structs import replace
 
 from dsdb.flow.local_scan import VouchedSource
-from dsdb.kv.intent_requests import RecordReply, TxnStatus
 from dsdb.kv.requests import ReadReply, VouchReply, VouchRequest
 from dsdb.raft.node import RaftNode
 from dsdb.sql.errors import SqlError
@@ -31,7 +30,6 @@ from dsdb.store.replica.replica import Replica
 from dsdb.store.requests import snapshot_scans
 from dsdb.store.shared.liveness import Liveness
 from dsdb.store.state.open_intents import OpenIntents
-from dsdb.txn.commit.committer import Committer
 from dsdb.txn.commit.staged import StagedRoute
 from tests.sim import node_mutants
 from tests.sim.node_mutants import _bounded, _TooLong
@@ -201,18 +199,6 @@ class Mutant:
     def run(self, seed: int) -> None:
         """Run a seed, with or without the fault.  Raises if an invariant breaks."""
         simulate(seed, self.seconds, self.faults, clients=self.clients, ingests=self.ingests)
-
-
-def assume_aborted(patch: pytest.MonkeyPatch, route: type) -> None:
-    """Let the commits of one route count as aborted, without a request to their anchor's range."""
-    abort = Committer._abort_at_anchor
-
-    async def assume(self: Committer) -> RecordReply:
-        if type(self.route) is not route:
-            return await abort(self)
-        return RecordReply(TxnStatus.ABORTED)
-
-    patch.setattr(Committer, "_abort_at_anchor", assume)
 
 
 MUTANTS = (

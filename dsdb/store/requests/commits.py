@@ -131,9 +131,7 @@ class Commit(Operation[Reply]):
 
     def evaluate(self) -> Evaluated[Reply]:
         """Take the steps of rule 8 in all parts."""
-        if (recorded := self._admit()) is not None:
-            return recorded
-        return self._decide()
+        return self._admit() or self._decide()
 
     def pusher(self, met: IntentConflict) -> Pusher:
         """Push in the name of the transaction."""

@@ -189,17 +189,18 @@ class NodeRoute(DelegatedRoute, kw_only=True):
     """Locked keys, ascending, in ranges without a part."""
 
     @classmethod
-    def of(cls, plan: CommitPlan, replicas: LocalReplicas | None = None) -> "NodeRoute | None":
+    def of(cls, plan: CommitPlan, size_bytes: int, replicas: LocalReplicas | None = None) -> "NodeRoute | None":
         """Return the route; None if the transaction is too large, or too widely spread."""
         reads = plan.reads
         items = max(len(plan.keys), len(reads.keys) + len(reads.spans) + len(reads.present))
-        if items > NODE_COMMIT_ITEMS_MAX or reads.packed or plan.sender.room or not (groups := plan.sender.router.cached_groups(plan.keys)):
+        if items > NODE_COMMIT_ITEMS_MAX or size_bytes > plan.services.limits.node_commit_bytes_max or reads.packed or plan.sender.room:
             return None
-        anchor, home = next(iter(plan.writes)), groups[0][0]
-        for entry, _ in groups:
-            if entry.leaseholder is None or entry.leaseholder != home.leaseholder:
+        if not (groups := plan.sender.router.cached_groups(plan.keys)) or (home := groups[0][0]).leaseholder is None:
+            return None
+        for entry, _ in groups[1:]:
+            if entry.leaseholder != home.leaseholder:
                 return None
-            if entry.start_key <= anchor:
+            if entry.start_key <= next(iter(plan.writes)):
                 home = entry
         route = cls(plan, plan.read_ts, home=home, written_ranges=len(groups), replicas=replicas)
         route._divide(groups)
@@ -225,8 +226,8 @@ class NodeRoute(DelegatedRoute, kw_only=True):
                     part.writes.append(writes[key])
                 if key in unchanged:
                     part.unchanged.append((key, unchanged[key].low))
-                if key in present:
-                    part.present.append((key, present[key].low))
+            if present:
+                part.present.extend([(key, present[key].low) for key in keys if key in present])
         for span, since in plan.reads.spans.items():
             if (part := self._part_at(self._range_around(span))) is None:
                 self._remote = remote = self._remote or ReadSet()

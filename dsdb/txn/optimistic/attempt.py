@@ -27,6 +27,7 @@ from dsdb.storage.timestamp import Timestamp
 from dsdb.storage.wanted_columns import NO_LARGE_VALUES, WantedColumns
 from dsdb.txn.block_writer import BlockWriter
 from dsdb.txn.buffer import Mark, WriteBuffer
+from dsdb.txn.commit.delegated import NodeRoute
 from dsdb.txn.isolation.read_set import NO_LOW, ReadSet
 from dsdb.txn.isolation.read_snapshot import ReadSnapshot
 from dsdb.txn.optimistic.guesses import LocalReplicas
@@ -220,8 +221,11 @@ class OptimisticTransaction(KvTransaction, eq=False, kw_only=True):
         if not writes or self.channel_commands is not None or (len(writes) > SPACED_WRITES_MAX and self._services.has_publications()):
             return None
         sender, plan, began = self._sender, self._plan(deadline, self._guesses, None), self._sender.now()
+        if (route := NodeRoute.of(plan, self._buffer.size_bytes, self.replicas)) is None:
+            return None
+        self._is_committing = True
         try:
-            ts = await self._commit_at_node(plan, self.replicas)
+            ts = await self._commit_by(route)
         except AmbiguousCommitError:
             self._services.counters.unknown_outcomes += 1
             raise
