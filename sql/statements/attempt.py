@@ -178,7 +178,7 @@ def _begin_autocommit(cached: CachedPlan, execution: Execution) -> None:
 async def _run_plan(
     cached: CachedPlan, execution: Execution, statement: ParsedStatement, parameters: Sequence[Parameter], scope: Scope
 ) -> Result:
-    """Give a plan its parameters, run it, check its writes, and commit them if the transaction is its own."""
+    """Run a plan with its parameters and the session's formats.  A pure query needs neither checks of writes nor a commit."""
     session, duties = execution.session, cached.duties
     if duties.is_query and execution.holds_catalog:
         execution.services.movable[execution] = cached.dependencies
@@ -188,37 +188,52 @@ async def _run_plan(
         execution.parameters = await _heavy_values(cached, parameters, last, execution)
     else:
         mark_statement(False)
-        execution.parameters = cached.values(parameters, last)
+        if cached.converts is None:
+            execution.parameters = (*map(value_of_parameter, parameters), *cached.literals, *last)
+        else:
+            execution.parameters = cached.values(parameters, last)
     # Some plans choose casts while they run, for instance when they see the types of the client's rows.
     formats = None if current_formats() is session.settings.formats else enter_formats(session.settings.formats)
-    calls = None if duties.is_pure or scope is _AUTOCOMMIT or scope is _PROCEDURE else RUNNING_CALLS.set(execution.attempt.calls)
     try:
-        if (query := duties.tree_only) is None:
-            is_many = session.next_runs and scope is not _AUTOCOMMIT and may_run_together(statement, execution.services)
-            result = await (ExecuteMany(cached, execution, last).run() if is_many else cached.plan.run(execution))
-        elif duties.may_read_latched and (scope is _AUTOCOMMIT or scope is _SNAPSHOT):
+        if (query := duties.pure_query) is None:
+            return await _run_and_commit(cached, execution, statement, last, scope)
+        if duties.may_read_latched and (scope is _AUTOCOMMIT or scope is _SNAPSHOT):
             result = await run_fenced(query, cached.history, execution)
         else:
             result = await query.run_tree(execution)
-        # Clients repeat a statement whose result has changed its columns, so it must fail before its commit.
-        if not duties.is_pure and (described := session.described) and described.columns and described.columns != result.columns:
-            await _check_described(described, cached, execution, result)
-        # Foreign keys and AFTER triggers see all rows of the statement, and may fail it.  So may a lost lock.
-        if not cached.is_plain_read or session.locks.claims:
-            await finish_statement(execution)
-        # The catalogue's lease must cover the commit, or the read timestamp.  A latched read has checked it without one.
-        if scope is _AUTOCOMMIT:
-            if not cached.is_plain_read:
-                if (committing := commit_statement(execution, cached.plan)) is not None:
-                    await committing
-            elif not execution.attempt.is_fenced and cached.plan.is_reading:
-                read_ts = execution.txn.read_ts
-                if read_ts is None or read_ts > execution.attempt.leased.lease_expiration or session.reads_past:
-                    await execution.check_lease()
+        if session.locks.claims:
+            await finish_statement(execution)  # a lost lock fails it
+        # The catalogue's lease must cover the read timestamp.  A latched read has checked it without one.
+        if scope is _AUTOCOMMIT and query.is_reading and not execution.attempt.is_fenced:
+            read_ts = execution.txn.read_ts
+            if read_ts is None or read_ts > execution.attempt.leased.lease_expiration or session.reads_past:
+                await execution.check_lease()
         return result
     finally:
         if formats is not None:
             leave_formats(formats)
+
+
+async def _run_and_commit(
+    cached: CachedPlan, execution: Execution, statement: ParsedStatement, last: tuple[Datum, ...], scope: Scope
+) -> Result:
+    """Run any plan, check its writes, and commit them if the transaction is its own.  last: the statement values."""
+    session = execution.session
+    calls = None if scope is _AUTOCOMMIT or scope is _PROCEDURE else RUNNING_CALLS.set(execution.attempt.calls)
+    try:
+        if session.next_runs and scope is not _AUTOCOMMIT and may_run_together(statement, execution.services):
+            result = await ExecuteMany(cached, execution, last).run()
+        else:
+            result = await cached.plan.run(execution)
+        if (described := session.described) and described.columns and described.columns != result.columns:
+            await _check_described(described, cached, execution, result)
+        # Foreign keys and AFTER triggers see all rows of the statement, and may fail it.  So may a lost lock.
+        if not cached.is_plain_read or session.locks.claims:
+            await finish_statement(execution)
+        if scope is _AUTOCOMMIT and (committing := commit_statement(execution, cached.plan)) is not None:
+            await committing
+        return result
+    finally:
         if calls is not None:
             RUNNING_CALLS.reset(calls)
 
@@ -243,8 +258,9 @@ def _holding_arrays(values: Sequence[Datum]) -> Iterator[None]:
 
 
 async def _check_described(described: PreparedStatement, cached: CachedPlan, execution: Execution, result: Result) -> None:
-    """Fail a query whose client expects other columns."""
-    if cached.duties.is_query and described.statement.text == execution.text and not execution.attempt.is_replay:
+    """Fail a query before its commit if its client expects other columns, because the client will repeat it."""
+    has_effects = cached.duties.is_query and not cached.duties.is_pure
+    if has_effects and described.statement.text == execution.text and not execution.attempt.is_replay:
         await check_columns(described.columns, result)
 
 

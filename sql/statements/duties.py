@@ -36,10 +36,10 @@ class Duties(msgspec.Struct, frozen=True, kw_only=True):
     """Decides whether it may run within a speculative attempt."""
     may_speculate: bool = False
     """Whether it may begin such an attempt (rule 65)."""
-    tree_only: QueryPlan | None = None
-    """The plan, if running it is the same as running its operators."""
+    pure_query: QueryPlan | None = None
+    """The plan, if it is pure, and running it is the same as running its operators."""
     may_read_latched: bool = False
-    """Whether that plan is pure and reads only the present rows of stored tables, so that it may try without a timestamp (rule 62)."""
+    """Whether that plan reads only the present rows of stored tables, so that it may try without a timestamp (rule 62)."""
 
 
 def duties_of(statement: ParsedStatement, plan: Plan, *, is_plain_read: bool) -> Duties:
@@ -66,6 +66,6 @@ def duties_of(statement: ParsedStatement, plan: Plan, *, is_plain_read: bool) ->
         is_recorded=uses_rows or plan.has_effects,
         effect=Effect.TRANSACTIONAL if is_transactional else Effect.EXTERNAL,
         may_speculate=allows_shortcuts and is_transactional,
-        tree_only=plan if type(plan) is QueryPlan and plan.is_only_tree else None,
+        pure_query=plan if is_pure and plan.is_only_tree else None,
         may_read_latched=allows_shortcuts and is_pure and plan.is_reading and not any(map(is_virtual, effects.reads)),
     )
