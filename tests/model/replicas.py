@@ -22,6 +22,7 @@ from tests.model.state import DECLINED, WAIT, Command, Future
 class Replica:
     """One member of a range."""
 
+    number: int
     state: Range
     """The replicated state after `applied` entries.  A leader serves from `Replicas.range` instead."""
     term: int = 1
@@ -31,6 +32,9 @@ class Replica:
     applied: int = 0
     durable: tuple[int, int] = (0, 0)
     """Term and index of the leader's last announcement."""
+
+    def __repr__(self) -> str:
+        return f"replica {self.state.keys[0]}{self.number}"
 
 
 @dataclass(eq=False, repr=False)
@@ -55,7 +59,7 @@ class Replicas:
 
     def __init__(self, rg: Range) -> None:
         self.range, self.world, self.off = rg, rg.world, rg.off
-        rg.members = tuple([Replica(rg.replicated()) for _ in range(self.world.voters)])
+        rg.members = tuple([Replica(number, rg.replicated()) for number in range(self.world.voters)])
         for replica in rg.members:
             replica.state.members = rg.members
         self.leader = rg.members[0]
@@ -190,7 +194,7 @@ class Replicas:
         if any(command.is_split for command in rg.log):
             return WAIT
         self.world.seen["replica replaced"] += 1
-        new = Replica(rg.replicated(), self.leader.term, applied=self.applied)
+        new = Replica(rg.members[-1].number + 1, rg.replicated(), self.leader.term, applied=self.applied)
         command = Command((), rg.apply_members, (*[replica for replica in rg.members if replica is not gone], new))
         new.log = [*self.leader.log, command]
         new.synced = len(new.log)

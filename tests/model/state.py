@@ -107,6 +107,9 @@ class Command:
         self.steps: list[tuple[Step, Any]] = []
         """The steps that it carries without latches, and the tasks that wait for them."""
 
+    def __repr__(self) -> str:
+        return self.apply.__name__
+
 
 class RangeState:
     """State of a range, and checks that its requests share."""
@@ -142,6 +145,9 @@ class RangeState:
         self.inherited: Volatile | None = None
         """Volatile state that the first lease took over at a split, or None."""
         self.reset(0)
+
+    def __repr__(self) -> str:
+        return f"range {self.keys}"
 
     def replicated(self) -> Self:
         """Return a copy of the replicated state."""
