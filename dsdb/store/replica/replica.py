@@ -86,6 +86,10 @@ class Authority(Enum):
     READ_INDEX = "the leaseholder has recorded the read, and this replica has applied as much as it had (rule 34)"
 
 
+LEASE = Authority.LEASE
+"""For the checks of every request, because the lookup in an Enum is slow."""
+
+
 class Proposal(Waiter[Reply]):
     """A command that was proposed, and its reply once it is applied."""
 
@@ -475,7 +479,7 @@ class Replica(Leaseholder):
         if read_index is not None:
             return Authority.READ_INDEX if self.is_readable and self.raft.log.applied >= read_index else None
         if self.holds_lease(now):
-            return Authority.LEASE
+            return LEASE
         if historical_ts is not None and self.reads_past(historical_ts):
             return Authority.RESOLVED
         return Authority.READ_LEASE if has_read_lease is not None and has_read_lease(self, start, end, now) else None

@@ -35,7 +35,7 @@ from dsdb.store.evaluation.locked_reads import read_newest
 from dsdb.store.evaluation.obstacles import Obstacle
 from dsdb.store.leases.read_leases import ReadLeases
 from dsdb.store.replica.read_fences import ReadFences
-from dsdb.store.replica.replica import Authority, Replica
+from dsdb.store.replica.replica import LEASE, Replica
 from dsdb.store.requests.cold_requests import warm
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.shared.index_copy import IndexCopy
@@ -48,7 +48,7 @@ class LocalReads:
     """One for each store; implements `dsdb.txn.range_reads.LocalRanges`."""
 
     def __init__(self, context: StoreContext, replicas: dict[RangeId, Replica], fences: ReadFences, read_leases: ReadLeases) -> None:
-        self._fences, self._read_leases = fences, read_leases
+        self._fences, self._reader = fences, read_leases.reader
         self._context, self._replicas, self._now = context, replicas, context.clock.now
         self.disk = context.disk_reads
         self._starts: list[bytes] = []
@@ -91,50 +91,56 @@ class LocalReads:
         replica = self._ordered[place]
         return replica if replica is not None and key < replica.machine.state.descriptor.end_key else None
 
-    def _serving(self, start: bytes, end: bytes, is_read: bool = True, may_cut: bool = False) -> Replica | IndexCopy | None:
-        """Return the replica or copy that serves a span now.  is_read: a read lease will do.  may_cut: up to the end of its range."""
-        place, reader = bisect_right(self._starts or self._index(), start), self._read_leases.reader if is_read else None
-        replica = self._ordered[place]
-        if replica is None or start >= (range_end := replica.machine.state.descriptor.end_key):
-            return None if reader is None else reader(None, start, end, self._now())
-        authority = replica.authority(start, range_end if may_cut and range_end < end else end, None, None, reader)
-        if authority is not Authority.LEASE:
-            return None if authority is None else replica
-        self._context.requests += 1
-        if replica.load is None:
-            self._context.to_measure.add(replica.range_id)
-        return replica
+    def _serving(self, start: bytes, end: bytes, is_read: bool = True) -> Replica | IndexCopy | None:
+        """Return the replica or copy that serves a span at this moment.  is_read: a read lease will do."""
+        place = bisect_right(self._starts or self._index(), start)
+        if (replica := self._ordered[place]) is not None:
+            if (authority := replica.authority(start, end, has_read_lease=self._reader if is_read else None)) is LEASE:
+                self._context.requests += 1
+                if replica.load is None:
+                    self._context.to_measure.add(replica.range_id)
+                return replica
+            if start < replica.machine.state.descriptor.end_key:
+                return None if authority is None else replica
+        return self._reader(None, start, end, self._now()) if is_read else None
 
     def read(
         self, keys: Sequence[bytes], ts: Timestamp, attempt: AttemptId | None, sequence: int | None, wanted: WantedColumns = None
     ) -> list[bytes | None] | None:
         """Read a few keys, in any order and in any ranges, as a ReadRequest does."""
-        if (replica := self._serving(min(keys), max(keys) + b"\x00", may_cut=True)) is None:
-            return None
+        if (replica := self._serving(min(keys), max(keys) + b"\x00")) is None:
+            return self._read_divided(keys, (ts, attempt, sequence, wanted)) if len(keys) > 1 else None
         if isinstance(replica, IndexCopy):
             return replica.get(keys) if ts >= replica.ts else None
-        own, end, found = keys, replica.machine.state.descriptor.end_key, None
-        if max(keys) >= end:
-            # The later ranges come first, so that no key is read unless this store serves them all.
-            own, others = list(filter(end.__gt__, keys)), list(filter(end.__le__, keys))
-            try:
-                rest = self.read(others, ts, attempt, sequence, wanted)
-            except CacheMiss as miss:
-                miss.add_those_of([partial(self.read, own, ts, attempt, sequence, wanted)])
-                raise
-            if rest is None:
-                return None
-            found = dict(zip(others, rest))
         try:
-            values = read_keys(replica, own, ts, attempt, sequence)
-            if replica.machine.state.large_indexes and len(values := expanded(replica, values, wanted, may_cut=True)) < len(own):
+            values = read_keys(replica, keys, ts, attempt, sequence)
+            if replica.machine.state.large_indexes and len(values := expanded(replica, values, wanted, may_cut=True)) < len(keys):
                 return None
         except _OBSTACLES:
             return None
         replica.requests += replica.lease_term > 0
         if replica.sample is not None:
-            replica.sample.note_keys(own)
-        return values if found is None else list(map((found | dict(zip(own, values))).__getitem__, keys))
+            replica.sample.note_keys(keys)
+        return values
+
+    def _read_divided(
+        self, keys: Sequence[bytes], terms: tuple[Timestamp, AttemptId | None, int | None, WantedColumns]
+    ) -> list[bytes | None] | None:
+        """Read keys if they lie in several ranges."""
+        if (replica := self.replica_at(min(keys))) is None or max(keys) < (end := replica.descriptor.end_key):
+            return None
+        first, later = [key for key in keys if key < end], [key for key in keys if key >= end]
+        # The later ranges come first, so that no key is read unless this store serves them all.
+        try:
+            if not self.serves(min(first), max(first) + b"\x00") or (later_values := self.read(later, *terms)) is None:
+                return None
+        except CacheMiss as miss:
+            miss.add_those_of([partial(self.read, first, *terms)])
+            raise
+        if (values := self.read(first, *terms)) is None:
+            return None
+        found = dict(zip(first + later, values + later_values))
+        return [found[key] for key in keys]
 
     def scan(
         self,

@@ -62,12 +62,14 @@ class LockedRead(Operation[Reply]):
             check(request)
         if not self.has_task:
             return self._read_free()
-        running, self._running = self._running, None
-        if running is not None or (claim := self.claim or self._queue()).state is not ClaimState.GRANTED:
+        if (running := self._running) is not None:
             if (newer := self._newer_than_snapshot()) is not None:
                 return newer
-            if running is not None:
-                raise WriterRunning(running, (request.start_ts, request.attempt), request.keys, self._until)
+            self._running = None
+            raise WriterRunning(running, (request.start_ts, request.attempt), request.keys, self._until)
+        if (claim := self.claim or self._queue()).state is not ClaimState.GRANTED:
+            if (newer := self._newer_than_snapshot()) is not None:
+                return newer
             raise LockQueued(claim, self._until, self._newer_than_snapshot)
         reply = self._read(claim.locked)
         if request.further:
