@@ -58,7 +58,6 @@ from dsdb.txn.locking.row_locks import TxnLocks
 from dsdb.txn.marked_reader import MarkedReader
 from dsdb.txn.port_errors import changes_collected_error, future_read_error
 from dsdb.txn.range_reads import SCAN_ROWS_MAX, Cursor, ExpectedLookups, RangeReads, ScanAsked
-from dsdb.txn.sampling import TxnSample
 from dsdb.txn.sender import FEW_ITEMS
 from dsdb.txn.writes import TxnWrites
 
@@ -216,8 +215,9 @@ class TxnReads(TxnWrites, eq=False):
         if self._flushed is not None or self._past is not None:
             await (self._undo_flushed() if self._past is None else self.read_timestamp())
         expected, self._expected = self._expected, None
-        if self._sample is not None:
-            self._sample_lookup(self._sample, keys, expected)
+        # Prefetched keys count as reads, because another layout of ranges may not prefetch them.
+        if self._sample is not None and (new := self._new_keys(keys)):
+            self._sample.note_read(new, expected is not None, is_lookup=True)
         if not (self._known.rows or self._buffer.by_key) or not (found := self._recall(keys, mark, is_recorded)):
             return await self._fetch(keys, wanted, mark, expected, is_recorded) if keys else []
         if len(found) < len(keys) and (asked := [key for key in keys if key not in found]):
@@ -225,11 +225,12 @@ class TxnReads(TxnWrites, eq=False):
         values = [found[key] for key in keys]
         return await self._expanded(keys, values, wanted) if MARK in map(mark_of_row, filter(None, values)) else values
 
-    def _sample_lookup(self, sample: TxnSample, keys: Sequence[bytes], expected: ExpectedLookups) -> None:
-        """Add the keys of a read that are new to the transaction.  Prefetched ones count, because another layout may not prefetch them."""
+    def _new_keys(self, keys: Sequence[bytes]) -> Sequence[bytes]:
+        """Return those keys that are neither buffered nor in the snapshot's read set."""
         written, read = self._buffer.by_key, self._snapshot.reads.keys
-        if new := [key for key in keys if key not in written and key not in read]:
-            sample.note_read(new, expected is not None, is_lookup=True)
+        if (written or read) and (old := written.keys() & keys | read.keys() & keys):
+            return [key for key in keys if key not in old]
+        return keys
 
     def _recall(self, keys: Sequence[bytes], mark: Mark | None, is_recorded: bool) -> dict[bytes, bytes | None]:
         """Read those keys that need no range, because they are buffered or known."""
@@ -333,10 +334,9 @@ class TxnReads(TxnWrites, eq=False):
         if (ts := self._sender.oracle.fresh_nowait()) is not None:
             self._set_read_ts(snapshot, ts)
             return None
-        return self.fenced or self._begin_fencing() if self.fence_until else None
-
-    def _begin_fencing(self) -> FencedSnapshot | None:
-        may_begin = self._services.shortcuts.latched_reads and self._flushed is None
+        if not self.fence_until:
+            return None
+        may_begin = self.fenced is None and self._services.shortcuts.latched_reads and self._flushed is None
         if may_begin and self._sender.now() < self.fence_until and (known_ts := self._sender.oracle.latest):
             self.fenced = FencedSnapshot(known_ts)
         return self.fenced
@@ -671,6 +671,7 @@ class TxnReads(TxnWrites, eq=False):
         for cursor in cursors:
             snapshot.reads.note_span(cursor.covered())
         for cursor in cursors:
+            # Only buffered and prefetched rows may lack wanted large values.
             if (cursor.overlay.keys or self._known.has_prefetched) and MARK in map(mark_of_row, map(_value_of, cursor.rows)):
                 await self._expand_rows(cursor)
         if self._sample is not None:
@@ -692,10 +693,10 @@ class TxnReads(TxnWrites, eq=False):
             elif ts:
                 calls.append(partial(local.scan, cursor.span, ts, self.owner, sequence, *terms))
         for cursor, reply in zip_longest(cursors, await local.disk.gather(calls) if local.disk.is_slow else map(call, calls)):
-            if reply is None:
-                reply = self._known.scan(cursor.span, cursor.limit, cursor.reverse, snapshot)
-            elif fenced is not None:
+            if fenced is not None and reply is not None:
                 fenced.add(reply)
+            elif reply is None and self._known.spans:
+                reply = self._known.scan(cursor.span, cursor.limit, cursor.reverse, snapshot)
             if reply is None or cursor.take(cursor.span, reply):
                 unfinished.append(cursor)
         if not unfinished:

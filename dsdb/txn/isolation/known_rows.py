@@ -49,10 +49,10 @@ class KnownRows(msgspec.Struct, eq=False):
     has_prefetched: bool = False
     """Rows of a scan may have come from here, and so may lack large values."""
     _size_bytes: int = 0
-    """Of all entries, including replaced ones."""
+    """Of all reads since it was empty, so at least that of the entries."""
 
     def add(
-        self, keys: Collection[bytes], values: Iterable[bytes | None], tag: object, ts: Timestamp | None, *, is_prefetched: bool = False
+        self, keys: Collection[bytes], values: Collection[bytes | None], tag: object, ts: Timestamp | None, *, is_prefetched: bool = False
     ) -> None:
         """Keep the rows of a read."""
         if self._size_bytes > BYTES_MAX:
@@ -62,12 +62,12 @@ class KnownRows(msgspec.Struct, eq=False):
             for key in rows.keys() & keys:
                 del rows[key]
             return
+        self._size_bytes += len(keys) * ENTRY_BYTES + sum(map(len, filter(None, values)))
         for key, value in zip(keys, values):
             if key in rows and (known := rows.pop(key)).value == value:
                 rows[key] = KnownRow(value, tag or known.tag, max(ts, known.ts))
-            elif (size := len(value or b"")) <= VALUE_BYTES_MAX or is_prefetched:
+            elif value is None or len(value) <= VALUE_BYTES_MAX or is_prefetched:
                 rows[key] = KnownRow(value, tag, ts)
-                self._size_bytes += size + ENTRY_BYTES
 
     def add_prefetched(self, ahead: ReadAhead, snapshot: ReadSnapshot) -> None:
         """Keep the rows that a leaseholder has added to a reply, whose size it limits."""

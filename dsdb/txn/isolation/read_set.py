@@ -121,6 +121,7 @@ class ReadSet(msgspec.Struct, eq=False):
 
         keeps_filters: otherwise filtered reads become plain spans, which a commit request can carry.
         """
+        assert not self.values, "speculative reads hold at no known timestamp"
         if keeps_filters and self.filtered:
             return replace(replace(self, filtered=()).since(ts), filtered=tuple([read._replace(low=ts) for read in self.filtered]))
         since, (keys, spans) = Since(ts), self.keys_and_spans()
