@@ -21,8 +21,8 @@ Not here: the timestamps at which a txn may write (`dsdb.store`); columnar block
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from itertools import groupby, repeat
-from operator import add, itemgetter
+from itertools import groupby
+from operator import itemgetter
 from types import MappingProxyType
 from typing import Protocol
 
@@ -262,13 +262,13 @@ def put_many(batch: WriteBatch, keys: Sequence[bytes], ts: Timestamp, values: Se
     """Write the versions of a commit."""
     assert 0 <= ts < MAX_TIMESTAMP, ts
     suffix = (MAX_TIMESTAMP - ts).to_bytes(8, "big")
-    batch.put_many(DELTA, list(map(add, keys, repeat(suffix))), [TOMBSTONE if value is None else VALUE + value for value in values])
+    batch.put_many(DELTA, [key + suffix for key in keys], [TOMBSTONE if value is None else VALUE + value for value in values])
 
 
 def put_intents(batch: WriteBatch, intents: Mapping[bytes, Intent]) -> None:
     """Write the intents of keys, and replace any others."""
-    stored = map(add, repeat(INTENT), map(encode_intent, intents.values()))
-    batch.put_many(DELTA, list(map(add, intents, repeat(INTENT_SUFFIX))), list(stored))
+    stored = [INTENT + encode_intent(intent) for intent in intents.values()]
+    batch.put_many(DELTA, [key + INTENT_SUFFIX for key in intents], stored)
 
 
 def resolve_intents(
@@ -294,7 +294,7 @@ def resolve_intents(
             else:
                 values[key] = intent.value
     if resolved := [*values, *discarded]:
-        batch.delete_many(DELTA, list(map(add, resolved, repeat(INTENT_SUFFIX))))
+        batch.delete_many(DELTA, [key + INTENT_SUFFIX for key in resolved])
     if values and commit_ts is not None:
         put_many(batch, list(values), commit_ts, list(values.values()))
     return resolved, discarded

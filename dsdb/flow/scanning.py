@@ -31,7 +31,7 @@ from dsdb.storage.columnar.scans.merge import Columns, Step
 from dsdb.storage.columnar.scans.overlay import Layer
 from dsdb.storage.columnar.scans.regions import ScanCounts
 from dsdb.storage.datum import Datum
-from dsdb.storage.encoding.references import MARK, REFERENCES, mark_of_row
+from dsdb.storage.encoding.references import REFERENCES, may_have_references
 from dsdb.storage.encoding.row_codec import RowLayout, decode_batches, decode_datum
 from dsdb.storage.engine.cache_misses import CacheMiss, Place
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS
@@ -155,7 +155,7 @@ class Scanner:
         self._ts = ts
         self._attempt = attempt
         self._overlay = overlay
-        self._writes_references = MARK in map(mark_of_row, filter(None, overlay.values))
+        self._writes_references = may_have_references(overlay.values)
         self._for_engine = for_engine
         self._in_order = in_order
         self._search = None if scan.nearest is None else Search(scan.nearest)

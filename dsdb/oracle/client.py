@@ -97,7 +97,7 @@ class OracleClient:
         """When the last round was sent."""
         self.before_round: Callable[[], Callable[[Timestamp], None] | None] = lambda: None
         """Called before each round.  Its result is called with the highest timestamp that was issued before those of the round."""
-        self.is_far: Callable[[StoreId | None], bool] = frozenset[StoreId]().__contains__
+        self.is_far: Callable[[StoreId | None], bool] = lambda _: False
         """Tells whether a store is in another region; set by a node that has one."""
         self._turn = 0
         self._latest = MIN_TIMESTAMP

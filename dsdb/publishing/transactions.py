@@ -110,7 +110,8 @@ class TransactionEncoder:
         return self._origin is not None and (self._is_local_only or relation.source.is_local_only)
 
     def _truncate(self, tables: Tables) -> None:
-        headers = [each.header for each in map(tables.relations.__getitem__, tables.truncated) if not self._is_left_out(each)]
+        truncated = [tables.relations[table_id] for table_id in tables.truncated]
+        headers = [each.header for each in truncated if not self._is_left_out(each)]
         for header in headers:
             self._announce(header)
         if headers:

@@ -11,7 +11,6 @@ Invariants:
 """
 
 from collections.abc import Callable, Sequence
-from operator import attrgetter
 
 from dsdb.raft.following import Following
 from dsdb.raft.joint_consensus import apply_change
@@ -40,7 +39,6 @@ from dsdb.raft.status import ProgressState
 
 SILENT_ROUNDS = 20
 """A member that has not answered so many rounds of heartbeats has probably dropped its entries in flight."""
-_match_of = attrgetter("match")
 
 
 class Leading(Following):
@@ -89,9 +87,9 @@ class Leading(Following):
 
     def _advance_commit(self) -> None:
         """Commit the entries that a quorum has made durable, and tell the followers."""
-        index = majority_value(map(_match_of, self._incoming))
+        index = majority_value([progress.match for progress in self._incoming])
         if self._outgoing:
-            index = min(index, majority_value(map(_match_of, self._outgoing)))
+            index = min(index, majority_value([progress.match for progress in self._outgoing]))
         if index > self.log.commit and self._is_own_term(index):
             self.log.commit_to(index)
             if self._peers and self._deferred_commit is None:
@@ -143,7 +141,7 @@ class Leading(Following):
     def _is_quorum_with(self, other: ReplicaId) -> bool:
         """Whether this replica leads, and can commit its whole log with one other.  A later membership acts only after that commit."""
         is_settled = other in self._progress and self.log.applied >= self._pending_membership
-        return is_settled and is_quorum(self.membership, (self.replica, other).__contains__)
+        return is_settled and is_quorum(self.membership, lambda voter: voter in (self.replica, other))
 
     def _send_durable(self, durable: int) -> None:
         for to in filter(self._is_quorum_with, sorted({to for to, index in self._durable_wanted if index <= durable})):

@@ -17,18 +17,16 @@ Not here: the rules for appending (`leading`, `following`), and the bytes on dis
 """
 
 from collections.abc import Sequence
-from operator import attrgetter
 
-from dsdb.raft.messages import Entry, SnapshotMetadata
+from dsdb.raft.messages import Entry, EntryKind, SnapshotMetadata
 from dsdb.raft.storage import LogStorage
 
 ENTRY_OVERHEAD_BYTES = 64
-_data_of, _kind_of = attrgetter("data"), attrgetter("kind")
 
 
 def size_of(entries: Sequence[Entry]) -> int:
     """Return about how many bytes some entries take."""
-    return sum(map(len, map(_data_of, entries))) + ENTRY_OVERHEAD_BYTES * len(entries)
+    return sum([len(entry.data) for entry in entries]) + ENTRY_OVERHEAD_BYTES * len(entries)
 
 
 class RaftLog:
@@ -128,8 +126,9 @@ class RaftLog:
         last = entries[-1]
         self.last_index = last.index
         self.last_term = last.term
-        if any(map(_kind_of, entries)):
-            self.last_change = last.index
+        for entry in entries:
+            if entry.kind == EntryKind.CONFIG:
+                self.last_change = last.index
 
     def merge(self, prev_index: int, prev_term: int, entries: Sequence[Entry]) -> bool:
         """Append a leader's entries after (prev_index, prev_term), and truncate conflicting ones.  Return False if this log has no such

@@ -107,7 +107,8 @@ class RangeCache:
     def _leaseholder_at_split(self, desc: RangeDescriptor) -> StoreId | None:
         """Guess the leaseholder of a side of a split: that of the other side, or of the whole range.  One store leads all three."""
         position = bisect_left(self._starts, desc.start_key)
-        for entry in map(self._by_start.__getitem__, self._starts[max(position - 1, 0) : position + 1]):
+        for start in self._starts[max(position - 1, 0) : position + 1]:
+            entry = self._by_start[start]
             is_whole = entry.start_key < desc.start_key < entry.end_key
             is_side = entry.end_key == desc.start_key or entry.start_key == desc.end_key
             if (is_whole or is_side) and entry.desc.generation + is_whole == desc.generation and entry.desc.replicas == desc.replicas:

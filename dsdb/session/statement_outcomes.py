@@ -9,8 +9,6 @@ Not here: counts by the form of a statement (`statement_statistics`).
 
 import threading
 from bisect import bisect_right
-from itertools import repeat
-from operator import add, sub
 
 import msgspec
 
@@ -31,8 +29,9 @@ class Latencies(msgspec.Struct, frozen=True):
     def plus(self, seconds: list[float]) -> "Latencies":
         """Return the histogram with further runs."""
         ordered = sorted(seconds)
-        ends = [*map(bisect_right, repeat(ordered), BOUNDS_S), len(ordered)]
-        return Latencies(tuple(map(add, self.counts, map(sub, ends, [0, *ends]))), self.total_s + sum(ordered))
+        ends = [bisect_right(ordered, bound) for bound in BOUNDS_S] + [len(ordered)]
+        counts = [count + end - start for count, start, end in zip(self.counts, [0, *ends], ends)]
+        return Latencies(tuple(counts), self.total_s + sum(ordered))
 
 
 class StatementOutcomes:

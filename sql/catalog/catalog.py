@@ -251,11 +251,11 @@ class Catalog:
 
     def partitions(self, table_id: int) -> Sequence[TableDescriptor]:
         """Return the direct partitions of a table, oldest first."""
-        return tuple(map(self._by_id["table"].__getitem__, self._mentioned.get(("partition", table_id, ""), ())))
+        return tuple([self._by_id["table"][child_id] for child_id in self._mentioned.get(("partition", table_id, ""), ())])
 
     def inheritors(self, table_id: int) -> Sequence[TableDescriptor]:
         """Return the tables that inherit directly from a table, oldest first."""
-        return tuple(map(self._by_id["table"].__getitem__, self._mentioned.get(("inheritor", table_id, ""), ())))
+        return tuple([self._by_id["table"][child_id] for child_id in self._mentioned.get(("inheritor", table_id, ""), ())])
 
     def with_partitions(self, table_id: int) -> Sequence[TableDescriptor]:
         """Return the `family` of a table without the tables that inherit from it, which its keys do not cover."""
@@ -264,7 +264,7 @@ class Catalog:
 
     def family(self, table_id: int) -> Sequence[TableDescriptor]:
         """Return a table and then its partitions, or the tables that inherit from it, level by level; none if it does not exist."""
-        table = self._by_id["table"].get(table_id)
+        table = self.table_by_id(table_id)
         if table is None or (table.partition_key is None and not table.child_generation):
             return () if table is None else (table,)
         if table_id not in self._families:

@@ -197,7 +197,7 @@ class NodeLease:
     def present_nowait(self) -> Catalog | None:
         """Return the current catalogue without holding it, and keep the lease alive; None if the lease `is_old`."""
         self._is_used = True
-        return None if self.now() > self.old_at else self._current
+        return None if self.is_old else self._current
 
     async def acquire(self) -> Catalog:
         """Take the current catalogue for a statement, until `release`; wait for the first lease if there is none."""

@@ -18,7 +18,6 @@ import enum
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
-from operator import attrgetter
 from typing import NamedTuple, Protocol, Self, TypeAlias, TypeVar
 
 import msgspec
@@ -33,8 +32,6 @@ from dsdb.storage.datum import Datum
 ChangeInput: TypeAlias = "Callable[[Relational], Relational]"
 """Replaces a query by a query, an item by an item, and a query of WITH by one."""
 ChangeScalar: TypeAlias = Callable[[Scalar], Scalar]
-
-_item_of, _value_of = attrgetter("item"), attrgetter("value")
 
 
 class _Node:
@@ -168,12 +165,12 @@ class Block(_Node):
     @property
     def items(self) -> "list[Item]":
         """The operands of its FROM."""
-        return [] if self.first is None else [self.first, *map(_item_of, self.joins)]
+        return [] if self.first is None else [self.first, *[join.item for join in self.joins]]
 
     @property
     def values(self) -> list[Scalar]:
         """The scalars of its outputs."""
-        return [*map(_value_of, self.outputs)]
+        return [output.value for output in self.outputs]
 
     @property
     def item_columns(self) -> list[str]:

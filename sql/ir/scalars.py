@@ -440,7 +440,7 @@ class SortKey(NamedTuple):
 
 def sorted_values(order: Iterable[SortKey]) -> list[Scalar]:
     """Return the values of an ORDER BY."""
-    return [*map(attrgetter("value"), order)]
+    return [key.value for key in order]
 
 
 def with_sorted_values(order: Iterable[SortKey], change: Callable[[Scalar], Scalar]) -> tuple[SortKey, ...]:

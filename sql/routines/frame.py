@@ -107,7 +107,7 @@ class Frame(msgspec.Struct, eq=False):
     def context(self) -> object:
         """Return a value that is equal in all frames of the node in which names and expressions mean the same.  Raises SqlErrors."""
         execution = self.execution
-        session, catalog = execution.session, (execution.outermost or execution).catalog
+        session, catalog = execution.session, execution.root.catalog
         return (session.epoch if session.epoch.catalog is catalog else begin_epoch(session, None, catalog, execution.services)).stamp
 
     def statement_values(self) -> tuple[Datum, ...]:

@@ -4,7 +4,6 @@ Not here: the bodies that are inlined, and never run by themselves (`dsdb.sql.bi
 """
 
 from collections.abc import Sequence
-from operator import itemgetter
 from typing import Any, NamedTuple
 
 import msgspec
@@ -26,8 +25,6 @@ from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.result import Parameter, Result
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import RECORD, TRIGGER, VOID, SqlType, row_of
-
-_FIRST = itemgetter(0)
 
 
 class _Step(NamedTuple):
@@ -109,7 +106,7 @@ class SqlBody:
         if len(self._steps) != 1 or self._call.result == VOID:
             return [()] * len(calls)
         result, found = await frame.first_rows(self._steps[0].statement, _parameters(self._steps[0].inputs, calls))
-        result.rows = [*map(_FIRST, filter(None, found))]
+        result.rows = [rows[0] for rows in found if rows]
         values = iter(await self._values(frame, result, ALL))
         return [() if rows is None else (next(values) if rows else None,) for rows in found]
 
@@ -129,7 +126,7 @@ class SqlBody:
             return [None if value is None else describe(value) for value in (rows if form.is_row else [row[0] for row in rows])]
         if types != form.types:
             rows = await _converted(frame, rows, types, form.types)
-        return rows if form.is_row else [*map(_FIRST, rows)]
+        return rows if form.is_row else [row[0] for row in rows]
 
 
 async def _converted(frame: Frame, rows: Sequence[Row], sources: Sequence[SqlType], targets: Sequence[SqlType]) -> Sequence[Row]:

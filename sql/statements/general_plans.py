@@ -13,7 +13,6 @@ Not here: finding the values in a text (`dsdb.sql.text.assigned_literals`).
 
 from collections.abc import Callable, Iterable, Sequence
 from functools import cached_property, lru_cache, partial
-from itertools import repeat
 from typing import Any, TypeAlias
 
 import msgspec
@@ -59,7 +58,7 @@ class OpenParameters:
 
     def with_types(self, types: Sequence[SqlType], general: CachedPlan, formats: Formats) -> CachedPlan | None:
         """Return a general plan for parameters of some types; None if one does not fit."""
-        found = list(map(_conversion, types, general.parameter_types.types(len(types)), repeat(formats)))
+        found = [_conversion(given, wanted, formats) for given, wanted in zip(types, general.parameter_types.types(len(types)))]
         if unfit := [at for at, (fits, _) in enumerate(found) if not fits]:
             self.places.difference_update(unfit)
             return None

@@ -38,7 +38,7 @@ from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.encoding import references
 from dsdb.storage.encoding.key_batches import joined
 from dsdb.storage.encoding.key_codec import KeyCodec, KeyColumn, key_codec
-from dsdb.storage.encoding.references import MARK, mark_of_row
+from dsdb.storage.encoding.references import may_have_references
 from dsdb.storage.encoding.row_arrow import parts_of
 from dsdb.storage.encoding.row_codec import Decode, codec_for, decode_batches, decode_datum, row_decoder
 from dsdb.storage.errors import TimeRangeError, ValueRangeError
@@ -193,7 +193,7 @@ class TableRows:
     def decode_batch(self, values: Sequence[bytes], carried: Collection[int] | None = None) -> pa.RecordBatch:
         """Decode many rows.  carried: if given, they may have references, which become placeholders at these positions, and else NULL."""
         columns = self.layout.columns
-        if carried is None or MARK not in map(mark_of_row, values):
+        if carried is None or not may_have_references(values):
             return decode_batches(values, self._layouts, columns, self._defaults)
         rows = decode_batches(values, references.with_referring(self._layouts), (*columns, references.REFERENCES), self._defaults)
         return with_placeholders(rows, columns, [columns[at].column_id for at in carried], PREFIX)

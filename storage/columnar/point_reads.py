@@ -7,7 +7,7 @@ Invariants:
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Container, Iterator, Sequence
-from itertools import compress, filterfalse
+from itertools import compress
 
 import numpy as np
 import numpy.typing as npt
@@ -153,7 +153,7 @@ def _in_blocks(blocks: Blocks, keys: Sequence[bytes], ts: Timestamp, since: Time
             _add_from_row_pages(blocks, copied, ts, found)
         pending, number = [], number + 1
         for entry, own in with_more_runs:
-            if rest := [*filterfalse(found.__contains__, own)]:
+            if rest := [key for key in own if key not in found]:
                 pending.append((entry, rest))
     for entry, own in by_block:
         for key in own if entry.history_rows else ():
@@ -176,7 +176,8 @@ def _add_from_columns(blocks: Blocks, run: BlockEntry, keys: Sequence[bytes], ts
         if ts < run.max_ts:
             is_seen = [version <= ts for version in versions]
             places, rows, versions = [*compress(places, is_seen)], [*compress(rows, is_seen)], [*compress(versions, is_seen)]
-        found.update(zip(map(keys.__getitem__, places), map(Newest, versions, blocks.row_values(run, rows))))
+        for place, version, value in zip(places, versions, blocks.row_values(run, rows)):
+            found[keys[place]] = Newest(version, value)
 
 
 def _add_from_row_pages(

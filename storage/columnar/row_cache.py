@@ -66,13 +66,12 @@ class RowCache:
 
     def peek(self, keys: Sequence[bytes]) -> list[Newest | None]:
         """Return the states of keys, as far as they are cached."""
-        recent_or: Callable[[bytes, Newest | None], Newest | None] = self._recent.get
-        return list(map(recent_or, keys, map(self._older.get, keys)))
+        return [self._recent.get(key) or self._older.get(key) for key in keys]
 
     def newest(self, keys: Sequence[bytes], since: Timestamp = MIN_TIMESTAMP, *, has_blocks: bool = True) -> list[Newest]:
         """Return the states of keys, in the same order, and cache them.  since, has_blocks: as for `point_reads.newest`."""
         try:
-            return list(map(self._recent.__getitem__, keys))
+            return [self._recent[key] for key in keys]
         except KeyError:
             pass
         recent, older, found, missing = self._recent, self._older, {}, []
@@ -87,7 +86,7 @@ class RowCache:
             loaded = point_reads.newest(self._blocks, sorted(set(missing)), since, has_blocks=has_blocks)
             self._keep(loaded)
             found |= loaded
-        return list(map(found.__getitem__, keys))
+        return [found[key] for key in keys]
 
     def _keep(self, states: Mapping[bytes, Newest]) -> None:
         """Add keys that are not cached, and drop others if the cache is full."""

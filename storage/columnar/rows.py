@@ -13,8 +13,7 @@ Invariants:
 from collections.abc import Container, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
-from itertools import chain, compress
-from operator import not_
+from itertools import chain
 from typing import Protocol
 
 from dsdb.large_imports import deferrable_imports
@@ -218,7 +217,8 @@ class CachedRows:
     def key_states(self, keys: Sequence[bytes], since: Timestamp = MIN_TIMESTAMP, exact: Container[bytes] = ()) -> list[KeyState]:
         """Read what a writer must know of keys.  That needs no values, so it adds nothing to the cache."""
         cached = self._cache.peek(keys)
-        stored = iter(self._stored.key_states(list(compress(keys, map(not_, cached))), since, exact) if None in cached else ())
+        missing = [key for key, state in zip(keys, cached) if state is None] if None in cached else []
+        stored = iter(self._stored.key_states(missing, since, exact) if missing else ())
         return [next(stored) if state is None else KeyState(state.ts, state.value is not None, state.intent) for state in cached]
 
     def changed(self, span: Span, low: Timestamp, view: View) -> Change | None:

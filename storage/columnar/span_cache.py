@@ -14,7 +14,7 @@ Not here: block intents, the lease and the latches, which a scan checks first.  
 """
 
 from bisect import bisect_left, bisect_right
-from itertools import chain, repeat
+from itertools import chain
 from typing import TypeAlias
 
 import msgspec
@@ -122,8 +122,10 @@ class SpanCache:
             self._drop(0, len(self._entries))
         elif DELTA in batch.puts:
             keys = map(user_key_of, chain(batch.puts[DELTA], batch.deleted.get(DELTA, ())))
-            for place in sorted(set(filter((1).__and__, map(bisect_right, repeat(self._bounds), keys))), reverse=True):
-                self._drop(place >> 1, (place >> 1) + 1)
+            for place in sorted({bisect_right(self._bounds, key) for key in keys}, reverse=True):
+                # An odd place lies between the start and the end of an entry.
+                if place % 2:
+                    self._drop(place // 2, place // 2 + 1)
 
     def _drop(self, first: int, end: int) -> None:
         for entry in self._entries[first:end]:

@@ -22,7 +22,7 @@ Not here: the same for Arrow arrays (`reference_batches`); the stored values (`d
 import functools
 import hashlib
 import struct
-from collections.abc import Container, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from itertools import accumulate, pairwise
 from operator import itemgetter
 from typing import NamedTuple
@@ -191,6 +191,11 @@ def carried(references: References) -> dict[bytes, bytes]:
 def has_references(row: bytes) -> bool:
     """Tell whether the value of a table's key is a referring row.  Values of system keys may have any bytes."""
     return row[3:4] == MARK and row[-4:] == _MAGIC
+
+
+def may_have_references(rows: Iterable[bytes | None]) -> bool:
+    """Return False if the heads of some stored rows rule out references.  None stands for an absent row."""
+    return MARK in map(mark_of_row, filter(None, rows))
 
 
 def detach(layout: RowLayout, key: bytes, plain: bytes, bytes_min: int, kept: Sequence[Reference] = (), *, inline: Container[int]) -> bytes:

@@ -54,7 +54,7 @@ class RecordedBatch(msgspec.Struct, eq=False):
     def delete_many(self, family: Family, keys: Sequence[bytes]) -> None:
         """Remove keys."""
         values = self.puts[family]
-        for key in filter(values.__contains__, keys):
+        for key in values.keys() & keys:
             del values[key]
         self.deleted[family] += keys
         self.size_bytes += sum(map(len, keys))

@@ -34,7 +34,6 @@ if sys.platform != "win32":
     import fcntl
 
 from collections.abc import Callable
-from itertools import repeat
 
 from dsdb.storage.engine.batch import RecordedBatch, spans_of_files
 from dsdb.storage.engine.cache_misses import MissGuard
@@ -364,11 +363,14 @@ class RocksEngine:
         handles, families, rocks_batch = self._handles, batch.puts, rocksdict.WriteBatch(raw_mode=True)
         for family, start, end in batch.spans:
             rocks_batch.delete_range(start, end, handles[family])
-        # These calls return None, so `any` makes them all.
         for family, keys in batch.deleted.items():
-            any(map(rocks_batch.delete, keys, repeat(handles[family])))
+            handle = handles[family]
+            for key in keys:
+                rocks_batch.delete(key, handle)
         for family, values in families.items():
-            any(map(rocks_batch.put, values, values.values(), repeat(handles[family])))
+            handle = handles[family]
+            for key, value in values.items():
+                rocks_batch.put(key, value, handle)
         has_rows = not _WITHOUT_ROWS.issuperset(families)
         try:
             with self._write_lock:

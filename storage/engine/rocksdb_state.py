@@ -140,9 +140,10 @@ class State(msgspec.Struct, eq=False):
             of_delta = READING_AHEAD if self._guard.is_on else TOTAL_ORDER
             self._frozen = {family: source.iter(of_delta if family is _DELTA else TOTAL_ORDER) for family, source in self._families.items()}
         gaps = self._gaps.copy()
-        for family in filter(written.__contains__, self._gaps):
-            gaps[family].close()
-            gaps[family] = KnownGaps()
+        for family in self._gaps:
+            if family in written:
+                gaps[family].close()
+                gaps[family] = KnownGaps()
         if _BLOCK in written:
             self._blocks_written.set()
             return State(self._families, self._write_lock, self._guard, gaps)

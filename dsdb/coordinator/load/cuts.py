@@ -91,9 +91,9 @@ class _Line:
         """Return the positions at which the pieces after the first begin."""
         positions = sorted(self.loads)
         yield
-        before = list(accumulate(map(self.loads.__getitem__, positions), initial=0.0))
+        before = list(accumulate([self.loads[at] for at in positions], initial=0.0))
         yield
-        recent = list(accumulate(map(self.recent.__getitem__, positions), initial=0.0))
+        recent = list(accumulate([self.recent[at] for at in positions], initial=0.0))
         yield
         chosen = set(range(len(positions))) if 1 < len(shares) >= len(positions) / FEW_POSITIONS else set()
         for share in accumulate(shares[:-1]):

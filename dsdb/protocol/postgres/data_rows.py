@@ -56,7 +56,7 @@ def rows_encoder(encoders: Sequence[Callable[[Any], bytes]], printers: Sequence[
 def _by_types(groups: Sequence[_Group], rows: Sequence[Sequence[Any]]) -> bytes:
     count, columns, fields_at = len(rows), [*zip(*rows)], dict[int, list[bytes]]()
     for encode, print_list, positions in groups:
-        given = [*chain(*map(columns.__getitem__, positions))]
+        given = list(chain.from_iterable([columns[at] for at in positions]))
         values = given if all(given) else [value for value in given if value is not None]
         data = (print_list(values) if print_list and values else None) or [*map(encode, values)]
         try:
@@ -69,5 +69,5 @@ def _by_types(groups: Sequence[_Group], rows: Sequence[Sequence[Any]]) -> bytes:
         for number, at in enumerate(positions):
             fields_at[at] = fields[number * count : (number + 1) * count]
     width = len(fields_at)
-    bodies = map(b"".join, zip(*map(fields_at.__getitem__, range(width))))
+    bodies = map(b"".join, zip(*[fields_at[at] for at in range(width)]))
     return b"".join([_ROW_HEAD.pack(b"D", len(body) + 6, width) + body for body in bodies])

@@ -275,7 +275,7 @@ def decode_request(data: bytes, forms: dict[bytes, RunForm]) -> Query | Run | No
             (before, outside, head), read = form.start, BytesIO(data).read
             if form.layout.unpack(read(form.layout.size)) == (before, len(data) - outside, head):
                 # A NULL, or a wrong length, takes the tail too.
-                values = tuple(map(read, map(int.from_bytes, map(read, form.length_sizes))))
+                values = tuple([read(int.from_bytes(read(size))) for size in form.length_sizes])
                 if read() == form.tail:
                     return Run(form, values)
         return _first_run(data, forms, key)
@@ -327,7 +327,7 @@ def joined_rows(messages: list[tuple[int, bytes]]) -> list[tuple[int, bytes]]:
     found: list[tuple[int, bytes]] = []
     for kind, group in groupby(messages, itemgetter(0)):
         same = list(group)
-        found += [(kind, b"".join(map(itemgetter(1), same)))] if kind == _COPY_DATA else same
+        found += [(kind, b"".join([body for _, body in same]))] if kind == _COPY_DATA else same
     return found
 
 

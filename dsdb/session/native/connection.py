@@ -41,7 +41,7 @@ from dsdb.protocol.messages import (
     encode_message,
 )
 from dsdb.protocol.messages import Notification as NotificationMessage
-from dsdb.protocol.states import NodeSide, SessionPhase
+from dsdb.protocol.states import NodeSide
 from dsdb.session.connection import WAITING_ROWS, ClientConnection, ClientGoneError
 from dsdb.session.native.answer import LAST_TYPE, ArrowMessages, chain, error_message, rows_frame, schema_message, with_known_types
 from dsdb.session.native.reports import Reporter
@@ -101,7 +101,7 @@ class NativeConnection(ClientConnection[ClientMessage]):
         self._is_listening = False
 
     async def _serve(self) -> None:
-        while self._inbox or self._side.phase is not SessionPhase.CLOSED:
+        while self._inbox or self._side.is_open:
             if self._inbox:
                 # Statements of a pipeline may all run without waiting, so let other tasks run in between.
                 await trio.lowlevel.checkpoint()

@@ -233,7 +233,7 @@ class Latches:
                 met.append(fence)
         for fence in met:
             fence.on_wanted()
-        return list(filter(self.fences.__contains__, met))
+        return [fence for fence in met if fence in self.fences]
 
     def is_fenced(self, latch: Latch) -> bool:
         """Return whether a latch waits for a fence, which will bump any timestamp that was taken before."""
@@ -254,7 +254,9 @@ class Latches:
         """Return a write of one of some keys that was evaluated at or below `ts` and is not applied.  None: a read at `ts` may proceed."""
         if not self._all:
             return None
-        for key in filter(self._last_writer.__contains__, keys):
+        for key in keys:
+            if key not in self._last_writer:
+                continue
             latch = self._last_writer[key]
             # If the newest latch waits, the granted writer of this key is an earlier one.
             if latch.waits_for and (earlier := self.blocking_span(point_span(key), ts)) is not None:

@@ -486,7 +486,7 @@ class LockTable:
         """Remove an attempt from the holders of keys."""
         self._count -= len(keys)
         if self._queues:
-            self._changed += filter(self._queues.__contains__, keys)
+            self._changed += [key for key in keys if key in self._queues]
         for key in keys:
             if len(holders := self._holders.pop(key)) > 1:
                 self._holders[key] = tuple([other for other in holders if other != attempt])
@@ -587,7 +587,7 @@ class LockTable:
 
     def expires_at(self, key: bytes) -> float:
         """Return when the first holder of a key will have been silent for too long."""
-        return min(map(self._heard_at.__getitem__, self._holders.get(key, ())), default=math.inf) + self._silence_max_s
+        return min([self._heard_at[holder] for holder in self._holders.get(key, ())], default=math.inf) + self._silence_max_s
 
     def expire(self, key: bytes, now: float) -> None:
         """Release the locks of those holders of a key that were silent for too long."""

@@ -320,7 +320,8 @@ class ConsistencyChecker:
     def copies(self, above: int, count_max: int) -> list[ReplicaCopy]:
         """Return up to `count_max` replicas of this store with range ids above `above`, ascending."""
         ids = sorted(range_id for range_id in self._replicas if range_id > above)[:count_max]
-        return [ReplicaCopy(one.descriptor, one.replica_id, one.is_leader, one.damage) for one in map(self._replicas.__getitem__, ids)]
+        replicas = [self._replicas[range_id] for range_id in ids]
+        return [ReplicaCopy(one.descriptor, one.replica_id, one.is_leader, one.damage) for one in replicas]
 
     # ---- Passes ----
 

@@ -6,7 +6,7 @@ Each part goes into a batch of its own, ahead of the command.  Applying a part a
 from dsdb.large_imports import deferrable_imports
 from dsdb.raft.messages import Entry
 from dsdb.storage import mvcc
-from dsdb.storage.encoding.references import MARK, mark_of_row
+from dsdb.storage.encoding.references import may_have_references
 from dsdb.storage.engine.port import WriteBatch
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.versions import DELTA, INTENT_SUFFIX
@@ -84,7 +84,7 @@ def put_commit_part(machine: StateMachine, batch: WriteBatch, index: int, term: 
     if end >= len(command.keys):
         return False
     keys, values = command.keys[parts.done : end], list(command.values[parts.done : end])
-    if MARK in map(mark_of_row, filter(None, values)):
+    if may_have_references(values):
         values, payloads = large_values.take_carried(keys, values)
         machine.put_large_values(batch, payloads)
     mvcc.put_many(batch, keys, command.ts, values)

@@ -17,7 +17,7 @@ from dsdb.storage.columnar.scans.merge import Columns, Step, scan_steps
 from dsdb.storage.columnar.scans.overlay import Layer
 from dsdb.storage.columnar.scans.regions import DELTA_CHUNK_ROWS, Request, ScanCounts
 from dsdb.storage.columnar.scans.with_intents import WithIntents
-from dsdb.storage.encoding.references import MARK, mark_of_row
+from dsdb.storage.encoding.references import may_have_references
 from dsdb.storage.engine.cache_misses import Place
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, EngineSnapshot
 from dsdb.storage.errors import CorruptionError
@@ -120,7 +120,7 @@ class SnapshotScan:
         return scan(self.blocks, request, columns)
 
     def _request(self, writes: Layer, bounds: Sequence[Bounds], tally: ScanCounts | None) -> Request:
-        has_references = self.has_references or MARK in map(mark_of_row, filter(None, writes[1]))
+        has_references = self.has_references or may_have_references(writes[1])
         delta_rows = INTENT_ROWS_AT_ONCE if isinstance(self.snapshot, WithIntents) else DELTA_CHUNK_ROWS
         return Request(self.span, self.view, writes, bounds, delta_rows, tally, self._dead, has_references, self.missed, self.disk.is_slow)
 

@@ -15,8 +15,6 @@ Sans-I/O.
 
 import heapq
 from collections.abc import Sequence
-from itertools import repeat
-from operator import attrgetter
 from typing import NamedTuple
 
 from dsdb.storage.keys import Span
@@ -35,8 +33,6 @@ LISTED_MAX = 8_192
 """Intents of a range beyond which those of large transactions are not listed: about 1.5 MB."""
 FEW = 256
 """Looking through so many intents costs about as much as the beginning of a scan."""
-
-_value_of = attrgetter("value")
 
 
 class Unlisted(NamedTuple):
@@ -71,18 +67,18 @@ class OpenIntents:
     def lay(self, keys: Sequence[bytes], ts: Timestamp, intents: Sequence[Intent] = ()) -> None:
         """Add the intents of one command, which replace earlier ones on the same keys."""
         has_room = intents and not intents[0].sequence and len(self.kept) + len(keys) <= KEPT_MAX
-        if has_room and max(map(len, filter(None, map(_value_of, intents))), default=0) <= KEPT_BYTES_MAX:
+        if has_room and all(len(intent.value or b"") <= KEPT_BYTES_MAX for intent in intents):
             self.kept.update(zip(keys, intents))
         else:
-            for key in filter(self.kept.__contains__, keys):
+            for key in self.kept.keys() & keys:
                 del self.kept[key]
         if (not intents or intents[0].sequence) and len(keys) > 1 and len(self._at) >= LISTED_MAX:
             low, high, is_ending = self.unlisted or Unlisted(ts, ts)
             self.unlisted = Unlisted(min(low, ts), high if is_ending else max(high, ts), is_ending)
-            keys = [*filter(self._at.__contains__, keys[:-1]), keys[-1]]
-        self._at.update(zip(keys, repeat(ts)))
-        for entry in zip(repeat(ts), keys):
-            heapq.heappush(self._by_ts, entry)
+            keys = [key for key in keys[:-1] if key in self._at] + [keys[-1]]
+        for key in keys:
+            self._at[key] = ts
+            heapq.heappush(self._by_ts, (ts, key))
         if len(self._by_ts) > 2 * len(self._at) + HEAP_SLACK:
             self._by_ts = sorted([(at, of) for of, at in self._at.items()])
 

@@ -12,9 +12,7 @@ Invariants:
 """
 
 import heapq
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from functools import partial
-from itertools import chain, repeat
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, TypeAlias, assert_never, get_args
 
 import msgspec
@@ -50,7 +48,7 @@ from dsdb.storage import mvcc
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.folding import maintenance
-from dsdb.storage.encoding.references import MARK, mark_of_row
+from dsdb.storage.encoding.references import may_have_references
 from dsdb.storage.engine.port import Family, Reader, WriteBatch
 from dsdb.storage.keys import Span, index_span_of
 from dsdb.storage.timestamp import MIN_TIMESTAMP, STARTS_MAX, Timestamp
@@ -437,7 +435,7 @@ class StateMachine:
         descriptor = self.state.descriptor
         if command.generation != descriptor.generation and not (descriptor.start_key <= keys[0] and keys[-1] < descriptor.end_key):
             return RangeKeyMismatch((descriptor,)), 0
-        if MARK in map(mark_of_row, filter(None, command.values)):
+        if may_have_references(command.values):
             command = msgspec.structs.replace(command, values=self._store_carried(batch, keys, command.values, done))
         mvcc.put_many(batch, keys[done:], ts, command.values[done:])
         self._record(batch, command.attempt, Outcome(command.first_ts, ts))
@@ -529,7 +527,7 @@ class StateMachine:
     def _apply_prewrite(self, batch: WriteBatch, command: PrewriteCommand) -> tuple[Result, int]:
         if command.replaced:
             self.provisional.take_back(batch, command.meta.attempt, command.replaced)
-        if MARK in map(mark_of_row, filter(None, command.values)):
+        if may_have_references(command.values):
             command = msgspec.structs.replace(command, values=self._store_carried(batch, command.keys, command.values))
         intents = _intents(command.meta, command.ts, command.sequence, command.values)
         for at, older in command.older:
@@ -565,7 +563,7 @@ class StateMachine:
             self._put_record(batch, meta.attempt, record)
             if command.floor is not None and command.floor > self.state.floor:
                 self._raise_floor(batch, command.floor)
-            if MARK in map(mark_of_row, filter(None, command.values)):
+            if may_have_references(command.values):
                 command = msgspec.structs.replace(command, values=self._store_carried(batch, command.laid, command.values))
             self._lay(batch, command.laid, ts, _intents(meta, ts, 0, command.values))
             size = _version_bytes(command.laid, command.values)
@@ -602,7 +600,7 @@ class StateMachine:
 
     def _resolve(self, batch: WriteBatch, attempt: AttemptId, keys: Sequence[bytes], commit_ts: Timestamp | None) -> int:
         """Resolve intents.  Returns by how many bytes the range has grown, which is negative for writes that are rolled back."""
-        known = dict(chain(_among(self.intents.kept, keys), _among(self._unwritten, keys)))
+        known = _among(self.intents.kept, keys) | _among(self._unwritten, keys)
         resolved, discarded = mvcc.resolve_intents(self._engine, batch, keys, attempt, commit_ts, known)
         self._unwritten |= dict.fromkeys(resolved)
         self.intents.drop(*resolved)
@@ -636,13 +634,12 @@ class StateMachine:
 
 
 def _intents(meta: TxnMeta, ts: Timestamp, sequence: int, values: Sequence[bytes | None]) -> list[mvcc.Intent]:
-    return list(map(partial(mvcc.Intent, meta.attempt, meta.anchor, meta.first_ts, ts, sequence), values, repeat(meta.start_ts)))
+    return [mvcc.Intent(meta.attempt, meta.anchor, meta.first_ts, ts, sequence, value, meta.start_ts) for value in values]
 
 
-def _among(intents: Mapping[bytes, mvcc.Intent | None], keys: Sequence[bytes]) -> Iterator[tuple[bytes, mvcc.Intent | None]]:
+def _among(intents: Mapping[bytes, mvcc.Intent | None], keys: Sequence[bytes]) -> dict[bytes, mvcc.Intent | None]:
     """Return the entries of those keys that have one."""
-    found = list(filter(intents.__contains__, keys))
-    return zip(found, map(intents.__getitem__, found))
+    return {key: intents[key] for key in keys if key in intents}
 
 
 def _version_bytes(keys: Sequence[bytes], values: Sequence[bytes | None]) -> int:

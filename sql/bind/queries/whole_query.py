@@ -8,7 +8,6 @@ Invariants:
 import itertools
 from collections.abc import Mapping
 from dataclasses import replace
-from operator import attrgetter
 
 import msgspec
 from sqlglot import exp
@@ -39,8 +38,6 @@ from dsdb.sql.types.sql_type import BIGINT
 
 with deferrable_imports():
     from dsdb.sql.bind.scalars.wide_numerics import may_overflow
-
-_precision_of = attrgetter("type.precision")
 
 
 class Effects(msgspec.Struct, frozen=True, kw_only=True):
@@ -179,7 +176,7 @@ def _effects(state: QueryState, bound: BoundQuery) -> Effects:
         routines=(*[node.routine for node in nodes if isinstance(node, Call) and node.routine is not None], *built_in),
         has_routines=bool(state.context.called or built_in),
         has_domains=True in [node.is_checked for node in nodes],
-        has_capped_numerics=any(map(_precision_of, nodes)) and any(map(may_overflow, [node for node in nodes if node.operands])),
+        has_capped_numerics=any(node.type.precision for node in nodes) and any(may_overflow(node) for node in nodes if node.operands),
     )
 
 

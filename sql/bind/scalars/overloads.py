@@ -11,7 +11,6 @@ Invariants:
 
 import difflib
 from collections.abc import Sequence
-from operator import attrgetter
 from typing import Any
 
 import msgspec
@@ -193,9 +192,6 @@ def result_type(overload: Overload, arguments: Sequence[Scalar], common: SqlType
     return SqlType(TYPE_CODES[overload.result])
 
 
-_meant_type_of = attrgetter("meant_type")
-
-
 def make_call(name: str, arguments: Sequence[Scalar], position: int | None) -> Scalar:
     """Make a call node from bound arguments.
 
@@ -203,7 +199,7 @@ def make_call(name: str, arguments: Sequence[Scalar], position: int | None) -> S
     """
     if any(node.type.is_array or node.type.is_json for node in arguments) and choose(name, tuple(map(type_of, arguments))) is None:
         arguments = adapted_parameters(arguments)
-    if any(map(_meant_type_of, arguments)) and choose(name, tuple(map(type_of, arguments))) is None:
+    if any(each.meant_type for each in arguments) and choose(name, tuple(map(type_of, arguments))) is None:
         arguments = list(map(as_meant, arguments))
     overload = choose_overload(name, arguments, position)
     is_collated = has_collation(arguments)

@@ -16,8 +16,7 @@ import types
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterable, Mapping, Sequence
 from contextlib import suppress
-from itertools import accumulate, chain, repeat
-from operator import getitem
+from itertools import accumulate, chain
 from typing import Any, TypeAlias, TypeVar
 
 import msgspec
@@ -129,7 +128,7 @@ class Lockstep:
     async def _answers(self, answer: Answer, asked: Mapping[int, Sequence[Any]]) -> Iterable[tuple[int, Any]]:
         """Make the requests of several coroutines as one, and divide its result among them."""
         found, ends = await in_step(answer, [*chain(*asked.values())], self._run), [*accumulate(map(len, asked.values()))]
-        return zip(asked, map(getitem, repeat(found), map(slice, [0, *ends], ends)))
+        return [(number, found[start:end]) for number, start, end in zip(asked, [0, *ends], ends)]
 
 
 def in_step(answer: Answer, items: Sequence[Any], run: Run) -> Awaitable[Sequence[Any]]:
@@ -155,4 +154,5 @@ async def for_each(rows: Sequence[Row], run: Run, work: Callable[[Row, Run], Cor
     if len(rows) == 1:
         return [await work(rows[0], run)]
     lockstep = Lockstep(run)
-    return await lockstep.drive([*map(work, rows, repeat(lockstep.shared_run()))])
+    shared = lockstep.shared_run()
+    return await lockstep.drive([work(row, shared) for row in rows])

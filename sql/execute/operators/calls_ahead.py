@@ -13,7 +13,6 @@ Invariants:
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import nullcontext
 from functools import partial
-from itertools import repeat
 from typing import Any
 
 import msgspec
@@ -97,7 +96,8 @@ class CallsAhead(msgspec.Struct, eq=False):
         nesting.reader, nesting.steps_max = _CallReader(session, nesting, lockstep), nesting.steps + STEPS_PER_CALL_MAX * len(rows)
         try:
             with in_formats(session.settings.formats), txn.nested_statement() if is_volatile else nullcontext():
-                found = await lockstep.drive([*map(self._call, rows, repeat(lockstep.shared_run()))])
+                shared = lockstep.shared_run()
+                found = await lockstep.drive([self._call(row, shared) for row in rows])
         except (OutOfStepError, TableChangedError, SqlError) as error:
             if isinstance(error, SqlError) and not is_catchable(error):
                 raise

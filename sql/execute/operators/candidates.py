@@ -111,7 +111,7 @@ class Candidates:
             for candidate, rows in (await compiled.free_rows(new, run)).items():
                 self._has_rows[candidate] = bool(rows)
                 self._locked += rows
-            found = sum(map(self._has_rows.__getitem__, part))
+            found = sum([self._has_rows[candidate] for candidate in part])
             count, self._missing = count + found, self._missing - found
         rows = list(await compiled.sort(self._locked, run)) if compiled.sort and len(self._locked) > 1 else self._locked
         self._locked = rows[wanted:]

@@ -67,7 +67,7 @@ def sorting(order: Sequence[SortKey], columns: Sequence[str], compile_: Compiler
 
     async def step(rows: Sequence[Row], run: Run) -> Sequence[Row]:
         keyed: Sequence[Any] = sort([*map(add, await keys(rows, run), zip(rows))])
-        return [*map(itemgetter(-1), keyed)]
+        return [each[-1] for each in keyed]
 
     return step
 

@@ -8,8 +8,7 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AsyncExitStack
 from functools import partial
-from itertools import accumulate, chain, compress, repeat
-from operator import itemgetter
+from itertools import accumulate, compress, repeat
 from typing import Any
 
 import msgspec
@@ -36,7 +35,6 @@ from dsdb.storage.wanted_columns import WantedColumns
 
 MATCHES_MIN = 128
 """If few rows are wanted, a row with this many matches is joined on its own, so that its inner plan can stop early."""
-_SECOND = itemgetter(1)
 LOOKED_UP_ROWS_MAX = 4_096
 """Rows that one request for the spans of many outer rows may bring."""
 
@@ -153,7 +151,7 @@ class _Lookup:
         return await consume(await self._items(joined, run))
 
     async def _items(self, joined: Sequence[tuple[Row, Pairs]], run: Run) -> list[Any]:
-        reader, entries = self._reader, [*chain(*map(_SECOND, joined))]
+        reader, entries = self._reader, [entry for _, own in joined for entry in own]
         reader.counter.note(run.execution, 0, len(entries))
         stored: list[Any] = [*map(reader.stored_of, entries)]
         if reader.looks_up and entries:
@@ -183,7 +181,7 @@ def _compile_nested_loop(join: NestedLoop, compile_: Compiler) -> Expansion:
         """Join one row; None if its matches may exceed the limit."""
         others = Collected(most)
         await inner(run.with_arguments(arguments(row), after), others.take, most)
-        return None if len(others.rows) >= most else [*map(row.__add__, others.rows or unmatched)]
+        return None if len(others.rows) >= most else [row + other for other in others.rows or unmatched]
 
     async def stream(row: Row, run: Run, consume: Consumer, wanted: int) -> int:
         """Join one row.  The inner plan can then stop as soon as the consumer has enough."""
@@ -192,7 +190,7 @@ def _compile_nested_loop(join: NestedLoop, compile_: Compiler) -> Expansion:
         def take(others: Sequence[Row]) -> Awaitable[int]:
             nonlocal is_matched
             is_matched = True
-            return consume([*map(row.__add__, others)])
+            return consume([row + other for other in others])
 
         wanted = await inner(run.with_arguments(arguments(row), after), take, wanted)
         return await take(unmatched) if unmatched and not is_matched else wanted

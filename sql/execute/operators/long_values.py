@@ -6,7 +6,6 @@ its own operands.  Once a statement has made long values, it is heavy, and its o
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
-from operator import attrgetter
 from typing import Any, TypeAlias
 
 from dsdb.large_imports import deferrable_imports
@@ -33,7 +32,6 @@ ITEM_BYTES = 16
 """Memory that is assumed for an item of an array."""
 _BYTES_EACH: dict[type, int] = {str: 1, bytes: 1, tuple: ITEM_BYTES}
 _SMALL_NUMBER_MAX = 100
-_may_be_slow = attrgetter("overload.may_be_slow")
 
 Work: TypeAlias = Callable[[Sequence[Any], Sequence[Datum]], Sequence[Row]]
 """Turns rows or stored values into rows, with the values of the parameters."""
@@ -55,7 +53,7 @@ def long_values_test(scalars: Sequence[Scalar], positions: Mapping[str, int]) ->
     parts = own_nodes(*slow)
     constants = _size([part.value for part in parts if isinstance(part, Constant)])
     bytes_max = MATCHED_BYTES_MAX if any(finds_all_matches(node.overload.name) for node in slow) else BYTES_MAX
-    if constants > bytes_max or may_lengthen(scalars) or any(map(_may_be_slow, slow)):
+    if constants > bytes_max or may_lengthen(scalars) or any(call.overload.may_be_slow for call in slow):
         return lambda rows, values: True
     columns, parameters = _places(parts, positions)
 

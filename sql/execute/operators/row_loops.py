@@ -80,7 +80,8 @@ def simplified(step: RowStep, columns: Sequence[str]) -> RowStep:
     """Return a `Convert` in place of a step that only picks some columns.  The rows may have further values after `columns`."""
     if not isinstance(step, Compute) or step.keeps_row or None in (names := list(map(column_of, step.scalars))):
         return step
-    places = [*map(positions_of(columns).__getitem__, filter(None, names))]
+    positions = positions_of(columns)
+    places = [positions[name] for name in names if name]
     # A slice of a whole tuple makes no copy.
     return Convert(itemgetter(slice(len(places))) if tuple(names) == columns else picker(places), step.columns)
 

@@ -19,8 +19,8 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from functools import cached_property, partial
-from itertools import chain, compress, repeat
-from operator import add, itemgetter
+from itertools import chain
+from operator import itemgetter
 from typing import Any, TypeAlias
 
 import msgspec
@@ -70,7 +70,7 @@ UNKNOWN_ROW_BYTES = 1_024.0
 
 Pairs: TypeAlias = Sequence[tuple[bytes, bytes]]
 """Keys with their values."""
-_key_of, _value_of, _span_scan = itemgetter(0), itemgetter(1), partial(tuple.__new__, SpanScan)
+_key_of, _value_of = itemgetter(0), itemgetter(1)
 
 
 class _Progress(msgspec.Struct, eq=False):
@@ -251,7 +251,7 @@ class ScanReader:
         """Do what `row_keys` does for the result of `read`."""
         if not self._key_bytes:
             return self.row_keys(map(_value_of, entries), run.values)
-        return [*map(add, repeat(self._rows.prefix), map(itemgetter(slice(-self._key_bytes, None)), map(_key_of, entries)))]
+        return [self._rows.prefix + key[-self._key_bytes :] for key, _ in entries]
 
     async def located(self, run: Run) -> Sequence[Any]:
         """Return the keys or spans, of any number and size.  Up to SPANS_MAX cost nothing: the engine would not read them faster."""
@@ -288,7 +288,7 @@ class ScanReader:
         if self.looks_up:
             keys = self.keys_of_rows(pairs, run)
             if progress.allowed is not None:
-                keys = [*compress(keys, map(progress.allowed.__contains__, map(hash, keys)))]
+                keys = [key for key in keys if hash(key) in progress.allowed]
             return await self.rows_at(keys, run)
         return [*map(self.stored_of, pairs)]
 
@@ -312,8 +312,8 @@ class ScanReader:
 
     async def read(self, spans: Sequence[Span], limit: int, run: Run, only_keys: bool = False) -> Sequence[Pairs]:
         """Read the first rows or entries of each span."""
-        how = limit, self.scan.is_backwards, only_keys or self.stored_of is _key_of or self._key_bytes > 0, self.wanted
-        found = await run.reader.scan_many([*map(_span_scan, map(add, zip(spans), repeat(how)))])
+        only_keys = only_keys or self.stored_of is _key_of or self._key_bytes > 0
+        found = await run.reader.scan_many([SpanScan(span, limit, self.scan.is_backwards, only_keys, self.wanted) for span in spans])
         count = sum(map(len, found))
         if self._count_read is not None:
             self._count_read(count)
@@ -461,6 +461,7 @@ class _LockingScan:
             if at:
                 await run.pause()
             some = pairs[at : at + BATCH_ROWS_MAX]
-            rows = [*map(self._reader.decode, map(_value_of, some))]
-            found.update(compress(some, map(set(map(id, await passing(rows, run))).__contains__, map(id, rows))))
+            rows = [self._reader.decode(value) for _, value in some]
+            passed = {id(row) for row in await passing(rows, run)}
+            found.update([pair for pair, row in zip(some, rows) if id(row) in passed])
         return found

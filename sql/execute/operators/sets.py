@@ -6,8 +6,8 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack
 from functools import partial
-from itertools import chain, repeat
-from operator import add, itemgetter
+from itertools import chain
+from operator import itemgetter
 
 from dsdb.sql.execute.operators.batching import RUNS_MAX, Lockstep, fill_once
 from dsdb.sql.execute.operators.groups import sorting
@@ -89,7 +89,8 @@ def merging(
         held: dict[int, list[Row]] = {at: [] for at in range(len(sources))}
 
         async def take(at: int, rows: Sequence[Row]) -> int:
-            held[at] = [*map(add, rows, repeat((at,)))]
+            suffix = (at,)
+            held[at] = [row + suffix for row in rows]
             while held[at] and wanted > 0:
                 await lockstep.ask()
             return wanted

@@ -13,8 +13,6 @@ Invariants:
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from itertools import chain
-from operator import itemgetter
 from typing import TypeAlias
 
 import trio
@@ -68,7 +66,7 @@ class PointRuns:
         runs: list[Run] = []
         with suppress(SqlError):
             runs += zip(part, map(self._keys_of, part))  # keeps those before an error
-        keys = [*chain.from_iterable(map(itemgetter(1), runs))]
+        keys = [key for _, own in runs for key in own]
         stored: dict[bytes, bytes | None] = dict.fromkeys(keys)
         if execution.is_weak:
             strength = execution.write_strength(deletes=self._deletes)

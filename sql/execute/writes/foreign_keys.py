@@ -23,8 +23,6 @@ import itertools
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import aclosing
 from functools import partial
-from itertools import compress
-from operator import itemgetter, not_
 from typing import Any
 
 import pyarrow as pa
@@ -230,7 +228,7 @@ async def check_deferred_keys(changed: ChangedKeys, execution: Execution, waits:
 
     They stay noted for COMMIT, because a rollback to a savepoint may remove what satisfies them now.
     """
-    references = dict.fromkeys([*map(itemgetter(0), changed.added), *filter(changed.removed.get, changed.removed)])
+    references = dict.fromkeys([each for each, _ in changed.added] + [each for each, removed in changed.removed.items() if removed])
     due = {each: _is_present(each, execution) for each in references if not waits(each.foreign_key)}
     for reference, removed in changed.removed.items():
         if due.get(reference):
@@ -317,8 +315,8 @@ async def _without_parents(reference: Reference, rows: pa.RecordBatch, execution
 
 async def _check_present(added: Mapping[tuple[Reference, bytes], Row], execution: Execution) -> None:
     """Check that each key has a row in its parent, unless the row that refers to it has changed since."""
-    keys = list(dict.fromkeys(map(itemgetter(1), added)))
-    missing = set(compress(keys, map(not_, await _exist(keys, execution))))
+    keys = list(dict.fromkeys([key for _, key in added]))
+    missing = {key for key, exists in zip(keys, await _exist(keys, execution)) if not exists}
     for (reference, key), row in added.items() if missing else ():
         if key in missing and await _is_referring(reference, key, row, execution):
             raise missing_parent(reference, row)

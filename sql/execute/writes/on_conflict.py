@@ -14,7 +14,7 @@ Invariants:
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import reduce
-from itertools import chain, compress, groupby
+from itertools import chain, groupby
 from operator import ior, itemgetter
 from typing import TypeAlias
 from weakref import WeakKeyDictionary
@@ -196,7 +196,7 @@ class OnConflict:
         txn, stored = execution.txn.unmarked, await execution.get_for_update([*keys, *absent], self._wanted) if is_locking else None
         if stored is None or txn is not execution.txn:
             stored = await txn.get(keys, self._wanted)
-        return dict(zip(compress(keys, stored), map(self._decode, filter(None, stored))))
+        return {key: self._decode(value) for key, value in zip(keys, stored) if value}
 
     async def _locked(
         self, keys: Sequence[Mapping[bytes, IndexEntries]], wanted: Mapping[bytes, IndexEntries], execution: Execution

@@ -10,8 +10,7 @@ Not here: what becomes of these rows (`foreign_keys`), and the search for many k
 
 from collections.abc import Awaitable, Container, Mapping, Sequence
 from contextlib import aclosing
-from itertools import chain, compress, takewhile
-from operator import attrgetter, itemgetter
+from itertools import chain, takewhile
 from typing import Any
 
 import pyarrow as pa
@@ -48,7 +47,6 @@ CHILDREN_LOCKED_MAX = 64
 """A serializable action locks up to this many rows before it changes them."""
 KEYS_READ_MAX = 4_096
 """Keys that are read together."""
-_KEY, _VALUE, _OLD = itemgetter(0), itemgetter(1), attrgetter("old")
 
 
 def checking_lock(table: TableDescriptor) -> Lock:
@@ -94,7 +92,7 @@ class ReferringRows:
         candidates: list[bytes] | None = None,
     ) -> Awaitable[list[Row]]:
         """Do what `find` does for keys that rows of the parent have lost."""
-        values = [*map(self._reference.parent_values, map(_OLD, keys.values()))]
+        values = [self._reference.parent_values(removed.old) for removed in keys.values()]
         return self.find(keys, values, execution, rows_max, strength, reading, candidates)
 
     async def find(
@@ -161,8 +159,8 @@ class ReferringRows:
         found: list[Row] = []
         for begin in range(0, len(row_keys), KEYS_READ_MAX):
             some = stored[begin : begin + KEYS_READ_MAX] or await txn.get(row_keys[begin : begin + KEYS_READ_MAX], reading.wanted)
-            rows = [*map(reading.decode, filter(None, some))]
-            found += compress(rows, map(keys.__contains__, map(self._reference.key_in_child, rows)))
+            rows = [reading.decode(value) for value in some if value]
+            found += [row for row in rows if self._reference.key_in_child(row) in keys]
             if rows_max is not None and len(found) >= rows_max:
                 return found[:rows_max]
             if len(some) > SLICE_ROWS_MAX:
@@ -184,7 +182,7 @@ class ReferringRows:
         if index is None or pairs is None:
             row_keys = await self._by_stage(values, spans, limit, execution)
         elif index.prefix == self._rows.prefix:
-            row_keys, stored = [*map(_KEY, pairs)], [*map(_VALUE, pairs)]
+            row_keys, stored = [key for key, _ in pairs], [value for _, value in pairs]
         else:
             row_keys = self._row_keys(index, pairs)
         self._counter.note(execution, 1, len(row_keys))
@@ -206,7 +204,7 @@ class ReferringRows:
     def _row_keys(self, index: TableRows, entries: Sequence[tuple[bytes, bytes]]) -> list[bytes]:
         if self._key_bytes:
             return [self._rows.prefix + key[-self._key_bytes :] for key, _ in entries]
-        return [*map(self._rows.key_of, map(self._key_values, map(index.decode, map(_VALUE, entries))))]
+        return [self._rows.key_of(self._key_values(index.decode(value))) for _, value in entries]
 
     def _span(self, values: Row) -> Span | None:
         assert self.index is not None, "only with an index"

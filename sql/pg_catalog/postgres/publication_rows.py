@@ -90,7 +90,10 @@ def _filter(view: CatalogView, listed: ListedTable | None, table: TableDescripto
 
 
 def _numbers(listed: ListedTable | None, table: TableDescriptor) -> tuple[int, ...] | None:
-    return tuple(sorted(map(attribute_numbers(table).__getitem__, listed.columns))) if listed is not None and listed.columns else None
+    if listed is None or not listed.columns:
+        return None
+    numbers = attribute_numbers(table)
+    return tuple(sorted(numbers[column_id] for column_id in listed.columns))
 
 
 async def slot_rows(view: CatalogView, _: Wanted) -> list[Fields]:

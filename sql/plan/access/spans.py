@@ -23,7 +23,6 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from decimal import Decimal
 from functools import cached_property, partial
-from operator import attrgetter
 from typing import Any
 
 import msgspec
@@ -63,7 +62,6 @@ _SEARCHES_MAX = 64
 """Longest IN whose values each become a branch, because a search must find their bounds."""
 _WRITTEN_BRANCHES_MAX = 4
 """Branches that a generated function has."""
-_lower_of, _upper_of = attrgetter("lower"), attrgetter("upper")
 
 
 class KeyAccess(msgspec.Struct, frozen=True, kw_only=True, dict=True):
@@ -427,8 +425,8 @@ def _box(table: TableDescriptor, conjuncts: Sequence[Conjunct], skipped: int | N
     return KeyAccess(
         table=table,
         equal=tuple(equal),
-        lower=tuple(filter(None, map(_lower_of, bounds))),
-        upper=tuple(filter(None, map(_upper_of, bounds))),
+        lower=tuple([each.lower for each in bounds if each.lower]),
+        upper=tuple([each.upper for each in bounds if each.upper]),
         is_bounded=bool(bounds),
         taken=tuple(taken),
         residual=tuple(residual),

@@ -18,7 +18,6 @@ import math
 from collections.abc import Callable, Sequence
 from decimal import Decimal
 from functools import cached_property, partial, reduce
-from operator import attrgetter
 from typing import Any, TypeAlias
 
 import msgspec
@@ -95,9 +94,6 @@ def _tested(node: Scalar, constraint: Constraint | None, passing: pa.Array | Non
     return _Tested(node, constraint, passing, is_joining, not constraint.is_exact and call_of(node) is not None)
 
 
-_is_pattern = attrgetter("is_pattern")
-
-
 class Selectivity:
     """The estimates for one use of a table."""
 
@@ -122,7 +118,7 @@ class Selectivity:
         if not conditions:
             return 1.0
         tests = list(map(self._tested, conditions))
-        of_spans = of_spans and any(map(_is_pattern, tests))
+        of_spans = of_spans and any(test.is_pattern for test in tests)
         if (key := (of_spans, *map(id, conditions))) not in self._combined:
             self._combined[key] = self._of_all(tests, of_spans=of_spans)
         return self._combined[key]

@@ -11,7 +11,6 @@ Not here: the choices that depend on costs, such as which side drives a sub-quer
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from itertools import repeat
 from typing import TypeAlias
 
 import msgspec
@@ -75,7 +74,7 @@ RULES_AFTERWARDS: Sequence[tuple[Rule, int]] = (
 def rewrite(query: WholeQuery, assumptions: Assumptions, *, uses_indexes: bool) -> WholeQuery:
     """Return a statement's query in its normal form.  Unless that is the query itself, it has copies of the tables that it still reads."""
     own = {source.input_name: source for source in query.sources}
-    if not query.effects.has_volatile and not any(map(_features, relations_in(query.tree), repeat(own))):
+    if not query.effects.has_volatile and not any(_features(node, own) for node in relations_in(query.tree)):
         return query
     context = Context(query, assumptions, uses_indexes=uses_indexes)
     done: dict[Relational, Relational] = {}

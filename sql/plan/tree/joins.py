@@ -16,7 +16,6 @@ Invariants:
 
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from operator import attrgetter
 from typing import Any, NamedTuple
 
 import msgspec
@@ -169,7 +168,7 @@ class _JoinSearch:
         self._names = frozenset[str]().union(*own)
         self._conditions = tuple(map(self._condition, conditions))
         self._items = [self._item(node, names, kind, on) for (node, kind, on), names in zip(operands, own)]
-        self._has_many_left = [*map(attrgetter("kind"), self._items)].count(JoinKind.LEFT) > LEFT_JOINS_SEARCHED_MAX
+        self._has_many_left = [item.kind for item in self._items].count(JoinKind.LEFT) > LEFT_JOINS_SEARCHED_MAX
         self._plans: dict[tuple[object, ...], Operator] = {}
         """Cache of the plans of items."""
         self._share = 1.0

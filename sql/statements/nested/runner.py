@@ -14,7 +14,6 @@ Invariants:
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing, nullcontext
 from functools import cache
-from itertools import repeat
 from typing import Any
 
 import pyarrow as pa
@@ -129,7 +128,8 @@ class NestedFrame(Frame, kw_only=True):
             assert type(plan) is QueryPlan, "only a plain read runs in lockstep"
             cached = self.planner.known_plan(execution.session, statement.parsed, runs[0], execution.catalog)
             if cached is not None and cached.plan is plan and not is_statement_heavy():
-                values = [*map(cached.values, runs, repeat(statement_values(execution.session)))]
+                of_statement = statement_values(execution.session)
+                values = [cached.values(parameters, of_statement) for parameters in runs]
                 if not (cached.may_be_heavy and any(map(are_heavy, values))):
                     execution.reader = None
                     found[:] = await plan.first_rows_of_each(execution, values)
@@ -200,7 +200,7 @@ class NestedFrame(Frame, kw_only=True):
     ) -> tuple[Result, pa.Table | None]:
         """Run a statement to its end.  Return its result, and its rows as a table if the result does not have them."""
         caller, nesting, planner = self.execution, self.nesting, self.planner
-        session, root, attempt = caller.session, caller.outermost or caller, caller.attempt
+        session, root, attempt = caller.session, caller.root, caller.attempt
         if (store_rows := self.store_rows) is not None:
             await store_rows()
         attempt.work += STATEMENT_WORK
@@ -227,7 +227,7 @@ class NestedFrame(Frame, kw_only=True):
             cached = cached or await planner.plan_in_thread(session, statement, parameters, root.catalog)
             if nesting.reader is not None and (not cached.is_plain_read or nesting.steps > nesting.steps_max):
                 raise OutOfStepError
-            is_volatile = self.call.routine.volatility == "v"
+            is_volatile = self.is_volatile
             if not is_volatile and not cached.is_plain_read:
                 _check_only_reads(statement, cached.plan)
             await _prepare_transaction(statement, cached.plan, root, nesting)
@@ -258,7 +258,7 @@ class NestedFrame(Frame, kw_only=True):
     ) -> tuple[Result, pa.Table | None]:
         """Under READ COMMITTED: run a statement at a new snapshot, and again if a row or one of its tables changes under it."""
         caller, nesting = self.execution, self.nesting
-        root, session, catalogs = caller.outermost or caller, caller.session, caller.services.catalogs
+        root, session, catalogs = caller.root, caller.session, caller.services.catalogs
         if not root.is_in_block and cached.tables and not session.reads_past:
             # Only a block checks its catalogue again after reads at later timestamps.
             raise BlockNeededError
@@ -363,7 +363,7 @@ async def _run_once(
     statement: ParsedStatement, cached: CachedPlan, parameters: Sequence[Parameter], frame: Frame, run: _RunPlan | None, txn: Transaction
 ) -> tuple[Result, pa.Table | None]:
     caller, nesting, plan = frame.execution, frame.nesting, cached.plan
-    root, session = caller.outermost or caller, caller.session
+    root, session = caller.root, caller.session
     before, locks = root.catalog, session.locks
     execution = Execution(root.services, session, root.attempt, before, txn, caller.is_in_block, False, False, root.draft, root, caller)
     execution.text, execution.tables, execution.plan, execution.reader = statement.text, cached.tables, plan, nesting.reader

@@ -189,7 +189,7 @@ class _Lists(Level):
             return own and list(map(self.find, _combinations(limits)[1]))
         span = self._span((), own)
         keys = self._keys[bisect_left(self._keys, span.start) : bisect_left(self._keys, span.end)]
-        return [] if span.is_empty else [self.default, *map(self._owners.__getitem__, keys)]
+        return [] if span.is_empty else [self.default, *[self._owners[key] for key in keys]]
 
     def overlapping(self, bound: PartitionBound) -> int:
         return next((self._owners[key] for value in bound.values if (key := self.encoded((value,))) in self._owners), NONE)

@@ -72,11 +72,12 @@ class KnownDeadSpans(msgspec.Struct, frozen=True):
     def within(self, span: Span, ts: Timestamp, *, reverse: bool = False) -> Iterator[DeadSpan]:
         """Yield the spans that overlap a span and are dead at `ts`."""
         places = _overlapping(self.spans, *span)
-        return (dead for dead in map(self.spans.__getitem__, reversed(places) if reverse else places) if dead.since <= ts)
+        spans = self.spans
+        return (spans[at] for at in (reversed(places) if reverse else places) if spans[at].since <= ts)
 
     def remaining(self, span: Span, ts: Timestamp, *, reverse: bool = False) -> Iterable[Span]:
         """Return the parts of a span that may have rows at `ts` or changes after it."""
-        return self._between(span, ts, reverse) if self.spans or span.start >= span.end else (span,)
+        return self._between(span, ts, reverse) if self.spans or span.is_empty else (span,)
 
     def _between(self, span: Span, ts: Timestamp, reverse: bool) -> Iterator[Span]:
         start, end = span

@@ -15,7 +15,6 @@ For the event loop only.
 
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Callable, Iterator
-from itertools import repeat
 
 from dsdb.storage.columnar.format.directory_entry import BlockEntry, first_key_of
 from dsdb.storage.engine.batch import RecordedBatch
@@ -83,7 +82,8 @@ class WriteTracker:
                 self._note_between(first_key_of(entry), last_key, number)
         keys.sort()
         # Of the keys between two ends, the last one tells whether any lies in the segment there.
-        for at, key in dict(zip(map(bisect_right, repeat(self._ends), keys), keys)).items():
+        last_keys = {bisect_right(self._ends, key): key for key in keys}
+        for at, key in last_keys.items():
             if at < len(self._ends) and (segment := self._segments[self._ends[at]]).start <= key:
                 segment.last_write = number
 

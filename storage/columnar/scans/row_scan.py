@@ -11,7 +11,7 @@ Invariants:
 """
 
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import compress, repeat
+from itertools import compress
 from typing import cast
 
 from dsdb.storage import mvcc
@@ -188,7 +188,7 @@ def _merged_backwards(blocks: Blocks, part: Span, over: Layer, view: View, rows_
 
 
 def _rows_below(blocks: Blocks, runs: Sequence[BlockEntry], bound: bytes) -> list[int]:
-    return list(map(blocks.lower, runs, repeat(bound)))
+    return [blocks.lower(run, bound) for run in runs]
 
 
 def _live(blocks: Blocks, runs: Sequence[BlockEntry], begins: Sequence[int], ends: Sequence[int]) -> Iterable[_RunRows]:

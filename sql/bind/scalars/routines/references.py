@@ -75,7 +75,7 @@ def find_function(parts: Sequence[str], given: Sequence[SqlType], names: Names, 
     names.check_usage(parts, access)
     routines = [each for each in names.routines(parts) if each.noun == "function" and _takes(_inputs(each), given)]
     if routines:
-        routine = max(routines, key=lambda each: sum(map(SqlType.__eq__, _inputs(each), given)))
+        routine = max(routines, key=lambda each: sum(wanted == type_ for wanted, type_ in zip(_inputs(each), given)))
         if routine.returns_set or routine.result == TRIGGER:
             raise DatatypeMismatchError(f"{shown} returns a {'set' if routine.returns_set else 'trigger'}")
         access.check_reached(routine, Right.EXECUTE)
