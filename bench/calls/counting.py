@@ -21,6 +21,8 @@ from bench.calls.tracing import Record, Tracer
 from bench.scale_out import by_hand
 from bench.scale_out.load import POSTGRES_MODE, Rows, Statement, Transaction, with_literals
 from dsdb.kv.ids import StoreId
+from dsdb.session import statement_statistics
+from dsdb.sql.text import fingerprint
 
 NODE = "node"
 GATEWAY, LEASEHOLDER, FOLLOWERS, ORACLE = ROLES = ("gateway", "leaseholder", "followers", "oracle")
@@ -30,6 +32,9 @@ COUNTED_RUNS = 3
 
 def count(names: Sequence[str], tracer: Tracer, *, is_remote: bool) -> Iterator[tuple[str, Record]]:
     """Yield a record of each named case, in the order of CASES."""
+    # These caches outlive a node, and would know the texts of an earlier count.
+    fingerprint.scan.cache_clear()
+    statement_statistics._known_form.cache_clear()
     with contextlib.ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="dsdb-calls-")))
         stack.enter_context(by_hand.without_moves())
