@@ -8,7 +8,7 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AsyncExitStack
 from functools import partial
-from itertools import accumulate, compress, repeat
+from itertools import accumulate, chain, compress, repeat
 from typing import Any
 
 import msgspec
@@ -151,7 +151,7 @@ class _Lookup:
         return await consume(await self._items(joined, run))
 
     async def _items(self, joined: Sequence[tuple[Row, Pairs]], run: Run) -> list[Any]:
-        reader, entries = self._reader, [entry for _, own in joined for entry in own]
+        reader, entries = self._reader, list(chain.from_iterable([pairs for _, pairs in joined]))
         reader.counter.note(run.execution, 0, len(entries))
         stored: list[Any] = [*map(reader.stored_of, entries)]
         if reader.looks_up and entries:

@@ -251,7 +251,8 @@ class ScanReader:
         """Do what `row_keys` does for the result of `read`."""
         if not self._key_bytes:
             return self.row_keys(map(_value_of, entries), run.values)
-        return [self._rows.prefix + key[-self._key_bytes :] for key, _ in entries]
+        prefix, tail = self._rows.prefix, slice(-self._key_bytes, None)
+        return [prefix + key[tail] for key, _ in entries]
 
     async def located(self, run: Run) -> Sequence[Any]:
         """Return the keys or spans, of any number and size.  Up to SPANS_MAX cost nothing: the engine would not read them faster."""
