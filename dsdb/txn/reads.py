@@ -42,7 +42,7 @@ from dsdb.sql.ports.transactions import (
     TransactionRetryError,
     VersionBatch,
 )
-from dsdb.storage.encoding.references import MARK, expand, has_references, mark_of_row, missing_names
+from dsdb.storage.encoding.references import expand, has_references, may_have_references, missing_names
 from dsdb.storage.keys import TABLE_PREFIX, Span, point_span
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.storage.wanted_columns import NO_LARGE_VALUES, WantedColumns
@@ -223,7 +223,7 @@ class TxnReads(TxnWrites, eq=False):
         if len(found) < len(keys) and (asked := [key for key in keys if key not in found]):
             found.update(zip(asked, await self._fetch(asked, wanted, mark, expected, is_recorded)))
         values = [found[key] for key in keys]
-        return await self._expanded(keys, values, wanted) if MARK in map(mark_of_row, filter(None, values)) else values
+        return await self._expanded(keys, values, wanted) if may_have_references(values) else values
 
     def _new_keys(self, keys: Sequence[bytes]) -> Sequence[bytes]:
         """Return those keys that are neither buffered nor in the snapshot's read set."""
@@ -403,7 +403,7 @@ class TxnReads(TxnWrites, eq=False):
         if wait is _SKIP:
             self.note_skipping()
         rows = list(map(found.__getitem__, keys))
-        if wanted != NO_LARGE_VALUES and MARK in map(mark_of_row, filter(None, map(_value_of, rows))):
+        if wanted != NO_LARGE_VALUES and may_have_references(map(_value_of, rows)):
             are_locked, values = zip(*rows)
             return list(zip(are_locked, await self._expanded(keys, values, wanted)))
         return rows
@@ -672,7 +672,7 @@ class TxnReads(TxnWrites, eq=False):
             snapshot.reads.note_span(cursor.covered())
         for cursor in cursors:
             # Only buffered and prefetched rows may lack wanted large values.
-            if (cursor.overlay.keys or self._known.has_prefetched) and MARK in map(mark_of_row, map(_value_of, cursor.rows)):
+            if (cursor.overlay.keys or self._known.has_prefetched) and may_have_references(map(_value_of, cursor.rows)):
                 await self._expand_rows(cursor)
         if self._sample is not None:
             self._sample.note_read([row[0] for rows in found for row in rows] or [scans[0][0].start], expected is not None)

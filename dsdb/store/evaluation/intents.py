@@ -39,7 +39,7 @@ from dsdb.kv.intent_requests import (
 )
 from dsdb.kv.requests import BumpReply, Reply
 from dsdb.large_imports import deferrable_imports
-from dsdb.storage.encoding.references import MARK, mark_of_row
+from dsdb.storage.encoding.references import may_have_references
 from dsdb.storage.keys import Span
 from dsdb.storage.mvcc import Intent, get_intent
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp, after, before, to_milliseconds
@@ -166,7 +166,7 @@ def prewrite(replica: Replica, meta: TxnMeta, ts: Timestamp, writes: Writes) -> 
     if not missing:
         return PrewriteReply(own_ts)
     require_unlocked(replica, meta.attempt, missing, missing_values)
-    if MARK in map(mark_of_row, filter(None, missing_values)):
+    if may_have_references(missing_values):
         missing_values[:] = checked_rows(replica, missing, missing_values, ts)
     bound = max(bound, replica.cache.bound(missing, ts, meta.attempt))
     return PrewriteCommand(

@@ -41,7 +41,7 @@ from dsdb.kv.requests import (
 )
 from dsdb.large_imports import deferrable_imports
 from dsdb.scheduler import turn
-from dsdb.storage.encoding.references import MARK, mark_of_row
+from dsdb.storage.encoding.references import may_have_references
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import COUNTER_BITS, MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp, before, from_milliseconds
 from dsdb.store.concurrency.lock_table import LockClaim
@@ -225,7 +225,7 @@ class Commit(Operation[Reply]):
             require_unlocked(replica, self._meta.attempt, part.keys, values)
             if part.asked.last_locked:
                 replica.require_keys(part.asked.last_locked, part.asked.last_locked)
-            if MARK in map(mark_of_row, filter(None, values)):
+            if may_have_references(values):
                 part.values = checked_rows(replica, part.keys, values, ts)
 
     def _propose_all(self, ts: Timestamp) -> Waiter[Reply]:

@@ -21,7 +21,7 @@ import msgspec
 from dsdb.kv.requests import NODE_COMMIT_ITEMS_MAX, guessed_scan
 from dsdb.sql.ports.guessing import GuessFailedError, GuessOutcome, GuessRecord
 from dsdb.sql.ports.transactions import AmbiguousCommitError, LockStrength, RowLockedError, RowWait, TransactionRetryError
-from dsdb.storage.encoding.references import MARK, mark_of_row
+from dsdb.storage.encoding.references import may_have_references
 from dsdb.storage.encoding.row_codec import RowLayout
 from dsdb.storage.timestamp import Timestamp
 from dsdb.storage.wanted_columns import NO_LARGE_VALUES, WantedColumns
@@ -109,7 +109,7 @@ class OptimisticTransaction(KvTransaction, eq=False, kw_only=True):
         if not self._will_guess(keys):
             return await super().get(keys, wanted, mark, is_recorded=is_recorded)
         values = self._guess(keys, mark)
-        return await self._expanded(keys, values, wanted) if MARK in map(mark_of_row, filter(None, values)) else values
+        return await self._expanded(keys, values, wanted) if may_have_references(values) else values
 
     async def exist(self, keys: Sequence[bytes]) -> list[bool]:
         """Tell which keys have rows."""
@@ -135,7 +135,7 @@ class OptimisticTransaction(KvTransaction, eq=False, kw_only=True):
         for key in keys:
             locks[key] = max(strength, locks.get(key, strength))
         values = self._guess(keys, only_existence=is_constraint and strength is LockStrength.KEY_SHARE)
-        if MARK in map(mark_of_row, filter(None, values)):
+        if may_have_references(values):
             values = await self._expanded(keys, values, wanted)
         return list(zip(repeat(True), values))
 
@@ -146,7 +146,7 @@ class OptimisticTransaction(KvTransaction, eq=False, kw_only=True):
         found = []
         for scan in scans:
             found.append(self._guess_scan(cursor := Cursor(self._buffer.overlay(scan[:1], mark), *scan)))
-            if MARK in map(mark_of_row, map(itemgetter(1), cursor.rows)):
+            if may_have_references(map(itemgetter(1), cursor.rows)):
                 await self._expand_rows(cursor)
         return found
 
