@@ -9,6 +9,9 @@ from collections.abc import Iterator
 from types import CodeType, FrameType
 from typing import Any, NamedTuple
 
+CAN_COUNT = sys.version_info[:2] != (3, 12)
+"""Python 3.12 crashes in a thread that has stopped tracing bytecodes."""
+
 
 class Call:
     """One call or resumption."""
