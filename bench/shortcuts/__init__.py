@@ -1,0 +1,1 @@
+"""What each shortcut of transactions gains on the load that suits it best."""
