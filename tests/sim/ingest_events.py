@@ -19,7 +19,7 @@ from dsdb.store.state.commands import EndTxnCommand, LayBlockCommand
 from dsdb.store.state.provisional_blocks import ProvisionalBlocks
 from dsdb.store.state.state_machine import StateMachine
 from dsdb.store.transactions.abandoned_txns import AbandonedTxns
-from dsdb.store.transactions.conflicts import IntentClearer
+from dsdb.store.transactions.driver import Driver
 from dsdb.txn.block_writer import BlockWriter
 from tests.checkers.history import Violation
 from tests.sim.rare_events import Hooks
@@ -79,7 +79,7 @@ class IngestEvents:
         hooks.wrap(ProvisionalBlocks, "end", self._end)
         hooks.wrap(ProvisionalBlocks, "hand_over", self._hand_over)
         hooks.wrap(block_intents, "lay", self._lay)
-        hooks.wrap(IntentClearer, "clear", self._clear)
+        hooks.wrap(Driver, "_clear", self._clear)
         hooks.wrap(RangeSplitter, "_check", self._check_split)
         hooks.wrap(Folding, "_write", self._write_folded)
         hooks.wrap(BlockCutter, "cut_at", self._part)
@@ -158,11 +158,11 @@ class IngestEvents:
     # ---- Meeting ----
 
     def _clear(self, original: Any) -> Any:
-        async def wrapped(clearing: Any, replica: Any, met: Any, *args: Any, **options: Any) -> Any:
-            named = replica.machine.provisional.named
+        async def wrapped(driver: Any, operation: Any, met: Any) -> Any:
+            named = operation.replica.machine.provisional.named
             if any(named([key], intent.attempt_id) for key, intent in met.intents):
                 self._count("block intent met by a writer" if met.is_write else "block intent met by a reader")
-            return await original(clearing, replica, met, *args, **options)
+            return await original(driver, operation, met)
 
         return wrapped
 

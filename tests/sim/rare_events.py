@@ -43,7 +43,7 @@ from dsdb.store.reports.range_load import LoadMonitor
 from dsdb.store.requests import commits
 from dsdb.store.state.commands import CommitCommand, EndTxnCommand
 from dsdb.store.state.state_machine import StateMachine
-from dsdb.store.transactions.conflicts import IntentClearer
+from dsdb.store.transactions.driver import Driver
 from dsdb.txn import TxnCounters
 from dsdb.txn.commit import staged
 from dsdb.txn.commit.committer import Committer
@@ -331,15 +331,15 @@ class Hooks:
             return wrapped
 
         def clear(original: Any) -> Any:
-            async def wrapped(clearing: Any, replica: Any, met: Any, *args: Any, **options: Any) -> Any:
+            async def wrapped(driver: Any, operation: Any, met: Any) -> Any:
                 self._count("intents met by a write" if met.is_write else "intents met by a read")
-                return await original(clearing, replica, met, *args, **options)
+                return await original(driver, operation, met)
 
             return wrapped
 
         self.wrap(validation, "refresh", refresh)
         self.wrap(commits, "recorded_outcome", recorded_outcome)
-        self.wrap(IntentClearer, "clear", clear)
+        self.wrap(Driver, "_clear", clear)
 
     def _wrap_flushes(self) -> None:
         def push_pending(original: Any) -> Any:

@@ -6,7 +6,7 @@ Not here: refreshes (`validation`), `intents`, and commits (`dsdb.store.requests
 
 Invariants:
 - A read is in the timestamp cache before any other request is evaluated (rule 4).
-- The replica holds the lease when it evaluates a reply.
+- A reply is evaluated in the same step in which `Replica.authority` has allowed it.
 """
 
 import sys
@@ -30,7 +30,7 @@ from dsdb.storage.timestamp import Timestamp
 from dsdb.storage.versions import View
 from dsdb.storage.wanted_columns import WantedColumns
 from dsdb.store.evaluation.obstacles import Blocked, IntentConflict, LockConflict
-from dsdb.store.replica.replica import Authority, Replica
+from dsdb.store.replica.replica import LEASE, Authority, Replica
 
 with deferrable_imports():
     from dsdb.storage import large_values
@@ -51,7 +51,7 @@ def read(replica: Replica, request: ReadRequest, ts: Timestamp) -> ReadReply:
     else:
         is_historical = request.any_replica and not request.is_large
         authority = replica.require_authority(min(keys), max(keys) + b"\x00", ts if is_historical else None)
-        if is_historical and authority is Authority.RESOLVED:
+        if is_historical and authority is not LEASE:
             replica.context.follower_reads += 1
             return _read_past(replica, request, ts)
     if request.is_large:
@@ -154,7 +154,7 @@ def check_span_read(replica: Replica, span: Span, ts: Timestamp, is_historical: 
     if ts < (threshold := replica.machine.state.threshold):
         raise KvError(BelowThreshold(threshold))
     # Any other authority has applied all that will ever lie at or below `ts`, and its latches are left from an earlier lease.
-    if authority is Authority.LEASE and (latch := replica.latches.blocking_span(span, ts)) is not None:
+    if authority is LEASE and (latch := replica.latches.blocking_span(span, ts)) is not None:
         raise Blocked(latch)
     return authority
 
@@ -168,7 +168,7 @@ def scan(replica: Replica, request: ScanRequest, ts: Timestamp) -> ScanReply:
     for span, rows_max, reverse in ((request.span, request.rows_max, request.reverse), *request.more):
         if rows_max < 1 or span.start >= span.end:
             raise KvError(InvalidRequest(f"a scan of {rows_max} rows in {span.start.hex()} to {span.end.hex()}"))
-        is_past = replica.require_authority(span.start, span.end, ts if request.any_replica else None) is Authority.RESOLVED
+        is_past = replica.require_authority(span.start, span.end, ts if request.any_replica else None) is not LEASE
         if is_past and not replies:
             replica.context.follower_reads += 1
         reply, size = scan_span(

@@ -6,7 +6,6 @@ An evaluation raises its obstacle, because it meets most of them several calls d
 from collections.abc import Callable, Sequence
 from dataclasses import KW_ONLY, dataclass
 
-from dsdb.kv.errors import KvError, LockNotAvailable
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.intent_requests import Rank
 from dsdb.storage.mvcc import Intent
@@ -62,11 +61,11 @@ class TxnUndecided(Obstacle):
     until: float
 
 
-class LockConflict(KvError):
-    """A write met the lock of another attempt (rule 41).  The driver waits briefly, or passes the error on."""
+@dataclass(eq=False)
+class LockConflict(Obstacle):
+    """A write met the lock of another attempt.  It waits once and briefly at most; then its gateway takes the locks (rule 41)."""
 
-    def __init__(self, key: bytes) -> None:
-        super().__init__(LockNotAvailable(key))
+    key: bytes
 
 
 @dataclass(eq=False)

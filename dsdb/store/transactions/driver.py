@@ -20,13 +20,23 @@ from typing import Any, TypeVar, get_args
 import trio
 
 from dsdb.env.pending import Pending
-from dsdb.kv.errors import KvError, Unavailable
+from dsdb.kv.errors import KvError, LockNotAvailable, Unavailable
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.requests import Reply
 from dsdb.storage.errors import StorageError
 from dsdb.storage.timestamp import Timestamp
-from dsdb.store.evaluation import obstacles
-from dsdb.store.evaluation.obstacles import IntentConflict, LockConflict, LockQueued, Obstacle
+from dsdb.store.evaluation.obstacles import (
+    Blocked,
+    IntentConflict,
+    LatchQueued,
+    LockConflict,
+    LockQueued,
+    NoLowWater,
+    NoTimestamp,
+    Obstacle,
+    TxnUndecided,
+    WriterRunning,
+)
 from dsdb.store.evaluation.operation import Operation, Started
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.state.commands import Command
@@ -56,7 +66,7 @@ class Driver:
                 decided.close()
                 return None
             return operation.propose(decided) if type(decided) in _COMMANDS else decided
-        except (Obstacle, LockConflict):
+        except Obstacle:
             return None
         except StorageError as error:
             raise self._context.on_unreadable(operation.replica.range_id, error) from error
@@ -79,7 +89,7 @@ class Driver:
                     if type(decided) is CoroutineType:
                         decided = await decided
                     break
-                except (Obstacle, LockConflict) as obstacle:
+                except Obstacle as obstacle:
                     await self._wait(operation, obstacle)
             if type(decided) in _COMMANDS:
                 decided = operation.propose(decided)
@@ -91,10 +101,10 @@ class Driver:
             operation.release_latches()
             operation.withdraw_claim()
 
-    async def _wait(self, operation: Operation[R], obstacle: Obstacle | LockConflict) -> None:
+    async def _wait(self, operation: Operation[R], obstacle: Obstacle) -> None:
         """Wait until an obstacle may be gone.  Raises KvError."""
         match obstacle:
-            case obstacles.NoTimestamp():
+            case NoTimestamp():
                 try:
                     operation.fetched = await self.fresh()
                 except KvError:
@@ -102,7 +112,7 @@ class Driver:
                         self._lock_waits.oracle_failed_at = self._context.clock.now()
                     raise
                 self._lock_waits.oracle_failed_at = -math.inf
-            case obstacles.LatchQueued():
+            case LatchQueued():
                 for replica, latch in operation.latches:
                     replica.require_lease()
                     await replica.wait_latch(latch)
@@ -111,26 +121,26 @@ class Driver:
                 operation.conflicts += 1
                 await self._wait_unlatched(operation, obstacle)
 
-    async def _wait_unlatched(self, operation: Operation[R], obstacle: Obstacle | LockConflict) -> None:
+    async def _wait_unlatched(self, operation: Operation[R], obstacle: Obstacle) -> None:
         replica, context = operation.replica, self._context
         match obstacle:
-            case obstacles.Blocked():
+            case Blocked():
                 await replica.wait_applied(obstacle.latch)
             case LockQueued():
                 await self._lock_waits.wait_granted(replica, obstacle)
             case IntentConflict():
                 await self._clear(operation, obstacle)
-            case obstacles.TxnUndecided():
+            case TxnUndecided():
                 await replica.wait_for_news(obstacle.attempt, obstacle.until)
-            case obstacles.NoLowWater():
+            case NoLowWater():
                 await replica.wait_low_water()
             case LockConflict():
                 if operation.claim is not None or (claim := operation.write_claim()) is None:
-                    raise KvError(obstacle.detail)
+                    raise KvError(LockNotAvailable(obstacle.key))
                 queued = LockQueued(operation.queue_claim(claim), context.clock.now() + context.config.write_lock_wait_s)
                 await self._lock_waits.wait_granted(replica, queued, is_brief=True)
                 operation.ts, operation.intents_until = None, 0.0
-            case obstacles.WriterRunning():
+            case WriterRunning():
                 await self._lock_waits.wait_ended(replica, obstacle, operation.pusher(obstacle.met))
                 operation.intents_until = 0.0
             case _:
