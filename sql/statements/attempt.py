@@ -19,6 +19,7 @@ import weakref
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions.arrays.search import forget_hashed_arrays
@@ -36,8 +37,6 @@ from dsdb.sql.session.context.port_failures import CATALOG_ERROR_CLASSES, finish
 from dsdb.sql.session.state.open_transaction import OpenTransaction
 from dsdb.sql.session.state.result import Parameter, Result, value_of_parameter
 from dsdb.sql.session.state.speculation import Effect
-from dsdb.sql.statements.audit import note_failure, note_statement
-from dsdb.sql.statements.executemany import ExecuteMany, may_run_together
 from dsdb.sql.statements.fenced_queries import run_fenced
 from dsdb.sql.statements.optimistic import guess_in_statement
 from dsdb.sql.statements.plan_cache import CachedPlan
@@ -50,6 +49,10 @@ from dsdb.sql.statements.transactions.statement_commit import commit_statement
 from dsdb.storage.arrays import ShapedArray
 from dsdb.storage.datum import Datum
 from dsdb.storage.errors import UnknownLayoutError
+
+with deferrable_imports():
+    from dsdb.sql.statements.audit import note_failure, note_statement
+    from dsdb.sql.statements.executemany import ExecuteMany, may_run_together
 
 
 class Scope(enum.IntEnum):
