@@ -411,8 +411,8 @@ class KvTransaction(TxnReads, eq=False):
     async def _commit_writes(self, deadline: Timestamp | None) -> Timestamp:
         """Take the routes that fit, the cheapest first.  After WriteBlockedError the transaction keeps its locks for another commit."""
         self._is_committing, sender, weak = True, self._sender, self._weak
-        read_ts = self._snapshot.ts if weak is None else weak.commit_ts(sender.now())
-        plan = self._plan(deadline, self._read_set(keeps_filters=self._flushed is not None), read_ts)
+        reads = self._read_set(keeps_filters=self._flushed is not None)
+        plan = self._plan(deadline, reads, self._snapshot.ts if weak is None else weak.commit_ts(sender.now()))
         if self._flushed is not None:
             plan = replace(await self._at_one_timestamp(plan), sender=sender.for_commit(self._flushed.sender_type))
             return await self._commit_staged(FlushedRoute(plan, flushed=self._flushed))

@@ -8,11 +8,13 @@ import pytest
 import trio
 
 from bench.scale_out.counts import COMMANDS, MESSAGES, REQUESTS, counting, kinds_of
-from dsdb.kv.requests import TransferLeaseRequest
+from dsdb.kv.ids import RangeId
+from dsdb.kv.requests import SplitRequest, TransferLeaseRequest
 from dsdb.sql.ports.transactions import Isolation, KeyExistsError, LockStrength, RowWait, StatementRetryError, TransactionRetryError
 from dsdb.storage.keys import KEY_MIN
 from dsdb.store.transactions.cleanups import Cleanups
 from dsdb.txn import KvTransaction
+from dsdb.txn.commit.staged import StagedRoute
 from dsdb.txn.limits import TxnLimits
 from tests.txn.test_isolation_levels import ABSENT, A, B, C, change, lose_locks
 from tests.txn.test_large_transactions import ROWS, Cluster, engine_in_the_loop, on_nodes  # noqa: F401 (a fixture)
@@ -279,5 +281,27 @@ def test_a_prewrite_meets_a_duplicate_whose_intent_lies_below_its_reads_and_has_
             await trio.sleep(tenths / 10)
             with pytest.raises(TransactionRetryError):
                 await refused.commit()
+
+    placed(body)
+
+
+def test_a_split_just_before_the_stage_leaves_no_key_unwritten(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body(cluster, counts) -> None:
+        await move(cluster, [C], ORACLE)
+        keys, prepare = [A, ROWS[1], C], StagedRoute.prepare
+
+        async def split_meanwhile(route: StagedRoute):
+            reads = await prepare(route)
+            if route.plan.attempt == txn.attempt:
+                monkeypatch.setattr(StagedRoute, "prepare", prepare)
+                await route.plan.sender.router.send(A, lambda desc: SplitRequest(desc.range_id, keys[1], RangeId(900)))
+                await cluster.begin(GATEWAY).get([A + b"a", ROWS[2]])  # the gateway learns of both sides
+            return reads
+
+        txn = await update(cluster, keys, b"new")
+        monkeypatch.setattr(StagedRoute, "prepare", split_meanwhile)
+        await txn.commit()
+        assert StagedRoute.prepare is prepare
+        assert await cluster.begin().get(keys) == [b"new"] * 3
 
     placed(body)

@@ -78,7 +78,7 @@ class StagedRoute(Route):
     """… by range, if `send` has sent them."""
 
     async def prepare(self) -> ReadSet | None:
-        """Divide the missing intents between the stage and the prewrites."""
+        """Choose the intents that the stage writes."""
         if self.meta.first_ts:
             await self._find_beside()
         else:
@@ -87,7 +87,6 @@ class StagedRoute(Route):
             raise deadline_exceeded()
         if self._unchecked:
             self._beside = [key for key in self._beside if key not in self._unchecked]
-        self._others = sorted(self._missing.difference(self._beside))
         return None if self.ts == self.plan.read_ts else self.plan.reads
 
     async def _begin(self) -> None:
@@ -145,13 +144,15 @@ class StagedRoute(Route):
             return (None,)
         sender = self.plan.sender
         stage = sender.begin(self.meta.anchor, self._stage_request)
+        # After the stage, which may have lost keys to a split since `prepare`.
+        self._others = sorted(self._missing.difference(self._beside))
         self._groups = sender.router.cached_groups(self._others) if len(self._others) <= FEW_ITEMS else None
         return (None, stage) if self._groups is None else (*sender.begin_by_range(self._groups, self._prewrite_request), stage)
 
     async def complete(self, firsts: Sequence[FirstTry | None]) -> Verdict:
         """Let the router repeat the requests, which are all idempotent."""
         if self.is_two_round:
-            written = await self._prewrite(self._others) if self._others else []
+            written = await self._prewrite(self.plan.keys) if self._missing else []
             return self._bump(written) or self.verdict(await self._stage(None))
         sender, (*prewrites, stage) = self.plan.sender, firsts
         if stage is not None:
