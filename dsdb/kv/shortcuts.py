@@ -1,4 +1,4 @@
-"""The switches of the shortcuts that save transactions a message or a round trip.  The cluster setting `enable_NAME` sets each.
+"""The switches of the shortcuts that save transactions a message or a round trip.  Each has a cluster setting.
 
 Invariants:
 - A switch is read in one place, where its own node decides to begin the shortcut.  Nothing that completes, checks or serves one reads it.
