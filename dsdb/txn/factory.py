@@ -18,8 +18,7 @@ from dsdb.txn.counters import TxnCounters
 from dsdb.txn.limits import TxnLimits
 from dsdb.txn.locking.row_locks import LockHeartbeats
 from dsdb.txn.notifications.sending import Announcement, NotificationSender
-from dsdb.txn.optimistic.attempt import OptimisticTransaction
-from dsdb.txn.optimistic.guesses import LocalReplicas
+from dsdb.txn.optimistic.attempt import OptimisticTransaction, SpeculationReplicas
 from dsdb.txn.range_reads import LocalRanges
 from dsdb.txn.sampling import TxnSampler
 from dsdb.txn.sender import BUDGET_S, RETRY_BUDGET_MIN_S, Sender
@@ -45,7 +44,7 @@ class TransactionFactory:
         heartbeats: LockHeartbeats,
         counters: TxnCounters,
         local: LocalRanges,
-        replicas: LocalReplicas | None = None,
+        replicas: SpeculationReplicas | None = None,
         limits: TxnLimits | None = None,
         shortcuts: Shortcuts | None = None,
         worker: Offload | None = None,

@@ -41,7 +41,7 @@ CHUNK_ROWS = 32
 
 
 class LocalGuesses:
-    """One for each store; implements `dsdb.txn.optimistic.guesses.LocalReplicas`."""
+    """One for each store; implements `dsdb.txn.optimistic.attempt.SpeculationReplicas`."""
 
     def __init__(self, context: StoreContext, replica_at: Callable[[bytes], Replica | None]) -> None:
         self._context, self._liveness, self._replica_at = context, context.liveness, replica_at

@@ -12,7 +12,7 @@ Invariants:
 """
 
 from collections.abc import Sequence
-from typing import TypeAlias
+from typing import Protocol, TypeAlias
 
 from msgspec import field
 from msgspec.structs import replace
@@ -21,6 +21,7 @@ from dsdb.env.pending import Pending
 from dsdb.kv import errors
 from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import AmbiguousResult, KvError, RangeKeyMismatch
+from dsdb.kv.ids import AttemptId, StoreId
 from dsdb.kv.lock_requests import LockMode
 from dsdb.kv.requests import (
     NODE_COMMIT_ITEMS_MAX,
@@ -42,7 +43,6 @@ from dsdb.txn.cleanup.after_commit import CleanupJob
 from dsdb.txn.commit.committer import CommitPlan, Route, RouteDeclined, Verdict
 from dsdb.txn.isolation.read_set import ReadSet, Since
 from dsdb.txn.locking.row_locks import TxnLocks
-from dsdb.txn.optimistic.guesses import LocalReplicas
 from dsdb.txn.read_spans import spans_outside
 from dsdb.txn.sender import Groups
 
@@ -61,6 +61,19 @@ _OF_TRANSACTION = (
 """Errors that any other route would give too."""
 _MODES = tuple(sorted(LockMode))
 _Groups: TypeAlias = Sequence[tuple[CachedRange | None, Sequence[bytes]]]
+
+
+class FollowerLogs(Protocol):
+    """The replicas of this node, as far as they can tell of a commit."""
+
+    def watcher(self, key: bytes) -> StoreId | None:
+        """Return this store if it would learn of a key's commit from its log well before the reply comes (rule 66)."""
+
+    def watch(self, attempt: AttemptId, ranges: int, answer: Pending[Reply]) -> None:
+        """Settle the answer to a commit at one node, once its commands in so many ranges are applied here."""
+
+    def unwatch(self, attempt: AttemptId) -> None:
+        """End that."""
 
 
 class DelegatedRoute(Route, kw_only=True):
@@ -182,14 +195,14 @@ class NodeRoute(DelegatedRoute, kw_only=True):
     """One node leads all written ranges."""
 
     written_ranges: int
-    replicas: LocalReplicas | None
+    replicas: FollowerLogs | None
     """Set for a speculative attempt, which may learn of its commit from them (rule 66)."""
     _parts: dict[CachedRange, CommitPart] = field(default_factory=dict)
     _unreleased: list[bytes] = field(default_factory=list)
     """Locked keys, ascending, in ranges without a part."""
 
     @classmethod
-    def of(cls, plan: CommitPlan, size_bytes: int, replicas: LocalReplicas | None = None) -> "NodeRoute | None":
+    def of(cls, plan: CommitPlan, size_bytes: int, replicas: FollowerLogs | None = None) -> "NodeRoute | None":
         """Return the route; None if the transaction is too large, or too widely spread."""
         reads = plan.reads
         items = max(len(plan.keys), len(reads.keys) + len(reads.spans) + len(reads.present))

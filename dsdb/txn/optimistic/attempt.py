@@ -14,7 +14,7 @@ Invariants:
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import repeat
 from operator import itemgetter
-from typing import NoReturn
+from typing import NoReturn, Protocol
 
 import msgspec
 
@@ -27,7 +27,7 @@ from dsdb.storage.timestamp import Timestamp
 from dsdb.storage.wanted_columns import NO_LARGE_VALUES, WantedColumns
 from dsdb.txn.block_writer import BlockWriter
 from dsdb.txn.buffer import Mark, WriteBuffer
-from dsdb.txn.commit.delegated import NodeRoute
+from dsdb.txn.commit.delegated import FollowerLogs, NodeRoute
 from dsdb.txn.isolation.read_set import NO_LOW, ReadSet
 from dsdb.txn.isolation.read_snapshot import ReadSnapshot
 from dsdb.txn.optimistic.guesses import LocalReplicas
@@ -42,10 +42,14 @@ PROMPT_S = 0.5
 """The timestamp of a commit that took no longer counts as issued just now."""
 
 
+class SpeculationReplicas(LocalReplicas, FollowerLogs, Protocol):
+    """The replicas of this node, from which an attempt takes its rows, and learns of its commit."""
+
+
 class OptimisticTransaction(KvTransaction, eq=False, kw_only=True):
     """Behaves as its base class once `is_optimistic` is False."""
 
-    replicas: LocalReplicas
+    replicas: SpeculationReplicas
     record: GuessRecord
     is_bound: bool
     """Whether it cannot become an ordinary attempt any more, because it has guessed, or its statement relies on that."""

@@ -9,9 +9,7 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Protocol
 
-from dsdb.env.pending import Pending
-from dsdb.kv.ids import AttemptId, StoreId
-from dsdb.kv.requests import Reply, ScanReply, Write
+from dsdb.kv.requests import ScanReply, Write
 from dsdb.storage.encoding.references import MARK, stored_form
 from dsdb.storage.keys import TABLE_PREFIX, Span
 from dsdb.storage.timestamp import Timestamp
@@ -33,15 +31,6 @@ class LocalReplicas(Protocol):
 
     def scan(self, span: Span, rows_max: int, reverse: bool) -> ScanReply | None:
         """Return the first rows of a span in the same way."""
-
-    def watcher(self, key: bytes) -> StoreId | None:
-        """Return this store if it would learn of a key's commit from its log well before the reply comes (rule 66)."""
-
-    def watch(self, attempt: AttemptId, ranges: int, answer: Pending[Reply]) -> None:
-        """Settle the answer to a commit at one node, once its commands in so many ranges are applied here."""
-
-    def unwatch(self, attempt: AttemptId) -> None:
-        """End that."""
 
 
 class RecentWrites:
