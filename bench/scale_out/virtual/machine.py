@@ -36,7 +36,6 @@ from dsdb import scheduler
 from dsdb.env import DiskThread, pending, poller
 from dsdb.env.pending import Pending
 from dsdb.env.processor import ProcessorTimes
-from dsdb.storage.engine.cache_misses import DiskTimes
 from dsdb.storage.engine.rocksdb import RocksEngine
 from tests.sim.simulated_time import _link_in_order, _run_without_a_thread
 
@@ -290,7 +289,10 @@ class PricedEngine(RocksEngine):
     @classmethod
     def create(cls, directory: Path, machine: Machine, disk_s: float) -> "PricedEngine":
         engine = cls.open(directory, create=True)
-        engine._machine, engine._disk_s, engine.guard.disk_times = machine, disk_s, DiskTimes
+        engine._machine, engine._disk_s = machine, disk_s
+        if hasattr(engine, "guard"):  # version 0.5 does not time its reads
+            first_times = engine.guard.disk_times()
+            engine.guard.disk_times = lambda: first_times
         return engine
 
     def write(self, batch: Any) -> None:
