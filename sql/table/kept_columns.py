@@ -31,7 +31,7 @@ KeptBatch: TypeAlias = Callable[[], pa.RecordBatch]
 
 
 class KeptColumns:
-    """The batches of one statement."""
+    """The batches of one statement, or those whose checks a transaction defers."""
 
     def __init__(self) -> None:
         self._directory = ACCOUNT.get().budget.directory or Path(tempfile.gettempdir())

@@ -198,6 +198,9 @@ CASES = {
     "loop": Case("DO 'DECLARE r record;BEGIN FOR r IN SELECT * FROM t LOOP NULL;END LOOP;END'"),
     "ingest": Case(Scene.ingest, f"{EMPTY}; CREATE INDEX ON c (k); CREATE INDEX ON c (n)"),
     "ingest with foreign key": Case(Scene.ingest, f"{EMPTY}; {_MANY_COLUMNS}; {_PARENTS}; ALTER TABLE c ADD FOREIGN KEY (n) REFERENCES d"),
+    "ingest with deferred key": Case(
+        Scene.ingest, f"{EMPTY}; {_PARENTS}; ALTER TABLE c ADD FOREIGN KEY (n) REFERENCES d INITIALLY DEFERRED"
+    ),
     "insert select": Case("INSERT INTO c SELECT * FROM t", EMPTY),
     # The engine makes 2,048 values at a time, within its memory.
     "insert generated": Case(

@@ -30,6 +30,7 @@ from typing import Any
 import pyarrow as pa
 
 from dsdb.large_imports import deferrable_imports
+from dsdb.scheduler import turn
 from dsdb.sql.bind.context.binder import StatementBinder
 from dsdb.sql.bind.writes.implied_writes import bind_key_action
 from dsdb.sql.bind.writes.rules import with_rules
@@ -70,6 +71,8 @@ with deferrable_imports():
 
 PARENTS_KEPT_MAX, PARENT_KEY_BYTES_MAX = 100_000, 100
 """Keys that the validation of a foreign key remembers, so that it reads a parent once for all its children."""
+DEFERRED_KEYS_MAX = 8_192
+"""Beyond so many deferred keys, those of Arrow rows stay in columns, which can wait in a file."""
 
 
 async def enforce_foreign_keys(changed: ChangedKeys, deferred: ChangedKeys, execution: Execution) -> None:
@@ -91,8 +94,16 @@ async def enforce_foreign_keys(changed: ChangedKeys, deferred: ChangedKeys, exec
             await _enforce_removed(reference, removed, lost_rows.get(reference), deferred, first, execution, candidates)
     defers = execution.session.defers
     for reference, kept in changed.added_rows:
-        rows = kept() if defers(reference.foreign_key) else await _without_parents(reference, kept(), execution)
-        await note_added(reference, rows, changed.added)
+        rows = kept()
+        if not defers(reference.foreign_key):
+            await note_added(reference, await _without_parents(reference, rows, execution), changed.added)
+        elif len(deferred.added) + len(changed.added) + len(rows) <= DEFERRED_KEYS_MAX:
+            await note_added(reference, rows, changed.added)
+        else:
+            needed = {*reference.child_positions, *rows_of(reference.child).key_positions}
+            deferred.added_rows.append((reference, deferred.keep(rows, needed)))
+            execution.txn.on_rollback(partial(_keep_first_batches, deferred, len(deferred.added_rows) - 1))
+            await turn()
     added: dict[tuple[Reference, bytes], Row] = {}
     count = len(deferred.added)
     for referred, row in changed.added.items():
@@ -107,6 +118,10 @@ def _keep_first(keys: dict[Any, Any], count: int) -> None:
     """Forget the deferred keys of rolled-back writes.  Each later check would else search for the rows that had them."""
     while len(keys) > count:
         keys.popitem()
+
+
+def _keep_first_batches(deferred: ChangedKeys, count: int) -> None:
+    del deferred.added_rows[count:]
 
 
 async def _enforce_removed(
@@ -230,12 +245,17 @@ async def check_deferred_keys(changed: ChangedKeys, execution: Execution, waits:
 
     They stay noted for COMMIT, because a rollback to a savepoint may remove what satisfies them now.
     """
-    references = dict.fromkeys([*map(itemgetter(0), changed.added), *filter(changed.removed.get, changed.removed)])
+    references = dict.fromkeys([*map(itemgetter(0), [*changed.added, *changed.added_rows]), *filter(changed.removed.get, changed.removed)])
     due = {each: _is_present(each, execution) for each in references if not waits(each.foreign_key)}
     for reference, removed in changed.removed.items():
         if due.get(reference):
             await _check_unreferenced(reference, await _absent(reference, removed, execution), execution)
     await _check_present({referred: row for referred, row in changed.added.items() if due.get(referred[0])}, execution)
+    for reference, kept in changed.added_rows:
+        if due.get(reference):
+            missing: dict[tuple[Reference, bytes], Row] = {}
+            await note_added(reference, await _without_parents(reference, kept(), execution), missing)
+            await _check_present(missing, execution)
     for table_id, name in {(each.child.table_id, each.foreign_key.name): None for each, is_present in due.items() if not is_present}:
         await _check_all(execution.catalog.table_by_id(table_id), name, execution)
 

@@ -10,6 +10,7 @@ from dsdb.sql.duckdb.engine import query_engine
 from dsdb.sql.duckdb.engine.spool import SpoolPart
 from dsdb.sql.errors import OutOfMemoryError
 from dsdb.sql.execute.operators import bulk_limits, engine, long_values
+from dsdb.sql.execute.writes import foreign_keys
 from dsdb.sql.resources.memory_budget import ACCOUNT
 from dsdb.sql.table import kept_columns
 from dsdb.txn.transaction import KvTransaction
@@ -95,3 +96,32 @@ def test_foreign_keys_check_and_cascade_from_keys_in_a_file(client, monkeypatch)
     client.execute("DELETE FROM t WHERE id < -50")
     assert len(reads) == 2
     assert client.execute("SELECT count(doc), min(id), max(id) FROM d").fetchone() == (50, -50, -1)
+
+
+@pytest.mark.parametrize(
+    ("remedy", "rows"),
+    [
+        ("SELECT 1", 0),
+        ("ALTER TABLE c ADD more int", 0),
+        ("UPDATE c SET id = -id WHERE parent = 201", 0),
+        ("SAVEPOINT b; INSERT INTO t VALUES (201); SET CONSTRAINTS ALL IMMEDIATE; ROLLBACK TO b", 0),
+        ("INSERT INTO t VALUES (201)", 200),
+        ("DELETE FROM c WHERE parent = 201", 199),
+        ("ROLLBACK TO a; INSERT INTO c VALUES ('x', 1, 1)", 1),
+    ],
+)
+def test_deferred_keys_wait_in_a_file_until_the_commit(client, monkeypatch, remedy, rows):
+    monkeypatch.setattr(kept_columns, "MEMORY_BYTES", 1)
+    monkeypatch.setattr(foreign_keys, "DEFERRED_KEYS_MAX", 10)
+    monkeypatch.setattr(bulk_limits, "ROWS_ONE_BY_ONE_MAX", 10)
+    noted = measured(monkeypatch, foreign_keys, "note_added", lambda _, rows, __: len(rows))
+    client.execute("CREATE TABLE c (doc text, id int PRIMARY KEY, parent int REFERENCES t INITIALLY DEFERRED)")
+    client.execute("SET executor = engine; INSERT INTO t SELECT generate_series(1, 200)")
+    client.execute(f"BEGIN; SAVEPOINT a; INSERT INTO c SELECT 'x', id, id + 1 FROM t; {remedy}")
+    if rows:
+        client.execute("COMMIT")
+    else:
+        with pytest.raises(dsdb.IntegrityError, match="foreign key"):
+            client.execute("COMMIT")
+    assert client.execute("SELECT count(*) FROM c").fetchone() == (rows,)
+    assert max(noted, default=0) <= 1
