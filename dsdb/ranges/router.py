@@ -106,8 +106,7 @@ _Repeatable = _Commit | IntentRequest
 """Requests with effects that may be sent again after a lost reply."""
 _WithoutEffect = ChangesRequest | DescribeRequest | LockRequest | ReadRequest | RefreshRequest | ScanRequest | VouchRequest
 _FINAL = AmbiguousResult | Conflict | DeadlinePassed | Refused
-"""Outcomes that no other copy of the same attempt can turn into a commit.  KeyExists is not one of them, because the key may be removed
-meanwhile."""
+"""Errors of a repeated commit that its sender gets unchanged.  It still asks `SentCopies` whether another copy may take effect."""
 _DECODE_DESCRIPTOR = msgspec.msgpack.Decoder(RangeDescriptor).decode
 
 
@@ -297,7 +296,9 @@ class Router:
             # A busy store would need as long again, for instance for a large commit.  Connections to silent nodes end sooner.
             search.call_timeout_s = DEADLINE_S
         if not (isinstance(error, NotSent) and search.has_answer):
-            search.note(f"range {entry.desc.range_id}: {error}", in_doubt=isinstance(error, ReplyLost) and isinstance(request, _Repeatable))
+            # A handler that has failed unexpectedly may have proposed its command before.
+            in_doubt = not isinstance(error, NotSent) and isinstance(request, _Repeatable)
+            search.note(f"range {entry.desc.range_id}: {error}", in_doubt=in_doubt)
         entry.leaseholder = None
         await self._pause(search, entry.desc)
 

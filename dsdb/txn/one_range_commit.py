@@ -12,7 +12,7 @@ Invariants:
   first recorded in the log (rule 10).
 """
 
-from dsdb.kv.errors import AmbiguousResult, Conflict, DeadlinePassed, Gone, KvError, RangeKeyMismatch, Refused
+from dsdb.kv.errors import AmbiguousResult, Gone, KvError, RangeKeyMismatch, Refused
 from dsdb.kv.requests import BumpReply, CommitReply, CommitRequest, OutcomeReply, RefuseRequest, key_of
 from dsdb.ranges import CachedRange, FirstTry, SentCopies
 from dsdb.sql.errors import SqlError
@@ -38,8 +38,9 @@ FIRST_TS_AGE_MAX = 20_000 << 18
 FIRST_TS_AGE_MAX_S = 20.0
 """The same limit by this node's clock, for a node that has not heard from the oracle since."""
 
-_FINAL = Conflict | DeadlinePassed | Gone | Refused
-"""Errors after which no copy of the attempt can commit, or after which the outcome stays unknown."""
+_FINAL = Gone | Refused
+"""Errors after which no copy of the attempt can commit, or after which the outcome stays unknown.  A conflict is not one of them, because
+a late copy may get a lower timestamp."""
 
 
 class OneRangeCommit:

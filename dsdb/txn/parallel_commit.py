@@ -76,11 +76,11 @@ class _Staging:
         self._meta, self._ts, self.beside, self._values, self._lows, self._is_final = meta, ts, beside, values, lows, is_final
         self._promised = () if is_final else (meta.anchor, *[key for key in keys if key != meta.anchor])
         self._spans = spans_of_keys(keys, RECORD_SPANS_MAX) if is_final else ()
-        self.laid: tuple[bytes, ...] = ()
-        """The keys whose intents the last request lays."""
+        self.laid = beside
+        """The keys whose intents every copy so far lays.  They never grow, because a range answers a duplicate without laying any."""
 
     def request(self, desc: RangeDescriptor) -> StageRequest:
-        self.laid = tuple([key for key in self.beside if desc.start_key <= key < desc.end_key])
+        self.laid = tuple([key for key in self.laid if desc.start_key <= key < desc.end_key])
         values, lows = tuple(map(self._values.__getitem__, self.laid)), tuple(map(self._lows.get, self.laid)) if self._lows else ()
         return StageRequest(desc.range_id, self._meta, self._ts, self._promised, self._is_final, self.laid, values, self._spans, lows)
 

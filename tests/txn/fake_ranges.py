@@ -334,7 +334,7 @@ class FakeRange:
     # ---- Records ----
 
     def stage(self, request: StageRequest) -> Reply:
-        self.check(request.meta.anchor, *request.laid)
+        self.check(request.meta.anchor)
         attempt, ts = request.meta.attempt, request.ts
         _, record = self.records.get(attempt, (None, None))
         if record is None:

@@ -5,10 +5,12 @@ from contextlib import nullcontext
 
 import pytest
 import trio
+from msgspec.structs import replace
 
 from dsdb.kv.errors import AmbiguousResult, KvError, Unavailable
 from dsdb.kv.intent_requests import EndTxnRequest, PrewriteRequest, Pusher, RecordReply, StageRequest, TxnStatus
 from dsdb.kv.requests import CommitRequest, RefuseRequest, Reply, Request
+from dsdb.rpc import CallFailed
 from dsdb.sql.ports.transactions import (
     AmbiguousCommitError,
     CommitDisturbedError,
@@ -323,5 +325,58 @@ def test_a_refusal_is_not_taken_from_a_range_that_had_lost_the_keys_before_the_c
         world.link.intercept = intercept
         await txn.commit()
         assert await world.read(C) == [b"1"]
+
+    run(test)
+
+
+def test_a_duplicate_stage_does_not_pass_for_intents_that_a_split_took_from_the_first() -> None:
+    async def test(world: World) -> None:
+        cache, before_split = world.gateway.router.cache, (await world.gateway.router.lookup(B)).desc
+        world.cluster.split(C)
+
+        async def intercept(request: Request, serve: Callable[[Request], Awaitable[Reply]]) -> Reply:
+            reply = await serve(request)
+            if not isinstance(request, StageRequest):
+                return reply
+            assert request.laid == (B,)
+            world.link.intercept = None
+            # Another task looks the keys up anew, and finds an addressing entry from before the split.
+            for entry in filter(None, [cache.lookup(B), cache.lookup(C)]):
+                cache.evict(entry)
+            cache.update(before_split)
+            raise KvError(AmbiguousResult("the reply was lost"))
+
+        txn = world.begin()
+        for key in (B, C, D):
+            txn.put(key, b"1")
+        world.link.intercept = intercept
+        await txn.commit()
+        assert world.link.intercept is None
+        assert await world.read(B, C, D) == [b"1"] * 3
+
+    run(test)
+
+
+@pytest.mark.parametrize("loss", [KvError(AmbiguousResult("late")), CallFailed("an internal error")], ids=["late", "failed"])
+def test_a_conflict_is_told_once_no_copy_can_commit_at_the_read_timestamp(loss: Exception) -> None:
+    async def test(world: World) -> None:
+        txn, lost = world.begin(), list[CommitRequest]()
+        await txn.get([C])
+        txn.put(B, b"1")
+        await world.write(c=b"changed")
+
+        async def intercept(request: Request, serve: Callable[[Request], Awaitable[Reply]]) -> Reply:
+            if isinstance(request, CommitRequest) and not lost:
+                lost.append(request)
+                raise loss
+            return await serve(request)
+
+        world.link.intercept = intercept
+        with pytest.raises(TransactionRetryError, match="changed"):
+            await txn.commit()
+        # A leaseholder may choose this timestamp, at which there is nothing to refresh.
+        with pytest.raises(KvError):
+            await world.cluster.execute(replace(lost[0], ts=lost[0].read_ts))
+        assert await world.read(B) == [None]
 
     run(test)
