@@ -8,7 +8,7 @@ import matplotlib
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure as Picture
 
-from bench.table import LATENCY, PLOTS, PROJECTED, SCALE_OUT, Figure, number_in
+from bench.table import CLUSTER_RATE, LATENCY, PLOTS, SCALE_OUT, Figure, number_in
 
 STYLE = {"svg.fonttype": "none", "svg.hashsalt": "dsdb", "axes.spines.top": False, "axes.spines.right": False}
 """Text stays text, and the same figures give the same file."""
@@ -17,14 +17,14 @@ STYLE = {"svg.fonttype": "none", "svg.hashsalt": "dsdb", "axes.spines.top": Fals
 def rate_against_nodes(axes: Axes, figures: Mapping[str, Figure]) -> None:
     loads: dict[str, dict[int, float]] = {}
     for name, figure in figures.items():
-        if found := PROJECTED.fullmatch(name):
+        if found := CLUSTER_RATE.fullmatch(name):
             loads.setdefault(found[2], {1: 1.0})[int(found[1])] = number_in(figure.value)
     sizes = sorted({nodes for rates in loads.values() for nodes in rates})
     axes.plot(sizes, sizes, ":", color="black", label="in proportion to the nodes")
     for load, rates in loads.items():
         axes.plot(*zip(*sorted(rates.items())), "o--", markerfacecolor="white", label=load)
-    axes.set(title="Projected rate with a machine for each node", xticks=sizes, ylim=(0, None))
-    axes.set(xlabel="nodes (projected from processor time on one machine)", ylabel="rate ÷ that of one node")
+    axes.set(title="Rate with a virtual processor for each node", xticks=sizes, ylim=(0, None))
+    axes.set(xlabel="nodes", ylabel="rate ÷ that of one node")
     axes.figure.legend(frameon=False, loc="outside lower center", ncols=3, fontsize="small")
 
 

@@ -33,9 +33,9 @@ HEADLINES = {
 }
 """The README's figures, with their names there."""
 SCALE_OUT, LATENCY = "bench.scale_out", "bench.latency"
-PLOTS = {SCALE_OUT: ("rate-nodes.svg", "Projected rate against nodes"), LATENCY: ("latency-rows.svg", "Latency against rows")}
+PLOTS = {SCALE_OUT: ("rate-nodes.svg", "Rate against virtual nodes"), LATENCY: ("latency-rows.svg", "Latency against rows")}
 """Module → the file beside the page, and its description."""
-PROJECTED = re.compile(r"projected rate of (\d+) nodes, (.+)")
+CLUSTER_RATE = re.compile(r"(\d+) virtual nodes, (?!reads through one gateway)(.+)")
 PRODUCT = ("dsdb", "sql", "storage")
 """Folders whose uncommitted changes mark a commit as changed."""
 OTHER_COMMIT = re.compile(r"(?<![\w.,])(?=\d*[a-f]|\d{7})[0-9a-f]{7,40}\b")
@@ -160,15 +160,15 @@ def as_speed(figure: Figure) -> Figure:
 
 
 def readme_with(text: str, figures: dict[str, Figure]) -> str:
-    """Return the README with the headline figures, and the range of the projections."""
+    """Return the README with the headline figures, and the range of the rates of clusters."""
     rates: dict[int, list[float]] = {}
     for name, one in figures.items():
-        if found := PROJECTED.fullmatch(name):
+        if found := CLUSTER_RATE.fullmatch(name):
             rates.setdefault(int(found[1]), []).append(number_in(one.value))
     spans = {nodes: " to ".join(f"{rate:.1f}" for rate in sorted({min(found), max(found)})) for nodes, found in sorted(rates.items())}
     served = " and ".join(f"{span} times on {nodes} nodes" for nodes, span in spans.items())
-    projection = f"With a machine for each node, the rate of one node is [projected](docs/benchmarks.md#more-nodes) to grow {served}."
-    return with_table(text, f"{markdown({label: as_speed(figures[name]) for name, label in HEADLINES.items()})}\n\n{projection}")
+    growth = f"On [virtual processors](docs/benchmarks.md#more-nodes), one for each node, the rate of one node grows {served}."
+    return with_table(text, f"{markdown({label: as_speed(figures[name]) for name, label in HEADLINES.items()})}\n\n{growth}")
 
 
 def write_pages(figures: dict[str, Figure]) -> None:
