@@ -18,7 +18,13 @@ from dsdb.store.requests.request_server import RequestServer
 
 MESSAGES, REQUESTS, COMMANDS = "messages", "requests", "Raft commands"
 """A count is named by one of these, a colon, and a kind.  Messages pass between nodes; requests are all that stores serve."""
-_LOCAL_CALLS = {"read": ReadRequest, "read_fenced": ReadRequest, "scan": ScanRequest, "scan_fenced": ScanRequest, "lock": LockedReadRequest}
+_LOCAL_CALLS = {
+    "read": ReadRequest,
+    "read_latched": ReadRequest,
+    "scan": ScanRequest,
+    "scan_latched": ScanRequest,
+    "lock": LockedReadRequest,
+}
 _SHOWN_MIN = 0.005
 
 

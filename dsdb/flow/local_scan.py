@@ -1,12 +1,12 @@
 """Reads whole scans at the gateway from its own replicas, including those of ranges that other nodes lead.
 
     spans ─ split by range ─▶ led here: take an engine snapshot ─────────────────────────────────────────────┐
-                           └▶ led elsewhere: the leaseholder vouches (rule 34), take a snapshot of the replica ─┴▶ Arrow
+                           └▶ led elsewhere: the leaseholder gives a read index (rule 34), take a snapshot of the replica ─┴▶ Arrow
 
 Invariants:
 - A read returns all rows of the spans at one timestamp, with the transaction's buffered writes, or nothing.  In that case the caller runs
   the stage where the ranges are led (`gather`).
-- A voucher comes from the range of the replica that is read, because log indexes of different ranges cannot be compared.
+- A read index comes from the range of the replica that is read, because log indexes of different ranges cannot be compared.
 - The rows stay in memory until the query ends, so their size is limited.
 """
 
@@ -41,7 +41,7 @@ log = logging.getLogger("dsdb.flow")
 TOO_LARGE_MAX = 1_024
 """Queries that are remembered because their scans were too large for memory."""
 
-VOUCHERS_AT_ONCE = 128
+READ_INDEX_REQUESTS_MAX = 128
 """Pieces of a scan for which the leaseholders are asked in one round."""
 MOVED_PAUSES_S = (0.05, 0.2)
 """Pauses before a scan restarts because a lease has moved.  Columns read so far are cached, so that is faster than reading elsewhere."""
@@ -49,8 +49,8 @@ _MOVED = (NotLeaseholder, RangeNotFound, RangeKeyMismatch)
 _ELSEWHERE = (*_MOVED, DiskTrouble, Unavailable, InvalidRequest)
 
 
-class VouchedStore(ScanSource, Protocol):
-    """A store that can also read replicas for which the leaseholder has vouched."""
+class ReadIndexStore(ScanSource, Protocol):
+    """A store that can also read replicas for which the leaseholder has given a read index."""
 
     def holds_lease(self, range_id: RangeId) -> bool:
         """Say whether this store has the lease of a range."""
@@ -63,21 +63,21 @@ class VouchedStore(ScanSource, Protocol):
         attempt: AttemptId | None = None,
         *,
         any_replica: bool = False,
-        vouch: VouchReply | None = None,
+        read_index: VouchReply | None = None,
     ) -> AbstractContextManager[PieceSnapshot]:
-        """Take a snapshot of a span as `ScanSource` does.  vouch: the leaseholder's permission to read this replica.  Raises KvError."""
+        """Take a snapshot of a span as `ScanSource` does.  read_index: from the leaseholder, for this replica.  Raises KvError."""
 
 
-class VouchedSource:
+class ReadIndexSource:
     """A `ScanSource` that reads any replica of this node, with the permission of its leaseholder.  One for each scan."""
 
-    def __init__(self, store: VouchedStore, router: Router, store_id: StoreId, pieces: Sequence[Piece] = ()) -> None:
+    def __init__(self, store: ReadIndexStore, router: Router, store_id: StoreId, pieces: Sequence[Piece] = ()) -> None:
         """pieces: will all be read, in this order and at one timestamp.  They share rounds of requests."""
         self._store = store
         self._router = router
         self._store_id = store_id
         self._unasked = dict.fromkeys(pieces)
-        self._vouchers: dict[Piece, Reply | KvError] = {}
+        self._read_indexes: dict[Piece, Reply | KvError] = {}
         """Answers for pieces whose turn has not come.  They do not expire."""
         self._blocking_intents: dict[RangeId, list[tuple[bytes, Intent]]] = {}
         """Foreign intents that blocked a read here.  The next request asks the leaseholder to clear them."""
@@ -85,24 +85,24 @@ class VouchedSource:
     async def scan_snapshot(
         self, range_id: RangeId, span: Span, ts: Timestamp, attempt: AttemptId | None = None, *, any_replica: bool = False
     ) -> AbstractContextManager[PieceSnapshot]:
-        """Take a snapshot of a span.  If another store leads the range, ask it to vouch first.  Raises KvError."""
+        """Take a snapshot of a span.  If another store leads the range, ask it for a read index first.  Raises KvError."""
         piece = Piece(range_id, span)
         self._unasked.pop(piece, None)
-        if self._needs_no_voucher(range_id, ts, any_replica):
+        if self._needs_no_read_index(range_id, ts, any_replica):
             return await self._store.scan_snapshot(range_id, span, ts, attempt, any_replica=any_replica)
-        if piece not in self._vouchers:
-            ahead = list(islice(self._unasked, VOUCHERS_AT_ONCE - 1))
+        if piece not in self._read_indexes:
+            ahead = list(islice(self._unasked, READ_INDEX_REQUESTS_MAX - 1))
             for each in ahead:
                 del self._unasked[each]
-            asked = [piece, *[each for each in ahead if not self._needs_no_voucher(each.range_id, ts, any_replica)]]
-            self._vouchers.update(zip(asked, await run_all([partial(self._ask, each, ts, attempt) for each in asked])))
-        reply = self._vouchers.pop(piece)
+            asked = [piece, *[each for each in ahead if not self._needs_no_read_index(each.range_id, ts, any_replica)]]
+            self._read_indexes.update(zip(asked, await run_all([partial(self._ask, each, ts, attempt) for each in asked])))
+        reply = self._read_indexes.pop(piece)
         if isinstance(reply, KvError):
             raise reply
         assert isinstance(reply, VouchReply)
-        return await self._store.scan_snapshot(range_id, span, ts, attempt, vouch=reply)
+        return await self._store.scan_snapshot(range_id, span, ts, attempt, read_index=reply)
 
-    def _needs_no_voucher(self, range_id: RangeId, ts: Timestamp, any_replica: bool) -> bool:
+    def _needs_no_read_index(self, range_id: RangeId, ts: Timestamp, any_replica: bool) -> bool:
         return self._store.holds_lease(range_id) or (any_replica and self._store.reads_past(range_id, ts))
 
     async def _ask(self, piece: Piece, ts: Timestamp, attempt: AttemptId | None) -> Reply:
@@ -126,7 +126,7 @@ class VouchedSource:
 class LocalReader:
     """Reads all rows of scans from this node's replicas.  One for each node."""
 
-    def __init__(self, store: VouchedStore, router: Router, store_id: StoreId) -> None:
+    def __init__(self, store: ReadIndexStore, router: Router, store_id: StoreId) -> None:
         self._store = store
         self._router = router
         self._store_id = store_id
@@ -199,7 +199,7 @@ class LocalReader:
         if not all(self._is_here(entry) for entry, _ in cut):
             return None
         pieces = [Piece(entry.desc.range_id, span) for entry, span in cut]
-        source = VouchedSource(self._store, self._router, self._store_id, pieces if scan.limit is None else ())
+        source = ReadIndexSource(self._store, self._router, self._store_id, pieces if scan.limit is None else ())
         scanner = Scanner(source, scan, ts, txn.owner, txn.overlay(scan.spans), for_engine=True, in_order=False)
         begun = time.perf_counter()
         batches = await _batches(scanner, pieces, budget)

@@ -113,7 +113,7 @@ async def _remove(unused: set[int], then: TableDescriptor, searched: TableDescri
         table = editor.catalog.table_by_id(searched.table_id)
         if table is None or table.rows_id != searched.rows_id:
             return True
-        if table.pending or table.table_id in editor.catalog.fences:
+        if table.pending or table.table_id in editor.catalog.barriers:
             return False
         if gone := unused & _retired(then, table):
             kept = tuple([layout for layout in table.layouts if layout.layout_id not in gone])

@@ -24,11 +24,11 @@ from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 
 STAGED_KEYS_MAX = 1024
-"""Keys that a STAGING record may promise.  A larger transaction commits in two rounds (`StageRequest.is_final`)."""
+"""Keys that a STAGING record may list.  A larger transaction commits in two rounds (`StageRequest.is_final`)."""
 
 
 STAGED_VALUES_MAX = 512
-"""Writes whose intents a StageRequest may lay itself; they take the leaseholder a millisecond or two."""
+"""Writes whose intents a StageRequest may write itself; they take the leaseholder a millisecond or two."""
 RECORD_SPANS_MAX = 1_024
 """Spans that a record may list: some 60 KB of one command."""
 CLEANUP_WAIT_S = 0.25
@@ -75,7 +75,7 @@ class TxnStatus(StrEnum):
     PENDING = "pending"
     """The transaction flushes intents before its commit, and only its gateway can commit it (rule 28)."""
     STAGING = "staging"
-    """The transaction is committed if every promised write has an intent at or below `ts`."""
+    """The transaction is committed if every in-flight write has an intent at or below `ts`."""
     COMMITTED = "committed"
     ABORTED = "aborted"
     PUSHED = "pushed"
@@ -91,13 +91,13 @@ class RecordReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
     ts: Timestamp | None = None
     """The staged or committed timestamp."""
     keys: tuple[bytes, ...] = ()
-    """The keys that a STAGING record promises."""
+    """The keys that a STAGING record lists."""
     spans: tuple[Span, ...] = ()
     """The spans in which a large transaction may have intents; for clean-up."""
 
 
 class PrewriteRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
-    """Lay intents at `ts`, or higher where a read or a newer version demands it (rule 13).
+    """Write intents at `ts`, or higher where a read or a newer version demands it (rule 13).
 
     The leaseholder first removes foreign intents, as a writer (`PushRequest.abort`).
     """
@@ -158,7 +158,7 @@ class RollBackRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
 
 
 class LayBlockRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
-    """Lay the rows of a columnar block as one block intent at `ts` or higher, provided that its span is empty (rule 33).
+    """Write the rows of a columnar block as one block intent at `ts` or higher, provided that its span is empty (rule 33).
 
     `storage.columnar.blocks.provisional` encodes `entry` and `chunks`.  The reply is a LayBlockReply.
     """
@@ -176,13 +176,13 @@ class LayBlockRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
 
 
 class LayBlockReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
-    """The timestamp of the block intent, or None if its span was not empty and nothing was laid."""
+    """The timestamp of the block intent, or None if its span was not empty and nothing was written."""
 
     ts: Timestamp | None = None
 
 
 class LayChangesRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
-    """Lay the rows of a columnar block as one block intent, wherever their keys lie (rule 48).  The reply is a LayChangesReply."""
+    """Write the rows of a columnar block as one block intent, wherever their keys lie (rule 48).  The reply is a LayChangesReply."""
 
     range_id: RangeId
     block: LayBlockRequest
@@ -199,7 +199,7 @@ class LayChangesReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
 
     ts: Timestamp
     actions: bytes
-    """Empty if the span was empty, and all rows are laid as after a LayBlockRequest."""
+    """Empty if the span was empty, and all rows are written as after a LayBlockRequest."""
 
 
 class SpansReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
@@ -208,7 +208,7 @@ class SpansReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
     rest: tuple[Span, ...] = ()
     """Spans that are not done; the gateway requests them again."""
     ts: Timestamp = MIN_TIMESTAMP
-    """The highest timestamp of the intents that were laid."""
+    """The highest timestamp of the intents that were written."""
 
 
 class StageRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
@@ -229,7 +229,7 @@ class StageRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     It lists `spans` instead of keys.
     """
     laid: tuple[bytes, ...] = ()
-    """Keys of the anchor's range, ascending, whose intents the same command lays at `ts`, as a PrewriteRequest would."""
+    """Keys of the anchor's range, ascending, whose intents the same command writes at `ts`, as a PrewriteRequest would."""
     values: tuple[bytes | None, ...] = ()
     """Their values."""
     spans: tuple[Span, ...] = ()
@@ -254,7 +254,7 @@ class PushRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
 
 
 class QueryIntentsRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
-    """Look for promised writes at or below `ts`, and prevent those that are missing from being laid there later (rule 19)."""
+    """Look for in-flight writes at or below `ts`, and prevent those that are missing from being written there later (rule 19)."""
 
     range_id: RangeId
     attempt: AttemptId

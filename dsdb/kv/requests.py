@@ -51,7 +51,7 @@ class ReadRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     lookups: Lookups | None = None
     """Which keys the gateway will read next, given these rows."""
     known_ts: Timestamp = MIN_TIMESTAMP
-    """If it is set, and `ts` is None, the reply may be fenced (rule 62).  Any issued timestamp will do."""
+    """If it is set, and `ts` is None, the reply may be latched (rule 62).  Any issued timestamp will do."""
     wanted: WantedColumns = None
     is_large: bool = False
     """The keys are names of large values.  The reply has their payloads, or None for one that was collected."""
@@ -71,8 +71,8 @@ class ReadReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
     values: tuple[bytes | None, ...]
     ahead: ReadAhead | None = None
     """Some of the rows at `ts` that the request's lookups lead to."""
-    fenced_to: Timestamp = MIN_TIMESTAMP
-    """Set in a fenced reply.  Its rows hold from `ts` up to this timestamp and beyond, but neither is a fresh one."""
+    valid_to: Timestamp = MIN_TIMESTAMP
+    """Set in a latched reply.  Its rows hold from `ts` up to this timestamp and beyond, but neither is a fresh one."""
 
 
 class ScanRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
@@ -113,7 +113,7 @@ class ScanReply(msgspec.Struct, frozen=True, array_like=True, tag=True):
     more: "tuple[ScanReply, ...]" = ()
     """The replies to the first of the further scans.  The caller asks again for the others."""
     ahead: ReadAhead | None = None
-    fenced_to: Timestamp = MIN_TIMESTAMP
+    valid_to: Timestamp = MIN_TIMESTAMP
     """Both as in ReadReply."""
 
 
@@ -180,8 +180,8 @@ class CommitRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):
     """The highest unwritten key whose lock the commit is to release.  If a split has taken it away, the error is RangeKeyMismatch."""
 
 
-class GuessedScan(msgspec.Struct, frozen=True, array_like=True):
-    """All rows of a span, as an optimistic attempt has guessed them."""
+class ScanDigest(msgspec.Struct, frozen=True, array_like=True):
+    """All rows of a span, as a speculative attempt has read them."""
 
     span: Span
     rows: int
@@ -189,8 +189,8 @@ class GuessedScan(msgspec.Struct, frozen=True, array_like=True):
     digest: bytes
 
 
-class Guessed(msgspec.Struct, frozen=True, array_like=True):
-    """What an optimistic attempt has assumed of one range (rule 65)."""
+class ReadDigests(msgspec.Struct, frozen=True, array_like=True):
+    """What a speculative attempt has assumed of one range (rule 65)."""
 
     keys: tuple[bytes, ...]
     """Ascending."""
@@ -198,7 +198,7 @@ class Guessed(msgspec.Struct, frozen=True, array_like=True):
     """Of the list of their values."""
     locks: list[tuple[bytes, LockMode]]
     """Locks that must be free."""
-    scans: list[GuessedScan]
+    scans: list[ScanDigest]
 
 
 def digest_of(items: Sequence[object]) -> bytes:
@@ -206,9 +206,9 @@ def digest_of(items: Sequence[object]) -> bytes:
     return blake2b(msgspec.msgpack.encode(items), digest_size=32).digest()
 
 
-def guessed_scan(span: Span, rows: Sequence[tuple[bytes, bytes]], only_keys: bool) -> GuessedScan:
+def scan_digest(span: Span, rows: Sequence[tuple[bytes, bytes]], only_keys: bool) -> ScanDigest:
     """Describe the rows of a span, which ascend."""
-    return GuessedScan(span, len(rows), only_keys, digest_of([key for key, _ in rows] if only_keys else rows))
+    return ScanDigest(span, len(rows), only_keys, digest_of([key for key, _ in rows] if only_keys else rows))
 
 
 class CommitPart(msgspec.Struct, frozen=True, array_like=True):
@@ -225,7 +225,7 @@ class CommitPart(msgspec.Struct, frozen=True, array_like=True):
     """Keys that must still have rows (rule 38)."""
     last_locked: bytes = b""
     """As in CommitRequest."""
-    guessed: Guessed | None = None
+    digests: ReadDigests | None = None
 
 
 class NodeCommitRequest(msgspec.Struct, frozen=True, array_like=True, tag=True):

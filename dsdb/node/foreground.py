@@ -131,7 +131,7 @@ class Foreground:
     def _awaited(self) -> tuple[bytes, ...]:
         """Tell whether a request has waited for a lock on a row or a table since the last beat."""
         before, self._waiters = self._waiters, {wait.waiter for wait in self._waits.states() if wait.event != "advisory"}
-        return (b"",) if self._leases.fence_waits or before & self._waiters else ()
+        return (b"",) if self._leases.barrier_waits or before & self._waiters else ()
 
     def _send(self, report: ForegroundReport) -> None:
         self._last = report

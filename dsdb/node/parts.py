@@ -189,11 +189,11 @@ class NodeParts:
             self.router.cache.update(desc)
         self.oracle = OracleClient(node_id=node_id, issuer=self.issuer, cache=self.router.cache, peers=self.peers, clock=clock)
         self._timestamps.use(self.oracle)
-        self.oracle.before_round = self.store.read_fences.before_round
+        self.oracle.before_round = self.store.read_latches.before_round
         self.store.read_leases.locate = partial(source_of_copy, self.router.cache, self.oracle)
         if "region" in dict(self._config.locality):
             self.oracle.is_far = partial(self.directory.are_apart, node_id)
-            self.store.read_fences.is_oracle_far = lambda: self.oracle.is_far(self.oracle.store_id)
+            self.store.read_latches.is_oracle_far = lambda: self.oracle.is_far(self.oracle.store_id)
         self.txn_counters = TxnCounters()
         self.cleaner = TxnCleaner(self.router, self.oracle, self.txn_counters, self.tasks, self.peers)
         self.lock_heartbeats = LockHeartbeats(self.router, self.oracle, self.tasks)
@@ -213,7 +213,7 @@ class NodeParts:
             router=self.router,
             oracle=self.oracle,
             local=self.store.local_reads,
-            replicas=self.store.local_guesses,
+            replicas=self.store.speculative_reads,
             attempts=attempt_ids(node_id, own.started_ms),
             cleaner=self.cleaner,
             heartbeats=self.lock_heartbeats,
@@ -455,7 +455,7 @@ class NodeParts:
             publishers=(publishers := PostgresPublishers()),
             catalogs=self.leases,
             begin=self.transactions.begin,
-            optimistic=self.transactions.optimistic,
+            speculative=self.transactions.speculative,
             runner=self.gatherer,
             engine=self.engine,
             cluster=self.cluster,

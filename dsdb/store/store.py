@@ -55,15 +55,15 @@ from dsdb.store.range_changes.merge import RangeMerger
 from dsdb.store.range_changes.replica_changes import MembershipChanges
 from dsdb.store.range_changes.split import RangeSplitter
 from dsdb.store.replica.leaseholder import count_held, list_locks
-from dsdb.store.replica.read_fences import ReadFences
+from dsdb.store.replica.read_latches import ReadLatches
 from dsdb.store.replica.replica import Replica
 from dsdb.store.reports.old_versions import OldVersions
 from dsdb.store.reports.range_load import LoadMonitor
 from dsdb.store.reports.replica_reports import ReplicaReporter, ReplicaStatus, status_of
 from dsdb.store.requests.describe import describe
-from dsdb.store.requests.local_guesses import LocalGuesses
 from dsdb.store.requests.local_reads import LocalReads
 from dsdb.store.requests.request_server import RequestServer
+from dsdb.store.requests.speculative_reads import SpeculativeReads
 from dsdb.store.shared.closed_timestamps import ClosedTimestampReceiver
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.shared.disk_health import DiskState
@@ -138,7 +138,7 @@ class Store(LoopEvents):
         self._intent_scanner = IntentScanner(self._context)
         self.ticker = Ticker(self._context, self._replicas, self._loop, self.closed_timestamps)
         self._lock_handover = LockHandover(self._context, self._loop.outbox)
-        self._serving = RequestServer(self._context, self._replicas, self.read_fences)
+        self._serving = RequestServer(self._context, self._replicas, self.read_latches)
         self.abandoned_txns = AbandonedTxns(self._context, self._replicas, self._serving.driver)
         self._splitter = RangeSplitter(self._context, self._replicas, self._loop, self._serving.driver)
         self._sender = SnapshotSender(self._context, self._replicas, self._loop, transport)
@@ -166,10 +166,10 @@ class Store(LoopEvents):
     def _add_readers(self) -> None:
         self.disk_reads = self._context.disk_reads
         self.shortcuts = self._context.shortcuts
-        self.read_fences = ReadFences(self._context)
-        self.read_leases = ReadLeases(self._context, self._replicas, self._loop, self.read_fences)
-        self.local_reads = LocalReads(self._context, self._replicas, self.read_fences, self.read_leases)
-        self.local_guesses = LocalGuesses(self._context, self.local_reads.replica_at)
+        self.read_latches = ReadLatches(self._context)
+        self.read_leases = ReadLeases(self._context, self._replicas, self._loop, self.read_latches)
+        self.local_reads = LocalReads(self._context, self._replicas, self.read_latches, self.read_leases)
+        self.speculative_reads = SpeculativeReads(self._context, self.local_reads.replica_at)
         self.descriptors_from = self._context.descriptors_from = self.local_reads.descriptors_from
 
     def _add_callbacks(self) -> None:
@@ -239,7 +239,7 @@ class Store(LoopEvents):
                 tasks.start_vital(nursery, "raft batches", self._loop.append_batching.run)
                 tasks.start_vital(nursery, "large raft commands", self._loop.pacing.run)
                 tasks.start_soon(nursery, "low water of leases", self._low_waters.run)
-                tasks.start_soon(nursery, "fences of reads", self.read_fences.run)
+                tasks.start_soon(nursery, "read latches", self.read_latches.run)
                 tasks.start_soon(nursery, "read leases", self.read_leases.run)
                 tasks.start_soon(nursery, "intents of ranges", self._intent_scanner.run)
                 tasks.start_soon(nursery, "raft snapshots sent", self._sender.run)
@@ -298,13 +298,13 @@ class Store(LoopEvents):
         attempt: AttemptId | None = None,
         *,
         any_replica: bool = False,
-        vouch: VouchReply | None = None,
+        read_index: VouchReply | None = None,
     ) -> SnapshotScan:
         """Open a frozen view of a span at `ts` for bulk reading, once pending writes below `ts` are applied.  Raises KvError.
 
-        any_replica: read without the lease if the replica is resolved up to `ts`.  vouch: the leaseholder's permission to read here.
+        any_replica: read without the lease if the replica is resolved up to `ts`.  read_index: the leaseholder's permission to read here.
         """
-        return await self._serving.scans.open(self._serving.replica(range_id), span, ts, attempt, any_replica, vouch)
+        return await self._serving.scans.open(self._serving.replica(range_id), span, ts, attempt, any_replica, read_index)
 
     async def clear_intents(self, range_id: RangeId, intents: list[tuple[bytes, Intent]], ts: Timestamp) -> None:
         """Resolve intents that a `SnapshotScan` met, for reads at `ts`.  Then open a new view of the rest.  Raises KvError."""

@@ -56,8 +56,8 @@ class StoreConfig(msgspec.Struct, frozen=True, kw_only=True):
     """Beside steady traffic, a store keeps its leases for so long after a split.  A follower that is busy with splits takes over slowly."""
     low_water_wait_s: float = 3.0
     """How long a write waits for the low water of a new lease."""
-    vouched_wait_s: float = 2.0
-    """How long a read with a leaseholder's voucher waits until the replica here has applied the log that far."""
+    read_index_wait_s: float = 2.0
+    """How long a read with a read index waits until the replica here has applied the log that far."""
     timestamp_wait_s: float = 3.0
     """How long a request waits for the oracle, perhaps while it holds latches."""
     intent_wait_s: float = 3.0
@@ -85,7 +85,7 @@ class StoreConfig(msgspec.Struct, frozen=True, kw_only=True):
     """Others may take a lock after its holder has been silent for this long: the holder's gateway is probably dead."""
     write_lock_wait_s: float = 0.05
     """How long a write waits for the locks of others before its gateway must take them.  Less than `staging_wait_s`, because others wait
-    for the intents that it has laid elsewhere."""
+    for the intents that it has written elsewhere."""
     locks_max: int = 100_000
     """Locks per range, about 30 MB of memory.  More drop some of the largest holder's, which costs it at most a restart."""
     packed_lock_bytes_max: int = 32 << 20

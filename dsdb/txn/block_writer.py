@@ -1,11 +1,11 @@
 """Bulk writes of a transaction: rows become columnar blocks that stay provisional until the commit (rules 33 and 48).
 
-    rows in key order ─▶ divide by range ─▶ encode in a worker thread ─▶ request to the leaseholder ─▶ laid
+    rows in key order ─▶ divide by range ─▶ encode in a worker thread ─▶ request to the leaseholder ─▶ written
                                                                                 └─▶ some or all rows are left out: the caller writes them
 
 Invariants:
-- The record lists a span before a block is laid there (`FlushedWrites.register_span`).
-- Rows count as laid only after an acknowledgement.  If it is unknown whether they were, the transaction can only be rolled back.
+- The record lists a span before a block is written there (`FlushedWrites.register_span`).
+- Rows count as written only after an acknowledgement.  If it is unknown whether they were, the transaction can only be rolled back.
 - A key with a buffered write is left out, because the range would take the flush of that write for a late copy.
 - A block lies in one range.  Rows are divided further beside steady traffic.  Then blocks are also sent one at a time, because a
   replica writes all entries that have arrived in one turn of its loop.
@@ -66,7 +66,7 @@ class _Encoded(NamedTuple):
 
 
 _Send: TypeAlias = Callable[[int, int, _Encoded], Awaitable[None]]
-"""Lays the rows from one position to another."""
+"""Writes the rows from one position to another."""
 
 
 class BlockPlace(msgspec.Struct, frozen=True):
@@ -83,7 +83,7 @@ class BlockPlace(msgspec.Struct, frozen=True):
 
 
 class BlockWriter:
-    """Lays rows of one layout for one transaction; implements `dsdb.sql.ports.transactions.BlockWriter`."""
+    """Writes rows of one layout for one transaction; implements `dsdb.sql.ports.transactions.BlockWriter`."""
 
     def __init__(
         self,
@@ -116,7 +116,7 @@ class BlockWriter:
             raise self._port_error(error) from error
 
     async def change(self, keys: Sequence[bytes], columns: Sequence[pa.Array], actions: npt.NDArray[np.uint8]) -> npt.NDArray[np.int64]:
-        """Lay changes as blocks.  Returns the positions of the rows that were left out.  Raises PortError, SqlError."""
+        """Write changes as blocks.  Returns the positions of the rows that were left out.  Raises PortError, SqlError."""
         place, laid = self._begun(), actions.copy()
         if buffered := await self._prepare(place, keys):
             laid[[bisect_left(keys, key) for key in buffered]] = RowAction.NOTHING
@@ -206,7 +206,7 @@ class BlockWriter:
             answered.set()
 
     async def _send(self, place: BlockPlace, first: bytes, last: bytes, encoded: _Encoded, actions: bytes) -> bytes:
-        """Lay one block.  Return what became of its rows, as in `LayChangesReply`."""
+        """Write one block.  Return what became of its rows, as in `LayChangesReply`."""
         flushed = place.flushed
 
         def make(desc: RangeDescriptor) -> LayChangesRequest:

@@ -39,8 +39,8 @@ class TxnCounters:
         "abandoned": "Large transactions aborted here because their gateways were silent",
         "fenced_queries": "Queries that needed no timestamp from the oracle",
         "fenced_queries_failed": "Queries that tried that, and then took one",
-        "optimistic_commits": "Statements that guessed their rows at this node, and committed with one request",
-        "optimistic_attempts_failed": "Statements that guessed their rows, and had to run again",
+        "optimistic_commits": "Statements that read speculatively at this node, and committed with one request",
+        "optimistic_attempts_failed": "Statements that read speculatively, and had to run again",
     }
     """Descriptions of the metrics, by attribute."""
 

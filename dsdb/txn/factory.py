@@ -10,7 +10,7 @@ from dsdb.kv.ids import AttemptId, NodeId
 from dsdb.kv.shortcuts import Shortcuts
 from dsdb.oracle import OracleClient
 from dsdb.ranges import Router
-from dsdb.sql.ports.guessing import PAUSE_RUNS_MAX, GuessRecord
+from dsdb.sql.ports.speculation import PAUSE_RUNS_MAX, SpeculationRecord
 from dsdb.storage import formats
 from dsdb.storage.timestamp import Timestamp
 from dsdb.txn.cleanup.after_commit import TxnCleaner
@@ -18,10 +18,10 @@ from dsdb.txn.counters import TxnCounters
 from dsdb.txn.limits import TxnLimits
 from dsdb.txn.locking.row_locks import LockHeartbeats
 from dsdb.txn.notifications.sending import Announcement, NotificationSender
-from dsdb.txn.optimistic.attempt import OptimisticTransaction, SpeculationReplicas
 from dsdb.txn.range_reads import LocalRanges
 from dsdb.txn.sampling import TxnSampler
 from dsdb.txn.sender import BUDGET_S, RETRY_BUDGET_MIN_S, Sender
+from dsdb.txn.speculation.attempt import SpeculationReplicas, SpeculativeTransaction
 from dsdb.txn.transaction import KvTransaction
 from dsdb.txn.writes import TxnServices
 
@@ -96,15 +96,15 @@ class TransactionFactory:
         sample = None if sampler.countdown else sampler.begin(is_retry=start_ts is not None, is_past=read_ts is not None)
         return KvTransaction(self._services, sender, next(self._attempts), read_ts, start_ts, sample)
 
-    def optimistic(self, unused: object, record: GuessRecord, is_bound: bool) -> OptimisticTransaction | None:
-        """Return an optimistic attempt in place of one that has done nothing yet; None if this node has no follower to guess at."""
+    def speculative(self, unused: object, record: SpeculationRecord, is_bound: bool) -> SpeculativeTransaction | None:
+        """Return a speculative attempt in place of one that has done nothing yet; None if this node has no follower to read at."""
         if not self._services.shortcuts.speculative_reads:
             return None
         if (replicas := self._replicas) is None or not replicas.follows(None) or not isinstance(unused, KvTransaction):
             record.pause = PAUSE_RUNS_MAX
             return None
         fields = self._services, unused._sender, unused.attempt, None, unused._start_ts, unused._sample
-        return OptimisticTransaction(*fields, is_optimistic=True, replicas=replicas, record=record, is_bound=is_bound)
+        return SpeculativeTransaction(*fields, is_speculative=True, replicas=replicas, record=record, is_bound=is_bound)
 
     async def fresh_timestamp(self) -> Timestamp:
         """Take a timestamp from the oracle.  Raises RangeUnavailableError."""

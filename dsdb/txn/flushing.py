@@ -1,12 +1,12 @@
-"""Flushed writes of a large transaction: intents that are laid before the commit, under a PENDING record (rules 27 to 29).
+"""Flushed writes of a large transaction: intents that are written before the commit, under a PENDING record (rules 27 to 29).
 
     flush ─▶ begin, at the anchor's range: a PENDING record that lists the spans about to be written
         └──▶ prewrite by range, one layer of the buffer after the other ─▶ all acknowledged, at or below `highest_ts`
     roll_back ─▶ overwrite the discarded writes in these spans with the writes before them, or with nothing
 
 Invariants:
-- first_ts and the anchor are fixed before the first intent is laid, and never change afterwards.
-- The record lists the span of each key before its intent is laid, so that clean-up after a dead gateway finds all intents.
+- first_ts and the anchor are fixed before the first intent is written, and never change afterwards.
+- The record lists the span of each key before its intent is written, so that clean-up after a dead gateway finds all intents.
 - Every request is acknowledged before the next step.  If one is not, the transaction can only be rolled back.
 - Memory use is bounded: it keeps a limited number of spans, however much was written.
 
@@ -85,9 +85,9 @@ class FlushedWrites:
         self.highest_ts: Timestamp = MIN_TIMESTAMP
         """No intent lies above it."""
         self.sequence = 0
-        """Highest sequence laid."""
+        """Highest sequence written."""
         self.bytes = 0
-        """Bytes of all keys and values laid."""
+        """Bytes of all keys and values written."""
         self.writes = 0
         self.is_lost = False
         """A request was sent and not acknowledged, so the transaction can only be rolled back."""
@@ -125,7 +125,7 @@ class FlushedWrites:
         *,
         is_checked: bool = False,
     ) -> None:
-        """Lay intents for the layers of a buffer, at `ts` or above.
+        """Write intents for the layers of a buffer, at `ts` or above.
 
         marks: open savepoints, ascending.  is_checked: a key with a version above `ts` is a conflict (rule 37).
         lock_writes: locks the keys of the layers; it is called if a write meets the lock of another transaction (rule 41).
@@ -186,7 +186,7 @@ class FlushedWrites:
         for _ in range(BEGINS_MAX):
             if status is not TxnStatus.GONE or self._has_record:
                 break
-            # The lease moved, or the range was split, after first_ts was issued.  No intent is laid yet, so no other transaction can have
+            # The lease moved, or the range was split, after first_ts was issued.  No intent exists yet, so no other transaction can have
             # pushed this attempt, and a fresh first_ts is safe.
             self.meta = msgspec.structs.replace(self.meta, first_ts=await self.sender().fresh())
             status = await self._ask_record()
@@ -224,7 +224,7 @@ class FlushedWrites:
     # ---- Blocks ----
 
     async def register_span(self, span: Span) -> None:
-        """Add a span to the record before blocks are laid there.  Raises KvError, TransactionRetryError."""
+        """Add a span to the record before blocks are written there.  Raises KvError, TransactionRetryError."""
         self.check_alive()
         self.sender_type = PatientSender
         self._heartbeats.start_record_heartbeats(self.meta.attempt, self.meta.anchor)
@@ -234,13 +234,13 @@ class FlushedWrites:
                 await self._begin()
 
     def note_block(self, rows: int, size_bytes: int, sequence: int) -> None:
-        """Record a block that was laid.  Raises ProgramLimitError."""
+        """Record a block that was written.  Raises ProgramLimitError."""
         self.sequence = max(self.sequence, sequence)
         self._counters.blocks += 1
         self._count(rows, size_bytes)
 
     def may_exceed(self, sequence: int) -> bool:
-        """Tell whether intents may lie above a sequence.  A flush or block that has failed may have laid some."""
+        """Tell whether intents may lie above a sequence.  A flush or block that has failed may have written some."""
         return self.sequence > sequence or self.is_lost or self.is_broken
 
     async def roll_back(self, to_sequence: int, sequence: int) -> None:

@@ -6,10 +6,10 @@
 
 A read without a timestamp takes one from the oracle.  If another node is the oracle and leads one of the ranges, the first round asks only
 that range, whose reply brings the timestamp.  Small reads that this node's own store serves without a wait need no round (`LocalRanges`).
-A query with a `FencedSnapshot` asks for fenced replies instead.  A leaseholder that cannot give one takes the timestamp.
+A query with a `LatchedSnapshot` asks for latched replies instead.  A leaseholder that cannot give one takes the timestamp.
 
 Invariants:
-- All keys and spans are fenced, or read at the same timestamp.  If none was given, the oracle issued it after the read began (rule 5).
+- All keys and spans are latched, or read at the same timestamp.  If none was given, the oracle issued it after the read began (rule 5).
 - A scan sees the writes that were buffered when it began, and no later ones.
 - The span that a scan has covered includes the places without rows (rule 3).
 - A range may answer only the first keys or scans of a request.
@@ -38,7 +38,7 @@ from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.storage.wanted_columns import NO_LARGE_VALUES, WantedColumns
 from dsdb.store.shared.disk_reads import DiskReads
 from dsdb.txn.buffer import Overlay
-from dsdb.txn.isolation.fenced_snapshot import FencedSnapshot
+from dsdb.txn.isolation.latched_snapshot import LatchedSnapshot
 from dsdb.txn.sender import BUDGET_MIN_S, CUTS_MAX, FEW_ITEMS, Sender
 
 READ_KEYS_MAX = 512
@@ -83,10 +83,10 @@ class LocalRanges(Protocol):
     ) -> ScanReply | None:
         """Read the first rows of a span, as a ScanRequest does."""
 
-    def read_fenced(self, keys: Sequence[bytes], known_ts: Timestamp, wanted: WantedColumns) -> ReadReply | None:
+    def read_latched(self, keys: Sequence[bytes], known_ts: Timestamp, wanted: WantedColumns) -> ReadReply | None:
         """Read a few keys without a timestamp (rule 62)."""
 
-    def scan_fenced(
+    def scan_latched(
         self, span: Span, known_ts: Timestamp, rows_max: int, reverse: bool, only_keys: bool, wanted: WantedColumns
     ) -> ScanReply | None:
         """Read the first rows of a span without a timestamp."""
@@ -159,11 +159,11 @@ class RangeReads(msgspec.Struct, eq=False):
     _sequence: int | None = None
     """As in `ReadRequest`."""
     _expected: ExpectedLookups = None
-    _fenced: FencedSnapshot | None = None
+    _latched: LatchedSnapshot | None = None
     ahead: tuple[ReadAhead, ...] = ()
     """The rows that leaseholders have prefetched."""
     _known_ts: Timestamp = MIN_TIMESTAMP
-    """Set while the requests ask for fenced replies."""
+    """Set while the requests ask for latched replies."""
     _cuts: int = 0
     """The last so many rounds have met a split."""
 
@@ -243,15 +243,15 @@ class RangeReads(msgspec.Struct, eq=False):
         return None if self._expected is None or self._sender.is_led_locally(entry) else self._expected()
 
     async def _first_groups(self, groups: Sequence[tuple[CachedRange, T]]) -> Sequence[tuple[CachedRange, T]]:
-        """Return the groups for a round without a timestamp: all if it is fenced, else one whose leaseholder is the oracle too.
+        """Return the groups for a round without a timestamp: all if it is latched, else one whose leaseholder is the oracle too.
 
         If there is none, take a timestamp, and return all groups.
         """
-        store, fenced = self._sender.oracle.store_id, self._fenced
-        if fenced is not None and (fenced.low or len(groups) > 1 or groups[0][0].leaseholder != store):
-            self._known_ts = fenced.high
+        store, latched = self._sender.oracle.store_id, self._latched
+        if latched is not None and (latched.low or len(groups) > 1 or groups[0][0].leaseholder != store):
+            self._known_ts = latched.high
             return groups
-        # A leaseholder in this region asks a distant oracle itself.  That round lifts its fences, which would bump a write of these keys.
+        # A leaseholder in this region asks a distant oracle itself.  That round lifts its read latches, which would bump a later write.
         if len(groups) == 1 and self._sender.oracle.is_far(store) and not self._sender.oracle.is_far(groups[0][0].leaseholder):
             return groups
         for group in groups if store is not None else ():
@@ -284,9 +284,9 @@ class RangeReads(msgspec.Struct, eq=False):
         else:
             self._cuts = 0
         if self._known_ts:
-            self._take_fenced(replies)
+            self._take_latched(replies)
         for reply in filter(None, replies):
-            if self.ts is None and not reply.fenced_to:
+            if self.ts is None and not reply.valid_to:
                 # Later transactions of this gateway must count as younger (rule 30).
                 self.ts = reply.ts
                 sender.oracle.observe_fresh(reply.ts)
@@ -294,21 +294,21 @@ class RangeReads(msgspec.Struct, eq=False):
                 self.ahead += (reply.ahead,)
         return replies
 
-    def _take_fenced(self, replies: list[Any]) -> None:
+    def _take_latched(self, replies: list[Any]) -> None:
         """Add replies to the snapshot.  If one has a timestamp, drop the others, so that they are read there.
 
         Raises TimestampNeededError.
         """
-        fenced, self._known_ts = self._fenced, MIN_TIMESTAMP
-        assert fenced is not None
+        latched, self._known_ts = self._latched, MIN_TIMESTAMP
+        assert latched is not None
         for reply in filter(None, replies):
-            if not reply.fenced_to:
-                fenced.is_declined = True
-                fenced.note_timestamp()
+            if not reply.valid_to:
+                latched.is_declined = True
+                latched.note_timestamp()
                 replies[:] = [each if each is reply else None for each in replies]
                 return
         for reply in filter(None, replies):
-            fenced.add(reply)
+            latched.add(reply)
 
     async def _finish_round(self, reads: Sequence[_Read], firsts: Sequence[FirstTry | None]) -> list[Any]:
         """Go on with a round in which a first try has failed, was slow, or could not be made without a wait."""

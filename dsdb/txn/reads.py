@@ -1,7 +1,7 @@
 """The reads of a transaction: at a timestamp from the oracle, under its own writes, and recorded for the refresh at its commit.
 
     get, scan ──▶ buffered writes ──▶ `KnownRows` ──▶ this node's store ──▶ leaseholders (`range_reads`) ──▶ the snapshot's `ReadSet`
-                  at the timestamp of the `ReadSnapshot`; before `fence_until` without one, in a `FencedSnapshot`
+                  at the timestamp of the `ReadSnapshot`; before `latch_until` without one, in a `LatchedSnapshot`
     get_locked ──▶ a newer version? ──┬─ SERIALIZABLE: refresh all reads, and move the timestamp
                                       ├─ READ COMMITTED: refresh the statement's reads, and move it; else StatementRetryError
                                       └─ REPEATABLE READ: ConcurrentUpdateError
@@ -33,9 +33,9 @@ from dsdb.scheduler import turn
 from dsdb.sql.errors import InvalidTransactionStateError, SqlError
 from dsdb.sql.ports.transactions import (
     ConcurrentUpdateError,
-    Fencing,
     Isolation,
     KeyParts,
+    Latching,
     LockStrength,
     RowWait,
     StatementRetryError,
@@ -49,8 +49,8 @@ from dsdb.storage.wanted_columns import NO_LARGE_VALUES, WantedColumns
 from dsdb.txn.buffer import Mark, Overlay
 from dsdb.txn.change_reads import ChangesQuery, read_changes
 from dsdb.txn.isolation import validation
-from dsdb.txn.isolation.fenced_snapshot import FencedSnapshot
 from dsdb.txn.isolation.known_rows import KnownRows
+from dsdb.txn.isolation.latched_snapshot import LatchedSnapshot
 from dsdb.txn.isolation.read_set import ReadSet, Since
 from dsdb.txn.isolation.read_snapshot import ReadSnapshot, UnrecordedReads
 from dsdb.txn.isolation.weak_level import WeakLevel
@@ -99,8 +99,8 @@ class TxnReads(TxnWrites, eq=False):
     """Emptied whenever flushed writes change."""
     skipping_ts: Timestamp | None = None
     """The read timestamp at the first `note_skipping`."""
-    fence_until: float = 0.0
-    fenced: FencedSnapshot | None = None
+    latch_until: float = 0.0
+    latched: LatchedSnapshot | None = None
     """Both as in `dsdb.sql.ports.transactions.Transaction`."""
 
     @property
@@ -255,11 +255,11 @@ class TxnReads(TxnWrites, eq=False):
     ) -> list[bytes | None]:
         """Read keys from their ranges: a few from this node's own store if it can answer without a wait, else by requests."""
         snapshot, local, sequence = self._snapshot, self._services.local, None if mark is None else mark.sequence
-        fenced = None if snapshot.ts else self._begin_snapshot(snapshot)
+        latched = None if snapshot.ts else self._begin_snapshot(snapshot)
         ts, values = snapshot.ts, None
         if len(keys) <= FEW_ITEMS:
-            if fenced is not None:
-                values = await self._read_latched(keys, wanted, fenced)
+            if latched is not None:
+                values = await self._read_latched(keys, wanted, latched)
             elif ts or local.serves(keys[0]):
                 ts = ts or await self._take_timestamp(snapshot)
                 if local.disk.is_slow:
@@ -268,7 +268,7 @@ class TxnReads(TxnWrites, eq=False):
                     values = local.read(keys, ts, self.owner, sequence, wanted)
         # Another read may set or move the timestamp during any wait.
         while values is None or snapshot.ts != ts:
-            reads = RangeReads(self._sender, self.owner, snapshot.ts, sequence, expected, fenced)
+            reads = RangeReads(self._sender, self.owner, snapshot.ts, sequence, expected, latched)
             try:
                 stored = await reads.get(keys, wanted)
             except KvError as error:
@@ -280,13 +280,13 @@ class TxnReads(TxnWrites, eq=False):
                 self._known.add(keys, values, snapshot.tag, ts)
         return values
 
-    async def _read_latched(self, keys: Sequence[bytes], wanted: WantedColumns, fenced: FencedSnapshot) -> list[bytes | None] | None:
+    async def _read_latched(self, keys: Sequence[bytes], wanted: WantedColumns, latched: LatchedSnapshot) -> list[bytes | None] | None:
         """Read a few keys from this node's own store, without a timestamp (rule 62).  Return None if they need a request."""
         local = self._services.local
-        read = partial(local.read_fenced, known_ts=fenced.high, wanted=wanted)
+        read = partial(local.read_latched, known_ts=latched.high, wanted=wanted)
         if (reply := await local.disk.run(read, keys) if local.disk.is_slow else read(keys)) is None:
             return None
-        fenced.add(reply)
+        latched.add(reply)
         return list(reply.values)
 
     async def _expanded(self, keys: Sequence[bytes], values: Sequence[bytes | None], wanted: WantedColumns) -> list[bytes | None]:
@@ -302,7 +302,7 @@ class TxnReads(TxnWrites, eq=False):
             raise self.port_error(error) from error
         payloads, size = {name: payload for name, payload in stored.items() if payload is not None}, 0
         if len(payloads) < len(stored):
-            self.stop_guessing()
+            self.stop_speculating()
             raise TransactionRetryError("garbage collection has removed a large value of a row that this transaction had read")
         for at, row in rows.items():
             found[at] = whole = expand(row, payloads, wanted)
@@ -317,8 +317,8 @@ class TxnReads(TxnWrites, eq=False):
             keys, values = zip(*cursor.rows)
             cursor.rows[:] = [(key, value or b"") for key, value in zip(keys, await self._expanded(keys, values, cursor.wanted))]
 
-    def stop_guessing(self) -> None:
-        """Do nothing, because this attempt does not guess."""
+    def stop_speculating(self) -> None:
+        """Do nothing, because this attempt does not speculate."""
 
     def _adopt(self, reads: RangeReads, snapshot: ReadSnapshot) -> Timestamp | None:
         """Give a snapshot the timestamp and the prefetched rows of a finished read, unless it has another timestamp.  Return the read's."""
@@ -329,34 +329,34 @@ class TxnReads(TxnWrites, eq=False):
                 self._known.add_prefetched(ahead, snapshot)
         return reads.ts
 
-    def _begin_snapshot(self, snapshot: ReadSnapshot) -> FencedSnapshot | None:
+    def _begin_snapshot(self, snapshot: ReadSnapshot) -> LatchedSnapshot | None:
         """Give a snapshot its timestamp if that needs no wait.  Otherwise return the state of reads without one, if these are allowed."""
         if (ts := self._sender.oracle.fresh_nowait()) is not None:
             self._set_read_ts(snapshot, ts)
             return None
-        if not self.fence_until:
+        if not self.latch_until:
             return None
-        may_begin = self.fenced is None and self._services.shortcuts.latched_reads and self._flushed is None
-        if may_begin and self._sender.now() < self.fence_until and (known_ts := self._sender.oracle.latest):
-            self.fenced = FencedSnapshot(known_ts)
-        return self.fenced
+        may_begin = self.latched is None and self._services.shortcuts.latched_reads and self._flushed is None
+        if may_begin and self._sender.now() < self.latch_until and (known_ts := self._sender.oracle.latest):
+            self.latched = LatchedSnapshot(known_ts)
+        return self.latched
 
-    def end_fencing(self) -> Fencing:
+    def end_latching(self) -> Latching:
         """End the reads without a timestamp, and forget their rows."""
-        fenced, self.fenced, counters = self.fenced, None, self._services.counters
-        assert fenced is not None
-        if not fenced.low:
-            counters.fenced_queries_failed += fenced.is_declined
-            return Fencing.DECLINED if fenced.is_declined else Fencing.UNUSED
+        latched, self.latched, counters = self.latched, None, self._services.counters
+        assert latched is not None
+        if not latched.low:
+            counters.fenced_queries_failed += latched.is_declined
+            return Latching.DECLINED if latched.is_declined else Latching.UNUSED
         self._snapshot.forget_reads()
-        if fenced.has_timestamp or fenced.low > fenced.high:
+        if latched.has_timestamp or latched.low > latched.high:
             counters.fenced_queries_failed += 1
-            return Fencing.FAILED
+            return Latching.FAILED
         if self._weak is not None:
-            self._weak.borrowed = max(self._weak.borrowed, fenced.low)
-        self._sender.oracle.observe(fenced.high)
+            self._weak.borrowed = max(self._weak.borrowed, latched.low)
+        self._sender.oracle.observe(latched.high)
         counters.fenced_queries += 1
-        return Fencing.FENCED
+        return Latching.LATCHED
 
     async def exist(self, keys: Sequence[bytes]) -> list[bool]:
         """Tell which keys have rows.  The commit checks that these still have one, and that the others are unchanged (rule 38)."""
@@ -682,26 +682,26 @@ class TxnReads(TxnWrites, eq=False):
         self, cursors: list[Cursor], snapshot: ReadSnapshot, sequence: int | None, expected: ExpectedLookups
     ) -> Timestamp | None:
         """Run scans to their ends: from this node's own store or from prefetched spans, then by requests.  Return their timestamp."""
-        local, fenced = self._services.local, None if snapshot.ts else self._begin_snapshot(snapshot)
-        if (ts := snapshot.ts) is None and fenced is None and local.serves(cursors[0].span.start):
+        local, latched = self._services.local, None if snapshot.ts else self._begin_snapshot(snapshot)
+        if (ts := snapshot.ts) is None and latched is None and local.serves(cursors[0].span.start):
             ts = await self._take_timestamp(snapshot)
         calls, unfinished = [], []
         for cursor in cursors:
             terms = cursor.limit or SCAN_ROWS_MAX, cursor.reverse, cursor.only_keys, cursor.wanted
-            if fenced is not None:
-                calls.append(partial(local.scan_fenced, cursor.span, fenced.high, *terms))
+            if latched is not None:
+                calls.append(partial(local.scan_latched, cursor.span, latched.high, *terms))
             elif ts:
                 calls.append(partial(local.scan, cursor.span, ts, self.owner, sequence, *terms))
         for cursor, reply in zip_longest(cursors, await local.disk.gather(calls) if local.disk.is_slow else map(call, calls)):
-            if fenced is not None and reply is not None:
-                fenced.add(reply)
+            if latched is not None and reply is not None:
+                latched.add(reply)
             elif reply is None and self._known.spans:
                 reply = self._known.scan(cursor.span, cursor.limit, cursor.reverse, snapshot)
             if reply is None or cursor.take(cursor.span, reply):
                 unfinished.append(cursor)
         if not unfinished:
             return ts
-        reads = RangeReads(self._sender, self.owner, ts, sequence, expected, fenced)
+        reads = RangeReads(self._sender, self.owner, ts, sequence, expected, latched)
         try:
             await reads.scan(unfinished)
         except KvError as error:
@@ -755,10 +755,10 @@ class TxnReads(TxnWrites, eq=False):
         snapshot.ts, snapshot.taken_at_s = ts, self._sender.now()
         if self._weak is not None:
             self._weak.note_timestamp(ts, snapshot.taken_at_s)
-        if self._sample is not None and not self.fence_until and self._past is None:
+        if self._sample is not None and not self.latch_until and self._past is None:
             self._sample.timestamps += 1
-        if self.fenced is not None:
-            self.fenced.note_timestamp()
+        if self.latched is not None:
+            self.latched.note_timestamp()
 
     def _read_set(self, *, keeps_filters: bool = False) -> ReadSet:
         """Return the conditions of the commit, each with its low.  keeps_filters: as in `ReadSet.since`."""

@@ -48,10 +48,10 @@ from dsdb.txn.isolation.read_snapshot import ReadSnapshot
 from dsdb.txn.locking.query_locks import QueryLocks
 from dsdb.txn.marked_reader import MarkedReader
 from dsdb.txn.notifications.sending import COMMIT_MS, FIRST_TRY_MS
-from dsdb.txn.optimistic.guesses import RECENT_BYTES_MAX
 from dsdb.txn.port_errors import deadline_exceeded
 from dsdb.txn.reads import TxnReads
 from dsdb.txn.sender import FEW_ITEMS
+from dsdb.txn.speculation.sources import RECENT_BYTES_MAX
 
 T = TypeVar("T")
 
@@ -75,13 +75,13 @@ class KvTransaction(TxnReads, eq=False):
     """Commits that have met a lock."""
     relies_on_locks: bool = False
     """A query has locked rows."""
-    is_optimistic: bool = False
-    """True only in an `OptimisticTransaction`."""
-    has_guesses: bool = False
-    """Whether it has guessed rows that no check has confirmed."""
+    is_speculative: bool = False
+    """True only in an `SpeculativeTransaction`."""
+    has_unchecked_reads: bool = False
+    """Whether it has speculative reads that no check has confirmed."""
 
-    async def confirm_guesses(self) -> None:
-        """Do nothing, because this attempt does not guess."""
+    async def confirm_reads(self) -> None:
+        """Do nothing, because this attempt does not speculate."""
 
     def describe(self) -> TransactionState:
         """Return the state of the transaction, for system tables and logs."""
@@ -195,7 +195,7 @@ class KvTransaction(TxnReads, eq=False):
     # ---- Blocks ----
 
     def block_writer(self, layout: RowLayout) -> BlockWriter:
-        """Return a writer that lays many rows at once, as columnar blocks."""
+        """Return a writer that writes many rows at once, as columnar blocks."""
         services = self._services
         return BlockWriter(layout, self._begin_blocks, self.port_error, services.worker, services.cleaner.traffic, self.may_detach)
 

@@ -28,11 +28,11 @@ from dsdb.txn.limits import TxnLimits
 from dsdb.txn.locking.query_locks import QueryLocks
 from dsdb.txn.locking.row_locks import LockHeartbeats, TxnLocks
 from dsdb.txn.notifications.sending import NotificationSender
-from dsdb.txn.optimistic.guesses import RecentWrites
 from dsdb.txn.port_errors import below_threshold_error, port_error
 from dsdb.txn.range_reads import LocalRanges
 from dsdb.txn.sampling import TxnSample
 from dsdb.txn.sender import BUDGET_S, Sender
+from dsdb.txn.speculation.sources import RecentWrites
 
 WRITE_BYTES = 400
 """Memory that a buffered write takes beside its key and value."""
@@ -77,7 +77,7 @@ class TxnWrites(msgspec.Struct, eq=False):
     """Whether `TxnLimits.transaction_bytes_max` holds."""
     _buffer: WriteBuffer = msgspec.field(default_factory=WriteBuffer)
     _flushed: FlushedWrites | None = None
-    """Intents laid before the commit, if any."""
+    """Intents written before the commit, if any."""
     _holding: Holding | None = None
     """Memory of the buffer, once that is large."""
     _locks: TxnLocks | None = None
@@ -231,7 +231,7 @@ class TxnWrites(msgspec.Struct, eq=False):
 
     @property
     def has_flushed(self) -> bool:
-        """The transaction has laid intents, so it must be committed or rolled back."""
+        """The transaction has written intents, so it must be committed or rolled back."""
         return self._flushed is not None
 
     async def _undo_flushed(self) -> None:

@@ -60,14 +60,14 @@ class IndexGarbage(msgspec.Struct, frozen=True, array_like=True):
     index_id: int
 
 
-class Fence(msgspec.Struct, frozen=True, array_like=True):
+class SchemaBarrier(msgspec.Struct, frozen=True, array_like=True):
     """Keeps all transactions except `owner` from a table.  After `until` any node may remove it."""
 
     table_id: int
     owner: bytes
     until: Timestamp
     admits_readers: bool = False
-    """Whether queries may pass, because the owner will put up a full fence before it commits."""
+    """Whether queries may pass, because the owner will put up a full barrier before it commits."""
 
 
 class TableWatch(msgspec.Struct, frozen=True, array_like=True):
@@ -98,7 +98,7 @@ _Mention: TypeAlias = tuple[str, int, str]
 class Catalog:
     """The catalogue at one version.  Immutable except for its lease.
 
-    fences, watches: by table id; recent: the latest changes, newest last; format: see `catalog_format`.  A negative version is a draft,
+    barriers, watches: by table id; recent: the latest changes, newest last; format: see `catalog_format`.  A negative version is a draft,
     which only one transaction sees.
     """
 
@@ -112,7 +112,7 @@ class Catalog:
         schemas: Iterable[SchemaDescriptor] = (),
         roles: Iterable[RoleDescriptor] = (),
         members: Iterable[Member] = (),
-        fences: Iterable[Fence] = (),
+        barriers: Iterable[SchemaBarrier] = (),
         watches: Iterable[TableWatch] = (),
         recent: tuple[VersionChange, ...] = (),
         format: int = formats.CLUSTER,
@@ -122,7 +122,7 @@ class Catalog:
         self.edition = version * EDITIONS
         """Grows with the version, and with each promise that this node has made at that version (`node_lease`)."""
         self.format = format
-        self.fences = {fence.table_id: fence for fence in fences}
+        self.barriers = {barrier.table_id: barrier for barrier in barriers}
         self.watches = {watch.table_id: watch for watch in watches}
         self.recent = recent
         self.lease_expiration = lease_expiration
@@ -291,10 +291,10 @@ class Catalog:
             found += [each for each in table.parent_ids if each not in found]
         return found[1:]
 
-    def fences_of(self, table_ids: Collection[int]) -> list[Fence]:
-        """Return the fences of some tables and their partitions."""
-        ids = {*table_ids, *[each.table_id for number in table_ids for each in Catalog.family(self, number)]} if self.fences else ()
-        return [self.fences[number] for number in sorted(ids) if number in self.fences]
+    def barriers_of(self, table_ids: Collection[int]) -> list[SchemaBarrier]:
+        """Return the barriers of some tables and their partitions."""
+        ids = {*table_ids, *[each.table_id for number in table_ids for each in Catalog.family(self, number)]} if self.barriers else ()
+        return [self.barriers[number] for number in sorted(ids) if number in self.barriers]
 
     def sequence(self, schema_id: int, name: str) -> SequenceDescriptor | None:
         """Find a sequence by its exact name.  schema_id: as of `table`."""
@@ -433,7 +433,7 @@ class Catalog:
         return draft, draft._replace(self, {key: new for key, (_, new) in changes.items()})
 
     def with_descriptors_of(self, other: "Catalog") -> "Catalog":
-        """Return a draft that has this version's fences, watches and lease, and all descriptors of another catalogue."""
+        """Return a draft that has this version's barriers, watches and lease, and all descriptors of another catalogue."""
         draft = self._copy()
         draft._by_id, draft._by_name, draft._mentioned, draft._present = other._by_id, other._by_name, other._mentioned, other._present
         draft._families, draft.temporary_schema_id, draft.version = other._families, other.temporary_schema_id, next(_draft_versions)
@@ -483,10 +483,10 @@ class Catalog:
         # A copy, because a plan may look a family up in its thread.
         self._families = {number: found for number, found in base._families.copy().items() if number not in stale}
 
-    def with_fences(self, fences: Iterable[Fence]) -> "Catalog":
-        """Return the next edition of this version, which has some more fences."""
+    def with_barriers(self, barriers: Iterable[SchemaBarrier]) -> "Catalog":
+        """Return the next edition of this version, which has some more barriers."""
         copied = self._copy()
-        copied.edition, copied.fences = self.edition + 1, self.fences | {fence.table_id: fence for fence in fences}
+        copied.edition, copied.barriers = self.edition + 1, self.barriers | {barrier.table_id: barrier for barrier in barriers}
         return copied
 
     def changed_since(self, version: int) -> list[tuple[str, int]] | None:
@@ -499,17 +499,17 @@ class Catalog:
     async def later(
         self, version: int, recent: tuple[VersionChange, ...], news: Mapping[tuple[str, int], Any], format: int = formats.CLUSTER
     ) -> "Catalog":
-        """Return a later version.  news: the descriptors, fences and watches that have changed since this one, None if removed."""
+        """Return a later version.  news: the descriptors, barriers and watches that have changed since this one, None if removed."""
         copied = self._copy()
         for count, _ in enumerate(copied._replace(self, {key: new for key, new in news.items() if key[0] in KINDS}), 1):
             await pause_after(count)
         copied.version, copied.edition, copied.format, copied.recent = version, version * EDITIONS, format, recent
-        copied.fences, copied.watches = _with_news(self.fences, news, "fence"), _with_news(self.watches, news, "watch")
+        copied.barriers, copied.watches = _with_news(self.barriers, news, "fence"), _with_news(self.watches, news, "watch")
         return copied
 
 
 async def pause_after(count: int) -> None:
-    """Let other tasks run if so many descriptors end a slice.  Schema changes and fenced statements may be waiting for this work."""
+    """Let other tasks run if so many descriptors end a slice.  Schema changes and barred statements may be waiting for this work."""
     if count % SLICE_DESCRIPTORS == 0:
         await turn(is_urgent=True)
 

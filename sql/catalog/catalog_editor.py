@@ -5,7 +5,7 @@ from typing import TypeVar, cast
 
 import msgspec
 
-from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, Changes, Fence, IndexGarbage, TableWatch, key_of
+from dsdb.sql.catalog.catalog import AnyDescriptor, Catalog, Changes, IndexGarbage, SchemaBarrier, TableWatch, key_of
 from dsdb.sql.catalog.catalog_rows import NewVersion, write_changes
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, DatabaseDescriptor, SchemaDescriptor, SequenceDescriptor, TableDescriptor
 from dsdb.sql.catalog.key_types import check_key_types
@@ -36,7 +36,7 @@ class CatalogEditor:
         self.changes: dict[tuple[str, int], tuple[AnyDescriptor | None, AnyDescriptor | None]] = {}
         self.discarded: list[IndexGarbage] = []
         self.restarted: dict[SequenceDescriptor, int] = {}
-        self.fences: dict[int, Fence | None] = {}
+        self.barriers: dict[int, SchemaBarrier | None] = {}
         self.watches: dict[int, TableWatch | None] = {}
         self.following: set[int] = set()
         """Ids of the partitions that follow a change of their parent."""
@@ -52,7 +52,7 @@ class CatalogEditor:
     @property
     def is_changed(self) -> bool:
         """Whether there is a new version; if not, nothing is written."""
-        return bool(self.changes or self.fences or self.watches) or self.least_format > self.catalog.format
+        return bool(self.changes or self.barriers or self.watches) or self.least_format > self.catalog.format
 
     def clear(self) -> None:
         """Forget the changes of descriptors and sequences so far."""
@@ -198,13 +198,13 @@ class CatalogEditor:
         """Start a sequence again.  value: the next one; its START by default."""
         self.restarted[sequence] = sequence.start if value is None else value
 
-    def set_fence(self, fence: Fence) -> None:
-        """Keep all transactions except the fence's owner from a table."""
-        self.fences[fence.table_id] = fence
+    def set_barrier(self, barrier: SchemaBarrier) -> None:
+        """Keep all transactions except the barrier's owner from a table."""
+        self.barriers[barrier.table_id] = barrier
 
-    def remove_fence(self, table_id: int) -> None:
+    def remove_barrier(self, table_id: int) -> None:
         """Let all transactions use a table again."""
-        self.fences[table_id] = None
+        self.barriers[table_id] = None
 
     async def write(self, txn: Transaction) -> NewVersion:
         """Write the changes to the transaction, and return the new version."""
@@ -217,7 +217,9 @@ class CatalogEditor:
                 txn.put(key, value)
         for sequence, first in self.restarted.items():
             write_mark(txn, sequence.sequence_id, sequence.increment, Mark(Position(first, False)))
-        marks: dict[tuple[str, int], Fence | TableWatch | None] = {("fence", table_id): fence for table_id, fence in self.fences.items()}
+        marks: dict[tuple[str, int], SchemaBarrier | TableWatch | None] = {
+            ("fence", table_id): barrier for table_id, barrier in self.barriers.items()
+        }
         marks |= {("watch", table_id): watch for table_id, watch in self.watches.items()}
         return await write_changes(txn, self.catalog, self.changes, self.discarded, marks=marks, least_format=self.least_format)
 

@@ -11,7 +11,7 @@
     system_key("role_name", name)               id of a role
     system_key("garbage", database id, table id, index id)   an index that no descriptor names any more: a job deletes its keys
     system_key("ranges", id)                    settings of ALTER … CONFIGURE; this module only deletes them, with their object
-    system_key("fence", table id)               a table that only one transaction may use, because it is about to empty it
+    system_key("fence", table id)               a schema barrier: only one transaction may use the table
     system_key("watch", table id)               a table on which statements store their locks, because LOCK TABLE uses it
 
 Invariants:
@@ -30,8 +30,8 @@ from dsdb.sql.catalog.catalog import (
     AnyDescriptor,
     Catalog,
     Changes,
-    Fence,
     IndexGarbage,
+    SchemaBarrier,
     TableWatch,
     VersionChange,
     key_of,
@@ -83,7 +83,7 @@ _DECODERS: dict[str, Callable[[bytes], Any]] = {
     "table": lambda stored: with_present_columns(_decode_table(stored)),
     "sequence": msgspec.msgpack.Decoder(SequenceDescriptor).decode,
     **{kind: msgspec.msgpack.Decoder(descriptor).decode for kind, descriptor in MEMBER_KINDS.items()},
-    "fence": msgspec.msgpack.Decoder(Fence).decode,
+    "fence": msgspec.msgpack.Decoder(SchemaBarrier).decode,
     "watch": msgspec.msgpack.Decoder(TableWatch).decode,
 }
 _decode_changes = msgspec.msgpack.Decoder(tuple[VersionChange, ...]).decode
@@ -281,18 +281,18 @@ async def write_changes(
     changes: Changes,
     discarded: Iterable[IndexGarbage],
     *,
-    marks: Mapping[tuple[str, int], Fence | TableWatch | None] | None = None,
+    marks: Mapping[tuple[str, int], SchemaBarrier | TableWatch | None] | None = None,
     least_format: int = 0,
     cuts: Sequence[Cut] = (),
 ) -> NewVersion:
     """Write changes, and the next version, to the transaction that has read the catalogue.  Return that version.
 
-    marks: fences and watches by kind and table id, None for one that is removed.
+    marks: barriers and watches by kind and table id, None for one that is removed.
     """
     changes = _with_implicit_database(changes, catalog)
     news: dict[tuple[str, int], object] = {key: new for key, (_, new) in changes.items()}
     news.update(marks or {})
-    news.update({("fence", number): None for kind, number in changes if kind == "table" and number in catalog.fences})
+    news.update({("fence", number): None for kind, number in changes if kind == "table" and number in catalog.barriers})
     rows: list[tuple[str, int, bytes | None]] = []
     for (kind, number), stored in news.items():
         rows.append((kind, number, value := None if stored is None else _encode(stored)))

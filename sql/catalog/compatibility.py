@@ -6,10 +6,10 @@ versions can coexist:
     new column   its layout is known ▸ it is stored, but hidden ▸ visible
     new index    DELETE_ONLY ▸ WRITE_ONLY ▸ filled ▸ ENFORCED, if unique ▸ validated ▸ PUBLIC
     old column   nullable ▸ gone
-    other type   new column, computed from the old one ▸ filled ▸ it replaces the old one, behind a fence
+    other type   new column, computed from the old one ▸ filled ▸ it replaces the old one, behind a barrier
     constraint   holds for new rows ▸ validated ▸ valid
 
-A change that cannot be cut, or that belongs to a transaction, is made behind a fence: then no statement uses the table meanwhile.
+A change that cannot be cut, or that belongs to a transaction, is made behind a barrier: then no statement uses the table meanwhile.
 
 Invariants:
 - `can_coexist`: statements of both versions, running at the same time, read right rows and leave right rows, entries and constraints.

@@ -19,7 +19,7 @@ from dsdb.sql.catalog.row_layouts import is_same_definition
 
 T = TypeVar("T")
 _OF_PARTITIONS = ("partitions", "family", "ancestors")
-"""Look-ups whose tables are not among the `named_tables`.  Locks, fences and commits reach partitions through their parents."""
+"""Look-ups whose tables are not among the `named_tables`.  Locks, barriers and commits reach partitions through their parents."""
 
 
 class RecordingCatalog(Catalog):

@@ -49,7 +49,7 @@ _AGAIN = "Run the transaction again."
 class Exclusion(msgspec.Struct, eq=False):
     """What a change *at once* needs of others at its commit, instead of the locks that it would take (rule 55).
 
-    pid: of its session; modes: by the id of each table to fence, the lock modes as bits that no other session may have there; keys: of the
+    pid: of its session; modes: by the id of each table to bar, the lock modes as bits that no other session may have there; keys: of the
     queues of locks that must be empty.
     """
 
@@ -107,7 +107,7 @@ class CatalogDraft(msgspec.Struct, frozen=True, kw_only=True):
         """Whether there is nothing to commit, not even rows of a table that was created and dropped again."""
         return not self.changes and not self.discarded
 
-    async def fenced(self, *, is_alone: bool) -> list[TableDescriptor]:
+    async def barred(self, *, is_alone: bool) -> list[TableDescriptor]:
         """Return the tables, as they were before, that nobody else may use while the draft is committed.
 
         is_alone: the transaction has used no rows.  Then it does not matter whether others still write to a table that it drops.
@@ -204,20 +204,20 @@ class OutdatedTableError(SerializationError):
 
 
 def check_used(tables: Collection[int], written: Collection[int], base: Catalog, present: Catalog, *, owner: bytes | None = None) -> None:
-    """Check that a transaction may commit although tables have changed since `base`, and that no other one's fence closes them.
+    """Check that a transaction may commit although tables have changed since `base`, and that no other one's barrier closes them.
 
     written: ids of the tables whose rows it has changed.  Raises OutdatedTableError.
     """
     changed = present.changed_since(base.version)
-    if changed is not None and not present.fences and all(kind == "watch" for kind, _ in changed):
+    if changed is not None and not present.barriers and all(kind == "watch" for kind, _ in changed):
         return
     # A table that was created in a draft has no family there.
     for table_id, used in {member.table_id: member for number in tables for member in base.family(number)}.items():
         now = present.table_by_id(table_id)
-        fence = present.fences.get(table_id)
-        if now is used and fence is None and table_id not in written:
+        barrier = present.barriers.get(table_id)
+        if now is used and barrier is None and table_id not in written:
             continue
-        is_closed = fence is not None and fence.owner != owner and (table_id in written or not fence.admits_readers)
+        is_closed = barrier is not None and barrier.owner != owner and (table_id in written or not barrier.admits_readers)
         if is_closed or now is None or not can_outlive(used, now, has_written=table_id in written):
             raise OutdatedTableError(changed_by_others(used, present).message, hint=_AGAIN)
         # A child may have got a further foreign key to the table, which the table's own descriptor does not show.

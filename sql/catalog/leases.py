@@ -5,10 +5,10 @@
     COMMIT      commit_draft(): lock the version in the transaction ▸ [get promises of all nodes] ▸ apply the draft, commit it with the rows
                 ▸ send V+1 as above
 
-Fences.  A transaction that drops or truncates a table, and has read or written other rows, must see all earlier writes to that table, and
+Barriers.  A transaction that drops or truncates a table, and has read or written other rows, must see all earlier writes to that table, and
 later ones must fail even at nodes that still use the old version.  The same is true if it changes a table so that statements cannot use
-both versions at a time (`compatibility`).  So it first has a *fence* keep all other transactions from the table.  Usually the nodes promise
-that, which costs one message each.  If one of them cannot be asked, or the fence must last, it is stored, in a version of its own.
+both versions at a time (`compatibility`).  So it first has a *schema barrier* keep all others from the table.  Usually the nodes promise
+that, which costs one message each.  If one of them cannot be asked, or the barrier must last, it is stored, in a version of its own.
 
 Invariants:
 - At most two adjacent versions are in use in the cluster: V+1 is published only when no node uses one before V.  An empty version, which
@@ -28,7 +28,7 @@ from typing import TypeAlias, TypeVar
 
 import trio
 
-from dsdb.sql.catalog.catalog import Catalog, Changes, Fence
+from dsdb.sql.catalog.catalog import Catalog, Changes, SchemaBarrier
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.catalog_rows import NewVersion, bootstrap, format_after, lock_catalog, read_version, take_id, write_changes
 from dsdb.sql.catalog.descriptors import TableDescriptor
@@ -74,21 +74,21 @@ RESERVED_IDS_MAX = 32
 _DRAIN_POLL_S = 0.05
 """Interval at which a waiting change reads the leases of other nodes."""
 
-FENCE_MS = 30_000
-"""Time limit of a fence.  Its transaction commits before that, or fails."""
+BARRIER_MS = 30_000
+"""Time limit of a barrier.  Its transaction commits before that, or fails."""
 PROMISED_TABLES_MAX = 256
-"""A commit that fences more tables stores its fences, because it may take longer than nodes keep a promise."""
-FENCE_WAIT_S = 15.0
+"""A commit that bars more tables stores its barriers, because it may take longer than nodes keep a promise."""
+BARRIER_WAIT_S = 15.0
 """How long a transaction waits for other users of a table that it drops or truncates.  Longer than the lease of a dead node."""
 ROW_WAIT_S = 5.0
-"""How long the commit of a draft waits for a row lock that it has lost.  The holder may be waiting for its fence."""
-_FENCE_POLL_S = 0.02
-_FENCE_POLLS = 25
-"""Checks of the local catalogue for the end of a fence, before the node renews its lease to look again."""
+"""How long the commit of a draft waits for a row lock that it has lost.  The holder may be waiting for its barrier."""
+_BARRIER_POLL_S = 0.02
+_BARRIER_POLLS = 25
+"""Checks of the local catalogue for the end of a barrier, before the node renews its lease to look again."""
 _TAKE_IDS_S = 5.0
 """For so long, a reservation of ids whose outcome is unknown is repeated."""
 _LIFT_S = 5.0
-"""How long a failed transaction tries to remove its fences."""
+"""How long a failed transaction tries to remove its barriers."""
 
 T = TypeVar("T")
 Answers: TypeAlias = dict[int, LeaseRow]
@@ -129,8 +129,8 @@ class CatalogLeases(NodeLease):
         self._format_of_texts, self._on_format = format_of_texts, on_format
         self._notify, self.absent_nodes = notify, absent_nodes
         self._outdated_nodes, self._learn_nodes = outdated_nodes, learn_nodes
-        self.fence_waits = 0
-        """Statements that wait for a fenced table now."""
+        self.barrier_waits = 0
+        """Statements that wait for a barred table now."""
         self._drained = 0
         """The latest version for which this node has seen that no older one is in use.
 
@@ -331,24 +331,24 @@ class CatalogLeases(NodeLease):
         transaction has read and written no rows; is_slow: the commit may outlast promises; exclusion: stands in for the locks of a change
         at once; deadline: is called last, and gives the latest timestamp of the commit.
         Raises PortError, CannotConnectNowError, SerializationError, UnknownOutcomeError.
-        *Durability*: the transaction is durable when `committed` is called.  A failure before that leaves only fences, which it removes.
+        *Durability*: the transaction is durable when `committed` is called.  A failure before that leaves only barriers, which it removes.
         """
-        owner, fenced = txn.describe().attempt, await draft.fenced(is_alone=is_alone)
-        promise = None if is_slow and exclusion is None else await self._promise_for(txn, fenced, exclusion)
+        owner, barred = txn.describe().attempt, await draft.barred(is_alone=is_alone)
+        promise = None if is_slow and exclusion is None else await self._promise_for(txn, barred, exclusion)
         until, promised_at, leased, is_committing = MAX_TIMESTAMP, 0, None, False
         try:
-            if fenced and promise is None:
-                until = await self.fence(fenced, owner)
+            if barred and promise is None:
+                until = await self.raise_barriers(barred, owner)
             elif promise is not None:
                 await self._outwait_absent(may_wait=exclusion is None)
             catalog = await self._lock_version(txn, waits=promise is None)
             check(catalog)
-            _check_not_fenced(fenced, catalog, owner)
+            _check_not_barred(barred, catalog, owner)
             await draft.onto_in_slices(catalog)
             format = await self._checked_format(catalog, draft.changes)
             if promise is not None:
                 promised_at = catalog.version
-                leased = await self._get_promises(txn, VersionNotice(promised_at, promise=promise), fenced, exclusion)
+                leased = await self._get_promises(txn, VersionNotice(promised_at, promise=promise), barred, exclusion)
             change = await draft.write(txn, catalog, format)
             until = min(until, await deadline(catalog))
             is_committing = True
@@ -360,8 +360,8 @@ class CatalogLeases(NodeLease):
                     await txn.release_locks()
                 if promised_at:
                     await self._end_promises(promised_at)
-                if fenced and exclusion is None:
-                    await self.lift_fences(owner)
+                if barred and exclusion is None:
+                    await self.lift_barriers(owner)
             raise
         if format > catalog.format:
             self._on_format(catalog.format, format)
@@ -371,12 +371,12 @@ class CatalogLeases(NodeLease):
         """Tell whether all nodes are likely to answer a `Promise`."""
         return not self._misses_answers and self._stored is not None
 
-    async def _promise_for(self, txn: Transaction, fenced: Sequence[TableDescriptor], exclusion: Exclusion | None) -> Promise | None:
-        """Return what a commit asks all nodes for; None if it needs nothing, or stores its fences.  Raises NotAtOnceError."""
-        owner, table_ids = txn.describe().attempt, {table.table_id for table in fenced}
+    async def _promise_for(self, txn: Transaction, barred: Sequence[TableDescriptor], exclusion: Exclusion | None) -> Promise | None:
+        """Return what a commit asks all nodes for; None if it needs nothing, or stores its barriers.  Raises NotAtOnceError."""
+        owner, table_ids = txn.describe().attempt, {table.table_id for table in barred}
         if exclusion is None:
             # The commit of a large transaction may take longer than nodes put off their renewals.
-            is_small = 0 < len(fenced) <= PROMISED_TABLES_MAX and not txn.has_flushed
+            is_small = 0 < len(barred) <= PROMISED_TABLES_MAX and not txn.has_flushed
             return Promise(owner, tuple(sorted(table_ids))) if is_small and self.can_get_promises() else None
         if txn.has_flushed or (self.users and self.users.has_locks(exclusion.modes, exclusion.pid)):
             raise NotAtOnceError
@@ -384,7 +384,7 @@ class CatalogLeases(NodeLease):
         return Promise(owner, tuple(sorted(table_ids)), exclusion.modes, exclusion.pid) if table_ids or exclusion.keys else None
 
     async def _outwait_absent(self, *, may_wait: bool = True) -> None:
-        """Wait for the leases of nodes that are gone, so that no table is fenced meanwhile.  Raises NotAtOnceError instead of waiting.
+        """Wait for the leases of nodes that are gone, so that no table is barred meanwhile.  Raises NotAtOnceError instead of waiting.
 
         A node that renews its lease is not gone.
         """
@@ -417,15 +417,15 @@ class CatalogLeases(NodeLease):
         return catalog
 
     async def _get_promises(
-        self, txn: Transaction, notice: VersionNotice, fenced: Sequence[TableDescriptor], exclusion: Exclusion | None
+        self, txn: Transaction, notice: VersionNotice, barred: Sequence[TableDescriptor], exclusion: Exclusion | None
     ) -> Collection[int]:
         """Have all nodes with live leases make a promise, and let the commit depend on these leases.  Return the ids of the nodes."""
         scans = [SpanScan(span, None) for span in (LEASES, *map(point_span, exclusion.keys if exclusion else ()))]
-        with trio.move_on_after(FENCE_WAIT_S):
+        with trio.move_on_after(BARRIER_WAIT_S):
             while True:
                 answers: Answers = {}
                 await self._ask(notice, answers)
-                # Read, and so commit, above all that was committed without the fences.
+                # Read, and so commit, above all that was committed without the barriers.
                 if txn.isolation is Isolation.SERIALIZABLE:
                     await txn.advance()
                 with txn.checked(), txn.unrecorded() as reads:
@@ -440,58 +440,60 @@ class CatalogLeases(NodeLease):
                     raise NotAtOnceError
                 with spending(Purpose.REMOTE):
                     await trio.sleep(_DRAIN_POLL_S)
-        raise _still_used(fenced[0])
+        raise _still_used(barred[0])
 
-    async def fence(self, tables: Sequence[TableDescriptor], owner: bytes, *, admits_readers: bool = False) -> Timestamp:
+    async def raise_barriers(self, tables: Sequence[TableDescriptor], owner: bytes, *, admits_readers: bool = False) -> Timestamp:
         """Close tables to all transactions except the owner's, until their next version.  A repetition extends the time limit.
 
-        admits_readers: as of `Fence`; a repetition never opens a table to them again.  Return the time limit.
-        Raises SerializationError if statements still use them after FENCE_WAIT_S, CannotConnectNowError, UnknownOutcomeError.
+        admits_readers: as of `SchemaBarrier`; a repetition never opens a table to them again.  Return the time limit.
+        Raises SerializationError if statements still use them after BARRIER_WAIT_S, CannotConnectNowError, UnknownOutcomeError.
         """
         if not admits_readers:
             await retried(self._outwait_absent)
-        until = Timestamp(await self._fresh_timestamp() + from_milliseconds(FENCE_MS))
+        until = Timestamp(await self._fresh_timestamp() + from_milliseconds(BARRIER_MS))
 
         async def edit(editor: CatalogEditor) -> None:
-            _check_not_fenced(tables, editor.catalog, owner)
+            _check_not_barred(tables, editor.catalog, owner)
             for table in tables:
-                present = editor.catalog.fences.get(table.table_id)
-                editor.set_fence(Fence(table.table_id, owner, until, admits_readers and (present is None or present.admits_readers)))
+                present = editor.catalog.barriers.get(table.table_id)
+                editor.set_barrier(
+                    SchemaBarrier(table.table_id, owner, until, admits_readers and (present is None or present.admits_readers))
+                )
 
-        with trio.move_on_after(FENCE_WAIT_S):
+        with trio.move_on_after(BARRIER_WAIT_S):
             await self.change(edit)
             return until
         raise _still_used(tables[0])
 
-    async def lift_fences(self, owner: bytes) -> None:
-        """Remove the fences that a transaction has stored."""
+    async def lift_barriers(self, owner: bytes) -> None:
+        """Remove the barriers that a transaction has stored."""
 
         async def edit(editor: CatalogEditor) -> None:
-            for table_id, fence in editor.catalog.fences.items():
-                if fence.owner == owner:
-                    editor.remove_fence(table_id)
+            for table_id, barrier in editor.catalog.barriers.items():
+                if barrier.owner == owner:
+                    editor.remove_barrier(table_id)
 
         try:
             await self.change(edit)
         except (PortError, SqlError):
             pass  # the next transaction that waits for them removes them after their time limit
 
-    async def wait_unfenced(self, table_id: int) -> None:
-        """Wait until no fence closes a table.  Raises CannotConnectNowError, SerializationError."""
+    async def wait_unbarred(self, table_id: int) -> None:
+        """Wait until no barrier closes a table.  Raises CannotConnectNowError, SerializationError."""
         while True:
-            for _ in range(_FENCE_POLLS):
-                fence = None if self._current is None else self._current.fences.get(table_id)
-                if fence is None:
+            for _ in range(_BARRIER_POLLS):
+                barrier = None if self._current is None else self._current.barriers.get(table_id)
+                if barrier is None:
                     return
-                self.fence_waits += 1
+                self.barrier_waits += 1
                 try:
                     with spending(Purpose.LOCK):
-                        with trio.move_on_after(_FENCE_POLL_S):
+                        with trio.move_on_after(_BARRIER_POLL_S):
                             await self._switched.wait()
                 finally:
-                    self.fence_waits -= 1
-            if fence is not None and await retried(self._fresh_timestamp) > fence.until:
-                await self.lift_fences(fence.owner)
+                    self.barrier_waits -= 1
+            if barrier is not None and await retried(self._fresh_timestamp) > barrier.until:
+                await self.lift_barriers(barrier.owner)
             await self.renew()
 
     async def wait_in_use(self, version: int) -> None:
@@ -577,10 +579,10 @@ class CatalogLeases(NodeLease):
         await retried(write)
 
 
-def _check_not_fenced(tables: Sequence[TableDescriptor], catalog: Catalog, owner: bytes) -> None:
-    """Raise SerializationError if another transaction has changed or fenced one of some tables."""
+def _check_not_barred(tables: Sequence[TableDescriptor], catalog: Catalog, owner: bytes) -> None:
+    """Raise SerializationError if another transaction has changed or barred one of some tables."""
     for table in tables:
-        present = catalog.fences.get(table.table_id)
+        present = catalog.barriers.get(table.table_id)
         if not is_same_definition(catalog.table_by_id(table.table_id), table) or (present is not None and present.owner != owner):
             raise changed_by_others(table, catalog)
 

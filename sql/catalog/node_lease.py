@@ -5,7 +5,7 @@
 
     statement         acquire() ▸ run, commit with deadline = expiration ▸ release()
     told of V+1       use it for new statements ▸ wait until none uses V ▸ answer; the row follows with the next renewal
-    asked at V        use an edition of V with the fences of a *promise* ▸ wait until none uses an earlier one ▸ answer
+    asked at V        use an edition of V with the barriers of a *promise* ▸ wait until none uses an earlier one ▸ answer
 
 Invariants:
 - Neither a lease row nor an answer names a later version than the oldest one that a statement of this node holds, until that version's
@@ -28,7 +28,7 @@ from typing import Protocol, TypeVar
 import msgspec
 import trio
 
-from dsdb.sql.catalog.catalog import EDITIONS, Catalog, Fence
+from dsdb.sql.catalog.catalog import EDITIONS, Catalog, SchemaBarrier
 from dsdb.sql.catalog.catalog_rows import NewVersion, load_catalog, read_version
 from dsdb.sql.catalog.lease_trust import LeaseTrust
 from dsdb.sql.errors import CannotConnectNowError, SerializationError, SqlError, UnknownOutcomeError
@@ -83,7 +83,7 @@ class LeaseRow(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Promise(msgspec.Struct, frozen=True, array_like=True):
-    """Asks a node to fence tables for the transaction `owner`.
+    """Asks a node to bar tables for the transaction `owner`.
 
     locked: lock modes as bits, by table id.  If it is not None, the node declines when a session other than `pid` has such a lock, or a
     statement keeps it waiting.
@@ -426,7 +426,9 @@ class NodeLease:
                     return None
                 if promise not in self._promises:
                     self._promises.append(promise)
-                    self._use_edition(self._current.with_fences([Fence(each, promise.owner, MAX_TIMESTAMP) for each in promise.table_ids]))
+                    self._use_edition(
+                        self._current.with_barriers([SchemaBarrier(each, promise.owner, MAX_TIMESTAMP) for each in promise.table_ids])
+                    )
                 edition, self._promised_at = self._current.edition, trio.current_time()
         if not await self._wait_unused_before(edition, is_patient=promise is None or promise.locked is None):
             return None

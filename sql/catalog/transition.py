@@ -15,7 +15,7 @@ All parts of a change move at once: first everything new, and its work, then wha
 Invariants:
 - Once no work is left, nothing can fail.  Before that, nothing was removed, so the way back to the first version needs no work.
 - Each version can coexist with the one before it (`compatibility`), except for a last step that changes types or the primary index.  That
-  one must be published behind a fence.
+  one must be published behind a barrier.
 - A layout id always means the same columns, also after a change was undone.
 
 Not here: doing the work, and publishing versions (`dsdb.sql.ddl.tables.online`).

@@ -4,7 +4,7 @@ The engine replaces each column of a condition by its definition, without a limi
 
     x2 > 0   ─▶   coalesce(x1, x1) > 0   ─▶   coalesce(coalesce(x0, x0), coalesce(x0, x0)) > 0
 
-Not here: the fence that stops it (`rewrites`), and the limit on the planner's own copies (`dsdb.sql.ir.sharing`).
+Not here: the barrier that stops it (`rewrites`), and the limit on the planner's own copies (`dsdb.sql.ir.sharing`).
 """
 
 from collections import Counter, defaultdict

@@ -86,7 +86,7 @@ def rewrite_for_engine(tree: Query) -> Query:
     tree = transformed(tree, lambda node: _draw_below(_draw_beside(node, names), names))
     # It copies expressions, so their draws must be columns by now.
     tree = transformed(tree, _write_out_keys)
-    return _fence_conditions(_pass_spellings(tree, names), names)
+    return _add_barriers(_pass_spellings(tree, names), names)
 
 
 # ---- Draws ----
@@ -213,10 +213,10 @@ def _with_operands(node: Scalar, change: ChangeScalar) -> Scalar:
     return node if all(map(operator.is_, operands, node.operands)) else node.with_operands(operands)
 
 
-# ---- Fences ----
+# ---- Optimisation barriers ----
 
 
-def _fence_conditions(tree: Query, names: Iterator[str]) -> Query:
+def _add_barriers(tree: Query, names: Iterator[str]) -> Query:
     """Rewrite a bound query.  names: gives unused ones."""
     nodes = relations_in(tree)
     conditions = [each for node in nodes for each in _conditions(node)]
@@ -225,15 +225,15 @@ def _fence_conditions(tree: Query, names: Iterator[str]) -> Query:
     if not may_fail and not copied:
         return tree
 
-    def fenced(node: Relational) -> Relational:
-        if not isinstance(node, Derived | CommonTable) or not (node.name in copied or (may_fail and _needs_fence(node))):
+    def with_barrier(node: Relational) -> Relational:
+        if not isinstance(node, Derived | CommonTable) or not (node.name in copied or (may_fail and _needs_barrier(node))):
             return node
         return replace(node, query=Select(first=Derived(node.query, next(names)), is_star=True, limit=barrier()))
 
-    return transformed(tree, fenced)
+    return transformed(tree, with_barrier)
 
 
-def _needs_fence(node: Derived | CommonTable) -> bool:
+def _needs_barrier(node: Derived | CommonTable) -> bool:
     is_recursive = isinstance(node, CommonTable) and node.recursion is not None
     return not is_recursive and _merges_rows(node.query)
 

@@ -100,10 +100,10 @@ class Reader(Protocol):
         """See `Transaction.scan_many`."""
 
 
-class Fencing(Enum):
+class Latching(Enum):
     """The outcome of a query that might have read without a timestamp (rule 62)."""
 
-    FENCED = auto()
+    LATCHED = auto()
     UNUSED = auto()
     """It has read at a timestamp, which cost no further message."""
     DECLINED = auto()
@@ -117,29 +117,29 @@ class Transaction(Protocol):
 
     has_size_limit: bool
     """True, unless it is reset before the first write.  Then it may write any number of bytes."""
-    fence_until: float
+    latch_until: float
     """A query whose first read comes before this time, by the node's clock, may do without a timestamp; 0 outside such a query."""
 
     @property
-    def fenced(self) -> object:
-        """Not None if such a query needs `end_fencing`."""
+    def latched(self) -> object:
+        """Not None if such a query needs `end_latching`."""
 
-    def end_fencing(self) -> Fencing:
+    def end_latching(self) -> Latching:
         """End the reads without a timestamp, and forget their rows."""
 
     @property
-    def is_optimistic(self) -> bool:
-        """Whether it may guess its reads (rule 65).  It has no timestamp then, and any method may raise GuessFailedError."""
+    def is_speculative(self) -> bool:
+        """Whether it may read speculatively (rule 65).  It has no timestamp then, and any method may raise SpeculationError."""
 
     @property
-    def has_guesses(self) -> bool:
-        """Whether it has guessed rows that no check has confirmed.  That may still hold after its commit has failed."""
+    def has_unchecked_reads(self) -> bool:
+        """Whether it has speculative reads that no check has confirmed.  That may still hold after its commit has failed."""
 
-    def stop_guessing(self) -> None:
-        """Go on as an ordinary attempt, before something that a wrong guess must not cause.  Raises GuessFailedError."""
+    def stop_speculating(self) -> None:
+        """Go on as an ordinary attempt, before something that a stale read must not cause.  Raises SpeculationError."""
 
-    async def confirm_guesses(self) -> None:
-        """Check the guesses of an attempt that ends without `commit`.  Raises GuessFailedError, PortError."""
+    async def confirm_reads(self) -> None:
+        """Check the speculative reads of an attempt that ends without `commit`.  Raises SpeculationError, PortError."""
 
     @property
     def isolation(self) -> Isolation:
@@ -537,7 +537,7 @@ class StatementRetryError(TransactionRetryError):
 
 
 class TimestampNeededError(TransactionRetryError):
-    """A query cannot go on without a timestamp: call `end_fencing`, and run it again."""
+    """A query cannot go on without a timestamp: call `end_latching`, and run it again."""
 
 
 class ConcurrentUpdateError(TransactionRetryError):

@@ -77,7 +77,7 @@ async def call_routine(execution: Execution, call: RoutineCall, arguments: Seque
     attempt.work += CALL_WORK
     if attempt.work >= PAUSE_COST:
         await attempt.pause()
-    if attempt.optimistic is not None:
+    if attempt.speculative is not None:
         attempt.admit(effect_of_language(routine.language))
     body = _compiled(execution, call, trigger)
     frame: Frame = execution.services.new_frame(execution, nesting, call, trigger, NO_INPUTS if trigger is None else trigger.inputs)

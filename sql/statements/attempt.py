@@ -37,11 +37,11 @@ from dsdb.sql.session.context.port_failures import CATALOG_ERROR_CLASSES, finish
 from dsdb.sql.session.state.open_transaction import OpenTransaction
 from dsdb.sql.session.state.result import Parameter, Result, value_of_parameter
 from dsdb.sql.session.state.speculation import Effect
-from dsdb.sql.statements.fenced_queries import run_fenced
-from dsdb.sql.statements.optimistic import guess_in_statement
+from dsdb.sql.statements.latched_queries import run_latched
 from dsdb.sql.statements.plan_cache import CachedPlan
 from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.statements.prepared import check_columns
+from dsdb.sql.statements.speculation import speculate_in_statement
 from dsdb.sql.statements.table_use import checked_reads, enter_tables, finish_statement
 from dsdb.sql.statements.transactions.block_catalog import keep_catalog, note_use
 from dsdb.sql.statements.transactions.recording import record_result
@@ -74,7 +74,7 @@ async def run_attempt(
 ) -> Result:
     """Run a statement once, with its duties, and release the catalogue.  now: the value of now().
 
-    Raises DeadlineExceededError if the catalogue's lease must be renewed first; FencedTableError, TransactionRetryError, PortError,
+    Raises DeadlineExceededError if the catalogue's lease must be renewed first; BarredTableError, TransactionRetryError, PortError,
     SqlErrors.
     """
     session, attempt, catalog = execution.session, execution.attempt, execution.catalog
@@ -170,10 +170,10 @@ def _begin_autocommit(cached: CachedPlan, execution: Execution) -> None:
     if cached.history.needs_block:
         raise BlockNeededError
     if cached.duties.may_speculate and cached.plan.is_writing:
-        if (record := cached.history.guesses).pause:
+        if (record := cached.history.speculation).pause:
             record.pause -= 1
-        elif execution.attempt.may_guess:
-            guess_in_statement(execution, record)
+        elif execution.attempt.may_speculate:
+            speculate_in_statement(execution, record)
     if (settings := execution.session.settings).is_postgres_mode and not cached.duties.is_always_serializable:
         execution.txn.set_isolation(settings.isolation)
 
@@ -201,13 +201,13 @@ async def _run_plan(
         if (query := duties.pure_query) is None:
             return await _run_and_commit(cached, execution, statement, last, scope)
         if duties.may_read_latched and (scope is _AUTOCOMMIT or scope is _SNAPSHOT):
-            result = await run_fenced(query, cached.history, execution)
+            result = await run_latched(query, cached.history, execution)
         else:
             result = await query.run_tree(execution)
         if session.locks.claims:
             await finish_statement(execution)  # a lost lock fails it
         # The catalogue's lease must cover the read timestamp.  A latched read has checked it without one.
-        if scope is _AUTOCOMMIT and query.is_reading and not execution.attempt.is_fenced:
+        if scope is _AUTOCOMMIT and query.is_reading and not execution.attempt.is_latched:
             read_ts = execution.txn.read_ts
             if read_ts is None or read_ts > execution.attempt.leased.lease_expiration or session.reads_past:
                 await execution.check_lease()
@@ -273,8 +273,8 @@ async def _fail(error: Exception, execution: Execution, statement: ParsedStateme
     if isinstance(error, BlockNeededError) and cached is not None:
         if attempt.nesting is not None:
             cached.history.needs_block = True
-        if cached.history.needs_block and attempt.may_guess and cached.duties.may_speculate:
-            attempt.guess_record = cached.history.guesses
+        if cached.history.needs_block and attempt.may_speculate and cached.duties.may_speculate:
+            attempt.speculation = cached.history.speculation
     else:
         attempt.admit(Effect.EXTERNAL)  # the client would see an error that stale rows may have caused
     if isinstance(error, SqlError):

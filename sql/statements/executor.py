@@ -48,7 +48,7 @@ from dsdb.sql.functions.call_record import CallRecord
 from dsdb.sql.parse.parser import ExplainStatement, ParsedStatement
 from dsdb.sql.parse.session.calls import CallStatement, DoStatement
 from dsdb.sql.parse.session.transactions import TransactionStatement
-from dsdb.sql.ports.guessing import GuessFailedError
+from dsdb.sql.ports.speculation import SpeculationError
 from dsdb.sql.ports.transaction_status import Begin
 from dsdb.sql.ports.transactions import (
     DeadlineExceededError,
@@ -62,7 +62,7 @@ from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX, run_in_threa
 from dsdb.sql.rows.result_columns import rows_of_batch
 from dsdb.sql.session.context.counts import count_error, count_transaction, undo_tentative_counts
 from dsdb.sql.session.context.execution import BlockNeededError, Execution, StatementServices
-from dsdb.sql.session.context.port_failures import CATALOG_ERROR_CLASSES, FencedTableError, tables_in, to_sql_error
+from dsdb.sql.session.context.port_failures import CATALOG_ERROR_CLASSES, BarredTableError, tables_in, to_sql_error
 from dsdb.sql.session.locks.tables import keep_writers_out
 from dsdb.sql.session.state.attempt import Attempt
 from dsdb.sql.session.state.cursors import Cursor
@@ -107,7 +107,7 @@ _SHOWS = re.compile(r"\s*show\b", re.IGNORECASE)
 """These statements have no effect, and must run to have their columns."""
 _FULL_DISK_ERRORS = (CannotConnectNowError, DiskFullError, UnknownOutcomeError)
 """Errors that a full disk may cause."""
-_REPEATED = (BlockNeededError, TransactionRetryError, DeadlineExceededError, FencedTableError, GuessFailedError)
+_REPEATED = (BlockNeededError, TransactionRetryError, DeadlineExceededError, BarredTableError, SpeculationError)
 _AUTOCOMMIT = Scope.AUTOCOMMIT
 
 
@@ -122,7 +122,7 @@ class _Retries(msgspec.Struct):
     spent_s: float = 0.0
     """Time that they have waited for other transactions in vain."""
     has_conflicted: bool = False
-    may_guess: bool = True
+    may_speculate: bool = True
     large_conflicts: int = 0
     """Attempts that had flushed writes when they found that a row had changed."""
 
@@ -133,19 +133,19 @@ class _Retries(msgspec.Struct):
         if needs_block:
             session.next_runs = ()
             session.retry_start_ts = failed.txn.start_ts if isinstance(error, StatementRetryError) else session.retry_start_ts
-        elif isinstance(error, FencedTableError):
-            await services.catalogs.wait_unfenced(error.table_id)
+        elif isinstance(error, BarredTableError):
+            await services.catalogs.wait_unbarred(error.table_id)
         elif isinstance(error, DeadlineExceededError):
             await _renew_lease(services, failed.txn)
-        elif isinstance(error, GuessFailedError):
-            self.may_guess = False
+        elif isinstance(error, SpeculationError):
+            self.may_speculate = False
             undo_tentative_counts(session)
         else:
             self.spent_s += services.clock() - failed.attempt.began if isinstance(error, TransactionLateError) else 0.0
-            self.has_conflicted, self.may_guess = True, False
+            self.has_conflicted, self.may_speculate = True, False
             with spending(Purpose.LOCK):
                 await trio.sleep(min(_PAUSE_SECONDS * 2**self.count, _PAUSE_SECONDS_MAX))
-        self.count += not isinstance(error, FencedTableError | GuessFailedError)
+        self.count += not isinstance(error, BarredTableError | SpeculationError)
         self.start_ts = failed.txn.start_ts
         session.undo_attempt(self.before)
         self.calls.restart_transaction()
@@ -303,7 +303,7 @@ class StatementExecutor:
             if session.temporary.number:
                 catalog = session.temporary.shown_in(catalog)
             execution = Execution(services, session, Attempt(catalog, catalog, retries.calls, retries.has_conflicted, began), catalog, txn)
-            execution.attempt.may_guess = retries.may_guess
+            execution.attempt.may_speculate = retries.may_speculate
             try:
                 return await run_attempt(self._planner, execution, statement, parameters, services.now(), _AUTOCOMMIT)
             except BaseException as error:
@@ -320,8 +320,8 @@ class StatementExecutor:
                     raise
                 needs_block = await retries.prepare(error, execution)
             if needs_block:
-                record = execution.attempt.guess_record
-                return await self._transactions.run_alone(session, statement, parameters, calls=retries.calls, guess_record=record)
+                record = execution.attempt.speculation
+                return await self._transactions.run_alone(session, statement, parameters, calls=retries.calls, speculation=record)
             if retries.count >= ATTEMPTS_MAX or retries.spent_s >= RETRY_SECONDS_MAX:
                 raise _given_up(statement, retries.count, retries.spent_s)
 

@@ -17,7 +17,7 @@ from dsdb.sql.errors import IndeterminateTypeError
 from dsdb.sql.functions.formats import in_formats, text_parser
 from dsdb.sql.ir.scalars import ParameterTypes
 from dsdb.sql.locks.lock_rows import Lock
-from dsdb.sql.ports.guessing import GuessRecord
+from dsdb.sql.ports.speculation import SpeculationRecord
 from dsdb.sql.resources.memory_budget import hold_items
 from dsdb.sql.session.context.execution import Plan
 from dsdb.sql.session.state.result import Parameter, value_of_parameter
@@ -49,11 +49,11 @@ class PlanHistory(msgspec.Struct, eq=False):
 
     needs_block: bool = False
     """Whether the routines of the plan have needed a transaction block.  Its next runs then begin with one."""
-    unfenced_runs: int = 0
+    unlatched_runs: int = 0
     """The next runs that take a timestamp without trying latched reads."""
-    fence_pause: int = 0
+    latch_pause: int = 0
     """Their number after a further failure."""
-    guesses: GuessRecord = msgspec.field(default_factory=GuessRecord)
+    speculation: SpeculationRecord = msgspec.field(default_factory=SpeculationRecord)
 
 
 class CachedPlan(SharedPlan, frozen=True, kw_only=True):

@@ -1,4 +1,4 @@
-"""The duties of a statement, also of a nested one, towards its tables: locks and fences before its plan, and checks after it."""
+"""The duties of a statement, also of a nested one, towards its tables: locks and barriers before its plan, and checks after it."""
 
 from contextlib import AbstractContextManager, nullcontext
 
@@ -11,7 +11,7 @@ from dsdb.sql.execute.writes.statement_end import run_queue
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.ports.transactions import Isolation
 from dsdb.sql.session.context.execution import Execution
-from dsdb.sql.session.context.port_failures import check_unfenced
+from dsdb.sql.session.context.port_failures import check_unbarred
 from dsdb.sql.session.locks.tables import take_implicit
 from dsdb.sql.statements.plan_cache import CachedPlan
 
@@ -21,7 +21,7 @@ with deferrable_imports():
 
 async def enter_tables(cached: CachedPlan, execution: Execution) -> None:
     """Take the table locks of a statement, and check that it may use its tables."""
-    if execution.catalog.fences:
+    if execution.catalog.barriers:
         await _check_open(cached, execution)
     locks = execution.session.locks
     if not execution.session.reads_past:
@@ -38,15 +38,15 @@ async def enter_tables(cached: CachedPlan, execution: Execution) -> None:
 
 
 async def _check_open(cached: CachedPlan, execution: Execution) -> None:
-    """Raise FencedTableError if a statement must wait for a fence.  A query need not if its timestamp precedes the change."""
+    """Raise BarredTableError if a statement must wait for a barrier.  A query need not if its timestamp precedes the change."""
     catalog, read_ts = execution.catalog, execution.txn.read_ts
     only_reads = not cached.plan.is_writing and all(lock.mode is LockMode.ACCESS_SHARE for lock in cached.locks)
-    for table_id in [fence.table_id for fence in catalog.fences_of(cached.tables)]:
-        if only_reads and read_ts is not None and catalog.fences[table_id].owner:
+    for table_id in [barrier.table_id for barrier in catalog.barriers_of(cached.tables)]:
+        if only_reads and read_ts is not None and catalog.barriers[table_id].owner:
             known, stored = catalog.table_by_id(table_id), await read_table(execution.services.begin(read_ts=read_ts), table_id)
             if known is not None and stored is not None and stored.version <= known.version:
                 continue
-        check_unfenced({table_id}, catalog, execution.txn, only_reads=only_reads)
+        check_unbarred({table_id}, catalog, execution.txn, only_reads=only_reads)
 
 
 def checked_reads(statement: ParsedStatement, execution: Execution) -> AbstractContextManager[None]:
@@ -66,9 +66,9 @@ async def finish_statement(execution: Execution) -> None:
         await run_queue(execution)
     if execution.is_in_block and execution.txn.is_full:
         await execution.flush()
-    if execution.attempt.held.fences or execution.session.locks.claims or execution.services.watches.by_table:
+    if execution.attempt.held.barriers or execution.session.locks.claims or execution.services.watches.by_table:
         # Foreign keys may have led a write to further tables.
         if execution.plan is not None and execution.plan.is_writing:
-            check_unfenced(execution.tables, execution.attempt.held, execution.txn)
+            check_unbarred(execution.tables, execution.attempt.held, execution.txn)
             await take_implicit(execution.session, execution.services, execution)
         execution.session.locks.check()

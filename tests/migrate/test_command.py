@@ -17,10 +17,10 @@ from psycopg.conninfo import make_conninfo
 from dsdb.cli.main import main
 from dsdb.cli.migrate import checksums, migration, schema, stream
 from dsdb.cli.migrate.checksums import TableComparison
-from dsdb.cli.migrate.fence import Fence
 from dsdb.cli.migrate.relations import Columns
 from dsdb.cli.migrate.servers import Server
 from dsdb.cli.migrate.stream import Stream
+from dsdb.cli.migrate.write_freeze import WriteFreeze
 from dsdb.cli.processes import ProcessCluster
 from tests.differential.postgres import NoPostgresError, PostgresServer
 from tests.migrate.databases import LOGICAL, PATIENCE_S, conninfo_of, migrate_command, new_database, run, wait_until
@@ -106,7 +106,7 @@ def move(servers: tuple[PostgresServer, ProcessCluster], monkeypatch: pytest.Mon
 
 def refuses_writes(database: str) -> bool:
     try:
-        # A fence that opens or closes ends other sessions, also after its command has ended.
+        # A freeze that begins or is lifted ends other sessions, also after its command has ended.
         wait_until(lambda: [run(database, "BEGIN READ WRITE; INSERT INTO notes (id) VALUES (-1); ROLLBACK")], "a session", patience_s=30)
     except psycopg.errors.ReadOnlySqlTransaction:
         return True
@@ -390,15 +390,15 @@ def test_checksums_do_not_depend_on_the_encoding(servers: tuple[PostgresServer, 
             assert comparison.run() == checksums.Comparison(rows=1)
 
 
-def test_the_fence_ends_writers_that_are_no_clients(move: Move) -> None:
+def test_the_freeze_ends_writers_that_are_no_clients(move: Move) -> None:
     run(move.source, NOTES)
     with contextlib.closing(Server(move.source, is_dsdb=False)) as server:
-        (fence := Fence(server)).prepare()
+        (freeze := WriteFreeze(server)).prepare()
         # It stands for a background worker, such as that of a scheduler.
         with contextlib.closing(psycopg.connect(move.source, replication="database", cursor_factory=psycopg.ClientCursor)) as worker:
             worker.autocommit = True
             worker.execute("BEGIN; INSERT INTO notes (body) VALUES ('late')")
-            fence.close()
+            freeze.close()
             with pytest.raises(psycopg.OperationalError):
                 worker.execute("COMMIT")
 

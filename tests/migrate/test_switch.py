@@ -12,8 +12,8 @@ import pytest
 
 from dsdb.cli.migrate import stream, switch
 from dsdb.cli.migrate.checksums import TableComparison
-from dsdb.cli.migrate.fence import Fence
 from dsdb.cli.migrate.servers import Server, ServerError
+from dsdb.cli.migrate.write_freeze import WriteFreeze
 from tests.cluster.browser import CHROMIUM, Browser
 from tests.migrate import test_command
 from tests.migrate.databases import migrate_command, run, wait_until
@@ -205,14 +205,14 @@ def test_the_console_shows_new_tables_and_a_yes_only_while_it_is_renewed(move: M
 def test_a_failure_at_the_last_commit_opens_the_new_server_or_tells_the_next_step(move: Move, monkeypatch: pytest.MonkeyPatch) -> None:
     run(move.source, NOTES)
     move.migrate()
-    finish, failures = Fence.finish_opening, [KeyboardInterrupt()]
+    finish, failures = WriteFreeze.finish_opening, [KeyboardInterrupt()]
 
-    def failing(fence: Fence) -> None:
+    def failing(freeze: WriteFreeze) -> None:
         if failures:
             raise failures.pop()
-        finish(fence)
+        finish(freeze)
 
-    monkeypatch.setattr(Fence, "finish_opening", failing)
+    monkeypatch.setattr(WriteFreeze, "finish_opening", failing)
     assert "--give-up --force" in move.migrate("--switch")
     assert (refuses_writes(move.source), refuses_writes(move.target)) == (True, False)
 
@@ -238,15 +238,15 @@ def test_the_old_leader_ends_the_pause_without_the_command(move: Move, is_dsdb: 
         for pause_s in (1.5, 5, 20, 80):
             with contextlib.suppress(*too_late), contextlib.closing(psycopg.connect(database)) as writer:
                 writer.execute("INSERT INTO notes (body) VALUES ('keeps the table from getting its trigger')")
-                (fence := Fence(server)).prepare()
-                fence.pause(time.monotonic() + pause_s)
+                (freeze := WriteFreeze(server)).prepare()
+                freeze.pause(time.monotonic() + pause_s)
             server.close()
             if refuses_writes(database):
                 break
-            fence.open()
-            fence.remove()
+            freeze.open()
+            freeze.remove()
         else:
-            pytest.fail("the fence never refused a write")
+            pytest.fail("the freeze never refused a write")
         wait_until(lambda: not refuses_writes(database) and run(database, "SHOW transaction_read_only") == [("off",)], "the guard")
         with pytest.raises(TimeoutError):
-            fence.seal()
+            freeze.seal()

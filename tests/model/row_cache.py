@@ -153,7 +153,7 @@ class CachedStores:
         self.catch_up(rg, rg.holder)
 
     def read(self, rg: Range, at: int) -> None:
-        """Read at the leaseholder, or at a replica for which it has vouched (rule 34)."""
+        """Read at the leaseholder, or at a replica for which it has given a read index (rule 34)."""
         store, key = self.stores[at if rg.applied[at] == len(rg.log) else rg.holder], self.rng.choice(rg.keys)
         ts = max(self.threshold, self.ts - self.rng.choice((0, 0, 10)))
         if store.scan(rg.keys, ts) != [self.truth.read(each, ts) for each in rg.keys]:

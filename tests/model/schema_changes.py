@@ -18,7 +18,7 @@ RULES = {
     "change_keeps_lock": "it keeps the lock until all nodes use the new version",
     "change_rebinds": "a statement that has waited for a table lock binds its names again",
     "change_checks_ids": "a write under an old descriptor commits only if its names still lead to the same ids",
-    "change_fences": "a transaction that has used rows fences each table whose writers would fail that check",
+    "change_barriers": "a transaction that has used rows bars each table whose writers would fail that check",
     "change_checks_reads": "in strict mode the commit of a change checks its reads",
 }
 
@@ -29,12 +29,12 @@ class Migrations:
     def __init__(self, seed: int, off: frozenset[str]) -> None:
         self.rng, self.off = random.Random(seed), off
         self.is_postgres_mode, self.has_partitions = self.rng.random() < 0.5, self.rng.random() < 0.5
-        self.now, self.version, self.place, self.is_fenced = 0, 1, 0, False
+        self.now, self.version, self.place, self.is_barred = 0, 1, 0, False
         self.numbers: dict[int, set[int]] = {0: set()}
         """By place."""
         self.acknowledged: set[int] = set()
         self.leases = [(1, 0, False, 0), (1, 0, False, 0)]
-        """Of each node: its version, that version's place and fence, and the expiration."""
+        """Of each node: its version, that version's place and barrier, and the expiration."""
         self.queue: list[str] = []
 
     def pause(self) -> Actor:
@@ -57,7 +57,7 @@ class Migrations:
     def leased(self, node: int) -> tuple[int, int, bool, int]:
         """Return a node's lease, after a renewal if it has expired, or by chance."""
         if self.leases[node][3] < self.now or self.rng.random() < 0.3:
-            self.leases[node] = self.version, self.place, self.is_fenced, self.now + LEASE
+            self.leases[node] = self.version, self.place, self.is_barred, self.now + LEASE
         return self.leases[node]
 
     def fail(self) -> None:
@@ -95,14 +95,14 @@ class Migrations:
             yield from self.pause()
             if "change_keeps_lock" in self.off:
                 self.unlock("migration")
-            if "change_fences" not in self.off:
-                self.is_fenced = True
+            if "change_barriers" not in self.off:
+                self.is_barred = True
                 yield from self.publish()
             is_checked = not self.is_postgres_mode and "change_checks_reads" not in self.off
             if not is_checked or copied == self.numbers[self.place]:
                 self.place = len(self.numbers)
                 self.numbers[self.place] = copied
-            self.is_fenced = False
+            self.is_barred = False
             yield from self.publish()
             self.unlock("migration")
 

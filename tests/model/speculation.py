@@ -3,7 +3,7 @@
     any values ─▶ statements ─┬─ one request to a node, which carries the values; a follower may answer it (rule 66)
                               └─ lock, read and compare them all, then commit as a serializable attempt
 
-Compare `dsdb/txn/optimistic`.
+Compare `dsdb/txn/speculation`.
 
 Not here: the node's check (`node_commits`).
 """

@@ -7,6 +7,7 @@ does not know at the end of a struct.  But it closes a connection, with all requ
 import importlib
 import json
 import pkgutil
+import re
 import runpy
 import tomllib
 from pathlib import Path
@@ -30,6 +31,7 @@ from tests.sql.conformance import LocalDatabase
 HERE = Path(__file__).parent
 VERSIONS = [HERE / release / "formats.json" for release in RELEASES]
 RENAMED = {"CutOrder": "PartitionOrder", "Scattered": "ScatterResult", "Settled": "PushResult"}
+RENAMED |= {"Fence": "SchemaBarrier", "Guessed": "ReadDigests", "GuessedScan": "ScanDigest"}
 """Structs that have another name today.  Only those without a tag can be renamed."""
 REMOVED = {"UnpackBlocksRequest"}
 """Requests that only nodes before the last release send."""
@@ -49,7 +51,7 @@ def present(tmp_path_factory: pytest.TempPathFactory) -> Any:
 
 def types_in(text: str) -> list[str]:
     """Return the types of a union by their present names."""
-    return [RENAMED.get(name, name) for name in text.removesuffix("?").split(" | ")]
+    return re.sub(r"\w+", lambda name: RENAMED.get(name[0], name[0]), text).removesuffix("?").split(" | ")
 
 
 @pytest.mark.parametrize("version", VERSIONS, ids=name_of)

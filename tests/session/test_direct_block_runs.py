@@ -158,18 +158,18 @@ async def test_the_lease_of_the_catalogue_covers_the_first_read_and_the_commit(s
 
 
 @in_scene
-async def test_a_change_of_its_table_fails_the_commit_and_a_fence_holds_it_back(scene):
+async def test_a_change_of_its_table_fails_the_commit_and_a_barrier_holds_it_back(scene):
     await split(scene)
     await write_both(scene, "new")
     await elsewhere(scene, "ALTER TABLE t ADD CHECK (v <> 'new')")
     assert await scene.ask("COMMIT") == "40001"
 
     leases = scene.parts.leases
-    await leases.fence(leases.newest.tables(leases.newest.database("defaultdb").database_id), b"another transaction")
+    await leases.raise_barriers(leases.newest.tables(leases.newest.database("defaultdb").database_id), b"another transaction")
     for _ in range(2):
         assert await scene.ask(READ, 1, begin=Begin.IMPLICIT, timeout_ms=100) == "57014"
         await scene.ask("ROLLBACK")
-    await leases.lift_fences(b"another transaction")
+    await leases.lift_barriers(b"another transaction")
     assert await scene.ask(BOTH, 1, 100) == [("old",)] * 2
 
 

@@ -263,14 +263,14 @@ async def test_an_expired_lease_of_the_catalogue_is_renewed_first(scene):
 
 
 @in_scene
-async def test_a_fenced_table_is_not_used(scene):
+async def test_a_barred_table_is_not_used(scene):
     leases = scene.parts.leases
-    await leases.fence(leases.newest.tables(leases.newest.database("defaultdb").database_id), b"another transaction")
+    await leases.raise_barriers(leases.newest.tables(leases.newest.database("defaultdb").database_id), b"another transaction")
     for _ in range(2):
         await scene.client.say(scene.message(INSERT, 2, "two", timeout_ms=100))
         assert await scene.hear() == "57014"
         await scene.wait_asleep()
-    await leases.lift_fences(b"another transaction")
+    await leases.lift_barriers(b"another transaction")
     assert await scene.ask(READ, 2) == "SELECT 0"
 
 

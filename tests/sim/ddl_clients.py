@@ -32,7 +32,7 @@ DRAIN = (
     ("DROP TABLE jobs", "CREATE TABLE jobs (id INT PRIMARY KEY)"),
 )
 CHANGE_S = 100.0
-"""Time limit of a statement.  It may wait for the fence of a dead host, and a catalogue change for the leases of other nodes."""
+"""Time limit of a statement.  It may wait for the barrier of a dead host, and a catalogue change for the leases of other nodes."""
 
 
 class DdlClients:

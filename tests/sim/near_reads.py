@@ -1,6 +1,6 @@
 """Scans at the replicas of one host, whether or not they are leaseholders (rule 34).  Queries do the same, but return Arrow columns."""
 
-from dsdb.flow.local_scan import VouchedSource
+from dsdb.flow.local_scan import ReadIndexSource
 from dsdb.kv.errors import DiskTrouble, KvError
 from dsdb.kv.ids import RangeId, StoreId
 from dsdb.storage.keys import Span, key_after
@@ -17,7 +17,7 @@ async def scan_near(txn: KvTransaction, node: SimNode, span: Span) -> Rows:
     ts = await txn.begin_read([span])
     txn.note_read(span)
     overlay = txn.overlay([span])
-    source = VouchedSource(node.store, node.router, StoreId(node.node_id))
+    source = ReadIndexSource(node.store, node.router, StoreId(node.node_id))
     rows: Rows = {}
     try:
         for entry, piece in await node.router.split_spans([span]):
@@ -33,7 +33,7 @@ async def scan_near(txn: KvTransaction, node: SimNode, span: Span) -> Rows:
     return rows | dict(zip(own, await txn._expanded(own, [rows[key] for key in own], None)))
 
 
-async def _read(source: VouchedSource, txn: KvTransaction, range_id: RangeId, rest: Span, ts: Timestamp, rows: Rows) -> None:
+async def _read(source: ReadIndexSource, txn: KvTransaction, range_id: RangeId, rest: Span, ts: Timestamp, rows: Rows) -> None:
     while not rest.is_empty:
         met: list[tuple[bytes, Intent]] = []
         with await source.scan_snapshot(range_id, rest, ts, txn.owner) as snapshot:

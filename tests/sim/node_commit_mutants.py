@@ -18,7 +18,7 @@ from dsdb.store.state.open_intents import OpenIntents
 from dsdb.store.transactions.cleanups import Cleanups, _OwnCleanup, propose_steps
 from dsdb.txn.commit import delegated
 from dsdb.txn.commit.delegated import NodeRoute
-from dsdb.txn.optimistic.attempt import OptimisticTransaction
+from dsdb.txn.speculation.attempt import SpeculativeTransaction
 from tests.sim.node_mutants import assume_aborted
 from tests.sim.protocol_mutants import Mutant
 
@@ -114,33 +114,33 @@ def kept_intents_outlive_raft_snapshots(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(SnapshotReceiver, "_finish", keeping)
 
 
-def guessed_keys_are_not_compared(patch: pytest.MonkeyPatch) -> None:
-    """A leaseholder checks only the scans of an optimistic attempt (rule 65)."""
+def speculative_reads_are_not_compared(patch: pytest.MonkeyPatch) -> None:
+    """A leaseholder checks only the scans of a speculative attempt (rule 65)."""
     check = validation._require_equal
-    patch.setattr(validation, "_require_equal", lambda replica, guessed, *rest: check(replica, replace(guessed, keys=()), *rest))
+    patch.setattr(validation, "_require_equal", lambda replica, digests, *rest: check(replica, replace(digests, keys=()), *rest))
 
 
-def guessed_scans_are_not_compared(patch: pytest.MonkeyPatch) -> None:
-    """A leaseholder checks only the keys of an optimistic attempt (rule 65)."""
+def speculative_scans_are_not_compared(patch: pytest.MonkeyPatch) -> None:
+    """A leaseholder checks only the keys of a speculative attempt (rule 65)."""
     check = validation._require_equal
-    patch.setattr(validation, "_require_equal", lambda replica, guessed, *rest: check(replica, replace(guessed, scans=[]), *rest))
+    patch.setattr(validation, "_require_equal", lambda replica, digests, *rest: check(replica, replace(digests, scans=[]), *rest))
 
 
-def gateways_trust_their_guesses(patch: pytest.MonkeyPatch) -> None:
-    """A gateway that cannot commit with one request reads its guessed rows again, and does not compare them (rule 65)."""
-    are_right = OptimisticTransaction._are_right
+def gateways_trust_speculative_reads(patch: pytest.MonkeyPatch) -> None:
+    """A gateway that cannot commit with one request reads its rows again, and does not compare them (rule 65)."""
+    are_right = SpeculativeTransaction._are_right
 
-    async def trusting(self: OptimisticTransaction, guessed: Any) -> bool:
-        await are_right(self, guessed)
+    async def trusting(self: SpeculativeTransaction, digests: Any) -> bool:
+        await are_right(self, digests)
         return True
 
-    patch.setattr(OptimisticTransaction, "_are_right", trusting)
+    patch.setattr(SpeculativeTransaction, "_are_right", trusting)
 
 
 MUTANTS = (
-    Mutant(guessed_keys_are_not_compared, ("gather",), ("guessers", "bank"), seconds=12.0),
-    Mutant(guessed_scans_are_not_compared, ("gather",), ("guessers",), seconds=12.0),
-    Mutant(gateways_trust_their_guesses, ("gather",), ("guessers", "bank"), seconds=12.0),
+    Mutant(speculative_reads_are_not_compared, ("gather",), ("speculators", "bank"), seconds=12.0),
+    Mutant(speculative_scans_are_not_compared, ("gather",), ("speculators",), seconds=12.0),
+    Mutant(gateways_trust_speculative_reads, ("gather",), ("speculators", "bank"), seconds=12.0),
     Mutant(kept_intents_outlive_their_resolution, ("gather",), ("lists", "bank"), seconds=12.0),
     Mutant(kept_intents_stay_left_of_a_split, ("splits",), ("lists", "bank"), seconds=12.0),
     Mutant(kept_intents_outlive_raft_snapshots, ("snapshots",), ("lists", "bank"), seconds=20.0),

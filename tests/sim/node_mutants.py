@@ -327,13 +327,13 @@ def late_intents_become_versions(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(mvcc, "resolve_intents", all_of_them)
 
 
-def tables_are_emptied_without_a_fence(patch: pytest.MonkeyPatch) -> None:
+def tables_are_emptied_without_a_barrier(patch: pytest.MonkeyPatch) -> None:
     """DROP and TRUNCATE do not wait for transactions that still write with the previous catalogue version."""
 
     async def none(self: CatalogDraft, *, is_alone: bool) -> list:
         return []
 
-    patch.setattr(CatalogDraft, "fenced", none)
+    patch.setattr(CatalogDraft, "barred", none)
 
 
 def splits_lose_records(patch: pytest.MonkeyPatch) -> None:
@@ -530,7 +530,7 @@ MUTANTS = (
     Mutant(spans_are_resolved_before_the_record, ("delays",), LISTS),
     Mutant(flushed_writes_are_not_rolled_back, ("delays",), ("lists",)),
     Mutant(the_way_back_is_not_kept, ("delays",), ("lists", "transfers")),
-    Mutant(tables_are_emptied_without_a_fence, ("transfer",), ("ddl",)),
+    Mutant(tables_are_emptied_without_a_barrier, ("transfer",), ("ddl",)),
     Mutant(splits_lose_records, ("splits",), ("pairs", "rows")),
     Mutant(closed_timestamps_do_not_bump, ("delays",), PAST, closed_lag_s=0.02),
     Mutant(promises_are_of_what_is_applied, ("slow disks",), PAST, seconds=3.0, closed_lag_s=0.02),

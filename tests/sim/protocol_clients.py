@@ -7,7 +7,7 @@
 | auditors | only read all accounts of the bank as they were, mostly at followers | `bank` |
 | registers | read, set, or compare and set a single key | `register`: linearizable, key by key |
 | claims | insert a ticket without reading it, beside writes in any ranges | at most one succeeds, and a first one is not refused |
-| guessers | as lists; beside them, most first attempts of all these clients are optimistic | the same |
+| speculators | as lists; beside them, most first attempts of all these clients are speculative | the same |
 
 `level_clients` adds clients below SERIALIZABLE.
 
@@ -26,7 +26,7 @@ import msgspec
 import trio
 
 from dsdb.sql.errors import DataCorruptedError, InvalidParameterError
-from dsdb.sql.ports.guessing import GuessFailedError, GuessRecord
+from dsdb.sql.ports.speculation import SpeculationError, SpeculationRecord
 from dsdb.sql.ports.transactions import (
     AmbiguousCommitError,
     KeyExistsError,
@@ -51,7 +51,7 @@ LISTS, ACCOUNTS, REGISTERS = 6, 4, 4
 TICKETS = 256
 TOTAL = ACCOUNTS * 100
 KINDS = ("lists", "bank", "registers")
-GUESSERS = "guessers"
+SPECULATORS = "speculators"
 ATTEMPTS_MAX = 4
 LIMIT_S = 16.0
 """Time limit of a transaction during any fault: its own time limit, plus some for its last calls."""
@@ -170,7 +170,7 @@ class Clients:
     def _acts(self) -> dict[str, Callable[[int], Awaitable[None]]]:
         """Return, for each kind of client, the function that runs one transaction."""
         audit = partial(self._transfer, is_audit=True)
-        lists = dict.fromkeys(("lists", GUESSERS), self._append)
+        lists = dict.fromkeys(("lists", SPECULATORS), self._append)
         return {**lists, "bank": self._transfer, "auditors": audit, "registers": self._use_register, "claims": self._claim}
 
     async def _loop(self, client: int) -> None:
@@ -255,7 +255,7 @@ class Clients:
             for desc in sorted(node.store.descriptors(), key=lambda desc: desc.generation):
                 router.cache.update(desc)
             found = await scan_near(txn, node, span)
-        elif node is not None and node.router is router and self._scans % 2 and not txn.is_optimistic:
+        elif node is not None and node.router is router and self._scans % 2 and not txn.is_speculative:
             self._events["scans near"] += 1
             found = await scan_near(txn, node, span)
         else:
@@ -394,15 +394,15 @@ class Clients:
         answer: int | Exception = 0
         if past_ms and node.oracle.latest > self._filled_at + (past_ms << COUNTER_BITS):
             read_ts = Timestamp(node.oracle.latest - (past_ms << COUNTER_BITS))
-        guesses = GUESSERS in self._kinds and read_ts is None and self._chance.random() < 0.7
-        for attempt in range(0 if guesses else 1, attempts + 1):
+        speculates = SPECULATORS in self._kinds and read_ts is None and self._chance.random() < 0.7
+        for attempt in range(0 if speculates else 1, attempts + 1):
             record.restart()
             txn = node.transactions.begin(read_ts=read_ts, start_ts=start_ts)
-            txn = txn if attempt else node.transactions.optimistic(txn, GuessRecord(), False) or txn
+            txn = txn if attempt else node.transactions.speculative(txn, SpeculationRecord(), False) or txn
             try:
                 await act(txn)
                 answer = await txn.commit()
-            except GuessFailedError:
+            except SpeculationError:
                 continue
             except TransactionRetryError as error:
                 answer = error
@@ -421,7 +421,7 @@ class Clients:
                 answer = error
             finally:
                 if not attempt and not (answer and isinstance(answer, int)):
-                    # Guesses count as reads only if the attempt is known to have committed.
+                    # Speculative reads count as reads only if the attempt is known to have committed.
                     record.ops[:] = [op for op in record.ops if not isinstance(op, Read | ReadList)]
             break
         # Set the answer last, so that a client that has given up records an unknown outcome.

@@ -47,7 +47,7 @@ from tests.sim.detached_rows import LARGE, DetachedRows
 from tests.sim.level_clients import LEVEL_KINDS
 from tests.sim.lock_clients import CALM
 from tests.sim.protocol_aims import AIMED_AT_BLOCKS, AIMED_AT_FLUSHES, AIMED_AT_PARALLEL_COMMITS, WIDE, Aims
-from tests.sim.protocol_clients import GUESSERS, KINDS, LIST_KEYS, RANGES, SPLIT_KEYS
+from tests.sim.protocol_clients import KINDS, LIST_KEYS, RANGES, SPECULATORS, SPLIT_KEYS
 from tests.sim.protocol_coordinated import COORDINATED, RETIRING, SINGLE, Coordinated
 from tests.sim.protocol_members import DEPARTURE, ELASTIC, Members
 from tests.sim.protocol_merges import LATE_MERGE, MERGE, Merges
@@ -151,7 +151,7 @@ def draw(
     if faults is None and seed % 16 == QUEUE_SEED:
         own_clients += (QUEUE, QUEUE)
     if faults is None and seed % 8 in GATHER_SEEDS and set(own_clients) <= set(KINDS):
-        own_clients += (GUESSERS,)
+        own_clients += (SPECULATORS,)
     delay_ms = chance.choice(((0, 3), (0, 3), (0, 10), (1, 30)))
     staged_keys = chance.choice((None, None, None, 1))
     flush_keys = chance.choice((None, None, None, 1, 2))

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from dsdb.flow.local_scan import VouchedSource
+from dsdb.flow.local_scan import ReadIndexSource
 from dsdb.kv.requests import ReadReply, VouchReply, VouchRequest
 from dsdb.raft.node import RaftNode
 from dsdb.sql.errors import SqlError
@@ -160,8 +160,8 @@ def followers_read_past_intents(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(evaluate, "_read_past", read_past)
 
 
-def spans_are_vouched_for_and_not_noted(patch: pytest.MonkeyPatch) -> None:
-    """The leaseholder vouches for a follower's read but does not note it, so later writes may go below it (rule 34)."""
+def reads_at_a_read_index_are_not_noted(patch: pytest.MonkeyPatch) -> None:
+    """The leaseholder gives a read index for a follower's read but does not note it, so later writes may go below it (rule 34)."""
     note_span = TimestampCache.note_span
 
     def note(self: TimestampCache, *args: Any) -> None:
@@ -171,19 +171,19 @@ def spans_are_vouched_for_and_not_noted(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(TimestampCache, "note_span", note)
 
 
-def replicas_do_not_wait_for_what_was_vouched_for(patch: pytest.MonkeyPatch) -> None:
-    """A follower reads before it has applied the index that its leaseholder vouched for (rule 34)."""
+def replicas_do_not_wait_for_the_read_index(patch: pytest.MonkeyPatch) -> None:
+    """A follower reads before it has applied the read index (rule 34)."""
     patch.setattr(snapshot_scans, "VouchReply", lambda _, *rest: VouchReply(0, *rest))
 
 
-def vouchers_come_from_any_range(patch: pytest.MonkeyPatch) -> None:
-    """A follower that has missed a split reads with the index that the new range vouched for (rule 34)."""
+def read_indexes_come_from_any_range(patch: pytest.MonkeyPatch) -> None:
+    """A follower that has missed a split reads with the read index of the new range (rule 34)."""
 
-    async def ask(self: VouchedSource, piece: Any, ts: Timestamp, attempt: Any) -> Any:
+    async def ask(self: ReadIndexSource, piece: Any, ts: Timestamp, attempt: Any) -> Any:
         span, met = piece.span, tuple(self._blocking_intents.pop(piece.range_id, ()))
         return await self._router.send(span.start, lambda desc: VouchRequest(desc.range_id, span, ts, attempt, self._store_id, met))
 
-    patch.setattr(VouchedSource, "_ask", ask)
+    patch.setattr(ReadIndexSource, "_ask", ask)
 
 
 @dataclass(frozen=True)
@@ -214,9 +214,9 @@ MUTANTS = (
     Mutant(stages_lay_unread_keys, ("splits", "transfer"), ("claims",), seconds=12.0),
     Mutant(local_reads_need_no_lease, ("transfer",), ("lists", "bank"), seconds=12.0),
     Mutant(followers_read_past_intents, ("orphan", "gateway"), ("bank",) * 2 + ("auditors",) * 4),
-    Mutant(spans_are_vouched_for_and_not_noted, ("delays",)),
-    Mutant(replicas_do_not_wait_for_what_was_vouched_for, ("delays",)),
-    Mutant(vouchers_come_from_any_range, ("lag",)),
+    Mutant(reads_at_a_read_index_are_not_noted, ("delays",)),
+    Mutant(replicas_do_not_wait_for_the_read_index, ("delays",)),
+    Mutant(read_indexes_come_from_any_range, ("lag",)),
     Mutant(node_mutants.late_intents_become_versions, ("late",)),
     Mutant(node_mutants.stage_asks_c_against_the_low_water, ("storm",), ("lists", "bank")),
     Mutant(node_mutants.oracle_starts_at_its_clock, ("clock", "oracle", "crash")),

@@ -177,7 +177,7 @@ class SimNode:
             router.cache.update(desc)
         self.oracle = OracleClient(node_id=node_id, issuer=self.issuer, cache=router.cache, peers=peers, clock=clock)
         timestamps.use(self.oracle)
-        self.oracle.before_round = store.read_fences.before_round
+        self.oracle.before_round = store.read_latches.before_round
         self.counters = TxnCounters()
         self.cleaner = TxnCleaner(router, self.oracle, self.counters)
         self.heartbeats = LockHeartbeats(router, self.oracle)
@@ -189,7 +189,7 @@ class SimNode:
             router=router,
             oracle=self.oracle,
             local=store.local_reads,
-            replicas=store.local_guesses,
+            replicas=store.speculative_reads,
             shortcuts=store.shortcuts,
             attempts=attempt_ids(node_id, host.starts),
             cleaner=self.cleaner,

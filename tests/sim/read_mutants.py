@@ -1,4 +1,4 @@
-"""Planted faults in fenced reads and read leases (rules 62 and 63), which `read_sim` must find: `make mutants`."""
+"""Planted faults in latched reads and read leases (rules 62 and 63), which `read_sim` must find: `make mutants`."""
 
 from dataclasses import dataclass
 
@@ -8,26 +8,26 @@ from msgspec.structs import replace
 from dsdb.store.concurrency.latches import Latches
 from dsdb.store.leases import read_leases
 from dsdb.store.leases.read_leases import ReadLeases
-from dsdb.store.replica import read_fences
+from dsdb.store.replica import read_latches
 from dsdb.store.shared.messages import ReadLeaseStep
-from dsdb.txn.isolation.fenced_snapshot import FencedSnapshot
+from dsdb.txn.isolation.latched_snapshot import LatchedSnapshot
 from tests.sim import node_mutants, read_sim
 
 
-def fences_are_not_recorded(patch: pytest.MonkeyPatch) -> None:
-    """A fence is lifted without an entry in the timestamp cache (rule 62)."""
-    patch.setattr(read_fences, "_note_read", lambda *_: None)
+def read_latches_are_not_recorded(patch: pytest.MonkeyPatch) -> None:
+    """A read latch is lifted without an entry in the timestamp cache (rule 62)."""
+    patch.setattr(read_latches, "_note_read", lambda *_: None)
 
 
-def fenced_reads_pass_writers(patch: pytest.MonkeyPatch) -> None:
-    """A key that a writer has latched gets a fence (rule 62)."""
+def latched_reads_pass_writers(patch: pytest.MonkeyPatch) -> None:
+    """A key that a writer has latched gets a read latch (rule 62)."""
     patch.setattr(Latches, "has_writer", lambda *_: False)
 
 
-def fenced_replies_are_not_compared(patch: pytest.MonkeyPatch) -> None:
-    """A query takes fenced rows that have no timestamp in common (rule 62)."""
-    add = FencedSnapshot.add
-    patch.setattr(FencedSnapshot, "add", lambda self, reply: add(self, replace(reply, ts=1)))
+def latched_replies_are_not_compared(patch: pytest.MonkeyPatch) -> None:
+    """A query takes latched rows that have no timestamp in common (rule 62)."""
+    add = LatchedSnapshot.add
+    patch.setattr(LatchedSnapshot, "add", lambda self, reply: add(self, replace(reply, ts=1)))
 
 
 def holders_keep_revoked_leases(patch: pytest.MonkeyPatch) -> None:
@@ -35,16 +35,16 @@ def holders_keep_revoked_leases(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(ReadLeases, "_release", lambda *_: None)
 
 
-def followers_forget_their_promises(patch: pytest.MonkeyPatch) -> None:
-    """Only the leaseholder keeps a promise, and a holder ignores a new term (rule 63)."""
-    promise = ReadLeases._promise
+def followers_forget_their_grants(patch: pytest.MonkeyPatch) -> None:
+    """Only the leaseholder keeps a grant, and a holder ignores a new term (rule 63)."""
+    grant = ReadLeases._grant
 
     def only_as_leader(self, holder, asked):
         replica = self._replicas.get(asked.range_id)
         is_leader = replica is not None and replica.is_leader
-        return promise(self, holder, asked) if is_leader else replace(asked, step=ReadLeaseStep.PROMISE, duration_s=0.75)
+        return grant(self, holder, asked) if is_leader else replace(asked, step=ReadLeaseStep.PROMISE, duration_s=0.75)
 
-    patch.setattr(ReadLeases, "_promise", only_as_leader)
+    patch.setattr(ReadLeases, "_grant", only_as_leader)
     patch.setattr(read_leases, "_is_current", lambda replica, lease: replica.raft.log.applied >= lease.index)
 
 
@@ -54,8 +54,8 @@ def holders_read_before_they_have_applied(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(read_leases, "_is_current", lambda replica, lease: is_current(replica, replace(lease, index=0)))
 
 
-def read_leases_outlast_their_promises(patch: pytest.MonkeyPatch) -> None:
-    """A holder counts a promise four times as long (rule 63)."""
+def read_leases_outlast_their_grants(patch: pytest.MonkeyPatch) -> None:
+    """A holder counts a grant four times as long (rule 63)."""
     take = ReadLeases._take_answer
     patch.setattr(ReadLeases, "_take_answer", lambda self, *given: take(self, *given[:2], replace(given[2], duration_s=3.0)))
 
@@ -71,11 +71,11 @@ class ReadMutant(node_mutants.Mutant):
 
 
 MUTANTS = (
-    ReadMutant(fences_are_not_recorded, ("transfer",)),
-    ReadMutant(fenced_reads_pass_writers, ("transfer",)),
-    ReadMutant(fenced_replies_are_not_compared, ("storm",)),
+    ReadMutant(read_latches_are_not_recorded, ("transfer",)),
+    ReadMutant(latched_reads_pass_writers, ("transfer",)),
+    ReadMutant(latched_replies_are_not_compared, ("storm",)),
     ReadMutant(holders_keep_revoked_leases, ("transfer",)),
-    ReadMutant(followers_forget_their_promises, ("storm",)),
+    ReadMutant(followers_forget_their_grants, ("storm",)),
     ReadMutant(holders_read_before_they_have_applied, read_sim.CALM),
-    ReadMutant(read_leases_outlast_their_promises, read_sim.CALM, kind=read_sim.LostRevocations),
+    ReadMutant(read_leases_outlast_their_grants, read_sim.CALM, kind=read_sim.LostRevocations),
 )

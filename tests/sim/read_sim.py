@@ -22,10 +22,10 @@ from dsdb.raft.messages import Append
 from dsdb.sql.errors import SqlError
 from dsdb.store.leases import read_leases
 from dsdb.store.peer_inbox import Inbox
-from dsdb.store.replica import read_fences
+from dsdb.store.replica import read_latches
 from dsdb.txn import KvTransaction
-from dsdb.txn.optimistic.attempt import OptimisticTransaction
 from dsdb.txn.reads import TxnReads
+from dsdb.txn.speculation.attempt import SpeculativeTransaction
 from tests.checkers.history import Violation
 from tests.sim import feature_search, node_sim
 from tests.sim.node_clients import Model
@@ -62,7 +62,7 @@ class ReadSimulation(Simulation):
         """Id and count → timestamp, of the acknowledged writes."""
         self.queries: list[tuple[int, int, list[tuple[int, int]], str]] = []
         self.hooks.wrap(Issuer, "issue_nowait", self.noting_issued)
-        for kind in (KvTransaction, OptimisticTransaction):
+        for kind in (KvTransaction, SpeculativeTransaction):
             self.hooks.wrap(kind, "commit", self.noting_commits)
         async with trio.open_nursery() as self.nursery:
             for _ in range(node_sim.HOSTS):
@@ -101,7 +101,7 @@ class ReadSimulation(Simulation):
 
     def with_pauses(self, get):
         async def wrapped(txn, *given, **options):
-            if txn.fenced is not None and self.chance.random() < 0.3:
+            if txn.latched is not None and self.chance.random() < 0.3:
                 await trio.sleep(0.15)
             return await get(txn, *given, **options)
 
@@ -193,7 +193,7 @@ class ReadSimulation(Simulation):
 
 
 class LostRevocations(ReadSimulation):
-    """A calm run in which one holder at a time misses a revocation, and all notes and entries of its range for twice a promise."""
+    """A calm run in which one holder at a time misses a revocation, and all notes and entries of its range for twice a grant."""
 
     async def set_up(self) -> None:
         await super().set_up()
@@ -218,7 +218,7 @@ def simulate(seed: int, events: Counter[str] | None = None, faults: tuple[str, .
     kind = kind or (ReadSimulation if faults or seed % 8 else LostRevocations)
     faults = faults or (FAULTS if seed % 4 else CALM)
     eager = mock.patch.multiple(read_leases, READS_MIN=1, QUIET_S=0.0, ASK_AGAIN_S=0.1, PAUSE_MAX_S=0.5, UNUSED_S=2.0)
-    with eager, mock.patch.object(read_fences, "CONTENDED_S", 0.05):
+    with eager, mock.patch.object(read_latches, "CONTENDED_S", 0.05):
         return node_sim.simulate(seed, 8, faults, clients=("count",), events=events, kind=kind)
 
 

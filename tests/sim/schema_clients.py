@@ -114,7 +114,7 @@ class SchemaClients:
         self.on_change: Callable[[], None] = lambda: None
         """Called when a schema change begins."""
         self.aim: str | None = None
-        """STRICT_BLOCKS or STRICT_UNIQUE.  Changes then run in `strict` mode, where no table lock hides a missing fence or state."""
+        """STRICT_BLOCKS or STRICT_UNIQUE.  Changes then run in `strict` mode, where no table lock hides a missing barrier or state."""
 
     async def act(self, client: int) -> str:
         """Do one random action.  Return its name for the trace.  Raises the host's errors."""
@@ -409,8 +409,8 @@ class SchemaClients:
         described = catalog.table(FIRST_DATABASE_ID, table)
         try:
             await trio.sleep(self._chance.choice(lingering_s))
-            # Statements wait for the end of a fence, so they do not use this version of the table.
-            if described is not None and described.table_id not in catalog.fences:
+            # Statements wait for the end of a barrier, so they do not use this version of the table.
+            if described is not None and described.table_id not in catalog.barriers:
                 await check_indexes(txn, table, catalog)
         except (Violation, UnknownLayoutError):
             # Once the lease has expired, others may use any version.

@@ -42,7 +42,7 @@ def _skip_versions(patch: pytest.MonkeyPatch, is_skipped: Callable[[TableDescrip
         return step
 
     patch.setattr(online_change, "next_step", longer)
-    # Otherwise a fence would keep the two versions apart.
+    # Otherwise a barrier would keep the two versions apart.
     patch.setattr(online_change, "can_coexist", lambda old, new: True)
 
 
@@ -120,13 +120,13 @@ def transactions_outlive_every_change(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(draft, "can_outlive", lambda used, present, *, has_written: True)
 
 
-def changes_in_transactions_need_no_fence(patch: pytest.MonkeyPatch) -> None:
+def changes_in_transactions_need_no_barrier(patch: pytest.MonkeyPatch) -> None:
     """Others write a table while a transaction commits an index for it."""
 
     async def none(self: CatalogDraft, *, is_alone: bool) -> list:
         return []
 
-    patch.setattr(CatalogDraft, "fenced", none)
+    patch.setattr(CatalogDraft, "barred", none)
 
 
 def changes_of_dead_nodes_are_left(patch: pytest.MonkeyPatch) -> None:
@@ -148,6 +148,6 @@ MUTANTS = (
     Mutant(older_leases_are_not_waited_for, ("old version",), SCHEMA),
     Mutant(statements_move_past_every_change, QUIET, SCHEMA),
     Mutant(transactions_outlive_every_change, QUIET, SCHEMA),
-    Mutant(changes_in_transactions_need_no_fence, (STRICT_BLOCKS,), SCHEMA),
+    Mutant(changes_in_transactions_need_no_barrier, (STRICT_BLOCKS,), SCHEMA),
     Mutant(changes_of_dead_nodes_are_left, ("schema change",), SCHEMA),
 )

@@ -17,7 +17,7 @@ import trio
 
 from dsdb.coordinator.coordinator import Coordinator
 from dsdb.env import Address
-from dsdb.flow.local_scan import VouchedSource
+from dsdb.flow.local_scan import ReadIndexSource
 from dsdb.kv.errors import AmbiguousResult, KvError
 from dsdb.kv.ids import StoreId
 from dsdb.kv.requests import CommitRequest, Write
@@ -59,7 +59,7 @@ from tests.store import store_cluster
 from tests.store.concurrency import test_locks as locks
 from tests.store.leases import test_support_across_restarts as support
 from tests.store.range_changes import test_membership as membership
-from tests.store.requests import test_vouching as vouching
+from tests.store.requests import test_read_index as read_index
 from tests.store.snapshots import test_snapshots as snapshots
 from tests.store.test_store_cluster import TABLES, key
 from tests.txn import test_deadlocks as deadlocks
@@ -158,7 +158,7 @@ ARRANGED: dict[str, tuple[Plant, Callable[[], None]]] = {
         sessions.test_a_restarted_node_does_not_reuse_the_process_id_of_a_lock_holder,
     ),
     "a wait for a schema change without an oracle gives an internal error": (
-        undo(CatalogLeases.wait_unfenced, "retried(self._fresh_timestamp)", "self._fresh_timestamp()"),
+        undo(CatalogLeases.wait_unbarred, "retried(self._fresh_timestamp)", "self._fresh_timestamp()"),
         missing_nodes.test_a_wait_for_a_schema_change_without_an_oracle_gives_57p03,
     ),
     "a follower never votes after a snapshot from its removed leader": (
@@ -180,8 +180,10 @@ ARRANGED: dict[str, tuple[Plant, Callable[[], None]]] = {
         ),
     ),
     "a replica that has missed a split serves a scan": (
-        undo(VouchedSource._ask, "lambda _: request", "lambda desc: VouchRequest(desc.range_id, piece.span, ts, attempt, self._store_id)"),
-        vouching.test_a_replica_that_has_missed_a_split_is_not_read_with_the_index_of_the_right_side,
+        undo(
+            ReadIndexSource._ask, "lambda _: request", "lambda desc: VouchRequest(desc.range_id, piece.span, ts, attempt, self._store_id)"
+        ),
+        read_index.test_a_replica_that_has_missed_a_split_is_not_read_with_the_index_of_the_right_side,
     ),
     "each flushed commit renews the catalogue lease": (
         undo(CatalogLeases.covers_long_commit, "return left", "return False and left"),

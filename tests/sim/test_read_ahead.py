@@ -8,7 +8,7 @@ import trio
 from bench.scale_out.counts import MESSAGES, counting, kinds_of
 from dsdb.oracle import OracleClient
 from dsdb.sql.errors import SerializationError
-from dsdb.store.replica.read_fences import ReadFences
+from dsdb.store.replica.read_latches import ReadLatches
 from tests.sim.simulated_time import run_in_simulated_time
 from tests.sim.slow_cluster import Session, SlowCluster
 
@@ -72,12 +72,12 @@ def test_a_lookup_join_is_one_message() -> None:
         run(test)
 
 
-def test_a_join_is_one_message_if_only_its_first_row_can_be_fenced(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_join_is_one_message_if_only_its_first_row_can_be_latched(monkeypatch: pytest.MonkeyPatch) -> None:
     async def test(client: Session, _: Session) -> None:
         await client.execute(POSTS)
         # The gateway takes the oracle to be elsewhere, and the leaseholder has no room for spans.
         monkeypatch.setattr(OracleClient, "store_id", None)
-        monkeypatch.setattr(ReadFences, "add", lambda self, replica, keys, spans: refused.extend(spans) or not spans)
+        monkeypatch.setattr(ReadLatches, "add", lambda self, replica, keys, spans: refused.extend(spans) or not spans)
         before = read()
         assert await client.execute(POSTS) == QUERIES[POSTS]
         assert (kinds_of(read() - before, MESSAGES)["kv"], len(refused)) == (1, 1)

@@ -1,4 +1,4 @@
-"""Fenced reads and read leases on simulated nodes that are far apart: what they save, and what they cost writers."""
+"""Latched reads and read leases on simulated nodes that are far apart: what they save, and what they cost writers."""
 
 import logging
 import random
@@ -51,7 +51,7 @@ def test_a_rarely_written_table_is_read_without_a_message_beside_a_busy_one() ->
         assert await round_trips(writer, WRITE) == 2
         assert await reader.execute(READ) == [(1,)]
         await trio.sleep(3 * read_leases.UNUSED_S)
-        assert not any(parts.store.read_leases._asking or parts.store.read_leases._promises for parts in cluster.parts.values())
+        assert not any(parts.store.read_leases._asking or parts.store.read_leases._grants for parts in cluster.parts.values())
 
     on_cluster(scenario)
 
@@ -142,7 +142,7 @@ def test_an_only_replica_that_restarts_waits_for_the_copies_that_it_has_forgotte
 
 
 @pytest.mark.long
-def test_a_fence_costs_the_next_write_of_its_row_nothing() -> None:
+def test_a_read_latch_costs_the_next_write_of_its_row_nothing() -> None:
     async def scenario(cluster: SlowCluster) -> None:
         await make_tables(cluster)
         await cluster.session(1).execute("ALTER TABLE rates CONFIGURE PLACEMENT (lease_preference = 'zone=2')")
@@ -167,7 +167,7 @@ def test_queries_fit_the_order_of_commits_under_faults(caplog: pytest.LogCapture
     assert min(events[kind] for kind in kinds) > 10
 
 
-def test_a_fenced_query_that_a_schema_change_has_left_behind_runs_again() -> None:
+def test_a_latched_query_that_a_schema_change_has_left_behind_runs_again() -> None:
     query, rows, may_read = "SELECT (SELECT v FROM rates WHERE id = 1), (SELECT v FROM orders WHERE id = 1)", [], trio.Event()
     get, late_tasks = RangeReads.get, []
 

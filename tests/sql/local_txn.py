@@ -104,7 +104,7 @@ class LocalReads:
 class LocalTransaction:
     """Implements `ports.transactions.Transaction` over the store."""
 
-    is_optimistic = has_guesses = False
+    is_speculative = has_unchecked_reads = False
 
     def __init__(self, store: LocalStore, read_ts: Timestamp | None = None, start_ts: Timestamp | None = None) -> None:
         self.store = store
@@ -169,7 +169,7 @@ class LocalTransaction:
             self._read_spans += [point_span(key) for key, is_there in stored if not is_there]
         return found
 
-    fenced = None
+    latched = None
 
     def recent_timestamp(self) -> None:
         return None

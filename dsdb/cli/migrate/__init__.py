@@ -8,7 +8,7 @@
     checksums              compares tables while one side is being written
     answer, outline        may I switch now?  notices changed definitions
     roles, role_facts      compares and carries roles, passwords, settings and rights
-    switch, fence          moves the writes from one server to the other; keeps writers out of a database
+    switch, write_freeze   moves the writes from one server to the other; keeps writers out of a database
     migration, servers     the state, which the target database keeps; connections
     relations, progress    lists of tables and columns; bars
 

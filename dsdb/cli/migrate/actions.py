@@ -10,7 +10,6 @@ import msgspec
 
 from dsdb.cli.migrate.answer import Comparing, Inquiry, Line, Wishes, is_yes, require, show
 from dsdb.cli.migrate.check import Finding, check
-from dsdb.cli.migrate.fence import Fence
 from dsdb.cli.migrate.loading import load
 from dsdb.cli.migrate.migration import COMPARISON_SETTING, Migration
 from dsdb.cli.migrate.progress import progress
@@ -19,9 +18,10 @@ from dsdb.cli.migrate.roles import Roles, RolesRefusedError
 from dsdb.cli.migrate.schema import dump_schema
 from dsdb.cli.migrate.servers import OWN_NAME, MigrationError, Server, ServerError
 from dsdb.cli.migrate.stream import Stream, StreamError, stream_of
-from dsdb.cli.migrate.switch import LAG_TRIES, Switch, carry_roles, fence_of, settle
+from dsdb.cli.migrate.switch import LAG_TRIES, Switch, carry_roles, freeze_of, settle
 from dsdb.cli.migrate.uncarried import advance_sequences_past_rows
 from dsdb.cli.migrate.values import Violation, find_violations
+from dsdb.cli.migrate.write_freeze import WriteFreeze
 from dsdb.sql.catalog.jobs.migrations import ANSWER_SETTING, LAG_MAX_S, RUN_AGAIN, Answer, Topic, Verdict
 from dsdb.sql.text.names import quoted_text
 from dsdb.sql.text.plurals import counted
@@ -130,9 +130,9 @@ def _restart_way_back(migration: Migration, wishes: Wishes) -> list[str]:
 
 def _copy(migration: Migration, inquiry: Inquiry, copied_again: Sequence[str]) -> None:
     """Let the follower get all tables, and wait until it has caught up."""
-    stream, tables, fence = inquiry.stream, inquiry.tables(), Fence(migration.follower)
-    if fence.is_closed():
-        fence.add_triggers()
+    stream, tables, freeze = inquiry.stream, inquiry.tables(), WriteFreeze(migration.follower)
+    if freeze.is_closed():
+        freeze.add_triggers()
     wanted = {name for text in copied_again for name in _tables_named(migration.leader, tables, text)}
     groups = {name: stream.publication.copied_with(name) for name in sorted(wanted)}
     violations = _violations(migration, set[str]().union(*groups.values()))
@@ -247,8 +247,8 @@ def finish(migration: Migration) -> None:
         raise MigrationError("PostgreSQL still takes the writes", hint="Run --switch first, or --give-up.")
     migration.save(is_followed=False, is_switching=False, is_decided=False)
     stream_of(migration).remove()
-    _remove_fence(migration.target)
-    Fence(migration.source).leave_behind()
+    _remove_freeze(migration.target)
+    WriteFreeze(migration.source).leave_behind()
     migration.forget()
     click.echo("The migration is finished. PostgreSQL's database is read-only, and no longer follows.")
 
@@ -264,9 +264,9 @@ def give_up(migration: Migration, *, is_forced: bool) -> None:
         answers = False
     if answers:
         settle(migration)
-    fence = fence_of(migration, source)
-    fence.disarm()
-    has_moved = fence.is_closed() or (migration.has_begun and migration.state.dsdb_leads)
+    freeze = freeze_of(migration, source)
+    freeze.disarm()
+    has_moved = freeze.is_closed() or (migration.has_begun and migration.state.dsdb_leads)
     if has_moved and not is_forced:
         hint = "Run --switch-back first. If dsdb is lost, --give-up --force opens PostgreSQL with the changes that it has received."
         raise MigrationError("the writes have moved to dsdb, so PostgreSQL may lack some", hint=hint)
@@ -281,9 +281,9 @@ def give_up(migration: Migration, *, is_forced: bool) -> None:
     inward.remove_publication()
     if has_moved:
         advance_sequences_past_rows(source)
-        fence.open()
+        freeze.open()
         click.echo("PostgreSQL takes the writes again.")
-    _remove_fence(source)
+    _remove_freeze(source)
     click.echo("PostgreSQL has no slot or publication of this migration.")
     query = f"SELECT slot_name FROM pg_replication_slots WHERE database = current_database() AND slot_name ~ '^{OWN_NAME}'"
     for other in source.column(query):
@@ -294,13 +294,13 @@ def give_up(migration: Migration, *, is_forced: bool) -> None:
         click.echo("Drop its roles too, or they keep their present passwords and rights in the next migration.")
 
 
-def _remove_fence(server: Server) -> None:
-    if not Fence(server).remove():
+def _remove_freeze(server: Server) -> None:
+    if not WriteFreeze(server).remove():
         raise MigrationError(f"some tables of {server} are in use, and keep their trigger {OWN_NAME}", hint="Run this again.")
 
 
 def _close_target(migration: Migration) -> None:
     """Stop the writes at dsdb, so that the two servers do not both take some."""
-    fence = Fence(migration.target)
-    fence.prepare()
-    fence.close()
+    freeze = WriteFreeze(migration.target)
+    freeze.prepare()
+    freeze.close()

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 OWN_NAME = "dsdb_migrate"
 """Begins the names of the sessions, settings and objects of a migration."""
 OWN_SCHEMAS = f"{OWN_NAME}(_[0-9a-f]{{12}})?"
-"""Matches the schemas of the fence and of a publication's event triggers."""
+"""Matches the schemas of the freeze and of a publication's event triggers."""
 DSDB_VERSION = 15
 """The version of PostgreSQL that dsdb reports."""
 _SESSION_SETUP = "SET default_transaction_read_only = off; SET search_path = ''; SET row_security = off; SET synchronous_commit = local"

@@ -1,6 +1,6 @@
 """Moves the writes from the leader to the follower.  The switch back is the same with the servers exchanged.
 
-    beside writers    a yes from `answer` ▸ prepare the fence and the way back ▸ move most of what is not carried ▸ wait for a small lag
+    beside writers    a yes from `answer` ▸ prepare the freeze and the way back ▸ move most of what is not carried ▸ wait for a small lag
     the pause         close the leader ▸ wait for its last change ▸ move the rest ▸ store the new leader ▸ seal the old one ▸ open the new
     afterwards        `settle`: remove the old stream, and start the way back
 
@@ -20,12 +20,12 @@ import click
 
 from dsdb.cli.migrate.answer import Inquiry, is_yes, require, show
 from dsdb.cli.migrate.check import foreign_subscriptions
-from dsdb.cli.migrate.fence import Fence
 from dsdb.cli.migrate.migration import Migration
 from dsdb.cli.migrate.outline import outline
 from dsdb.cli.migrate.servers import MigrationError, Server, ServerError
 from dsdb.cli.migrate.stream import PATIENCE_S, position_of, reverse_stream_of, stream_of
 from dsdb.cli.migrate.uncarried import Uncarried
+from dsdb.cli.migrate.write_freeze import WriteFreeze
 from dsdb.sql.catalog.jobs.migrations import listed
 
 LAG_TRIES = 20
@@ -34,9 +34,9 @@ _WORK_SHARE = 0.75
 _RETRY_S = 0.1
 
 
-def fence_of(migration: Migration, server: Server) -> Fence:
-    """Return the fence around one of a migration's databases."""
-    return Fence(server, stays_read_only=migration.state.is_read_only)
+def freeze_of(migration: Migration, server: Server) -> WriteFreeze:
+    """Return the write freeze of one of a migration's databases."""
+    return WriteFreeze(server, stays_read_only=migration.state.is_read_only)
 
 
 def carry_roles(inquiry: Inquiry) -> None:
@@ -53,7 +53,7 @@ class Switch:
         self._migration, self._inquiry = migration, inquiry
         self._has_way_back, self._pause_limit_s = inquiry.wishes.has_way_back, inquiry.wishes.pause_limit_s
         self._old, self._new = migration.leader, migration.follower
-        self._old_fence, self._new_fence = fence_of(migration, self._old), fence_of(migration, self._new)
+        self._old_freeze, self._new_freeze = freeze_of(migration, self._old), freeze_of(migration, self._new)
         self._way_back = reverse_stream_of(migration)
         self._step = "beginning"
         """What the pause does now, for its error."""
@@ -72,7 +72,7 @@ class Switch:
                 self._way_back.prepare([one for one in relations if one.is_replicated])
             uncarried = Uncarried(relations, leader=self._old, follower=self._new)
             uncarried.move_most(inquiry.schema)
-            self._old_fence.prepare()
+            self._old_freeze.prepare()
             self._refuse_changed(self._old, inquiry.outlines[0])
             self._refuse_changed(self._new, carried)
             if not is_yes([lag := inquiry.of_lag(LAG_TRIES)]):
@@ -91,7 +91,7 @@ class Switch:
         return paused_s
 
     def _refuse_other_writers(self) -> None:
-        """Refuse the writers that a fence does not stop."""
+        """Refuse the writers that a freeze does not stop."""
         if names := foreign_subscriptions(self._old):
             raise MigrationError(f"the subscription {names[0]} writes to {self._old}", hint="Disable it, and run this again.")
         if name := self._old.value("SELECT gid FROM pg_prepared_xacts WHERE database = current_database()"):
@@ -105,9 +105,9 @@ class Switch:
         old, new, migration = self._old, self._new, self._migration
         try:
             with old.cut_off_after(deadline - time.monotonic()), new.cut_off_after(deadline - time.monotonic()):
-                held = listed(self._old_fence.unguarded)
+                held = listed(self._old_freeze.unguarded)
                 self._begin(f"ending the sessions of applications{held and f', and guarding the tables that they held: {held}'}", deadline)
-                self._old_fence.pause(deadline)
+                self._old_freeze.pause(deadline)
                 self._refuse_other_writers()
                 self._begin("waiting for the last change", deadline)
                 self._inquiry.stream.catch_up(deadline=deadline)
@@ -123,8 +123,8 @@ class Switch:
                     position_of(new)  # flushes the last changes, which PostgreSQL's subscription commits asynchronously
                 migration.save(dsdb_leads=new.is_dsdb, is_followed=self._has_way_back, is_decided=True)
                 self._begin(f"opening {new.name}", deadline)
-                self._new_fence.begin_opening()
-                self._old_fence.seal()
+                self._new_freeze.begin_opening()
+                self._old_freeze.seal()
         except (TimeoutError, ServerError) as error:
             if isinstance(error, ServerError) and time.monotonic() < deadline:
                 raise
@@ -141,23 +141,23 @@ class Switch:
         old, new = self._old, self._new
         try:
             with new.cut_off_after(self._pause_limit_s):
-                self._new_fence.finish_opening()
+                self._new_freeze.finish_opening()
         except (ServerError, KeyboardInterrupt):
-            by_hand = f"run this in {old.name}: {self._old_fence.opening_by_hand()}"
+            by_hand = f"run this in {old.name}: {self._old_freeze.opening_by_hand()}"
             hint = (
                 f"Bring {new} back, and run the same command again: it has all rows, and perhaps takes writes already. "
                 f"Only if it is lost for good, {'run dsdb migrate --give-up --force.' if new.is_dsdb else by_hand}"
             )
             click.echo(f"{old.name} refuses writes, and {new.name} has not confirmed that it takes them. Trying again.", err=True)
             click.echo(f"If that does not end: {hint}", err=True)
-            if error := _persist(new, self._new_fence.open):
+            if error := _persist(new, self._new_freeze.open):
                 raise MigrationError(f"the switch is not finished, and perhaps neither server takes writes: {error}", hint=hint) from None
 
     def _undo(self) -> None:
         """Let the old leader write again, and then clean up as far as the servers answer."""
         migration = self._migration
         migration.close()  # an interruption may have left the sessions in any state
-        if error := _persist(self._old, self._old_fence.open):
+        if error := _persist(self._old, self._old_freeze.open):
             click.echo(f"{self._old.name} may still refuse writes ({error}). Run dsdb migrate without options to open it.", err=True)
             return
         click.echo(f"Nothing was switched: {self._old.name} takes writes.", err=True)
@@ -187,18 +187,18 @@ def settle(migration: Migration) -> None:
     """Finish or undo a switch that has begun, if any.  Raises MigrationError."""
     if migration.state.is_switching:
         _settle_leader(migration)
-    fence = Fence(migration.leader)
-    if fence.is_idle() and not fence.remove():
+    freeze = WriteFreeze(migration.leader)
+    if freeze.is_idle() and not freeze.remove():
         click.echo(f"Some tables of {migration.leader.name} were in use, and keep an idle trigger. The next run drops it.", err=True)
 
 
 def _settle_leader(migration: Migration) -> None:
     if migration.state.is_decided:
-        old = fence_of(migration, migration.follower)
+        old = freeze_of(migration, migration.follower)
         old.disarm()
         if not old.is_closed():
             migration.save(dsdb_leads=not migration.state.dsdb_leads, is_followed=True, is_decided=False)
-    fence_of(migration, migration.leader).open()
+    freeze_of(migration, migration.leader).open()
     reverse_stream_of(migration).remove()
     if migration.state.is_followed:
         stream_of(migration).enable()

@@ -5,7 +5,7 @@
 
 Reads at a timestamp take no latches.  They wait only for writes that were *evaluated* at or below their timestamp and are not applied yet
 (`blocking_keys`, `blocking_span`).  A write that holds latches but is not evaluated will find the read in the timestamp cache.
-Reads without a timestamp leave a `Fence`, for which later writes wait as for a latch.
+Reads without a timestamp leave a `ReadLatch`, for which later writes wait as for a latch.
 
 Invariants:
 - First come, first served: a latch waits for every earlier latch that it conflicts with, granted or not.  So there is no deadlock.
@@ -59,11 +59,11 @@ class Latch(msgspec.Struct, eq=False):
         return any(own.overlaps(span) for own in self.write_spans for span in spans)
 
 
-class Fence(msgspec.Struct, eq=False):
+class ReadLatch(msgspec.Struct, eq=False):
     """Keys and spans that were read, or may still be read, and are not in the timestamp cache yet (rules 62 and 63)."""
 
     on_wanted: Callable[[], None]
-    """Called for each writer that meets the fence.  It may lift the fence at once."""
+    """Called for each writer that meets the read latch.  It may lift the read latch at once."""
     keys: set[bytes] = set()
     spans: set[Span] = set()
     blocks: list[Latch] = []
@@ -82,21 +82,23 @@ class Latches:
         """All latches that are not released, in order of arrival.  Keyed by `id`, which affects no order."""
         self.waiting = 0
         """Number of latches that are not granted."""
-        self.fences: list[Fence] = []
-        """Add a fence, or keys to one, only where `has_writer` is False."""
+        self.read_latches: list[ReadLatch] = []
+        """Add a read latch, or keys to one, only where `has_writer` is False."""
 
     def __len__(self) -> int:
         return len(self._all)
 
     def acquire(
-        self, keys: Sequence[bytes], write_spans: Sequence[Span] = (), read_spans: Sequence[Span] = (), *, passes_fences: bool = False
+        self, keys: Sequence[bytes], write_spans: Sequence[Span] = (), read_spans: Sequence[Span] = (), *, passes_read_latches: bool = False
     ) -> Latch:
         """Request latches on keys (ascending, distinct) and spans.  If `is_granted` is False, set `on_granted` to learn when it is.
 
-        passes_fences: the write changes no row of the present.
+        passes_read_latches: the write changes no row of the present.
         """
         latch = Latch(keys, write_spans, read_spans)
-        ahead: list[Latch | Fence] = [*self.want_fences(keys, write_spans)] if self.fences and not passes_fences else []
+        ahead: list[Latch | ReadLatch] = (
+            [*self.want_read_latches(keys, write_spans)] if self.read_latches and not passes_read_latches else []
+        )
         if self._all:
             ahead += self._conflicts(latch)
         for earlier in ahead:
@@ -108,7 +110,7 @@ class Latches:
     def acquire_nowait(self, keys: Sequence[bytes], read_spans: Sequence[Span] = ()) -> Latch | None:
         """Take latches if they are granted at once; otherwise return None."""
         latch = Latch(keys, (), read_spans)
-        is_blocked = (self.fences and self.want_fences(keys)) or (self._all and self._conflicts(latch))
+        is_blocked = (self.read_latches and self.want_read_latches(keys)) or (self._all and self._conflicts(latch))
         return None if is_blocked else self._enter(latch)
 
     def _enter(self, latch: Latch) -> Latch:
@@ -209,7 +211,7 @@ class Latches:
             if latch.on_granted is not None:
                 latch.on_granted()
 
-    # ---- Fences ----
+    # ---- Read latches ----
 
     def has_writer(self, keys: Sequence[bytes], spans: Sequence[Span]) -> bool:
         """Return whether a latch, granted or not, writes one of some keys or in one of some spans."""
@@ -220,29 +222,29 @@ class Latches:
                 return True
         return False
 
-    def want_fences(self, keys: Sequence[bytes], spans: Sequence[Span] = ()) -> list[Fence]:
-        """Ask for the end of the fences on some keys (ascending) and spans.  Return those that still stand."""
+    def want_read_latches(self, keys: Sequence[bytes], spans: Sequence[Span] = ()) -> list[ReadLatch]:
+        """Ask for the end of the read latches on some keys (ascending) and spans.  Return those that still stand."""
         met, count = [], len(keys)
-        for fence in self.fences:
-            is_met = bool(fence.keys) and not fence.keys.isdisjoint(keys)
-            for start, end in fence.spans:
+        for read_latch in self.read_latches:
+            is_met = bool(read_latch.keys) and not read_latch.keys.isdisjoint(keys)
+            for start, end in read_latch.spans:
                 is_met = is_met or ((at := bisect_left(keys, start)) < count and keys[at] < end)
             for span in spans:
-                is_met = is_met or any(map(span.overlaps, fence.spans)) or any(map(span.contains, fence.keys))
+                is_met = is_met or any(map(span.overlaps, read_latch.spans)) or any(map(span.contains, read_latch.keys))
             if is_met:
-                met.append(fence)
-        for fence in met:
-            fence.on_wanted()
-        return [fence for fence in met if fence in self.fences]
+                met.append(read_latch)
+        for read_latch in met:
+            read_latch.on_wanted()
+        return [read_latch for read_latch in met if read_latch in self.read_latches]
 
-    def is_fenced(self, latch: Latch) -> bool:
-        """Return whether a latch waits for a fence, which will bump any timestamp that was taken before."""
-        return any(latch in fence.blocks for fence in self.fences)
+    def waits_for_read_latch(self, latch: Latch) -> bool:
+        """Return whether a latch waits for a read latch, which will bump any timestamp that was taken before."""
+        return any(latch in read_latch.blocks for read_latch in self.read_latches)
 
-    def lift(self, fence: Fence) -> None:
-        """Remove a fence, and grant the latches that waited for it only."""
-        self.fences.remove(fence)
-        for latch in fence.blocks:
+    def lift(self, read_latch: ReadLatch) -> None:
+        """Remove a read latch, and grant the latches that waited for it only."""
+        self.read_latches.remove(read_latch)
+        for latch in read_latch.blocks:
             if not latch.is_released:
                 latch.waits_for -= 1
                 if latch.waits_for == 0:

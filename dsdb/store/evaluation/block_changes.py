@@ -1,6 +1,6 @@
-"""Evaluates writes that concern block intents among other rows: laying one, and replacing its rows by later writes (rule 48).
+"""Evaluates writes that concern block intents among other rows: writing one, and replacing its rows by later writes (rule 48).
 
-    lay   under a latch over the span: look the keys up, some at a time ─▶ leave out the rows that need more than a block can do ─▶ command
+    write under a latch over the span: look the keys up, some at a time ─▶ leave out the rows that need more than a block can do ─▶ command
 
 A row is left out if its key is locked by another transaction or has the intent of a running one, if it must be absent and exists, or if
 the attempt has a write there that the row cannot replace.  The gateway writes these rows as single intents, which wait, report a duplicate
@@ -8,7 +8,7 @@ key, or keep the earlier write.
 
 Invariants:
 - A row replaces only a row of an earlier block intent of its attempt, and only if no savepoint or reader's mark lies between them.
-- A block intent is laid even if all its rows are left out, so that a late copy of the request finds it.
+- A block intent is written even if all its rows are left out, so that a late copy of the request finds it.
 """
 
 from bisect import bisect_right
@@ -46,7 +46,7 @@ _WITH_VALUES = frozenset({RowAction.PUT, RowAction.INSERT})
 
 
 def check_changes(request: LayChangesRequest) -> KeyRun:
-    """Return the keys of a block to lay.  Raises InvalidRequest if it is damaged or too large."""
+    """Return the keys of a block to write.  Raises InvalidRequest if it is damaged or too large."""
     entry, actions = block_intents.check_lay(request.block), set(request.actions)
     try:
         keys = keys_among(entry, request.block.chunks)
@@ -63,7 +63,7 @@ def check_changes(request: LayChangesRequest) -> KeyRun:
 def lay(
     replica: Replica, request: LayChangesRequest, laid: KeyRun, running: Collection[bytes]
 ) -> Generator[None, None, LayBlockCommand | LayChangesCommand | LayChangesReply]:
-    """Lay a block intent, and yield between the parts of that work.  Raises IntentConflict, KvError.
+    """Write a block intent, and yield between the parts of that work.  Raises IntentConflict, KvError.
 
     running: attempts that have not ended; the rows that meet their intents are left out.
     """
@@ -96,7 +96,7 @@ def lay(
 
 
 class _Lookup:
-    """The state of the keys of a block that is being laid."""
+    """The state of the keys of a block that is being written."""
 
     def __init__(self, replica: Replica, request: LayChangesRequest, keys: list[bytes], running: Collection[bytes]) -> None:
         self._replica, self._request, self._keys, self._running = replica, request, keys, running
@@ -219,7 +219,7 @@ def replaced_rows(replica: Replica, rows: Sequence[OwnRow]) -> tuple[BlockRows, 
 
 
 def roll_back(replica: Replica, request: RollBackRequest, asked: ProvisionalBlock) -> RollBackBlockCommand | PrewriteReply:
-    """Take back all rows of a block intent that was laid after a savepoint (rule 29).  Raises KvError."""
+    """Take back all rows of a block intent that was written after a savepoint (rule 29).  Raises KvError."""
     replica.require_writable(asked.first_key, asked.last_key)
     provisional = replica.machine.provisional
     block = provisional.find(asked.last_key, asked.meta.attempt, asked.sequence)

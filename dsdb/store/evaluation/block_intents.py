@@ -1,9 +1,9 @@
-"""Evaluates the laying of exclusive block intents (rule 33): under a latch over the span, at a timestamp above every read of it.
+"""Evaluates the writing of exclusive block intents (rule 33): under a latch over the span, at a timestamp above every read of it.
 
 Each function runs without a wait, as in `intents`.
 
 Invariants:
-- A block intent is laid only where no version, tombstone, block or intent lies, not even one of its own transaction.
+- A block intent is written only where no version, tombstone, block or intent lies, not even one of its own transaction.
 """
 
 from dsdb.kv.errors import InvalidRequest, KvError
@@ -27,7 +27,7 @@ BLOCK_BYTES_MAX = 16 << 20
 
 
 def check_lay(request: LayBlockRequest) -> BlockEntry:
-    """Return the entry of a block to lay.  Raises InvalidRequest if it is damaged or too large."""
+    """Return the entry of a block to write.  Raises InvalidRequest if it is damaged or too large."""
     try:
         entry = decode_provisional(request.last_key, request.entry, request.chunks)
     except CorruptionError as error:
@@ -43,7 +43,7 @@ def span_of(request: LayBlockRequest) -> Span:
 
 
 def lay(replica: Replica, request: LayBlockRequest) -> LayBlockCommand | LayBlockReply:
-    """Lay a block intent, if its span is empty and others have locked nothing there.  Raises KvError."""
+    """Write a block intent, if its span is empty and others have locked nothing there.  Raises KvError."""
     replica.require_writable(request.first_key, request.last_key)
     meta, ts, span = request.meta, request.ts, span_of(request)
     standing = replica.machine.provisional.find(request.last_key, meta.attempt, request.sequence)
@@ -56,7 +56,7 @@ def lay(replica: Replica, request: LayBlockRequest) -> LayBlockCommand | LayBloc
 
 
 def command_of(replica: Replica, request: LayBlockRequest, bound: Timestamp, actions: bytes = b"") -> LayBlockCommand:
-    """Return the command that lays a block above a timestamp; at the requested one if that is 0.  Raises KvError."""
+    """Return the command that writes a block above a timestamp; at the requested one if that is 0.  Raises KvError."""
     meta, ts, threshold = request.meta, request.ts, replica.machine.state.threshold
     bound = max(threshold if ts <= threshold else MIN_TIMESTAMP, bound)
     large = payloads_of_block(replica, request, actions)

@@ -6,7 +6,7 @@
 Each function runs without a wait, as in `intents`.
 
 Invariants:
-- An intent is never removed before the transaction has an outcome, because a late copy of its prewrite would lay it again.
+- An intent is never removed before the transaction has an outcome, because a late copy of its prewrite would write it again.
 - No PENDING record is created for an attempt that may have been aborted.
 """
 

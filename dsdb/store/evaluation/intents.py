@@ -63,7 +63,7 @@ with deferrable_imports():
     from dsdb.store.evaluation.written_values import checked_rows
 
 SLICE_KEYS = 512
-"""Keys of one command that lays or resolves intents: a millisecond or two to look up, and as long to apply."""
+"""Keys of one command that writes or resolves intents: a millisecond or two to look up, and as long to apply."""
 SILENT_SHARE, SILENCE_S_MAX = 0.25, 60.0
 """The janitor lets the gateway of a flushed transaction be silent for this share of its age, up to that time."""
 
@@ -119,7 +119,7 @@ class Writes(msgspec.Struct, frozen=True, gc=False):
 
 
 def prewrite(replica: Replica, meta: TxnMeta, ts: Timestamp, writes: Writes) -> PrewriteCommand | PrewriteReply:
-    """Lay intents on some keys (rule 13).  An intent of the attempt stays, unless this write has a higher sequence (rule 27).
+    """Write intents on some keys (rule 13).  An intent of the attempt stays, unless this write has a higher sequence (rule 27).
 
     Raises IntentConflict, KvError.
     """
@@ -221,7 +221,7 @@ def _existed_at(replica: Replica, key: bytes, ts: Timestamp, attempt: AttemptId)
 
 
 def query(replica: Replica, request: QueryIntentsRequest) -> QueryIntentsReply:
-    """Look for promised writes, and prevent the missing ones (rule 19).  Raises KvError."""
+    """Look for in-flight writes, and prevent the missing ones (rule 19).  Raises KvError."""
     keys, ts = request.keys, request.ts
     replica.require_writable(min(keys), max(keys))
     is_found = True
@@ -262,7 +262,7 @@ def _existing_intents(replica: Replica, item: ResolveItem) -> ResolveItem:
 def check_stage(request: StageRequest) -> None:
     """Raise InvalidRequest unless a stage is valid."""
     if len(request.keys) > STAGED_KEYS_MAX and not request.is_final:
-        raise KvError(InvalidRequest(f"a record promises {STAGED_KEYS_MAX} keys at most, not {len(request.keys)}"))
+        raise KvError(InvalidRequest(f"a record lists {STAGED_KEYS_MAX} keys at most, not {len(request.keys)}"))
     if len(request.spans) > RECORD_SPANS_MAX or (request.spans and not request.is_final):
         raise KvError(InvalidRequest(f"a record names {RECORD_SPANS_MAX} spans at most, and only for a finished transaction"))
     if len(request.laid) > STAGED_VALUES_MAX or not _are_writes(request.laid, request):
@@ -270,9 +270,9 @@ def check_stage(request: StageRequest) -> None:
 
 
 def stage(replica: Replica, request: StageRequest) -> StageCommand | PrewriteCommand | RecordReply | BumpReply:
-    """Create a record as STAGING, or raise its timestamp (rules 14 and 15), and lay some of its intents (rule 13).
+    """Create a record as STAGING, or raise its timestamp (rules 14 and 15), and write some of its intents (rule 13).
 
-    If it returns a PrewriteCommand, only these intents are laid, above `ts`, and the reply must be a BumpReply.  Raises IntentConflict,
+    If it returns a PrewriteCommand, only these intents are written, above `ts`, and the reply must be a BumpReply.  Raises IntentConflict,
     KvError.
     """
     meta, ts = request.meta, request.ts

@@ -126,9 +126,9 @@ def read_newest(
     # Wait also for a write above `ts`: after it, this read would have to be repeated.
     if (latch := replica.latches.blocking_keys(keys, MAX_TIMESTAMP)) is not None:
         raise Blocked(latch)
-    if replica.latches.fences and not is_sharing:
-        # A write is likely to follow.  If the fences are recorded before it takes its timestamp, it is not bumped.
-        replica.latches.want_fences(keys)
+    if replica.latches.read_latches and not is_sharing:
+        # A write is likely to follow.  If the read latches are recorded before it takes its timestamp, it is not bumped.
+        replica.latches.want_read_latches(keys)
     provisional = replica.machine.provisional
     rows: CachedRows | FoldedRows = replica.rows
     newest = MIN_TIMESTAMP

@@ -107,12 +107,17 @@ class Operation(_Progress, Generic[R]):
         self.require_latches()
 
     def queue_latch(
-        self, replica: Replica, keys: Sequence[bytes], spans: Sequence[Span] = (), reads: Sequence[Span] = (), passes_fences: bool = False
+        self,
+        replica: Replica,
+        keys: Sequence[bytes],
+        spans: Sequence[Span] = (),
+        reads: Sequence[Span] = (),
+        passes_read_latches: bool = False,
     ) -> Latch:
         """Request a latch, as `Latches.acquire` does.  Call `require_latches` before relying on it.  Raises Obstacle."""
         latch: Latch | None
         if self.has_task:
-            latch = replica.latches.acquire(keys, spans, reads, passes_fences=passes_fences)
+            latch = replica.latches.acquire(keys, spans, reads, passes_read_latches=passes_read_latches)
         elif spans or (latch := replica.latches.acquire_nowait(keys, reads)) is None:
             raise Obstacle
         self.latches += ((replica, latch),)
@@ -177,7 +182,7 @@ class Latched(Operation[Reply]):
     spans: Sequence[Span] = ()
     needs_low_water: bool = True
     """False if it only resolves or removes.  Reads may start before the low water is known, and resolve the intents that they meet."""
-    passes_fences: bool = False
+    passes_read_latches: bool = False
 
     def evaluate(self) -> Evaluated[Reply]:
         """Take the latch, and call the function."""
@@ -185,7 +190,7 @@ class Latched(Operation[Reply]):
         if self.needs_low_water:
             self.require_low_water()
         if not self.latches and (self.keys or self.spans):
-            self.queue_latch(self.replica, self.keys, self.spans, (), self.passes_fences)
+            self.queue_latch(self.replica, self.keys, self.spans, (), self.passes_read_latches)
         self.require_latches()
         return self.decide()
 

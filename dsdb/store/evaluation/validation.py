@@ -20,7 +20,7 @@ from typing import TypeAlias
 from dsdb.kv.errors import BelowThreshold, Conflict, KvError, Unavailable
 from dsdb.kv.ids import AttemptId
 from dsdb.kv.lock_requests import LockMode
-from dsdb.kv.requests import CommitPart, Guessed, digest_of, guessed_scan
+from dsdb.kv.requests import CommitPart, ReadDigests, digest_of, scan_digest
 from dsdb.storage.keys import Span, point_span
 from dsdb.storage.mvcc import Intent, IntentsFoundError
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
@@ -52,10 +52,10 @@ def validate(
 
     written: for each key that the commit has latched, a timestamp at or above its newest version.
     """
-    if part.guessed is not None:
+    if part.digests is not None:
         # Locks come first, because a recorded read would bump their holders.
-        _require_free(replica, part.guessed, written, attempt, ts)
-        _require_equal(replica, part.guessed, attempt, ts)
+        _require_free(replica, part.digests, written, attempt, ts)
+        _require_equal(replica, part.digests, attempt, ts)
     # Most keys are written too, and then need neither a search nor a record.
     threshold = replica.machine.state.threshold
     unchanged = [(point_span(key), low) for key, low in part.unchanged if (written.get(key, ts) > low or low < threshold) and low < ts]
@@ -156,9 +156,9 @@ def _require_history(replica: Replica, low: Timestamp) -> None:
 # ---- Speculative reads ----
 
 
-def _require_free(replica: Replica, guessed: Guessed, written: Container[bytes], attempt: AttemptId, ts: Timestamp) -> None:
+def _require_free(replica: Replica, digests: ReadDigests, written: Container[bytes], attempt: AttemptId, ts: Timestamp) -> None:
     """Check that the attempt would get the locks that it has skipped, without a wait."""
-    for key, mode in guessed.locks:
+    for key, mode in digests.locks:
         if not replica.locks.is_free_for(attempt, (key,), mode):
             raise LockConflict(key)
         if key not in written:
@@ -167,15 +167,15 @@ def _require_free(replica: Replica, guessed: Guessed, written: Container[bytes],
             read_newest(replica, (key,), ts, attempt, mode is LockMode.KEY_SHARE, at_ts=False)
 
 
-def _require_equal(replica: Replica, guessed: Guessed, attempt: AttemptId, ts: Timestamp) -> None:
+def _require_equal(replica: Replica, digests: ReadDigests, attempt: AttemptId, ts: Timestamp) -> None:
     """Read keys and spans, and compare their values.  So it does not matter where the gateway had these from."""
-    if keys := guessed.keys:
+    if keys := digests.keys:
         replica.require_keys(keys[0], keys[-1])
-        if digest_of(read_keys(replica, keys, ts, attempt, None)) != guessed.digest:
+        if digest_of(read_keys(replica, keys, ts, attempt, None)) != digests.digest:
             raise KvError(Conflict(keys[0], ts))
-    for scan in guessed.scans:
+    for scan in digests.scans:
         replica.require_authority(*scan.span)
         view = View(ts, attempt, replica.passable, replica.committed)
         reply, _ = scan_span(replica, scan.span, attempt, view, scan.rows + 1, REPLY_BYTES_MAX, False, scan.only_keys, NO_LARGE_VALUES)
-        if reply.resume is not None or guessed_scan(scan.span, list(zip(reply.keys, reply.values)), scan.only_keys) != scan:
+        if reply.resume is not None or scan_digest(scan.span, list(zip(reply.keys, reply.values)), scan.only_keys) != scan:
             raise KvError(Conflict(scan.span.start, ts))

@@ -1,20 +1,20 @@
 """Read leases: a store reads the present of a rarely written index without a message (rule 63).
 
     holder                                  every other replica of the range
-      ASK, four times a second ───────────▶ puts a fence on the index; the leaseholder only if nobody has written there lately
+      ASK, four times a second ───────────▶ puts a read latch on the index; the leaseholder only if nobody has written there lately
       reads, once all have answered ◀────── PROMISE
-      stops reading ◀────────────────────── REVOKE: a writer has met the fence of the replica that leads now
-      RELEASE ────────────────────────────▶ after all holders, or their expiration: the fence is recorded and lifted (`read_fences`)
+      stops reading ◀────────────────────── REVOKE: a writer has met the read latch of the replica that leads now
+      RELEASE ────────────────────────────▶ after all holders, or their expiration: the read latch is recorded and lifted (`read_latches`)
 
-A follower reads its own replica.  A store without one gets a copy of a small index with the leaseholder's first promise.
+A follower reads its own replica.  A store without one gets a copy of a small index with the leaseholder's first grant.
 
 Invariants:
-- While a read lease lasts, nothing is written in its span, whichever replica leads.  All others have promised in the holder's term, and the
+- While a read lease lasts, nothing is written in its span, whichever replica leads.  All others granted it in the holder's term, and the
   lease ends with that term at a follower.  A copy counts only while the leaseholder names the same term and log index.
-- The holder counts a promise from its request, less the drift of clocks, and the other replica from its receipt.
-- After a RELEASE, the holder ignores the answers to its earlier requests.  After a REVOKE, the same fence backs no further promise.
+- The holder counts a grant from its request, less the drift of clocks, and the other replica from its receipt.
+- After a RELEASE, the holder ignores the answers to its earlier requests.  After a REVOKE, the same read latch backs no further grant.
 
-Not here: a store that has restarted waits for its forgotten promises (`low_water`), and so does a new replica (`replica_changes`).
+Not here: a store that has restarted waits for its forgotten grants (`low_water`), and so does a new replica (`replica_changes`).
 """
 
 import math
@@ -30,10 +30,10 @@ from dsdb.env.pending import Pending
 from dsdb.kv.ids import RangeId, StoreId
 from dsdb.storage.errors import StorageError
 from dsdb.storage.keys import INDEX_PREFIX_BYTES, SYSTEM_END, Span, prefix_end, prefix_span
-from dsdb.store.concurrency.latches import Fence
-from dsdb.store.evaluation import fenced_reads
+from dsdb.store.concurrency.latches import ReadLatch
+from dsdb.store.evaluation import latched_reads
 from dsdb.store.raft_loop.loop import RaftLoop
-from dsdb.store.replica.read_fences import ReadFences
+from dsdb.store.replica.read_latches import ReadLatches
 from dsdb.store.replica.replica import Replica
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.shared.index_copy import IndexCopy
@@ -43,13 +43,13 @@ from dsdb.store.state.commands import ChangeReplicasCommand
 READS_MIN = 8
 """Reads of an index after which a follower asks for a lease.  A revocation costs about as much as so many reads save."""
 QUIET_S = 2.0
-"""A leaseholder promises only if it has watched an index for so long without a write."""
+"""A leaseholder grants a lease only if it has watched an index for so long without a write."""
 ASK_AGAIN_S, PAUSE_MAX_S = 1.0, 60.0
 """Pause after a refusal.  It doubles, up to the maximum, with each lease that was revoked before it had served READS_MIN reads."""
 UNUSED_S = 10.0
-"""A lease that no read has used for so long is not renewed, and a fence for which nobody has asked is removed."""
+"""A lease that no read has used for so long is not renewed, and a read latch for which nobody has asked is removed."""
 LEASES_MAX, INDEXES_MAX = 128, 2_048
-"""Leases for which a store asks at a time; and indexes whose reads it counts, or that it fences."""
+"""Leases for which a store asks at a time; and indexes whose reads it counts, or that it latches."""
 COPY_ROWS_MAX, COPY_BYTES_MAX = 1_024, 256 * 1024
 """A copy has fewer rows and bytes of values, so that the leaseholder reads it in a few milliseconds."""
 TOKEN_BITS = 62
@@ -85,42 +85,42 @@ class _Demand(msgspec.Struct):
     ask_at: float = 0.0
     pause_s: float = 0.0
     is_quiet: bool = False
-    """The leaseholder has promised.  Until then it is the only one to be asked."""
+    """The leaseholder has granted it.  Until then it is the only one to be asked."""
     rounds: dict[int, _Round] = {}
     """Incomplete ones, by token."""
     lease: _Round | None = None
     copied: ReadLeaseNote | None = None
-    """The promise that brought the copy."""
+    """The grant that brought the copy."""
 
 
-class _Promise(msgspec.Struct):
-    """The fence of one index at another replica."""
+class _Grant(msgspec.Struct):
+    """The read latch of one index at another replica."""
 
     replica: Replica
-    fence: Fence
+    read_latch: ReadLatch
     token: int
     since: float
     asked_at: float = 0.0
     holders: dict[StoreId, float] = {}
-    """Each store that has had a promise, with its expiration; 0 after a release."""
+    """Each store that has had a grant, with its expiration; 0 after a release."""
     is_revoked: bool = False
     term: int = 0
     index: int = 0
-    """The applied index at the first promise as the leaseholder of `term`.  It stays, so holders need not keep up with other tables."""
+    """The applied index at the first grant as the leaseholder of `term`.  It stays, so holders need not keep up with other tables."""
 
 
 class ReadLeases:
     """Both sides of the exchange, for one store."""
 
-    def __init__(self, context: StoreContext, replicas: dict[RangeId, Replica], loop: RaftLoop, fences: ReadFences) -> None:
-        self._context, self._replicas, self._loop, self._fences, self._now = context, replicas, loop, fences, context.clock.now
+    def __init__(self, context: StoreContext, replicas: dict[RangeId, Replica], loop: RaftLoop, read_latches: ReadLatches) -> None:
+        self._context, self._replicas, self._loop, self._read_latches, self._now = context, replicas, loop, read_latches, context.clock.now
         self._demands: dict[_Index, _Demand] = {}
         self._asking: dict[_Index, _Demand] = {}
         """Those of them for which this store asks."""
-        self._promises: dict[_Index, _Promise] = {}
+        self._grants: dict[_Index, _Grant] = {}
         self._wake: Pending[None] = Pending()
         self.reads = self.revocations = 0
-        """Reads that leases have served here, and promises of this store that writers have ended."""
+        """Reads that leases have served here, and grants of this store that writers have ended."""
         self.locate: Callable[[bytes], tuple[RangeId, StoreId] | None] = lambda _: None
         """Returns the range of a key and its leaseholder, if the node knows them and a copy can pay; set by the node."""
 
@@ -129,19 +129,19 @@ class ReadLeases:
         self._context.liveness.had_peers = True
 
     async def run(self) -> NoReturn:
-        """Renew leases, and end promises."""
+        """Renew leases, and end grants."""
         while True:
-            if not (self._asking or self._promises):
+            if not (self._asking or self._grants):
                 self._wake = Pending()
                 await self._wake.wait()
             now = self._now()
             for index, demand in sorted(self._asking.items()):
                 self._ask(index, demand, now)
             pause_s = self._context.config.support_duration_s / 3
-            for index, promise in sorted(self._promises.items()):
-                if promise.is_revoked or now > promise.asked_at + UNUSED_S:
+            for index, grant in sorted(self._grants.items()):
+                if grant.is_revoked or now > grant.asked_at + UNUSED_S:
                     pause_s = self._context.config.tick_interval_s
-                    self._end_if_free(index, promise)
+                    self._end_if_free(index, grant)
             await beats.sleep_to_beat(pause_s)
 
     def receive(self, frame: StoreFrame) -> None:
@@ -150,7 +150,7 @@ class ReadLeases:
             index = note.range_id, note.prefix
             match note.step:
                 case ReadLeaseStep.ASK:
-                    self._send(frame.sender, self._promise(frame.sender, note) or replace(note, step=ReadLeaseStep.REFUSE))
+                    self._send(frame.sender, self._grant(frame.sender, note) or replace(note, step=ReadLeaseStep.REFUSE))
                 case ReadLeaseStep.PROMISE | ReadLeaseStep.REFUSE:
                     for demand in filter(None, map(self._demands.get, (index, (_NO_REPLICA, note.prefix)))):
                         self._take_answer(demand, frame.sender, note)
@@ -158,9 +158,9 @@ class ReadLeases:
                     self._release(index)
                     self._release((_NO_REPLICA, note.prefix))
                     self._send(frame.sender, replace(note, step=ReadLeaseStep.RELEASE))
-                case ReadLeaseStep.RELEASE if (promise := self._promises.get(index)) is not None and promise.token == note.token:
-                    promise.holders[frame.sender] = 0.0
-                    self._end_if_free(index, promise)
+                case ReadLeaseStep.RELEASE if (grant := self._grants.get(index)) is not None and grant.token == note.token:
+                    grant.holders[frame.sender] = 0.0
+                    self._end_if_free(index, grant)
 
     def _send(self, to: StoreId, note: ReadLeaseNote) -> None:
         self._loop.outbox.tell_read_lease(to, note)
@@ -191,7 +191,7 @@ class ReadLeases:
 
     def _ask(self, index: _Index, demand: _Demand, now: float) -> None:
         if any(now > each.sent_at + self._context.config.support_duration_s for each in demand.rounds.values()):
-            # A replica is silent.  The promises of the others would only delay writers.
+            # A replica is silent.  The grants of the others would only delay writers.
             demand.ask_at = now + UNUSED_S / 2
         found = self._next_round(index, demand, now) if demand.ask_at <= now <= demand.read_at + UNUSED_S else None
         if found is None:
@@ -248,62 +248,62 @@ class ReadLeases:
 
     # ---- The other replicas ----
 
-    def _promise(self, holder: StoreId, asked: ReadLeaseNote) -> ReadLeaseNote | None:
+    def _grant(self, holder: StoreId, asked: ReadLeaseNote) -> ReadLeaseNote | None:
         """Return the answer to a request; None for a plain refusal."""
         replica, now, wants_copy, copy = self._replicas.get(asked.range_id), self._now(), asked.term == 0, None
         if replica is not None and wants_copy and replica.is_leader:
             asked = replace(asked, term=replica.raft.term, generation=replica.descriptor.generation)
-        if replica is None or not _may_promise(replica, asked) or (promise := self._fenced(replica, asked.prefix)) is None:
+        if replica is None or not _may_grant(replica, asked) or (grant := self._latched(replica, asked.prefix)) is None:
             return None
-        promise.asked_at = now
+        grant.asked_at = now
         if replica.is_leader:
-            if now < promise.since + QUIET_S or not replica.holds_lease(now):
+            if now < grant.since + QUIET_S or not replica.holds_lease(now):
                 return None
             member = replica.descriptor.replica_on(holder)
             if wants_copy and (member is not None or (copy := _copy_of(replica, prefix_span(asked.prefix))) is None):
                 return replace(asked, step=ReadLeaseStep.REFUSE, duration_s=UNUSED_S)
-            if promise.term != asked.term:
-                promise.term, promise.index = asked.term, replica.machine.applied.index
-            if member is not None and holder not in promise.holders:
+            if grant.term != asked.term:
+                grant.term, grant.index = asked.term, replica.machine.applied.index
+            if member is not None and holder not in grant.holders:
                 replica.raft.announce_commit(member.replica_id)
                 replica.mark_dirty()
-        duration_s, index = self._context.config.support_duration_s, promise.index if replica.is_leader else 0
-        promise.holders[holder] = now + duration_s
+        duration_s, index = self._context.config.support_duration_s, grant.index if replica.is_leader else 0
+        grant.holders[holder] = now + duration_s
         return replace(asked, step=ReadLeaseStep.PROMISE, index=index, duration_s=duration_s, copy=copy)
 
-    def _fenced(self, replica: Replica, prefix: bytes) -> _Promise | None:
-        """Put a fence on an index, unless it has one.  Return None if a writer is there."""
+    def _latched(self, replica: Replica, prefix: bytes) -> _Grant | None:
+        """Put a read latch on an index, unless it has one.  Return None if a writer is there."""
         index = replica.range_id, prefix
-        if (promise := self._promises.get(index)) is not None:
-            return promise if promise.replica is replica and not promise.is_revoked else None
-        if len(self._promises) >= INDEXES_MAX or replica.latches.has_writer((), [span := prefix_span(prefix)]):
+        if (grant := self._grants.get(index)) is not None:
+            return grant if grant.replica is replica and not grant.is_revoked else None
+        if len(self._grants) >= INDEXES_MAX or replica.latches.has_writer((), [span := prefix_span(prefix)]):
             return None
-        fence = Fence(partial(self._revoke, index), spans={span})
-        replica.latches.fences.append(fence)
-        promise = self._promises[index] = _Promise(replica, fence, self._context.chance.getrandbits(TOKEN_BITS), self._now())
+        read_latch = ReadLatch(partial(self._revoke, index), spans={span})
+        replica.latches.read_latches.append(read_latch)
+        grant = self._grants[index] = _Grant(replica, read_latch, self._context.chance.getrandbits(TOKEN_BITS), self._now())
         self._wake.settle(None)
-        return promise
+        return grant
 
     def _revoke(self, index: _Index) -> None:
-        promise, now = self._promises[index], self._now()
-        if not promise.is_revoked:
-            promise.is_revoked = True
-            self.revocations += bool(promise.holders)
-            for holder, until in sorted(promise.holders.items()):
+        grant, now = self._grants[index], self._now()
+        if not grant.is_revoked:
+            grant.is_revoked = True
+            self.revocations += bool(grant.holders)
+            for holder, until in sorted(grant.holders.items()):
                 if until > now:
-                    self._send(holder, ReadLeaseNote(ReadLeaseStep.REVOKE, *index, promise.token))
-            self._end_if_free(index, promise)
+                    self._send(holder, ReadLeaseNote(ReadLeaseStep.REVOKE, *index, grant.token))
+            self._end_if_free(index, grant)
 
-    def _end_if_free(self, index: _Index, promise: _Promise) -> None:
-        """End a promise, unless a holder may still rely on it."""
-        if promise.holders and max(promise.holders.values()) > self._now():
+    def _end_if_free(self, index: _Index, grant: _Grant) -> None:
+        """End a grant, unless a holder may still rely on it."""
+        if grant.holders and max(grant.holders.values()) > self._now():
             return
-        del self._promises[index]
-        if promise.holders and promise.replica.is_leader:
-            self._fences.take_over(promise.replica, promise.fence)
+        del self._grants[index]
+        if grant.holders and grant.replica.is_leader:
+            self._read_latches.take_over(grant.replica, grant.read_latch)
         else:
             # Nothing was read under it, or the low water of this replica's next lease covers the reads.
-            promise.replica.latches.lift(promise.fence)
+            grant.replica.latches.lift(grant.read_latch)
 
 
 def _is_current(replica: Replica, lease: _Round) -> bool:
@@ -313,19 +313,19 @@ def _is_current(replica: Replica, lease: _Round) -> bool:
     return is_same and raft.log.applied == machine.applied.index >= lease.index and replica.is_readable
 
 
-def _outdates_copy(promise: ReadLeaseNote, one: _Round) -> bool:
-    """Tell whether the leaseholder's fence has not stood since the copy of a round was read."""
-    return one.copy is not None and promise.index not in (0, one.asked.index)
+def _outdates_copy(grant: ReadLeaseNote, one: _Round) -> bool:
+    """Tell whether the leaseholder's read latch has not stood since the copy of a round was read."""
+    return one.copy is not None and grant.index not in (0, one.asked.index)
 
 
 def _copy_of(replica: Replica, span: Span) -> IndexCopy | None:
-    """Read all rows of a fenced index; None if it is too large, has an intent, or lies in several ranges."""
+    """Read all rows of a latched index; None if it is too large, has an intent, or lies in several ranges."""
     if not replica.descriptor.span.covers(span):
         return None
     copy = IndexCopy(replica.context.timestamps.latest, (), (), tuple([member.store_id for member in replica.descriptor.replicas]))
     while len(copy.keys) < COPY_ROWS_MAX:
         try:
-            reply = fenced_reads.scan(replica, span, copy.ts, fenced_reads.ROWS_MAX, False, False, None)
+            reply = latched_reads.scan(replica, span, copy.ts, latched_reads.ROWS_MAX, False, False, None)
         except StorageError:
             return None  # the next request for these rows reports it
         if reply is None or sum(map(len, values := copy.values + reply.values)) >= COPY_BYTES_MAX:
@@ -337,7 +337,7 @@ def _copy_of(replica: Replica, span: Span) -> IndexCopy | None:
     return None
 
 
-def _may_promise(replica: Replica, asked: ReadLeaseNote) -> bool:
+def _may_grant(replica: Replica, asked: ReadLeaseNote) -> bool:
     """Tell whether a replica has the holder's term and members, and adds none that the holder would not ask."""
     is_changing = replica.is_changing or any(isinstance(each.command, ChangeReplicasCommand) for each in replica.pending.values())
     return replica.raft.term == asked.term != 0 and replica.descriptor.generation == asked.generation and not is_changing

@@ -35,7 +35,7 @@ HALF_SIDE_LEAST = 0.1
 ACROSS_MOST = 0.3
 """Most requests that may lie across the key, as a part.  Each of them costs more after a split."""
 DIVIDED_COMMIT = 8
-"""A commit with writes on both sides of the key counts as so many requests: all replicas lay and resolve intents, and keep a record."""
+"""A commit with writes on both sides of the key counts as so many requests: all replicas write and resolve intents, and keep a record."""
 SHORT_ROWS = 100
 """A scan with at most this row limit counts as a read of its first key."""
 SMALL_WRITE_KEYS = 64
@@ -175,7 +175,7 @@ def _of_commit(request: CommitRequest) -> SampledRequest:
     return SampledRequest(Span(min([span.start for span in spans]), max([span.end for span in spans])), written, len(request.writes))
 
 
-def _of_vouch(request: VouchRequest) -> Span:
+def _of_read_index(request: VouchRequest) -> Span:
     return request.span
 
 
@@ -190,6 +190,6 @@ _SPANS: dict[type, Callable[[Any], Span]] = {
     ReadRequest: _of_read,
     LockedReadRequest: _of_read,
     ScanRequest: _of_scan,
-    VouchRequest: _of_vouch,
+    VouchRequest: _of_read_index,
 }
 """Request type → function for the span that a request concerns.  Requests of the database's own background work are not sampled."""

@@ -2,7 +2,7 @@
 
     ┃ small ┊ small, busy ┃ large, with its indexes ┊ small ┊ small ┃        ┃ a bound of a range, ┊ of a table
 
-A range applies its commands in order, so a small commit waits for each block that a large change lays or merges there.  But a commit in two
+A range applies its commands in order, so a small commit waits for each block that a large change writes or merges.  But a commit in two
 ranges costs more than in one.  So tables that small transactions use together stay together until a large change begins.
 
 Invariants:

@@ -220,8 +220,10 @@ class MembershipChanges:
     async def _end_read_leases(self, replica: Replica) -> None:
         """Wait until the range has no read lease, because a new replica would not have promised it (rule 63)."""
         context, latches, replicas = self._context, replica.latches, len(replica.descriptor.replicas)
-        fences = latches.want_fences((), [replica.descriptor.span])
-        while any(fence in latches.fences for fence in fences) or context.liveness.may_have_read_leases(replicas, context.clock.now()):
+        read_latches = latches.want_read_latches((), [replica.descriptor.span])
+        while any(read_latch in latches.read_latches for read_latch in read_latches) or context.liveness.may_have_read_leases(
+            replicas, context.clock.now()
+        ):
             await trio.sleep(context.config.tick_interval_s)
             replica.require_lease()
 

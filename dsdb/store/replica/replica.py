@@ -542,7 +542,7 @@ class Replica(Leaseholder):
             context, waiter = self.context, Waiter[None]()
             context.log_waits.add(self.range_id, index, waiter)
             detail = Unavailable(f"range {self.range_id} has not applied on store {context.store_id} what its leaseholder has")
-            context.deadlines.add(waiter, context.clock.now(), context.config.vouched_wait_s, detail)
+            context.deadlines.add(waiter, context.clock.now(), context.config.read_index_wait_s, detail)
             await waiter.wait()
 
     # ---- Proposing ----

@@ -78,7 +78,7 @@ def lookups_of(request: Request) -> list[Lookup]:
         case CommitRequest():
             return _of_writes(request.writes)
         case NodeCommitRequest():
-            rows = [key for part in request.parts if part.guessed is not None for key in part.guessed.keys]
+            rows = [key for part in request.parts if part.digests is not None for key in part.digests.keys]
             rows += [key for part in request.parts for key, _ in part.present]
             return [*_of_writes([write for part in request.parts for write in part.writes]), *[(key, Need.ROW) for key in rows]]
         case PrewriteRequest():

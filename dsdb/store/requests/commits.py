@@ -165,7 +165,7 @@ class Commit(Operation[Reply]):
         for part in others:
             self.queue_latch(part.replica, part.keys)
         self._bumps = 0
-        if self.has_task and not self._is_ts_fixed and any(replica.latches.is_fenced(latch) for replica, latch in self.latches):
+        if self.has_task and not self._is_ts_fixed and any(replica.latches.waits_for_read_latch(latch) for replica, latch in self.latches):
             # A read latch bumps every earlier timestamp.  One round to the oracle ends it, and brings a later one (rule 62).
             self._commit_ts = None
             raise NoTimestamp

@@ -64,7 +64,7 @@ from dsdb.store.transactions.conflicts import resolution
 from dsdb.store.transactions.driver import Driver
 
 SLICE_BYTES = 512 * 1024
-"""Limit for the values of one command that lays intents.  A larger single value gets a command of its own."""
+"""Limit for the values of one command that writes intents.  A larger single value gets a command of its own."""
 LOOKED_AT_ROWS = 2_048
 """Entries of a span searched for intents without a pause: some milliseconds."""
 SAMPLED_KEYS = 128

@@ -29,12 +29,12 @@ from dsdb.storage.timestamp import Timestamp
 from dsdb.storage.versions import View
 from dsdb.storage.wanted_columns import WantedColumns
 from dsdb.store.concurrency.lock_table import Hold
-from dsdb.store.evaluation import fenced_reads
+from dsdb.store.evaluation import latched_reads
 from dsdb.store.evaluation.evaluate import expanded, read_keys, scan_span
 from dsdb.store.evaluation.locked_reads import read_newest
 from dsdb.store.evaluation.obstacles import Obstacle
 from dsdb.store.leases.read_leases import ReadLeases
-from dsdb.store.replica.read_fences import ReadFences
+from dsdb.store.replica.read_latches import ReadLatches
 from dsdb.store.replica.replica import LEASE, Replica
 from dsdb.store.requests.cold_requests import warm
 from dsdb.store.shared.context import StoreContext
@@ -47,8 +47,8 @@ _KEY_SHARE = LockMode.KEY_SHARE
 class LocalReads:
     """One for each store; implements `dsdb.txn.range_reads.LocalRanges`."""
 
-    def __init__(self, context: StoreContext, replicas: dict[RangeId, Replica], fences: ReadFences, read_leases: ReadLeases) -> None:
-        self._fences, self._reader = fences, read_leases.reader
+    def __init__(self, context: StoreContext, replicas: dict[RangeId, Replica], read_latches: ReadLatches, read_leases: ReadLeases) -> None:
+        self._read_latches, self._reader = read_latches, read_leases.reader
         self._context, self._replicas, self._now = context, replicas, context.clock.now
         self.disk = context.disk_reads
         self._starts: list[bytes] = []
@@ -169,7 +169,7 @@ class LocalReads:
             replica.sample.note_scan(span, rows_max, reverse)
         return reply
 
-    def read_fenced(self, keys: Sequence[bytes], known_ts: Timestamp, wanted: WantedColumns = None) -> ReadReply | None:
+    def read_latched(self, keys: Sequence[bytes], known_ts: Timestamp, wanted: WantedColumns = None) -> ReadReply | None:
         """Read a few keys of one range without a timestamp."""
         if isinstance(replica := self._serving(min(keys), max(keys) + b"\x00"), IndexCopy):
             ts = max(known_ts, replica.ts)
@@ -177,7 +177,7 @@ class LocalReads:
         if replica is None:
             return None
         try:
-            reply = fenced_reads.read(replica, keys, known_ts, self._fences if replica.lease_term else None, wanted)
+            reply = latched_reads.read(replica, keys, known_ts, self._read_latches if replica.lease_term else None, wanted)
         except _OBSTACLES:
             return None
         if reply is not None and replica.lease_term:
@@ -186,7 +186,7 @@ class LocalReads:
                 replica.sample.note_keys(keys)
         return reply
 
-    def scan_fenced(
+    def scan_latched(
         self, span: Span, known_ts: Timestamp, rows_max: int, reverse: bool, only_keys: bool, wanted: WantedColumns = None
     ) -> ScanReply | None:
         """Read the first rows of a span in one range without a timestamp."""
@@ -196,8 +196,8 @@ class LocalReads:
         if replica is None:
             return None
         try:
-            reply = fenced_reads.scan(
-                replica, span, known_ts, rows_max, reverse, only_keys, self._fences if replica.lease_term else None, wanted
+            reply = latched_reads.scan(
+                replica, span, known_ts, rows_max, reverse, only_keys, self._read_latches if replica.lease_term else None, wanted
             )
         except _OBSTACLES:
             return None

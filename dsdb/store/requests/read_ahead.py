@@ -2,7 +2,7 @@
 
 Invariants:
 - Each added row comes from an ordinary local read of the same attempt at the same timestamp, so rules 3 and 4 hold for it.  The rows
-  added to a fenced reply are fenced at the same moment (rule 62).  If a range here refuses that, the whole read takes a timestamp.
+  added to a latched reply are latched at the same moment (rule 62).  If a range here refuses that, the whole read takes a timestamp.
 - It never fails for an added row, and waits only for the disk.  It leaves the row out, and the gateway asks for it.
 """
 
@@ -63,7 +63,7 @@ class ReadAheadServer:
     async def serve(self, request: Request) -> Reply:
         """Do as `Store.serve`, and read ahead."""
         if self._disk.is_slow and isinstance(request, (ReadRequest, ScanRequest)):
-            # Only `try_start` gives fenced replies, which save the gateway a timestamp.
+            # Only `try_start` gives latched replies, which save the gateway a timestamp.
             started = await run_read(self._disk, request, self.try_start)
             if started is not None:
                 assert not isinstance(started, Pending), "a read proposes nothing"
@@ -86,12 +86,12 @@ class ReadAheadServer:
         rows = list(islice(rows, ROWS_MAX + 1))
         if len(rows) > ROWS_MAX:
             return reply
-        reader = _Reader(self._local, request.attempt, reply.ts, reply.fenced_to)
+        reader = _Reader(self._local, request.attempt, reply.ts, reply.valid_to)
         try:
             ahead = reader.follow(request.lookups, rows)
         except (CorruptionError, ValueRangeError):
             return reply  # the gateway meets the same error if it needs the row
-        return None if reader.needs_timestamp else replace(reply, ahead=ahead, ts=reader.ts, fenced_to=reader.fenced_to)
+        return None if reader.needs_timestamp else replace(reply, ahead=ahead, ts=reader.ts, valid_to=reader.valid_to)
 
 
 class _Reader(msgspec.Struct):
@@ -100,8 +100,8 @@ class _Reader(msgspec.Struct):
     _local: LocalReads
     _attempt: AttemptId | None
     ts: Timestamp
-    fenced_to: Timestamp
-    """Both of that reply.  If it is fenced, newer rows raise them."""
+    valid_to: Timestamp
+    """Both of that reply.  If it is latched, newer rows raise them."""
     needs_timestamp: bool = False
     _wanted: WantedColumns = None
     """Of the present step."""
@@ -135,10 +135,10 @@ class _Reader(msgspec.Struct):
 
     def _read(self, keys: list[bytes], found: ReadAhead) -> None:
         """Read ascending keys, if this store can serve them without a wait."""
-        if not self.fenced_to:
+        if not self.valid_to:
             found.values.update(zip(keys, self._local.read(keys, self.ts, self._attempt, None, self._wanted) or ()))
-        elif (reply := self._local.read_fenced(keys, self.ts, self._wanted)) is not None:
-            self.ts, self.fenced_to = reply.ts, max(self.fenced_to, reply.fenced_to)
+        elif (reply := self._local.read_latched(keys, self.ts, self._wanted)) is not None:
+            self.ts, self.valid_to = reply.ts, max(self.valid_to, reply.valid_to)
             found.values.update(zip(keys, reply.values))
         elif (desc := next(self._local.descriptors_from(keys[0]), None)) and (count := bisect_left(keys, desc.end_key)) < len(keys):
             self._read(keys[:count], found)
@@ -150,10 +150,10 @@ class _Reader(msgspec.Struct):
         """Read the rows that begin with some prefixes.  Leave out the spans that have too many."""
         rows_max, size_bytes = min(ROWS_MAX, SCANNED_ROWS_MAX // len(prefixes)), 0
         for span in map(prefix_span, prefixes):
-            if not self.fenced_to:
+            if not self.valid_to:
                 reply = self._local.scan(span, self.ts, self._attempt, None, rows_max, False, False, self._wanted)
-            elif (reply := self._local.scan_fenced(span, self.ts, rows_max, False, False, self._wanted)) is not None:
-                self.ts, self.fenced_to = reply.ts, max(self.fenced_to, reply.fenced_to)
+            elif (reply := self._local.scan_latched(span, self.ts, rows_max, False, False, self._wanted)) is not None:
+                self.ts, self.valid_to = reply.ts, max(self.valid_to, reply.valid_to)
             else:
                 self.needs_timestamp |= self._local.serves(span.start, span.end)
             if reply is None or (size_bytes := size_bytes + sum(map(len, reply.values))) > BYTES_MAX:

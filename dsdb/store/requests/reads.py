@@ -8,10 +8,10 @@ from msgspec.structs import replace
 from dsdb.kv.requests import ReadRequest, RefreshReply, RefreshRequest, Reply, ScanRequest
 from dsdb.scheduler import turn
 from dsdb.storage.timestamp import Timestamp
-from dsdb.store.evaluation import evaluate, fenced_reads, validation
+from dsdb.store.evaluation import evaluate, latched_reads, validation
 from dsdb.store.evaluation.changed_rows import RefreshedRows
 from dsdb.store.evaluation.operation import Evaluated, Operation, Unlatched
-from dsdb.store.replica.read_fences import ReadFences
+from dsdb.store.replica.read_latches import ReadLatches
 from dsdb.store.replica.replica import Replica
 from dsdb.store.requests.cold_requests import run_read
 from dsdb.store.transactions.driver import Driver
@@ -21,13 +21,13 @@ class Read(Operation[Reply]):
     """Reads keys or scans spans."""
 
     request: ReadRequest | ScanRequest
-    fences: ReadFences
+    read_latches: ReadLatches
 
     def evaluate(self) -> Evaluated[Reply]:
         """Read at the request's timestamp, or at one that the leaseholder takes."""
         replica, request = self.replica, self.request
         # A read that has got a task could not be a latched read (rule 62), or the rows that are added to it could not (`read_ahead`).
-        if request.known_ts and not self.has_task and (reply := fenced_reads.serve(replica, request, self.fences)):
+        if request.known_ts and not self.has_task and (reply := latched_reads.serve(replica, request, self.read_latches)):
             return reply
         if (ts := request.ts) is None:
             ts = self.ts = self.ts or self._take_timestamp()

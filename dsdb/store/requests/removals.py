@@ -86,7 +86,7 @@ class Removals:
             replica.require_authority(*span)
             return CollectGarbageCommand(replica.descriptor.generation, replica.lease_term, span, threshold, removed)
 
-        return await self._driver.run(Latched(replica, decide, (), (span,), needs_low_water=False, passes_fences=True))
+        return await self._driver.run(Latched(replica, decide, (), (span,), needs_low_water=False, passes_read_latches=True))
 
     async def _orphans(self, replica: Replica, span: Span, threshold: Timestamp) -> dict[bytes, int]:
         """Return the names and sizes of the large values of a span that nothing at or above a threshold refers to.  Raises KvError."""

@@ -33,7 +33,7 @@ from dsdb.kv.requests import (
     VouchRequest,
 )
 from dsdb.store.evaluation.operation import Operation, Started, Unlatched
-from dsdb.store.replica.read_fences import ReadFences
+from dsdb.store.replica.read_latches import ReadLatches
 from dsdb.store.replica.replica import Replica
 from dsdb.store.replica.write_admission import why_no_transfer
 from dsdb.store.requests import commits, locks, reads
@@ -55,14 +55,14 @@ _READS = (ReadRequest, ScanRequest)
 class RequestServer:
     """One for each store."""
 
-    def __init__(self, context: StoreContext, replicas: dict[RangeId, Replica], fences: ReadFences) -> None:
+    def __init__(self, context: StoreContext, replicas: dict[RangeId, Replica], read_latches: ReadLatches) -> None:
         self._context, self._replicas, self._disk = context, replicas, context.disk_reads
         self.driver = driver = Driver(context)
         self.column_refresh = ColumnRefresh(context, replicas)
         self.scans = SnapshotScans(context, driver, self.column_refresh)
         intents, removals = IntentRequestServer(context, driver), Removals(context, driver)
         self._reads: dict[type, Callable[[Replica, Any], Operation[Reply]]] = {
-            **dict.fromkeys(_READS, partial(reads.Read, fences=fences)),
+            **dict.fromkeys(_READS, partial(reads.Read, read_latches=read_latches)),
             RefreshRequest: partial(reads.refresh, driver),
             LockedReadRequest: partial(locks.LockedRead, replica_of=self.replica),
             UnlockRequest: locks.Unlock,
@@ -124,7 +124,7 @@ class RequestServer:
 
     def _try_cold_read(self, request: ReadRequest | ScanRequest) -> Started:
         """Serve a read unless it needs the slow disk."""
-        # One of many keys will miss.  But `serve` gives no fenced replies.
+        # One of many keys will miss.  But `serve` gives no latched replies.
         is_large = len(request.keys if isinstance(request, ReadRequest) else request.more) > TRIED_ITEMS_MAX
         return None if is_large and not request.known_ts else self._disk.if_cached(partial(self.try_start, request), request)
 

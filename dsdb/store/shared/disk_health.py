@@ -3,7 +3,7 @@
     free space ──────────────┬── reserve: no new rows ──┬── half of it: no deletions either ──┤ full: no writes at all
 
 The reserve is kept for the system range and for compactions.  So DROP and TRUNCATE still work, and the node can start.  The commit of
-a block intent cannot be refused, so the room for its merge counts as used from the time when it is laid.
+a block intent cannot be refused, so the room for its merge counts as used from the time when it is written.
 
 Invariants:
 - Only an accepted write ends a refusal.

@@ -31,8 +31,8 @@ class IndexCopy(msgspec.Struct, frozen=True, array_like=True, gc=False):
         own = self.keys
         return [self.values[at] if (at := bisect_left(own, key)) < len(own) and own[at] == key else None for key in keys]
 
-    def scan(self, span: Span, rows_max: int, reverse: bool, ts: Timestamp, fenced_to: Timestamp = MIN_TIMESTAMP) -> ScanReply:
+    def scan(self, span: Span, rows_max: int, reverse: bool, ts: Timestamp, valid_to: Timestamp = MIN_TIMESTAMP) -> ScanReply:
         """Return the first rows of a span, in a reply with the given timestamps."""
         part, step = slice(bisect_left(self.keys, span.start), bisect_left(self.keys, span.end)), -1 if reverse else 1
         keys, values = self.keys[part][::step][:rows_max], self.values[part][::step][:rows_max]
-        return ScanReply(ts, keys, values, cut_after(span, keys[-1], reverse)[1] if len(keys) == rows_max else None, fenced_to=fenced_to)
+        return ScanReply(ts, keys, values, cut_after(span, keys[-1], reverse)[1] if len(keys) == rows_max else None, valid_to=valid_to)

@@ -3,12 +3,12 @@
 The applied index is stored with the number of intents.  When a store starts, that number is almost always 0, so there is nothing to find.
 Otherwise `leases/intent_scanner` scans the range, while commands are still applied, and until it ends the set is incomplete.
 
-A large transaction may lay any number of intents.  Beyond LISTED_MAX, the set lists one key of each of its commands, and keeps only the
+A large transaction may write any number of intents.  Beyond LISTED_MAX, the set lists one key of each of its commands, and keeps only the
 bounds of the others' timestamps.  Once the listed ones are resolved, the set becomes incomplete, so that a scan finds any that remain.
 
 Invariants:
 - A complete set covers every intent of the range: it lists it with its timestamp, or `unlisted.low` is at or below that.
-- An incomplete set covers the intents that were laid, or found by the scan, and are not resolved yet.
+- An incomplete set covers the intents that were written, or found by the scan, and are not resolved yet.
 
 Sans-I/O.
 """

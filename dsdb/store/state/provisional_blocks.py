@@ -1,4 +1,4 @@
-"""Block intents: columnar blocks that a transaction has laid before its commit, in place of an intent for each row (rules 33 and 48).
+"""Block intents: columnar blocks that a transaction has written before its commit, in place of an intent for each row (rules 33 and 48).
 
     command ─▶ chunks in BLOCK, not visible; the intent in META and here ─┬─ committed at c ─▶ all its rows become versions at c
                                                                           └─ aborted, or above c ─▶ chunks removed
@@ -254,7 +254,7 @@ class ProvisionalBlocks:
         self._cutter = None
 
     def put(self, batch: WriteBatch, command: LayBlockCommand, actions: bytes = b"") -> int:
-        """Lay a block intent, an exclusive one if it has no actions; return by how many bytes the range has grown.
+        """Write a block intent, an exclusive one if it has no actions; return by how many bytes the range has grown.
 
         Raises CorruptionError.
         """

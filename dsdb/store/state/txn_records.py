@@ -37,9 +37,9 @@ class TxnRecord(msgspec.Struct, frozen=True, array_like=True, gc=False):
     anchor: bytes
     """The range of this key has the record."""
     keys: tuple[bytes, ...]
-    """The keys that a STAGING record promises, the anchor first."""
+    """The keys that a STAGING record lists, the anchor first."""
     spans: tuple[Span, ...] = ()
-    """Spans in which a large transaction has laid intents, or is about to."""
+    """Spans in which a large transaction has written intents, or is about to."""
     start_ts: Timestamp = MIN_TIMESTAMP
     """The age of the transaction; 0 stands for first_ts."""
     keeps_outcome: bool = False

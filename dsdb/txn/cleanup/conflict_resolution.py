@@ -2,11 +2,11 @@
 
     push ─▶ its record, or none ─┬─ COMMITTED, ABORTED, PUSHED, GONE: the result; PENDING: it is still running
                                  └─ STAGING at c, and its gateway does not finish it ─▶ recover:
-         query every promised key at c, concurrently ─▶ all found? end(COMMITTED at c) : end(ABORTED)
+         query every in-flight key at c, concurrently ─▶ all found? end(COMMITTED at c) : end(ABORTED)
          each only if the record is still STAGING at c; otherwise start again with its new state
 
 Invariants:
-- A query that does not find a promised write prevents it: the write can never be laid at or below c later.
+- A query that does not find an in-flight write prevents it: the write can never be written at or below c later.
 - Recovery may take a live gateway for dead.  That gateway learns the outcome from the record.
 
 Not here: what a leaseholder does with the intent afterwards (`dsdb.store.transactions.conflicts`).
@@ -88,7 +88,7 @@ class ConflictResolver:
         raise KvError(Unavailable("a record was staged again too often during its recovery"))
 
     async def _query(self, sender: Sender, meta: TxnMeta, keys: tuple[bytes, ...], ts: Timestamp) -> bool:
-        """Return whether all promised writes were found."""
+        """Return whether all in-flight writes were found."""
         replies = await sender.send_by_range(
             sorted(keys),
             self._router.group_keys_by_range,

@@ -9,7 +9,7 @@ A transaction that meets an old intent resolves it.  Intents that no transaction
 the resolved timestamp of their ranges (rule 23).
 
 Invariants:
-- A record is removed only after all intents that it may have promised are resolved (rule 22).
+- A record is removed only after all intents that it may have listed are resolved (rule 22).
 - Only the keys and spans of a *finished* record are resolved, because a PENDING one may still get more spans (rule 28).
 - It may take a live gateway for dead, as any push may (`conflict_resolution`).
 """

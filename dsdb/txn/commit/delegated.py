@@ -29,8 +29,8 @@ from dsdb.kv.requests import (
     CommitPart,
     CommitReply,
     CommitRequest,
-    Guessed,
     NodeCommitRequest,
+    ReadDigests,
     RefuseRequest,
     Reply,
     digest_of,
@@ -256,16 +256,16 @@ class NodeRoute(DelegatedRoute, kw_only=True):
 
     def _add_speculative_reads(self) -> bool:
         """Add them to the parts (rule 65).  Return False if another node would have to validate some."""
-        values, locks, found = self.plan.reads.values, self.plan.reads.locks, dict[CachedRange | None, Guessed]()
+        values, locks, found = self.plan.reads.values, self.plan.reads.locks, dict[CachedRange | None, ReadDigests]()
         for entry, keys in self._grouped(sorted(values.keys() | locks.keys())) if values or locks else ():
             read, modes = tuple([key for key in keys if key in values]), [(key, _MODES[locks[key]]) for key in keys if key in locks]
-            found[entry] = Guessed(read, digest_of([values[key] for key in read]), modes, [])
+            found[entry] = ReadDigests(read, digest_of([values[key] for key in read]), modes, [])
         for scan in self.plan.reads.scans:
-            found.setdefault(self._range_around(scan.span), Guessed((), b"", [], [])).scans.append(scan)
-        for entry, guessed in found.items():
+            found.setdefault(self._range_around(scan.span), ReadDigests((), b"", [], [])).scans.append(scan)
+        for entry, digests in found.items():
             if entry is None or (part := self._part_at(entry)) is None:
                 return False
-            self._parts[entry] = replace(part, guessed=guessed)
+            self._parts[entry] = replace(part, digests=digests)
         return self._remote is None
 
     def _grouped(self, keys: Sequence[bytes]) -> _Groups:

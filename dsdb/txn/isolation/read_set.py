@@ -24,7 +24,7 @@ import msgspec
 from msgspec.structs import replace
 
 from dsdb.kv.packed_keys import PackedKeys
-from dsdb.kv.requests import GuessedScan
+from dsdb.kv.requests import ScanDigest
 from dsdb.sql.ports.transactions import LockStrength, RowFilter
 from dsdb.storage.keys import Span, joined_spans, point_span
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
@@ -75,7 +75,7 @@ class ReadSet(msgspec.Struct, eq=False):
     """Keys that large queries have locked, and that must stay unchanged.  They stay here when they are flushed."""
     filtered: tuple[FilteredRead, ...] = ()
     values: dict[bytes, bytes | None] = {}
-    scans: list[GuessedScan] = []
+    scans: list[ScanDigest] = []
     """Both must be equal to the stored rows, which have references in place of large values.  No rollback removes them."""
     locks: dict[bytes, LockStrength] = {}
     """The locks that speculative reads have skipped.  They must be free."""

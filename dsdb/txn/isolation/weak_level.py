@@ -7,7 +7,7 @@
 Invariants:
 - Before the statement's timestamp changes, the keys written so far are noted with the old one.
 - The commit timestamp lies at or above every timestamp at which the transaction has read.
-- A key leaves the checks only by a rollback, or when a flush checks it and lays an intent.
+- A key leaves the checks only by a rollback, or when a flush checks it and writes an intent.
 """
 
 from collections.abc import Collection, Sequence

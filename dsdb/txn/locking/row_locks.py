@@ -254,7 +254,7 @@ class TxnLocks(msgspec.Struct, eq=False):
     _strong: set[bytes] = set()
     """The noted keys on which it may have a lock above KEY SHARE."""
     has_laid: bool = False
-    """The attempt has laid intents, for which others may wait as for locks (rule 30)."""
+    """The attempt has written intents, for which others may wait as for locks (rule 30)."""
     granted: dict[bytes, int] = {}
     """The strengths of some keys that it has locked, and not released since."""
     _is_contended: bool = False

@@ -5,14 +5,14 @@
     the present catalogue ───────┘
 
 Invariants:
-- A table whose present policies use columns or tables that the transaction does not know is fenced, so that its statements fail.
+- A table whose present policies use columns or tables that the transaction does not know is barred, so that its statements fail.
 """
 
 from typing import Any
 
 import msgspec
 
-from dsdb.sql.catalog.catalog import Catalog, Fence
+from dsdb.sql.catalog.catalog import Catalog, SchemaBarrier
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
 from dsdb.storage.timestamp import MAX_TIMESTAMP
 
@@ -26,7 +26,7 @@ _FIELDS: dict[type, tuple[str, ...]] = {
 def with_rights_of(present: Catalog, known: Catalog, since: int = -1) -> Catalog:
     """Return the catalogue that a transaction knows, with the rights of the present one.  since: the version whose rights it has."""
     changes: dict[tuple[str, int], Any] = {}
-    fences: dict[int, Fence] = {}
+    barriers: dict[int, SchemaBarrier] = {}
     roles = [("role", role.role_id) for role in present.roles()]
     changed = present.changed_since(since)
     for kind, number in dict.fromkeys((*known.keys(), *roles)) if changed is None else changed:
@@ -39,13 +39,13 @@ def with_rights_of(present: Catalog, known: Catalog, since: int = -1) -> Catalog
         if new == old:
             continue
         if isinstance(new, TableDescriptor) and not _knows_policies(known, new):
-            fences[number] = Fence(number, b"", MAX_TIMESTAMP)
+            barriers[number] = SchemaBarrier(number, b"", MAX_TIMESTAMP)
         else:
             changes[kind, number] = (old, new)
-    if not changes and not fences:
+    if not changes and not barriers:
         return known
     merged = known.changed(changes)
-    merged.fences = {**known.fences, **fences}
+    merged.barriers = {**known.barriers, **barriers}
     return merged
 
 

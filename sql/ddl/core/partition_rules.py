@@ -26,7 +26,7 @@ def note_partitions(parent: TableDescriptor, editor: CatalogEditor, *, may_have_
 
 
 def changes_partitions(changes: Changes) -> bool:
-    """Tell whether a table gets or loses a partition or child, which needs the commit of a transaction with its fences."""
+    """Tell whether a table gets or loses a partition or child, which needs the commit of a transaction with its barriers."""
     pairs = [(old, new) for old, new in changes.values() if isinstance(old, TableDescriptor) and isinstance(new, TableDescriptor)]
     return any(old.generation != new.generation for old, new in pairs)
 

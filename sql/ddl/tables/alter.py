@@ -354,7 +354,7 @@ def _has_right_steps(alteration: Alteration, target: TableDescriptor) -> bool:
         types = {column.column_id: column.type for column in first.columns}
         if others or any(types.get(column.column_id, column.type) != column.type for column in target.columns):
             return False
-    # A converted column replaces the old one behind a fence, which the job puts up.
+    # A converted column replaces the old one behind a barrier, which the job puts up.
     versions = [first, *(step.table for step in steps)]
     return bool(alteration.converted) or all(map(can_coexist, versions, versions[1:]))
 

@@ -2,7 +2,7 @@
 
 Invariants:
 - Each part is dropped with its table, and is then not reported.
-- Removing a column or an index changes the table in one step, so the statement needs a transaction block, whose commit fences it.
+- Removing a column or an index changes the table in one step, so the statement needs a transaction block, whose commit bars it.
 
 Not here: `policies` and `triggers`; the statements that drop one part online (`columns`, `constraints`, `indexes`).
 """

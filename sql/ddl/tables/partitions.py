@@ -1,6 +1,6 @@
 """CREATE TABLE … PARTITION OF, and ATTACH and DETACH PARTITION of tables and indexes.
 
-    the parent's generation grows ▸ tables that now admit fewer rows are marked ▸ their rows are validated ▸ COMMIT fences all these
+    the parent's generation grows ▸ tables that now admit fewer rows are marked ▸ their rows are validated ▸ COMMIT bars all these
 
 Invariants:
 - No write that has used the old set of partitions commits after the change, and the validation has seen all that committed before it.

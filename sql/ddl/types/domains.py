@@ -2,7 +2,7 @@
 
     a constraint becomes valid:   the domain and all tables that store it get new versions ▸ their rows are checked ▸ COMMIT
 
-That runs in one transaction.  Its commit puts a fence around these tables, and transactions that wrote to their older versions fail
+That runs in one transaction.  Its commit puts a barrier on these tables, and transactions that wrote to their older versions fail
 (`dsdb.sql.catalog.compatibility`).
 
 Invariants:

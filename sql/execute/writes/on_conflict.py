@@ -211,7 +211,7 @@ class OnConflict:
                 owners = await _owners(wanted, txn)
             found = sorted(set(filter(None, owners.values()))) if self.update is not None else []
             absent = [key for some in keys if all(owners[key] is None for key in some) for key in some]
-            read_ts = None if txn.is_optimistic else await txn.read_timestamp()
+            read_ts = None if txn.is_speculative else await txn.read_timestamp()
             existing = await self._rows_at(found, execution, True, absent) if found or absent else {}
             if txn.read_ts == read_ts:
                 return owners, existing

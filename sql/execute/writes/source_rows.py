@@ -143,7 +143,7 @@ class SourceRows:
         write, execution = self._mutate.write, run.execution
         if not len(found) or not _is_locking(execution, len(found)):
             return False
-        read_ts = None if execution.txn.is_optimistic else await execution.txn.read_timestamp()
+        read_ts = None if execution.txn.is_speculative else await execution.txn.read_timestamp()
         strength = execution.write_strength(deletes=write.deletes)
         if len(found) > bulk_limits.ROWS_ONE_BY_ONE_MAX:
             if isinstance(found, pa.Table) and isinstance(locked, pa.Table) and self._changing is None and write.partitions is None:
@@ -154,7 +154,7 @@ class SourceRows:
             keys = await self._keys_of(found, run) if is_few else [key async for part in self._keys(found, run) for key in part]
             if keys:
                 await execution.lock(keys, strength=strength)
-        return not execution.txn.is_optimistic and await execution.txn.read_timestamp() != read_ts
+        return not execution.txn.is_speculative and await execution.txn.read_timestamp() != read_ts
 
     async def _keys_of(self, rows: Sequence[Row], run: Run) -> list[bytes]:
         """Return the keys of the table's rows among some found ones.  Below SERIALIZABLE, only those that the write will change."""

@@ -76,8 +76,8 @@ async def read_snapshot(ts: Timestamp, session: SessionState, transaction: OpenT
     """Let such a transaction read at a timestamp whose versions are kept.  Raises PortError."""
     txn = services.begin(read_ts=ts)
     catalog = copy(await load_catalog(txn, services.catalogs.newest))
-    # A fence of that moment belongs to a transaction that had not committed yet.
-    catalog.fences, catalog.known_from = {}, ts
+    # A barrier of that moment belongs to a transaction that had not committed yet.
+    catalog.barriers, catalog.known_from = {}, ts
     transaction.read_past(txn)
     transaction.use_catalog(session.temporary.shown_in(catalog))
     transaction.snapshots, transaction.has_queried = (ts,), True

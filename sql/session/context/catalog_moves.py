@@ -9,7 +9,7 @@ reach.  Only functions and triggers find further tables and sequences while it r
 A statement whose lease has ended starts again when it next checks the lease.  Other nodes see nothing but a lease that moves on sooner.
 
 Invariants:
-- Each table that a statement uses has the same descriptor and fence in the version whose lease it has as in its first one.  So do the
+- Each table that a statement uses has the same descriptor and barrier in the version whose lease it has as in its first one.  So do the
   types, sequences, routines and roles of its plan.  A write thus never commits under a descriptor that is more than one version old.
 - A statement moves past a new watch only before its commit, and with the locks that the watch asks for.
 - The lease of a statement never ends early once its commit has a deadline.
@@ -95,9 +95,9 @@ def _is_concerned(execution: Execution, dependencies: RecordingCatalog, newest: 
 
 
 def _has_changed(tables: Collection[int], first: Catalog, later: Catalog) -> bool:
-    """Tell whether one of some tables or their partitions has another descriptor, or a new fence."""
-    has_new_fence = any(fence != first.fences.get(fence.table_id) for fence in later.fences_of(tables))
-    return has_new_fence or not all(is_same_definition(first.family(table_id), later.family(table_id)) for table_id in tables)
+    """Tell whether one of some tables or their partitions has another descriptor, or a new barrier."""
+    has_new_barrier = any(barrier != first.barriers.get(barrier.table_id) for barrier in later.barriers_of(tables))
+    return has_new_barrier or not all(is_same_definition(first.family(table_id), later.family(table_id)) for table_id in tables)
 
 
 def _move(execution: Execution, newest: Catalog) -> None:

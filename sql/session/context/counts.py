@@ -2,7 +2,7 @@
 
 Invariants:
 - Work counts when it is done, also if it is then rolled back or repeated.  Only the estimates of a table's rows wait for the commit.
-- A short optimistic attempt or fenced run that fails takes its counts back, because it may fail without any other client.
+- A short speculative attempt or latched run that fails takes its counts back, because it may fail without any other client.
 
 Not here: the counters (`dsdb.sql.ports.counters`), and the times of sessions (`dsdb.session.session`).
 """
@@ -16,7 +16,7 @@ from dsdb.sql.ports.counters import PRIMARY, DatabaseCounts, TableCounts
 from dsdb.sql.ports.transactions import DeadlockError
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.context.services import Services
-from dsdb.sql.session.state.attempt import GUESSING_PAUSES_MAX
+from dsdb.sql.session.state.attempt import SPECULATION_PAUSES_MAX
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statistics.table import TableStatistics
 
@@ -52,7 +52,7 @@ class ScanCounter:
         counts = execution.services.cluster.counters.scans[self._path]
         counts.scans += scans
         counts.entries += rows
-        tentative = execution.session.tentative_counts if execution.attempt.pauses < GUESSING_PAUSES_MAX else None
+        tentative = execution.session.tentative_counts if execution.attempt.pauses < SPECULATION_PAUSES_MAX else None
         if tentative is not None:
             tentative += (counts, "scans", scans), (counts, "entries", rows)
         if (transaction := execution.session.transaction) is not None:
@@ -84,12 +84,12 @@ def count_changes(
         counts.inserted += inserted
         counts.updated += rows - inserted - deleted
         counts.deleted += deleted
-        if (tentative := execution.session.tentative_counts) is not None and execution.attempt.pauses < GUESSING_PAUSES_MAX:
+        if (tentative := execution.session.tentative_counts) is not None and execution.attempt.pauses < SPECULATION_PAUSES_MAX:
             tentative += (counts, "inserted", inserted), (counts, "updated", rows - inserted - deleted), (counts, "deleted", deleted)
 
 
 def undo_tentative_counts(session: SessionState) -> None:
-    """Take back the counts of a failed optimistic attempt or fenced run.  Scans that a view has shown meanwhile stay."""
+    """Take back the counts of a failed speculative attempt or latched run.  Scans that a view has shown meanwhile stay."""
     for counts, field, amount in session.tentative_counts or ():
         setattr(counts, field, getattr(counts, field) - amount)
     session.tentative_counts = None

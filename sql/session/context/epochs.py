@@ -24,7 +24,7 @@ def begin_epoch(session: SessionState, statement: ParsedStatement | None, catalo
     context = plan_context(session, statement, catalog)
     settings = session.settings
     stamp = f"{services.epochs.number} {catalog.version} {settings.of_trees} {context}"
-    is_guarded = bool(catalog.fences or services.watches.by_table)
+    is_guarded = bool(catalog.barriers or services.watches.by_table)
     epoch = Epoch(catalog, stamp, context, is_guarded, database_counts(session, services))
     services.epochs.current.add(epoch)
     if settings.roles_version != catalog.version:

@@ -31,7 +31,7 @@ from dsdb.sql.catalog.sequence_rows import Position
 from dsdb.sql.functions.call_record import Call
 from dsdb.sql.parse.schema.databases import CreateDatabaseStatement
 from dsdb.sql.parse.transfer.backups import BackupRequest
-from dsdb.sql.ports.guessing import GuessRecord
+from dsdb.sql.ports.speculation import SpeculationRecord
 from dsdb.sql.ports.transactions import DeadlineExceededError, Isolation, KeyParts, LockStrength, Reader, RowWait, Transaction
 from dsdb.sql.session.context.pg_catalog_port import PgCatalog
 from dsdb.sql.session.context.services import Services
@@ -286,7 +286,7 @@ class Execution(msgspec.Struct, eq=False):
 
     async def check_lease(self) -> None:
         """Raise DeadlineExceededError if the transaction reads after the end of the catalogue's lease."""
-        if self.txn.is_optimistic and self.is_in_block and self.services.catalogs.is_trusted(self.attempt.leased):
+        if self.txn.is_speculative and self.is_in_block and self.services.catalogs.is_trusted(self.attempt.leased):
             return
         if await self.txn.read_timestamp() > self.attempt.leased.lease_expiration:
             raise DeadlineExceededError("the statement reads after the end of the catalogue's lease")
@@ -352,8 +352,8 @@ class StatementServices(Services):
     effects: Mapping[str, Callable[..., Awaitable[Any]]]
     """The built-in functions with effects, by name.  Each takes the execution and the values of its arguments."""
     pg_catalog: Callable[[Execution], PgCatalog]
-    optimistic: Callable[[Transaction, GuessRecord, bool], Transaction | None] = lambda *_: None
-    """Returns an optimistic attempt in place of an unused one, if the node can guess.  With True it never turns into an ordinary one."""
+    speculative: Callable[[Transaction, SpeculationRecord, bool], Transaction | None] = lambda *_: None
+    """Returns a speculative attempt in place of an unused one, if the node has a follower.  With True it never becomes an ordinary one."""
     backups: Callable[[], BackupService] | None = None
     movable: dict[Execution, RecordingCatalog] = field(default_factory=dict)
     """The running queries and writes, with the dependencies of their plans (`catalog_moves`)."""

@@ -55,28 +55,30 @@ class DeadlockDetectedError(SqlError):
     sqlstate = "40P01"
 
 
-class FencedTableError(Exception):
+class BarredTableError(Exception):
     """Another transaction is about to change the table, and briefly keeps others from it.  Wait, and try again."""
 
     def __init__(self, table_id: int) -> None:
-        super().__init__(f"table {table_id} is fenced")
+        super().__init__(f"table {table_id} is barred")
         self.table_id = table_id
 
 
-def fenced_table(tables: Set[int], catalog: Catalog, txn: Transaction, *, only_reads: bool = False) -> int | None:
-    """Return one of these tables that another transaction has fenced; None if there is none.  only_reads: it is for a plain query."""
-    if not catalog.fences:
+def barred_table(tables: Set[int], catalog: Catalog, txn: Transaction, *, only_reads: bool = False) -> int | None:
+    """Return one of these tables that another transaction has barred; None if there is none.  only_reads: it is for a plain query."""
+    if not catalog.barriers:
         return None
     owner = txn.describe().attempt
-    fences = [fence for fence in catalog.fences_of(tables) if fence.owner != owner and not (only_reads and fence.admits_readers)]
-    return fences[0].table_id if fences else None
+    barriers = [
+        barrier for barrier in catalog.barriers_of(tables) if barrier.owner != owner and not (only_reads and barrier.admits_readers)
+    ]
+    return barriers[0].table_id if barriers else None
 
 
-def check_unfenced(tables: Set[int], catalog: Catalog, txn: Transaction, *, only_reads: bool = False) -> None:
-    """Raise FencedTableError if another transaction has fenced one of these tables."""
-    fenced = fenced_table(tables, catalog, txn, only_reads=only_reads)
-    if fenced is not None:
-        raise FencedTableError(fenced)
+def check_unbarred(tables: Set[int], catalog: Catalog, txn: Transaction, *, only_reads: bool = False) -> None:
+    """Raise BarredTableError if another transaction has barred one of these tables."""
+    barred = barred_table(tables, catalog, txn, only_reads=only_reads)
+    if barred is not None:
+        raise BarredTableError(barred)
 
 
 def finish_error(error: SqlError, catalog: Catalog, access: Access) -> None:

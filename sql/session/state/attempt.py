@@ -18,7 +18,7 @@ from dsdb.scheduler import turn
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.code.routines import RoutineDescriptor
 from dsdb.sql.functions.call_record import CallRecord
-from dsdb.sql.ports.guessing import GuessRecord
+from dsdb.sql.ports.speculation import SpeculationRecord
 from dsdb.sql.ports.transactions import DeadlineExceededError, Reader, Transaction
 from dsdb.sql.sequences.own_sequences import OwnSequences
 from dsdb.sql.session.state.journal import JournalStatement
@@ -31,8 +31,8 @@ PAUSE_COST = 1_000
 """Other tasks run after this much work, in the unit of `Estimate.cost`.  That takes one to three milliseconds."""
 STEPS_OF_PAUSE = 16
 """Nested statements that take about as long."""
-GUESSING_PAUSES_MAX = 32
-"""Pauses after which an optimistic attempt gives up.  Wrong rows could keep a loop from ending."""
+SPECULATION_PAUSES_MAX = 32
+"""Pauses after which a speculative attempt gives up.  Wrong rows could keep a loop from ending."""
 
 
 class Pace(msgspec.Struct, eq=False, kw_only=True):
@@ -152,21 +152,21 @@ class Attempt(Pace, eq=False):
     """Until when it may keep a version that is no longer the newest."""
     is_committing: bool = False
     """Outside a block: whether its commit may be under way."""
-    is_fenced: bool = False
+    is_latched: bool = False
     """Whether it has read all its rows without a timestamp, under a valid lease."""
-    may_guess: bool = True
-    """False after an optimistic attempt has failed."""
-    optimistic: Transaction | None = None
-    """Its transaction, if that began as an optimistic one, …"""
+    may_speculate: bool = True
+    """False after a speculative attempt has failed."""
+    speculative: Transaction | None = None
+    """Its transaction, if that began as a speculative one, …"""
     pauses: int = 0
     """… and its pauses since."""
-    guess_record: GuessRecord | None = None
-    """That of its plan, if it has found that it needs a block, which may be optimistic."""
+    speculation: SpeculationRecord | None = None
+    """That of its plan, if it has found that it needs a block, which may be speculative."""
 
     def admit(self, effect: Effect) -> None:
-        """End speculation unless it allows an effect (rule 65).  Raises GuessFailedError if the statement must run again for that."""
-        if (txn := self.optimistic) is not None and (effect is Effect.EXTERNAL or (effect is Effect.REUSED and txn.has_guesses)):
-            txn.stop_guessing()
+        """End speculation unless it allows an effect (rule 65).  Raises SpeculationError if the statement must run again for that."""
+        if (txn := self.speculative) is not None and (effect is Effect.EXTERNAL or (effect is Effect.REUSED and txn.has_unchecked_reads)):
+            txn.stop_speculating()
 
     def enter(self, context: AbstractContextManager[object]) -> None:
         """Enter a context until the end of the attempt."""
@@ -174,7 +174,7 @@ class Attempt(Pace, eq=False):
         self.exits.enter_context(context)
 
     def rebase(self, catalog: Catalog) -> None:
-        """Go on as if the attempt had begun with another version of the catalogue.  Raises GuessFailedError."""
+        """Go on as if the attempt had begun with another version of the catalogue.  Raises SpeculationError."""
         self.admit(Effect.EXTERNAL)  # the commit would validate speculative reads in old versions of their tables
         self.held, self.leased, self.left = catalog, catalog, ()
 
@@ -194,6 +194,6 @@ class Attempt(Pace, eq=False):
             if nesting.steps > nesting.steps_max:
                 raise OutOfStepError
         self.pauses += 1
-        if self.pauses == GUESSING_PAUSES_MAX:
+        if self.pauses == SPECULATION_PAUSES_MAX:
             self.admit(Effect.EXTERNAL)  # the client would notice an endless loop
         await Pace.pause(self)

@@ -1,7 +1,7 @@
 """A session's epoch: the time in which nothing changes that its statements were prepared for.
 
     change                                                            how it ends the epoch
-    schema, rights, roles, policies, fences, temporary objects        the statement gets another catalogue than the epoch has
+    schema, rights, roles, policies, barriers, temporary objects        the statement gets another catalogue than the epoch has
     settings, SET ROLE, setseed(), and rollbacks of them              `SessionState.end_epoch`
     table locks at any node, statistics                               `NodeEpochs.end_all`
 
@@ -28,7 +28,7 @@ class Epoch(msgspec.Struct, eq=False, weakref=True):
     context: str = ""
     """The session's part of the keys in the plan cache."""
     is_guarded: bool = False
-    """Whether some tables have fences or watches, so that statements may have to wait for them."""
+    """Whether some tables have barriers or watches, so that statements may have to wait for them."""
     counts: DatabaseCounts | None = None
     """Those of the session's database at this node.  None once it has ended."""
 

@@ -117,7 +117,7 @@ class OpenTransaction(msgspec.Struct, eq=False):
     rights_version: int = 0
     """Versions of the catalogue that its tables and its rights are of."""
     edition: int = 0
-    """The edition of `version`, whose fences it knows."""
+    """The edition of `version`, whose barriers it knows."""
     draft: CatalogDraft | None = None
     """Its schema changes; None before the first."""
     used: set[int] = set()

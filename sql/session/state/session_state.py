@@ -71,7 +71,7 @@ class SessionState:
     described: PreparedStatement | None = None
     """The description of the running statement, if the client relies on an earlier one."""
     tentative_counts: list[tuple[IndexCounts | TableCounts, str, int]] | None = None
-    """The counters, fields and amounts that the running statement has added since its optimistic attempt or fenced run began."""
+    """The counters, fields and amounts that the running statement has added since its speculative attempt or latched run began."""
     ended_transactions = 0
     """Transactions that have ended, and statements outside one."""
     product = "dsdb"

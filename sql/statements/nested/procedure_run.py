@@ -6,7 +6,7 @@ One Execution serves all these transactions, because the calls in progress refer
 
 Invariants:
 - After a conflict the procedure starts again only if it has committed nothing.  Otherwise the client gets 40001.
-- Only the first transaction of the first attempt may be optimistic (rule 65).
+- Only the first transaction of the first attempt may be speculative (rule 65).
 - Each transaction has the catalogue of its own beginning, and delays no schema change.
 """
 
@@ -19,20 +19,20 @@ from dsdb.sql.functions.call_record import CallRecord
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.calls import CallStatement
 from dsdb.sql.pg_catalog.functions.reader import StatementReader
-from dsdb.sql.ports.guessing import GuessFailedError, GuessRecord
+from dsdb.sql.ports.speculation import SpeculationError, SpeculationRecord
 from dsdb.sql.ports.transactions import DeadlineExceededError, PortError
 from dsdb.sql.routines.catalog_release import leave_catalog
 from dsdb.sql.session.context.counts import undo_tentative_counts
 from dsdb.sql.session.context.execution import Execution, StatementServices
-from dsdb.sql.session.context.port_failures import FencedTableError
+from dsdb.sql.session.context.port_failures import BarredTableError
 from dsdb.sql.session.state.attempt import Nesting
 from dsdb.sql.session.state.open_transaction import OpenTransaction
 from dsdb.sql.session.state.result import Notice, Parameter, Result
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.session.state.speculation import Effect
 from dsdb.sql.statements.attempt import Scope, run_attempt
-from dsdb.sql.statements.optimistic import guess_in_block
 from dsdb.sql.statements.planning import StatementPlanner
+from dsdb.sql.statements.speculation import speculate_in_block
 from dsdb.sql.statements.transactions.block_catalog import newest_catalog, note_use
 from dsdb.sql.statements.transactions.conflict_errors import error_of_block
 from dsdb.sql.statements.transactions.numeric_reruns import turned_on
@@ -42,7 +42,7 @@ from dsdb.sql.types.builtin.numeric import WIDE_NUMERICS, remedying_setting
 from dsdb.storage.errors import CorruptionError
 from dsdb.timeline import Purpose, spending
 
-GUESS_RECORDS_MAX = 1_024
+SPECULATION_RECORDS_MAX = 1_024
 
 
 class ProcedureRun:
@@ -63,12 +63,12 @@ class ProcedureRun:
     async def run(self, statement: ParsedStatement, parameters: Sequence[Parameter]) -> Result:
         """Run the statement, and commit its last transaction.  Raises SqlErrors."""
         session, attempt = self._session, 0
-        before, may_guess = (session.settings, session.sequence_values.copy(), session.last_sequence), True
+        before, may_speculate = (session.settings, session.sequence_values.copy(), session.last_sequence), True
         while True:
             attempt += 1
             try:
-                return await self._attempt(statement, parameters, self._guess_record(statement) if may_guess else None)
-            except GuessFailedError:
+                return await self._attempt(statement, parameters, self._speculation_record(statement) if may_speculate else None)
+            except SpeculationError:
                 undo_tentative_counts(session)
                 session.return_to(before)
                 attempt -= 1
@@ -86,20 +86,20 @@ class ProcedureRun:
                     return await self.run(statement, parameters)
             finally:
                 await self._transactions.end(session)
-            may_guess = False
+            may_speculate = False
             session.locks.undo_attempt()
             self._calls.restart_transaction()
             with spending(Purpose.LOCK):
                 await trio.sleep(PAUSE_SECONDS * attempt)
 
-    def _guess_record(self, statement: ParsedStatement) -> GuessRecord:
+    def _speculation_record(self, statement: ParsedStatement) -> SpeculationRecord:
         """Return the record of a procedure.  All blocks of DO share one."""
-        records, tree = self._transactions.guess_records, statement.tree
-        if len(records) > GUESS_RECORDS_MAX:
+        records, tree = self._transactions.speculation_records, statement.tree
+        if len(records) > SPECULATION_RECORDS_MAX:
             records.clear()
-        return records.setdefault(tree.query.expressions[0].name if isinstance(tree, CallStatement) else "", GuessRecord())
+        return records.setdefault(tree.query.expressions[0].name if isinstance(tree, CallStatement) else "", SpeculationRecord())
 
-    async def _attempt(self, statement: ParsedStatement, parameters: Sequence[Parameter], record: GuessRecord | None) -> Result:
+    async def _attempt(self, statement: ParsedStatement, parameters: Sequence[Parameter], record: SpeculationRecord | None) -> Result:
         session, services = self._session, self._services
         transaction = self._begin(None, record)
         try:
@@ -108,15 +108,15 @@ class ProcedureRun:
             try:
                 result.notices += await self._end(commit=True)
             except SqlError as error:
-                error.notices = () if transaction.txn.has_guesses else result.notices
+                error.notices = () if transaction.txn.has_unchecked_reads else result.notices
                 raise
-        except (PortError, CorruptionError, FencedTableError) as error:
+        except (PortError, CorruptionError, BarredTableError) as error:
             transaction = session.transaction or transaction
             transaction.fail()
             catalog = transaction.shown_catalog or await newest_catalog(services.catalogs)
             failure = await error_of_block(error, session.settings, transaction, catalog, services)
-            if isinstance(error, FencedTableError) and not self._has_committed:
-                await services.catalogs.wait_unfenced(error.table_id)
+            if isinstance(error, BarredTableError) and not self._has_committed:
+                await services.catalogs.wait_unbarred(error.table_id)
             raise failure from error
         return result
 
@@ -127,9 +127,9 @@ class ProcedureRun:
         try:
             root.attempt.notices += await self._end(commit=commit)
         finally:
-            if ended.txn.has_guesses:
+            if ended.txn.has_unchecked_reads:
                 root.attempt.notices.clear()  # they may show rows that never existed together
-        root.attempt.optimistic = None
+        root.attempt.speculative = None
         session.locks.keep_first(0)
         await session.locks.settle()
         transaction = self._begin(ended if chain else None)
@@ -141,11 +141,11 @@ class ProcedureRun:
         root.take_transaction_of(begun)
         session.now, session.caller.reader = transaction.now, StatementReader(root)
 
-    def _begin(self, chained: OpenTransaction | None, record: GuessRecord | None = None) -> OpenTransaction:
+    def _begin(self, chained: OpenTransaction | None, record: SpeculationRecord | None = None) -> OpenTransaction:
         transaction = self._transactions.begin(self._session, is_implicit=False)
         transaction.journal.close()
         if record is not None:
-            guess_in_block(self._session, transaction, self._services, record)
+            speculate_in_block(self._session, transaction, self._services, record)
         if chained is not None:
             transaction.level, transaction.read_only = chained.level, chained.read_only
         transaction.calls = self._calls

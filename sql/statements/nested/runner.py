@@ -231,7 +231,7 @@ class NestedFrame(Frame, kw_only=True):
             if not is_volatile and not cached.is_plain_read:
                 _check_only_reads(statement, cached.plan)
             await _prepare_transaction(statement, cached.plan, root, nesting)
-            if attempt.optimistic is not None:
+            if attempt.speculative is not None:
                 attempt.admit(cached.duties.effect)
             txn = root.whole_txn if is_volatile and not session.reads_past else caller.txn
             if not is_volatile or txn.isolation is not Isolation.READ_COMMITTED or isinstance(cached.plan, CallPlan | DoPlan):

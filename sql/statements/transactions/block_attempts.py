@@ -29,7 +29,7 @@ from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.cursors import CloseStatement, FetchStatement
 from dsdb.sql.ports.transactions import DeadlineExceededError, Isolation, KeyExistsError, StatementRetryError, TransactionRetryError
 from dsdb.sql.session.context.execution import Execution, StatementServices
-from dsdb.sql.session.context.port_failures import FencedTableError, check_unfenced
+from dsdb.sql.session.context.port_failures import BarredTableError, check_unbarred
 from dsdb.sql.session.locks.advisory import ADVISORY_FUNCTIONS
 from dsdb.sql.session.state.attempt import Attempt
 from dsdb.sql.session.state.journal import JournalStatement
@@ -105,7 +105,7 @@ class BlockAttempts:
                     except (SqlError, KeyExistsError) as error:
                         await self._check_failure(error, transaction, execution)
                         raise
-                except (StatementRetryError, DeadlineExceededError, FencedTableError) as error:
+                except (StatementRetryError, DeadlineExceededError, BarredTableError) as error:
                     is_repeatable = has_snapshot and not session.inputs.is_spent and transaction.statement_mark == transaction.undo_mark
                     if not is_repeatable or (runs := runs + 1) == RUNS_MAX:
                         raise
@@ -126,8 +126,8 @@ class BlockAttempts:
             transaction.txn.rollback_to(transaction.undo_mark)
         session.undo_attempt(step.before)
         await session.cursors.close_after(step.cursors)
-        if isinstance(error, FencedTableError):
-            await self._services.catalogs.wait_unfenced(error.table_id)
+        if isinstance(error, BarredTableError):
+            await self._services.catalogs.wait_unbarred(error.table_id)
         elif isinstance(error, DeadlineExceededError):
             await self._services.catalogs.renew_after(catalog)
 
@@ -152,7 +152,7 @@ class BlockAttempts:
         """
         draft, calls = transaction.draft, transaction.calls
         attempt = Attempt(catalog, catalog, calls, False, 0.0, transaction.may_wait, transaction.own_sequences, calls.is_replay, step)
-        attempt.optimistic = transaction.txn if transaction.txn.is_optimistic else None
+        attempt.speculative = transaction.txn if transaction.txn.is_speculative else None
         shown = catalog if draft is None else draft.catalog
         execution = Execution(self._services, session, attempt, shown, transaction.txn, True, transaction.is_alone, is_held, draft)
         # With a draft, this is the check of deferred constraints after the job's statement.
@@ -197,9 +197,9 @@ class BlockAttempts:
 
 
 async def _move_to(catalog: Catalog, transaction: OpenTransaction, base: Catalog, catalogs: CatalogLeases) -> None:
-    """Move a transaction from its catalogue to a held one, or release that and raise FencedTableError, SerializationError."""
+    """Move a transaction from its catalogue to a held one, or release that and raise BarredTableError, SerializationError."""
     try:
-        check_unfenced(transaction.used, catalog, transaction.txn)
+        check_unbarred(transaction.used, catalog, transaction.txn)
         check_used(transaction.used, transaction.written, base, catalog, owner=transaction.txn.describe().attempt)
         transaction.draft = None if transaction.draft is None else await transaction.draft.onto_in_slices(catalog)
     except BaseException:

@@ -37,7 +37,7 @@ async def keep_catalog(execution: Execution, transaction: OpenTransaction, plan:
         read_ts = execution.txn.read_ts
         if not _needs_no_timestamp(transaction, execution, plan) if read_ts is None else read_ts > attempt.leased.lease_expiration:
             await execution.check_lease()
-        if (attempt.held.fences or attempt.left) and transaction.read_only and not transaction.is_historical:
+        if (attempt.held.barriers or attempt.left) and transaction.read_only and not transaction.is_historical:
             await _check_is_newest(execution)
         if transaction.catalog is not attempt.held:
             transaction.use_catalog(attempt.held)
@@ -48,9 +48,9 @@ async def keep_catalog(execution: Execution, transaction: OpenTransaction, plan:
 def _needs_no_timestamp(transaction: OpenTransaction, execution: Execution, plan: Plan) -> bool:
     """Tell whether a statement has read only locked rows and own writes, under a lease that lasts well beyond the present (rule 53).
 
-    A commit of writes or of schema changes checks the catalogue exactly.  A fenced query has done so itself.
+    A commit of writes or of schema changes checks the catalogue exactly.  A latched query has done so itself.
     """
-    if execution.attempt.is_fenced:
+    if execution.attempt.is_latched:
         return True
     txn, has_edited = execution.txn, execution.draft is not transaction.draft
     if txn.isolation is not _READ_COMMITTED or (execution.draft is not None and not has_edited):
@@ -63,16 +63,16 @@ def _needs_no_timestamp(transaction: OpenTransaction, execution: Execution, plan
 
 
 async def _check_is_newest(execution: Execution) -> None:
-    """Raise DeadlineExceededError if a change behind a fence has committed below the read timestamp.
+    """Raise DeadlineExceededError if a change behind a barrier has committed below the read timestamp.
 
     A dump would describe the old version of that table, and could not read it.
     """
     txn = execution.txn
     if txn.isolation is not _READ_COMMITTED:
         read_ts = await txn.read_timestamp()
-        # The statement may have moved behind a fence, or past the change, while it waited for the timestamp.
+        # The statement may have moved behind a barrier, or past the change, while it waited for the timestamp.
         kept = execution.attempt.version_at(read_ts)
-        if kept.fences and await read_version(execution.services.begin(read_ts=read_ts)) != kept.version:
+        if kept.barriers and await read_version(execution.services.begin(read_ts=read_ts)) != kept.version:
             raise DeadlineExceededError("the catalogue was changed just before the transaction began")
 
 
@@ -93,8 +93,8 @@ def note_use(execution: Execution, transaction: OpenTransaction, plan: Plan, is_
     """
     attempt = execution.attempt
     nesting, has_newer_reads = attempt.nesting, execution.has_locked and not is_held
-    # The commit of an optimistic attempt reads all its tables again, at every level.
-    if transaction.txn.isolation is not _READ_COMMITTED or transaction.txn.is_optimistic:
+    # The commit of a speculative attempt reads all its tables again, at every level.
+    if transaction.txn.isolation is not _READ_COMMITTED or transaction.txn.is_speculative:
         if nesting is not None or not transaction.used.issuperset(execution.tables):
             transaction.used |= shared_tables(execution.used_tables, execution.catalog)
     elif plan.is_writing or execution.has_locked or execution.draft is not transaction.draft or nesting is not None:
@@ -113,8 +113,8 @@ def note_use(execution: Execution, transaction: OpenTransaction, plan: Plan, is_
         transaction.has_rows = transaction.has_written = True
     elif plan.is_reading:
         transaction.has_rows = True
-    # An optimistic attempt reads at its end, and checks the catalogue then.
-    if not has_newer_reads or transaction.catalog is None or transaction.txn.is_optimistic:
+    # A speculative attempt reads at its end, and checks the catalogue then.
+    if not has_newer_reads or transaction.catalog is None or transaction.txn.is_speculative:
         return None
     return check_catalog_after_locks(execution.session, transaction, transaction.catalog, execution.services.catalogs)
 

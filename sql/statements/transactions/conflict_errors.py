@@ -6,7 +6,7 @@ from dsdb.sql.catalog.rights import Access
 from dsdb.sql.errors import SerializationError, SqlError
 from dsdb.sql.passwords.hiding import without_passwords
 from dsdb.sql.ports.transactions import CommitDisturbedError, PortError, TransactionRetryError
-from dsdb.sql.session.context.port_failures import RETRY_HINT, FencedTableError, to_sql_error
+from dsdb.sql.session.context.port_failures import RETRY_HINT, BarredTableError, to_sql_error
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.settings.values import Settings
 from dsdb.sql.session.state.conflicts import shortened
@@ -21,14 +21,14 @@ MODE_HINT = f"{RETRY_HINT} With isolation_mode = 'postgres', transactions wait f
 
 
 async def error_of_block(
-    error: PortError | CorruptionError | FencedTableError,
+    error: PortError | CorruptionError | BarredTableError,
     settings: Settings,
     transaction: OpenTransaction,
     catalog: Catalog,
     services: Services,
 ) -> SqlError:
     """Return the client's error.  settings: those in the transaction.  It may ask other nodes, so release the locks before."""
-    if isinstance(error, FencedTableError):
+    if isinstance(error, BarredTableError):
         table = catalog.table_by_id(error.table_id)
         assert table is not None, "its plan uses it"
         message = f'could not serialize access: table "{table.name}" is being changed by another transaction'

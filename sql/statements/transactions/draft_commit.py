@@ -2,7 +2,7 @@
 
 No replay repeats a schema change, so the client would get every failure of this commit.  But on a busy machine dsdb's own work causes
 some: a node that renews its lease meets the commit half done and ends it (rule 19), or a promise or a lease runs out.  After such a
-failure the commit is repeated, with the same draft and rows.  After a try that has outlasted a promise, it stores its fences.
+failure the commit is repeated, with the same draft and rows.  After a try that has outlasted a promise, it stores its barriers.
 
 Invariants:
 - Only a commit that certainly has failed is repeated.  Each try checks the draft, and all that the transaction has read, anew.
@@ -42,7 +42,7 @@ async def commit_with_draft(
 
     is_weak, is_slow = txn.isolation is not Isolation.SERIALIZABLE, False
     for tries in range(1, TRIES_MAX + 1):
-        # Wait for locks now: behind a fence their holders could not commit.  Weaker levels have locked their rows already.
+        # Wait for locks now: behind a barrier their holders could not commit.  Weaker levels have locked their rows already.
         if txn.has_flushed:
             await txn.flush(timeout_s)
         elif (tries > 1 or not is_weak) and any(map(base.table_by_id, transaction.written)):

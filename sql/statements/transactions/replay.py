@@ -44,7 +44,7 @@ from dsdb.sql.ports.transactions import (
 )
 from dsdb.sql.resources.slices import SLICE_ROWS_MAX
 from dsdb.sql.rows.result_columns import ResultColumn, batch_of_rows, rows_of_batch
-from dsdb.sql.session.context.port_failures import FencedTableError
+from dsdb.sql.session.context.port_failures import BarredTableError
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.state.client_inputs import NO_INPUTS
 from dsdb.sql.session.state.conflicts import ReplayCounters
@@ -69,7 +69,7 @@ RETRY_SECONDS_MAX = 8.0
 PAUSE_SECONDS = 0.005
 """Back-off for each earlier replay, unless the transaction holds locks."""
 
-CONFLICTS = (TransactionRetryError, DeadlineExceededError, FencedTableError, OutdatedTableError)
+CONFLICTS = (TransactionRetryError, DeadlineExceededError, BarredTableError, OutdatedTableError)
 
 
 class Replayer:
@@ -133,9 +133,9 @@ class Replayer:
         transaction.txn.set_isolation(old.isolation)
         transaction.catalog, transaction.used, transaction.written, transaction.deferred = None, set(), set(), DeferredQueue()
         # Others may be waiting for its locks before they end the conflict.
-        has_locks = old.pass_locks(None if isinstance(conflict, FencedTableError | DeadlockError) else transaction.txn)
-        if isinstance(conflict, FencedTableError):
-            await services.catalogs.wait_unfenced(conflict.table_id)
+        has_locks = old.pass_locks(None if isinstance(conflict, BarredTableError | DeadlockError) else transaction.txn)
+        if isinstance(conflict, BarredTableError):
+            await services.catalogs.wait_unbarred(conflict.table_id)
             return True
         if isinstance(conflict, DeadlineExceededError):
             await services.catalogs.renew()

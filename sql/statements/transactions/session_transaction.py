@@ -44,21 +44,21 @@ from dsdb.sql.parse.session.cursors import CloseStatement, FetchStatement
 from dsdb.sql.parse.session.settings import SetStatement
 from dsdb.sql.parse.session.transactions import SetConstraints, TransactionStatement, Verb
 from dsdb.sql.ports.cluster import ImportEnd
-from dsdb.sql.ports.guessing import GuessFailedError, GuessRecord
+from dsdb.sql.ports.speculation import SpeculationError, SpeculationRecord
 from dsdb.sql.ports.transaction_status import Begin, TransactionStatus
 from dsdb.sql.ports.transactions import AmbiguousCommitError, DeadlineExceededError, DeadlockError, PortError, WriteBlockedError
 from dsdb.sql.session.commands.exported_snapshots import import_snapshot
 from dsdb.sql.session.context.counts import report_committed, undo_tentative_counts
 from dsdb.sql.session.context.execution import StatementServices
-from dsdb.sql.session.context.port_failures import RETRY_HINT, DeadlockDetectedError, FencedTableError, fenced_table
+from dsdb.sql.session.context.port_failures import RETRY_HINT, BarredTableError, DeadlockDetectedError, barred_table
 from dsdb.sql.session.locks.tables import take_implicit
 from dsdb.sql.session.state.client_inputs import NO_INPUTS
 from dsdb.sql.session.state.journal import Journal, JournalStatement
 from dsdb.sql.session.state.open_transaction import OpenTransaction, TransactionJob
 from dsdb.sql.session.state.result import Notice, Parameter, Result
 from dsdb.sql.session.state.session_state import SessionState, is_plain_setting
-from dsdb.sql.statements.optimistic import guess_in_block
 from dsdb.sql.statements.planning import StatementPlanner
+from dsdb.sql.statements.speculation import speculate_in_block
 from dsdb.sql.statements.transactions.block_attempts import BlockAttempts
 from dsdb.sql.statements.transactions.block_catalog import check_catalog_after_locks, client_error, newest_catalog
 from dsdb.sql.statements.transactions.draft_commit import commit_with_draft
@@ -75,7 +75,7 @@ with deferrable_imports():
     from dsdb.sql.history.as_of import past_timestamp
     from dsdb.sql.statements.transactions.conflict_errors import error_of_block
     from dsdb.sql.statements.transactions.numeric_reruns import rerun_widened
-    from dsdb.sql.statements.transactions.table_fences import fencing_tables
+    from dsdb.sql.statements.transactions.schema_barriers import barring_tables
 
 _AS_OF_IN_BLOCK = "AS OF SYSTEM TIME is not supported for one statement of a transaction"
 ALONE_ATTEMPTS_MAX = 20
@@ -95,7 +95,7 @@ class SessionTransactions:
         self._services = services
         self.attempts = BlockAttempts(services, planner)
         self._replayer = Replayer(services, self.attempts)
-        self.guess_records: dict[str, GuessRecord] = {}
+        self.speculation_records: dict[str, SpeculationRecord] = {}
         """By the name of a procedure, because calls with other literals have other plans."""
 
     async def run(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter], begin: Begin) -> Result | None:
@@ -130,32 +130,32 @@ class SessionTransactions:
         job: TransactionJob | None = None,
         *,
         calls: CallRecord | None = None,
-        guess_record: GuessRecord | None = None,
+        speculation: SpeculationRecord | None = None,
     ) -> Result:
         """Run a statement that both changes the catalogue and writes rows in a transaction of its own.  Raises SqlErrors.
 
-        If others disturb it, the next attempt first fences the tables that it changes, so that it cannot fail again and again.
-        calls: of an attempt outside a block, whose values of sequences it uses.  guess_record: the first attempt may be optimistic.
+        If others disturb it, the next attempt first bars the tables that it changes, so that it cannot fail again and again.
+        calls: of an attempt outside a block, whose values of sequences it uses.  speculation: the first attempt may be speculative.
         """
         closed: Sequence[TableDescriptor] = ()
         calls, before = calls or CallRecord(), (session.settings, session.sequence_values.copy(), session.last_sequence)
         for attempt in range(1, ALONE_ATTEMPTS_MAX + 1):
             transaction = self.begin(session, is_implicit=False)
             transaction.is_alone, transaction.job, transaction.calls = True, job, calls
-            if guess_record is not None and attempt == 1:
-                guess_in_block(session, transaction, self._services, guess_record)
-            # The fence belongs to this transaction, so the statement must not be repeated in another one.
+            if speculation is not None and attempt == 1:
+                speculate_in_block(session, transaction, self._services, speculation)
+            # The barrier belongs to this transaction, so the statement must not be repeated in another one.
             if closed:
                 transaction.journal.close()
             try:
-                async with fencing_tables(closed, transaction.txn.describe().attempt, self._services.catalogs):
+                async with barring_tables(closed, transaction.txn.describe().attempt, self._services.catalogs):
                     result = await self.run_within(session, statement, parameters)
                     if job is not None:
                         job.end(transaction.txn)
                     await self.commit(session)
                 result.notices += transaction.last_notices
                 return result
-            except GuessFailedError:
+            except SpeculationError:
                 undo_tentative_counts(session)
                 session.return_to(before)
             except SerializationError:
@@ -165,7 +165,7 @@ class SessionTransactions:
                 await self.end(session)
             session.locks.undo_attempt()
             calls.restart_transaction()
-            closed = closed if transaction.draft is None else await transaction.draft.fenced(is_alone=False)
+            closed = closed if transaction.draft is None else await transaction.draft.barred(is_alone=False)
             with spending(Purpose.LOCK):
                 await trio.sleep(PAUSE_SECONDS * attempt)
         raise AssertionError("the last attempt raises or returns")
@@ -241,7 +241,7 @@ class SessionTransactions:
             try:
                 result = await self.attempts.attempt(session, transaction, catalog, statement, parameters, step)
                 break
-            except (PortError, CorruptionError, FencedTableError, OutdatedTableError) as error:
+            except (PortError, CorruptionError, BarredTableError, OutdatedTableError) as error:
                 if isinstance(error, CONFLICTS):
                     # It may run again, and must not find its own schema changes then.  With an earlier draft nothing is replayed.
                     transaction.draft = None if draft is None else transaction.draft
@@ -427,9 +427,9 @@ class SessionTransactions:
                 await self._run_deferred(session, transaction)
             began, has_temporary = services.clock(), transaction.draft is not None or session.temporary.number
             try:
-                if transaction.txn.is_optimistic and not transaction.has_written:
+                if transaction.txn.is_speculative and not transaction.has_written:
                     assert transaction.catalog is not None, "its routine has taken one"
-                    await transaction.txn.confirm_guesses()
+                    await transaction.txn.confirm_reads()
                     await check_catalog_after_locks(session, transaction, transaction.catalog, services.catalogs)
                 if transaction.txn.relies_on_locks:
                     await transaction.txn.confirm_locks()
@@ -497,16 +497,16 @@ class SessionTransactions:
             await catalogs.renew()
         base = transaction.catalog
         assert base is not None, "it has written"
-        fenced: int | None = None
+        barred: int | None = None
         while True:
-            if fenced is not None:
-                await catalogs.wait_unfenced(fenced)
+            if barred is not None:
+                await catalogs.wait_unbarred(barred)
             if self._services.watches.by_table:
                 await take_implicit(session, self._services)
             catalog = catalogs.acquire_nowait() or await catalogs.acquire()
             try:
-                fenced = fenced_table(transaction.used, catalog, transaction.txn)
-                if fenced is None:
+                barred = barred_table(transaction.used, catalog, transaction.txn)
+                if barred is None:
                     if catalog.version != base.version:
                         check_used(transaction.used, transaction.written, base, catalog)
                     deadline = await session.locks.deadline_under(catalog, catalog.lease_expiration)
@@ -515,7 +515,7 @@ class SessionTransactions:
                 pass  # wait without the catalogue, which the other transaction may want to change
             finally:
                 catalogs.release(catalog.edition)
-            if fenced is None:
+            if barred is None:
                 await transaction.txn.lock_writes(session.settings.lock_timeout_s)
                 await transaction.txn.confirm_locks()
 

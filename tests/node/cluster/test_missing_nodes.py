@@ -11,7 +11,7 @@ from dsdb.kv.errors import KvError
 from dsdb.kv.ids import NodeId, StoreId
 from dsdb.node.cluster.joining import CATALOG_RENEW, CatalogRenewRequest
 from dsdb.rpc import RpcError
-from dsdb.sql.catalog.catalog import Fence
+from dsdb.sql.catalog.catalog import SchemaBarrier
 from dsdb.sql.errors import NODES_DOWN_HINT, CannotConnectNowError, UnknownOutcomeError
 from dsdb.storage.timestamp import MAX_TIMESTAMP
 from tests.node.hosts import Host, Hosts, has_replicas, simulate, until
@@ -96,9 +96,9 @@ async def last_of_three(hosts: Hosts, since_s: float = 2) -> Host:
 def test_a_wait_for_a_schema_change_without_an_oracle_gives_57p03() -> None:
     async def body(hosts: Hosts) -> None:
         leases = (await last_of_three(hosts)).parts.leases
-        leases._use_edition(leases._current.with_fences([Fence(100, b"owner", MAX_TIMESTAMP)]))
+        leases._use_edition(leases._current.with_barriers([SchemaBarrier(100, b"owner", MAX_TIMESTAMP)]))
         with pytest.raises(CannotConnectNowError):
-            await leases.wait_unfenced(100)
+            await leases.wait_unbarred(100)
 
     simulate(body)
 

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from dsdb.env.thread_gate import profile_hook
 from dsdb.sql.catalog import catalog_rows
-from dsdb.sql.catalog.catalog import Catalog, Fence, schema_of
+from dsdb.sql.catalog.catalog import Catalog, SchemaBarrier, schema_of
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.catalog_rows import CHANGES_KEY, load_catalog, take_id
 from dsdb.sql.catalog.descriptors import (
@@ -51,7 +51,7 @@ def table(table_id: int, name: str, database_id: int = FIRST_DATABASE_ID) -> Tab
 
 def contents(catalog: Catalog) -> list[Any]:
     """Return all descriptors of a catalogue, by name and by id."""
-    found: list[Any] = [catalog.version, sorted(catalog.fences.items()), catalog.recent]
+    found: list[Any] = [catalog.version, sorted(catalog.barriers.items()), catalog.recent]
     for database in catalog.databases():
         found += [database, catalog.descriptor("database", database.database_id)]
         for each in catalog.tables(database.database_id):
@@ -62,7 +62,7 @@ def contents(catalog: Catalog) -> list[Any]:
 
 
 def edit_something(editor: CatalogEditor, number: int, chance: random.Random) -> None:
-    """Add, replace or remove a database, table, sequence or fence.  number: an unused id."""
+    """Add, replace or remove a database, table, sequence or barrier.  number: an unused id."""
     databases = editor.catalog.databases()
     owner = chance.choice(databases)
     tables, sequences = editor.catalog.tables(owner.database_id), editor.catalog.sequences(owner.database_id)
@@ -74,9 +74,9 @@ def edit_something(editor: CatalogEditor, number: int, chance: random.Random) ->
         case 2 if tables:
             editor.remove_table(chance.choice(tables))
         case 3 if tables:
-            editor.set_fence(Fence(chance.choice(tables).table_id, b"owner", Timestamp(1)))
-        case 4 if editor.catalog.fences:
-            editor.remove_fence(min(editor.catalog.fences))
+            editor.set_barrier(SchemaBarrier(chance.choice(tables).table_id, b"owner", Timestamp(1)))
+        case 4 if editor.catalog.barriers:
+            editor.remove_barrier(min(editor.catalog.barriers))
         case 5 if sequences:
             # A table may take its name, too.
             editor.remove_sequence(sequences[0])

@@ -1,4 +1,4 @@
-"""Transactions that change the catalogue, on two nodes: visibility, conflicts and fences."""
+"""Transactions that change the catalogue, on two nodes: visibility, conflicts and barriers."""
 
 from collections.abc import Awaitable, Callable
 from functools import partial
@@ -7,10 +7,10 @@ import pytest
 import trio
 import trio.testing
 
-from dsdb.sql.catalog.catalog import Fence
+from dsdb.sql.catalog.catalog import SchemaBarrier
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.catalog_rows import load_catalog
-from dsdb.sql.catalog.leases import FENCE_MS, CatalogLeases
+from dsdb.sql.catalog.leases import BARRIER_MS, CatalogLeases
 from dsdb.sql.errors import SqlError
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.table.table_rows import Row
@@ -135,7 +135,7 @@ def test_concurrent_changes_conflict_as_documented(mine: str, theirs: str, sqlst
             assert message in error.message
         assert one.state.transaction is None
         assert one.database.store.locks == {}
-        assert (await load_catalog(one.database.store.begin())).fences == {}
+        assert (await load_catalog(one.database.store.begin())).barriers == {}
         await two.run("SELECT count(*) FROM t") if "DROP TABLE t" not in mine + theirs else None
 
     scenario(test)()
@@ -163,7 +163,7 @@ async def _late_writer(one: Client, two: Client) -> None:
         await late.commit(deadline=catalog.lease_expiration)
         leases.release(catalog.edition)
     assert outcome == ['could not serialize access: row (3) of "t" was changed by another transaction']
-    assert (await load_catalog(store.begin())).fences == {}
+    assert (await load_catalog(store.begin())).barriers == {}
 
 
 def _row_key(client: Client, number: int) -> bytes:
@@ -190,7 +190,7 @@ async def _waits(one: Client, two: Client) -> None:
             gate.set()
             for _ in range(100):
                 await trio.sleep(0.001)
-            assert results == [], "a fence stands"
+            assert results == [], "a barrier stands"
         return await plain(self, **options)
 
     LocalTransaction.commit = slow  # type: ignore[method-assign]
@@ -212,20 +212,20 @@ async def _waits(one: Client, two: Client) -> None:
     finally:
         LocalTransaction.commit = plain  # type: ignore[method-assign]
     assert results[0] == [(9,)] or results[1] == [(9,)]
-    assert (await load_catalog(store.begin())).fences == {}
+    assert (await load_catalog(store.begin())).barriers == {}
     assert await two.run("SELECT * FROM t") == [(9, 91)]
 
 
 test_statements_wait_while_their_table_is_truncated = scenario(_waits)
 
 
-async def _left_fence(one: Client, two: Client) -> None:
+async def _left_barrier(one: Client, two: Client) -> None:
     store = one.database.store
 
     async def edit(editor: CatalogEditor) -> None:
         table = editor.catalog.table(1, "t")
         assert table is not None
-        editor.set_fence(Fence(table.table_id, b"dead", Timestamp(store.timestamp() + from_milliseconds(FENCE_MS))))
+        editor.set_barrier(SchemaBarrier(table.table_id, b"dead", Timestamp(store.timestamp() + from_milliseconds(BARRIER_MS))))
 
     await one.database.catalogs.change(edit, committed=lambda: None)
     await two.run("CREATE TABLE u (id INT PRIMARY KEY); INSERT INTO u VALUES (1)")
@@ -237,12 +237,12 @@ async def _left_fence(one: Client, two: Client) -> None:
     with trio.move_on_after(0.1) as scope:
         await two.run("SELECT * FROM t")
     assert scope.cancelled_caught
-    store.clock = Timestamp(store.clock + from_milliseconds(FENCE_MS + 1))
+    store.clock = Timestamp(store.clock + from_milliseconds(BARRIER_MS + 1))
     assert await two.run("SELECT count(*) FROM t") == [(2,)]
-    assert (await load_catalog(store.begin())).fences == {}
+    assert (await load_catalog(store.begin())).barriers == {}
 
 
-test_the_fence_of_a_dead_transaction_is_removed_after_its_time_limit = scenario(_left_fence)
+test_the_barrier_of_a_dead_transaction_is_removed_after_its_time_limit = scenario(_left_barrier)
 
 
 async def _cancelled(one: Client, two: Client) -> None:
@@ -262,13 +262,13 @@ async def _cancelled(one: Client, two: Client) -> None:
         with scope:
             await one.run("COMMIT")
     assert scope.cancelled_caught
-    assert (await load_catalog(one.database.store.begin())).fences == {}
+    assert (await load_catalog(one.database.store.begin())).barriers == {}
     await one.database.executor.end(one.state)
     await two.run("UPDATE t SET n = 0 WHERE id = 1")
     assert await one.run("SELECT sum(n) FROM t") == [(20,)]
 
 
-test_a_cancelled_commit_removes_its_fences = scenario(_cancelled)
+test_a_cancelled_commit_removes_its_barriers = scenario(_cancelled)
 
 
 @pytest.mark.parametrize(

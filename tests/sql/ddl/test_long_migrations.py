@@ -74,7 +74,7 @@ def test_watches_ahead_leave_out_busy_tables_and_make_the_migration_wait_for_wri
     simulate(body)
 
 
-def test_a_commit_that_always_outlasts_promises_stores_its_fences(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_commit_that_always_outlasts_promises_stores_its_barriers(monkeypatch: pytest.MonkeyPatch) -> None:
     commit, tries = leases._commit_in_time, []
 
     async def commit_late(*arguments) -> None:

@@ -309,38 +309,38 @@ def test_a_reader_keeps_its_snapshot_after_it_has_waited_for_lock_table():
 def test_a_dump_reads_its_snapshot_whenever_it_begins_beside_a_migration(monkeypatch):
     async def commit_later(txn, **options):
         if txn is held:
-            is_fenced.set()
+            is_barred.set()
             await has_begun.wait()
         return await commit(txn, **options)
 
     async def body(a, b, c, work):
         nonlocal held
-        # The fence stands only for a moment, so the last round holds the commit behind it.
+        # The barrier stands only for a moment, so the last round holds the commit behind it.
         for pause_ms in (*range(0, 100, 4), None):
             await b.all(f"BEGIN; {REBUILD}; DROP TABLE old")
             held = b.state.transaction.txn if pause_ms is None else None
             await work.start("b", b, "COMMIT", pause_s=(pause_ms or 0) / 1000)
             if held is not None:
                 with trio.fail_after(10):
-                    await is_fenced.wait()
+                    await is_barred.wait()
             await a.all("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SELECT oid FROM pg_class WHERE relname = 't'")
             if held is not None:
                 has_begun.set()
             a.state.transaction.journal.close()
-            fences.append(bool(a.state.transaction.catalog.fences))
+            barriers.append(bool(a.state.transaction.catalog.barriers))
             await a.run("LOCK t IN ACCESS SHARE MODE")
             assert await a.value("SELECT count(*) FROM t") == 2
             await a.run("COMMIT")
             assert await ended(work, 0.2) == [("b", "ok")]
 
-    fences, held, commit, is_fenced, has_begun = [], None, KvTransaction.commit, trio.Event(), trio.Event()
+    barriers, held, commit, is_barred, has_begun = [], None, KvTransaction.commit, trio.Event(), trio.Event()
     monkeypatch.setattr(KvTransaction, "commit", commit_later)
     scenario(body)
-    assert fences[-1], "no snapshot began behind the fence"
+    assert barriers[-1], "no snapshot began behind the barrier"
 
 
-@pytest.mark.parametrize("is_behind_fence", [False, True])
-def test_a_dump_reads_its_snapshot_if_a_migration_commits_while_it_waits_for_its_timestamp(is_behind_fence, monkeypatch):
+@pytest.mark.parametrize("is_behind_barrier", [False, True])
+def test_a_dump_reads_its_snapshot_if_a_migration_commits_while_it_waits_for_its_timestamp(is_behind_barrier, monkeypatch):
     async def body(a, b, c, work):
         async def begin_dump():
             await work.start("a", a, "SELECT oid FROM pg_class WHERE relname = 't'", pause_s=0.1)
@@ -357,7 +357,7 @@ def test_a_dump_reads_its_snapshot_if_a_migration_commits_while_it_waits_for_its
         async def commit_slowly(txn, **options):
             if txn is not migration:
                 return await commit(txn, **options)
-            if is_behind_fence:
+            if is_behind_barrier:
                 await begin_dump()
             ts = await commit(txn, **options)
             has_committed.set()
@@ -371,7 +371,7 @@ def test_a_dump_reads_its_snapshot_if_a_migration_commits_while_it_waits_for_its
         check, commit = Execution.check_lease, KvTransaction.commit
         monkeypatch.setattr(Execution, "check_lease", check_slowly)
         monkeypatch.setattr(KvTransaction, "commit", commit_slowly)
-        if not is_behind_fence:
+        if not is_behind_barrier:
             await begin_dump()
         await b.run("COMMIT")
         assert await ended(work) == [("a", "ok")]
@@ -415,7 +415,7 @@ def test_in_strict_mode_an_open_writer_is_replayed_or_fails(write, migration, ch
 
 
 @pytest.mark.parametrize("rows", [0, 20_000])
-def test_in_strict_mode_a_migration_waits_for_row_locks_before_it_fences_their_holder(rows):
+def test_in_strict_mode_a_migration_waits_for_row_locks_before_it_bars_their_holder(rows):
     async def body(a, b, c, work):
         await b.run("INSERT INTO t SELECT generate_series(3, 100), 0")
         await b.all(f"BEGIN; ALTER TABLE t ADD m INT; CREATE TABLE u AS SELECT generate_series(1, {rows}) AS id")

@@ -14,14 +14,14 @@ from dsdb.sql.catalog import leases
 from dsdb.sql.catalog.catalog_rows import load_catalog
 from dsdb.sql.catalog.jobs.claims import Claim
 from dsdb.sql.catalog.jobs.schema_jobs import schema_jobs
-from dsdb.sql.catalog.leases import FENCE_MS
+from dsdb.sql.catalog.leases import BARRIER_MS
 from dsdb.sql.catalog.node_lease import VersionNotice
 from dsdb.sql.ddl.tables.online import index_backfill, online_change
 from dsdb.sql.ddl.tables.online.online_change import OnlineChange
 from dsdb.sql.errors import SerializationError, SqlError, UnknownOutcomeError
 from dsdb.sql.ports.transactions import RangeUnavailableError
 from dsdb.sql.statements import executor
-from dsdb.sql.statements.transactions.table_fences import fencing_tables
+from dsdb.sql.statements.transactions.schema_barriers import barring_tables
 from dsdb.storage.timestamp import Timestamp, from_milliseconds
 from tests.sql.conformance import LocalDatabase, telling
 from tests.sql.ddl.test_ddl_transactions import Client, node_beside
@@ -76,8 +76,8 @@ def at_each_version(one: Client, two: Client, act: Callable[[int], Awaitable[Non
         nonlocal is_acting
         if notice.promise is None:
             await catalogs.renew()
-        # Statements would wait for the end of a fence.
-        if not is_acting and notice.promise is None and catalogs.newest is not None and not catalogs.newest.fences:
+        # Statements would wait for the end of a barrier.
+        if not is_acting and notice.promise is None and catalogs.newest is not None and not catalogs.newest.barriers:
             is_acting = True
             # On a busy machine, time limits would interrupt it between two statements.
             with trio.CancelScope(shield=True):
@@ -335,12 +335,12 @@ def test_a_table_is_written_again_although_others_never_stop_writing(change: str
             is_over = True
         assert writers.versions > 1, "they wrote meanwhile"
         await writers.check()
-        assert (await one.database.catalogs.acquire()).fences == {}
+        assert (await one.database.catalogs.acquire()).barriers == {}
 
     run(scenario)
 
 
-def test_a_table_stays_closed_longer_than_the_time_limit_of_its_fence(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_table_stays_closed_longer_than_the_time_limit_of_its_barrier(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario(one: Client, two: Client) -> None:
         catalogs, store = one.database.catalogs, one.database.store
         catalog = await catalogs.acquire()
@@ -348,19 +348,19 @@ def test_a_table_stays_closed_longer_than_the_time_limit_of_its_fence(monkeypatc
         [table] = catalog.tables(1)
 
         async def use() -> None:
-            async with fencing_tables([table], b"owner", catalogs):
+            async with barring_tables([table], b"owner", catalogs):
                 for _ in range(3):
-                    store.clock = Timestamp(store.clock + from_milliseconds(FENCE_MS // 2))
-                    limit = store.clock + from_milliseconds(FENCE_MS)
+                    store.clock = Timestamp(store.clock + from_milliseconds(BARRIER_MS // 2))
+                    limit = store.clock + from_milliseconds(BARRIER_MS)
                     while True:
-                        if (await load_catalog(store.begin())).fences[table.table_id].until >= limit:
+                        if (await load_catalog(store.begin())).barriers[table.table_id].until >= limit:
                             break
                         await trio.sleep(0.001)
                 await one.run("SELECT no_such_column")
 
         with pytest.raises(SqlError, match="no_such_column"):
             await use()
-        assert (await load_catalog(store.begin())).fences == {}
+        assert (await load_catalog(store.begin())).barriers == {}
 
-    monkeypatch.setattr("dsdb.sql.statements.transactions.table_fences.EXTEND_S", 0.001)
+    monkeypatch.setattr("dsdb.sql.statements.transactions.schema_barriers.EXTEND_S", 0.001)
     run(scenario)

@@ -72,11 +72,11 @@ def after_copying(monkeypatch: pytest.MonkeyPatch, act: Callable[[], Awaitable[N
     monkeypatch.setattr(rewrite.Load, "fill", write_and_act)
 
 
-def test_a_rewrite_goes_on_at_another_node_with_its_settings_and_behind_no_old_fence() -> None:
+def test_a_rewrite_goes_on_at_another_node_with_its_settings_and_behind_no_old_barrier() -> None:
     async def scenario(one: Client, two: Client) -> None:
         await one.run("SET app.step = '100'")
         await abandon("ALTER TABLE t ALTER a TYPE NUMERIC USING a + current_setting('app.step')::INT", one, two)
-        await one.database.catalogs.fence([await table_of(one)], b"its transaction")
+        await one.database.catalogs.raise_barriers([await table_of(one)], b"its transaction")
         await take_over(two)
         assert await two.run("SELECT id FROM t WHERE a = 103 AND id < 10 ORDER BY id") == [(3,), (8,)]
         assert (await job_of(two)).state is JobState.SUCCEEDED

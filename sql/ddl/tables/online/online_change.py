@@ -111,13 +111,13 @@ def _new_job(editor: CatalogEditor, table: TableDescriptor, text: str, services:
 class _Position(msgspec.Struct, frozen=True):
     """The state of a change.
 
-    work: to be done before the next version; needs_fence: statements cannot use the present version beside the next one; is_over: there is
+    work: to do before the next version; needs_barrier: statements cannot use the present version beside the next one; is_over: there is
     no next version.
     """
 
     table: TableDescriptor | None
     work: tuple[Work, ...] = ()
-    needs_fence: bool = False
+    needs_barrier: bool = False
     is_over: bool = False
 
 
@@ -242,10 +242,10 @@ class OnlineChange:
         while True:
             try:
                 position = await self._catalogs.change(self._edit, committed=self._note_published)
-                if not position.needs_fence:
+                if not position.needs_barrier:
                     return position
-                assert position.table is not None, "it is to be fenced"
-                await self._catalogs.fence([position.table], self._job.key)
+                assert position.table is not None, "it is to be barred"
+                await self._catalogs.raise_barriers([position.table], self._job.key)
                 continue
             except (CannotConnectNowError, SerializationError, UnknownOutcomeError, DiskFullError) as error:
                 # The next try finds out whether this one has published a version.
@@ -279,8 +279,8 @@ class OnlineChange:
         if step is not None and (pending.whole is not None or not self._done.issuperset(step.work)):
             return _Position(table, step.work)
         new = msgspec.structs.replace(table, version=table.version + 1) if step is None else step.table
-        if not can_coexist(table, new) and table.table_id not in editor.catalog.fences:
-            return _Position(table, needs_fence=True)
+        if not can_coexist(table, new) and table.table_id not in editor.catalog.barriers:
+            return _Position(table, needs_barrier=True)
         self._is_ending = step is None or step.is_last
         new = msgspec.structs.replace(new, pending=() if self._is_ending else (pending,))
         editor.replace_table(table, new)

@@ -70,7 +70,7 @@ class StatementJob:
 
 
 async def reopen(table: TableDescriptor, services: Services) -> None:
-    """Give a table a new version, so that the job's former node cannot commit, and its fence is gone.
+    """Give a table a new version, so that the job's former node cannot commit, and its barrier is gone.
 
     That node's new indexes become garbage: rows could only be written one by one among what it has left there.
     """

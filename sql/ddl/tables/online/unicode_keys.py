@@ -52,7 +52,7 @@ async def correct_keys(table_id: int, services: Services) -> str:
         return ""
 
     def is_due(present: Catalog) -> bool:
-        return present.with_partitions(table_id) == catalog.with_partitions(table_id) and not present.fences_of([table_id])
+        return present.with_partitions(table_id) == catalog.with_partitions(table_id) and not present.barriers_of([table_id])
 
     try:
         return await _Correction(root, catalog, services, OnlineChunks(services, is_due, lambda _: None, services.now())).run()

@@ -10,10 +10,10 @@ The server itself ends a pause.  A second session, the guard, sends one text tha
 
     close ▸ sleep until the deadline ▸ drop the token, and open ▸ end the read-only sessions
 
-The token is an empty function.  Only one transaction can drop it, so either the guard opens the fence, or `seal` keeps it closed.
+The token is an empty function.  Only one transaction can drop it, so either the guard ends the freeze, or `seal` keeps it.
 
 Invariants:
-- After `disarm`, no guard changes the fence, however late its text runs.
+- After `disarm`, no guard changes the freeze, however late its text runs.
 """
 
 import contextlib
@@ -57,11 +57,11 @@ _UNDEFINED_FUNCTION = "42883"
 _POLL_S = 0.01
 
 
-class Fence:
-    """The fence around one database.  Deadlines are times of `time.monotonic`."""
+class WriteFreeze:
+    """The write freeze of one database.  Deadlines are times of `time.monotonic`."""
 
     def __init__(self, server: Server, *, stays_read_only: bool = False) -> None:
-        """stays_read_only: the database was read-only by default before the migration, and is so when the fence is open."""
+        """stays_read_only: the database was read-only by default before the migration, and is so after the freeze."""
         self._server, self._stays_read_only = server, stays_read_only
         self.unguarded: list[str] = []
         """Tables that were in use when `prepare` tried to give them their trigger."""
@@ -106,7 +106,7 @@ class Fence:
         self._stop_writers(deadline)
 
     def seal(self) -> None:
-        """Keep the fence closed beyond the deadline of the pause.  Raises TimeoutError if the server has opened it."""
+        """Keep the freeze beyond the deadline of the pause.  Raises TimeoutError if the server has ended it."""
         if not self._drop_token(f"paused_{self._token}"):
             raise TimeoutError
 
@@ -116,12 +116,12 @@ class Fence:
         self._stop_writers(time.monotonic() + 86_400)
 
     def disarm(self) -> None:
-        """Leave the fence as it is now, whatever a guard was told."""
+        """Leave the freeze as it is now, whatever a guard was told."""
         tokens = {name.partition("_")[2] for name in self._functions() if name.startswith(("ready_", "paused_"))}
         for token in sorted(tokens):
             if not self._drop_token(f"ready_{token}"):
                 self._drop_token(f"paused_{token}")
-        # A guard that has opened the fence must still end the read-only sessions.
+        # A guard that has ended the freeze must still end the read-only sessions.
         if self.is_closed():
             guards = f"pg_stat_activity WHERE datname = current_database() AND application_name = '{_GUARD}'"
             self._server.rows(f"SELECT pg_terminate_backend(pid) FROM {guards}")
@@ -141,7 +141,7 @@ class Fence:
             self.finish_opening()
 
     def begin_opening(self) -> bool:
-        """Open the fence in a transaction that `finish_opening` commits.  Return False if it is open already."""
+        """End the freeze in a transaction that `finish_opening` commits.  Return False if it has ended already."""
         server, body = self._server, self._functions().get("check_write")
         is_read_only = not self._stays_read_only and READ_ONLY in database_settings(server, server.parameters["dbname"])
         if not is_read_only and _REFUSE not in (body or ""):
@@ -154,7 +154,7 @@ class Fence:
         self._server.rows(f"COMMIT; {_END_SESSIONS}")
 
     def opening_by_hand(self) -> str:
-        """Return the statements by which a user opens the fence without this command."""
+        """Return the statements by which a user ends the freeze without this command."""
         return f"BEGIN READ WRITE; DROP SCHEMA {OWN_NAME} CASCADE; {self._alter_database()} RESET {READ_ONLY}; COMMIT;"
 
     def leave_behind(self) -> None:

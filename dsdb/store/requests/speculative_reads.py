@@ -1,4 +1,4 @@
-"""Gives this node's optimistic attempts the newest rows of its replicas, whether or not these are up to date (rule 65).
+"""Gives this node's speculative attempts the newest rows of its replicas, whether or not these are up to date (rule 65).
 
 Intents count as rows, because most belong to commits whose clean-up has not arrived yet.  For single keys, so do the writes in
 log entries that are not applied: a follower hears of a commit only with the next entry or heartbeat.
@@ -8,7 +8,7 @@ Invariants:
 - A follower answers only while its leader's store is heard from.  A commit sent into an outage would have an unknown outcome, where the
   read of an ordinary attempt fails cleanly.
 
-Not here: the check of the guesses (`dsdb.store.evaluation.validation`).
+Not here: the check of the speculative reads (`dsdb.store.evaluation.validation`).
 """
 
 from collections.abc import Callable
@@ -34,14 +34,14 @@ with deferrable_imports():
     from dsdb.storage.large_values import take_carried
 
 TAIL_ENTRIES_MAX, TAIL_BYTES_MAX = 64, 32 * 1024
-"""Of the end of the log, which a guess searches for its key."""
+"""Of the end of the log, which a speculative read searches for its key."""
 SCANS_MAX = 3
 """Times that a scan begins, each after it has met further intents."""
 CHUNK_ROWS = 32
 
 
-class LocalGuesses:
-    """One for each store; implements `dsdb.txn.optimistic.attempt.SpeculationReplicas`."""
+class SpeculativeReads:
+    """One for each store; implements `dsdb.txn.speculation.attempt.SpeculationReplicas`."""
 
     def __init__(self, context: StoreContext, replica_at: Callable[[bytes], Replica | None]) -> None:
         self._context, self._liveness, self._replica_at = context, context.liveness, replica_at

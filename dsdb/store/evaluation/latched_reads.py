@@ -1,11 +1,11 @@
 """Evaluates reads without a timestamp: they return the newest rows, and the timestamps between which these hold (rule 62).
 
-Each function runs without a wait, and returns None if the read needs a timestamp after all.  `fences` is None under a read lease, whose
-fences stand at the other replicas.
+Each function runs without a wait, and returns None if the read needs a timestamp.  `read_latches` is None under a read lease, whose
+read latches stand at the other replicas.
 
 Invariants:
 - The keys of a reply have no undecided intent, no latched write, and no version above its `ts`.
-- Its `fenced_to` was issued before the read, and every later write of these keys lies above all timestamps issued until then.
+- Its `valid_to` was issued before the read, and every later write of these keys lies above all timestamps issued until then.
 """
 
 from collections.abc import Sequence
@@ -20,7 +20,7 @@ from dsdb.storage.keys import Span, key_after
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
 from dsdb.storage.versions import NONE_PASSABLE, IntentsFoundError, View
 from dsdb.storage.wanted_columns import WantedColumns
-from dsdb.store.replica.read_fences import ReadFences
+from dsdb.store.replica.read_latches import ReadLatches
 from dsdb.store.replica.replica import Replica
 
 with deferrable_imports():
@@ -32,28 +32,28 @@ SCANS_MAX = 3
 """Times that a scan begins again above a newer version."""
 
 
-def serve(replica: Replica, request: ReadRequest | ScanRequest, fences: ReadFences) -> ReadReply | ScanReply | None:
+def serve(replica: Replica, request: ReadRequest | ScanRequest, read_latches: ReadLatches) -> ReadReply | ScanReply | None:
     """Answer a request at the leaseholder.  Raises KvError."""
     if isinstance(request, ReadRequest):
         replica.require_authority(min(request.keys), max(request.keys) + b"\x00")
-        return read(replica, request.keys, request.known_ts, fences, request.wanted)
+        return read(replica, request.keys, request.known_ts, read_latches, request.wanted)
     replies, rows = list[ScanReply](), 0
     for span, rows_max, reverse in ((request.span, request.rows_max, request.reverse), *request.more):
         replica.require_authority(*span)
         if rows > ROWS_MAX:
             return None
-        if (reply := scan(replica, span, request.known_ts, rows_max, reverse, request.only_keys, fences, request.wanted)) is None:
+        if (reply := scan(replica, span, request.known_ts, rows_max, reverse, request.only_keys, read_latches, request.wanted)) is None:
             return None
         replies.append(reply)
         rows += len(reply.keys) + 1
     if len(replies) == 1:
         return replies[0]
-    ts, fenced_to = max([reply.ts for reply in replies]), max([reply.fenced_to for reply in replies])
-    return replace(replies[0], ts=ts, fenced_to=fenced_to, more=tuple(replies[1:]))
+    ts, valid_to = max([reply.ts for reply in replies]), max([reply.valid_to for reply in replies])
+    return replace(replies[0], ts=ts, valid_to=valid_to, more=tuple(replies[1:]))
 
 
 def read(
-    replica: Replica, keys: Sequence[bytes], known_ts: Timestamp, fences: ReadFences | None, wanted: WantedColumns = None
+    replica: Replica, keys: Sequence[bytes], known_ts: Timestamp, read_latches: ReadLatches | None, wanted: WantedColumns = None
 ) -> ReadReply | None:
     """Read keys that the replica serves.  known_ts: any issued timestamp."""
     machine, values = replica.machine, list[bytes | None]()
@@ -75,8 +75,8 @@ def read(
         if (size := _whole_bytes(values, wanted)) > BYTES_MAX:
             return None
         values = large_values.expand_rows(replica.context.engine, values, wanted)
-    if fences is not None:
-        if size > BYTES_MAX or not fences.add(replica, keys, ()):
+    if read_latches is not None:
+        if size > BYTES_MAX or not read_latches.add(replica, keys, ()):
             return None
         replica.read_bytes += size
     return ReadReply(ts, tuple(values), None, max(ts, replica.context.timestamps.latest))
@@ -89,7 +89,7 @@ def scan(
     rows_max: int,
     reverse: bool,
     only_keys: bool,
-    fences: ReadFences | None,
+    read_latches: ReadLatches | None,
     wanted: WantedColumns = None,
 ) -> ScanReply | None:
     """Read the first rows of a span that the replica serves.  known_ts: any issued timestamp."""
@@ -111,8 +111,8 @@ def scan(
                 if (size := _whole_bytes(values, wanted)) > BYTES_MAX:
                     return None
                 values = tuple(large_values.expand_rows(replica.context.engine, values, wanted))
-            if fences is not None:
-                if not fences.add(replica, (), (done,)):
+            if read_latches is not None:
+                if not read_latches.add(replica, (), (done,)):
                     return None
                 replica.read_bytes += size
             return ScanReply(ts, keys, values, resume, (), None, max(ts, latest))

@@ -1,8 +1,8 @@
 """The sources of speculative reads: the replicas of this node, and its latest commits.
 
 Invariants:
-- Correctness never depends on a source.  A wrong guess only costs another attempt.
-- A guess is a row as it is stored, with references in place of its large values.
+- Correctness never depends on a source.  A stale read only costs another attempt.
+- A speculative read returns a row as it is stored, with references in place of its large values.
 """
 
 from collections import deque
@@ -15,7 +15,7 @@ from dsdb.storage.keys import TABLE_PREFIX, Span
 from dsdb.storage.timestamp import Timestamp
 
 RECENT_COMMITS, RECENT_KEYS = 64, 512
-"""Commits that are kept for the next guess, and keys of one generation.  A follower lags by some tenths of a second at most."""
+"""Commits that are kept for speculative reads, and keys of one generation.  A follower lags by some tenths of a second at most."""
 RECENT_BYTES_MAX = 8 * 1024
 """Larger commits are not kept."""
 
@@ -38,11 +38,11 @@ class RecentWrites:
 
     def __init__(self) -> None:
         self.commits: deque[tuple[Timestamp, list[Write]]] = deque(maxlen=RECENT_COMMITS)
-        """Transactions append here.  Only a guess pays for indexing them."""
+        """Transactions append here.  Only a speculative read pays for indexing them."""
         self._young: dict[bytes, tuple[Timestamp, bytes | None]] = {}
         self._old: dict[bytes, tuple[Timestamp, bytes | None]] = {}
 
-    def guess(self, keys: Sequence[bytes], replicas: LocalReplicas) -> dict[bytes, bytes | None] | None:
+    def newest(self, keys: Sequence[bytes], replicas: LocalReplicas) -> dict[bytes, bytes | None] | None:
         """Return the likely values of keys; None if one has no usable replica here."""
         while self.commits:
             if len(self._young) > RECENT_KEYS:

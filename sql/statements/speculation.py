@@ -6,20 +6,20 @@ Invariants:
 Not here: the code that such an attempt may run (`dsdb.sql.session.state.speculation`).
 """
 
-from dsdb.sql.ports.guessing import GuessRecord
+from dsdb.sql.ports.speculation import SpeculationRecord
 from dsdb.sql.session.context.execution import Execution, StatementServices
 from dsdb.sql.session.state.open_transaction import OpenTransaction
 from dsdb.sql.session.state.session_state import SessionState
 
 
-def guess_in_statement(execution: Execution, record: GuessRecord) -> None:
-    """Make the unused transaction of a write optimistic, if that may pay."""
-    if txn := execution.services.optimistic(execution.txn, record, False):
-        execution.txn = execution.session.statement_txn = execution.attempt.optimistic = txn
+def speculate_in_statement(execution: Execution, record: SpeculationRecord) -> None:
+    """Make the unused transaction of a write speculative, if that may pay."""
+    if txn := execution.services.speculative(execution.txn, record, False):
+        execution.txn = execution.session.statement_txn = execution.attempt.speculative = txn
         execution.session.tentative_counts = []
 
 
-def guess_in_block(session: SessionState, transaction: OpenTransaction, services: StatementServices, record: GuessRecord) -> None:
+def speculate_in_block(session: SessionState, transaction: OpenTransaction, services: StatementServices, record: SpeculationRecord) -> None:
     """Do the same for the new block of a single statement.  It has no timestamp to check its catalogue with, and relies on rule 64."""
     if record.pause:
         record.pause -= 1
@@ -28,6 +28,6 @@ def guess_in_block(session: SessionState, transaction: OpenTransaction, services
     is_noticed = (services.audit is not None and services.audit.is_on) or session.cursors.by_name or session.portal_rows_max
     if is_noticed or session.temporary.number or not services.catalogs.trusted_until:
         return
-    if txn := services.optimistic(transaction.txn, record, True):
+    if txn := services.speculative(transaction.txn, record, True):
         transaction.txn, session.tentative_counts = txn, []
         transaction.journal.close()

@@ -1,4 +1,4 @@
-"""Statements that guess their rows at a follower (rules 65 and 66): a wrong guess shows nowhere, and locks still make them wait."""
+"""Statements that read speculatively at a follower (rules 65 and 66): a stale read shows nowhere, and locks still make them wait."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -13,13 +13,13 @@ from dsdb.kv.intent_requests import PrewriteReply, RecordReply, TxnMeta, TxnStat
 from dsdb.kv.requests import CommitReply
 from dsdb.sql.catalog.node_lease import NodeLease
 from dsdb.sql.errors import SqlError
-from dsdb.sql.ports.guessing import GuessRecord
+from dsdb.sql.ports.speculation import SpeculationRecord
 from dsdb.sql.ports.transactions import AmbiguousCommitError
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.transactions.session_transaction import SessionTransactions
 from dsdb.storage.timestamp import MAX_TIMESTAMP
 from dsdb.storage.versions import View
-from dsdb.store.requests.local_guesses import LocalGuesses
+from dsdb.store.requests.speculative_reads import SpeculativeReads
 from dsdb.store.shared.commit_watches import CommitWatch, CommitWatches
 from dsdb.store.state.commands import PrewriteCommand, StageCommand
 from dsdb.txn.commit.committer import Committer
@@ -48,7 +48,7 @@ SCHEMA = (
         UPDATE t SET v = v + 1 WHERE id = 3;
     END $$""",
 )
-AFTER_WRONG_GUESS = {
+AFTER_STALE_READ = {
     "UPDATE t SET v = v * 1 WHERE id = 1 RETURNING v": [(5,)],
     "UPDATE t SET v = 25 / v WHERE id = 1 RETURNING v": [(5,)],
     "UPDATE t SET v = 5 WHERE id = 1 AND v = 5 RETURNING v": [(5,)],
@@ -65,21 +65,21 @@ AFTER_WRONG_GUESS = {
 
 @contextmanager
 def lagging(cluster: SlowCluster) -> Iterator[None]:
-    """Let guesses of keys see the rows as they are now."""
+    """Let speculative reads of keys see the rows as they are now."""
     view = View(cluster.parts[1].oracle.latest)
 
-    def newest(self: LocalGuesses, key: bytes) -> tuple[int, bytes | None]:
+    def newest(self: SpeculativeReads, key: bytes) -> tuple[int, bytes | None]:
         return MAX_TIMESTAMP, self._replica_at(key).rows.get_many([key], view)[0]
 
-    with mock.patch.object(LocalGuesses, "newest", newest):
+    with mock.patch.object(SpeculativeReads, "newest", newest):
         yield
 
 
-async def guess_wrongly(cluster: SlowCluster, session: Session) -> None:
+async def read_stale_rows(cluster: SlowCluster, session: Session) -> None:
     counters = cluster.parts[FAR].txn_counters
     with lagging(cluster):
         await cluster.session(1).execute("UPDATE t SET v = 5 WHERE id = 1", "DELETE FROM t WHERE id = 2", "INSERT INTO t VALUES (4, 9)")
-        for failures, (statement, rows) in enumerate(AFTER_WRONG_GUESS.items(), counters.optimistic_attempts_failed + 1):
+        for failures, (statement, rows) in enumerate(AFTER_STALE_READ.items(), counters.optimistic_attempts_failed + 1):
             assert (await session.execute(statement), counters.optimistic_attempts_failed) == (rows, failures), statement
         with pytest.raises(SqlError, match="foreign key"):
             await session.execute("INSERT INTO child VALUES (2, 2)")
@@ -116,7 +116,7 @@ async def contend(cluster: SlowCluster, mode: str) -> None:
 
 
 @pytest.mark.parametrize("mode", ["strict", "postgres"])
-def test_guesses_change_nothing_but_round_trips(mode: str) -> None:
+def test_speculative_reads_change_nothing_but_round_trips(mode: str) -> None:
     async def scenario(cluster: SlowCluster) -> None:
         await cluster.wait_replicated()
         await cluster.session(1).execute(*SCHEMA)
@@ -124,8 +124,8 @@ def test_guesses_change_nothing_but_round_trips(mode: str) -> None:
         await trio.sleep(4)
         session = cluster.session(FAR)
         await session.execute(f"SET isolation_mode = '{mode}'", "SELECT FROM t, child")
-        with mock.patch.object(GuessRecord, "note"):
-            await guess_wrongly(cluster, session)
+        with mock.patch.object(SpeculationRecord, "note"):
+            await read_stale_rows(cluster, session)
             await meet_locks(cluster, session, mode)
         await save_round_trips(session)
         await contend(cluster, mode)
@@ -134,7 +134,7 @@ def test_guesses_change_nothing_but_round_trips(mode: str) -> None:
 
 
 @pytest.mark.parametrize("mode", ["strict", "postgres"])
-def test_a_guess_is_not_checked_against_a_truncated_table(mode: str) -> None:
+def test_a_speculative_read_is_not_checked_against_a_truncated_table(mode: str) -> None:
     body = "SELECT v + (SELECT count(*) FROM child WHERE id = 1) INTO x FROM t WHERE id = 1; UPDATE t SET v = x WHERE id = 3;"
     commit, changes = SessionTransactions.commit, [("TRUNCATE child", "UPDATE t SET v = 0 WHERE id = 1")]
 
@@ -151,13 +151,13 @@ def test_a_guess_is_not_checked_against_a_truncated_table(mode: str) -> None:
         with lagging(cluster):
             await cluster.session(1).execute("UPDATE t SET v = 5 WHERE id = 1")
             with mock.patch.object(SessionTransactions, "commit", commit_late):
-                # The sum is 6, then 5, then 0.  The guess is 1.
+                # The sum is 6, then 5, then 0.  The stale sum is 1.
                 assert await session.execute("CALL q(NULL)") == [(0,)]
 
     on_cluster(scenario)
 
 
-def test_a_serial_key_still_guesses_and_a_failed_commit_shows_no_guess() -> None:
+def test_a_serial_key_still_speculates_and_a_failed_commit_shows_no_speculative_read() -> None:
     body = "RAISE NOTICE '%', (SELECT v FROM t WHERE id = 1); UPDATE t SET v = 1 WHERE id = 3;"
 
     async def scenario(cluster: SlowCluster) -> None:
@@ -182,7 +182,7 @@ def test_only_declared_effects_run_on_speculative_reads() -> None:
         await trio.sleep(1)
         session, counters = cluster.session(FAR), cluster.parts[FAR].txn_counters
         await session.execute("SELECT FROM t, log")
-        with lagging(cluster), mock.patch.object(GuessRecord, "note"):
+        with lagging(cluster), mock.patch.object(SpeculationRecord, "note"):
             await cluster.session(1).execute("DELETE FROM t WHERE id = 2")
             # The plan shows this call, so it does not even try.
             await session.execute("UPDATE t SET v = setval('s', 100) WHERE id = 2")
@@ -198,7 +198,7 @@ def test_only_declared_effects_run_on_speculative_reads() -> None:
     on_cluster(scenario)
 
 
-def test_failed_guesses_and_fenced_runs_do_not_count_in_pg_stat() -> None:
+def test_failed_speculative_reads_and_latched_runs_do_not_count_in_pg_stat() -> None:
     async def scenario(cluster: SlowCluster) -> None:
         await cluster.wait_replicated()
         await cluster.session(1).execute(*SCHEMA, "ALTER TABLE t CONFIGURE PLACEMENT (lease_preference = 'zone=2')")
@@ -234,7 +234,7 @@ def test_a_follower_answers_only_a_complete_commit(ts: int, result: object, answ
     assert watch.answer.peek() == answer
 
 
-def test_updates_pass_fences_in_one_round_and_outlive_their_leaseholder() -> None:
+def test_updates_pass_read_latches_in_one_round_and_outlive_their_leaseholder() -> None:
     update = "UPDATE t SET v = v + 1 WHERE id = 1 RETURNING v"
 
     async def cut_off(cluster: SlowCluster) -> None:

@@ -1,4 +1,4 @@
-"""Reads of the present at a follower (rule 34) return exactly the state that its leaseholder vouched for."""
+"""Reads of the present at a follower (rule 34) return exactly the state at the read index."""
 
 from collections.abc import Sequence
 
@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from dsdb.env import SystemClock, TcpNetwork
-from dsdb.flow.local_scan import VouchedSource
+from dsdb.flow.local_scan import ReadIndexSource
 from dsdb.kv.errors import KvError, NotLeaseholder, RangeKeyMismatch, Unavailable
 from dsdb.kv.ids import AttemptId, RangeId
 from dsdb.kv.requests import SplitRequest, TransferLeaseRequest, VouchReply, VouchRequest
@@ -30,7 +30,7 @@ async def three(cluster: Cluster) -> tuple[Store, Store]:
     return leader, next(store for store in cluster.network.stores.values() if store is not leader)
 
 
-async def vouch(
+async def ask_read_index(
     leader: Store, reader: Store, ts: Timestamp, attempt: AttemptId | None = None, met: Sequence[tuple[bytes, Intent]] = ()
 ) -> VouchReply:
     reply = await leader.serve(VouchRequest(LEFT, SPAN, ts, attempt, reader.identity.store_id, tuple(met)))
@@ -38,8 +38,8 @@ async def vouch(
     return reply
 
 
-async def read(reader: Store, ts: Timestamp, vouched: VouchReply, attempt: AttemptId | None = None) -> dict[bytes, bytes]:
-    with await reader.scan_snapshot(LEFT, SPAN, ts, attempt, vouch=vouched) as frozen:
+async def read(reader: Store, ts: Timestamp, granted: VouchReply, attempt: AttemptId | None = None) -> dict[bytes, bytes]:
+    with await reader.scan_snapshot(LEFT, SPAN, ts, attempt, read_index=granted) as frozen:
         return {key: value for keys, values in frozen.chunks() for key, value in zip(keys, values)}
 
 
@@ -59,25 +59,25 @@ def test_a_replica_gives_what_was_just_committed_and_nothing_comes_below_it_late
             await cluster.put(A, value)
             await cluster.put(B, None)
             earlier, ts = cluster.oracle.issue(), cluster.oracle.issue()
-            vouched = await vouch(leader, reader, ts)
+            granted = await ask_read_index(leader, reader, ts)
             assert await write_late(TxnDesk(cluster), earlier, B, value) > ts, "the span was noted as read"
-            assert await read(reader, ts, vouched) == {A: value}
+            assert await read(reader, ts, granted) == {A: value}
 
     simulate(3, body)
 
 
-def test_what_was_vouched_for_holds_when_the_lease_has_moved() -> None:
+def test_a_read_index_holds_when_the_lease_has_moved() -> None:
     async def body(cluster: Cluster) -> None:
         leader, reader = await three(cluster)
         await cluster.put(A, b"1")
         earlier, ts = cluster.oracle.issue(), cluster.oracle.issue()
-        vouched = await vouch(leader, reader, ts)
+        granted = await ask_read_index(leader, reader, ts)
         await leader.serve(TransferLeaseRequest(LEFT, reader.identity.store_id))
         assert await cluster.wait_leaseholder(LEFT, but=leader.identity.store_id) is reader
         assert await write_late(TxnDesk(cluster), earlier, A, b"2") > ts
-        assert await read(reader, ts, vouched) == {A: b"1"}
+        assert await read(reader, ts, granted) == {A: b"1"}
         with pytest.raises(KvError) as raised:
-            await vouch(leader, reader, ts)
+            await ask_read_index(leader, reader, ts)
         assert isinstance(raised.value.detail, NotLeaseholder)
 
     simulate(3, body)
@@ -91,14 +91,14 @@ def test_a_replica_that_is_cut_off_says_so_and_gives_nothing_old() -> None:
         cluster.network.isolate(reader.identity.store_id, others)
         await cluster.put(A, b"2")
         ts = cluster.oracle.issue()
-        vouched = await vouch(leader, reader, ts)
+        granted = await ask_read_index(leader, reader, ts)
         with trio.fail_after(5), pytest.raises(KvError) as raised:
-            await read(reader, ts, vouched)
+            await read(reader, ts, granted)
         assert isinstance(raised.value.detail, Unavailable)
         cluster.network.heal()
         await cluster.eventually(lambda: cluster.leaseholder(LEFT) is not None)
         leader = await cluster.wait_leaseholder(LEFT)
-        assert await read(reader, ts, await vouch(leader, reader, ts)) == {A: b"2"}
+        assert await read(reader, ts, await ask_read_index(leader, reader, ts)) == {A: b"2"}
 
     simulate(3, body)
 
@@ -111,17 +111,17 @@ def test_intents_are_read_by_their_owner_and_got_out_of_the_way_for_others() -> 
         meta = desk.meta()
         await desk.lay(meta, desk.now(), {A: b"mine", X: b"mine"})
         ts = desk.now()
-        own = await vouch(leader, reader, ts, meta.attempt)
+        own = await ask_read_index(leader, reader, ts, meta.attempt)
         assert await read(reader, ts, own, meta.attempt) == {A: b"mine"}
         other = desk.cluster.new_attempt()
-        vouched = await vouch(leader, reader, ts, other)
+        granted = await ask_read_index(leader, reader, ts, other)
         met: list[tuple[bytes, Intent]] = []
         try:
-            assert await read(reader, ts, vouched, other) == {A: b"1"}
+            assert await read(reader, ts, granted, other) == {A: b"1"}
         except IntentsFoundError as error:
             met = error.intents
         if met:
-            assert await read(reader, ts, await vouch(leader, reader, ts, other, met), other) == {A: b"1"}
+            assert await read(reader, ts, await ask_read_index(leader, reader, ts, other, met), other) == {A: b"1"}
 
     on_two_ranges(body, stores=3)
 
@@ -135,7 +135,7 @@ def test_latches_of_an_earlier_lease_are_in_no_readers_way() -> None:
         latch = reader._replicas[LEFT].latches.acquire((A,))
         latch.evaluated_ts = cluster.oracle.issue()
         ts = cluster.oracle.issue()
-        assert await read(reader, ts, await vouch(leader, reader, ts)) == {A: b"1"}
+        assert await read(reader, ts, await ask_read_index(leader, reader, ts)) == {A: b"1"}
         await cluster.eventually(lambda: reader.reads_past(LEFT, ts))
         with await reader.scan_snapshot(LEFT, SPAN, ts, any_replica=True) as frozen:
             assert [keys for keys, _ in frozen.chunks()] == [[A]]
@@ -158,7 +158,7 @@ def test_a_replica_that_has_missed_a_split_is_not_read_with_the_index_of_the_rig
         peers = Peers(TcpNetwork(), clock, address_of=lambda _: None)
         router = Router(node_id=leader.identity.node_id, local=leader, peers=peers, clock=clock)
         router.cache.update(leader.range_status(right).descriptor, leader.identity.store_id)
-        source = VouchedSource(reader, router, reader.identity.store_id)
+        source = ReadIndexSource(reader, router, reader.identity.store_id)
         with pytest.raises(KvError) as raised:
             await source.scan_snapshot(LEFT, Span(C, C + b"\x00"), cluster.oracle.issue())
         assert isinstance(raised.value.detail, RangeKeyMismatch)

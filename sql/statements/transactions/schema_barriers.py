@@ -1,9 +1,9 @@
-"""Fences tables while a transaction rewrites all their rows, however long that takes.
+"""Bars tables while a transaction rewrites all their rows, however long that takes.
 
-    fence ▸ the transaction runs, the fence is extended ▸ COMMIT removes it with the old version of the table
-                                                       └─ an error ▸ the fence is lifted
+    barrier ▸ the transaction runs, the barrier is extended ▸ COMMIT removes it with the old version of the table
+                                                       └─ an error ▸ the barrier is lifted
 
-Queries go on until the COMMIT begins; other statements wait.  If this node dies, they go on after the fence's time limit.
+Queries go on until the COMMIT begins; other statements wait.  If this node dies, they go on after the barrier's time limit.
 """
 
 from collections.abc import AsyncIterator, Sequence
@@ -12,21 +12,21 @@ from contextlib import asynccontextmanager
 import trio
 
 from dsdb.sql.catalog.descriptors import TableDescriptor
-from dsdb.sql.catalog.leases import FENCE_MS, CatalogLeases
+from dsdb.sql.catalog.leases import BARRIER_MS, CatalogLeases
 from dsdb.sql.errors import SqlError
 from dsdb.sql.statements.transactions.block_catalog import newest_catalog
 
-EXTEND_S = FENCE_MS / 1000 / 3
-"""Time between two extensions of a fence."""
+EXTEND_S = BARRIER_MS / 1000 / 3
+"""Time between two extensions of a barrier."""
 _OPEN_S = 5.0
-"""How long a failed transaction tries to lift its fences."""
+"""How long a failed transaction tries to lift its barriers."""
 
 
 @asynccontextmanager
-async def fencing_tables(tables: Sequence[TableDescriptor], owner: bytes, catalogs: CatalogLeases) -> AsyncIterator[None]:
-    """Fence tables against the writes of all transactions except the owner's while the body runs.  They may have changed since.
+async def barring_tables(tables: Sequence[TableDescriptor], owner: bytes, catalogs: CatalogLeases) -> AsyncIterator[None]:
+    """Bar tables against the writes of all transactions except the owner's while the body runs.  They may have changed since.
 
-    Raises what `CatalogLeases.fence` raises.
+    Raises what `CatalogLeases.raise_barriers` raises.
     """
     if not tables:
         yield
@@ -36,7 +36,7 @@ async def fencing_tables(tables: Sequence[TableDescriptor], owner: bytes, catalo
     present = [found for table in tables if (found := catalog.table_by_id(table.table_id)) is not None]
     failed: SqlError | None = None
     try:
-        await catalogs.fence(present, owner, admits_readers=True)
+        await catalogs.raise_barriers(present, owner, admits_readers=True)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(_extend, present, owner, catalogs)
             try:
@@ -49,7 +49,7 @@ async def fencing_tables(tables: Sequence[TableDescriptor], owner: bytes, catalo
             raise failed
     except BaseException:
         with trio.CancelScope(shield=True), trio.move_on_after(_OPEN_S):
-            await catalogs.lift_fences(owner)
+            await catalogs.lift_barriers(owner)
         raise
 
 
@@ -57,6 +57,6 @@ async def _extend(tables: Sequence[TableDescriptor], owner: bytes, catalogs: Cat
     while True:
         await trio.sleep(EXTEND_S)
         try:
-            await catalogs.fence(tables, owner, admits_readers=True)
+            await catalogs.raise_barriers(tables, owner, admits_readers=True)
         except SqlError:
             continue  # COMMIT finds out whether others have used the tables meanwhile

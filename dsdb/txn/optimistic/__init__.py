@@ -1,1 +1,0 @@
-"""Attempts that guess their rows at this node's replicas, and have the commit check them (rules 65 and 66)."""
