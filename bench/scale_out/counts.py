@@ -18,13 +18,9 @@ from dsdb.store.requests.request_server import RequestServer
 
 MESSAGES, REQUESTS, COMMANDS = "messages", "requests", "Raft commands"
 """A count is named by one of these, a colon, and a kind.  Messages pass between nodes; requests are all that stores serve."""
-_LOCAL_CALLS = {
-    "read": ReadRequest,
-    "read_latched": ReadRequest,
-    "scan": ScanRequest,
-    "scan_latched": ScanRequest,
-    "lock": LockedReadRequest,
-}
+_LATCHED = "latched" if hasattr(LocalReads, "read_latched") else "fenced"  # `--against` also runs version 0.5
+_LOCAL_CALLS = {"read": ReadRequest, "scan": ScanRequest, "lock": LockedReadRequest}
+_LOCAL_CALLS |= {f"read_{_LATCHED}": ReadRequest, f"scan_{_LATCHED}": ScanRequest}
 _SHOWN_MIN = 0.005
 
 

@@ -76,7 +76,7 @@ class KvTransaction(TxnReads, eq=False):
     relies_on_locks: bool = False
     """A query has locked rows."""
     is_speculative: bool = False
-    """True only in an `SpeculativeTransaction`."""
+    """True only in a `SpeculativeTransaction`."""
     has_unchecked_reads: bool = False
     """Whether it has speculative reads that no check has confirmed."""
 
