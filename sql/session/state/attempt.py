@@ -175,8 +175,8 @@ class Attempt(Pace, eq=False):
 
     def rebase(self, catalog: Catalog) -> None:
         """Go on as if the attempt had begun with another version of the catalogue.  Raises SpeculationError."""
+        self.held, self.leased, self.left = catalog, catalog, ()  # first, so that a failure releases the right version
         self.admit(Effect.EXTERNAL)  # the commit would validate speculative reads in old versions of their tables
-        self.held, self.leased, self.left = catalog, catalog, ()
 
     def version_at(self, read_ts: Timestamp) -> Catalog:
         """Return the version that it held at its read timestamp.  Raises DeadlineExceededError."""
