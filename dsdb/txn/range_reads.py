@@ -38,7 +38,7 @@ from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.storage.wanted_columns import NO_LARGE_VALUES, WantedColumns
 from dsdb.store.shared.disk_reads import DiskReads
 from dsdb.txn.buffer import Overlay
-from dsdb.txn.isolation.latched_snapshot import LatchedSnapshot
+from dsdb.txn.isolation.read_snapshot import LatchedSnapshot
 from dsdb.txn.sender import BUDGET_MIN_S, CUTS_MAX, FEW_ITEMS, Sender
 
 READ_KEYS_MAX = 512

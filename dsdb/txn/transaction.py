@@ -45,11 +45,11 @@ from dsdb.txn.flushing import BLOCKED_MAX, MARKS_MAX, FlushedWrites
 from dsdb.txn.isolation import validation
 from dsdb.txn.isolation.read_set import ReadSet
 from dsdb.txn.isolation.read_snapshot import ReadSnapshot
+from dsdb.txn.locked_reads import TxnLockedReads
 from dsdb.txn.locking.query_locks import QueryLocks
 from dsdb.txn.marked_reader import MarkedReader
 from dsdb.txn.notifications.sending import COMMIT_MS, FIRST_TRY_MS
 from dsdb.txn.port_errors import deadline_exceeded
-from dsdb.txn.reads import TxnReads
 from dsdb.txn.sender import FEW_ITEMS
 from dsdb.txn.speculation.sources import RECENT_BYTES_MAX
 
@@ -65,7 +65,7 @@ ROOM_MAX = 1 << 28
 """One second of timestamps, which the oracle's mark always covers."""
 
 
-class KvTransaction(TxnReads, eq=False):
+class KvTransaction(TxnLockedReads, eq=False):
     """One attempt of one transaction; implements `dsdb.sql.ports.transactions.Transaction`."""
 
     _is_committing: bool = False

@@ -10,7 +10,7 @@ from dsdb.store.leases import read_leases
 from dsdb.store.leases.read_leases import ReadLeases
 from dsdb.store.replica import read_latches
 from dsdb.store.shared.messages import ReadLeaseStep
-from dsdb.txn.isolation.latched_snapshot import LatchedSnapshot
+from dsdb.txn.isolation.read_snapshot import LatchedSnapshot
 from tests.sim import node_mutants, read_sim
 
 

@@ -289,11 +289,6 @@ IntentCommand: TypeAlias = (
     | LayChangesCommand
     | RollBackBlockCommand
 )
-INTENT_COMMANDS = (
-    *(PrewriteCommand, StageCommand, EndTxnCommand, ResolveCommand),
-    *(RemoveRecordsCommand, BeginTxnCommand, LayBlockCommand, DropBlockCommand, LayChangesCommand, RollBackBlockCommand),
-)
-"""The same for isinstance."""
 CARRIERS = (CommitCommand, PrewriteCommand, StageCommand, ResolveCommand)
 """The commands that carry a `Cleanup`."""
 OtherCommand: TypeAlias = (

@@ -57,7 +57,6 @@ from dsdb.store.state.block_merging import BlockMerging, to_merge
 from dsdb.store.state.chunks import put_contents
 from dsdb.store.state.commands import (
     CARRIERS,
-    INTENT_COMMANDS,
     BecomeOnlyMemberCommand,
     BeginTxnCommand,
     ChangeReplicasCommand,
@@ -223,7 +222,7 @@ class StateMachine:
             raise AssertionError(f"a membership change outside of a CONFIG entry, at {index}")
         elif (refusal := self.refusal(term, command)) is not None:
             result = refusal
-        elif isinstance(command, INTENT_COMMANDS):
+        elif isinstance(command, IntentCommand):
             result, delta = self._apply_intents(batch, command)
             if isinstance(command, (PrewriteCommand, StageCommand, LayBlockCommand, LayChangesCommand)):
                 closed = command.block.closed if isinstance(command, LayChangesCommand) else command.closed
@@ -239,7 +238,7 @@ class StateMachine:
         if self.state.merge is not None and merging.stops(self.state, command):
             return self._frozen()
         descriptor = self.state.descriptor
-        if isinstance(command, INTENT_COMMANDS) and not isinstance(command, RemoveRecordsCommand):
+        if isinstance(command, IntentCommand) and not isinstance(command, RemoveRecordsCommand):
             keys = keys_of(command) if command.generation != descriptor.generation else ()
             if keys and not (descriptor.start_key <= min(keys) and max(keys) < descriptor.end_key):
                 return RangeKeyMismatch((descriptor,))

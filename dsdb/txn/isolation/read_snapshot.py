@@ -12,8 +12,9 @@ from collections.abc import Container
 
 import msgspec
 
-from dsdb.sql.ports.transactions import RowFilter
-from dsdb.storage.timestamp import Timestamp
+from dsdb.kv.requests import ReadReply, ScanReply
+from dsdb.sql.ports.transactions import RowFilter, TimestampNeededError
+from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.txn.isolation.read_set import ReadSet, Since
 
 
@@ -46,6 +47,38 @@ class ReadSnapshot(msgspec.Struct, eq=False):
     def forget_reads(self) -> None:
         """Drop its conditions, and disown its known rows."""
         self.reads, self.tag = ReadSet(), object()
+
+
+class LatchedSnapshot(msgspec.Struct, eq=False):
+    """The snapshot of one run of a query that reads without a timestamp (rule 62).
+
+        reply 1        ts ├────────┤ valid_to ╌╌╌╌▶ no write will come below what the oracle had issued at the read
+        reply 2     ts ├───────────────┤ valid_to ╌╌╌╌▶
+                          └─ both ─┘
+
+    The query gets only rows that hold at a common timestamp, and never both latched rows and rows at a timestamp.
+    """
+
+    high: Timestamp
+    """An issued timestamp; after the first reply, the least `valid_to`."""
+    low: Timestamp = MIN_TIMESTAMP
+    """The highest `ts` of a reply; MIN_TIMESTAMP before the first."""
+    has_timestamp: bool = False
+    is_declined: bool = False
+    """A leaseholder has answered with a timestamp."""
+
+    def add(self, reply: ReadReply | ScanReply) -> None:
+        """Take a latched reply.  Raises TimestampNeededError."""
+        self.high = min(self.high, reply.valid_to) if self.low else reply.valid_to
+        self.low = max(self.low, reply.ts)
+        if self.low > self.high or self.has_timestamp:
+            raise TimestampNeededError("a row has changed while the query read others")
+
+    def note_timestamp(self) -> None:
+        """Note that the query reads at a timestamp from now on.  Raises TimestampNeededError if it has had latched rows."""
+        self.has_timestamp = True
+        if self.low:
+            raise TimestampNeededError("the query needs a timestamp after it has read rows without one")
 
 
 class UnrecordedReads(msgspec.Struct):
