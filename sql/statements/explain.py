@@ -119,7 +119,7 @@ class ExplainPlan:
         return result
 
     async def _row_stages(self, root: Operator, node: Node, describer: Describer, execution: Execution) -> list[StageLines]:
-        """Return the list that FORMAT JSON has for the stages of the engine, for a query that runs by rows instead."""
+        """Return the list that FORMAT JSON has for the stages of DuckDB, for a query that runs by rows instead."""
         gateway = StageLines(name="gateway", kind="query", sql=self._text, estimated_given=round(root.estimate.rows))
         if (counts := node.counts) is not None:
             add_counts([gateway], counts.rows, counts.total_s, QueryReport())
@@ -129,17 +129,17 @@ class ExplainPlan:
 
 
 class _Analysis:
-    """Finds the stages of a tree's queries in the engine, and with ANALYZE the counts of all operators."""
+    """Finds the stages of a tree's queries in DuckDB, and with ANALYZE the counts of all operators."""
 
     def __init__(self, tree: CompiledTree) -> None:
         self._tree = tree
         self._compiler = CountingCompiler()
         self.stages: dict[Operator, list[StageLines]] = {}
-        """Of the last run of each query in the engine."""
+        """Of the last run of each query in DuckDB."""
         self.counts: dict[Operator, Counts] | None = None
 
     async def plan_stages(self, execution: Execution) -> None:
-        """Plan the stages of the queries that the engine would run without a trial, unless they depend on outer rows."""
+        """Plan the stages of the queries that DuckDB would run without a trial, unless they depend on outer rows."""
         for query in _first_in_engine(self._tree.root):
             if not query.is_correlated:
                 await self._choose(query, await stages_of(query, execution, {}), execution)
@@ -241,7 +241,7 @@ class CountingCompiler(Compiler):
         return _counted(super().__call__(operator), counts)
 
     def count_run(self, query: EngineQuery, rows: int, seconds: float) -> None:
-        """Count a run in the engine.  It has no wrapper, because some operators start it themselves, to keep its rows in Arrow form."""
+        """Count a run in DuckDB.  It has no wrapper, because some operators start it themselves, to keep its rows in Arrow form."""
         counts = self.counts.setdefault(query, Counts())
         counts.loops, counts.rows = counts.loops + 1, counts.rows + rows
         counts.first_s = counts.total_s = counts.total_s + seconds

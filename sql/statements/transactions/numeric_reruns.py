@@ -8,7 +8,7 @@ Invariants:
 - Each rerun follows a change of the setting or of a column, so they end.
 - Only a role that may alter the table changes a column, and it gets a warning: others' queries get slower, and another type in Arrow.
 - The implied ALTER never raises the version of the cluster.
-- NaN never enters a decimal of Arrow or of the engine.  If the statement cannot run again, the client gets the error.
+- NaN never enters a decimal of Arrow or of DuckDB.  If the statement cannot run again, the client gets the error.
 """
 
 from collections.abc import Awaitable, Callable, Iterator, Sequence
