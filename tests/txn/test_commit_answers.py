@@ -7,9 +7,11 @@ import pytest
 import trio
 from msgspec.structs import replace
 
+from dsdb.env.pending import Pending
 from dsdb.kv.errors import AmbiguousResult, Conflict, KvError, Unavailable
 from dsdb.kv.intent_requests import EndTxnRequest, PrewriteRequest, Pusher, RecordReply, StageRequest, TxnStatus
 from dsdb.kv.requests import CommitRequest, RefuseRequest, Reply, Request
+from dsdb.ranges.router import CALL_TIMEOUT_S
 from dsdb.rpc import CallFailed
 from dsdb.sql.ports.transactions import (
     AmbiguousCommitError,
@@ -18,6 +20,7 @@ from dsdb.sql.ports.transactions import (
     RangeUnavailableError,
     TransactionRetryError,
 )
+from dsdb.txn.sender import BUDGET_S
 from tests.txn.directed import A, B, C, D, World, lose_reply, run
 
 
@@ -399,5 +402,63 @@ def test_an_unanswered_abort_is_not_unknown_if_nothing_was_staged() -> None:
             await txn.commit()
         await world.gateway.cleaner.drain(1)
         assert world.left() == []
+
+    run(test)
+
+
+def test_a_parallel_commit_learns_its_outcome_after_an_outage_that_outlasts_its_stage() -> None:
+    async def test(world: World) -> None:
+        txn, first_tries = world.begin(), list[Pending[Reply]]()
+        await txn.read_timestamp()
+        txn.put(A, b"1")
+        txn.put(D, b"1")
+        back_at = trio.current_time() + BUDGET_S + CALL_TIMEOUT_S
+
+        def try_start(_: Request) -> Pending[Reply]:
+            first_tries.append(Pending())
+            return first_tries[-1]
+
+        async def time_out() -> None:
+            await trio.sleep(CALL_TIMEOUT_S)
+            del world.link.try_start
+            for answer in first_tries:
+                answer.reject(KvError(AmbiguousResult("the reply was lost")))
+
+        async def intercept(request: Request, serve: Callable[[Request], Awaitable[Reply]]) -> Reply:
+            await trio.sleep_until(back_at)
+            return await serve(request)
+
+        world.link.try_start, world.link.intercept = try_start, intercept
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(time_out)
+            with pytest.raises(RangeUnavailableError):
+                await txn.commit()
+        assert (len(first_tries), await world.read(A, D)) == (2, [None, None])
+
+    run(test)
+
+
+@pytest.mark.parametrize(("bumps", "try_s", "tries"), [(19, 0, 20), (20, 0, 20), (20, 0.95, 12)])
+def test_a_range_commit_in_doubt_is_bumped_twenty_times_or_for_ten_seconds(bumps: int, try_s: float, tries: int) -> None:
+    async def test(world: World) -> None:
+        txn, copies = world.begin(), list[CommitRequest]()
+        await txn.get([D])
+        txn.put(A, b"1")
+
+        async def intercept(request: Request, serve: Callable[[Request], Awaitable[Reply]]) -> Reply:
+            if isinstance(request, CommitRequest):
+                copies.append(request)
+                if len(copies) == 1:
+                    raise KvError(AmbiguousResult("late"))
+                if len(copies) <= 1 + bumps:
+                    await trio.sleep(try_s)
+                    await world.read(A)
+            return await serve(request)
+
+        world.link.intercept, is_refused = intercept, tries <= bumps
+        with pytest.raises(TransactionRetryError, match="bumped") if is_refused else nullcontext():
+            await txn.commit()
+        assert (len(copies), world.link.count()["RefuseRequest"]) == (1 + tries, is_refused)
+        assert await world.read(A) == [None if is_refused else b"1"]
 
     run(test)

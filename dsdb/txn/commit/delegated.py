@@ -12,7 +12,7 @@ Invariants:
 """
 
 from collections.abc import Sequence
-from typing import Protocol, TypeAlias
+from typing import ClassVar, Protocol, TypeAlias
 
 from msgspec import field
 from msgspec.structs import replace
@@ -36,7 +36,7 @@ from dsdb.kv.requests import (
     digest_of,
 )
 from dsdb.ranges import CachedRange, FirstTry
-from dsdb.sql.ports.transactions import CommitDisturbedError
+from dsdb.sql.ports.transactions import CommitDisturbedError, TransactionRetryError
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp, from_milliseconds
 from dsdb.txn.cleanup.after_commit import CleanupJob
@@ -48,6 +48,8 @@ from dsdb.txn.sender import Groups
 
 TRIES_WITHOUT_INTENTS = 2
 """Then a bumped commit writes intents, which make readers wait.  Otherwise a key that is read all the time could never be written."""
+BUMPED_S_MAX = 10.0
+"""Time for which a range commit is tried again after its first bump.  A cancellation waits for all these tries."""
 SPLITS_MAX = 3
 """Times that a CommitRequest follows its keys to another range."""
 FIRST_TS_AGE_MAX = from_milliseconds(20_000)
@@ -103,10 +105,15 @@ class DelegatedRoute(Route, kw_only=True):
 class RangeRoute(DelegatedRoute, kw_only=True):
     """All writes lie in one range."""
 
+    tries_max: ClassVar[int] = 20
+    """After a lost reply it cannot decline, and so has no intents with which to stop readers."""
+
     spans: tuple[Span, ...]
     """Of all reads, disjoint and ascending."""
     _splits: int = 0
     """Requests that did not fit their range."""
+    _bumped_at_s: float | None = None
+    """The time of the first bump, by this node's clock."""
 
     @classmethod
     def of(cls, plan: CommitPlan, home: CachedRange | None) -> "RangeRoute | None":
@@ -185,6 +192,14 @@ class RangeRoute(DelegatedRoute, kw_only=True):
                 raise
         self._splits += 1
         return None
+
+    def note_bump(self, tries: int) -> None:
+        """Give up also if the tries are slow."""
+        super().note_bump(tries)
+        if self._bumped_at_s is None:
+            self._bumped_at_s = self.plan.sender.now()
+        elif self.plan.sender.now() - self._bumped_at_s > BUMPED_S_MAX:
+            raise TransactionRetryError("the commit timestamp was bumped too often")
 
     def end(self, ts: Timestamp | None, *, is_recorded: bool) -> None:
         """Count a commit.  There are no intents."""

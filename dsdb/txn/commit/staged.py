@@ -155,8 +155,7 @@ class StagedRoute(Route):
             written = await self._prewrite(self.plan.keys) if self._missing else []
             return self._bump(written) or self.verdict(await self._stage(None))
         sender, (*prewrites, stage) = self.plan.sender, firsts
-        if stage is not None:
-            sender.count_wait(stage.began)
+        # The wait for the first tries costs no budget.  That leaves the abort time for a fail-over, and so avoids an unknown outcome.
         asks: list[Callable[[], Awaitable[list[Reply]]]] = [partial(self._prewrite, self._others, prewrites), partial(self._stage, stage)]
         replies, staged = await sender.round(asks, are_begun=stage is not None or not self._others)
         if isinstance(staged, KvError):
