@@ -91,6 +91,8 @@ PAUSE_MIN_S, PAUSE_MAX_S = 0.005, 0.2
 """Bounds of the back-off between tries while a range has no leaseholder.  It doubles each time."""
 LOCAL_WRITE_S_MAX = 6.0
 """A store answers a proposed write within this time.  A request with less time needs a cancel scope."""
+MISMATCHES_MAX = 3
+"""Times that a request is built and sent again after RangeKeyMismatch, also if it comes out the same."""
 META_PREFETCH_ROWS = 16
 """Descriptors read by one look-up, because requests often need the neighbouring ranges next."""
 
@@ -125,7 +127,10 @@ class SentCopies:
 
     def __init__(self) -> None:
         self.in_doubt = False
-        """A copy got no answer.  It may have taken effect, or may still do so, whatever later copies return."""
+        """A copy got no answer.  It may have taken effect, or may still do so, whatever later copies return.
+
+        A parallel commit also sets it for a stage that was acknowledged, because recovery may then commit the attempt.
+        """
 
 
 class FirstTry(msgspec.Struct, frozen=True):
@@ -393,7 +398,7 @@ class Router:
             case RangeKeyMismatch():
                 self._learn(entry, error.detail)
                 search.mismatches += 1
-                if search.mismatches > 3:
+                if search.mismatches > MISMATCHES_MAX:
                     raise error
             case Unavailable():
                 search.note(error.detail.reason)

@@ -281,7 +281,7 @@ def stage(replica: Replica, request: StageRequest) -> StageCommand | PrewriteCom
     txn_state = replica.txn_state
     record = replica.machine.records.get(meta.attempt)
     if record is None:
-        outcome = _one_range_outcome(replica, meta.attempt) or txn_state.outcome(meta.attempt)
+        outcome = _stored_outcome(replica, meta.attempt) or txn_state.outcome(meta.attempt)
         if outcome is not None:
             return outcome
         if meta.first_ts <= txn_state.low:
@@ -320,7 +320,7 @@ def stage(replica: Replica, request: StageRequest) -> StageCommand | PrewriteCom
     )
 
 
-def _one_range_outcome(replica: Replica, attempt: AttemptId) -> RecordReply | None:
+def _stored_outcome(replica: Replica, attempt: AttemptId) -> RecordReply | None:
     """Return the replicated outcome of a commit in one range (rule 26) or at one node (rule 51), or None."""
     outcome = replica.machine.outcomes.get(attempt)
     if outcome is None:
@@ -354,7 +354,7 @@ def push(replica: Replica, request: PushRequest, patience: frozenset[PushWait]) 
             # A record is never staged lower.
             return RecordReply(TxnStatus.PUSHED)
         return PushWait.OUTCOME if PushWait.OUTCOME in patience else record.reply()
-    outcome = _one_range_outcome(replica, meta.attempt) or txn_state.outcome(meta.attempt)
+    outcome = _stored_outcome(replica, meta.attempt) or txn_state.outcome(meta.attempt)
     if outcome is not None:
         return outcome
     if meta.first_ts <= txn_state.low:
@@ -403,7 +403,7 @@ def end(replica: Replica, request: EndTxnRequest, resolved: tuple[bytes, ...]) -
     txn_state = replica.txn_state
     record = replica.machine.records.get(meta.attempt)
     if record is None:
-        outcome = _one_range_outcome(replica, meta.attempt) or txn_state.outcome(meta.attempt)
+        outcome = _stored_outcome(replica, meta.attempt) or txn_state.outcome(meta.attempt)
         if outcome is not None:
             return outcome
         if expected is not None or meta.first_ts <= txn_state.low:

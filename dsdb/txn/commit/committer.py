@@ -45,7 +45,7 @@ class CommitState(enum.IntEnum):
 
     CLEAN = enum.auto()
     """No request has had an effect, or can still have one.  The attempt may take another route."""
-    PENDING = enum.auto()
+    UNSTAGED = enum.auto()
     """It may have intents, but only a further request could commit it."""
     IN_DOUBT = enum.auto()
     """It may commit without the gateway: a request that can commit it is unanswered, or its record is staged."""
@@ -56,11 +56,11 @@ class CommitState(enum.IntEnum):
     """The anchor's range does not answer, or has forgotten the outcome: SQLSTATE 40003."""
 
 
-CLEAN, PENDING, IN_DOUBT, COMMITTED, ABORTED, UNKNOWN = CommitState
+CLEAN, UNSTAGED, IN_DOUBT, COMMITTED, ABORTED, UNKNOWN = CommitState
 _NEXT = {
     CLEAN: (IN_DOUBT,),
-    PENDING: (IN_DOUBT, ABORTED),
-    IN_DOUBT: (CLEAN, PENDING, IN_DOUBT, COMMITTED, ABORTED, UNKNOWN),
+    UNSTAGED: (IN_DOUBT, ABORTED),
+    IN_DOUBT: (CLEAN, UNSTAGED, IN_DOUBT, COMMITTED, ABORTED, UNKNOWN),
 }
 """The transitions.  The other states are final."""
 
@@ -103,7 +103,7 @@ class Route(msgspec.Struct, eq=False):
     """The requests of one kind of commit.  The methods are in the order of their calls, and may raise KvError, PortError, RouteDeclined."""
 
     tries_max: ClassVar[int] = 8
-    """Timestamps at which a commit is tried before the transaction must run again."""
+    """Tries before the transaction must run again.  Each bump costs one, and so does a split on the range route."""
     state_before: ClassVar[CommitState] = CLEAN
     state_after: ClassVar[CommitState] = CLEAN
     """The states before the first try, and after a failed one that leaves no doubt."""
@@ -114,7 +114,7 @@ class Route(msgspec.Struct, eq=False):
     meta: TxnMeta = _NO_META
     """Set by `prepare`."""
     copies: SentCopies = msgspec.field(default_factory=SentCopies)
-    """Whether the requests so far may commit the attempt without the gateway.  Once in doubt, it stays so."""
+    """In doubt for good, once a request that can commit has lost its reply, or has staged the record.  The state then stays IN_DOUBT."""
 
     async def prepare(self) -> ReadSet | None:
         """Choose `ts` and `meta`.  Return the conditions that the requests will not carry."""

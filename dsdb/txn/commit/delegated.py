@@ -183,7 +183,7 @@ class RangeRoute(DelegatedRoute, kw_only=True):
         return (sender.router.begin_at(self.home, self._request(), sender.budget_s),)
 
     async def complete(self, firsts: Sequence[FirstTry | None]) -> Verdict:
-        """Let the router repeat the request for as long as it fits its range."""
+        """Let the router repeat the request unchanged.  Return None if it no longer fits its range."""
         request = self._request() if firsts[0] is None else firsts[0].request
         try:
             return self.verdict([await self.plan.sender.send(self.plan.keys[0], lambda _: request, self.copies, firsts[0])])

@@ -39,7 +39,7 @@ from dsdb.sql.ports.transactions import KeyExistsError
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.txn.cleanup.after_commit import CleanupJob
-from dsdb.txn.commit.committer import PENDING, CommitState, Route, Verdict
+from dsdb.txn.commit.committer import UNSTAGED, CommitState, Route, Verdict
 from dsdb.txn.flushing import FlushedWrites
 from dsdb.txn.isolation.read_set import ReadSet, Since
 from dsdb.txn.locking.row_locks import TxnLocks
@@ -57,7 +57,7 @@ PREWRITE_KEYS_MAX = 100_000
 class StagedRoute(Route):
     """The writes are still buffered.  `ts` may begin with a timestamp that another route has tried."""
 
-    state_after: ClassVar[CommitState] = PENDING
+    state_after: ClassVar[CommitState] = UNSTAGED
 
     ts: Timestamp = MIN_TIMESTAMP
     lows: Mapping[bytes, Timestamp] = {}
@@ -241,7 +241,7 @@ class FlushedRoute(StagedRoute, kw_only=True):
 
     tries_max: ClassVar[int] = 20
     """Readers may push it above each timestamp, and it would cost much to run again."""
-    state_before: ClassVar[CommitState] = PENDING
+    state_before: ClassVar[CommitState] = UNSTAGED
 
     flushed: FlushedWrites
 
