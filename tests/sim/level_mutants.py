@@ -97,16 +97,16 @@ def borrowed_reads_are_not_checked(patch: pytest.MonkeyPatch) -> None:
 FAULTS = ("storm", "split", "crash")
 MUTANTS = (
     Mutant(written_keys_are_not_checked, FAULTS, ("levels",)),
-    Mutant(checks_begin_at_the_last_statement, FAULTS, ("levels",)),
+    Mutant(checks_begin_at_the_last_statement, ("lost locks",), ("references",), seconds=5.0),
     Mutant(commits_ignore_the_checks_they_carry, FAULTS, ("levels",)),
     Mutant(rollbacks_forget_earlier_checks, FAULTS, ("levels",)),
     Mutant(repeatable_reads_take_new_snapshots, FAULTS, ("levels",)),
     Mutant(statements_keep_nested_snapshots, FAULTS, ("levels",)),
-    Mutant(borrowed_reads_are_not_checked, ("storm",), ("levels",), seconds=15.0),
+    Mutant(borrowed_reads_are_not_checked, ("lost locks",), ("levels",), seconds=5.0),
     Mutant(intents_carry_no_checks, FAULTS, ("levels",)),
     Mutant(flushes_do_not_check, FAULTS, ("levels",)),
     Mutant(flushes_skip_earlier_statements, FAULTS, ("levels",)),
     Mutant(checked_reads_are_forgotten, FAULTS, ("references",)),
-    Mutant(locked_reads_are_trusted, FAULTS, ("references",)),
+    Mutant(locked_reads_are_trusted, ("lost locks",), ("references",), seconds=5.0),
     Mutant(existence_is_not_refreshed, FAULTS, ("references",)),
 )

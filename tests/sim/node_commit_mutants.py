@@ -14,6 +14,7 @@ from dsdb.store.replica.leaseholder import Leaseholder
 from dsdb.store.requests import locks
 from dsdb.store.requests.commits import Commit
 from dsdb.store.snapshots.receiver import SnapshotReceiver
+from dsdb.store.state.commands import StageCommand
 from dsdb.store.state.open_intents import OpenIntents
 from dsdb.store.transactions.cleanups import Cleanups, _OwnCleanup, propose_steps
 from dsdb.txn.commit import delegated
@@ -67,7 +68,7 @@ def records_are_removed_without_an_outcome(patch: pytest.MonkeyPatch) -> None:
 
     def without(self: Commit, *args: Any) -> Any:
         made = command(self, *args)
-        return replace(made, floor=None) if hasattr(made, "laid") else made
+        return replace(made, floor=None) if isinstance(made, StageCommand) else made
 
     patch.setattr(Commit, "_command", without)
     patch.setattr(_OwnCleanup, "_resolved", lambda self, is_applied: resolved(self, True))
@@ -150,5 +151,5 @@ MUTANTS = (
     Mutant(unanswered_commits_count_as_refused, ("gather",), ("lists", "bank"), seconds=12.0),
     Mutant(writes_replace_intents_without_resolving, ("gather",), ("lists", "bank"), seconds=12.0),
     Mutant(intents_are_resolved_before_the_record, ("gather",), ("lists", "bank"), seconds=12.0),
-    Mutant(records_are_removed_without_an_outcome, ("gather",), ("lists", "bank"), seconds=12.0),
+    Mutant(records_are_removed_without_an_outcome, ("late refusals",), ("lists", "bank"), seconds=12.0),
 )

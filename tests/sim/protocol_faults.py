@@ -18,6 +18,8 @@
 | split, splits | a range is split; ranges are split while messages and syncs are slow |
 | slow folds | a range is split while folds take up to a second; only with `--add "slow folds"` |
 | gather | one host gets all leases of rows, and runs commits whose replies may be lost; then another fault strikes it |
+| late refusals | as gather, but gateways can ask for the outcomes only after the clean-up; only with `--add "late refusals"` |
+| lost locks | leaseholders drop all row locks again and again; only with `--add "lost locks"` |
 | lag | the replicas of a host stand still while it serves clients, and their ranges split or merge; only with `--add lag` |
 | cold | reads miss the caches, and wait for the disk (`cold_reads`); only with `--add cold` |
 | large | values are stored apart from their rows, and garbage is collected (`detached_rows`); only with `--add large` |
@@ -37,7 +39,7 @@ import trio
 
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId, StoreId
-from dsdb.kv.requests import NodeCommitRequest, SplitRequest, TransferLeaseRequest
+from dsdb.kv.requests import NodeCommitRequest, RefuseRequest, SplitRequest, TransferLeaseRequest
 from dsdb.sql.errors import DataCorruptedError
 from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.keys import SYSTEM_END
@@ -214,6 +216,8 @@ class Faults:
             "slow folds": self._split_during_folds,
             "lag": self._lag,
             "gather": self._gather,
+            "late refusals": self._delay_refusals,
+            "lost locks": self._lose_locks,
         }
         self._strike |= Aims(simulation, self._crash).faults
         self._strike |= simulation.change_faults.faults(self._crash, self._storm)
@@ -483,6 +487,21 @@ class Faults:
         self._network.loses_reply = None
         if host.node is not None and not host.node.is_frozen:
             await self._strike[self._chance.choice(("power", "crash", "resets", "late", "link", "storm", "split"))](host)
+
+    async def _delay_refusals(self, host: "Host") -> None:
+        self._network.keeps_back = lambda request: isinstance(request, RefuseRequest)
+        await self._gather(host)
+        await trio.sleep(1.0)
+        self._network.keeps_back = None
+        self._network.release()
+
+    async def _lose_locks(self, _: "Host") -> None:
+        for _round in range(100):
+            self._simulation.clients.burst(0.05)
+            await trio.sleep(0.02)
+            for node in [host.node for host in self._hosts if host.node is not None and not host.node.is_frozen]:
+                for replica in list(node.store._replicas.values()):
+                    replica.locks.clear()
 
     async def _storm(self, host: "Host") -> None:
         self._slow(host)
