@@ -27,6 +27,7 @@ from dsdb.kv.descriptor import RangeDescriptor
 from dsdb.kv.errors import AmbiguousResult
 from dsdb.kv.ids import SYSTEM_RANGE, AttemptId, RangeId, StoreId
 from dsdb.kv.requests import ChangeReplicasRequest, DescribeRequest, Reply, Request, SplitRequest, VouchReply
+from dsdb.large_imports import deferrable_imports
 from dsdb.raft.messages import InstallSnapshot, ReplicaId
 from dsdb.raft.ready import Ready, Role, RoleChange
 from dsdb.storage.columnar.blocks.block import ROW_OBJECTS
@@ -60,7 +61,6 @@ from dsdb.store.replica.replica import Replica
 from dsdb.store.reports.old_versions import OldVersions
 from dsdb.store.reports.range_load import LoadMonitor
 from dsdb.store.reports.replica_reports import ReplicaReporter, ReplicaStatus, status_of
-from dsdb.store.requests.describe import describe
 from dsdb.store.requests.local_reads import LocalReads
 from dsdb.store.requests.request_server import RequestServer
 from dsdb.store.requests.speculative_reads import SpeculativeReads
@@ -87,6 +87,9 @@ from dsdb.store.state.stored_state import (
 )
 from dsdb.store.store_config import StoreConfig
 from dsdb.store.transactions.abandoned_txns import AbandonedTxns
+
+with deferrable_imports():
+    from dsdb.store.requests.describe import describe
 
 log = logging.getLogger("dsdb.store")
 

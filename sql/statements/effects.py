@@ -11,9 +11,7 @@ from dsdb.large_imports import deferrable_imports
 from dsdb.sql.errors import NullNotAllowedError, NumericOutOfRangeError
 from dsdb.sql.functions.sessions.effects import AWAITED_READS, COLUMN_NUMBER, LARGE_OBJECT_FUNCTIONS, OF_SNAPSHOTS
 from dsdb.sql.replication.slots import SLOT_FUNCTIONS
-from dsdb.sql.session.commands.exported_snapshots import export_snapshot
 from dsdb.sql.session.commands.notifications import notify
-from dsdb.sql.session.commands.row_versions import new_row_version, old_row_version, row_version, version_age
 from dsdb.sql.session.commands.sequences import column_number, current_value, last_value, next_value, set_value, stored_value
 from dsdb.sql.session.commands.settings import change_setting
 from dsdb.sql.session.commands.transaction_ids import current_snapshot
@@ -27,6 +25,8 @@ with deferrable_imports():
     from dsdb.sql.functions.sessions.seeded_random import seeded_values
     from dsdb.sql.large_objects.functions import call_function
     from dsdb.sql.session.commands.administration import cancel_session, reset_counts, reset_statements
+    from dsdb.sql.session.commands.exported_snapshots import export_snapshot
+    from dsdb.sql.session.commands.row_versions import new_row_version, old_row_version, row_version, version_age
 
 _END_POLL_S = 0.05
 """Time between two checks whether a session has ended."""

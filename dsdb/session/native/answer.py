@@ -11,6 +11,7 @@ from contextlib import aclosing
 import msgspec
 import pyarrow as pa
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.protocol.messages import RELEASED_LAST_TYPE, Column, ErrorMessage, Rows, Schema, encode_columns, encode_message
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.functions.casts import cast_function
@@ -22,7 +23,9 @@ from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import TEXT, TypeName, array_of, plain_type
 from dsdb.storage.arrays import ShapedArray
 from dsdb.storage.batch_sizes import cut
-from dsdb.storage.encoding.array_lists import headers_in
+
+with deferrable_imports():
+    from dsdb.storage.encoding.array_lists import headers_in
 
 LAST_TYPE = int(max(TypeName))
 _NO_COLUMNS = encode_columns(())

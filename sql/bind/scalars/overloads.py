@@ -15,6 +15,7 @@ from typing import Any
 
 import msgspec
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.literal_parameters import fold_literals
 from dsdb.sql.bind.scalars.coerce import (
     adapted_parameters,
@@ -36,7 +37,6 @@ from dsdb.sql.bind.scalars.meant_types import as_meant
 from dsdb.sql.bind.scalars.row_values import has_json
 from dsdb.sql.bind.scalars.session_formats import call_in_zone
 from dsdb.sql.bind.stored.notes import note_since
-from dsdb.sql.catalog.absent import why_absent
 from dsdb.sql.catalog.code.named_types import types_within
 from dsdb.sql.errors import AmbiguousFunctionError, DatatypeMismatchError, FeatureNotSupportedError, SqlError, UndefinedFunctionError
 from dsdb.sql.functions import BY_NAME, NOT_CONSTANT, TYPE_CODES, Overload, Volatility, choose
@@ -51,6 +51,9 @@ from dsdb.sql.text.pattern_letters import ASCII, ICU
 from dsdb.sql.types.collation import CODE_POINTS, INDETERMINATE, Collation, is_of_icu, is_turkic, named, order_of, sort_key_of
 from dsdb.sql.types.default_order import with_default_order
 from dsdb.sql.types.sql_type import BOOL, NUMERIC, TEXT, UNKNOWN, SqlType, TypeName, array_of
+
+with deferrable_imports():
+    from dsdb.sql.catalog.absent import why_absent
 
 
 def choose_overload(name: str, arguments: Sequence[Scalar], position: int | None) -> Overload:

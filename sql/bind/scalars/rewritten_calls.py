@@ -8,10 +8,10 @@ from contextlib import suppress
 
 from sqlglot import exp
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.bind.scalars.binder import Binder
 from dsdb.sql.bind.scalars.coerce import cast, coerce, collated, is_unknown, with_blanks
 from dsdb.sql.bind.scalars.collations import collation_of
-from dsdb.sql.bind.scalars.input_checks import bind_error_info, bind_is_valid
 from dsdb.sql.bind.scalars.overloads import make_call, no_such_function
 from dsdb.sql.bind.scalars.system_columns import is_row_version
 from dsdb.sql.errors import DatatypeMismatchError, SqlSyntaxError, UndefinedColumnError, UndefinedFunctionError, UndefinedTableError
@@ -27,6 +27,9 @@ from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.collation import DEFAULT_NAME, INDETERMINATE, named
 from dsdb.sql.types.sql_type import BIGINT, BOOL, BYTEA, DATE, INT, INTERVAL, REAL, TEXT, TIMESTAMP, TIMESTAMPTZ
 from dsdb.sql.types.type_ids import entry_of
+
+with deferrable_imports():
+    from dsdb.sql.bind.scalars.input_checks import bind_error_info, bind_is_valid
 
 MERGE_ACTION = "merge action"
 """The name of the relation, and of its column, that RETURNING has for merge_action()."""

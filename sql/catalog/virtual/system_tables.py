@@ -11,13 +11,16 @@ Not here: their columns (`system_definitions`), and the source of the rows (`por
 
 import difflib
 
-from dsdb.sql.catalog.absent import why_absent
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.catalog.virtual.information_schema import INFORMATION_SCHEMA, INFORMATION_TABLES, VIRTUAL_DATABASE_ID
 from dsdb.sql.catalog.virtual.pg_catalog import CATALOG_TABLES, FUNCTION_TABLES, PG_CATALOG
 from dsdb.sql.catalog.virtual.system_definitions import SYSTEM_DEFINITIONS
 from dsdb.sql.errors import InsufficientPrivilegeError, SqlError, UndefinedTableError, WrongObjectTypeError
 from dsdb.sql.text.names import hint_of_like
+
+with deferrable_imports():
+    from dsdb.sql.catalog.absent import why_absent
 
 SYSTEM_SCHEMA = "system"
 VIRTUAL_SCHEMAS = (SYSTEM_SCHEMA, INFORMATION_SCHEMA, PG_CATALOG)

@@ -3,8 +3,11 @@
 import struct
 from collections.abc import Callable, Sequence
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.functions.registry import Volatility, define
-from dsdb.sql.types.search.trigrams import trigrams_by_words, trigrams_of
+
+with deferrable_imports():
+    from dsdb.sql.types.search.trigrams import trigrams_by_words, trigrams_of
 
 SIMILARITY_THRESHOLD = "pg_trgm.similarity_threshold"
 _REAL = struct.Struct("f")

@@ -47,7 +47,6 @@ from dsdb.sql.ports.cluster import ImportEnd
 from dsdb.sql.ports.speculation import SpeculationError, SpeculationRecord
 from dsdb.sql.ports.transaction_status import Begin, TransactionStatus
 from dsdb.sql.ports.transactions import AmbiguousCommitError, DeadlineExceededError, DeadlockError, PortError, WriteBlockedError
-from dsdb.sql.session.commands.exported_snapshots import import_snapshot
 from dsdb.sql.session.context.counts import report_committed, undo_tentative_counts
 from dsdb.sql.session.context.execution import StatementServices
 from dsdb.sql.session.context.port_failures import RETRY_HINT, BarredTableError, DeadlockDetectedError, barred_table
@@ -62,7 +61,6 @@ from dsdb.sql.statements.speculation import speculate_in_block
 from dsdb.sql.statements.transactions.block_attempts import BlockAttempts
 from dsdb.sql.statements.transactions.block_catalog import check_catalog_after_locks, client_error, newest_catalog
 from dsdb.sql.statements.transactions.draft_commit import commit_with_draft
-from dsdb.sql.statements.transactions.notifications import changing_channels, notify_alone
 from dsdb.sql.statements.transactions.recording import record_failure
 from dsdb.sql.statements.transactions.replay import CONFLICTS, PAUSE_SECONDS, Replayer
 from dsdb.sql.statements.transactions.temporary_commit import TemporaryCommit
@@ -73,7 +71,9 @@ from dsdb.timeline import BEGINS, COMMIT, ENDS, TIMELINE, Purpose, spending
 
 with deferrable_imports():
     from dsdb.sql.history.as_of import past_timestamp
+    from dsdb.sql.session.commands.exported_snapshots import import_snapshot
     from dsdb.sql.statements.transactions.conflict_errors import error_of_block
+    from dsdb.sql.statements.transactions.notifications import changing_channels, notify_alone
     from dsdb.sql.statements.transactions.numeric_reruns import rerun_widened
     from dsdb.sql.statements.transactions.schema_barriers import barring_tables
 

@@ -2,13 +2,16 @@
 
 from collections.abc import Awaitable
 
+from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.draft import OutdatedTableError, check_used
 from dsdb.sql.ports.transactions import DeadlineExceededError, WriteBlockedError
 from dsdb.sql.session.context.counts import report_committed
 from dsdb.sql.session.context.execution import Execution, Plan
 from dsdb.sql.session.state.conflicts import shortened
-from dsdb.sql.statements.transactions.notifications import changing_channels, notify_alone
 from dsdb.timeline import BEGINS, COMMIT, ENDS, TIMELINE
+
+with deferrable_imports():
+    from dsdb.sql.statements.transactions.notifications import changing_channels, notify_alone
 
 
 def commit_statement(execution: Execution, plan: Plan) -> Awaitable[None] | None:
