@@ -343,6 +343,14 @@ def test_binary_rows_may_end_without_their_trailer_but_not_within_a_row() -> Non
         reader.finish()
 
 
+def test_requests_of_equal_size_may_divide_their_values_differently() -> None:
+    forms = {}
+    for values in ((b"ab", b"c"), (b"de", b"f"), (b"a", b"bc"), (b"abc", b""), (b"abc", None), (b"gh", b"i")):
+        fields = [struct.pack(">i", -1) if value is None else struct.pack(">i", len(value)) + value for value in values]
+        bind = message(b"B", b"\0s\0", struct.pack(">hh", 0, 2), *fields, bytes(2))
+        assert decode_request(bind + message(b"E", bytes(5)) + message(b"S"), forms).values == values
+
+
 def test_each_of_two_describes_before_an_execute_is_kept() -> None:
     describe = b"D\0\0\0\6P\0"
     data = b"B\0\0\0\x0c" + bytes(8) + 2 * describe + b"E\0\0\0\x09" + bytes(5) + b"S\0\0\0\4"

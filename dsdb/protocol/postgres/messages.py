@@ -159,6 +159,10 @@ class RunForm(msgspec.Struct, eq=False):
     """Of the bytes before the values."""
     length_sizes: tuple[int, ...]
     """A 4 for each value."""
+    first_layout: struct.Struct
+    """Of the whole first request: constant bytes and values in turn.  It fits all requests whose values have the same lengths."""
+    constants: tuple[bytes, ...]
+    """Those bytes, which include all length fields."""
     bound: Any = None
     """For the connection: what it has found out when it last handled the Bind."""
 
@@ -219,6 +223,8 @@ _REPEATED = frozenset(b"PDESCH")
 CACHED_MAX, CACHED_BYTES_MAX = 1_024, 4_096
 FORMS_MAX = 128
 """Forms of Runs that a connection keeps."""
+LAYOUT_VALUES_MAX = 16
+"""More values rarely repeat all their lengths."""
 _HEAD = struct.Struct(">BI")
 _RUN_END = message(b"E", bytes(5)) + message(b"S")
 _RUN_ENDS = {_RUN_END: Execute(portal=""), message(b"D", b"P\0") + _RUN_END: Execute(portal="", is_described=True)}
@@ -271,7 +277,11 @@ def decode_request(data: bytes, forms: dict[bytes, RunForm]) -> Query | Run | No
         if data[0] == _QUERY:
             is_whole = data.find(0, HEAD_BYTES) == len(data) - 1 == _HEAD.unpack_from(data)[1]
             return Query(text=data[HEAD_BYTES:-1].decode()) if is_whole else None
-        if (form := forms.get(key := data[HEAD_BYTES : data.find(0, HEAD_BYTES + 1)])) is not None and len(data) > form.layout.size:
+        if (form := forms.get(key := data[HEAD_BYTES : data.find(0, HEAD_BYTES + 1)])) is None:
+            return _first_run(data, forms, key)
+        if len(data) == form.first_layout.size and (fields := form.first_layout.unpack(data))[::2] == form.constants:
+            return Run(form, fields[1::2])
+        if len(data) > form.layout.size:
             (before, outside, head), read = form.start, BytesIO(data).read
             if form.layout.unpack(read(form.layout.size)) == (before, len(data) - outside, head):
                 # A NULL, or a wrong length, takes the tail too.
@@ -296,12 +306,23 @@ def _first_run(data: bytes, forms: dict[bytes, RunForm], key: bytes) -> Run | No
     start, tail = (data[: at + 1], len(data) - length, data[at + HEAD_BYTES : values_at]), data[end - 2 - 2 * len(bind.result_formats) :]
     if (form := forms.get(key)) is None or (form.start, form.tail) != (start, tail):
         layout, sizes = struct.Struct(f">{at + 1}sI{len(start[2])}s"), (4,) * len(bind.values)
-        form = RunForm(parse, msgspec.structs.replace(bind, values=()), execute, start, tail, layout, sizes)
+        whole = _layout_of(values_at, bind.values, len(tail))
+        constants = whole.unpack_from(data)[::2]
+        form = RunForm(parse, msgspec.structs.replace(bind, values=()), execute, start, tail, layout, sizes, whole, constants)
         if len(forms) >= FORMS_MAX:
             forms.clear()
         if values_at + len(tail) + 8 * len(sizes) <= CACHED_BYTES_MAX:
             forms[key] = form
     return Run(form, bind.values)
+
+
+def _layout_of(head_bytes: int, values: tuple[bytes | None, ...], tail_bytes: int) -> struct.Struct:
+    """Return a `RunForm.first_layout`.  With a NULL or many values it is empty, and so fits no request."""
+    if None in values or len(values) > LAYOUT_VALUES_MAX:
+        return struct.Struct("")
+    sizes = [*[size for value in values for size in (4, len(value or b""))], tail_bytes]
+    sizes[0] += head_bytes
+    return struct.Struct("".join([f"{size}s" for size in sizes]))
 
 
 def decode_messages(messages: list[tuple[int, bytes]]) -> list[ClientMessage]:
