@@ -77,7 +77,7 @@ class TxnLockedReads(TxnReads, eq=False):
         rest = sorted(set(keys).difference(written))
         try:
             if not rest and strength is _KEY_SHARE:
-                found = _Locked()
+                found: _Locked = {}
             elif weak is None or (self._snapshot is weak.statement and strength is not _KEY_SHARE):
                 found = await self._lock(rest, ask, self._snapshot)
             else:
@@ -157,7 +157,8 @@ class TxnLockedReads(TxnReads, eq=False):
 
     async def _lock(self, rest: list[bytes], ask: _LockOptions, snapshot: ReadSnapshot | None) -> _Locked:
         """Lock keys (ascending), and read them in a snapshot; without one, as existence checks.  Raises KvError."""
-        moves, weak, locks, found = 0, self._weak, self._locks or self._own_locks(), _Locked()
+        moves, weak, locks = 0, self._weak, self._locks or self._own_locks()
+        found: _Locked = {}
         if self._flushed is None and not locks.granted.keys().isdisjoint(rest):
             found = self._locked_before(rest, ask.strength, snapshot)
             rest = list(filterfalse(found.__contains__, rest))
@@ -234,7 +235,7 @@ class TxnLockedReads(TxnReads, eq=False):
             held = weak.held_values(self._known, keys, strength)
         if snapshot is not None:
             snapshot.reads.note_keys(held)
-            self._known.add(held, held.values(), snapshot.tag, None)
+            self._known.move_into(held, snapshot)
         return {key: (True, value) for key, value in held.items()}
 
     async def _lock_weakly(self, keys: list[bytes], ask: _LockOptions, weak: WeakLevel) -> _Locked:

@@ -49,6 +49,8 @@ from dsdb.txn.range_reads import SCAN_ROWS_MAX, Cursor, ExpectedLookups, RangeRe
 from dsdb.txn.sender import FEW_ITEMS
 from dsdb.txn.writes import TxnWrites
 
+FIRST_ROWS_MAX = 8
+"""Rows that a pure query holds without recording them.  They may be large."""
 EXPANDED_BYTES_MAX = 2 << 20
 """Bytes of rows that are expanded without a pause."""
 
@@ -72,8 +74,11 @@ class TxnReads(TxnWrites, eq=False):
     skipping_ts: Timestamp | None = None
     """The read timestamp at the first `note_skipping`."""
     latch_until: float = 0.0
+    """Set during a pure query with a snapshot of its own; see `dsdb.sql.ports.transactions.Transaction`."""
     latched: LatchedSnapshot | None = None
-    """Both as in `dsdb.sql.ports.transactions.Transaction`."""
+    """Set while that query reads without a timestamp."""
+    _first_rows: dict[bytes, bytes | None] = msgspec.field(default_factory=dict)
+    """The first rows of that query.  No commit validates them, so they are recorded only if it reads one of them again."""
 
     @property
     def start_ts(self) -> Timestamp | None:
@@ -187,6 +192,8 @@ class TxnReads(TxnWrites, eq=False):
         if self._flushed is not None or self._past is not None:
             await (self._undo_flushed() if self._past is None else self.read_timestamp())
         expected, self._expected = self._expected, None
+        if self._first_rows and not self._first_rows.keys().isdisjoint(keys):
+            self._record_first_rows()
         # Prefetched keys count as reads, because another layout of ranges may not prefetch them.
         if self._sample is not None and (new := self._new_keys(keys)):
             self._sample.note_read(new, expected is not None, is_lookup=True)
@@ -196,6 +203,11 @@ class TxnReads(TxnWrites, eq=False):
             found.update(zip(asked, await self._fetch(asked, wanted, mark, expected, is_recorded)))
         values = [found[key] for key in keys]
         return await self._expanded(keys, values, wanted) if may_have_references(values) else values
+
+    def _record_first_rows(self) -> None:
+        rows, self._first_rows = self._first_rows, {}
+        self._snapshot.reads.note_keys(rows)
+        self._known.add(rows, rows.values(), self._snapshot.tag, self._snapshot.ts)
 
     def _new_keys(self, keys: Sequence[bytes]) -> Sequence[bytes]:
         """Return those keys that are neither buffered nor in the snapshot's read set."""
@@ -246,7 +258,9 @@ class TxnReads(TxnWrites, eq=False):
             except KvError as error:
                 raise self.port_error(error) from error
             ts, values = self._adopt(reads, snapshot), [stored[key] for key in keys]
-        if is_recorded:
+        if self.latch_until and mark is None and len(self._first_rows) + len(keys) <= FIRST_ROWS_MAX:
+            self._first_rows.update(zip(keys, values))
+        elif is_recorded:
             snapshot.reads.note_keys(keys)
             if mark is None or self._flushed is None:
                 self._known.add(keys, values, snapshot.tag, ts)
@@ -313,13 +327,15 @@ class TxnReads(TxnWrites, eq=False):
             self.latched = LatchedSnapshot(known_ts)
         return self.latched
 
-    def end_latching(self) -> Latching:
-        """End the reads without a timestamp, and forget their rows."""
+    def end_latching(self) -> Latching | None:
+        """End the query of `latch_until`, and forget the rows that it has read without a timestamp.  None: it has not tried that."""
+        self.latch_until, self._first_rows = 0.0, {}
+        if self.latched is None:
+            return None
         latched, self.latched, counters = self.latched, None, self._services.counters
-        assert latched is not None
         if not latched.low:
             counters.fenced_queries_failed += latched.is_declined
-            return Latching.DECLINED if latched.is_declined else Latching.UNUSED
+            return Latching.DECLINED if latched.is_declined else None
         self._snapshot.forget_reads()
         if latched.has_timestamp or latched.low > latched.high:
             counters.fenced_queries_failed += 1

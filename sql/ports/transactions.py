@@ -101,11 +101,9 @@ class Reader(Protocol):
 
 
 class Latching(Enum):
-    """The outcome of a query that might have read without a timestamp (rule 62)."""
+    """The outcome of a query that has tried to read without a timestamp (rule 62)."""
 
     LATCHED = auto()
-    UNUSED = auto()
-    """It has read at a timestamp, which cost no further message."""
     DECLINED = auto()
     """It has read at a timestamp, after a try without one."""
     FAILED = auto()
@@ -120,12 +118,8 @@ class Transaction(Protocol):
     latch_until: float
     """A query whose first read comes before this time, by the node's clock, may do without a timestamp; 0 outside such a query."""
 
-    @property
-    def latched(self) -> object:
-        """Not None if such a query needs `end_latching`."""
-
-    def end_latching(self) -> Latching:
-        """End the reads without a timestamp, and forget their rows."""
+    def end_latching(self) -> Latching | None:
+        """End such a query, whose reads no commit validates.  Return None if it has tried no read without a timestamp."""
 
     @property
     def is_speculative(self) -> bool:

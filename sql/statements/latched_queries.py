@@ -28,20 +28,18 @@ async def run_latched(plan: QueryPlan, history: PlanHistory, execution: Executio
     except TimestampNeededError:
         pass  # the outcome is FAILED
     finally:
-        txn.latch_until, runs_again = 0.0, txn.latched is not None and _end_latched_run(history, execution)
+        runs_again = (outcome := txn.end_latching()) is not None and _end_latched_run(outcome, history, execution)
     if runs_again:
         undo_tentative_counts(execution.session)
         return await plan.run_tree(execution)
     return result
 
 
-def _end_latched_run(history: PlanHistory, execution: Execution) -> bool:
+def _end_latched_run(outcome: Latching, history: PlanHistory, execution: Execution) -> bool:
     """End a run that was allowed to read without a timestamp.  Return whether the query must run again."""
-    outcome = execution.txn.end_latching()
     if outcome is Latching.LATCHED:
         history.latch_pause = 0
         execution.attempt.is_latched = execution.services.catalogs.is_trusted(execution.attempt.leased)
         return not execution.attempt.is_latched
-    if outcome is not Latching.UNUSED:
-        history.unlatched_runs, history.latch_pause = history.latch_pause, min(2 * history.latch_pause + 1, PAUSE_RUNS_MAX)
+    history.unlatched_runs, history.latch_pause = history.latch_pause, min(2 * history.latch_pause + 1, PAUSE_RUNS_MAX)
     return outcome is Latching.FAILED

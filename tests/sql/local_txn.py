@@ -169,7 +169,8 @@ class LocalTransaction:
             self._read_spans += [point_span(key) for key, is_there in stored if not is_there]
         return found
 
-    latched = None
+    def end_latching(self) -> None:
+        return None
 
     def recent_timestamp(self) -> None:
         return None

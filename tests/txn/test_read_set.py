@@ -1,5 +1,7 @@
 """A row that a transaction takes from its memory is as current, and as well validated, as one from a range."""
 
+import math
+
 import pytest
 
 from dsdb.sql.ports.transactions import TransactionRetryError
@@ -73,6 +75,18 @@ async def a_key_and_the_span_around_it_keep_their_own_lows(cluster: Cluster) -> 
             assert await commits(cluster, txn) is (changed != B)
 
 
+async def a_pure_query_reuses_its_rows_and_leaves_none_to_the_next(cluster: Cluster) -> None:
+    async with fresh(cluster, READ_COMMITTED) as txn:
+        await txn.read_timestamp()
+        txn.latch_until = math.inf
+        assert await txn.get([A]) == await txn.get([A]) == await txn.get([B]) == [b"old"]
+        assert (txn.has_read([A]), txn.has_read([B])) == (True, False)
+        txn.end_latching()
+        await change(cluster, [A, B])
+        txn.begin_statement()
+        assert await txn.get([A, B]) == [b"other", b"other"]
+
+
 def test_known_rows_and_conditions_on_whole_nodes() -> None:
     async def run(cluster: Cluster) -> None:
         await a_known_row_enters_the_read_set_when_it_is_used(cluster)
@@ -81,6 +95,7 @@ def test_known_rows_and_conditions_on_whole_nodes() -> None:
         await a_flush_among_unrecorded_reads_outdates_all_known_rows(cluster)
         await an_older_read_does_not_pass_for_a_locked_one(cluster)
         await a_key_and_the_span_around_it_keep_their_own_lows(cluster)
+        await a_pure_query_reuses_its_rows_and_leaves_none_to_the_next(cluster)
 
     on_nodes(run)
 

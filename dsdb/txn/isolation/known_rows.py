@@ -15,6 +15,7 @@ Sans-I/O.
 """
 
 from collections.abc import Collection, Iterable
+from itertools import repeat
 
 import msgspec
 
@@ -30,7 +31,7 @@ KEYS_MAX, VALUE_BYTES_MAX = 256, 4096
 """The rows of larger reads, and larger values, are not kept unless they were prefetched."""
 
 
-class KnownRow(msgspec.Struct, frozen=True, gc=False):
+class KnownRow(msgspec.Struct, gc=False):
     """The last read of a key."""
 
     value: bytes | None
@@ -58,11 +59,14 @@ class KnownRows(msgspec.Struct, eq=False):
         if self._size_bytes > BYTES_MAX:
             self.clear()
         rows, ts = self.rows, ts or MIN_TIMESTAMP
-        if len(keys) > KEYS_MAX and not is_prefetched:
+        if (count := len(keys)) > KEYS_MAX and not is_prefetched:
             for key in rows.keys() & keys:
                 del rows[key]
             return
-        self._size_bytes += len(keys) * ENTRY_BYTES + sum(map(len, filter(None, values)))
+        self._size_bytes += count * ENTRY_BYTES + sum(map(len, filter(None, values)))
+        if count > 4 and rows.keys().isdisjoint(keys) and max(map(len, filter(None, values)), default=0) <= VALUE_BYTES_MAX:
+            rows.update(zip(keys, map(KnownRow, values, repeat(tag), repeat(ts))))
+            return
         for key, value in zip(keys, values):
             if key in rows and (known := rows.pop(key)).value == value:
                 rows[key] = KnownRow(value, tag or known.tag, max(ts, known.ts))
@@ -77,6 +81,11 @@ class KnownRows(msgspec.Struct, eq=False):
             values = tuple([ahead.values[key] or b"" for key in keys])
             self.spans[snapshot.tag, span] = keys, values
             self._size_bytes += sum(map(len, keys + values)) + ENTRY_BYTES
+
+    def move_into(self, keys: Iterable[bytes], snapshot: ReadSnapshot) -> None:
+        """Note that the known rows of locked keys hold in a later snapshot."""
+        for key in keys:
+            self.rows[key].tag = snapshot.tag
 
     def in_snapshot(self, keys: Iterable[bytes], snapshot: ReadSnapshot) -> dict[bytes, bytes | None]:
         """Return the values of those keys that are known in a snapshot."""
