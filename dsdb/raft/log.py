@@ -122,11 +122,11 @@ class RaftLog:
         """Append entries that follow the last one directly."""
         assert entries[0].index == self.last_index + 1, (entries[0].index, self.last_index)
         self._tail += entries
-        self.tail_bytes += size_of(entries)
         last = entries[-1]
         self.last_index = last.index
         self.last_term = last.term
         for entry in entries:
+            self.tail_bytes += len(entry.data) + ENTRY_OVERHEAD_BYTES
             if entry.kind == EntryKind.CONFIG:
                 self.last_change = last.index
 

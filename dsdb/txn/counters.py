@@ -79,8 +79,10 @@ class TxnCounters:
     def note_node_commit(self, written_ranges: int) -> None:
         """Count a commit that one node has run."""
         self.node_commits += 1
-        self.one_range_commits += written_ranges == 1
-        self.parallel_commits += written_ranges > 1
+        if written_ranges == 1:
+            self.one_range_commits += 1
+        else:
+            self.parallel_commits += 1
 
     def note_end(self, error: Exception) -> None:
         """Count a failed commit by its error."""

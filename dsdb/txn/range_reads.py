@@ -217,7 +217,7 @@ class RangeReads(msgspec.Struct, eq=False):
                     piece = piece.clipped(entry.desc.span)
                 pieces.setdefault(entry, {})[cursor] = piece
             groups = list(pieces.items()) if self.ts is not None else await self._first_groups(list(pieces.items()))
-            ended = set[Cursor]()
+            ended: set[Cursor] = set()
             for (_, asked), reply in zip(groups, await self._round(list(map(self._scan_of, groups)))):
                 for (cursor, piece), part in zip(asked.items(), () if reply is None else (reply, *reply.more)):
                     if not cursor.take(piece, part):
@@ -265,7 +265,9 @@ class RangeReads(msgspec.Struct, eq=False):
 
         far: so many leave the node before the others begin, so that other nodes read at the same time as this one.
         """
-        sender, firsts, replies = self._sender, list[FirstTry | None](), list[Any]()
+        sender = self._sender
+        firsts: list[FirstTry | None] = []
+        replies: list[Any] = []
         for entry, request in reads:
             if far and len(firsts) == far and (poller := current_poller()) is not None:
                 poller.send_now()

@@ -292,9 +292,14 @@ class LockTable:
 
     def lock_free(self, keys: Sequence[bytes], hold: Hold) -> None:
         """Lock keys that are free (`is_free_for`), and so need no claim."""
-        now = hold.taken_at
-        for key in keys:
-            self._lock_key(key, hold)
+        now, attempt, holds = hold.taken_at, hold.rank[1], dict.fromkeys(keys, hold)
+        if holds and (count := self._count + len(holds)) <= self._locks_max and self._holders.keys().isdisjoint(keys):
+            self._holders |= dict.fromkeys(keys, (attempt,))
+            self._holds_of.setdefault(attempt, {}).update(holds)
+            self._count, self._heard_at[attempt] = count, now
+        else:
+            for key in keys:
+                self._lock_key(key, hold)
         if now >= self._sweep_at:
             self._sweep(now)
         if self._changed:
@@ -522,9 +527,11 @@ class LockTable:
         if attempt in self._packed.of:
             self._packed.release_after(attempt, 0)
         self._heard_at.pop(attempt, None)
-        self._free(attempt, self._holds_of.pop(attempt, ()))
-        for claim in list(self._claims_of.get(attempt, ())):
-            self._drop(claim)
+        if attempt in self._holds_of:
+            self._free(attempt, self._holds_of.pop(attempt))
+        if attempt in self._claims_of:
+            for claim in list(self._claims_of[attempt]):
+                self._drop(claim)
         if self._changed:
             self._pass_on(now)
 

@@ -56,7 +56,8 @@ def read(
     replica: Replica, keys: Sequence[bytes], known_ts: Timestamp, read_latches: ReadLatches | None, wanted: WantedColumns = None
 ) -> ReadReply | None:
     """Read keys that the replica serves.  known_ts: any issued timestamp."""
-    machine, values = replica.machine, list[bytes | None]()
+    machine = replica.machine
+    values: list[bytes | None] = []
     if machine.provisional.blocks and _has_block_intent(replica, Span(min(keys), key_after(max(keys)))):
         return None
     # Garbage collection may have removed a deletion up to its threshold.

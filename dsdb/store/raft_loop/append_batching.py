@@ -59,12 +59,13 @@ class AppendBatching:
 
     def note_proposal(self, replica: Replica, command: Command, now: float) -> None:
         """Defer the appends of a range if its command closely follows another one of this store."""
-        follows = now - self._proposed_at < self._context.config.append_pause_s * self._context.commit_latency.stretch
-        self._proposed_at = now
+        previous_at, self._proposed_at = self._proposed_at, now
         if type(command) not in _DEFERRABLE:
             replica.raft.release_appends()
-        elif follows and replica.range_id not in self._in_window and len(replica.raft.membership.voters) > 2:
-            self._defer(replica, now)
+        elif replica.range_id not in self._in_window and len(replica.raft.membership.voters) > 2:
+            pause_s = self._context.config.append_pause_s * self._context.commit_latency.stretch
+            if now - previous_at < pause_s:
+                self._defer(replica, now)
 
     def _defer(self, replica: Replica, now: float) -> None:
         context, raft = self._context, replica.raft

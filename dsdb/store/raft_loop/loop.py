@@ -448,14 +448,14 @@ class RaftLoop:
     def _write(self) -> bool:
         """Write the turn's batch and do what depends on it.  Return whether the engine accepted it."""
         context = self._context
-        if self._batch.size_bytes:
+        if size_bytes := self._batch.size_bytes:
             try:
                 context.engine.write(self._batch)
             except (WriteStallError, DiskFullError) as error:
                 self._stall(error)
                 return False
-            self._unsynced_bytes += self._batch.size_bytes
-            self._memory.room_bytes -= self._batch.size_bytes
+            self._unsynced_bytes += size_bytes
+            self._memory.room_bytes -= size_bytes
             if self._memory.room_bytes < 0:
                 self._memory.trim_logs([replica.raft.log for replica in self._replicas.values()])
             self._batch = context.engine.new_batch()

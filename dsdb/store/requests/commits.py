@@ -285,11 +285,12 @@ class Commit(Operation[Reply]):
 
 def node_commit(driver: Driver, replica_of: Callable[[RangeId], Replica], home: Replica, request: NodeCommitRequest) -> Commit:
     """Return the operation for a NodeCommitRequest.  Raises KvError."""
-    parts, written, count = list[Part](), list[Part](), 0
+    parts: list[Part] = []
+    written, count = [], 0
     for asked in request.parts:
-        parts.append(Part(replica_of(asked.range_id) if parts else home, asked, tuple(map(key_of, asked.writes))))
+        parts.append(part := Part(replica_of(asked.range_id) if parts else home, asked, tuple(map(key_of, asked.writes))))
         if asked.writes:
-            written.append(parts[-1])
+            written.append(part)
             count += len(asked.writes)
     if not parts or request.meta.anchor not in parts[0].keys or count > NODE_COMMIT_ITEMS_MAX:
         raise KvError(InvalidRequest(f"a commit at a node writes its anchor in its first range, and {NODE_COMMIT_ITEMS_MAX} keys at most"))

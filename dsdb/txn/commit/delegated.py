@@ -241,8 +241,8 @@ class NodeRoute(DelegatedRoute, kw_only=True):
         parts[self.home] = CommitPart(self.home.desc.range_id)
         present = dict(plan.reads.needed_present()) if plan.reads.present else {}
         groups: _Groups = written
-        if others := sorted((unchanged.keys() | present.keys()).difference(writes)):
-            groups = [*groups, *self._grouped(others)]
+        if others := {*unchanged, *present}.difference(writes):
+            groups = [*groups, *self._grouped(sorted(others))]
         for entry, keys in groups:
             if (part := self._part_at(entry)) is None:
                 self._remote = remote = self._remote or ReadSet()
