@@ -44,6 +44,7 @@ class CountingReader:
 
     def __init__(self, engine: Engine) -> None:
         self._engine, self.pages = engine, 0
+        self.guard = engine.guard
         self.first, self.scan, self.empty_until = engine.first, engine.scan, engine.empty_until
 
     def get(self, family: Family, key: bytes) -> bytes | None:

@@ -235,7 +235,9 @@ def rounds_at(server: Server, delay_ms: float, case: Case, count: int, data: Wid
             statements, rate, latencies = drive(probe, clients, partial(_parameter, case, data), seconds)
             return Round(rate, statistics.mean(latencies), max(latencies), numbers[1] / statements, numbers[2] / statements, numbers[3])
 
-        run(WARM_UP_S)
+        first = run(WARM_UP_S)
+        if delay_ms:
+            print(f"  warm-up  {delay_ms:4g} ms: in one iteration at most {first.iteration_reads_max} reads")
         yield run
 
 

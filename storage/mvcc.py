@@ -20,14 +20,15 @@ Not here: the timestamps at which a txn may write (`dsdb.store`); columnar block
 """
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from itertools import groupby
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from itertools import chain, groupby
 from operator import itemgetter
 from types import MappingProxyType
 from typing import Protocol
 
 from msgspec.structs import astuple
 
+from dsdb.storage.engine.cache_misses import SLICE_KEYS
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, Reader, WriteBatch
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import INDEX_PREFIX_BYTES, Span
@@ -116,6 +117,11 @@ def get(reader: Reader, key: bytes, view: View) -> Version | None:
     return _first_version(reader, key, ts)
 
 
+def timed_seeks(reader: Reader, keys: Sequence[bytes]) -> Iterable[bytes]:
+    """Return keys for a loop that seeks each.  If the first seeks show that the disk is slow, the others are loaded together."""
+    return keys if len(keys) <= SLICE_KEYS else chain.from_iterable(reader.guard.slices(DELTA, keys, INTENT_SUFFIX + b"\x00"))
+
+
 def get_many(reader: Reader, keys: Sequence[bytes], view: View) -> list[bytes | None]:
     """Return the values of keys, in the same order; None for a key without a visible value.
 
@@ -125,7 +131,7 @@ def get_many(reader: Reader, keys: Sequence[bytes], view: View) -> list[bytes | 
     conflicting: list[tuple[bytes, Intent]] = []
     oldest_visible = version_suffix(view.ts)
     first = reader.first
-    for key in keys:
+    for key in timed_seeks(reader, keys):
         found = first(DELTA, key + INTENT_SUFFIX, key + SUFFIXES_END)
         if found is None:
             values.append(None)
@@ -192,7 +198,7 @@ def key_states(reader: Reader, keys: Sequence[bytes]) -> list[KeyState]:
         rows += len(engine_keys)
         taken += sum(map(len, stored))
         if rows > 2 * len(keys) or taken > _STANDING_BYTES_MAX:
-            return [key_state(reader, key) for key in keys]
+            return [key_state(reader, key) for key in timed_seeks(reader, keys)]
         for engine_key, value in zip(engine_keys, stored):
             if engine_key[-SUFFIX_BYTES:] != INTENT_SUFFIX:
                 entries.setdefault(engine_key[:-SUFFIX_BYTES], (engine_key, value))

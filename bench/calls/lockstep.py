@@ -126,6 +126,7 @@ class Member:
                 assert self.node.parts is not None
                 # On a busy machine the disk could seem slow, and reads would move to threads.
                 self.node.parts.store.disk_reads.watch_at = math.inf
+                self.node.parts.store.disk_reads.guard.clock = float
                 self._started.set()
 
 

@@ -459,6 +459,8 @@ class TxnReads(TxnWrites, eq=False):
                 reply = self._known.scan(cursor.span, cursor.limit, cursor.reverse, snapshot)
             if reply is None or cursor.take(cursor.span, reply):
                 unfinished.append(cursor)
+            if local.disk.is_slow:
+                calls.clear()  # if this scan has shown that, the others become requests, which wait in threads
         if not unfinished:
             return ts
         reads = RangeReads(self._sender, self.owner, ts, sequence, expected, latched)

@@ -83,7 +83,7 @@ def get_many(blocks: Blocks, keys: Sequence[bytes], view: View) -> list[bytes | 
     missing: list[int] = []
     first, oldest_visible = blocks.reader.first, version_suffix(view.ts)
     in_delta = mvcc.possibly_stored(blocks.reader, keys)
-    for place, key in enumerate(keys):
+    for place, key in enumerate(mvcc.timed_seeks(blocks.reader, keys)):
         # Nearly always the delta has nothing of a key, or its first entry is the answer.  One seek shows both.
         found = first(DELTA, key + INTENT_SUFFIX, key + SUFFIXES_END) if key in in_delta else None
         if found is None:
@@ -116,7 +116,7 @@ def newest(blocks: Blocks, keys: Sequence[bytes], since: Timestamp = MIN_TIMESTA
     has_blocks: False if the range of the keys has none.  Then a damaged block of the next range cannot fail the read.
     """
     found, missing, in_delta = {}, [], mvcc.possibly_stored(blocks.reader, keys)
-    for key in keys:
+    for key in mvcc.timed_seeks(blocks.reader, keys):
         state = found[key] = mvcc.newest(blocks.reader, key) if key in in_delta else NEVER_WRITTEN
         if state.ts == MIN_TIMESTAMP:
             missing.append(key)

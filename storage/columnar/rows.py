@@ -112,7 +112,7 @@ class DeltaRows:
 
     def first_rows(self, span: Span, view: View, reverse: bool, rows_max: int, bytes_max: int, only_keys: bool) -> FirstRows:
         """Read the rows of a span up to some limits, but at least one."""
-        return _first_rows(self, span, view, reverse, rows_max, bytes_max, only_keys)
+        return _first_rows(self, self._reader, span, view, reverse, rows_max, bytes_max, only_keys)
 
 
 class FoldedRows:
@@ -168,7 +168,7 @@ class FoldedRows:
             found = self._first_rows_of_block(span, view, reverse, rows_max, only_keys)
             if found is not None:
                 return found if found[2] <= bytes_max or len(found[0]) == 1 else _cut_to_size([*found[0]], [*found[1]], bytes_max)
-        return _first_rows(self, span, view, reverse, rows_max, bytes_max, only_keys)
+        return _first_rows(self, self._blocks.reader, span, view, reverse, rows_max, bytes_max, only_keys)
 
     def _first_rows_of_block(self, span: Span, view: View, reverse: bool, rows_max: int, only_keys: bool) -> FirstRows | None:
         """The fast path: one run has all the first rows of a span, and the delta has nothing up to the last of them."""
@@ -253,17 +253,21 @@ class CachedRows:
             self._spans.keep(done, view.ts, keys[::step], values[::step], only_keys)
 
 
-def _first_rows(rows: Rows, span: Span, view: View, reverse: bool, rows_max: int, bytes_max: int, only_keys: bool) -> FirstRows:
+def _first_rows(
+    rows: Rows, reader: Reader, span: Span, view: View, reverse: bool, rows_max: int, bytes_max: int, only_keys: bool
+) -> FirstRows:
     keys: list[bytes] = []
     values: list[bytes] = []
     size = 0
     # A scan backwards knows the newest version of a row only when it has met the next one.
     chunk_rows = min(rows_max + reverse, SCAN_CHUNK_ROWS)
+    # It cannot read ahead either.  So it ends early if it finds the disk slow, and the request for the rest waits in threads.
+    may_end_early = reverse and not reader.guard.is_on
     for chunk_keys, chunk_values in rows.scan(span, view, reverse=reverse, chunk_rows=chunk_rows, only_keys=only_keys):
         keys += chunk_keys
         values += chunk_values
         size += sum(map(len, chunk_values))
-        if len(keys) >= rows_max or (size > bytes_max and len(keys) > 1):
+        if len(keys) >= rows_max or (size > bytes_max and len(keys) > 1) or (may_end_early and reader.guard.is_on and keys):
             return _cut_to_size(keys[:rows_max], values[:rows_max], bytes_max)
     return tuple(keys), tuple(values), size, True
 

@@ -4,6 +4,8 @@
                                                                       ├─ in another thread: `load`, which releases the GIL; then read
                                                                       └─ elsewhere in the event loop: wait, for many blocks at once
 
+Large reads time their slices, also while the guard is off.  If they wait, its owner may turn it on in the middle of such a read.
+
 Invariants:
 - A load only fills the engine's own cache, and its values and errors are dropped.  So a wrong, late or failed load changes no result.
 - An attempt never misses what was loaded for it before.
@@ -12,7 +14,7 @@ Not here: the threads, and the decision that a disk is slow (`dsdb.store.shared.
 """
 
 import threading
-from collections.abc import Callable, Container, Iterable, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from typing import NamedTuple, TypeAlias, TypeVar
 
 from dsdb.storage.engine.family import Family
@@ -21,6 +23,12 @@ T = TypeVar("T")
 
 SERIAL_PLACES_MAX = 2
 """So many places take no longer without threads."""
+SLICE_KEYS = 16
+"""Keys that a large read takes before it first looks at the time."""
+WAIT_S = 0.0005
+"""A slice of a read that takes longer may have waited for the disk."""
+CHUNK_WAIT_S = 0.001
+"""While the guard is on, a chunk of a scan ends after such waits, so that its caller can pause."""
 
 
 class ScanStart(NamedTuple):
@@ -68,6 +76,10 @@ class MissGuard:
         """What was loaded for the running attempt; None outside attempts."""
         self.load_together: Callable[[MissGuard, list[Place]], None] = lambda *_: None
         """Blocks the event loop while several threads load; set by their owner."""
+        self.clock: Callable[[], float] = float
+        """Times the slices of reads.  Without a disk it stands still, so simulations are deterministic."""
+        self.on_wait: Callable[[float], None] | None = None
+        """Called with the seconds of a wait while the guard is off, in the thread that reads.  It may `switch`."""
         self._loop_thread = 0
 
     def switch(self, is_on: bool) -> None:
@@ -94,6 +106,29 @@ class MissGuard:
                 raise CacheMiss(missing)
             elif len(missing) > SERIAL_PLACES_MAX:
                 self.load_together(self, missing)
+
+    def waited_since(self, began: float) -> float:
+        """Report the end of a slice of a read.  Return its seconds; 0 if it has not waited."""
+        if (seconds := self.clock() - began) < WAIT_S:
+            return 0.0
+        if not self.is_on and (on_wait := self.on_wait) is not None:
+            on_wait(seconds)
+        return seconds
+
+    def slices(self, family: Family, keys: Sequence[bytes], suffix: bytes = b"") -> Iterator[Sequence[bytes]]:
+        """Divide keys, and time the caller's read of each slice.  Slices grow while they do not wait.
+
+        If that turns the guard on, announce all other keys together, with a suffix.  Raises CacheMiss.
+        """
+        at, size = 0, SLICE_KEYS
+        while at < len(keys) and not self.is_on:
+            began = self.clock()
+            yield keys[at : at + size]
+            at, size = at + size, SLICE_KEYS if self.waited_since(began) else 2 * size
+        if rest := keys[at:]:
+            if at:
+                self.check(family, [key + suffix for key in rest])
+            yield rest
 
     def is_cached(self, family: Family, target: bytes | ScanStart) -> bool:
         """Tell whether a read probably needs no disk."""

@@ -204,6 +204,9 @@ class _MemoryReader:
 class MemorySnapshot(_MemoryReader):
     """A snapshot of a `MemoryEngine`.  Implements `port.EngineSnapshot`."""
 
+    guard = MissGuard()
+    """Always off."""
+
     def note(self, family: Family, key: bytes, value: bytes | None) -> None:
         """Record the old value of a key, if this is its first change since the snapshot."""
         self._overlays[family].before.setdefault(key, value)

@@ -123,6 +123,8 @@ class WriteBatch(Protocol):
 class Reader(Protocol):
     """Reads of the engine's current state, or of a snapshot.  Code that pauses between two reads takes an `EngineSnapshot` instead."""
 
+    guard: MissGuard
+
     def get(self, family: Family, key: bytes) -> bytes | None:
         """Return the value of a key, or None."""
 
@@ -134,7 +136,7 @@ class Reader(Protocol):
     ) -> Iterator[KeysAndValues]:
         """Read [start, end) in chunks, in ascending or descending order.
 
-        A chunk has at most `chunk_rows` rows, or fewer if they are large.  A short chunk does not mean that the span has ended.
+        A chunk has at most `chunk_rows` rows, or fewer if they are large or the disk is slow.  A short one need not be the last.
         A scan of the live engine sees the state at its first chunk throughout.  Dropping the iterator early frees its resources.
         """
 
@@ -160,8 +162,6 @@ class EngineSnapshot(Reader, Protocol):
 
 class Engine(Reader, Protocol):
     """The engine of one store."""
-
-    guard: MissGuard
 
     def observe_writes(self, observer: WriteObserver) -> None:
         """Call an observer for each write from now on, in the thread that writes.  It replaces an earlier observer."""

@@ -36,7 +36,7 @@ if sys.platform != "win32":
 from collections.abc import Callable
 
 from dsdb.storage.engine.batch import RecordedBatch, spans_of_files
-from dsdb.storage.engine.cache_misses import MissGuard
+from dsdb.storage.engine.cache_misses import SLICE_KEYS, MissGuard
 from dsdb.storage.engine.log_repair import NOTE_NAME, SyncNote, repair_log
 from dsdb.storage.engine.port import SCAN_CHUNK_ROWS, DiskSpace, Family, KeysAndValues, StagedFile, TableFile, WriteBatch, WriteObserver
 from dsdb.storage.engine.rocksdb_errors import classify, clear_error_frames
@@ -153,10 +153,21 @@ class _OpenScans:
             scan.close()  # type: ignore[attr-defined]  # they are all generators of `_scan`
 
 
+def _in_slices(
+    read: Callable[[Family, Sequence[bytes]], list[bytes | None]], guard: MissGuard, family: Family, keys: Sequence[bytes]
+) -> list[bytes | None]:
+    """Read many keys so that a slow disk is noticed after the first ones."""
+    values: list[bytes | None] = []
+    for some in guard.slices(family, keys):
+        values += read(family, some)
+    return values
+
+
 class RocksSnapshot:
     """A snapshot of a `RocksEngine`.  Implements `port.EngineSnapshot`."""
 
-    def __init__(self, state: State, write_lock: threading.Lock) -> None:
+    def __init__(self, state: State, write_lock: threading.Lock, guard: MissGuard) -> None:
+        self.guard = guard
         self._snapshot_state: State | None = state
         """None once released."""
         self._write_lock = write_lock
@@ -173,7 +184,7 @@ class RocksSnapshot:
 
     def multi_get(self, family: Family, keys: Sequence[bytes]) -> list[bytes | None]:
         """Return the values of many keys.  Holds the GIL, because rocksdict has no multi-get on a snapshot."""
-        return self._state().multi_get(family, keys)
+        return _in_slices(self._state().multi_get, self.guard, family, keys)
 
     def scan(
         self, family: Family, start: bytes, end: bytes, *, reverse: bool = False, chunk_rows: int = SCAN_CHUNK_ROWS
@@ -311,6 +322,14 @@ class RocksEngine:
 
     def multi_get(self, family: Family, keys: Sequence[bytes]) -> list[bytes | None]:
         """Return the values of many keys."""
+        if len(keys) > SLICE_KEYS and family is Family.BLOCK:
+            return _in_slices(self._multi_get, self.guard, family, keys)
+        began = self.guard.clock()
+        values = self._multi_get(family, keys)
+        self.guard.waited_since(began)
+        return values
+
+    def _multi_get(self, family: Family, keys: Sequence[bytes]) -> list[bytes | None]:
         source = self._source(family)
         if self.guard.is_on:
             self.guard.check(family, keys)
@@ -496,7 +515,7 @@ class RocksEngine:
         self._open_database()
         with self._write_lock:
             self._current.open_snapshots += 1
-            snapshot = RocksSnapshot(self._current, self._write_lock)
+            snapshot = RocksSnapshot(self._current, self._write_lock, self.guard)
         self._snapshots.add(snapshot)
         return snapshot
 

@@ -12,6 +12,7 @@ A step over deleted entries has no such key, and may wait for the disk.
 """
 
 import re
+import time
 from collections.abc import Iterator, Sequence
 from itertools import groupby
 from operator import itemgetter
@@ -52,7 +53,7 @@ class RocksGuard(MissGuard):
     def __init__(self, families: dict[Family, Rdict], options: Options) -> None:
         """families: empty once the engine is closed.  options: those of the database, which have its statistics."""
         super().__init__()
-        self._families, self._options = families, options
+        self._families, self._options, self.clock = families, options, time.monotonic
         self._measured: tuple[list[str | None], DiskTimes] = [], DiskTimes()
         """The last result of `disk_times`, after the histograms of that moment."""
 

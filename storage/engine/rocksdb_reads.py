@@ -19,11 +19,12 @@ from typing import Final, cast
 import rocksdict
 from rocksdict import Rdict, ReadOptions
 
+from dsdb.storage.engine.cache_misses import CHUNK_WAIT_S, MissGuard
 from dsdb.storage.engine.port import SCAN_CHUNK_BYTES, SINGLE_ROWS, STREAM_CHUNK_ROWS, KeysAndValues
 from dsdb.storage.errors import CorruptionError
 
-SLICE_ROWS = 512
-"""Rows that are read at once, before their size is checked."""
+SLICE_ROWS, SLICE_BYTES = 512, 64 << 10
+"""What a scan reads at once, before it checks the size and the time."""
 
 _row_key, _row_value = itemgetter(0), itemgetter(1)
 
@@ -45,16 +46,11 @@ def total_order() -> ReadOptions:
 
 TOTAL_ORDER: Final = total_order()
 READ_AHEAD_BYTES = 128 << 10
-"""Of a long scan on a slow disk, which then waits once for 32 blocks."""
+"""Of a long scan, which then waits once for 32 blocks."""
 READING_AHEAD: Final = total_order()
 READING_AHEAD.set_readahead_size(READ_AHEAD_BYTES)
 GUARDED_ROWS = 128
 """Entries of a scan forwards that threads load, block after block.  For more, reading ahead is much faster, though it holds the GIL."""
-
-
-def slow_chunk_rows(row_bytes: int, rows_max: int) -> int:
-    """Return the rows in a chunk of a scan that reads ahead.  Compressed, they take about one read, after which the caller can pause."""
-    return min(max(2 * READ_AHEAD_BYTES // row_bytes, GUARDED_ROWS), rows_max)
 
 
 def bounded_by(end: bytes) -> ReadOptions:
@@ -136,7 +132,7 @@ def values_at(iterator: rocksdict.RdictIter, keys: Sequence[bytes]) -> list[byte
 
 
 def read_singly(
-    iterator: rocksdict.RdictIter, start: bytes, end: bytes, reverse: bool, rows_max: int
+    iterator: rocksdict.RdictIter, start: bytes, end: bytes, reverse: bool, rows_max: int, bytes_max: int = SCAN_CHUNK_BYTES
 ) -> tuple[list[bytes], list[bytes], bool]:
     """Read up to `rows_max` rows of [start, end) from an iterator's position.  Returns keys, values, and whether the span has ended."""
     move = iterator.prev if reverse else iterator.next
@@ -147,7 +143,7 @@ def read_singly(
         key: bytes = iterator.key()
         if key < start if reverse else key >= end:
             return keys, values, True
-        if len(keys) == rows_max or size >= SCAN_CHUNK_BYTES:
+        if len(keys) == rows_max or size >= bytes_max:
             return keys, values, False
         keys.append(key)
         value: bytes = iterator.value()
@@ -159,6 +155,23 @@ def read_singly(
         move()
     iterator.status()
     return keys, values, True
+
+
+def read_timed(
+    iterator: rocksdict.RdictIter, start: bytes, end: bytes, reverse: bool, rows_max: int, guard: MissGuard
+) -> tuple[list[bytes], list[bytes], bool]:
+    """Do as `read_singly`, but return fewer rows after waits for a slow disk."""
+    keys: list[bytes] = []
+    values: list[bytes] = []
+    room_bytes, waited_s, is_over = SCAN_CHUNK_BYTES, 0.0, False
+    while not is_over and len(keys) < rows_max and room_bytes > 0 and not (guard.is_on and waited_s >= CHUNK_WAIT_S):
+        began, wanted = guard.clock(), min(rows_max - len(keys), SLICE_ROWS)
+        some_keys, some_values, is_over = read_singly(iterator, start, end, reverse, wanted, min(room_bytes, SLICE_BYTES))
+        waited_s += guard.waited_since(began)
+        keys += some_keys
+        values += some_values
+        room_bytes -= sum(map(len, some_values))
+    return keys, values, is_over
 
 
 def read_onwards(iterator: rocksdict.RdictIter, bytes_min: int) -> KeysAndValues:
@@ -180,12 +193,12 @@ class LiveScan:
     Both are created together, under the write lock, so that the check at the end sees the same state as the scan.
     """
 
-    def __init__(self, source: Rdict, start: bytes, end: bytes, reverse: bool, chunk_rows: int, reads_ahead: bool) -> None:
+    def __init__(self, source: Rdict, start: bytes, end: bytes, reverse: bool, chunk_rows: int, guard: MissGuard) -> None:
         self._start, self._end, self._reverse, self._chunk_rows = start, end, reverse, chunk_rows
         options = total_order()
         options.set_iterate_upper_bound(end)
-        self._reads_ahead = reads_ahead and not reverse
-        if self._reads_ahead:
+        self._guard = guard
+        if guard.is_on and not reverse:
             options.set_readahead_size(READ_AHEAD_BYTES)
         self._checker = source.iter(options)
         (self._checker.seek_for_prev if reverse else self._checker.seek)(end if reverse else start)
@@ -196,6 +209,9 @@ class LiveScan:
         """The first key of the fast iterator; None if the span has ended."""
         self._rows: Iterator[tuple[bytes, bytes]] = iter(())
         if not is_over and chunk_rows > SINGLE_ROWS:
+            if chunk_rows > GUARDED_ROWS and not reverse:
+                # Also on a disk that seems fast, because an iterator cannot change its options later.
+                options.set_readahead_size(READ_AHEAD_BYTES)
             self._rows = cast(Iterator[tuple[bytes, bytes]], source.items(backwards=reverse, from_key=self._next_key, read_opt=options))
 
     def chunks(self) -> Iterator[KeysAndValues]:
@@ -212,8 +228,7 @@ class LiveScan:
             if keys:
                 yield keys, values
         while not is_over:
-            rows_max = slow_chunk_rows(self._row_bytes, self._chunk_rows) if self._reads_ahead else self._chunk_rows
-            chunk, is_over = self._take(rows_max - len(keys))
+            chunk, is_over = self._take(self._chunk_rows - len(keys))
             if chunk:
                 last_key = chunk[-1][0]
             if self._reverse and chunk and chunk[-1][0] < self._start:
@@ -232,12 +247,14 @@ class LiveScan:
             keys, values = [], []
 
     def _take(self, rows_max: int) -> tuple[list[tuple[bytes, bytes]], bool]:
-        """Return the next rows, fewer than `rows_max` if they are large, and whether they are the last ones."""
+        """Return the next rows, fewer than `rows_max` if they are large or the disk is slow, and whether they are the last ones."""
         taken: list[tuple[bytes, bytes]] = []
-        size = 0
-        while len(taken) < rows_max and size < SCAN_CHUNK_BYTES:
-            wanted = min(rows_max - len(taken), SLICE_ROWS, (SCAN_CHUNK_BYTES - size) // self._row_bytes + 1)
+        size, waited_s, guard = 0, 0.0, self._guard
+        while len(taken) < rows_max and size < SCAN_CHUNK_BYTES and not (guard.is_on and waited_s >= CHUNK_WAIT_S):
+            wanted = min(rows_max - len(taken), SLICE_ROWS, min(SCAN_CHUNK_BYTES - size, SLICE_BYTES) // self._row_bytes + 1)
+            began = guard.clock()
             some = list(islice(self._rows, wanted))
+            waited_s += guard.waited_since(began)
             taken += some
             if len(some) < wanted:
                 return taken, True

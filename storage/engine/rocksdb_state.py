@@ -31,11 +31,10 @@ from dsdb.storage.engine.rocksdb_reads import (
     LiveScan,
     bounded_by,
     has_skipped_too_many,
-    read_singly,
+    read_timed,
     seek,
     seek_back,
     seek_onwards,
-    slow_chunk_rows,
     values_at,
 )
 
@@ -252,13 +251,15 @@ class State(msgspec.Struct, eq=False):
 
     def scan(self, family: Family, start: bytes, end: bytes, reverse: bool, chunk_rows: int) -> Iterator[KeysAndValues]:
         """Read a span in chunks."""
-        is_slow = self._guard.is_on
-        announced = ScanStart(start, end, chunk_rows, reverse) if is_slow and family in (_DELTA, _INDEX) else None
+        guard = self._guard
+        announced = ScanStart(start, end, chunk_rows, reverse) if guard.is_on and family in (_DELTA, _INDEX) else None
         if announced:
             self._announce(family, announced)
         try:
+            began = guard.clock()
             with self._write_lock:
-                live = None if self._frozen is not None else LiveScan(self._families[family], start, end, reverse, chunk_rows, is_slow)
+                live = None if self._frozen is not None else LiveScan(self._families[family], start, end, reverse, chunk_rows, guard)
+            guard.waited_since(began)
             chunks = self._scan_frozen(family, start, end, reverse, chunk_rows) if live is None else live.chunks()
             yield from self._announcing(family, announced, chunks) if announced else chunks
         except CacheMiss:
@@ -307,8 +308,7 @@ class State(msgspec.Struct, eq=False):
     def _scan_frozen(self, family: Family, start: bytes, end: bytes, reverse: bool, chunk_rows: int) -> Iterator[KeysAndValues]:
         """Read a span row by row.  Each chunk begins with a seek, because other readers may have moved the shared iterator."""
         iterator = self._frozen_iterator(family)
-        is_over, reads_ahead = False, self._guard.is_on and not reverse
-        rows_max = min(GUARDED_ROWS, chunk_rows) if reads_ahead else chunk_rows
+        is_over = False
         while not is_over:
             with self._frozen_lock:
                 if reverse:
@@ -317,10 +317,8 @@ class State(msgspec.Struct, eq=False):
                         iterator.prev()
                 else:
                     iterator.seek(start)
-                keys, values, is_over = read_singly(iterator, start, end, reverse, rows_max)
+                keys, values, is_over = read_timed(iterator, start, end, reverse, chunk_rows, self._guard)
             if keys:
-                if reads_ahead:
-                    rows_max = slow_chunk_rows(sum(map(len, values)) // len(values) + 1, chunk_rows)
                 start, end = (start, keys[-1]) if reverse else (keys[-1] + b"\x00", end)
                 yield keys, values
 

@@ -293,6 +293,7 @@ class PricedEngine(RocksEngine):
         if hasattr(engine, "guard"):  # version 0.5 does not time its reads
             first_times = engine.guard.disk_times()
             engine.guard.disk_times = lambda: first_times
+            engine.guard.clock = float
         return engine
 
     def write(self, batch: Any) -> None:

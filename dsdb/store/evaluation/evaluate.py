@@ -161,7 +161,8 @@ def check_span_read(replica: Replica, span: Span, ts: Timestamp, is_historical: 
 
 def scan(replica: Replica, request: ScanRequest, ts: Timestamp) -> ScanReply:
     """Answer a request for the rows of spans at `ts`, up to its limits.  Raises Blocked, IntentConflict, KvError."""
-    config = replica.context.config
+    config, disk = replica.context.config, replica.context.disk_reads
+    was_slow = disk.is_slow
     view = View(ts, request.attempt, replica.passable, replica.committed, request.sequence)
     rows_left, bytes_left = config.scan_rows_max, min(max(request.bytes_max, 1), config.scan_read_bytes_max)
     replies: list[ScanReply] = []
@@ -187,7 +188,8 @@ def scan(replica: Replica, request: ScanRequest, ts: Timestamp) -> ScanReply:
             break
         replies.append(reply)
         rows_left, bytes_left = rows_left - len(reply.keys), bytes_left - size
-        if rows_left <= 0 or bytes_left <= 0:
+        # If these scans have shown that the disk is slow, the request for the others waits in threads.
+        if rows_left <= 0 or bytes_left <= 0 or disk.is_slow != was_slow:
             break
     return replies[0] if len(replies) == 1 else msgspec.structs.replace(replies[0], more=tuple(replies[1:]))
 

@@ -3,6 +3,7 @@
     evaluate ─▶ CacheMiss ─▶ threads load into the engine's cache ─▶ evaluate again, from the beginning
 
 That costs more than a read from the page cache.  So callers come here only while `is_slow`, which follows the engine's times.
+These are examined at intervals, and during a read that holds the loop for long.
 
 Invariants:
 - A result comes from one call without a wait, which checks lease, bounds and latches itself.  To the protocol, a load is a late request.
@@ -10,6 +11,7 @@ Invariants:
 """
 
 import logging
+import threading
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import TypeVar
@@ -30,6 +32,8 @@ SLOW_READ_S = 0.0002
 """About what a thread and a second evaluation cost."""
 EXCESS_S = 0.05
 """A disk is slow once its reads have together taken so much longer than that, and fast again once they have made up for it."""
+WAITS_S = EXCESS_S / 2
+"""Waits of large reads after which the next look comes early.  It costs up to a fiftieth of that."""
 READ_EXCESS_S_MAX = 0.01
 """What one read adds to that at most, because it may have waited for a processor.  For that reason one look adds only half."""
 UNUSED_S = 60.0
@@ -55,34 +59,52 @@ class DiskReads:
     def __init__(self, guard: MissGuard) -> None:
         self.guard = guard
         self._threads = ReadThreads()
-        self.close = self._threads.close
         guard.load_together = partial(_load_together, self._threads)
         self.is_slow = False
         self.loads = 0
         """Waits for threads, for metrics."""
         self.times = DiskTimes()
-        """As of the last `watch`."""
+        """As of the last look."""
         self.watch_at = 0.0
         """When `watch` is due."""
         self._read_at = self._progress_at = 0.0
         """When `watch` last saw new reads; and when it saw these, or idle threads."""
         self._excess_s = 0.0
         """From 0 to EXCESS_S."""
+        self._waits_s = 0.0
+        """Since the last look."""
         self._missed: dict[int, tuple[object, list[Place]]] = {}
         """Requests that have missed in `if_cached`, by identity, the oldest first."""
 
+    def close(self) -> None:
+        """End the threads."""
+        self.guard.on_wait = None
+        self._threads.close()
+
     def watch(self, now: float) -> None:
-        """Decide whether the disk is slow."""
-        before, self.times, self.watch_at = self.times, self.guard.disk_times(), now + WATCH_S
+        """Decide whether the disk is slow, or hangs."""
+        reads, self.watch_at = self.times.reads, now + WATCH_S
+        self.guard.on_wait = partial(self._note_wait, threading.get_ident(), now)
+        self._look(now)
+        if self.times.reads > reads or not self._threads.calls:
+            self._progress_at = now
+        elif now - self._progress_at > HUNG_S:
+            self._threads.release_waiters()
+
+    def _note_wait(self, loop_thread: int, watched_at: float, seconds: float) -> None:
+        """Look early if reads hold the loop, where `watch` cannot run.  They may only have waited for a processor."""
+        if threading.get_ident() == loop_thread:
+            self._waits_s += seconds
+            if self._waits_s >= WAITS_S:
+                self._look(watched_at)
+
+    def _look(self, now: float) -> None:
+        before, self.times, self._waits_s = self.times, self.guard.disk_times(), 0.0
         if reads := self.times.reads - before.reads:
             excess_s = min(self.times.seconds - before.seconds - reads * SLOW_READ_S, reads * READ_EXCESS_S_MAX, EXCESS_S / 2)
             self._excess_s, self._read_at = min(max(self._excess_s + excess_s, 0.0), EXCESS_S), now
         elif now - self._read_at > UNUSED_S:
             self._excess_s = 0.0
-        if reads or not self._threads.calls:
-            self._progress_at = now
-        elif now - self._progress_at > HUNG_S:
-            self._threads.release_waiters()
         if self._excess_s == (0.0 if self.is_slow else EXCESS_S):
             self.is_slow = not self.is_slow
             self.guard.switch(self.is_slow)

@@ -109,7 +109,7 @@ class Request(NamedTuple):
     missed: list[Place] | None = None
     """Where a scan that returns its rows at the end notes what it lacks from a slow disk.  The caller loads that before the next step."""
     pauses: bool = False
-    """End a step after each chunk of the delta, because it may have waited for a slow disk."""
+    """End a step after each chunk of the delta, because it may have waited for a slow disk.  The guard turns pauses on later too."""
 
 
 class ScanCounts:
@@ -185,7 +185,7 @@ def _merge(blocks: Blocks, entry: BlockEntry | None, request: Request, picker: V
     for over in stream.below(end if entry is None else entry.first_key):
         at = key_after(over[0][-1])
         yield _gap_region(over, at)
-        if request.pauses:
+        if request.pauses or blocks.reader.guard.is_on:
             yield None
     if entry is None:
         yield _gap_region(NO_WRITES, end)
@@ -198,7 +198,7 @@ def _merge(blocks: Blocks, entry: BlockEntry | None, request: Request, picker: V
             yield _block_region(blocks, entry, request, span, over)
             at, over = span.end, NO_WRITES
         over = (over[0] + piece[0], over[1] + piece[1]) if over[0] else piece
-        if request.pauses:
+        if request.pauses or blocks.reader.guard.is_on:
             yield None
     yield _block_region(blocks, entry, request, Span(at, end), over)
 

@@ -30,7 +30,7 @@ class WithIntents:
     def __init__(self, blocks: Blocks, intents: Sequence[IntentRows]) -> None:
         """blocks: of the state that has these block intents."""
         self._blocks = blocks
-        self._reader = blocks.reader
+        self._reader, self.guard = blocks.reader, blocks.reader.guard
         self._runs: list[list[IntentRows]] = []
         """Each has block intents that ascend and do not overlap, so a scan opens one of them at a time."""
         for intent in sorted(intents, key=lambda each: each.entry.first_key):

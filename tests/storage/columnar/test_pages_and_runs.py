@@ -56,6 +56,7 @@ class Counting:
 
     def __init__(self, engine: Engine) -> None:
         self._engine, self.read_bytes, self.delta_reads = engine, 0, 0
+        self.guard = engine.guard
         self.first, self.scan, self.empty_until = map(self._counted, (engine.first, engine.scan, engine.empty_until))
 
     def _counted(self, read: Callable[..., Any]) -> Callable[..., Any]:

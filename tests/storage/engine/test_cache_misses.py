@@ -45,6 +45,7 @@ def fill(directory: Path, keys: list[bytes]) -> None:
 def engine(tmp_path: Path) -> Iterator[RocksEngine]:
     fill(tmp_path, KEYS)
     cold = RocksEngine.open(tmp_path, create=False)
+    cold.guard.clock = float
     cold.guard.switch(True)
     yield cold
     cold.close()
@@ -90,6 +91,7 @@ def test_a_chunk_of_a_long_scan_takes_few_reads(tmp_path: Path, kind: str) -> No
         (batch := engine.new_batch()).put_many(DELTA, KEYS, [random.Random(key).randbytes(600) for key in KEYS])
         engine.write(batch)
         engine.flush()
+        engine.guard.clock = lambda: engine.guard.disk_times().reads * 0.002
         engine.guard.switch(kind != "stream")  # an idle store does not know its disk
         snapshot = engine.snapshot()
         if kind == "frozen":
@@ -98,7 +100,7 @@ def test_a_chunk_of_a_long_scan_takes_few_reads(tmp_path: Path, kind: str) -> No
         found, before = [], engine.guard.disk_times().reads
         for keys, _ in engine.stream(DELTA, b"", END, 256 << 10) if kind == "stream" else snapshot.scan(DELTA, b"", END):
             after = engine.guard.disk_times().reads
-            assert after - before <= 4
+            assert after - before <= 3
             found, before = found + keys, after
         assert found == KEYS
 
