@@ -8,7 +8,7 @@ import pyarrow as pa
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.table.table_rows import Row, TableRows
-from dsdb.storage.encoding.row_arrow import LayoutColumn, array_to_datums, arrow_type
+from dsdb.storage.encoding.row_arrow import LayoutColumn, array_to_datums, arrow_type, datums_to_arrow
 
 with deferrable_imports():
     import pyarrow.compute as pc
@@ -55,6 +55,15 @@ def table_batch(table: TableRows, arrays: Sequence[pa.Array]) -> pa.RecordBatch:
     types = map(arrow_type, table.layout.columns)
     columns = [array if array.type == type_ else array.cast(type_) for array, type_ in zip(arrays, types, strict=True)]
     return pa.RecordBatch.from_arrays(columns, names=[f"c{at}" for at in range(len(columns))])
+
+
+def sparse_batch(table: TableRows, rows: Collection[Row], positions: Collection[int]) -> pa.RecordBatch:
+    """Return written rows as a batch, with NULL in all columns but those at some positions."""
+    arrays = [
+        datums_to_arrow(layout, [row[at] for row in rows]) if at in positions else pa.nulls(len(rows), arrow_type(layout))
+        for at, layout in enumerate(table.layout.columns)
+    ]
+    return table_batch(table, arrays)
 
 
 def datum_rows(layouts: Sequence[LayoutColumn], rows: pa.RecordBatch, positions: Collection[int] | None = None) -> Iterator[Row]:

@@ -11,21 +11,23 @@ Invariants:
 
 from collections.abc import Callable, Collection, Iterable, Sequence, Set
 from decimal import Decimal
-from functools import cached_property, reduce
+from functools import cached_property, partial, reduce
 from itertools import repeat
-from typing import Any, NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol, TypeAlias
 
 import msgspec
+import numpy as np
 import pyarrow as pa
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.descriptors import ForeignKeyAction, ForeignKeyDescriptor, IndexDescriptor, TableDescriptor
 from dsdb.sql.errors import ForeignKeyViolationError, concerning
+from dsdb.sql.ports.transactions import Transaction
+from dsdb.sql.resources.memory_budget import Holding
 from dsdb.sql.resources.slices import pause, slices
-from dsdb.sql.table.column_changes import datum_rows, differing, first_of_each, only_columns
+from dsdb.sql.table.column_changes import datum_rows, differing, first_of_each, only_columns, sparse_batch
 from dsdb.sql.table.exclusion.rule import ExclusionRule, NewRows
 from dsdb.sql.table.index_table import index_table
-from dsdb.sql.table.kept_columns import KeptBatch, KeptColumns
 from dsdb.sql.table.partitions.tree import Families, PartitionTree, partition_tree
 from dsdb.sql.table.table_rows import Row, TableRows, picker, rows_of
 from dsdb.sql.types.key_forms import compare_alike, key_form, unpadded
@@ -37,8 +39,16 @@ from dsdb.storage.keys import Span
 with deferrable_imports():
     import pyarrow.compute as pc
 
+    from dsdb.sql.table.kept_columns import KeptBatch, KeptColumns
+
 UNIQUE_VALUES_MAX = 50_000
 """New values of a deferrable index that a statement keeps for its check: some 15 MB."""
+LATEST_KEYS_MAX = 4_096
+"""Keys that stay Python values: some 2 MB."""
+UNDO_BYTES = 200
+"""Memory that a transaction keeps for each statement that defers keys."""
+NULL: Row = (None,)
+"""Follows a row that is to be narrowed."""
 _EXACT_KINDS = frozenset({Kind.INT, Kind.TEXT, Kind.BYTES, Kind.UUID, Kind.DATE, Kind.TIMESTAMP})
 
 
@@ -93,6 +103,25 @@ class Reference:
         self._converters = None if self.is_alike else [_converter(ours, theirs) for ours, theirs in kinds]
 
     @cached_property
+    def identity(self) -> tuple[int | str, ...]:
+        """Equal for the objects that different plans have for one foreign key, if they share the descriptors of its tables."""
+        return id(self.child), self.foreign_key.name, id(self.parent)
+
+    @cached_property
+    def checked_positions(self) -> Set[int]:
+        """Positions of the child's columns that a check needs: the foreign key and the primary key."""
+        return {*self.child_positions, *rows_of(self.child).key_positions}
+
+    @cached_property
+    def narrow_child(self) -> Callable[[Row], Row]:
+        """Takes `row + NULL`, and returns the row with only these values, so that a queue keeps no large ones."""
+        return picker([at if at in self.checked_positions else -1 for at in range(len(self.child.columns))])
+
+    @cached_property
+    def _narrow_parent(self) -> Callable[[Row], Row]:
+        return picker([at if at in self.parent_positions else -1 for at in range(max(self.parent_positions) + 1)])
+
+    @cached_property
     def key_in_child(self) -> Callable[[Sequence[Datum]], bytes | None]:
         """Returns the key that a row of the child refers to; None if it refers to nothing."""
         return self._key_maker(self.child_positions, self._define_key_in_child) if self.is_alike else self._define_key_in_child
@@ -129,7 +158,7 @@ class Reference:
     def removed_keys(self, changes: Iterable[tuple[Row, Row | None]]) -> "dict[bytes, RemovedKey]":
         """Return the keys that rows of the parent lose.  changes: (old, new), with None for a deleted row."""
         return {
-            key: RemovedKey(old, new)
+            key: RemovedKey(self._narrow_parent(old + NULL), new and self._narrow_parent(new + NULL))
             for old, new in changes
             if (key := self.key_in_parent(old)) is not None
             and (new is None or key != self.key_in_parent(new) or (self._spelled and self._is_respelled(old, new)))
@@ -181,7 +210,10 @@ def _converter(child_type: SqlType, parent_type: SqlType) -> Callable[[Any], Dat
 
 
 class RemovedKey(msgspec.Struct, frozen=True):
-    """A referenced key that a row of the parent no longer has.  old, new: versions of the row; new is None if it was deleted."""
+    """A referenced key that a row of the parent no longer has.
+
+    old, new: versions of the row, with only the referenced values; new is None if it was deleted.
+    """
 
     old: Row
     new: Row | None
@@ -194,20 +226,126 @@ class RemovedRows(NamedTuple):
     news: pa.RecordBatch | None
 
 
+Keys: TypeAlias = dict[tuple[Reference, bytes], Row]
+
+
+class LoggedBatch(msgspec.Struct):
+    """Rows of one foreign key."""
+
+    reference: Reference
+    kept: "KeptBatch"
+    """The rows, with their ascending numbers as a last column."""
+    first: int
+    """The number of the first row."""
+    end: int
+    """Rows from this number on were rolled back."""
+
+    def rows(self) -> pa.RecordBatch:
+        """Return the rows.  Raises DiskFullError."""
+        rows = self.kept()
+        last = rows.num_columns - 1
+        return rows.remove_column(last)[: int(np.searchsorted(rows.column(last).to_numpy(), self.end))]
+
+
+class KeyLog(msgspec.Struct, eq=False):
+    """Keys that wait for their checks, each with a row.  All but the latest are columns, which can wait in a file.
+
+    Entries are numbered as they come, so a rollback drops exactly its own, wherever they are by then.  A key may come again once it has
+    left `latest`, which only repeats its check.  The methods raise DiskFullError.
+    """
+
+    is_removed: bool = False
+    """Whether the rows are of the parents, which have lost the keys, and not of the children."""
+    latest: Keys = {}
+    batches: list[LoggedBatch] = []
+    """The earlier entries."""
+    _begin: int = 0
+    """The number of the first entry in `latest`."""
+    _kept: "KeptColumns | None" = None
+    undos: int = 0
+    """Functions that the transaction keeps for rollbacks.  With none, no key is deferred."""
+    _holding: Holding | None = None
+    """Has their memory."""
+
+    def defer(self, keys: Keys, txn: Transaction) -> None:
+        """Add keys, until their writes are rolled back.  Also raises OutOfMemoryError."""
+        count = len(self.latest)
+        self.latest.update(keys)
+        if len(self.latest) > count:
+            txn.on_rollback(_Undo(self, self._begin + count))
+            self.undos += 1
+            if len(self.latest) > LATEST_KEYS_MAX:
+                self.spill()
+                self._holding = self._holding or Holding()
+                self._holding.cover_or_fail(self.undos * UNDO_BYTES, "the deferred foreign keys need")
+
+    def defer_batch(self, reference: Reference, rows: pa.RecordBatch, txn: Transaction) -> None:
+        """Do the same for Arrow rows."""
+        txn.on_rollback(_Undo(self, self._begin + len(self.latest)))
+        self.undos += 1
+        self.add_batch(reference, rows)
+
+    def add_batch(self, reference: Reference, rows: pa.RecordBatch) -> None:
+        """Add at least one Arrow row."""
+        self.spill()
+        end = self._begin + len(rows)
+        self.batches.append(self._logged(reference, rows, pa.array(np.arange(self._begin, end)), end))
+        self._begin = end
+
+    def spill(self) -> None:
+        """Turn the latest entries into batches."""
+        groups: dict[object, tuple[Reference, dict[int, Row]]] = {}
+        for number, ((reference, _), row) in enumerate(self.latest.items(), self._begin):
+            groups.setdefault(reference.identity, (reference, {}))[1][number] = row
+        end, batches = self._begin + len(self.latest), []
+        for reference, rows in groups.values():
+            table = rows_of(reference.parent if self.is_removed else reference.child)
+            batch = sparse_batch(table, rows.values(), self._positions(reference))
+            batches.append(self._logged(reference, batch, pa.array(list(rows), pa.int64()), end))
+        self.batches += batches
+        self.latest, self._begin = {}, end
+
+    def _positions(self, reference: Reference) -> Collection[int]:
+        return reference.parent_positions if self.is_removed else reference.checked_positions
+
+    def _logged(self, reference: Reference, rows: pa.RecordBatch, numbers: pa.Array, end: int) -> LoggedBatch:
+        self._kept = self._kept or KeptColumns()
+        kept = self._kept.keep(rows.append_column("number", numbers), [*self._positions(reference), rows.num_columns])
+        return LoggedBatch(reference, kept, numbers[0].as_py(), end)
+
+    def roll_back(self, end: int) -> None:
+        """Forget the entries from a number on.  Each later check would else search for the rows that had them."""
+        self.undos -= 1
+        if end < self._begin:
+            self._begin, self.batches = end, [batch for batch in self.batches if batch.first < end]
+            for batch in self.batches:
+                batch.end = min(batch.end, end)
+        while self._begin + len(self.latest) > end:
+            self.latest.popitem()
+
+
+class _Undo(msgspec.Struct):
+    """Takes a fifth of the memory of a `partial`."""
+
+    log: KeyLog
+    end: int
+
+    def __call__(self) -> None:
+        self.log.roll_back(self.end)
+
+
 class ChangedKeys(msgspec.Struct, eq=False):
     """What a statement has changed about foreign keys, deferrable unique keys and EXCLUDE constraints.
 
     added: rows that refer to a key, one for each; removed: keys that rows had, of each foreign key that may refer to them.
     """
 
-    added: dict[tuple[Reference, bytes], Row] = {}
+    added: KeyLog = msgspec.field(default_factory=KeyLog)
     removed: dict[Reference, dict[bytes, RemovedKey]] = {}
-    added_rows: list[tuple[Reference, KeptBatch]] = []
-    """Instead of many entries in `added`: rows with the child's primary key, and the foreign key without NULL."""
-    removed_rows: dict[Reference, list[tuple[KeptBatch, KeptBatch | None]]] = {}
+    removed_rows: "dict[Reference, list[tuple[KeptBatch, KeptBatch | None]]]" = {}
     """Instead of many entries in `removed`, which has these foreign keys too: the fields of `RemovedRows`."""
-    kept: KeptColumns | None = None
-    """Has the batches of both."""
+    kept: "KeptColumns | None" = None
+    """Has these batches."""
     has_unknown_children: bool = False
     """Whether keys were removed that a table may refer to which this version of the catalogue does not have yet."""
     unique: dict[TableRows, dict[Span, None] | None] = {}
@@ -216,12 +354,26 @@ class ChangedKeys(msgspec.Struct, eq=False):
 
     def __bool__(self) -> bool:
         """Whether there are foreign keys to check."""
-        return bool(self.added or self.removed or self.added_rows)
+        return bool(self.removed or self.added.latest or self.added.batches)
 
     def keep(self, rows: pa.RecordBatch, positions: Collection[int]) -> KeptBatch:
         """Keep some columns of a batch until they are checked.  Raises DiskFullError."""
         self.kept = self.kept or KeptColumns()
         return self.kept.keep(rows, positions)
+
+    def spill_removed(self, reference: Reference) -> None:
+        """Move the keys of a foreign key from `removed` to `removed_rows`.  Raises DiskFullError."""
+        keys, positions = self.removed[reference], reference.parent_positions
+        batches = self.removed_rows.setdefault(reference, [])
+
+        def keep(rows: Sequence[Row]) -> KeptBatch:
+            return self.keep(sparse_batch(rows_of(reference.parent), rows, positions), positions)
+
+        if deleted := [each.old for each in keys.values() if each.new is None]:
+            batches.append((keep(deleted), None))
+        if updated := [(each.old, each.new) for each in keys.values() if each.new is not None]:
+            batches.append((keep([old for old, _ in updated]), keep([new for _, new in updated])))
+        keys.clear()
 
     def take_removed_rows(self) -> dict[Reference, list[RemovedRows]]:
         """Return and forget `removed_rows`.  Raises DiskFullError."""
@@ -237,11 +389,18 @@ class ChangedKeys(msgspec.Struct, eq=False):
                 self.unique[index] = None
 
 
+class DeferredKeys(msgspec.Struct, eq=False):
+    """The checks of foreign keys and EXCLUDE constraints that wait for COMMIT."""
+
+    added: KeyLog = msgspec.field(default_factory=KeyLog)
+    removed: KeyLog = msgspec.field(default_factory=partial(KeyLog, is_removed=True))
+    exclusive: dict[ExclusionRule, NewRows] = {}
+
+
 class TableReferences:
     """The foreign keys of a table, and those that refer to it, for one version of the catalogue."""
 
     def __init__(self, table: TableDescriptor, tables: TableLookup) -> None:
-        self._rows = rows_of(table)
         self.parents = [reference_of_key(table, key, tables) for key in table.foreign_keys if table.can_enforce(key)]
         """The table's own foreign keys."""
         above = {each.table_id: each for each in (table, *(tables.ancestors(table.table_id) if table.partition_of else ()))}
@@ -277,21 +436,24 @@ class TableReferences:
             is_deleted = news is None or (is_move and reference.tree is None)
             keys = reference.removed_keys(zip(olds, repeat(None) if news is None or is_deleted else news))
             if keys or news is None or is_move:
-                changed.removed.setdefault(reference, {}).update(keys)
+                known = changed.removed.setdefault(reference, keys)
+                if known is not keys and keys:
+                    # Some keys always stay, which rules out a join.  It would find a child twice if a key were removed twice.
+                    if len(known) >= LATEST_KEYS_MAX:
+                        changed.spill_removed(reference)
+                    known.update(keys)
 
     async def note_referred(self, reference: Reference, olds: pa.RecordBatch | None, news: pa.RecordBatch, changed: ChangedKeys) -> bool:
         """Note the keys that Arrow rows newly refer to by a foreign key.  Return whether there are any."""
         positions = reference.child_positions
-        needed = {*positions, *self._rows.key_positions}
-        rows = only_columns(news, needed)
+        rows = only_columns(news, reference.checked_positions)
         rows = rows if olds is None else rows.filter(differing(olds, news, positions))
         rows = rows.take(first_of_each([rows.column(position) for position in positions]))
         is_whole = reduce(pc.and_, [rows.column(position).is_valid() for position in positions])
-        if reference.is_alike:
-            if is_whole.true_count:
-                changed.added_rows.append((reference, changed.keep(rows.filter(is_whole), needed)))
-            rows = rows.filter(pc.invert(is_whole)) if reference.foreign_key.is_full else rows[:0]
-        await note_added(reference, rows, changed.added)
+        if is_whole.true_count:
+            changed.added.add_batch(reference, rows.filter(is_whole))
+        # Rows with a NULL refer to nothing, but MATCH FULL may refuse them.
+        await referred_keys(reference, rows.filter(pc.invert(is_whole)) if reference.foreign_key.is_full else rows[:0])
         return bool(is_whole.true_count)
 
     def note_removed_rows(self, olds: pa.RecordBatch, news: pa.RecordBatch | None, positions: Set[int], changed: ChangedKeys) -> None:
@@ -309,14 +471,16 @@ class TableReferences:
             changed.removed_rows.setdefault(reference, []).append((before, after))
 
 
-async def note_added(reference: Reference, rows: pa.RecordBatch, added: dict[tuple[Reference, bytes], Row]) -> None:
-    """Note the keys that Arrow rows of the child refer to.  Raises ForeignKeyViolationError for MATCH FULL."""
+async def referred_keys(reference: Reference, rows: pa.RecordBatch) -> Keys:
+    """Return the keys that Arrow rows of the child refer to.  Raises ForeignKeyViolationError for MATCH FULL."""
     child = rows_of(reference.child)
+    added: Keys = {}
     for part in slices(range(rows.num_rows), len(child.layout.columns)):
-        for row in datum_rows(child.layout.columns, rows[part.start : part.stop], {*reference.child_positions, *child.key_positions}):
+        for row in datum_rows(child.layout.columns, rows[part.start : part.stop], reference.checked_positions):
             if (key := reference.key_of_new(row)) is not None:
                 added.setdefault((reference, key), row)
         await pause(part)
+    return added
 
 
 def reference_of_key(table: TableDescriptor, key: ForeignKeyDescriptor, tables: TableLookup) -> Reference:

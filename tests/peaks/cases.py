@@ -161,6 +161,7 @@ _TRIGGER = (
     "CREATE TRIGGER same BEFORE INSERT OR UPDATE ON c FOR EACH ROW EXECUTE FUNCTION same()"
 )
 _PARENTS = "CREATE TABLE d (n int PRIMARY KEY); INSERT INTO d SELECT n FROM t"
+_REFERS = "ALTER TABLE c ADD FOREIGN KEY (k) REFERENCES d"
 _MANY_COLUMNS = "ALTER TABLE c " + ", ".join([f"ADD c{number} int8" for number in range(30)])
 _QUERIES = {
     "sort": "SELECT * FROM t ORDER BY k",
@@ -217,7 +218,14 @@ CASES = {
     "update with locks": Case("BEGIN ISOLATION LEVEL READ COMMITTED; UPDATE c SET k = k + 1; COMMIT", FULL),
     "update with trigger": Case("UPDATE c SET k = k + 1", f"{FULL}; {_TRIGGER}"),
     "delete": Case("DELETE FROM c WHERE k >= 0", FULL),
-    "cascade": Case("DELETE FROM d", f"{FULL}; {_PARENTS}; ALTER TABLE c ADD FOREIGN KEY (k) REFERENCES d ON DELETE CASCADE", True),
+    "cascade": Case("DELETE FROM d", f"{FULL}; {_PARENTS}; {_REFERS} ON DELETE CASCADE", True),
+    "cascade from one row": Case(
+        "DELETE FROM d WHERE n = 0", f"{EMPTY}; INSERT INTO c SELECT id, n, 0, doc FROM t; {_PARENTS}; {_REFERS} ON DELETE CASCADE", True
+    ),
+    "delete with deferred key": Case("DELETE FROM d", f"{EMPTY}; {_PARENTS}; {_REFERS} INITIALLY DEFERRED"),
+    "upsert with trigger and foreign key": Case(
+        "INSERT INTO c SELECT * FROM t ON CONFLICT (id) DO UPDATE SET k = 0", f"{EMPTY}; {_PARENTS}; {_REFERS}; {_TRIGGER}"
+    ),
     "index": Case("CREATE INDEX ON c (md5(doc))", FULL),
     "covering index": Case("CREATE INDEX ON c (k) INCLUDE (doc)", FULL),
     "constraints": Case("ALTER TABLE c ADD CHECK (doc <> ''), ADD FOREIGN KEY (id) REFERENCES t", FULL),

@@ -27,7 +27,7 @@ from dsdb.sql.session.state.trigger_queue import Constraint
 from dsdb.sql.table.exclusion.entries import ExclusionEntries
 from dsdb.sql.table.exclusion.rule import Claim, ExclusionRule, NewRows
 from dsdb.sql.table.exclusion.search import ROWS_AT_ONCE, Conflict, any_conflict, conflicts_of, first_conflict, stored_claims
-from dsdb.sql.table.references import ChangedKeys
+from dsdb.sql.table.references import ChangedKeys, DeferredKeys
 from dsdb.sql.table.skipped_rows import check_not_missed
 from dsdb.sql.table.table_rows import Row
 
@@ -36,7 +36,7 @@ FEW_ROWS_MAX = 200
 _KEY = itemgetter(0)
 
 
-async def check_exclusions(changed: ChangedKeys, deferred: ChangedKeys | None, execution: Execution) -> None:
+async def check_exclusions(changed: ChangedKeys, deferred: DeferredKeys | None, execution: Execution) -> None:
     """Check the rows that a statement has written, or add them to the deferred ones, if any may be.  Raises ExclusionViolationError."""
     while changed.exclusive:
         rule = next(iter(changed.exclusive))
@@ -49,7 +49,7 @@ async def check_exclusions(changed: ChangedKeys, deferred: ChangedKeys | None, e
             await _check(rule, new, execution)
 
 
-async def check_deferred_exclusions(deferred: ChangedKeys, execution: Execution, waits: Callable[[Constraint], bool]) -> None:
+async def check_deferred_exclusions(deferred: DeferredKeys, execution: Execution, waits: Callable[[Constraint], bool]) -> None:
     """Check the deferred rows, except those of constraints that stay deferred.  Raises ExclusionViolationError.
 
     They stay noted for COMMIT, because a rollback to a savepoint may bring back a row that conflicts.

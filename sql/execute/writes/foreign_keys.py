@@ -12,6 +12,7 @@ notes its keys as columns, and many removed ones are joined with the child (`man
 Invariants:
 - An action is bound and runs as the owner of its child.  Only its AFTER triggers run as the statement's user.
 - The checks read the rows as the statement leaves them, so rows may refer to each other in any order.
+- Many removed keys take their turns in parts, unless an action could give a row one of the later keys.
 - A deferred foreign key is checked at COMMIT, against the rows as they then are.
 - The commit checks these reads at every level.  A transaction that removes a key, and one that refers to it, cannot both commit.
 - Below SERIALIZABLE the second of the two waits for the first: a new reference takes KEY SHARE on its key, and the writer has locked a
@@ -23,7 +24,6 @@ import itertools
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import aclosing
 from functools import partial
-from typing import Any
 
 import pyarrow as pa
 
@@ -39,26 +39,47 @@ from dsdb.sql.catalog.descriptors import ForeignKeyAction, ForeignKeyDescriptor,
 from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.catalog.policies import DELETE
 from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.execute.operators.run import begin_run
+from dsdb.sql.execute.operators.run import begin_run, with_counted
 from dsdb.sql.execute.writes.bulk_changes import batches_of
 from dsdb.sql.execute.writes.late_writes import LateWrites
-from dsdb.sql.execute.writes.many_references import RemovedJoin, is_worth_a_join, single_keys
+from dsdb.sql.execute.writes.many_references import (
+    SINGLE_KEYS_BYTES,
+    RemovedJoin,
+    hold_keys,
+    is_worth_a_join,
+    parts_of_removed,
+    single_keys,
+)
 from dsdb.sql.execute.writes.referring_rows import KEYS_READ_MAX, referring_rows, search_together
 from dsdb.sql.execute.writes.steps import CompiledWrite
 from dsdb.sql.execute.writes.triggers import no_query
 from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.locks.lock_rows import table_lock
 from dsdb.sql.ports.transactions import DeadlineExceededError, LockStrength, Transaction
+from dsdb.sql.resources.memory_budget import BufferSize, Holding, QueuedRows
 from dsdb.sql.resources.slices import slices
 from dsdb.sql.session.commands.definers import as_owner
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.trigger_queue import Constraint
 from dsdb.sql.table.column_changes import table_batch
 from dsdb.sql.table.partitions.tree import operands_of
-from dsdb.sql.table.references import ChangedKeys, Reference, RemovedKey, RemovedRows, TableLookup, note_added, reference_of_key
+from dsdb.sql.table.references import (
+    LATEST_KEYS_MAX,
+    ChangedKeys,
+    DeferredKeys,
+    KeyLog,
+    Keys,
+    Reference,
+    RemovedKey,
+    RemovedRows,
+    TableLookup,
+    reference_of_key,
+    referred_keys,
+)
 from dsdb.sql.table.skipped_rows import check_not_missed
 from dsdb.sql.table.table_rows import Row, rows_of
 from dsdb.sql.table.violations import missing_parent, referenced_row
+from dsdb.storage.batch_sizes import cut
 from dsdb.storage.wanted_columns import NO_LARGE_VALUES
 
 with deferrable_imports():
@@ -69,11 +90,9 @@ with deferrable_imports():
 
 PARENTS_KEPT_MAX, PARENT_KEY_BYTES_MAX = 100_000, 100
 """Keys that the validation of a foreign key remembers, so that it reads a parent once for all its children."""
-DEFERRED_KEYS_MAX = 8_192
-"""Beyond so many deferred keys, those of Arrow rows stay in columns, which can wait in a file."""
 
 
-async def enforce_foreign_keys(changed: ChangedKeys, deferred: ChangedKeys, execution: Execution) -> None:
+async def enforce_foreign_keys(changed: ChangedKeys, deferred: DeferredKeys, execution: Execution) -> None:
     """Run the actions that a statement's changes ask for, and check its foreign keys, or add them to the deferred ones.
 
     Raises ForeignKeyViolationError, and the errors of statements on the children.
@@ -91,42 +110,30 @@ async def enforce_foreign_keys(changed: ChangedKeys, deferred: ChangedKeys, exec
                 await _act_through_root(reference, lost, lost_rows, first, execution)
             await _enforce_removed(reference, removed, lost_rows.get(reference), deferred, first, execution, candidates)
     defers = execution.session.defers
-    for reference, kept in changed.added_rows:
-        rows = kept()
+    for batch in changed.added.batches:
+        reference, rows = batch.reference, batch.rows()
         if not defers(reference.foreign_key):
-            await note_added(reference, await _without_parents(reference, rows, execution), changed.added)
-        elif len(deferred.added) + len(changed.added) + len(rows) <= DEFERRED_KEYS_MAX:
-            await note_added(reference, rows, changed.added)
+            await _check_batch(reference, rows, execution)
+        elif len(rows) <= LATEST_KEYS_MAX:
+            deferred.added.defer(await referred_keys(reference, rows), execution.txn)
         else:
-            needed = {*reference.child_positions, *rows_of(reference.child).key_positions}
-            deferred.added_rows.append((reference, deferred.keep(rows, needed)))
-            execution.txn.on_rollback(partial(_keep_first_batches, deferred, len(deferred.added_rows) - 1))
+            deferred.added.defer_batch(reference, rows, execution.txn)
             await turn()
-    added: dict[tuple[Reference, bytes], Row] = {}
-    count = len(deferred.added)
-    for referred, row in changed.added.items():
-        (deferred.added if defers(referred[0].foreign_key) else added)[referred] = row
-    if len(deferred.added) > count:
-        execution.txn.on_rollback(partial(_keep_first, deferred.added, count))
+    added: Keys = {}
+    waiting: Keys = {}
+    for referred, row in changed.added.latest.items():
+        (waiting if defers(referred[0].foreign_key) else added)[referred] = row
+    if waiting:
+        deferred.added.defer(waiting, execution.txn)
     if added:
         await _check_present(added, execution)
-
-
-def _keep_first(keys: dict[Any, Any], count: int) -> None:
-    """Forget the deferred keys of rolled-back writes.  Each later check would else search for the rows that had them."""
-    while len(keys) > count:
-        keys.popitem()
-
-
-def _keep_first_batches(deferred: ChangedKeys, count: int) -> None:
-    del deferred.added_rows[count:]
 
 
 async def _enforce_removed(
     reference: Reference,
     removed: dict[bytes, RemovedKey],
     many: Sequence[RemovedRows] | None,
-    deferred: ChangedKeys,
+    deferred: DeferredKeys,
     first: Reference,
     execution: Execution,
     candidates: dict[Reference, list[bytes]],
@@ -138,7 +145,15 @@ async def _enforce_removed(
     execution.session.locks.of_transaction[referring_rows(reference).lock] = None
     if many:
         is_joined = not removed and is_worth_a_join(reference, many, execution)
-        removed |= await single_keys(reference, await _after_join(reference, many, first, execution) if is_joined else many)
+        many, memory = await _after_join(reference, many, first, execution) if is_joined else many, BufferSize(SINGLE_KEYS_BYTES)
+        gives_keys = reference.foreign_key.on_update in (ForeignKeyAction.CASCADE, ForeignKeyAction.SET_DEFAULT)
+        if gives_keys and any(rows.news is not None for rows in many):
+            hold_keys(reference, many, memory.holding)
+        else:
+            *earlier, many = parts_of_removed(reference, many, memory)
+            for part in earlier:
+                await _enforce_removed(reference, await single_keys(reference, part), None, deferred, first, execution, candidates)
+        removed = await single_keys(reference, many) | removed
     for is_deleted, action, keys in _by_action(reference, removed):
         if action not in (ForeignKeyAction.NO_ACTION, ForeignKeyAction.RESTRICT):
             compiled = _action(reference, first, execution, is_deleted=is_deleted)
@@ -154,9 +169,7 @@ async def _enforce_removed(
         elif action in (ForeignKeyAction.NO_ACTION, ForeignKeyAction.SET_DEFAULT):
             # The default may be the removed key itself.
             if execution.session.defers(reference.foreign_key):
-                waiting = deferred.removed.setdefault(reference, {})
-                execution.txn.on_rollback(partial(_keep_first, waiting, len(waiting)))
-                waiting.update(keys)
+                deferred.removed.defer({(reference, key): each.old for key, each in keys.items()}, execution.txn)
             else:
                 await _check_unreferenced(reference, await _absent(reference, keys, execution), execution, candidates.get(reference))
 
@@ -180,9 +193,11 @@ async def _act_through_root(
     if ((True, key.on_delete) not in updating and (False, key.on_update) not in updating) or not _has_partition_key(reference, catalog):
         return
     root, found = _declared(reference, catalog), dict[bool, dict[Reference, dict[bytes, RemovedKey]]]()
+    holding = Holding()
     for each in [each for each in lost if _declared(each, catalog) == root]:
         if (True, key.on_delete) in updating or any(rows.news is not None for rows in lost_rows.get(each, ())):
-            lost[each].update(await single_keys(each, lost_rows.pop(each, ())))
+            hold_keys(each, lost_rows.get(each, ()), holding)
+            lost[each].update(await single_keys(each, lost_rows.pop(each, ())) | lost[each])
         for is_deleted, action, keys in list(_by_action(each, lost[each])):
             if (is_deleted, action) in updating:
                 found.setdefault(is_deleted, {})[each] = keys
@@ -238,25 +253,42 @@ async def _after_join(
         txn.release(mark)
 
 
-async def check_deferred_keys(changed: ChangedKeys, execution: Execution, waits: Callable[[Constraint], bool]) -> None:
+async def check_deferred_keys(deferred: DeferredKeys, execution: Execution, waits: Callable[[Constraint], bool]) -> None:
     """Check the deferred foreign keys, except those that stay deferred.  Raises ForeignKeyViolationError.
 
     They stay noted for COMMIT, because a rollback to a savepoint may remove what satisfies them now.
     """
-    added = [each for each, _ in changed.added] + [each for each, _ in changed.added_rows]
-    references = dict.fromkeys(added + [each for each, removed in changed.removed.items() if removed])
+    added, removed = deferred.added, deferred.removed
+    references = {each: None for each, _ in (*added.latest, *removed.latest)}
+    for batch in added.batches + removed.batches:
+        references[batch.reference] = None
     due = {each: _is_present(each, execution) for each in references if not waits(each.foreign_key)}
-    for reference, removed in changed.removed.items():
-        if due.get(reference):
-            await _check_unreferenced(reference, await _absent(reference, removed, execution), execution)
-    await _check_present({referred: row for referred, row in changed.added.items() if due.get(referred[0])}, execution)
-    for reference, kept in changed.added_rows:
-        if due.get(reference):
-            missing: dict[tuple[Reference, bytes], Row] = {}
-            await note_added(reference, await _without_parents(reference, kept(), execution), missing)
-            await _check_present(missing, execution)
+    if removed.latest or removed.batches:
+        await _check_removed(removed, due, execution)
+    for batch in added.batches:
+        if due.get(batch.reference):
+            await _check_batch(batch.reference, batch.rows(), execution)
+    await _check_present({referred: row for referred, row in added.latest.items() if due.get(referred[0])}, execution)
     for table_id, name in {(each.child.table_id, each.foreign_key.name): None for each, is_present in due.items() if not is_present}:
         await _check_all(execution.catalog.table_by_id(table_id), name, execution)
+
+
+async def _check_removed(removed: KeyLog, due: Mapping[Reference, bool], execution: Execution) -> None:
+    """Check that no row refers to the deferred keys of some foreign keys, unless the parent has them again."""
+    many: dict[object, tuple[Reference, list[RemovedRows]]] = {}
+    for batch in removed.batches:
+        if due.get(batch.reference):
+            many.setdefault(batch.reference.identity, (batch.reference, []))[1].append(RemovedRows(batch.rows(), None))
+    for reference, rows in many.values():
+        memory = BufferSize(SINGLE_KEYS_BYTES)
+        for part in parts_of_removed(reference, rows, memory):
+            await _check_unreferenced(reference, await _absent(reference, await single_keys(reference, part), execution), execution)
+    few: dict[Reference, dict[bytes, RemovedKey]] = {}
+    for (reference, key), row in removed.latest.items():
+        few.setdefault(reference, {})[key] = RemovedKey(row, None)
+    for reference, keys in few.items():
+        if due.get(reference):
+            await _check_unreferenced(reference, await _absent(reference, keys, execution), execution)
 
 
 def _is_present(reference: Reference, execution: Execution) -> bool:
@@ -329,16 +361,21 @@ async def _exist(keys: Sequence[bytes], execution: Execution) -> list[bool]:
     return found
 
 
-async def _without_parents(reference: Reference, rows: pa.RecordBatch, execution: Execution) -> pa.RecordBatch:
-    """Return the rows of the child whose keys do not exist."""
-    return rows.filter(pc.invert(pa.array(await _exist(reference.keys_in_child(rows), execution), pa.bool_())))
+async def _check_batch(reference: Reference, rows: pa.RecordBatch, execution: Execution) -> None:
+    """Do what `_check_present` does for Arrow rows of the child."""
+    if reference.is_alike:
+        rows = rows.filter(pc.invert(pa.array(await _exist(reference.keys_in_child(rows), execution), pa.bool_())))
+    for part in cut(rows, rows_max=KEYS_READ_MAX):
+        await _check_present(await referred_keys(reference, part), execution)
 
 
 async def _check_present(added: Mapping[tuple[Reference, bytes], Row], execution: Execution) -> None:
     """Check that each key has a row in its parent, unless the row that refers to it has changed since."""
-    keys = list(dict.fromkeys([key for _, key in added]))
-    missing = {key for key, exists in zip(keys, await _exist(keys, execution)) if not exists}
-    for (reference, key), row in added.items() if missing else ():
+    keys = list({key: None for _, key in added})
+    if all(found := await _exist(keys, execution)):
+        return
+    missing = {key for key, exists in zip(keys, found) if not exists}
+    for (reference, key), row in added.items():
         if key in missing and await _is_referring(reference, key, row, execution):
             raise missing_parent(reference, row)
 
@@ -365,14 +402,13 @@ async def _absent(reference: Reference, keys: Mapping[bytes, RemovedKey], execut
 async def _check_unreferenced(
     reference: Reference, keys: Mapping[bytes, RemovedKey], execution: Execution, candidates: list[bytes] | None = None
 ) -> None:
-    found = await referring_rows(reference).of_removed(keys, execution, rows_max=1, candidates=candidates)
-    if found:
+    for row in await referring_rows(reference).of_removed(keys, execution, rows_max=1, candidates=candidates):
         if execution.txn.skipping_ts is not None:
             # It may have skipped this row, whose holder is deleting it.  The search is recorded, so a change of the row is a conflict.
-            row_keys = [rows_of(reference.child).key(found[0])]
+            row_keys = [rows_of(reference.child).key(row)]
             await check_not_missed(row_keys, execution.txn)
             await execution.lock(row_keys, strength=LockStrength.SHARE)
-        key = reference.key_in_child(found[0])
+        key = reference.key_in_child(row)
         assert key is not None, "it refers to a key"
         raise referenced_row(reference, keys[key].old)
 
@@ -418,21 +454,28 @@ class _Action:
         """Change the rows that refer to removed keys."""
         writing = await self._begin(execution)
         strength = execution.write_strength(deletes=self._deletes)
-        olds = await referring_rows(reference).of_removed(keys, execution, None, strength, self._reading, candidates)
-        if self._deletes:
-            await self._steps.all_rows(olds, olds, writing)
-        for part in () if self._deletes else slices(olds, len(reference.child.columns)):
-            await self._steps.all_rows(part, [_with_new_key(reference, old, keys) for old in part], writing)
+        found = await referring_rows(reference).of_removed(keys, execution, None, strength, self._reading, candidates)
+        for olds in (found,) if isinstance(found, list) else found.parts():
+            if writing.claimed:
+                # A later row may free one of these unique keys, so all are stored together.
+                writing.held = with_counted(writing.held, olds, "the rows to change need")
+            elif writing.writes:
+                await writing.store()
+            if self._deletes:
+                await self._steps.all_rows(olds, olds, writing)
+            else:
+                for part in slices(olds, len(reference.child.columns)):
+                    await self._steps.all_rows(part, [_with_new_key(reference, old, keys) for old in part], writing)
         await writing.finish()
 
     async def run_in_leaves(self, lost: Mapping[Reference, Mapping[bytes, RemovedKey]], execution: Execution) -> None:
         """Update the rows of a partitioned table, given the removed keys for the foreign key of each leaf."""
-        leaves, writing, rows = self._compiled.leaves, await self._begin(execution), list[Row]()
+        leaves, writing, rows = self._compiled.leaves, await self._begin(execution), QueuedRows[Row]("the rows to change need")
         assert leaves is not None, "the child is partitioned"
         for reference, keys in lost.items():
             whole = rows_of(reference.child).carrying(frozenset())
             for old in await referring_rows(reference).of_removed(keys, execution, None, execution.write_strength(deletes=True), whole):
-                rows.append(leaves.of(reference.child, execution).whole_row(old) + _with_new_key(reference, old, keys)[len(old) :])
+                rows.take([leaves.of(reference.child, execution).whole_row(old) + _with_new_key(reference, old, keys)[len(old) :]])
         await self._steps.all_rows([row[: len(self._compiled.columns)] for row in rows], rows, writing)
         await writing.finish()
 

@@ -10,6 +10,7 @@ Invariants:
 
 from collections.abc import Sequence
 from contextlib import aclosing
+from functools import partial
 
 import numpy as np
 import pyarrow as pa
@@ -18,12 +19,13 @@ from dsdb.scheduler import turn
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.writes.referring_rows import referring_rows
 from dsdb.sql.ports.stages import LeafStage
-from dsdb.sql.resources.memory_budget import BufferSize
+from dsdb.sql.resources.memory_budget import BufferSize, Holding
 from dsdb.sql.resources.slices import pause, slices
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table.column_changes import datum_rows
 from dsdb.sql.table.references import Reference, RemovedKey, RemovedRows, is_exact
 from dsdb.sql.table.table_rows import TableRows, rows_of
+from dsdb.storage.batch_sizes import pieces
 from dsdb.storage.encoding.row_arrow import array_to_datums
 from dsdb.storage.errors import ValueRangeError
 from dsdb.storage.keys import Span, key_after
@@ -32,6 +34,37 @@ SCANNED_ROWS_PER_KEY = 500
 """A scan reads this many rows in the time that the search for one key in an index takes."""
 JOINED_BYTES = 64 << 20
 """Rows of the child that are joined with the removed keys at a time."""
+SINGLE_KEYS_BYTES = 64 << 20
+"""Memory for the removed keys that are searched at a time.  Without an index, each search scans the child."""
+KEY_BYTES, KEY_TIMES = 600, 4
+"""Memory of a single key during its search: a fixed part, and so many times its values."""
+
+
+def parts_of_removed(reference: Reference, removed: Sequence[RemovedRows], memory: BufferSize) -> list[list[RemovedRows]]:
+    """Divide rows into one or more parts, and take the memory for the single keys of one."""
+    total = sum([_keys_bytes(reference, rows, range(len(rows.olds))) for rows in removed])
+    bytes_max, size = memory.reserve(min(total, SINGLE_KEYS_BYTES)), 0
+    parts: list[list[RemovedRows]] = [[]]
+    for rows in removed:
+        for piece in pieces(range(len(rows.olds)), partial(_keys_bytes, reference, rows), bytes_max):
+            more, own = _keys_bytes(reference, rows, piece), slice(piece.start, piece.stop)
+            if size and size + more > bytes_max:
+                parts.append([])
+                size = 0
+            parts[-1].append(RemovedRows(rows.olds[own], None if rows.news is None else rows.news[own]))
+            size += more
+    return parts
+
+
+def hold_keys(reference: Reference, removed: Sequence[RemovedRows], holding: Holding) -> None:
+    """Take more memory, for the single keys of all these rows.  Raises OutOfMemoryError."""
+    size = sum([_keys_bytes(reference, rows, range(len(rows.olds))) for rows in removed])
+    holding.cover_or_fail(holding.size + size, "the changed keys that rows refer to need")
+
+
+def _keys_bytes(reference: Reference, rows: RemovedRows, some: range) -> int:
+    size: int = sum([rows.olds.column(at)[some.start : some.stop].nbytes for at in reference.parent_positions])
+    return KEY_BYTES * len(some) + KEY_TIMES * size
 
 
 async def single_keys(reference: Reference, removed: Sequence[RemovedRows]) -> dict[bytes, RemovedKey]:

@@ -44,6 +44,7 @@ from dsdb.sql.execute.writes.many_upserts import ManyUpserts, MovedKeyError
 from dsdb.sql.execute.writes.source_rows import SourceRows, is_in_memory
 from dsdb.sql.execute.writes.step_forms import ROW_BY_ROW_COST, Condition, WriteSteps
 from dsdb.sql.execute.writes.steps import CompiledWrite
+from dsdb.sql.execute.writes.touched_keys import TouchedKeys
 from dsdb.sql.execute.writes.writing import Writing
 from dsdb.sql.ir.scalars import ColumnRef, Scalar
 from dsdb.sql.plan.operators import Mutate, Values
@@ -195,6 +196,7 @@ class _Mutation:
             await self._by_rows(write, rows, writing)
             if writing.source_rows // stored_together > before // stored_together:
                 await self._store(writing)
+                await writing.touched.limit()
             return ALL
 
         if source.stream is not None:
@@ -215,6 +217,7 @@ class _Mutation:
             parts, found = row_parts(found, columns), ()
             async with aclosing(parts):
                 async for part in parts:
+                    await writing.touched.limit()
                     await self._by_rows(write, part, writing)
                     if not self._is_at_once:
                         await self._store(writing)
@@ -245,12 +248,12 @@ class _Mutation:
             found += taken if action.command in (UPDATE, DELETE) else ()
         return found
 
-    def _untouched(self, rows: Sequence[Row], touched: set[bytes]) -> list[Row]:
+    def _untouched(self, rows: Sequence[Row], touched: TouchedKeys) -> list[Row]:
         """Return the rows that the statement has not changed yet, and note them.  Raises CardinalityViolationError."""
         key_of, found = self._write.key_of, []
         for row in rows:
             key = key_of(row)
-            if key not in touched:
+            if key not in touched and key not in touched.spilled:
                 touched.add(key)
                 found.append(row)
             elif self._write.command == MERGE:
@@ -342,6 +345,7 @@ class _Mutation:
         except MovedKeyError as moved:
             async with aclosing(moved.parts) as parts:
                 async for writing.proposed in parts:
+                    await writing.touched.limit()
                     await self._store(writing)
 
 

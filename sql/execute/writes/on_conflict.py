@@ -72,7 +72,7 @@ class OnConflict:
         """mutate: None for a leaf."""
         write = compiled.write
         assert write.conflict is not None, "the write has the clause"
-        self.compiled, self._target = compiled, write.target
+        self.compiled, self._target, self._width = compiled, write.target, len(write.target.columns)
         arbiters, update, excluded, checks_inserted_only, *_ = write.conflict
         self.arbiters = tuple([index for index in arbiters if not index.is_exclusive])
         self._exclusions = [index.rule for index in arbiters if isinstance(index, ExclusionEntries)]
@@ -106,7 +106,7 @@ class OnConflict:
         """Insert rows, or update those that they conflict with.  Return all written rows, in the order of the proposed ones."""
         touched = writing.touched
         keys: list[dict[bytes, IndexEntries]] = []
-        for part in slices(rows, len(self._target.columns)):
+        for part in slices(rows, self._width):
             keys += map(self._keys_of, part)
             await pause(part)
         owners, existing = await self._existing(keys, writing.run.execution)
@@ -115,8 +115,8 @@ class OnConflict:
         written: list[Row] = []
         new: list[Row] = []
         updated: set[bytes] = set()
-        for number, (row, own_keys) in enumerate(zip(rows, keys)):
-            if number % SLICE_ROWS_MAX == SLICE_ROWS_MAX - 1:
+        for number, (row, own_keys) in enumerate(zip(rows, keys), 1):
+            if not number % SLICE_ROWS_MAX:
                 await turn()
             owner = next(filter(None, map(owners.get, own_keys)), None)
             if owner is None:
@@ -128,11 +128,11 @@ class OnConflict:
                 continue
             if self._update_rows is None:
                 continue
-            if new and (writing.triggers is not None or owner in touched):
+            if new and (writing.triggers is not None or owner in touched or owner in touched.spilled):
                 # Triggers and errors follow the order of the rows.
                 await self.insert.all_rows((), new, writing)
                 new = []
-            if owner in touched:
+            if owner in touched or owner in touched.spilled:
                 if owner in existing and owner not in updated:
                     await writing.store()  # raises 23505 if an earlier row has taken the primary key of this one
                 raise RepeatedKeyError(self._target.rows, row)

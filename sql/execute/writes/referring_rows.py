@@ -8,9 +8,9 @@ Invariants:
 Not here: what becomes of these rows (`foreign_keys`), and the search for many keys (`many_references`).
 """
 
-from collections.abc import Awaitable, Container, Mapping, Sequence
+from collections.abc import Awaitable, Container, Iterator, Mapping, Sequence
 from contextlib import aclosing
-from itertools import chain, takewhile
+from itertools import chain, islice, takewhile
 from typing import Any
 
 import pyarrow as pa
@@ -25,13 +25,16 @@ from dsdb.sql.execute.writes.source_rows import SEARCHES_MAX
 from dsdb.sql.locks.lock_rows import Lock, table_lock
 from dsdb.sql.ports.stages import LeafStage
 from dsdb.sql.ports.transactions import Isolation, LockStrength, SpanScan, StatementRetryError, Transaction
+from dsdb.sql.resources.memory_budget import Holding
 from dsdb.sql.resources.slices import SLICE_ROWS_MAX, pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.session.context.counts import ScanCounter
 from dsdb.sql.session.context.execution import LOCKED_ROWS_MAX, Execution
 from dsdb.sql.table.index_table import index_table, row_key_bytes
+from dsdb.sql.table.kept_columns import KeptBatch, KeptColumns
 from dsdb.sql.table.references import Reference, RemovedKey, is_exact
 from dsdb.sql.table.table_rows import Row, RowReading, TableRows, picker, rows_of
+from dsdb.storage.batch_sizes import PROBE_ROWS, BatchRows
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import datums_to_arrow
 from dsdb.storage.errors import ValueRangeError
@@ -47,6 +50,41 @@ CHILDREN_LOCKED_MAX = 64
 """A serializable action locks up to this many rows before it changes them."""
 KEYS_READ_MAX = 4_096
 """Keys that are read together."""
+LISTED_KEY_BYTES = 50
+"""Memory of a key in a list, besides its own bytes."""
+
+
+class KeptRows:
+    """Many rows that a search has found.  Their stored values can wait in a file.  Its methods raise DiskFullError."""
+
+    def __init__(self, reading: RowReading) -> None:
+        self._decode, self._kept, self._batches = reading.decode, KeptColumns(), list[KeptBatch]()
+        self._count = 0
+        self.holding = Holding()
+        """For the primary keys that the search has in memory."""
+
+    def __len__(self) -> int:
+        return self._count
+
+    def __iter__(self) -> Iterator[Row]:
+        return chain.from_iterable(self.parts())
+
+    def add(self, stored: Mapping[bytes, bytes]) -> None:
+        """Add values by their primary keys."""
+        if stored:
+            arrays = [pa.array(list(stored), pa.large_binary()), pa.array(list(stored.values()), pa.large_binary())]
+            self._batches.append(self._kept.keep(pa.record_batch(arrays, names=["key", "value"]), (0, 1)))
+            self._count += len(stored)
+
+    def keys(self) -> Iterator[bytes]:
+        """Yield the primary keys."""
+        for batch in self._batches:
+            yield from batch()["key"].to_pylist()
+
+    def parts(self) -> Iterator[list[Row]]:
+        """Yield the rows, as they were added."""
+        for batch in self._batches:
+            yield [self._decode(value) for value in batch()["value"].to_pylist()]
 
 
 def checking_lock(table: TableDescriptor) -> Lock:
@@ -90,7 +128,7 @@ class ReferringRows:
         strength: LockStrength = LockStrength.KEY_SHARE,
         reading: RowReading | None = None,
         candidates: list[bytes] | None = None,
-    ) -> Awaitable[list[Row]]:
+    ) -> Awaitable[list[Row] | KeptRows]:
         """Do what `find` does for keys that rows of the parent have lost."""
         values = [self._reference.parent_values(removed.old) for removed in keys.values()]
         return self.find(keys, values, execution, rows_max, strength, reading, candidates)
@@ -104,7 +142,7 @@ class ReferringRows:
         strength: LockStrength = LockStrength.KEY_SHARE,
         reading: RowReading | None = None,
         candidates: list[bytes] | None = None,
-    ) -> list[Row]:
+    ) -> list[Row] | KeptRows:
         """Return the newest rows that refer to some keys, at most `rows_max`.
 
         values: of each key, as in the parent's index; strength: of the locks on these rows, which is higher if they will be changed;
@@ -129,7 +167,10 @@ class ReferringRows:
                     row_keys, stored = await self._candidates(values, execution, rows_max, reading.wanted)
                     is_read_by_locks = read_ts is not None and self._is_exact and not locked and 0 < len(row_keys) <= KEYS_READ_MAX
                     rows = [] if is_read_by_locks else await self._rows_referring_to(keys, row_keys, stored, txn, rows_max, reading)
-                new = row_keys if is_read_by_locks else sorted(set(map(self._rows.key, rows)) - locked)
+                if is_read_by_locks:
+                    new = row_keys
+                else:
+                    new = sorted(set(map(self._rows.key, rows) if isinstance(rows, list) else rows.keys()) - locked)
                 if not new or (len(rows) > LOCKED_ROWS_MAX and not changes):
                     return rows
                 if len(new) > KEYS_READ_MAX and changes:
@@ -154,17 +195,31 @@ class ReferringRows:
         txn: Transaction,
         rows_max: int | None,
         reading: RowReading,
-    ) -> list[Row]:
+    ) -> list[Row] | KeptRows:
         """Return those of some candidates that refer to some keys.  stored: their values; empty if they have yet to be read."""
-        found: list[Row] = []
-        for begin in range(0, len(row_keys), KEYS_READ_MAX):
-            some = stored[begin : begin + KEYS_READ_MAX] or await txn.get(row_keys[begin : begin + KEYS_READ_MAX], reading.wanted)
-            rows = [reading.decode(value) for value in some if value]
-            found += [row for row in rows if self._reference.key_in_child(row) in keys]
+        if not row_keys:
+            return []
+        if len(row_keys) > KEYS_READ_MAX:
+            return await self._many_referring_to(keys, row_keys, txn, rows_max, reading)
+        stored = stored or await txn.get(row_keys, reading.wanted)
+        found = [row for row in map(reading.decode, filter(None, stored)) if self._reference.key_in_child(row) in keys]
+        if len(stored) > SLICE_ROWS_MAX:
+            await pause(stored)
+        return found[:rows_max]
+
+    async def _many_referring_to(
+        self, keys: Container[object], row_keys: Sequence[bytes], txn: Transaction, rows_max: int | None, reading: RowReading
+    ) -> list[Row] | KeptRows:
+        found, sizes = KeptRows(reading), BatchRows(min(PROBE_ROWS, KEYS_READ_MAX), KEYS_READ_MAX)
+        _hold(row_keys, found.holding)
+        for part in sizes.of(len(row_keys)):
+            some = row_keys[part]
+            stored = {key: value for key, value in zip(some, await txn.get(some, reading.wanted)) if value}
+            sizes.note(len(stored), sum(map(len, stored.values())))
+            found.add({key: value for key, value in stored.items() if self._reference.key_in_child(reading.decode(value)) in keys})
             if rows_max is not None and len(found) >= rows_max:
-                return found[:rows_max]
-            if len(some) > SLICE_ROWS_MAX:
-                await pause(some)
+                return list(islice(found, rows_max))
+            await pause(some)
         return found
 
     async def _candidates(
@@ -221,6 +276,7 @@ class ReferringRows:
         wanted = [_arrow_values(column, some) for column, some in zip(columns[width:], zip(*values))]
         scan = index.scan(positions, [f"c{at}" for at in range(len(columns))], spans=None if spans is None else tuple(spans), limit=limit)
         results, found = [ResultColumn(column.name, column.type) for column in columns[:width]], list[bytes]()
+        holding = Holding()
         async with aclosing(execution.services.runner.run(LeafStage(scan=scan), execution.txn)) as batches:  # type: ignore[type-var]
             async for batch in batches:
                 for at, some in enumerate(wanted, width):
@@ -228,7 +284,14 @@ class ReferringRows:
                 for part in slices(rows_of_batch(batch.select(range(width)), results), width):
                     found += map(self._rows.key_of, part)
                     await pause(part)
+                _hold(found, holding)
         return found
+
+
+def _hold(row_keys: Sequence[bytes], holding: Holding) -> None:
+    """Take the memory for the candidates of a search.  Raises OutOfMemoryError."""
+    if row_keys:
+        holding.cover_or_fail(len(row_keys) * (LISTED_KEY_BYTES + len(row_keys[-1])), "the keys of the referring rows need")
 
 
 async def search_together(lost: Mapping[Reference, Mapping[bytes, RemovedKey]], execution: Execution) -> dict[Reference, list[bytes]]:

@@ -21,6 +21,7 @@ from typing import NoReturn
 from dsdb.scheduler import turn
 from dsdb.sql.errors import UniqueViolationError
 from dsdb.sql.ports.transactions import SpanScan, Transaction
+from dsdb.sql.resources.memory_budget import QueuedRows
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.state.trigger_queue import Event
 from dsdb.sql.table.references import ChangedKeys
@@ -56,7 +57,7 @@ async def check_unique_keys(keys: ChangedKeys, execution: Execution) -> list[Eve
     for index, spans in keys.unique.items():
         if spans is None:
             with execution.txn.checked():
-                found = await all_duplicates(index, execution.txn)
+                found = await all_duplicates(index, execution.txn, limit=math.inf if execution.session.defers(index.table.primary) else 1)
         else:
             found = await _duplicates(index, list(spans), execution)
         if found and not execution.session.defers(index.table.primary):
@@ -87,19 +88,23 @@ async def _duplicates(index: TableRows, spans: Sequence[Span], execution: Execut
 
 
 async def all_duplicates(index: TableRows, txn: Transaction, *, limit: float = math.inf) -> list[Row]:
-    """Return an entry for each value that has several in an index.  limit: stop soon after so many."""
-    found: dict[Span, Row] = {}
+    """Return an entry for each value that has several in an index.  limit: stop after so many.  Raises OutOfMemoryError."""
+    found = QueuedRows[Row]("the duplicates of a deferred key need")
+    last_span: Span | None = None
     rest, last = index.span, b""
     while len(found) < limit and (scanned := await txn.scan(rest, limit=ENTRIES_READ_MAX)):
         values = [value for _, value in scanned]
         starts = index.starts_of_equals(index.decode_batch(values).columns)
         for value in compress(values, map(eq, starts, [last, *starts])):
-            if (span := index.span_of_equals(entry := index.decode(value))) is not None:
-                found.setdefault(span, entry)
+            if (span := index.span_of_equals(entry := index.decode(value))) not in (None, last_span):
+                found.take([entry])
+                last_span = span
+                if len(found) >= limit:
+                    break
         last = starts[-1]
         rest = Span(key_after(scanned[-1][0]), rest.end)
         await turn()
-    return list(found.values())
+    return list(found)
 
 
 def duplicate_entry(index: TableRows, entry: Row) -> UniqueViolationError:

@@ -34,6 +34,7 @@ from dsdb.sql.errors import SqlError, TriggeredChangeError
 from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.run import Consumer, Producer, Run, with_counted
 from dsdb.sql.execute.writes.bulk_changes import TableChanges, open_changes, write_keys
+from dsdb.sql.execute.writes.touched_keys import TouchedKeys
 from dsdb.sql.execute.writes.triggers import TableTriggers
 from dsdb.sql.plan.operators import Snapshot
 from dsdb.sql.ports.transactions import LockStrength
@@ -41,7 +42,7 @@ from dsdb.sql.resources.slices import SLICE_ROWS_MAX
 from dsdb.sql.session.context.counts import count_changes
 from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table.partitions.levels import Numbers
-from dsdb.sql.table.references import ChangedKeys, Reference
+from dsdb.sql.table.references import LATEST_KEYS_MAX, NULL, ChangedKeys, Reference
 from dsdb.sql.table.skipped_rows import check_not_missed
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.table.writer import CHECKED_KEYS_MAX, IndexEntries, TableWriter
@@ -113,7 +114,7 @@ class Writing(msgspec.Struct, eq=False):
     """Whether pg_stat_all_tables shows them."""
     returned: list[Row] = []
     """The rows for RETURNING."""
-    touched: set[bytes] = set()
+    touched: TouchedKeys = msgspec.field(default_factory=TouchedKeys)
     """Old and new primary keys of the rows that the statement has changed, as far as a write may meet them again."""
     held: list[Row] = []
     """Of a write that stores all its changes together: the rows of its source, which count in the statement's memory."""
@@ -242,7 +243,10 @@ class Writing(msgspec.Struct, eq=False):
         """
         for referred, row in self.referred.items():
             if referred[0].foreign_key.is_deferrable or not execution.txn.has_written_row(referred[1]):
-                execution.open_queue().keys.added.setdefault(referred, row)
+                added = execution.open_queue().keys.added
+                added.latest.setdefault(referred, referred[0].narrow_child(row + NULL))
+                if len(added.latest) > LATEST_KEYS_MAX:
+                    added.spill()
         self.referred.clear()
 
     def give_back(self, rows: Sequence[Row]) -> None:

@@ -23,7 +23,7 @@ from dsdb.sql.ports.transactions import Transaction
 from dsdb.sql.resources.memory_budget import HeldRows, QueuedRows
 from dsdb.sql.rows.client_tables import GivenTable
 from dsdb.sql.session.state.client_inputs import NO_INPUTS, StatementInputs
-from dsdb.sql.table.references import ChangedKeys
+from dsdb.sql.table.references import ChangedKeys, DeferredKeys
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import SqlType
 
@@ -136,13 +136,13 @@ class DeferredQueue:
     """The pending work for COMMIT."""
 
     def __init__(self) -> None:
-        self.keys = ChangedKeys()
+        self.keys = DeferredKeys()
         """Of foreign keys and EXCLUDE.  Their checks look at the rows, so an entry whose write was undone only costs time."""
         self.events: QueuedRows[Event] = QueuedRows(_WHAT)
 
     def __bool__(self) -> bool:
         """Whether there is anything to do."""
-        return bool(self.keys or self.keys.exclusive or self.events)
+        return bool(self.keys.added.undos or self.keys.removed.undos or self.keys.exclusive or self.events)
 
     def add(self, events: Sequence[Event], txn: Transaction) -> None:
         """Add events.  Raises OutOfMemoryError."""
