@@ -87,7 +87,7 @@ async def test_a_commit_whose_reply_is_lost_goes_on_as_the_same_attempt(scene):
     for kind in (NodeCommitRequest, StageRequest, PrewriteRequest):
         with pytest.MonkeyPatch.context() as patch:
             if kind is not NodeCommitRequest:
-                patch.setattr("dsdb.txn.transaction.NODE_COMMIT_ITEMS_MAX", 0)
+                patch.setattr("dsdb.txn.commit.delegated.NODE_COMMIT_ITEMS_MAX", 0)
             await write_both(scene, kind.__name__)
             deliver = await scene.hold(scene.message("COMMIT"), kind)
         deliver(ReplyLost("the connection broke"))

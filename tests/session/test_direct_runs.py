@@ -61,17 +61,13 @@ class Scene:
                 return try_start(request)
             store.try_start = try_start
             del store.local_reads.read
-            started = store.try_start(request)
-            if isinstance(started, Pending):
-                started.when_settled(lambda _: held.settle(started.result()))
-            else:
-                held.settle(started)
+            held.settle(request)
             return gate
 
         await self.wait_asleep()
         store.try_start, store.local_reads.read = start, lambda *_: None
         await self.client.say(message)
-        reply = await held.wait()
+        reply = await store.serve(await held.wait())
         return lambda error=None: gate.settle(reply) if error is None else gate.reject(error)
 
     async def wait_asleep(self):
