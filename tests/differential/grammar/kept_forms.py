@@ -12,7 +12,7 @@ _FORMS = (
     (r"\bIN \( \)", "IN (NULL)"),
     (r"(?<!ARRAY )\[", "ARRAY ["),
     (r"\?", "$1"),
-    (r"(\b(?:VALUES|SET|BY)\b.*?) ,(?=$| (?:;|WHERE|FROM|HAVING|ORDER|LIMIT|OFFSET|RETURNING|ON|UNION|INTERSECT|EXCEPT)\b)", r"\1"),
+    (r"(\b(?:VALUES|SET|BY)\b.*?) ,(?=$| (?:;|WHERE|FROM|HAVING|ORDER|LIMIT|OFFSET|FOR|RETURNING|ON|UNION|INTERSECT|EXCEPT)\b)", r"\1"),
     (r"\bIN \[([^]]*)\]", r"IN (\1)"),
     (r"\bARRAY \(", "ROW ("),
     (r"\bANY (?!\()", ""),
@@ -27,6 +27,7 @@ _FORMS = (
     (r"\bJOIN\b", "CROSS JOIN"),
     (r"\b(FROM|JOIN) \( ((?:[^()]|\([^()]*\))*)\)", r"\1 \2"),
     (r"\bVALUES (?!\()", "SELECT "),
+    (r"\b(FROM|JOIN) (VALUES \(.*?\))(?= AS\b)", r"\1 ( \2 )"),
     (r"\bCROSS JOIN\b", "JOIN"),
     (r"\)(?= (?:[,)]|WHERE|GROUP|ORDER|LIMIT|JOIN|ON|FOR)|$)", ") AS a"),
     (r"(\(|\)|\bAS|\bFOR|\bUNION|\bALL|\bINTERSECT|\bEXCEPT|\bINTO \S+) FROM\b", r"\1 SELECT * FROM"),
@@ -42,6 +43,7 @@ _FORMS = (
     (r"\) USING HASH\b", ")"),
     (r"^VACUUM ANALYZE VERBOSE\b", "VACUUM"),
     (r"^(REINDEX .*\b(?:DATABASE|SYSTEM)(?: CONCURRENTLY)?)$", r"\1 a"),  # as in PostgreSQL 16
+    (r"(\bGENERATED ALWAYS AS \((?:[^()]|\([^()]*\))*\))(?! STORED)", r"\1 STORED"),  # virtual, as in PostgreSQL 18
 )
 """Patterns over tokens with single blanks between them, and their replacements."""
 
