@@ -6,7 +6,6 @@ import os
 import sys
 import time
 
-from tests.model import block_changes, lock_waits
 from tests.model.campaign import campaign, profile_of
 from tests.model.clauses import CLAUSES, clauses_of
 from tests.model.history import history
@@ -26,8 +25,6 @@ def arguments(argv: list[str]) -> argparse.Namespace:
     parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1, help="processes (default: %(default)s)")
     parser.add_argument("--profile", choices=PROFILES, help="default: that of the first removed clause, or all in turn")
     parser.add_argument("--seed", type=int, help="print one history, every request and its answer")
-    parser.add_argument("--lock-waits", type=int, metavar="HISTORIES", help="the model of who waits for whom")
-    parser.add_argument("--block-changes", type=int, metavar="HISTORIES", help="the model of block intents among other rows")
     return parser.parse_args(argv)
 
 
@@ -37,9 +34,10 @@ def show(profile: str, seed: int, off: frozenset[str]) -> bool:
     for client in clients:
         attempts = [(attempt.id, attempt.read_ts, attempt.commit_ts, attempt.reads, attempt.writes) for attempt in client.attempts]
         print(client.id, client.level, client.program, client.invoked, client.returned, client.told, attempts)
-    for rg in world.ranges:
-        print(rg.keys, rg.versions, rg.intents, rg.records)
-    print("other reads", sorted(world.past, key=lambda read: read[:2]), world.queries)
+    if clients:
+        for rg in world.ranges:
+            print(rg.keys, rg.versions, rg.intents, rg.blocks, rg.records)
+        print("other reads", sorted(world.past, key=lambda read: read[:2]), world.queries)
     print("violation:", kind)
     return kind is None
 
@@ -51,10 +49,6 @@ def main(argv: list[str]) -> int:
     except ValueError as error:
         print(error, file=sys.stderr)
         return 2
-    if asked.lock_waits:
-        return 0 if lock_waits.show(asked.lock_waits) else 1
-    if asked.block_changes:
-        return 0 if block_changes.show(asked.block_changes) else 1
     profiles = {name: asked.profile or (CLAUSES[name.split("+")[0]].profile if off else None) for name, off in offs.items()}
     if asked.seed is not None:
         name = next(iter(offs))

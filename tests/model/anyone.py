@@ -10,7 +10,7 @@ from collections.abc import Generator
 from typing import Any, NamedTuple
 
 from tests.model.leaseholder import Ignored, Range
-from tests.model.state import MISMATCH, TIMEOUT, AttemptId, Intent, Record
+from tests.model.state import CLEAN, MISMATCH, TIMEOUT, AttemptId, Intent, Record
 from tests.model.world import World
 
 NEVER = 1 << 60
@@ -36,8 +36,8 @@ class Attempt:
     """One execution of a client transaction; a restart is a new attempt with a new id."""
 
     __slots__ = (
-        *("anchor", "client", "commit_ts", "first_ts", "id", "ignored", "laid", "may_be_staged", "misread", "read_ts", "reads", "seq"),
-        *("mark", "spans", "statements", "was_one", "writes"),
+        *("anchor", "client", "commit_ts", "first_ts", "id", "ignored", "laid", "misread", "read_ts", "reads", "seq"),
+        *("mark", "spans", "statements", "state", "writes", "blocks", "filtered", "inserts"),
         *("borrowed", "checked", "checks", "latest", "level", "lows", "present", "prewrite_lows", "savepoint", "since", "snapshots"),
     )
 
@@ -64,10 +64,13 @@ class Attempt:
         """The key whose range holds the record."""
         self.ignored: Ignored = {}
         self.commit_ts: int | None = None
-        self.may_be_staged = False
-        """Whether a stage was acknowledged, or sent without an answer."""
-        self.was_one = False
-        """Whether a one-range commit was sent."""
+        self.state = CLEAN
+        self.inserts: list[tuple[int, str]] = []
+        """(sequence, key) of the writes whose keys must be absent."""
+        self.blocks: list[tuple[int, str, dict[str, tuple[int, int]]]] = []
+        """Of each block intent: its sequence, its first key, and the earlier entries of its rows in `laid`."""
+        self.filtered: list[str] = []
+        """The keys of its filtered reads."""
         # The rest serves `levels`.
         self.level = "serializable"
         self.present: dict[str, tuple[int, int]] = {}
@@ -98,6 +101,7 @@ class Attempt:
         """Remove the writes after a savepoint."""
         self.statements = [statement for statement in self.statements if statement[0] <= savepoint]
         self.writes = {key: value for _, key, value in self.statements}
+        self.inserts = [insert for insert in self.inserts if insert[0] <= savepoint]
 
     def sequences(self) -> dict[str, int]:
         """Return key → sequence of its current write."""
@@ -126,16 +130,21 @@ class Anyone:
             if reply is not TIMEOUT and reply != MISMATCH:
                 return reply
             # A mismatch does not count as a try: the range was split, and the next request goes to the right side.
-            tries += reply is TIMEOUT
+            tries += self.is_lost(reply, handler, args)
         return TIMEOUT
 
     def call(self, rg: Range, handler: Any, *args: Any) -> Steps:
         """Send a request for several keys to one range, with retries.  Returns MISMATCH if a split has separated the keys."""
         for _ in range(self.world.tries):
             reply = yield rg, handler, args
-            if reply is not TIMEOUT:
+            if not self.is_lost(reply, handler, args):
                 return reply
         return TIMEOUT
+
+    def is_lost(self, reply: Any, handler: Any, args: tuple) -> bool:
+        if reply is TIMEOUT:
+            self.world.note_unanswered(handler, args)
+        return reply is TIMEOUT
 
     # ---- Meeting an intent ----
 
@@ -171,6 +180,9 @@ class Anyone:
         reply = yield from self.settle(intent, ts, abort)
         if reply[0] == "committed" and reply[1] > ts and not abort and self.world.chance(0.5):
             attempt.ignored[intent.attempt] = max(ts, attempt.ignored.get(intent.attempt, 0))
+        elif reply[0] == "committed" and intent.block and not abort:
+            self.world.seen["committed block read"] += 1
+            yield from self.ask(key, Range.learn_commit, intent.attempt, reply[1])
         elif reply[0] in ("committed", "aborted"):
             commit_ts = reply[1] if reply[0] == "committed" else None
             yield from self.ask(key, Range.resolve, intent.attempt, key, commit_ts)
@@ -215,6 +227,9 @@ class Anyone:
         world = self.world
         for _ in range(SWEEP_ROUNDS):
             left = [(k, intent) for rg in world.ranges for k, intent in rg.intents.items()]
+            left += [(block.span[0], block.empty_row) for rg in world.ranges for block in rg.blocks.values()]
+            if not (left or world.events or world.late or self.records()):
+                return
             for k, intent in left:
                 yield from self.clear(Attempt(("sweep", 0), None), ("intent", k, intent, None), NEVER, True)
             yield from self.janitor(SWEEP_ROUNDS)

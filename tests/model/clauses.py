@@ -4,19 +4,21 @@ import re
 from pathlib import Path
 from typing import NamedTuple
 
-_ROW = re.compile(r"^\| \d+ \| `(\w+)` \| .+ \| (\w+) \| `?(\w+)`? \|$", re.MULTILINE)
+_ROW = re.compile(r"^\| (\d+) \| `(\w+)` \| .+ \| (\w+) \| `?(\w+)`? \|$", re.MULTILINE)
 
 
 class Clause(NamedTuple):
     """A part of a rule."""
 
+    rule: int
     profile: str
     """Of histories in which it acts."""
     counterexample: str
     """A seed, the name of a written scenario, or `redundant`."""
 
 
-CLAUSES = {name: Clause(*rest) for name, *rest in _ROW.findall(Path(__file__).with_suffix(".md").read_text(encoding="utf-8"))}
+_TABLE = Path(__file__).with_suffix(".md").read_text(encoding="utf-8")
+CLAUSES = {name: Clause(int(rule), *rest) for rule, name, *rest in _ROW.findall(_TABLE)}
 
 
 def clauses_of(names: str) -> frozenset[str]:

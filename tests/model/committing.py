@@ -1,15 +1,17 @@
-"""Commits of a gateway in one range or several.  Compare `dsdb/txn`."""
+"""Commits of a gateway in one range or several.  Compare `dsdb/txn/commit`."""
 
+from copy import copy
 from typing import Any
 
 from tests.model.anyone import NEVER, Anyone, Attempt, Steps
 from tests.model.leaseholder import Range
-from tests.model.node_commits import clean_up, commit_node, refuse_node
-from tests.model.state import DECLINED, MISMATCH, TIMEOUT
+from tests.model.node_commits import clean_up, commit_node
+from tests.model.state import CLEAN, DECLINED, IN_DOUBT, MISMATCH, TIMEOUT, UNSTAGED
 
 REFRESH_TRIES_MAX = 6
 PREWRITE_TRIES_MAX = 6
 COMMIT_ONE_TRIES_MAX = 8
+COMMIT_ONE_BUMPS_MAX = 2
 COMMIT_MANY_ROUNDS_MAX = 4
 
 
@@ -66,18 +68,40 @@ class Committing(Anyone):
         """Choose first_ts: any timestamp that was issued before, even before the transaction began."""
         return ts if self.world.chance(0.7) else ts - self.world.rng.randint(0, 4)
 
+    def settle_commit(self, attempt: Attempt, *, is_delegated: bool = False, reply: Any = None) -> Steps:
+        """Abort an attempt after any failure, or find that it has committed, as `Committer._settle` does.
+
+        reply: what the anchor's range has already answered.  Returns committed, refused or unknown.
+        """
+        if attempt.state == CLEAN or ("one_give_up_recorded" in self.off if is_delegated else "abort_asks_record" in self.off):
+            return "refused"
+        name, anchor, first_ts = attempt.id, attempt.anchor, attempt.first_ts
+        abort = Range.end, name, anchor, first_ts, "ABORTED", 0, None
+        request = (Range.refuse, name, first_ts, anchor) if is_delegated else abort
+        while (reply := reply or (yield from self.ask(anchor, *request)))[0] == "staging":
+            yield from self.ask(anchor, *abort) if "node_recovers" in self.off else self.recover(name, first_ts, anchor, reply)
+            reply = None
+        if reply[0] == "committed":
+            attempt.commit_ts = reply[1]
+            return "committed"
+        is_open = "silence_unknown" not in self.off if reply is TIMEOUT else reply[0] == "gone" and "gone_unknown" not in self.off
+        return "unknown" if is_open and attempt.state == IN_DOUBT else "refused"
+
     # ---- One-range commit ----
 
     def commit_one(self, attempt: Attempt) -> Steps:
-        """Commit with all writes in one range.  Returns committed, refused, unknown, or moved if a split has separated the writes."""
+        """Commit with all writes in one range.  Returns committed, refused, unknown, or moved if it must take the next route."""
         ts = attempt.read_ts
         if self.world.chance(0.15):
             ts = yield "oracle"
-        attempt.first_ts, attempt.was_one = self.choose_first_ts(ts), True
+        attempt.first_ts, attempt.anchor, bumps = self.choose_first_ts(ts), next(iter(attempt.writes)), 0
         for _ in range(COMMIT_ONE_TRIES_MAX):
             if not self.is_one(attempt):
                 self.world.seen["split during a one-range commit"] += 1
-                return "moved"
+                if attempt.state == CLEAN or "split_doubt_refused" in self.off:
+                    return "moved"
+                self.world.seen["split after an unanswered one-range commit"] += 1
+                break
             rg = self.world.at[next(iter(attempt.writes))]
             # Repeat this before each send, because a split may have moved reads to another range.
             local = {k: existed for k, existed in attempt.spans.items() if self.world.at[k] is rg}
@@ -89,46 +113,37 @@ class Committing(Anyone):
             if reply is TIMEOUT:
                 if self.is_one(attempt):
                     break
-                self.world.seen["split after an unanswered one-range commit"] += 1
                 continue
             if reply == MISMATCH:
                 continue
-            if reply[0] == "gone":
+            if reply[0] == "gone" and attempt.state == CLEAN:
                 return "unknown"
             if reply[0] == "committed":
                 attempt.commit_ts = reply[1]
                 self.world.seen["one-range commit"] += 1
                 return "committed"
-            if reply[0] in ("conflict", "below", "refused"):
-                return "refused"  # final, because a late copy meets the same newer version or threshold
+            if reply[0] in ("conflict", "locked") and "one_error_refused" in self.off:
+                return "refused"
+            if reply[0] not in ("intent", "bump"):
+                break
             if reply[0] == "intent":
                 if self.world.chance(0.1):
                     break
                 if reply[3]:
                     ts = reply[3]  # met while refreshing up to a timestamp of the leaseholder, so continue with that one
                 yield from self.clear(attempt, reply, ts, not reply[3])
+            elif (bumps := bumps + 1) >= COMMIT_ONE_BUMPS_MAX and attempt.state == CLEAN:
+                return "moved"
             elif "bump_oracle" in self.off:
                 ts = reply[1] + 1
             else:
                 ts = yield "oracle"
-        return (yield from self.give_up_one(attempt))
-
-    def give_up_one(self, attempt: Attempt) -> Steps:
-        """Record that the attempt will not commit, or learn that it has."""
-        if "one_give_up_recorded" in self.off:
-            return "refused"
-        key = next(iter(attempt.writes))
-        reply = yield from self.ask(key, Range.refuse_one, attempt.id, attempt.first_ts)
-        if reply is TIMEOUT or reply[0] == "gone":
-            return "unknown"
-        if reply[0] == "committed":
-            attempt.commit_ts = reply[1]
-        return reply[0]
+        return (yield from self.settle_commit(attempt, is_delegated=True))
 
     # ---- Commit at a node ----
 
     def commit_at_node(self, attempt: Attempt) -> Steps:
-        """Send the whole commit to one node, once.  Returns committed, refused, unknown, or None if it has had no effect."""
+        """Send the whole commit to one node, once.  Returns committed, refused, unknown, or None for the next route."""
         world = self.world
         ts = (yield "oracle") if world.chance(0.3) else attempt.read_ts
         attempt.first_ts, attempt.anchor = self.choose_first_ts(ts), next(iter(attempt.writes))
@@ -137,31 +152,22 @@ class Committing(Anyone):
         if far and ts > attempt.read_ts and not (yield from self.refresh(attempt, ts, tuple(checks.keys() - far))):
             return "refused"
         near = {k: low for k, low in checks.items() if k not in far}
-        reply = yield world.at[attempt.anchor], commit_node, (attempt, ts, near, list(attempt.present), not far)
-        return (yield from self.outcome_at_node(attempt, reply))
+        sent = copy(attempt)
+        reply = yield world.at[attempt.anchor], commit_node, (sent, ts, near, list(attempt.present), not far)
+        if (outcome := (yield from self.outcome_at_node(attempt, reply))) != "refused":
+            return outcome
+        # A new attempt commits the same reads and writes.
+        attempt.id, attempt.state = (sent.id[0], -1 - sent.id[1]), CLEAN
+        world.attempts |= {sent.id: sent, attempt.id: attempt}
+        world.aborted.append(sent.id)
+        return None
 
     def outcome_at_node(self, attempt: Attempt, reply: Any) -> Steps:
         if reply == DECLINED:
             return None
-        if reply is TIMEOUT or reply[0] != "committed":
-            reply = yield from self.learn_outcome(attempt)
-        if reply is TIMEOUT or reply[0] == "gone":
-            return "unknown"
-        if reply[0] != "committed":
-            return "refused"
-        attempt.commit_ts = reply[1]
-        return "committed"
-
-    def learn_outcome(self, attempt: Attempt) -> Steps:
-        """Find or prevent an unanswered commit at a node."""
-        anchor = attempt.anchor
-        self.world.seen["unanswered commit at a node"] += 1
-        while (reply := (yield from self.ask(anchor, refuse_node, attempt.id, attempt.first_ts, anchor)))[0] == "staging":
-            if "node_recovers" in self.off:
-                yield from self.ask(anchor, Range.end, attempt.id, anchor, attempt.first_ts, "ABORTED", 0, None)
-            else:
-                yield from self.recover(attempt.id, attempt.first_ts, anchor, reply)
-        return reply
+        attempt.state, is_committed = IN_DOUBT, reply[0] == "committed"
+        self.world.seen["unanswered commit at a node"] += not is_committed
+        return (yield from self.settle_commit(attempt, is_delegated=True, reply=reply if is_committed else None))
 
     # ---- Many-range commit ----
 
@@ -170,7 +176,7 @@ class Committing(Anyone):
         since = attempt.since if since is None else since
         for _ in range(PREWRITE_TRIES_MAX):
             intent = (attempt.id, key, value, ts, attempt.anchor, attempt.first_ts, seq, attempt.mark or 0, since)
-            reply = yield from self.ask(key, Range.prewrite, *intent)
+            reply = yield from self.ask(key, Range.prewrite, *intent, (seq, key) in attempt.inserts)
             if reply is TIMEOUT or reply[0] == "ok":
                 return reply
             if reply[0] != "intent" or self.world.chance(0.1):
@@ -183,26 +189,19 @@ class Committing(Anyone):
 
     def stage(self, attempt: Attempt, ts: int, handler: Any = Range.stage) -> Steps:
         """Stage the record at ts, or (Range.commit_flushed) make it COMMITTED."""
-        args = (attempt.id, ts, attempt.first_ts, tuple(attempt.touched()), attempt.anchor, attempt.was_one)
-        tries = 0
-        while tries < self.world.tries:
-            reply = yield self.world.at[attempt.anchor], handler, args
-            if reply is TIMEOUT or reply[0] == "staged":
-                attempt.may_be_staged = True
-            if reply is not TIMEOUT and reply != MISMATCH:
-                return reply
-            tries += reply is TIMEOUT
-        return TIMEOUT
+        reply = yield from self.ask(attempt.anchor, handler, attempt.id, ts, attempt.first_ts, tuple(attempt.touched()), attempt.anchor)
+        if reply[0] == "staged":
+            attempt.state = IN_DOUBT
+        return reply
 
     def commit_many(self, attempt: Attempt) -> Steps:
         """Commit in parallel: send the record and the intents together.  Returns committed, refused or unknown."""
         ts = attempt.read_ts
         if self.world.chance(0.15):
             ts = yield "oracle"
-        if not attempt.was_one:
-            attempt.first_ts = self.choose_first_ts(ts)
+        attempt.first_ts = self.choose_first_ts(ts)
         attempt.anchor = next(iter(attempt.writes))
-        missing = list(attempt.writes)
+        missing, record = list(attempt.writes), None
         # The prewrites of these keys check them, and their intents protect them afterwards.
         checked = tuple([k for k in missing[1:] if k in attempt.spans and k not in attempt.lows and attempt.first_ts % 2])
         self.world.seen["checked by a prewrite"] += bool(checked)
@@ -219,19 +218,22 @@ class Committing(Anyone):
             if result[0] == "committed":
                 attempt.commit_ts = result[1]
                 return "committed"
-            if result[0] == "failed":
+            if result[0] != "bump":
+                record = None if result[0] == "failed" else result
                 break
             missing = []
             if "bump_oracle" in self.off:
                 ts = result[1] + 1
             else:
                 ts = yield "oracle"
-        return (yield from self.abort_many(attempt))
+        return (yield from self.settle_commit(attempt, reply=record))
 
     def stage_and_prewrite(
         self, attempt: Attempt, ts: int, missing: list[str], checked: tuple[str, ...], late_refresh: Steps | None
     ) -> Steps:
-        """Run one round of a parallel commit.  Returns ("committed", ts), ("failed",) or ("bump", lower bound of the next stage)."""
+        """Run one round of a parallel commit.  Returns an outcome, ("gone",), ("failed",) or ("bump", lower bound of the next stage)."""
+        if attempt.state == CLEAN:
+            attempt.state = UNSTAGED
         since = dict.fromkeys(() if "prewrite_checks" in self.off else checked, attempt.read_ts) | attempt.prewrite_lows
         jobs = [self.stage(attempt, ts)] + [self.prewrite(attempt, k, ts, attempt.writes[k], since=since.get(k)) for k in missing]
         if late_refresh:
@@ -240,9 +242,9 @@ class Committing(Anyone):
         if late_refresh and not results.pop():
             return ("failed",)
         staged, written = results[0], results[1:]
-        if staged is not TIMEOUT and staged[0] == "committed":
-            return staged  # another transaction met an intent and recovered this one
-        if staged is TIMEOUT or staged[0] in ("aborted", "gone", "refused"):
+        if staged[0] in ("committed", "aborted", "gone", "refused"):
+            return staged  # a finished record decides, whatever has become of the prewrites
+        if staged is TIMEOUT:
             return ("failed",)
         bound = staged[1] if staged[0] == "bump" else 0
         for reply in written:
@@ -254,20 +256,6 @@ class Committing(Anyone):
             self.world.seen["parallel commit"] += 1
             return "committed", ts  # implicitly committed, so the client may get its answer
         return "bump", bound
-
-    def abort_many(self, attempt: Attempt) -> Steps:
-        """Abort through the record, which may be committed already."""
-        if "abort_asks_record" in self.off:
-            return "refused"
-        anchor = attempt.anchor
-        reply = yield from self.ask(anchor, Range.end, attempt.id, anchor, attempt.first_ts, "ABORTED", 0, None, attempt.was_one)
-        may_be_committed = attempt.may_be_staged or attempt.was_one
-        if may_be_committed and (reply is TIMEOUT or (reply[0] == "gone" and "gone_unknown" not in self.off)):
-            return "unknown"
-        if reply[0] == "committed":
-            attempt.commit_ts = reply[1]
-            return "committed"
-        return "refused"
 
     def finish_many(self, attempt: Attempt, outcome: str) -> Steps:
         """After answering the client, finish the record, resolve the intents and remove the record."""

@@ -9,14 +9,15 @@ COMMITTED.  There is no STAGING state, because the record cannot list so many ke
 from typing import Any
 
 from tests.model.anyone import Attempt, Steps
-from tests.model.committing import COMMIT_MANY_ROUNDS_MAX, Committing
+from tests.model.block_writing import BlockWriting
+from tests.model.committing import COMMIT_MANY_ROUNDS_MAX
 from tests.model.leaseholder import Range
-from tests.model.state import NOTHING, TIMEOUT
+from tests.model.state import NOTHING, TIMEOUT, UNSTAGED
 
 BEGINS_MAX = 3
 
 
-class Flushing(Committing):
+class Flushing(BlockWriting):
     """Flushes, and commits of flushed writes."""
 
     def missing(self, attempt: Attempt) -> dict[str, tuple[Any, int]]:
@@ -39,15 +40,18 @@ class Flushing(Committing):
 
     def flush(self, attempt: Attempt, ts: int) -> Steps:
         """Lay the missing intents.  Returns whether all are laid."""
+        if not (yield from self.roll_back_blocks(attempt)):
+            return False
         missing, is_first = self.missing(attempt), False
         if missing and attempt.anchor is None:
             # first_ts may be newer than the intents, because only the record depends on it.
             attempt.first_ts = (yield "oracle") if self.world.chance(0.5) else self.choose_first_ts(ts)
-            attempt.anchor = next(iter(missing))
+            attempt.anchor, attempt.state = next(iter(missing)), UNSTAGED
             is_first = True
         self.world.seen["flush"] += bool(missing)
         # Writes that stood at the mark, and were replaced in the buffer, are laid first.
         marked = {k: write for k, write in attempt.at_mark().items() if attempt.laid.get(k, (0, 0))[0] < write[1] < missing[k][1]}
+        before = dict(attempt.laid)
         for k, (_, seq) in missing.items():
             attempt.laid[k] = (seq, 0)
         is_first = is_first and self.world.flush_way == "pending"
@@ -59,6 +63,8 @@ class Flushing(Committing):
             replies = yield [self.lay(attempt, k, ts, value, seq) for k, (value, seq) in marked.items()]
             if any(reply is TIMEOUT or reply[0] != "ok" for reply in replies):
                 return False
+        if self.world.profile.blocks and not (yield from self.write_block(attempt, ts, missing, before)):
+            return False
         jobs = [self.lay(attempt, k, ts, value, seq) for k, (value, seq) in missing.items()]
         if is_first:
             jobs.append(self.ask(attempt.anchor, Range.begin, attempt.id, attempt.first_ts, attempt.anchor))
@@ -113,13 +119,12 @@ class Flushing(Committing):
                 attempt.first_ts = max(ts, attempt.first_ts)
             reply = yield from self.stage(attempt, ts, Range.commit_flushed)
             if reply is TIMEOUT:
-                attempt.may_be_staged = True
                 break
             if reply[0] == "committed":
                 attempt.commit_ts = reply[1]
                 self.world.seen["flushed commit"] += 1
                 return "committed"
             if reply[0] != "bump":
-                break
+                return (yield from self.settle_commit(attempt, reply=reply))
             ts = yield "oracle"
-        return (yield from self.abort_many(attempt))
+        return (yield from self.settle_commit(attempt))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from tests.model.anyone import NEVER, Attempt, Steps
+from tests.model.block_writing import FILTERED, passes
 from tests.model.flushing import Flushing
 from tests.model.leaseholder import Range
 from tests.model.state import MISMATCH, TIMEOUT
@@ -73,18 +74,20 @@ class Gateway(Flushing):
 
     def execute(self, attempt: Attempt, program: Program) -> Steps:
         """Run the statements.  Returns False for a restart or abort."""
-        savepoint = 0
         for op, keys in program:
             match op:
                 case "w" | "d":
                     attempt.write(keys[0], None if op == "d" else (attempt.id, keys[0]))
+                case "i":
+                    attempt.inserts += [(attempt.seq + 1, keys)] * (keys not in attempt.writes)
+                    attempt.write(keys, (attempt.id, keys))
                 case "f":
                     if not (yield from self.flush(attempt, attempt.read_ts)):
                         return False
                 case "p":
-                    savepoint = attempt.seq
+                    attempt.savepoint = attempt.seq
                 case "b":
-                    attempt.rollback(savepoint)
+                    attempt.rollback(attempt.savepoint)
                 case "m":
                     attempt.mark = attempt.seq
                 case _:
@@ -108,6 +111,10 @@ class Gateway(Flushing):
             for k, value in values.items():
                 if k in writes:
                     attempt.misread = attempt.misread or value != writes[k][0]
+                    continue
+                if op == "q":
+                    attempt.reads.append((k, value if passes(value) else FILTERED))
+                    attempt.filtered.append(k)
                     continue
                 attempt.reads.append((k, value))
                 attempt.spans[k] = attempt.spans.get(k, False) or value is not None or op != "s"
@@ -145,7 +152,7 @@ class Gateway(Flushing):
         if attempt.laid and not (ok and attempt.writes):
             outcome = "committed" if ok else "restart"
             attempt.commit_ts = attempt.read_ts
-            yield from self.abort_many(attempt)
+            yield from self.settle_commit(attempt)
             world.start(self.finish_many(attempt, "refused"), client)
         elif not ok:
             outcome = "restart"

@@ -2,19 +2,26 @@
 
 from tests.model.gateway import Client
 from tests.model.levels import LEVELS, SERIALIZABLE, mixed_programs
-from tests.model.profiles import PROFILES
+from tests.model.profiles import PROFILES, Profile
 from tests.model.read_leases import renew_leases
 from tests.model.replaying import ReplayingGateway
+from tests.model.sql_rules.actors import Actors
 from tests.model.verdict import verdict
-from tests.model.workload import program, programs
+from tests.model.waiting import WaitingGateway
+from tests.model.workload import bulk, locking, program, programs
 from tests.model.world import World
 
 
-def history(profile: str, seed: int, off: frozenset[str] = frozenset(), trace: bool = False) -> tuple[str | None, World, list[Client]]:
+def history(
+    profile: str, seed: int, off: frozenset[str] = frozenset(), trace: bool = False
+) -> tuple[str | None, World | Actors, list[Client]]:
     """Run one history without the clauses `off`.  Returns the kind of violation or None, the world at its end, and the clients."""
-    world = World(seed, off, PROFILES[profile], trace)
-    rng, gateway, first = world.rng, ReplayingGateway(world), []
-    if world.profile.levels:
+    if not isinstance(parts := PROFILES[profile], Profile):
+        actors = parts(seed, off)
+        return actors.violation(), actors, []
+    world = World(seed, off, parts, trace)
+    rng, gateway, first = world.rng, (WaitingGateway if world.profile.waits else ReplayingGateway)(world), []
+    if world.profile.levels and not world.profile.exclusion:
         # Existence checks need rows.
         first = [Client(0, [("w", k) for k in world.keys], SERIALIZABLE)]
         world.start(gateway.run(first[0]), first[0])
@@ -52,14 +59,21 @@ def history(profile: str, seed: int, off: frozenset[str] = frozenset(), trace: b
 def draw_clients(world: World) -> list[Client]:
     """Draw three to six transactions."""
     rng, profile = world.rng, world.profile
+    is_bulk = profile.blocks and world.chance(0.2 if profile.speculation else 0.9)
+    if profile.waits:
+        return [Client(number, steps) for number, steps in enumerate(locking(rng, world.keys[:3]))]
+    if profile.exclusion:
+        return [Client(number, [("x", k), ("w", k)], rng.choice(LEVELS)) for number, k in enumerate(world.keys)]
     if profile.levels:
-        made = mixed_programs(rng, world.keys, world.p_flush)
+        made = mixed_programs(rng, world.keys, 0.9 if is_bulk else world.p_flush)
         clients = [Client(number, steps, rng.choice((*LEVELS, LEVELS[-1]))) for number, steps in enumerate(made, 1)]
         if profile.replays:
             clients.append(Client(clients[-1].id + 1, program(rng, world.keys, 0)))
     else:
         made = programs(rng, world.keys, world.p_flush)
-        if world.drill:
+        if is_bulk:
+            made[:2] = [bulk(rng, world.keys) for _ in range(2)]
+        elif world.drill:
             made[:2] = [[("w", k) for k in rng.sample(world.keys, 2)] for _ in range(2)]
         clients = [Client(number, steps) for number, steps in enumerate(made)]
     for client in clients:

@@ -3,24 +3,26 @@
 A handler runs under the latches of its keys.  It returns a reply, WAIT (a latch is held, so deliver the request again later), or a Command.
  The keys of a Command stay latched until it is applied.  `apply` then returns the reply.
 
-    commit_one, refuse_one                     one-range commit: one command, decided by the first outcome in the log
+    commit_one, refuse                         one-range commit: one command, decided by the first outcome in the log
     prewrite, query, resolve                   intents of a many-range commit
     read, refresh                              and the timestamp cache
     stage, push, end, remove                   its record: `tests/model/records.py`
     split                                      `tests/model/split.py`
+    write_block, roll_back_block               `tests/model/block_intents.py`
 """
 
 from typing import Any
 
-from tests.model.split import Splitting
-from tests.model.state import DECLINED, MISMATCH, NOTHING, WAIT, AttemptId, Command, Intent, Record, Step
+from tests.model import large_values
+from tests.model.block_intents import BlockIntents
+from tests.model.state import DECLINED, MISMATCH, NOTHING, UPDATE, WAIT, AttemptId, Command, Intent, Record, Step
 
 Ignored = dict[AttemptId, int]
 """attempt → timestamp below which its intents may be ignored, because it was pushed or aborted."""
 Own = dict[str, int] | int | None
 
 
-class Range(Splitting):
+class Range(BlockIntents):
     """A range at its leaseholder."""
 
     def apply(self, command: Command) -> tuple[tuple, list[tuple]]:
@@ -30,6 +32,9 @@ class Range(Splitting):
             return MISMATCH, carried
         result = command.apply.__func__(self, *command.args)
         self.closed = max(self.closed, command.closed)
+        self.large |= command.large
+        if self.world.profile.storage and not self.is_follower:
+            large_values.check(self)
         return result, carried
 
     def apply_members(self, members: tuple) -> tuple:
@@ -56,12 +61,13 @@ class Range(Splitting):
                 return "intent", k, intent, side.visible(k, ts)
         if lock is not None:
             k = keys[0]
-            holder = self.locks.get(k)
-            if holder is not None and holder != lock:
-                return "locked", k, holder
-            self.locks[k] = lock
+            if holders := [holder for holder in self.locks.get(k, ()) if holder != lock]:
+                return "locked", k, holders[0]
+            self.locks[k] = {lock: UPDATE}
             if (versions := self.history(k)) and versions[-1][0] > ts:
                 return "newer", versions[-1][0]
+        if self.caches:
+            self.caches.read("".join(keys), ts)
         values = {k: side.visible(k, ts) if (value := self.own_value(attempt, k, own)) == NOTHING else value for k in keys}
         if side is self and "read_cache" not in self.off:
             for k in keys:
@@ -74,7 +80,7 @@ class Range(Splitting):
 
     def own_value(self, attempt: AttemptId, key: str, own: Own) -> Any:
         """Return the transaction's own flushed value that a read must return, or NOTHING."""
-        intent = self.intents.get(key)
+        intent = self.intents.get(key) if "block_own_read" in self.off else self.intent(key)
         if own is None or not intent or intent.attempt != attempt or "flush_read_own" in self.off:
             return NOTHING
         if isinstance(own, dict):
@@ -122,14 +128,13 @@ class Range(Splitting):
 
     def unlock(self, attempt: AttemptId) -> tuple:
         """Release an attempt's locks."""
-        for k in [k for k, holder in self.locks.items() if holder == attempt]:
-            del self.locks[k]
+        for held in self.locks.values():
+            held.pop(attempt, None)
         return ("ok",)
 
     def steal(self, key: str, holder: AttemptId) -> tuple:
         """Take a lock away from its holder without a notice."""
-        if self.locks.get(key) == holder:
-            del self.locks[key]
+        self.locks.get(key, {}).pop(holder, None)
         return ("ok",)
 
     def conflict(self, attempt: AttemptId, ignored: Ignored, spans: dict[str, bool], low: int, high: int) -> tuple | None:
@@ -150,6 +155,8 @@ class Range(Splitting):
                     return ("conflict",)
             if not intent or intent.attempt == attempt or intent.ts > high or ignored.get(intent.attempt, -1) >= high:
                 continue
+            if intent.block and "block_refresh" in off:
+                continue
             if "refresh_intents" not in off and (intent.ts > low or "refresh_intents_below" not in off):
                 return "intent", k, intent, high
         if "refresh_cache" not in off:
@@ -166,11 +173,23 @@ class Range(Splitting):
             return WAIT
         return self.conflict(attempt, ignored, spans, low, high) or ("ok",)
 
+    def changed_rows(self, attempt: AttemptId, ignored: Ignored, key: str, low: int, high: int) -> object:
+        """Refresh a filtered read: return the row at `low`, and those that the key has had since (rule 61)."""
+        if (reply := self.read(attempt, ignored, [key], high, None))[0] != "ok":
+            return reply
+        if low < self.threshold:
+            return ("below",)
+        return "ok", self.visible(key, low), [value for ts, value, _ in self.history(key) if low < ts <= high]
+
     def collect(self, threshold: int) -> object:
         """Collect the versions that no read at or above a threshold can see."""
-        return Command((), self.apply_collect, threshold)
+        unused = large_values.unused(self, threshold)
+        keys = sorted({key for key, _ in unused if "values_latched" not in self.off})
+        return WAIT if keys and self.latched(keys) else Command(keys, self.apply_collect, threshold, sorted(unused))
 
-    def apply_collect(self, threshold: int) -> tuple:
+    def apply_collect(self, threshold: int, unused: list[tuple]) -> tuple:
+        self.large.difference_update(unused)
+        self.world.seen["large value removed"] += len(unused)
         self.threshold = max(self.threshold, threshold)
         for versions in self.versions.values():
             old = [version for version in versions if version[0] <= self.threshold]
@@ -218,7 +237,9 @@ class Range(Splitting):
         if "one_intents" not in self.off:
             for k in writes:
                 if not self.may_overwrite(k):
-                    return "intent", k, self.intents[k], None
+                    return "intent", k, self.intent(k), None
+        if any(self.is_locked(k, attempt) for k in writes):
+            return self.wait_briefly()
         bound = max(self.bump(k, ts, attempt) for k in writes)
         if bound:
             if not all_local and "one_bump_local" not in self.off:
@@ -234,7 +255,11 @@ class Range(Splitting):
             found = self.conflict(attempt, ignored, spans, read_ts, ts)
             if found:
                 return found
-        return Command(writes, self.apply_one, attempt, first_ts, writes, ts)
+        return Command(writes, self.apply_one, attempt, first_ts, writes, ts, rows=writes)
+
+    def wait_briefly(self) -> object:
+        """Let a write wait for a lock, or give up."""
+        return WAIT if self.world.chance(0.7) else ("locked",)
 
     def apply_one(self, attempt: AttemptId, first_ts: int, writes: dict[str, Any], ts: int) -> tuple:
         if attempt in self.outcomes and "one_decided_at_apply" not in self.off:
@@ -246,10 +271,15 @@ class Range(Splitting):
         self.outcomes[attempt] = ("committed", ts)
         return "committed", ts
 
-    def refuse_one(self, attempt: AttemptId, first_ts: int) -> object:
-        """Record that the attempt will not commit, unless it already has."""
-        # This needs no latch, because the first outcome in the log decides.  If a split has moved the writes, no copy can commit here.
-        return Command((), self.apply_refuse, attempt, first_ts)
+    def refuse(self, attempt: AttemptId, first_ts: int, anchor: str) -> object:
+        """Return the record or the outcome of an attempt, or else record that it will not commit."""
+        if self.lacks((anchor,)) and "refusal_names_anchor" not in self.off:
+            return MISMATCH
+        if self.latched((attempt,)) and "node_refusal_latch" not in self.off:
+            return WAIT
+        if record := self.records.get(attempt):
+            return record.status.lower(), record.ts, record.keys
+        return self.outcomes.get(attempt) or Command((attempt,), self.apply_refuse, attempt, first_ts, home=())
 
     def apply_refuse(self, attempt: AttemptId, first_ts: int) -> tuple:
         if attempt not in self.outcomes and self.forgotten(first_ts):
@@ -271,32 +301,41 @@ class Range(Splitting):
         seq: int = 0,
         mark: int = 0,
         since: int | None = None,
+        is_new: bool = False,
     ) -> object:
         """Lay an intent at or above ts.  It keeps the write that stood at the mark.  since: a version above it is a conflict."""
         if self.lacks((key,)):
             return MISMATCH
         if self.latched((key,)) or self.has_readers((key,)):
             return WAIT
-        intent = self.intents.get(key)
+        intent = self.intent(key)
         if intent and intent.attempt != attempt:
             if not self.may_overwrite(key):
+                if intent.block and intent.value == NOTHING and not self.blocks[intent.attempt, intent.block].exclusive_rows:
+                    self.world.problem = "blocked"
                 return "intent", key, intent, None
             intent = None
         if intent and (intent.seq == seq or (intent.seq > seq and "flush_sequence" not in self.off)):
             return "ok", intent.ts
-        if since is not None and not intent:
+        if self.is_locked(key, attempt):
+            return self.wait_briefly()
+        if is_new and (versions := self.history(key)) and versions[-1][1] is not None:
+            return ("conflict",)
+        if since is not None and not (intent and intent.seq):
             if since < self.threshold and "level_flush_gc" not in self.off:
                 return ("below",)
             if (versions := self.history(key)) and versions[-1][0] > since:
                 return ("conflict",)
-        bound = self.bump(key, ts, attempt)
+        bound = self.bump(key, ts, attempt) if "prewrite_bumped" not in self.off else 0
         kept = None
-        if intent and "mark_kept" not in self.off:
+        if intent and "mark_kept" not in self.off and not (intent.block and "block_kept" in self.off):
             kept = (intent.seq, intent.value) if intent.seq <= mark else intent.kept
-        return Command((key,), self.apply_prewrite, key, Intent(attempt, bound + 1 if bound else ts, value, anchor, first_ts, seq, kept))
+        intent = Intent(attempt, bound + 1 if bound else ts, value, anchor, first_ts, seq, kept)
+        return Command((key,), self.apply_prewrite, key, intent, rows={key: value})
 
     def apply_prewrite(self, key: str, intent: Intent) -> tuple:
-        self.intents[key] = intent
+        self.take_row(intent.attempt, key)
+        self.set_intent(key, intent)
         return "ok", intent.ts
 
     def query(self, attempt: AttemptId, key: str, ts: int) -> object:
@@ -319,17 +358,24 @@ class Range(Splitting):
         if self.latched((key,)):
             return WAIT
         intent = self.intents.get(key)
-        if not intent or intent.attempt != attempt:
+        blocks, is_own = self.blocks_around(attempt, key), intent and intent.attempt == attempt
+        if not is_own and not blocks:
             return ("ok",)
-        if intent.value == NOTHING and ts is not None and "savepoint_resolve_notes" not in self.off:
+        keys = [key, *[k for block in blocks if block.exclusive_rows for k in block.span]]
+        if blocks and self.latched(keys):
+            return WAIT
+        for k in [k for block in blocks for k in block.span if ts is not None and "block_voided" not in self.off]:
+            self.note(k, ts, None)
+        if is_own and intent.value == NOTHING and ts is not None and "savepoint_resolve_notes" not in self.off:
             # No version is left to bump a late copy of the rolled-back write, so note a read.
             self.note(key, ts, None)
-        return Command((key,), self.apply_resolve, attempt, key, ts)
+        return Command(keys, self.apply_resolve, attempt, key, ts, home=(key,))
 
     def apply_resolve(self, attempt: AttemptId, key: str, ts: int | None) -> tuple:
+        self.resolve_blocks(attempt, key, ts)
         intent = self.intents.get(key)
         if intent and intent.attempt == attempt:
-            del self.intents[key]
+            self.set_intent(key, None)
             # An intent above the commit timestamp is a late copy of a prewrite whose first intent is already resolved.
             if ts is not None and intent.value != NOTHING and (intent.ts <= ts or "resolve_at_or_below" in self.off):
                 self.put(key, ts, intent.value, attempt)
@@ -339,7 +385,8 @@ class Range(Splitting):
 
     def apply_part(self, laid: dict[str, Intent], promised: tuple[str, ...]) -> tuple:
         """Lay intents, and in the anchor's range stage the record."""
-        self.intents.update(laid)
+        for key, intent in laid.items():
+            self.set_intent(key, intent)
         if promised:
             intent = laid[promised[0]]
             self.records[intent.attempt] = Record("STAGING", intent.ts, promised, intent.anchor, "node_keeps_outcome" not in self.off)

@@ -3,7 +3,7 @@
     statements ─▶ checks, each with its low ─▶ refresh up to one timestamp ─▶ the commit of `committing` or `flushing`, with these as reads
 
 Compare `dsdb/txn/isolation/`.  Further kinds of steps, beside those of `workload`: n next statement, l locking read, c checked read,
-g locking read that gives its lock back, e existence check, ( and ) around a nested statement.
+g locking read that gives its lock back, e existence check, x check of an exclusion constraint, ( and ) around a nested statement.
 """
 
 import random
@@ -164,6 +164,9 @@ class MixedGateway(Gateway):
                 self.hold_written(attempt)
                 if not (yield from (self.flush_checked(attempt) if is_weak else self.flush(attempt, attempt.read_ts))):
                     return False
+            elif op == "x":
+                if not (yield from self.check_exclusion(attempt, keys)):
+                    return False
             elif op not in "wd" and not (yield from self.read_step(attempt, op, keys)):
                 return None if attempt.level == READ_COMMITTED and op in "ulg" and steps[0][0] != "p" else False
             if op in "wdu":
@@ -204,6 +207,14 @@ class MixedGateway(Gateway):
         if op not in "ce":
             attempt.snapshots[-1].reads.extend(found)
         return ok
+
+    def check_exclusion(self, attempt: Attempt, key: str) -> Steps:
+        """Return whether no row overlaps that of a key (rule 56).  The rows of neighbouring keys overlap."""
+        for k in self.world.keys:
+            is_searched = ord(k) - ord(key) in ((1,) if "exclusion_both_sides" in self.off else (-1, 1))
+            if is_searched and not (yield from self.read_step(attempt, "r" if "exclusion_checked" in self.off else "c", k)):
+                return False
+        return all(read[-1] is None for read in (*attempt.reads, *attempt.checked, *attempt.snapshots[-1].reads))
 
     # ---- Checks ----
 
@@ -251,9 +262,12 @@ class MixedGateway(Gateway):
         attempt.since = None if "level_flush_checked" in self.off else attempt.read_ts
         if not (yield from self.flush(attempt, attempt.read_ts)):
             return False
+        in_blocks = [k for _, _, rows in attempt.blocks for k in rows if "block_keeps_checks" not in self.off]
         for k in keys:
-            attempt.checks.pop(k, None)
-            attempt.present.pop(k, None)
+            for _, seq in filter(None, (attempt.checks.pop(k, None), attempt.present.pop(k, None))):
+                if k in in_blocks and seq <= attempt.savepoint:
+                    # A rollback would take the row from the block, and leave no intent.
+                    self.check(attempt.checks, k, attempt.read_ts, seq)
         return True
 
     def settle_checks(self, attempt: Attempt) -> Steps:
@@ -292,5 +306,5 @@ class MixedGateway(Gateway):
             carried = [k for k in carried if k not in attempt.writes]
         if carried and not (yield from self.refresh_checks(attempt, carried, attempt.read_ts)):
             attempt.anchor = next(iter(attempt.writes))
-            return (yield from self.abort_many(attempt))
+            return (yield from self.settle_commit(attempt))
         return (yield from super().commit_many(attempt))

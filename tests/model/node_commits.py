@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 from tests.model.leaseholder import Range
 from tests.model.replicas import Watch
-from tests.model.state import DECLINED, MISMATCH, PARK, TIMEOUT, WAIT, AttemptId, Command, Future, Intent, Proposals, Step
+from tests.model.state import DECLINED, PARK, TIMEOUT, WAIT, AttemptId, Command, Future, Intent, Proposals, Step
 
 
 class Speculated(NamedTuple):
@@ -44,7 +44,7 @@ def commit_node(
         return DECLINED
     if len(ranges) > 1 and (name in home.tombs or home.before_lease(attempt.first_ts)):
         return DECLINED
-    if not all(at[k].may_overwrite(k) for k in attempt.writes):
+    if not all(at[k].may_overwrite(k) and not at[k].is_locked(k, name) for k in attempt.writes):
         return DECLINED
     if ts is None or any(at[k].bump(k, ts, name) for k in attempt.writes):
         ts = world.issue() if may_choose or "node_chooses" in off else 0
@@ -68,7 +68,7 @@ def commit_node(
 def _compare(home: Range, attempt: Any, ts: int, speculated: Speculated) -> object:
     """Check that the skipped locks are free, and that ordinary reads at ts return the same values.  Returns WAIT, DECLINED or None."""
     world, off = home.world, home.off
-    if any(k in world.at[k].locks for k in speculated.locks) and "speculated_locks" not in off:
+    if any(world.at[k].locks.get(k) for k in speculated.locks) and "speculated_locks" not in off:
         return DECLINED
     for k, value in speculated.values.items():
         rg = world.at[k]
@@ -90,12 +90,12 @@ def _compare(home: Range, attempt: Any, ts: int, speculated: Speculated) -> obje
 def _commands(home: Range, attempt: Any, ts: int, ranges: list[Range]) -> Command | Proposals:
     at, name = home.world.at, attempt.id
     if len(ranges) == 1:
-        return Command(attempt.writes, home.apply_one, name, attempt.first_ts, attempt.writes, ts)
+        return Command(attempt.writes, home.apply_one, name, attempt.first_ts, attempt.writes, ts, rows=attempt.writes)
     parts = {
         rg: {k: Intent(name, ts, v, attempt.anchor, attempt.first_ts) for k, v in attempt.writes.items() if at[k] is rg} for rg in ranges
     }
     commands = [
-        Command((*laid, name), rg.apply_part, laid, tuple(attempt.writes) if rg is home else (), home=tuple(laid))
+        Command((*laid, name), rg.apply_part, laid, tuple(attempt.writes) if rg is home else (), home=tuple(laid), rows=attempt.writes)
         for rg, laid in parts.items()
     ]
     return Proposals(commands, _conclude(attempt, ts, {rg: tuple(laid) for rg, laid in parts.items()}))
@@ -122,14 +122,3 @@ def clean_up(name: AttemptId, anchor: str, ts: int, parts: dict[Range, tuple[str
     for rg, step in [*steps, (home, Step("remove", name, (anchor,), ts))]:
         if (yield rg, Range.queue, (step,)) != ("ok",) and "carried_confirmed" not in rg.off:
             return
-
-
-def refuse_node(home: Range, name: AttemptId, first_ts: int, anchor: str) -> object:
-    """Return the record of an attempt, or else record its refusal unless it has an outcome."""
-    if home.lacks((anchor,)):
-        return MISMATCH
-    if home.latched((name,)) and "node_refusal_latch" not in home.off:
-        return WAIT
-    if record := home.records.get(name):
-        return record.status.lower(), record.ts, record.keys
-    return Command((name,), home.apply_refuse, name, first_ts, home=(anchor,))

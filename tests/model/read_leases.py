@@ -110,8 +110,7 @@ class ReadLeases(Replicas):
 
     def readers(self, key: str) -> list[Range]:
         """Return the states from which holders may read a key now."""
-        leases = [lease for lease in self.leases.values() if lease.key == key and self.is_valid(lease)]
-        return [(lease.holder or lease.copy).state for lease in leases]
+        return [(lease.holder or lease.copy).state for lease in self.leases.values() if lease.key == key and self.is_valid(lease)]
 
     def is_valid(self, lease: Round) -> bool:
         holder, off = lease.holder, self.off

@@ -40,14 +40,12 @@ class Records(RangeState):
             return ("gone",)
         return Command((attempt,), self.apply_stage, attempt, 0, (), anchor, "PENDING", home=(anchor,))
 
-    def commit_flushed(self, attempt: AttemptId, ts: int, first_ts: int, keys: tuple[str, ...], anchor: str, was_one: bool) -> object:
+    def commit_flushed(self, attempt: AttemptId, ts: int, first_ts: int, keys: tuple[str, ...], anchor: str) -> object:
         """Commit at ts, after every write and refresh was acknowledged.  keys: all keys with intents."""
-        return self.stage(attempt, ts, first_ts, keys, anchor, was_one, "COMMITTED")
+        return self.stage(attempt, ts, first_ts, keys, anchor, "COMMITTED")
 
-    def stage(
-        self, attempt: AttemptId, ts: int, first_ts: int, keys: tuple[str, ...], anchor: str, was_one: bool, status: str = "STAGING"
-    ) -> object:
-        """Promise writes of these keys at or below ts.  was_one: a one-range commit of the attempt was sent before."""
+    def stage(self, attempt: AttemptId, ts: int, first_ts: int, keys: tuple[str, ...], anchor: str, status: str = "STAGING") -> object:
+        """Name the in-flight writes, which must lie at or below ts."""
         if self.moved(anchor):
             return MISMATCH
         if self.latched((attempt,)):
@@ -56,8 +54,6 @@ class Records(RangeState):
         if record is None:
             if attempt in self.outcomes and "split_stage_outcome" not in self.off:
                 return self.outcomes[attempt]
-            if was_one and first_ts <= self.floor and "split_stage_floor" not in self.off:
-                return ("gone",)
             if attempt in self.tombs:
                 return self.tombs[attempt]
             if self.before_lease(ts if "stage_first_ts" in self.off else first_ts):
@@ -118,9 +114,7 @@ class Records(RangeState):
             self.pushes[attempt] = max(ts, self.pushes.get(attempt, 0))
         return ("pushed",)
 
-    def end(
-        self, attempt: AttemptId, anchor: str, first_ts: int, status: str, ts: int, expected: int | None, was_one: bool = False
-    ) -> object:
+    def end(self, attempt: AttemptId, anchor: str, first_ts: int, status: str, ts: int, expected: int | None) -> object:
         """Finish a record.  expected: the staged timestamp that recovery checked, or None for the attempt's own gateway."""
         if self.moved(anchor):
             return MISMATCH
@@ -130,8 +124,6 @@ class Records(RangeState):
         if record is None:
             if attempt in self.outcomes and "split_end_outcome" not in self.off:
                 return self.outcomes[attempt]
-            if was_one and first_ts <= self.floor and "split_end_floor" not in self.off:
-                return ("gone",)
             if attempt in self.tombs:
                 return self.tombs[attempt]
             if expected is not None or self.before_lease(first_ts):

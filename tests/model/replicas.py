@@ -105,7 +105,7 @@ class Replicas:
             return
         replica.term = term
         if replica.log[: len(log)] != log:
-            matching = sum(own is new for own, new in zip(replica.log, log))
+            matching = len(replica.log) if log[: len(replica.log)] == replica.log else sum(own is new for own, new in zip(replica.log, log))
             replica.log, replica.synced = list(log), min(replica.synced, matching)
         self.apply(replica, commit)
 
@@ -159,6 +159,16 @@ class Replicas:
         """Lose the memory and the unsynced entries of a replica."""
         self.world.seen["replica restarted"] += 1
         replica.log, replica.durable = replica.log[: replica.synced], (0, 0)
+
+    def send_snapshot(self, follower: Replica) -> None:
+        """Replace the state of a follower that lags by a Raft snapshot.  Its store keeps its caches."""
+        if follower is not self.leader and follower.applied < self.applied:
+            self.world.seen["Raft snapshot"] += 1
+            self.append(follower, self.leader.term, self.leader.log[: self.applied], 0)
+            caches, follower.state = follower.state.caches, self.range.replicated()
+            follower.applied, follower.synced = self.applied, max(follower.synced, self.applied)
+            follower.state.caches = caches.copy_for(follower.state)
+            follower.state.caches.note_deleted_span()
 
     def elect(self, quorum: list[Replica] | None, leader_crashes: bool) -> int:
         """Elect the first of a quorum's best logs, maybe after restarts.  Return how many unapplied commands survive."""

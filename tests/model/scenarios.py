@@ -5,14 +5,15 @@ Each is a function that takes the removed clauses and returns a kind of violatio
 
 from collections.abc import Callable, Iterable
 
-from tests.model.anyone import Attempt
+from tests.model.anyone import Attempt, Steps
 from tests.model.gateway import Client, Gateway
 from tests.model.latched_reads import LatchingGateway
 from tests.model.leaseholder import Range
 from tests.model.levels import READ_COMMITTED
 from tests.model.node_commits import Speculated, commit_node
 from tests.model.profiles import Profile
-from tests.model.state import MISMATCH, NOTHING, WAIT, Command
+from tests.model.state import IN_DOUBT, MISMATCH, NOTHING, TIMEOUT, WAIT, Command
+from tests.model.waiting import WaitingGateway
 from tests.model.world import World
 
 T, U, W = ("T", 0), ("U", 0), ("W", 0)
@@ -40,6 +41,18 @@ class Stage:
         rg.log.remove(reply)
         return result
 
+    def run(self, steps: Steps) -> object:
+        """Run steps of a gateway without faults, and return their result."""
+        results = []
+
+        def task() -> Steps:
+            results.append((yield from steps))
+
+        self.world.quiet()
+        self.world.start(task())
+        self.world.run()
+        return self.world.problem or results[0]
+
     def versions(self, key: str) -> list[tuple]:
         return self.world.at[key].versions[key]
 
@@ -48,7 +61,7 @@ def behind_its_back(off: Iterable[str], lease_moves: bool, late_copy: bool) -> s
     """T writes a (its anchor) and b at 11, and gets no answer.  Others finish T, and then its gateway gives up."""
     stage = Stage(off, "a", "b")
     do = stage.do
-    do("a", Range.stage, T, 11, 11, ("a", "b"), "a", False)
+    do("a", Range.stage, T, 11, 11, ("a", "b"), "a")
     do("a", Range.prewrite, T, "a", "va", 11, "a", 11)
     do("b", Range.prewrite, T, "b", "vb", 11, "a", 11)
     # A reader recovers T, resolves its intents and removes its record.
@@ -65,11 +78,12 @@ def behind_its_back(off: Iterable[str], lease_moves: bool, late_copy: bool) -> s
         assert do("b", Range.prewrite, T, "b", "vb", 11, "a", 11)[1] > 11
         reply = do("a", Range.push, T, "a", 11, 30, True)
         do("b", Range.resolve, T, "b", reply[1] if reply[0] == "committed" else None)
-    reply = do("a", Range.end, T, "a", 11, "ABORTED", 0, None)
+    attempt = Attempt(T, None)
+    attempt.anchor, attempt.first_ts, attempt.state = "a", 11, IN_DOUBT
+    told = stage.run(Gateway(stage.world).settle_commit(attempt))
     assert stage.versions("b") == [(11, "vb", T)]
     assert not stage.world.at["b"].intents
-    told_aborted = reply[0] == "aborted" or (reply[0] == "gone" and "gone_unknown" in off)
-    return "zombie" if told_aborted else None
+    return "zombie" if told == "refused" else None
 
 
 def told_behind_its_back(off: Iterable[str]) -> str | None:
@@ -78,35 +92,78 @@ def told_behind_its_back(off: Iterable[str]) -> str | None:
     return next(filter(None, found), None)
 
 
-def one_then_many(off: Iterable[str], is_forgotten: bool, gives_up: bool) -> str | None:
-    """T commits a and b in one range, the reply is lost, and the range is split.  T continues as a many-range commit or gives up."""
-    stage = Stage(off, "ab", split_way="copied")
-    do, world = stage.do, stage.world
-    writes = {"a": "va", "b": "vb"}
-    assert do("a", Range.commit_one, T, 11, {}, writes, {}, 11, 11, True) == ("committed", 11)
-    if is_forgotten:
-        world.attempts[T] = type("Attempt", (), {"first_ts": 11})
-        world.at["a"].forget(15)
-    assert do("a", Range.split, "b") == ("ok",)
-    if gives_up:
-        return "zombie" if do("a", Range.end, T, "a", 11, "ABORTED", 0, None, True)[0] == "aborted" else None
-    ts = 11
-    for _ in range(2):
-        staged = do("a", Range.stage, T, ts, 11, ("a", "b"), "a", True)
-        laid = [do(k, Range.prewrite, T, k, value, ts, "a", 11) for k, value in writes.items()]
-        if staged[0] != "staged":
-            assert staged == (("gone",) if is_forgotten else ("committed", 11))
-            return None
-        if max(at for _, at in laid) <= ts:
-            return "twice"
-        ts = world.issue()
-    raise AssertionError("neither refused nor committed")
-
-
 def told_after_a_split(off: Iterable[str]) -> str | None:
-    """A one-range commit without an answer continues in several ranges, or is abandoned, with its outcome known or forgotten."""
-    found = [one_then_many(off, forgotten, gives_up) for forgotten in (False, True) for gives_up in (False, True)]
-    return next(filter(None, found), None)
+    """T commits a and b in one range, which is then split.  A stage or an abort of the same attempt arrives."""
+    stage = Stage(off, "ab")
+    assert stage.do("a", Range.commit_one, T, 11, {}, {"a": "va", "b": "vb"}, {}, 11, 11, True) == ("committed", 11)
+    stage.do("a", Range.split, "b")
+    if stage.do("a", Range.stage, T, 11, 11, ("a", "b"), "a")[0] == "staged":
+        return "twice"
+    return "zombie" if stage.do("a", Range.end, T, "a", 11, "ABORTED", 0, None)[0] == "aborted" else None
+
+
+def first_copy(stage: Stage) -> tuple[Attempt, Steps, tuple]:
+    """Begin T's commit of a and b in one range.  Return the attempt, its gateway's steps, and the request that will get no reply."""
+    attempt = stage.world.attempts[T] = Attempt(T, None)
+    attempt.read_ts, attempt.writes, stage.world.chance = 11, {"a": "ta", "b": "tb"}, lambda p: p > 0.7
+    stage.world.quiet()
+    steps = Gateway(stage.world).conclude(Client(0, []), attempt, True)
+    _, handler, args = next(steps)
+    return attempt, steps, (handler, *args)
+
+
+def after_a_timeout(steps: Steps) -> Steps:
+    reply = TIMEOUT
+    try:
+        while True:
+            reply = yield steps.send(reply)
+    except StopIteration as stop:
+        return stop.value
+
+
+def second_copy_meets_a_lock(off: Iterable[str]) -> str | None:
+    """The first copy of T's commit is late, and the second meets U's lock.  U ends, and the first copy arrives."""
+    stage, holder = Stage(off, "ab"), Client(1, [])
+    _, steps, request = first_copy(stage)
+    stage.world.profile, stage.world.running["U"], holder.attempt = Profile(waits=True), holder, Attempt(U, None)
+    stage.do("a", Range.read, U, {}, ["a"], 10, U)
+    assert stage.run(after_a_timeout(steps)) == "refused"
+    stage.do("a", Range.unlock, U)
+    return "zombie" if stage.do("a", *request)[0] == "committed" else None
+
+
+def push_meets_a_running_commit(off: Iterable[str]) -> str | None:
+    """T has staged a and b, and its intent on b is on its way.  U meets the one on a, as a writer may in each of T's attempts."""
+    stage = Stage(off, "a", "b")
+    world = stage.world
+    world.is_calm = True
+    for name in (T, U):
+        world.running[name[0]] = client = Client(0, [])
+        client.attempt = Attempt(name, name[0])
+    stage.do("a", Range.stage, T, 11, 11, ("a", "b"), "a")
+    stage.do("a", Range.prewrite, T, "a", "ta", 11, "a", 11)
+    met = stage.do("a", Range.prewrite, U, "a", "ua", 12, "a", 12)
+    stage.run(WaitingGateway(world).clear(client.attempt, met, 12, True))
+    return "starved" if world.at["a"].records[T].status == "ABORTED" else None
+
+
+def forgotten_before_a_split(off: Iterable[str]) -> str | None:
+    """T's commit is applied, and its reply is lost.  The range forgets the outcome and is split before the second copy arrives."""
+    stage = Stage(off, "ab")
+    attempt, steps, request = first_copy(stage)
+    assert stage.do("a", *request) == ("committed", 11)
+    stage.world.at["a"].forget(attempt.first_ts)
+    stage.do("a", Range.split, "b")
+    told = stage.run(after_a_timeout(steps))
+    return "twice" if len(stage.versions("a")) > 1 else "zombie" if told == "refused" else None
+
+
+def refused_by_the_wrong_side(off: Iterable[str]) -> str | None:
+    """b is split off, and T commits it.  An outdated cache leads T's refusal to the left side."""
+    stage = Stage(off, "ab")
+    stage.do("a", Range.split, "b")
+    assert stage.do("b", Range.commit_one, T, 11, {}, {"b": "vb"}, {}, 11, 11, True)[0] == "committed"
+    return "zombie" if stage.do("a", Range.refuse, T, 11, "b") == ("refused",) else None
 
 
 def split_after_commit(off: Iterable[str], is_forgotten: bool) -> str | None:
@@ -136,7 +193,7 @@ def aborted_before_a_split(off: Iterable[str]) -> str | None:
     stage.do("a", Range.split, "b")
     # T's gateway has the acknowledgement of c, and continues.
     stage.do("b", Range.prewrite, T, "b", "vb", 11, "b", 11)
-    return "lost" if stage.do("b", Range.stage, T, 11, 11, ("b", "c"), "b", False)[0] == "staged" else None
+    return "lost" if stage.do("b", Range.stage, T, 11, 11, ("b", "c"), "b")[0] == "staged" else None
 
 
 def closed_before_a_split(off: Iterable[str]) -> str | None:
@@ -172,7 +229,7 @@ def pushed_while_pending(off: Iterable[str], happens: str) -> str | None:
         stage.world.move_lease(stage.world.at["b"])
     elif happens == "table is full":
         stage.world.at["b"].forget_half()
-    return "order" if stage.do("b", Range.commit_flushed, T, 11, 11, ("b",), "b", False)[0] == "committed" else None
+    return "order" if stage.do("b", Range.commit_flushed, T, 11, 11, ("b",), "b")[0] == "committed" else None
 
 
 def read_below_a_pending_one(off: Iterable[str]) -> str | None:
@@ -191,7 +248,7 @@ def rolled_back_comes_late(off: Iterable[str]) -> str | None:
         stage.do("b", Range.resolve, T, "b", None)
     else:
         stage.do("b", Range.prewrite, T, "b", NOTHING, 11, "a", 11, 3)
-    assert stage.do("a", Range.commit_flushed, T, 11, 11, ("a", "b"), "a", False) == ("committed", 11)
+    assert stage.do("a", Range.commit_flushed, T, 11, 11, ("a", "b"), "a") == ("committed", 11)
     for k in "ab":
         stage.do(k, Range.resolve, T, k, 11)
     stage.do("b", Range.prewrite, *prewrite_b)
@@ -206,7 +263,7 @@ def collected_and_laid_again(off: Iterable[str]) -> str | None:
     prewrite_b = (T, "b", "vb", 11, "a", 11)
     stage.do("a", Range.prewrite, T, "a", "va", 11, "a", 11)
     stage.do("b", Range.prewrite, *prewrite_b)
-    stage.do("a", Range.stage, T, 11, 11, ("a", "b"), "a", False)
+    stage.do("a", Range.stage, T, 11, 11, ("a", "b"), "a")
     stage.do("a", Range.end, T, "a", 11, "COMMITTED", 11, 11)
     for k in "ab":
         stage.do(k, Range.resolve, T, k, 11)
@@ -229,7 +286,7 @@ def committed_under_the_janitor(off: Iterable[str]) -> str | None:
     janitor = Gateway(stage.world).janitor(1)
     assert next(janitor) is None
     rg, handler, args = janitor.send(None)
-    assert stage.do("a", Range.commit_flushed, T, 11, 11, ("b",), "a", False) == ("committed", 11)
+    assert stage.do("a", Range.commit_flushed, T, 11, 11, ("b",), "a") == ("committed", 11)
     # It must resolve b before it removes the record.
     return None if janitor.send(handler(rg, *args)) else "lost"
 
@@ -252,7 +309,7 @@ def aborted_before_it_began(off: Iterable[str]) -> str | None:
     assert stage.do("b", Range.push, T, "b", 11, 30, True) == ("aborted",)
     stage.do("b", Range.resolve, T, "b", None)
     stage.do("b", Range.begin, T, 11, "b")
-    return "lost" if stage.do("b", Range.commit_flushed, T, 11, 11, ("b",), "b", False)[0] == "committed" else None
+    return "lost" if stage.do("b", Range.commit_flushed, T, 11, 11, ("b",), "b")[0] == "committed" else None
 
 
 def collected_under_a_reader(off: Iterable[str], splits: bool) -> str | None:
@@ -282,6 +339,16 @@ def flush_over_a_collected_deletion(off: Iterable[str]) -> str | None:
     assert stage.do("b", Range.commit_one, U, 13, {}, {"b": None}, {}, 13, 13, True) == ("committed", 13)
     stage.do("b", Range.collect, 15)
     return "update" if stage.do("b", Range.prewrite, T, "b", "tb", 11, "b", 11, 1, 0, 11)[0] == "ok" else None
+
+
+def collected_value_is_used_again(off: Iterable[str]) -> str | None:
+    """W writes b with a large value.  U deletes it, and the value is collected.  T writes a row with the same value."""
+    stage = Stage(off, "ab")
+    stage.world.profile, gateway = Profile(storage=True), Gateway(stage.world)
+    for attempt, ts, value in ((W, 10, (W, "b", 1)), (U, 13, None), (T, 15, (T, "b", 1))):
+        stage.do("b", Range.collect, ts - 1)
+        stage.run(gateway.ask("b", Range.commit_one, attempt, ts, {}, {"b": value}, {}, ts, ts, True))
+    return stage.world.problem
 
 
 def collected_under_a_latched_query(off: Iterable[str]) -> str | None:
@@ -326,7 +393,7 @@ def pushed_below_a_refresh(off: Iterable[str]) -> str | None:
     stage = Stage(off, "ab")
     stage.do("b", Range.prewrite, T, "b", "vb", 11, "b", 11, 1)
     assert stage.do("b", Range.push, T, "b", 11, 15, False) == ("pushed",)
-    assert stage.do("b", Range.commit_flushed, T, 17, 11, ("b",), "b", False) == ("committed", 17)
+    assert stage.do("b", Range.commit_flushed, T, 17, 11, ("b",), "b") == ("committed", 17)
     return "order" if stage.do("b", Range.refresh, W, {T: 15}, {"b": False}, 15, 20) == ("ok",) else None
 
 

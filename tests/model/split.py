@@ -27,6 +27,10 @@ class Splitting(Records):
             return MISMATCH
         if self.log and ("split_latch" not in self.off or any(command.is_split for command in self.log)):
             return WAIT
+        if self.lookups:
+            return WAIT
+        if any(key in block.span[1:] for block in self.blocks.values()) and "block_not_split" not in self.off:
+            return MISMATCH
         if "revoke_before_split" not in self.off and self.has_readers(self.keys):
             return WAIT
         low = self.world.issue() if self.world.split_way == "command" else 0
@@ -46,6 +50,7 @@ class Splitting(Records):
             self.intents.pop(k, None)
             self.cache.pop(k, None)
             self.locks.pop(k, None)
+        self.blocks = {name: block for name, block in self.blocks.items() if block.span[0] < key}
         self.records = {attempt: record for attempt, record in self.records.items() if record.anchor < key}
         return ("ok",)
 
@@ -57,6 +62,8 @@ class Splitting(Records):
             right.versions[k] = list(self.versions[k])
             if k in self.intents:
                 right.intents[k] = self.intents[k]
+        right.blocks = {name: block for name, block in self.blocks.items() if block.span[0] >= key}
+        right.large, right.caches = set(self.large), self.caches and self.caches.copy_for(right)
         right.records = {attempt: record for attempt, record in self.records.items() if record.anchor >= key}
         if "split_outcomes" not in off:
             right.outcomes = dict(self.outcomes)

@@ -10,6 +10,8 @@ from __future__ import annotations
 from collections.abc import Callable, Generator, Iterable
 from typing import TYPE_CHECKING, Any, NamedTuple, Self
 
+from tests.model.caches import Caches
+
 if TYPE_CHECKING:
     from tests.model.world import World
 
@@ -21,6 +23,12 @@ DECLINED = ("declined",)
 
 PARK = "park"
 """A task yields this to wait for the result of one of its `Proposals`."""
+
+CLEAN, UNSTAGED, IN_DOUBT = "clean", "unstaged", "in doubt"
+"""The states of a commit before its outcome, as in `dsdb/txn/commit/committer.py`."""
+
+KEY_SHARE, SHARE, NO_KEY_UPDATE, UPDATE = range(4)
+"""The modes of locks.  Two conflict if their sum is at least UPDATE."""
 
 AttemptId = tuple[Any, int]
 """A client transaction, and the number of the attempt."""
@@ -39,6 +47,20 @@ class Intent(NamedTuple):
     """Sequence of the write in its attempt."""
     kept: tuple[int, Any] | None = None
     """Sequence and value of the replaced write that stood at a reader's mark."""
+    block: int = 0
+    """Sequence of the block intent that has this row; 0 for a single intent."""
+
+
+class Block(NamedTuple):
+    """A block intent."""
+
+    span: str
+    empty_row: Intent
+    """An intent of NOTHING, with what all its rows share."""
+    rows: dict[str, Intent]
+    """The live ones."""
+    exclusive_rows: dict[str, Intent] | None
+    """While it is exclusive, its commit adopts these rows as they were written."""
 
 
 NOTHING = "nothing"
@@ -91,12 +113,20 @@ class Future:
 class Command:
     """A Raft command in the log that is not applied yet.  Its keys are latched until then."""
 
-    __slots__ = ("apply", "args", "closed", "home", "is_split", "keys", "steps", "task", "term")
+    __slots__ = ("apply", "args", "closed", "has_begun", "home", "is_split", "keys", "large", "rows", "steps", "task", "term")
 
-    def __init__(self, keys: Iterable[Any], apply: Callable[..., tuple], *args: Any, home: tuple[str, ...] | None = None) -> None:
+    def __init__(
+        self, keys: Iterable[Any], apply: Callable[..., tuple], *args: Any, home: tuple[str, ...] | None = None, rows: dict | None = None
+    ) -> None:
         self.keys, self.apply, self.args = tuple(keys), apply, args
         self.home: tuple[Any, ...] = self.keys if home is None else home
         """Keys that must still be in the range when it is applied."""
+        self.rows = rows or {}
+        """The values that it writes."""
+        self.large: set[tuple] = set()
+        """The large values that it carries."""
+        self.has_begun = False
+        """Whether rows were merged ahead of it, so that it is committed."""
         self.is_split = False
         """Whether this is a split, which latches the whole range."""
         self.task: Any = None
@@ -120,6 +150,10 @@ class RangeState:
         self.versions: dict[str, list[tuple]] = {k: [] for k in keys}
         """key → (ts, value, attempt), ascending by ts."""
         self.intents: dict[str, Intent] = {}
+        self.blocks: dict[tuple[AttemptId, int], Block] = {}
+        """By attempt and sequence."""
+        self.large: set[tuple] = set()
+        """The large values to which rows refer."""
         self.records: dict[AttemptId, Record] = {}
         self.outcomes: dict[AttemptId, tuple] = {}
         """("committed", ts) or ("refused",), of one-range commits."""
@@ -135,6 +169,7 @@ class RangeState:
         self.group: Any = None
         """Its `ReadLeases`, in a history with followers."""
         self.is_follower = False
+        self.caches = Caches(self) if world.profile.storage else None
         self.log: list[Command] = []
         """Commands that are not applied yet."""
         self.old: RangeState | None = None
@@ -154,6 +189,7 @@ class RangeState:
         copy = type(self)(self.world, self.keys)
         copy.versions = {k: list(versions) for k, versions in self.versions.items()}
         copy.intents, copy.records, copy.outcomes = dict(self.intents), dict(self.records), dict(self.outcomes)
+        copy.blocks, copy.large = dict(self.blocks), set(self.large)
         copy.closed, copy.threshold, copy.floor = self.closed, self.threshold, self.floor
         copy.members, copy.generation, copy.is_follower = self.members, self.generation, True
         return copy
@@ -161,7 +197,7 @@ class RangeState:
     def visible_rows(self) -> Self:
         """Return a copy with only the newest rows, which serves no earlier timestamp."""
         copy = self.replicated()
-        copy.versions, copy.intents = {k: self.history(k)[-1:] for k in self.keys}, {}
+        copy.versions, copy.intents, copy.blocks = {k: self.history(k)[-1:] for k in self.keys}, {}, {}
         if "copy_not_below" not in self.off:
             copy.threshold = max([self.threshold, *[ts for newest in copy.versions.values() for ts, _, _ in newest]])
         return copy
@@ -182,8 +218,12 @@ class RangeState:
         """attempt → its record may not be staged at or below this."""
         self.tombs: dict[AttemptId, tuple] = {}
         """attempt → outcome.  Its record must not be created any more."""
-        self.locks: dict[str, AttemptId] = {}
-        """Unreplicated locks."""
+        self.locks: dict[str, dict[AttemptId, int]] = {}
+        """Unreplicated locks, with their modes."""
+        self.waits: dict[Any, tuple[int, bool]] = {}
+        """The claims that wait: the number of each wait, and whether it is in a queue, or else for a flushed transaction."""
+        self.lookups: dict[tuple[AttemptId, int], tuple[str, Generator]] = {}
+        """The block intents that are being evaluated, under latches over their spans."""
         self.committed: dict[AttemptId, int] = {}
         """attempt → its commit timestamp, which is certain.  Its intents count as versions."""
         self.steps: list[tuple[Step, Any]] = []
@@ -210,7 +250,7 @@ class RangeState:
         self.world.seen["forgotten verdicts"] += len(old)
 
     def latched(self, keys: Iterable[Any]) -> bool:
-        """Return whether an unapplied command has a latch on any of these keys."""
+        """Return whether an unapplied command or a lookup has a latch on any of these keys."""
         if self.log and "read_waits" not in self.off:
             for command in self.log:
                 if command.is_split and "split_latch" not in self.off:
@@ -218,13 +258,43 @@ class RangeState:
                 for k in command.keys:
                     if k in keys:
                         return True
-        return False
+        return bool(self.lookups) and "block_latch" not in self.off and any(k in keys for span, _ in self.lookups.values() for k in span)
+
+    def holders(self, key: str, attempt: AttemptId, mode: int) -> list[AttemptId]:
+        """Return the running attempts whose locks conflict with a mode."""
+        held = self.locks.get(key, {})
+        return [other for other in held if other != attempt and held[other] + mode >= UPDATE and self.world.is_running(other)]
+
+    def is_locked(self, key: str, attempt: AttemptId) -> bool:
+        """Return whether a write must wait for a lock (rule 41).  Only a history with waits honours locks; the others must do without."""
+        return self.world.profile.waits and "writes_wait" not in self.off and bool(self.holders(key, attempt, NO_KEY_UPDATE))
+
+    def intent(self, key: str) -> Intent | None:
+        """Return the intent of a key, single or in a block."""
+        return self.intents.get(key) or (self.block_intent(key) if self.blocks else None)
+
+    def block_intent(self, key: str) -> Intent | None:
+        around = [block for block in self.blocks.values() if key in block.span]
+        rows = [block.rows[key] for block in around if key in block.rows]
+        rows += [block.empty_row for block in around if block.exclusive_rows or "block_rows_only" in self.off]
+        return rows[0] if rows else None
+
+    def set_intent(self, key: str, intent: Intent | None) -> None:
+        """Write or remove a single intent."""
+        if intent:
+            self.intents[key] = intent
+        else:
+            del self.intents[key]
+        if self.caches:
+            self.caches.note_intent(key, intent is not None)
 
     def has_readers(self, keys: Iterable[str]) -> bool:
         """Return whether a write must wait for a read lease, which this revokes, or for a read latch (rules 62 and 63)."""
         if self.group and self.group.blocks(keys):
             return True
-        return "latched_writes_wait" not in self.off and any(k in latched for latched in self.read_latches.values() for k in keys)
+        if not self.read_latches or "latched_writes_wait" in self.off:
+            return False
+        return any(k in latched for latched in self.read_latches.values() for k in keys)
 
     def add_read_latch(self, keys: list[str]) -> None:
         """Keep writers from some keys until a round to the oracle has given their read a timestamp."""
@@ -245,7 +315,7 @@ class RangeState:
 
     def lacks(self, keys: Iterable[str]) -> bool:
         """Return whether the range lacks any of these keys."""
-        return any(k not in self.versions for k in keys)
+        return not self.versions.keys() >= set(keys)
 
     def note(self, key: str, ts: int, owner: AttemptId | None) -> None:
         """Record a read in the timestamp cache."""
@@ -255,13 +325,13 @@ class RangeState:
         elif ts == entry[0] and owner != entry[1]:
             self.cache[key] = (ts, None)
 
-    def bump(self, key: str, ts: int, attempt: AttemptId) -> int:
+    def bump(self, key: str, ts: int, attempt: AttemptId, *, sees_versions: bool = True) -> int:
         """Return the timestamp that a write of this key must exceed, or 0 if it may be at ts."""
         bound = max(self.low, self.threshold) if "gc_bumps" not in self.off else self.low
         if "closed_bumps" not in self.off and self.closing > bound:
             bound = self.closing
         versions = self.history(key)
-        if versions and versions[-1][0] > bound and "write_newer" not in self.off:
+        if sees_versions and versions and versions[-1][0] > bound and "write_newer" not in self.off:
             bound = versions[-1][0]
         if bound < ts:
             bound = 0
@@ -274,19 +344,19 @@ class RangeState:
 
     def history(self, key: str) -> list[tuple]:
         """Return the versions of a key, with an intent that is known to be committed."""
-        intent = self.intents.get(key)
-        if intent and intent.ts <= self.committed.get(intent.attempt, -1):
+        intent = self.committed and (self.intents.get(key) if "block_committed_read" in self.off else self.intent(key))
+        if intent and intent.ts <= self.committed.get(intent.attempt, -1) and intent.value != NOTHING:
             return [*self.versions[key], (self.committed[intent.attempt], intent.value, intent.attempt)]
         return self.versions[key]
 
     def undecided(self, key: str) -> Intent | None:
         """Return the intent of a key, unless its attempt is known to be committed."""
-        intent = self.intents.get(key)
+        intent = self.intent(key)
         return None if intent and intent.attempt in self.committed else intent
 
     def may_overwrite(self, key: str) -> bool:
         """Return whether a key has no intent, or the next command resolves it first."""
-        intent = self.intents.get(key)
+        intent = self.intents.get(key) if "block_writer" in self.off else self.intent(key)
         if intent and intent.attempt in self.committed and "carried_after_record" in self.off:
             self.steps.append((Step("resolve", intent.attempt, (key,), self.committed[intent.attempt]), None))
         steps = [step for step, _ in self.steps if step.kind != "remove" and not self.lacks(step.keys)]
@@ -301,12 +371,14 @@ class RangeState:
             found = version
         return found[1] if found else None
 
-    def put(self, key: str, ts: int, value: Any, attempt: AttemptId) -> None:
+    def put(self, key: str, ts: int, value: Any, attempt: AttemptId, *, is_in_block: bool = False) -> None:
         """Insert a committed version in order."""
         if key not in self.versions:
             return  # without split_latch and split_fits_at_apply: the write is lost
         if not self.is_follower:
             self.world.applied.append((key, ts, value, attempt))
+        if self.caches:
+            self.caches.note_block(key) if is_in_block else self.caches.note_version(key, ts, value)
         versions = self.versions[key]
         versions.append((ts, value, attempt))
         if len(versions) > 1 and versions[-2][0] > ts:

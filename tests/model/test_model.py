@@ -6,11 +6,14 @@ from pathlib import Path
 
 import pytest
 
-from tests.model import follower_scenarios, scenarios
+from dsdb.kv.shortcuts import Shortcuts
+from tests.model import block_scenarios, follower_scenarios, scenarios
 from tests.model.campaign import campaign
 from tests.model.clauses import CLAUSES, clauses_of
 from tests.model.history import history
 from tests.seeds import SCALE
+
+PAGES = Path(__file__).parents[2] / "docs" / "internals"
 
 COMMIT_EVENTS = {
     "checked by a prewrite": 200,
@@ -52,6 +55,13 @@ OPTIMISATION_EVENTS = {
     "speculative commit": 80,
     "split": 200,
 }
+BLOCK_EVENTS = dict.fromkeys(("block rolled back", "exclusive block", "row left out", "row merged ahead"), 30) | {
+    "change filtered out": 2,
+    "committed block read": 3,
+}
+STORAGE_EVENTS = dict.fromkeys(("Raft snapshot", "dead key skipped", "large value removed", "row cache hit", "span cache hit"), 100)
+WAIT_EVENTS = dict.fromkeys(("flushed commit", "lease moved", "lock not confirmed", "lock timeout", "recovery aborts", "victim"), 30)
+LONG_HISTORIES = {"serializable": 400, "all": 400, "blocks": 200, "storage": 50, "lock_leases": 300, "watches": 300, "migrations": 300}
 
 
 @pytest.mark.parametrize(
@@ -61,8 +71,15 @@ OPTIMISATION_EVENTS = {
         (("levels", "levels", "borrowed"), 500, LEVEL_EVENTS),
         (("replays",), 400, REPLAY_EVENTS),
         (("latched", "leased", "speculative", "serializable", "all"), 500, OPTIMISATION_EVENTS),
+        (("blocks", "blocks", "weak_blocks"), 300, BLOCK_EVENTS),
+        (("storage",), 50, STORAGE_EVENTS),
+        (("waits",), 150, WAIT_EVENTS),
+        (("positions", "exclusion"), 60, {"commit at a node": 10}),
+        (("sequences",), 600, {"value": 3000}),
+        (("notifications",), 500, {"heard": 100, "disconnected": 100}),
+        (("lock_leases", "watches", "migrations", "migrations", "catalogue"), 100, {"change committed": 30, "row routed": 100}),
     ],
-    ids=["commits", "levels", "replays", "optimisations"],
+    ids=["commits", "levels", "replays", "optimisations", "blocks", "storage", "waits", "rows", "sequences", "notifications", "catalogue"],
 )
 def test_histories_hold_and_rare_events_happen(profiles: tuple[str, ...], histories: int, events: dict[str, int]) -> None:
     seen = Counter[str]()
@@ -74,34 +91,50 @@ def test_histories_hold_and_rare_events_happen(profiles: tuple[str, ...], histor
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("profile", ["serializable", "all"])
-def test_histories_with_all_optimisations_hold(profile: str) -> None:
-    tally = campaign(frozenset(), range(500, 500 + 400 * SCALE), profile=profile)
+@pytest.mark.parametrize("profile", LONG_HISTORIES)
+def test_further_histories_hold(profile: str) -> None:
+    tally = campaign(frozenset(), range(500, 500 + LONG_HISTORIES[profile] * SCALE), profile=profile)
     assert not tally.bad, f"{tally.violations}, first with seed {tally.first_seed}"
 
 
 @pytest.mark.parametrize("name", [name for name, clause in CLAUSES.items() if clause.counterexample != "redundant"])
 def test_a_history_is_right_with_a_clause_and_wrong_without_it(name: str) -> None:
-    profile, example = CLAUSES[name]
+    _, profile, example = CLAUSES[name]
 
     def violation(*off: str) -> str | None:
         if example.isdigit():
             return history(profile, int(example), frozenset(off))[0]
-        return (vars(scenarios) | vars(follower_scenarios))[example](off)
+        return (vars(scenarios) | vars(block_scenarios) | vars(follower_scenarios))[example](off)
 
     assert violation() is None
     assert violation(name) is not None
 
 
-def test_a_split_needs_one_of_its_two_checks() -> None:
-    assert campaign(clauses_of("split_latch+split_fits_at_apply"), range(500), stop=1, profile="plain").bad
+@pytest.mark.parametrize(
+    ("names", "seed"),
+    [("split_latch+split_fits_at_apply", 33), ("one_applied_once+one_decided_at_apply", 8), ("one_applied_once+one_error_refused", 319)],
+)
+def test_one_of_two_clauses_is_needed(names: str, seed: int) -> None:
+    assert history("plain", seed, clauses_of(names))[0] is not None
 
 
 def test_the_table_has_every_clause_of_the_model() -> None:
-    texts = [path.read_text(encoding="utf-8") for path in Path(__file__).parent.glob("*.py")]
-    # A separate model has its own RULES.
-    source = "".join(text for text in texts if "\nRULES" not in text)
+    source = "".join(path.read_text(encoding="utf-8") for path in Path(__file__).parent.rglob("*.py"))
     assert set(re.findall(r'"(\w+)"\)? (?:not )?in [\w.]*off\b', source)) - CLAUSES.keys() == set()
+
+
+def test_every_rule_of_the_pages_has_a_clause_with_a_counterexample() -> None:
+    text = "".join(page.read_text(encoding="utf-8") for page in PAGES.glob("rules*.md"))
+    numbers = sorted(int(number) for number in re.findall(r"^\*\*(\d+)\. ", text, re.MULTILINE))
+    assert numbers == sorted({clause.rule for clause in CLAUSES.values() if clause.counterexample != "redundant"})
+
+
+def test_every_optimisation_has_a_timeline_an_argument_and_its_switch() -> None:
+    text = (PAGES / "rules-optimisations.md").read_text(encoding="utf-8")
+    sections = [section for section in text.split("\n## ")[1:] if not section.startswith("Choices")]
+    parts = "```text", "**Why it is safe.**", "**Switch.**"
+    assert [(section.splitlines()[0], part) for section in sections for part in parts if part not in section] == []
+    assert set(re.findall(r"`enable_(\w+)`", text)) == set(Shortcuts.__struct_fields__)
 
 
 def test_the_same_seed_gives_the_same_history() -> None:

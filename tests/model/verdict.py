@@ -2,9 +2,11 @@
 
 from collections import defaultdict
 from collections.abc import Sequence
+from itertools import pairwise
 from typing import Any, NamedTuple
 
 from tests.model.anyone import NEVER, Snapshot
+from tests.model.block_writing import FILTERED, passes
 from tests.model.gateway import Client
 from tests.model.levels import PRESENT, SERIALIZABLE
 from tests.model.state import AttemptId
@@ -30,7 +32,7 @@ def verdict(world: World, clients: list[Client]) -> str | None:
     if world.problem:
         return world.problem
     applied: Applied = defaultdict(dict)
-    if any(rg.intents or rg.records or rg.log for rg in world.ranges):
+    if any(rg.intents or rg.blocks or rg.records or rg.log for rg in world.ranges):
         return "stuck"
     final: dict[str, list[tuple[int, Any]]] = {k: [] for k in world.keys}
     for k, ts, value, attempt in sorted(world.applied, key=lambda version: version[1]):
@@ -40,6 +42,13 @@ def verdict(world: World, clients: list[Client]) -> str | None:
         final[k].append((ts, value))
     if any(world.at[k].visible(k, NEVER) != (versions[-1][1] if versions else None) for k, versions in final.items()):
         return "lost"
+    if any(attempt in applied for attempt in world.aborted):
+        return "zombie"
+    if world.profile.exclusion and any(final[k] and final[m] for k, m in pairwise(world.keys)):
+        return "overlap"
+    positions = [ts - i for versions in applied.values() for i, (ts, _) in enumerate(versions.values())]
+    if world.profile.positions and len(set(positions)) < len(positions):
+        return "position"
     committed = []
     for client in clients:
         found = effect(client, applied)
@@ -84,7 +93,7 @@ def effect(client: Client, applied: Applied) -> Committed | str | None:
         return None
     returned = client.returned if client.returned is not None else NEVER
     if attempt.level == SERIALIZABLE:
-        return Committed(ts, client.invoked, returned, attempt.reads, attempt.writes)
+        return Committed(ts, client.invoked, returned, attempt.reads + [(k, None) for _, k in attempt.inserts], attempt.writes)
     return Committed(ts, client.invoked, returned, [read[1:] for read in attempt.checked], attempt.writes, attempt.snapshots)
 
 
@@ -115,11 +124,16 @@ def holds_at(ts: int, rows: list[tuple[str, Any]], final: dict[str, list[tuple[i
     return all(next((found for at, found in reversed(final[k]) if at <= ts), None) == value for k, value in rows)
 
 
+def explains(value: Any, read: Any) -> bool:
+    """Return whether a row gives the result of a read."""
+    return value is not None if read == PRESENT else not passes(value) if read == FILTERED else value == read
+
+
 def serializable(left: list[Committed], state: dict[str, Any]) -> bool:
     """Return whether some transactions can follow a state in a serial order that respects real time and gives their reads."""
     for txn in left:
         may_be_next = all(other.returned >= txn.invoked for other in left)
-        has_reads = all(state.get(k) is not None if value == PRESENT else state.get(k) == value for k, value in txn.reads)
+        has_reads = all(explains(state.get(k), value) for k, value in txn.reads)
         if may_be_next and has_reads and serializable([other for other in left if other is not txn], state | txn.writes):
             return True
     return not left

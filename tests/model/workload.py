@@ -6,7 +6,7 @@ Program = list[tuple[str, str]]
 """One transaction: (kind, keys) in turn.
 
 Kinds: r read, s read of a span, u locking read and update, w write, d delete; f flush the buffer, p savepoint, b roll back to it;
-m open a reader at a mark, a read through it.
+m open a reader at a mark, a read through it; i insert, q filtered read of a span.  `tests/model/waiting.py` has those that lock.
 """
 
 
@@ -46,6 +46,31 @@ def large(rng: random.Random, keys: str) -> Program:
         made += [("f", ""), ("r", write[2][1])]
     if rng.random() < 0.3:
         made.append(write[3])
+    return made
+
+
+def bulk(rng: random.Random, keys: str) -> Program:
+    """Create a transaction that flushes after each of its statements, as one that writes blocks does."""
+
+    def statement() -> Program:
+        kinds = rng.choice(("w", "i", "wid"))
+        return [*[(rng.choice(kinds), k) for k in rng.sample(keys, rng.choice((1, 2, 2)))], ("f", "")]
+
+    made = rng.choice(([], [("q", keys)], [("r", rng.choice(keys))])) + statement()
+    later, key = statement(), made[-2][1]
+    made += rng.choice(([], later, [("p", ""), *later, ("b", "")], [("m", ""), *later, ("a", key)]))
+    return made + [("r", key)] * (rng.random() < 0.3)
+
+
+def locking(rng: random.Random, keys: str) -> list[Program]:
+    """Create five transactions that lock or write the same few keys, in any order."""
+    mix = rng.choice(("U", "UUw", "Uwww", "w", "UF", "UwF", "USS", "USKNw"))
+    made = []
+    for _ in range(5):
+        first, *others = rng.sample(keys, rng.choice((1, 2, len(keys))))
+        kind = rng.choice(mix)
+        steps = [(kind, first), *[("U" if kind == "F" else rng.choice((kind, mix[0], mix[-1].replace("F", "U"))), k) for k in others]]
+        made.append(steps + [("N", first)] * (kind in "SK" and rng.random() < 0.3))
     return made
 
 

@@ -16,12 +16,13 @@ from collections import Counter
 from collections.abc import Callable, Generator
 from typing import Any
 
+from tests.model import large_values
 from tests.model.leaseholder import Range
 from tests.model.node_commits import commit_node
 from tests.model.profiles import Profile
 from tests.model.read_leases import ReadLeases
 from tests.model.replicas import Replica, replace_replica
-from tests.model.state import PARK, TIMEOUT, WAIT, Command, Future, Proposals, Step
+from tests.model.state import IN_DOUBT, PARK, TIMEOUT, WAIT, AttemptId, Command, Future, Proposals, Step
 
 STEPS_MAX = 40_000
 """A history with more events has a task that waits for ever."""
@@ -29,6 +30,9 @@ STEPS_MAX = 40_000
 RESUME, DELIVER, ORACLE, APPLY, CALL = range(5)
 """Kinds of events: (RESUME, task, value), (DELIVER, task, range, handler, arguments), (ORACLE, task), (APPLY, range) and (CALL, function,
 arguments)."""
+
+POSITIONS = 4
+"""The numbers that belong to each timestamp (rule 58): one for each key."""
 
 
 class Task:
@@ -73,6 +77,10 @@ class World:
         self.queries: list[tuple] = []
         """The oracle's newest timestamp at the beginning and the end of each latched query, and its rows."""
         self.attempts: dict[Any, Any] = {}
+        self.aborted: list[AttemptId] = []
+        """Attempts whose reads and writes a new attempt has taken over."""
+        self.running: dict[int, Any] = {}
+        """The clients that have begun and not ended, in a history with waits."""
         self.problem: str | None = None
         self.seen: Counter[str] = Counter()
         """Counts of events."""
@@ -119,12 +127,27 @@ class World:
             self.p_append, self.p_replace, self.p_lazy = pick((0.02, 0.08)), pick((0, 0, 0.02)), pick((0.1, 0.6, 0.85))
             self.p_restart, self.p_power_loss = pick(((0, 0), (0, 0), (0.005, 0), (0, 0.5)))
             self.p_lease, self.p_probe = self.p_lease or pick((0, 0.01)), 0.25 * self.profile.read_leases
+        self.p_cache = 0.0
+        if self.profile.storage:
+            self.p_cache, self.p_gc = (0.01, self.p_gc) if self.profile.read_leases else (0.05, pick((0.02, 0.06)))
+        self.is_calm = self.profile.waits and self.chance(0.5)
+        """Whether there are no faults, so that no lock is lost."""
+        if self.profile.waits:
+            self.p_slow, self.p_timeout = 0, pick((0, 0.05))
+        if self.is_calm:
+            self.quiet()
+            self.p_crash = self.p_janitor = self.p_timeout = 0
+
+    def is_running(self, attempt: AttemptId) -> bool:
+        """Return whether others must wait for an attempt.  Anyone takes what an ended one or a silent gateway holds (rule 30)."""
+        client = self.running.get(attempt[0])
+        return bool(client) and client.attempt.id == attempt and (client.steps < client.crash_at or "silent" in self.off)
 
     def quiet(self) -> None:
         """End all faults."""
         self.tries = 4
         self.p_fault = self.p_lease = self.p_oracle = self.p_closed = self.p_past = self.p_split = self.p_gc = self.p_full = 0
-        self.p_append = self.p_restart = self.p_power_loss = self.p_replace = 0
+        self.p_append = self.p_restart = self.p_power_loss = self.p_replace = self.p_cache = 0
 
     def chance(self, p: float) -> bool:
         return self.rnd() < p
@@ -155,6 +178,8 @@ class World:
                 self.old_oracle[0] += 1
                 return self.old_oracle[0]
             self.old_oracle = None
+        if self.profile.positions and "oracle_room" not in self.off:
+            self.next, self.mark = self.next + POSITIONS - 1, self.mark + POSITIONS - 1
         if self.next + 1 >= self.mark:
             self.mark += self.mark_step  # one Raft command; the term refuses commands of an old holder
         self.next += 1
@@ -194,8 +219,8 @@ class World:
             rg.old = rg.replicated()
             rg.old.committed = dict(rg.committed)
         keep = rg.group.elect(quorum, crashes) if rg.group else self.rng.randint(0, len(rg.log))
-        if rg.log and self.has_right_begun(rg):
-            keep = max(keep, 1)  # another replica has applied it, so it is committed
+        if rg.log and (rg.log[0].has_begun or self.has_right_begun(rg)):
+            keep = max(keep, 1)  # a replica has begun to apply it, so it is committed
         log, rg.log = rg.log, []
         for steps in (rg.steps, *[command.steps for command in log]):
             self.events += [(RESUME, task, TIMEOUT) for _, task in steps if task]
@@ -250,10 +275,21 @@ class World:
     def probe_read_leases(self) -> None:
         """Read the present under every read lease.  That leaves no trace, so it hides no other fault."""
         for rg in self.ranges:
-            for k in self.keys if rg.group.leases else ():
-                for state in rg.group.readers(k):
-                    if (reply := state.read(("probe", 0), {}, [k], self.issued, None))[0] == "ok":
-                        self.past.add((k, self.issued, reply[1][k]))
+            for (_, k), lease in rg.group.leases.items():
+                state = (lease.holder or lease.copy).state
+                if rg.group.is_valid(lease) and (reply := state.read(("probe", 0), {}, [k], self.issued, None))[0] == "ok":
+                    self.past.add((k, self.issued, reply[1][k]))
+
+    def probe_caches(self) -> None:
+        """Read through the caches of some replica, which may first get a Raft snapshot or evict a row."""
+        rg = self.rng.choice(self.ranges)
+        follower = rg.group.any_follower()
+        if self.chance(0.2):
+            rg.group.send_snapshot(follower)
+        state = self.rng.choice((rg, follower.state))
+        if self.chance(0.1):
+            state.caches.rows.pop(self.rng.choice(state.keys), None)
+        state.caches.read(state.keys, max(state.threshold, self.issued - self.rng.choice((0, 0, 4))))
 
     # ---- Splits, closed timestamps, collections ----
 
@@ -308,7 +344,7 @@ class World:
         """Read on a follower at or below the closed timestamp, or at the leaseholder at any issued timestamp."""
         rg = self.rng.choice(self.ranges)
         k = self.rng.choice(rg.keys)
-        intent = rg.intents.get(k)
+        intent = rg.intent(k)
         if self.chance(0.6):
             ts = self.closed_at_follower(rg)
             is_open = intent and intent.ts <= ts and "resolved_intents" not in self.off  # resolved = min(closed, oldest intent − 1)
@@ -355,8 +391,14 @@ class World:
             self.late.append((DELIVER, None, rg, handler, args))
             events.append((RESUME, task, TIMEOUT))
         else:  # delivered twice, as the router repeats all requests but one
+            self.note_unanswered(handler, args)
             events.append((DELIVER, task, rg, handler, args))
             self.late += [(DELIVER, None, rg, handler, args)] * (handler is not commit_node)
+
+    def note_unanswered(self, handler: Callable, args: tuple) -> None:
+        """Put an attempt in doubt if this copy of a request can commit it, as the router does."""
+        if handler in (Range.commit_one, Range.stage, Range.commit_flushed):
+            self.attempts[args[0]].state = IN_DOUBT
 
     def resume(self, task: Task, value: Any) -> None:
         """Resume a generator with its result, and start the next step that it yields."""
@@ -403,6 +445,7 @@ class World:
             (self.p_restart, self.restart_somewhere),
             (self.p_replace, self.replace_somewhere),
             (self.p_probe, self.probe_read_leases),
+            (self.p_cache, self.probe_caches),
         )
         moves = sum(p for p, _ in self.moves)
         while not self.problem:
@@ -471,6 +514,11 @@ class World:
             rg.begin_right(*command.args)
             self.events.append(event)
             return
+        if rg.blocks and command.apply == rg.apply_resolve and self.chance(0.5):
+            command.has_begun = True
+            rg.merge_ahead(*command.args)
+            self.events.append(event)
+            return
         del rg.log[0]
         self.reply(command.task, self.apply(command))
 
@@ -500,6 +548,8 @@ class World:
     def propose(self, rg: Range, command: Command, task: Task | None) -> None:
         """Append a command to a range's log, with the steps that wait there."""
         command.task, command.closed = task, rg.closing
+        if self.profile.storage:
+            command.large = large_values.new(rg, command.rows)
         if not command.is_split:
             command.steps, rg.steps = rg.steps, []
         rg.log.append(command)

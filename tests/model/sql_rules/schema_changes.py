@@ -1,33 +1,22 @@
-"""A small model of rules 49 and 50: a transaction that changes a table is serial with the table's writers.
+"""Rules 49 and 50: a transaction that changes a table is serial with the table's writers.
 
 Writers store numbers in the column `n` of the table `t`.  A migration copies the numbers to a new table or a new column, and gives it the
 old name; it drops the old one, or keeps it under another name.  A *place* is the id that the names lead to.  Every acknowledged number must
 end at the present place.  In `postgres` mode no transaction may fail, unless its node was cut off when the table was locked.
 
-The model takes rules 43 and 44 as given: it has one queue of locks, in which the lock of a node that is cut off appears only at its commit.
+A history takes rules 43 and 44 as given: it has one queue of locks, in which the lock of a node that is cut off appears only at its commit.
 """
 
-import random
-
-from tests.model.replicated_locks import Actor, Broken
+from tests.model.sql_rules.actors import Actor, Actors, Broken
 
 TICKS, LEASE = 500, 12
 
-RULES = {
-    "change_locks": "in postgres mode a change locks its table before it reads",
-    "change_keeps_lock": "it keeps the lock until all nodes use the new version",
-    "change_rebinds": "a statement that has waited for a table lock binds its names again",
-    "change_checks_ids": "a write under an old descriptor commits only if its names still lead to the same ids",
-    "change_barriers": "a transaction that has used rows bars each table whose writers would fail that check",
-    "change_checks_reads": "in strict mode the commit of a change checks its reads",
-}
 
-
-class Migrations:
+class Migrations(Actors):
     """Two nodes with a writer each, and one session that migrates again and again."""
 
     def __init__(self, seed: int, off: frozenset[str]) -> None:
-        self.rng, self.off = random.Random(seed), off
+        super().__init__(seed, off)
         self.is_postgres_mode, self.has_partitions = self.rng.random() < 0.5, self.rng.random() < 0.5
         self.now, self.version, self.place, self.is_barred = 0, 1, 0, False
         self.numbers: dict[int, set[int]] = {0: set()}
@@ -36,10 +25,6 @@ class Migrations:
         self.leases = [(1, 0, False, 0), (1, 0, False, 0)]
         """Of each node: its version, that version's place and barrier, and the expiration."""
         self.queue: list[str] = []
-
-    def pause(self) -> Actor:
-        for _ in range(self.rng.choice((1, 1, 3, 12))):
-            yield
 
     def lock(self, name: str) -> Actor:
         self.queue.append(name)
@@ -109,7 +94,7 @@ class Migrations:
     def run(self) -> None:
         actors = [self.writer(0), self.writer(1), self.migration()]
         for self.now in range(TICKS):
-            for actor in self.rng.sample(actors, len(actors)):
+            for actor in self.shuffled(actors):
                 next(actor)
                 if self.acknowledged - self.numbers[self.place]:
                     raise Broken("an acknowledged number is lost")

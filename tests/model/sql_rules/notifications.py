@@ -1,4 +1,4 @@
-"""Checks that a listener hears every notification once and in commit order, or is disconnected: a model of rule 45.
+"""Checks that a listener hears every notification once and in commit order, or is disconnected (rule 45).
 
 Notifiers, listeners and the remover are generators.  A seeded scheduler picks who takes the next step, and the oracle's time jumps
 between steps, so that anybody may stall for longer than rows are kept.
@@ -7,34 +7,18 @@ between steps, so that anybody may stall for longer than rows are kept.
     listener   LISTEN ▸ again and again: wait for an announcement or the timer ▸ read the changes ▸ check their age ▸ hear them
     remover    take a timestamp ▸ decide old intents ▸ clear old rows
 
-Not here: lease moves and splits.  The large model shows that they keep what this one assumes of reads, intents and records.
+Not here: lease moves and splits.  The core shows that they keep what this assumes of reads, intents and records.
 """
 
-import random
-from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+
+from tests.model.sql_rules.actors import Actor, Actors, Broken
 
 COMMIT_TIME = 30
 """From the call of COMMIT to its deadline."""
 KEPT_TIME = 120
 """Rows stay for so long after their deadline."""
-
-RULES: dict[str, str] = {
-    "fresh_commit": "a notifier takes its commit timestamp after COMMIT was called",
-    "deadline": "it commits below the deadline in its row's key",
-    "since": "a listener hears only what commits above the timestamp of its LISTEN",
-    "read_recorded": "a read of the changes bumps later writes",
-    "intents_decided": "a read decides the intents that it meets",
-    "sorted": "rows are heard in the order of their commit timestamps, not of their keys",
-    "timer": "a listener also reads without an announcement",
-    "age_checked": "a listener whose position is older than rows are kept is disconnected",
-    "age_checked_after": "it checks that with a timestamp taken after the read",
-    "decided_before_clear": "the remover decides the intents of old rows before it clears them",
-    "clear_recorded": "that is recorded as a read, so that no intent that counts arrives between the two",
-}
-
-Steps = Iterator[None]
 
 
 @dataclass(eq=False)
@@ -62,12 +46,11 @@ class Listener:
     is_disconnected: bool = False
 
 
-class Cluster:
+class Notifications(Actors):
     """The oracle, the span of notifications, and all actors."""
 
     def __init__(self, seed: int, off: frozenset[str]) -> None:
-        self.rng = random.Random(seed)
-        self.off = off
+        super().__init__(seed, off)
         self.now = 0
         self.rows: list[Notifier] = []
         self.reads: list[tuple[range, int]] = []
@@ -81,7 +64,7 @@ class Cluster:
         self.now += 1
         return self.now
 
-    def pause(self, steps_max: int) -> Steps:
+    def stall(self, steps_max: int) -> Actor:
         for _ in range(self.rng.randint(1, steps_max)):
             yield
 
@@ -96,14 +79,14 @@ class Cluster:
         else:
             txn.is_aborted = True
 
-    def notify(self, txn: Notifier) -> Steps:
-        yield from self.pause(20)
+    def notify(self, txn: Notifier) -> Actor:
+        yield from self.stall(20)
         c = self.fresh()
-        yield from self.pause(8)
+        yield from self.stall(8)
         txn.called = self.fresh()
         txn.deadline = self.now + self.rng.randint(COMMIT_TIME // 2, COMMIT_TIME)
-        c = c if "fresh_commit" in self.off else self.fresh()
-        while not txn.is_aborted and (c < txn.deadline or "deadline" in self.off):
+        c = c if "notify_fresh_commit" in self.off else self.fresh()
+        while not txn.is_aborted and (c < txn.deadline or "notify_deadline" in self.off):
             yield
             if not txn.laid:
                 txn.laid = max([c, *[ts + 1 for span, ts in self.reads if txn.deadline in span]])
@@ -118,57 +101,57 @@ class Cluster:
             c = self.fresh()
         self.running -= 1
 
-    def finish(self, txn: Notifier) -> Steps:
+    def finish(self, txn: Notifier) -> Actor:
         txn.answered = self.fresh()
         if self.rng.random() < 0.3:
             return  # the gateway dies
         for listener in self.listeners:
             listener.announced = max(listener.announced, txn.staged)
-        yield from self.pause(4)
+        yield from self.stall(4)
         self.decide(txn, txn.staged)
 
     def changes(self, after: int, until: int) -> list[Notifier]:
-        if "read_recorded" not in self.off:
+        if "notify_read_recorded" not in self.off:
             self.reads.append((range(after + 1, 2**60), until))
         span = sorted((txn for txn in self.rows if txn.deadline > after), key=lambda txn: txn.deadline)
         for txn in span:
-            if txn.laid <= until and "intents_decided" not in self.off:
+            if txn.laid <= until and "notify_intents_decided" not in self.off:
                 self.decide(txn, until)
         found = [txn for txn in span if after < txn.committed <= until]
-        return found if "sorted" in self.off else sorted(found, key=lambda txn: txn.committed)
+        return found if "notify_sorted" in self.off else sorted(found, key=lambda txn: txn.committed)
 
-    def listen(self, listener: Listener) -> Steps:
+    def listen(self, listener: Listener) -> Actor:
         # The node may have read for other listeners before.
         position = self.fresh()
-        yield from self.pause(15)
+        yield from self.stall(15)
         listener.called, since, listener.answered = self.fresh(), self.fresh(), self.fresh()
         is_last = False
         while not is_last:
-            yield from self.pause(4)
+            yield from self.stall(4)
             is_last = not self.running
-            is_timer = "timer" not in self.off and (is_last or self.rng.random() < 0.2)
+            is_timer = "notify_timer" not in self.off and (is_last or self.rng.random() < 0.2)
             until = self.fresh() if is_timer else listener.announced
             if until <= position:
                 continue
             checked = self.fresh()
-            yield from self.pause(12)
+            yield from self.stall(12)
             found = self.changes(position, until)
             yield
-            checked = checked if "age_checked_after" in self.off else self.fresh()
-            if checked - position >= KEPT_TIME and "age_checked" not in self.off:
+            checked = checked if "notify_age_checked_after" in self.off else self.fresh()
+            if checked - position >= KEPT_TIME and "notify_age_checked" not in self.off:
                 listener.is_disconnected = True
                 return
-            listener.heard += [txn for txn in found if txn.committed > since or "since" in self.off]
+            listener.heard += [txn for txn in found if txn.committed > since or "notify_since" in self.off]
             position = until
 
-    def remove(self) -> Steps:
+    def remove(self) -> Actor:
         for _ in range(30):
             now = self.fresh()
             yield
-            if "clear_recorded" not in self.off:
+            if "notify_clear_recorded" not in self.off:
                 self.reads.append((range(now - KEPT_TIME), now))
             for txn in self.rows:
-                if txn.deadline < now - KEPT_TIME and "decided_before_clear" not in self.off:
+                if txn.deadline < now - KEPT_TIME and "notify_decided_before_clear" not in self.off:
                     self.decide(txn, now)
             yield
             self.rows = [txn for txn in self.rows if txn.deadline >= now - KEPT_TIME]
@@ -182,6 +165,10 @@ class Cluster:
                 actors.remove(actor)
         for txn in self.notifiers:
             self.decide(txn, self.fresh())
+        for listener in self.listeners:
+            self.seen.update(heard=len(listener.heard), disconnected=listener.is_disconnected)
+        if fault := next(self.faults(), None):
+            raise Broken(fault)
 
     def faults(self) -> Iterator[str]:
         """Yield the kind of each broken promise."""
@@ -198,15 +185,3 @@ class Cluster:
                 yield "early"
             if any(0 < later.answered < txn.called for at, txn in enumerate(heard) for later in heard[at + 1 :]):
                 yield "order"
-
-
-def histories(off: frozenset[str], seeds: range) -> Counter[str]:
-    """Run histories without some rules.  Count their faults by kind, and what was `heard` and `disconnected`."""
-    seen: Counter[str] = Counter()
-    for seed in seeds:
-        cluster = Cluster(seed, off)
-        cluster.run()
-        seen.update(cluster.faults())
-        for listener in cluster.listeners:
-            seen.update(heard=len(listener.heard), disconnected=listener.is_disconnected)
-    return seen

@@ -1,11 +1,12 @@
-"""Two small models of advisory locks and table locks: the lease under which a node holds them (rule 43), and watches (rule 44).
+"""Advisory locks and table locks: the lease under which a node holds them (rule 43), and watches (rule 44).
 
 Each actor is a generator that yields between its steps, and a seeded scheduler picks the next one.  A transaction of the system range is
 atomic, and commits only if the rows that it read are unchanged.  Its request may arrive late, after its sender has given up.
 """
 
-import random
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
+
+from tests.model.sql_rules.actors import Actor, Actors, Broken
 
 HOLD, SILENT, LEASE = 30, 36, 36
 """Ticks for which a node holds locks after a renewal, for which a lease must be silent, and the duration of a lease in timestamps."""
@@ -13,39 +14,15 @@ POLL = 4
 """Ticks between two looks of a node at the age of its last renewal."""
 TICKS, QUIET_TICKS = 600, 250
 
-RULES = {
-    "lock_end_first": "a node ends its sessions when its last renewal is too long ago",
-    "lock_silence": "a lease is revoked only after a silence, by the clock of the node that revokes it",
-    "lock_expiry": "a lease is revoked only above its expiration",
-    "lock_deadline": "the expiration is the deadline of the holder's commits",
-    "lock_linger": "after a commit with an unknown outcome, the lock stays until the deadline has passed",
-    "lock_reads_lease": "every round reads the lease, and fails if it is revoked",
-    "lock_unknown_round": "after a round with an unknown outcome, the next one writes the lease",
-    "lock_own_lease": "no node revokes the lease that it uses, because it may not have ended its sessions yet",
-    "lock_alone": "a node that knows no other keeps its locks over any pause",
-    "lock_joined": "... but not once it knows another, also if that has joined during the pause",
-    "lock_known_first": "... and the other revokes nothing before the first node knows it",
-    "watch_in_use": "LOCK TABLE claims only when all nodes use the watch, or have lost their leases",
-    "watch_still_there": "after its claim is stored, LOCK TABLE checks that the watch is unchanged",
-    "watch_removal": "a watch is removed only by a transaction that has found no explicit claim",
-    "watch_commit": "a commit takes the implicit lock if the catalogue of the commit has a watch",
-}
 
-Actor = Iterator[None]
-
-
-class Broken(Exception):
-    """An invariant does not hold."""
-
-
-class Leases:
+class Leases(Actors):
     """One exclusive lock, and nodes with one session each.  A claim is (lease, number); the first in the queue is granted.
 
     In half of the histories the second node joins later, while the first one cannot renew its lease.
     """
 
     def __init__(self, seed: int, off: frozenset[str]) -> None:
-        self.rng, self.off = random.Random(seed), off
+        super().__init__(seed, off)
         self.now, self.ts, self.numbers = 0, 0.0, 0
         self.speed = self.rng.choice((0.5, 1, 1, 3))
         """Of the oracle's time."""
@@ -95,7 +72,7 @@ class Leases:
             due, self.late = [each for each in self.late if each[0] <= self.now], [each for each in self.late if each[0] > self.now]
             for _, apply in due:
                 apply()
-            for actor in self.rng.sample(actors, len(actors)):
+            for actor in self.shuffled(actors):
                 next(actor)
             if any(node.believes and not node.is_clock_stopped and self.queue[:1] != (node.claim,) for node in self.nodes):
                 raise Broken("a session counts on a lock that another can get")
@@ -206,11 +183,11 @@ class LeaseNode:
         return deadline if world.send(apply) is None and "lock_linger" not in world.off else None
 
 
-class Watches:
+class Watches(Actors):
     """One table, writers on nodes that lease the catalogue, sessions that lock the table against writers, and the removal of watches."""
 
     def __init__(self, seed: int, off: frozenset[str]) -> None:
-        self.rng, self.off = random.Random(seed), off
+        super().__init__(seed, off)
         self.now, self.version = 0, 1
         self.watch = 0
         """The version since which there is a watch; 0: none."""
@@ -221,10 +198,6 @@ class Watches:
 
     def is_granted(self, name: str) -> bool:
         return all(each[0] == name[0] for each in self.queue[: self.queue.index(name)])
-
-    def pause(self) -> Actor:
-        for _ in range(self.rng.choice((1, 1, 3, 12))):
-            yield
 
     def wait_in_use(self, version: int) -> Actor:
         while any(known < version and expiration >= self.now for known, _, expiration in self.leases):
@@ -274,15 +247,5 @@ class Watches:
     def run(self) -> None:
         actors = [self.writer(0), self.writer(1), self.locker("locker 1"), self.locker("locker 2"), self.remover()]
         for self.now in range(TICKS):
-            for actor in self.rng.sample(actors, len(actors)):
+            for actor in self.shuffled(actors):
                 next(actor)
-
-
-def first_broken(model: type, off: frozenset[str], seeds: range) -> str | None:
-    """Return the first violation among some histories, with its seed."""
-    for seed in seeds:
-        try:
-            model(seed, off).run()
-        except Broken as error:
-            return f"seed {seed}: {error}"
-    return None

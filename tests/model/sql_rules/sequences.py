@@ -1,4 +1,4 @@
-"""A model of sequences (rule 42): one issuer hands out values before a stored mark, while leases move and nodes die.
+"""Sequences (rule 42): one issuer hands out values before a stored mark, while leases move and nodes die.
 
 A value is (epoch, number).  setval and RESTART begin a new epoch at number 0, so equal numbers are common and the order is still plain.
 Nodes see only the numbers.  Each request is a generator, and a seeded scheduler picks the one that makes the next step.
@@ -6,21 +6,12 @@ Nodes see only the numbers.  Each request is a generator, and a seeded scheduler
 A history is wrong if a value is returned twice, or if a request returns less than one that ended before it began.
 """
 
-import random
 from collections.abc import Generator, Iterator
 from dataclasses import dataclass
 from itertools import count
 
-RULES = {
-    "mark_first": "values are handed out only after their mark is committed",
-    "lease": "reserved values are handed out only under the lease",
-    "term": "… and only in the term in which they were reserved",
-    "generation": "… and only to requests of their generation",
-    "lease_after_read": "a transaction checks the lease after it has read the mark",
-    "close": "no reserved value is handed out once a transaction may have moved the mark",
-    "named": "a reservation is continued or given back only if the mark names it; an equal number is not enough",
-    "released": "a mark counts only if no released node has written since",
-}
+from tests.model.sql_rules.actors import Actors, Broken
+
 NODES, AHEAD, STEPS = 2, 3, 150
 
 Value = tuple[int, int]
@@ -43,12 +34,12 @@ class Node:
     is_writing: bool = False
 
 
-class World:
+class Sequences(Actors):
     """The stored mark, the lease and the nodes of one history."""
 
     def __init__(self, seed: int, off: frozenset[str]) -> None:
-        self.chance, self.off = random.Random(seed), off
-        self.has_released = self.chance.random() < 0.2
+        super().__init__(seed, off)
+        self.has_released = self.rng.random() < 0.2
         """A released node takes values by its own transactions.  Values are then unique, but not in order."""
         self.nodes = [Node() for _ in range(NODES)]
         self.holder, self.term, self.generation = self.nodes[0], 1, 0
@@ -65,15 +56,15 @@ class World:
         return True
 
     def is_intact(self, held: Reservation) -> bool:
-        return held.end == self.mark[1] if "named" in self.off else held.name == self.named
+        return held.end == self.mark[1] if "sequence_named" in self.off else held.name == self.named
 
     def take_reserved(self, node: Node, generation: int) -> Value | None:
         held = node.held
         if held is None or not held.is_open or held.position[1] == held.end:
             return None
-        if held.generation != generation and "generation" not in self.off:
+        if held.generation != generation and "sequence_generation" not in self.off:
             return None
-        if (held.term != self.term and "term" not in self.off) if node is self.holder else "lease" not in self.off:
+        if (held.term != self.term and "sequence_term" not in self.off) if node is self.holder else "sequence_lease" not in self.off:
             return None
         held.position = (held.position[0], held.position[1] + 1)
         return held.position
@@ -87,25 +78,25 @@ class World:
         if node is not self.holder or node.is_writing:
             return None
         node.is_writing, term = True, self.term
-        if node.held is not None and "close" not in self.off:
+        if node.held is not None and "sequence_close" not in self.off:
             node.held.is_open = False
         yield
         read_at, mark, intact = self.version, self.mark, node.held if node.held is not None and self.is_intact(node.held) else None
         yield
         value = None
-        if node is self.holder or "lease_after_read" in self.off:
+        if node is self.holder or "sequence_lease_after_read" in self.off:
             term = self.term if node is self.holder else term
             epoch, number = mark if intact is None else intact.position
             value = (read_at + 1, 0) if is_set else (epoch, number + 1)
             made = Reservation(next(self.names), value, value[1] + (0 if is_set else AHEAD), term, generation)
-            if "mark_first" in self.off:
+            if "sequence_mark_first" in self.off:
                 node.held = made
             yield
-            is_known = self.commit(read_at, (value[0], made.end), made.name) and self.chance.random() < 0.9
+            is_known = self.commit(read_at, (value[0], made.end), made.name) and self.rng.random() < 0.9
             yield
             if not is_known:
                 value = None
-            elif "mark_first" not in self.off:
+            elif "sequence_mark_first" not in self.off:
                 node.held = made
         node.is_writing = False
         return value
@@ -114,7 +105,7 @@ class World:
         held = node.held
         if held is None or node.is_writing:
             return None
-        node.is_writing, held.is_open = True, "close" in self.off
+        node.is_writing, held.is_open = True, "sequence_close" in self.off
         yield
         read_at, position, is_intact = self.version, held.position, self.is_intact(held)
         yield
@@ -133,11 +124,11 @@ class World:
     def take_as_released(self) -> Steps:
         read_at, (epoch, number) = self.version, self.mark
         yield
-        return self.mark if self.commit(read_at, (epoch, number + 1), self.named if "released" in self.off else 0) else None
+        return self.mark if self.commit(read_at, (epoch, number + 1), self.named if "sequence_released" in self.off else 0) else None
 
     def events(self) -> Iterator[Steps]:
         """Draw a fault, or a new request."""
-        chance, at = self.chance.random(), self.chance.randrange(NODES)
+        chance, at = self.rng.random(), self.rng.randrange(NODES)
         if chance < 0.15:
             self.holder, self.term = self.nodes[at], self.term + 1
         elif chance < 0.17:
@@ -151,25 +142,22 @@ class World:
         else:
             yield self.request(self.nodes[at], is_set=chance > 0.9)
 
-
-def history(seed: int, off: frozenset[str]) -> tuple[str | None, int]:
-    """Return what is wrong with a history, if anything, and the number of its answers."""
-    world = World(seed, off)
-    running: list[tuple[Steps, Value]] = []
-    returned: set[Value] = set()
-    for _ in range(STEPS):
-        if not running or world.chance.random() < 0.3:
-            running += [(steps, max(returned, default=(0, 0))) for steps in world.events()]
-            continue
-        steps, floor = entry = world.chance.choice(running)
-        try:
-            next(steps)
-        except StopIteration as end:
-            running.remove(entry)
-            if end.value in returned:
-                return "twice", len(returned)
-            if end.value is not None:
-                if end.value < floor and not world.has_released:
-                    return "order", len(returned)
-                returned.add(end.value)
-    return None, len(returned)
+    def run(self) -> None:
+        running: list[tuple[Steps, Value]] = []
+        returned: set[Value] = set()
+        for _ in range(STEPS):
+            if not running or self.rng.random() < 0.3:
+                running += [(steps, max(returned, default=(0, 0))) for steps in self.events()]
+                continue
+            steps, floor = entry = self.rng.choice(running)
+            try:
+                next(steps)
+            except StopIteration as end:
+                running.remove(entry)
+                if end.value in returned:
+                    raise Broken("twice") from None
+                if end.value is not None:
+                    if end.value < floor and not self.has_released:
+                        raise Broken("order") from None
+                    returned.add(end.value)
+                    self.seen["value"] += 1
