@@ -1,6 +1,6 @@
 """Planted faults in the issuer of sequence values (rule 42), which the simulation of whole nodes must find: `make mutants`.
 
-A lease that moves between the read of a mark and its check is too rare here; `tests/model/sequences.py` has that rule.
+A lease that moves between the read of a mark and its check is too rare here; the model has that rule.
 """
 
 from typing import Any
