@@ -16,6 +16,7 @@ from enum import Enum
 import msgspec
 
 from dsdb.sql.errors import InvalidParameterError, UndefinedObjectError
+from dsdb.sql.types.builtin.boolean import on_or_off
 from dsdb.storage import formats
 from dsdb.storage.keys import system_key
 
@@ -75,10 +76,11 @@ class ClusterSetting(msgspec.Struct, frozen=True, kw_only=True):
     def read(self, text: str) -> float:
         """Parse a value and check its bounds.  Raises InvalidParameterError."""
         if self.kind is SettingKind.WORD:
-            if text.lower() not in self.words:
+            word = on_or_off(text) or text.lower()
+            if word not in self.words:
                 hint = f"Available values: {', '.join(self.words)}."
                 raise InvalidParameterError(f'invalid value for cluster setting "{self.name}": "{text}"', hint=hint)
-            return self.words.index(text.lower())
+            return self.words.index(word)
         match = _NUMBER.fullmatch(text)
         units = {SettingKind.DURATION: _DURATION_UNITS, SettingKind.BYTES: _BYTE_UNITS, SettingKind.COUNT: {}}[self.kind]
         unit = 1.0 if match is None or not match[2] else units.get(match[2].lower())

@@ -263,7 +263,8 @@ def _refusals() -> Iterator[tuple[str, _Production]]:
     """Yield the heads of the statements that dsdb lacks."""
 
     def refuse(statement: str, parser: Parser) -> SimpleStatement:
-        raise FeatureNotSupportedError(f"{statement} is not supported", position=parser.tokens[0].start + 1)
+        hint = "Use SET CLUSTER SETTING, or ALTER DATABASE ... SET." if statement == "ALTER SYSTEM" else None
+        raise FeatureNotSupportedError(f"{statement} is not supported", hint=hint, position=parser.tokens[0].start + 1)
 
     for head in _MISSING_STATEMENTS.split(", "):
         yield head, partial(refuse, head)

@@ -53,7 +53,7 @@ def test_each_setting_switches_its_shortcut_while_the_cluster_runs(monkeypatch: 
                     await trio.sleep(1)
             cluster.lengthen(ROUND_TRIP_MS)
             for name, case in CASES.items():
-                for value in ("on", "off", "DEFAULT"):
+                for value in ("on", "false", "DEFAULT"):
                     await cluster.session(case.gateway).execute(f"SET CLUSTER SETTING enable_{name} = {value}")
                     found[name].append(await fewest_round_trips(cluster, case))
             nursery.cancel_scope.cancel()

@@ -23,6 +23,7 @@ from dsdb.sql.parse.session.transactions import LEVELS
 from dsdb.sql.session.settings.constants import HINTS, OF_SERVER, OF_SESSIONS
 from dsdb.sql.text.characters import BLANKS, split_at_blanks
 from dsdb.sql.text.names import name_parts, quoted_name
+from dsdb.sql.types.builtin.boolean import on_or_off
 from dsdb.sql.types.encodings import client_encoding
 from dsdb.sql.types.search.configurations import built_in_configuration
 from dsdb.sql.types.styles.formats import INTERVAL_STYLES, read_date_style
@@ -73,11 +74,11 @@ class Setting(msgspec.Struct, frozen=True):
         if self.type in ("integer", "real"):
             value, hint = self._number(name, text), self.unit and f"Valid units for this parameter are {', '.join(_UNITS[self.unit])}."
         elif self.type == "bool":
-            if (value := _switch(text)) is None:
+            if (value := on_or_off(text)) is None:
                 raise InvalidParameterError(f'parameter "{name}" requires a Boolean value')
         elif self.type == "enum":
             word = "debug2" if text.lower() == "debug" else text.lower()
-            word = word if word in self.words else _switch(word) or word
+            word = word if word in self.words else on_or_off(word) or word
             value, hint = word if word in self.words else None, f"Available values: {', '.join(self.words)}."
         else:
             value = self.read(text)
@@ -116,14 +117,6 @@ class Setting(msgspec.Struct, frozen=True):
             if count >= 1 and abs(count - round(count)) < 1e-9:
                 return f"{round(count)}{unit}"
         return f"{value}{self.unit}"
-
-
-def _switch(text: str) -> str | None:
-    """Read a Boolean, which may be abbreviated."""
-    word = text.lower()
-    if word in ("1", "on") or (word and any(whole.startswith(word) for whole in ("true", "yes"))):
-        return "on"
-    return "off" if word in ("0", "of", "off") or (word and any(whole.startswith(word) for whole in ("false", "no"))) else None
 
 
 def _language(text: str) -> str | None:

@@ -11,6 +11,12 @@ BOOLEANS = dict.fromkeys(("t", "tr", "tru", "true", "y", "ye", "yes", "on", "1")
 BOOLEANS |= dict.fromkeys(("f", "fa", "fal", "fals", "false", "n", "no", "of", "off", "0"), False)
 
 
+def on_or_off(text: str) -> str | None:
+    """Return a Boolean as a setting spells it; None if the text is no Boolean."""
+    value = BOOLEANS.get(text.lower())
+    return None if value is None else "on" if value else "off"
+
+
 class _Boolean(TypeDefinition):
     kind = Kind.BOOL
     engine = "BOOLEAN"
