@@ -6,7 +6,6 @@ Invariants:
 Not here: Arrow columns (`bulk_printing`), whose functions cost too much for so few values.
 """
 
-import struct
 from binascii import hexlify
 from collections.abc import Callable, Sequence
 from decimal import Decimal
@@ -26,7 +25,6 @@ ListPrinter: TypeAlias = Callable[[Sequence[Any]], list[bytes] | None]
 
 _FIRST_MOMENT, _LAST_MOMENT = -350_000 * DAY_MICROSECONDS, 2_930_000 * DAY_MICROSECONDS
 """Between these, the year has four digits in every zone."""
-_UUID_GROUPS = struct.Struct("8s4s4s4s12s")
 
 
 def list_printer(type_: SqlType, formats: Formats) -> ListPrinter | None:
@@ -48,7 +46,11 @@ def _integers(values: Sequence[int]) -> list[bytes]:
 
 
 def _uuids(values: Sequence[bytes]) -> list[bytes]:
-    return list(map(b"-".join, _UUID_GROUPS.iter_unpack(hexlify(b"".join(values)))))
+    # Each value has eight groups of four digits at first.  Its last dash becomes the separator, and three others are removed.
+    text = bytearray(hexlify(b"".join(values), b"-", 2))
+    text[39::40] = b" " * (len(values) - 1)
+    del text[34::40], text[29::39], text[4::38]
+    return bytes(text).split(b" ")
 
 
 def _decimals(values: Sequence[Decimal]) -> list[bytes] | None:

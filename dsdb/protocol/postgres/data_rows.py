@@ -4,7 +4,6 @@ import struct
 import sys
 from collections.abc import Callable, Sequence
 from functools import partial
-from itertools import chain
 from typing import Any, TypeAlias
 
 from dsdb.sql.types.list_printing import ListPrinter
@@ -54,20 +53,23 @@ def rows_encoder(encoders: Sequence[Callable[[Any], bytes]], printers: Sequence[
 
 
 def _by_types(groups: Sequence[_Group], rows: Sequence[Sequence[Any]]) -> bytes:
-    count, columns, fields_at = len(rows), [*zip(*rows)], dict[int, list[bytes]]()
+    columns: list[Sequence[Any]] = [*zip(*rows)]
     for encode, print_list, positions in groups:
-        given = list(chain.from_iterable([columns[at] for at in positions]))
-        values = given if all(given) else [value for value in given if value is not None]
+        values: list[Any] = []
+        ends = [0]
+        for at in positions:
+            values += columns[at] if all(columns[at]) else [value for value in columns[at] if value is not None]
+            ends.append(len(values))
         data = (print_list(values) if print_list and values else None) or [*map(encode, values)]
         try:
             fields = [_SHORT_LENGTHS[len(each)] + each for each in data]
         except IndexError:
             fields = [_LENGTH.pack(len(each)) + each for each in data]
-        if len(values) < len(given):
-            present = iter(fields)
-            fields = [_NULL if value is None else next(present) for value in given]
-        for number, at in enumerate(positions):
-            fields_at[at] = fields[number * count : (number + 1) * count]
-    width = len(fields_at)
-    bodies = map(b"".join, zip(*[fields_at[at] for at in range(width)]))
-    return b"".join([_ROW_HEAD.pack(b"D", len(body) + 6, width) + body for body in bodies])
+        for at, begin, end in zip(positions, ends, ends[1:]):
+            if end - begin == len(rows):
+                columns[at] = fields[begin:end]
+            else:
+                present = iter(fields[begin:end])
+                columns[at] = [_NULL if value is None else next(present) for value in columns[at]]
+    width = len(columns)
+    return b"".join([_ROW_HEAD.pack(b"D", len(body) + 6, width) + body for body in map(b"".join, zip(*columns))])
