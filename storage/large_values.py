@@ -20,7 +20,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import TypeVar, cast
 
 from dsdb.storage.encoding import references
-from dsdb.storage.encoding.references import DIGEST_BYTES, has_references
+from dsdb.storage.encoding.references import DIGEST_BYTES, has_references, may_have_references
 from dsdb.storage.engine.port import Family, Reader, WriteBatch
 from dsdb.storage.errors import CorruptionError
 from dsdb.storage.keys import KEY_MAX, TABLE_PREFIX, Span, key_after, prefix_end
@@ -90,8 +90,11 @@ def expand_rows(reader: Reader, rows: Sequence[Row], wanted: WantedColumns = Non
 
     Raises CorruptionError.
     """
+    given: Sequence[bytes | None] = rows
+    if not may_have_references(given) and sum(map(len, filter(None, given))) <= bytes_max:
+        return list(rows)
     found, referring, names, size = list[bytes | None](), dict[int, bytes](), list[bytes](), 0
-    for row in cast(Sequence[bytes | None], rows):
+    for row in given:
         own: list[bytes] = []
         if row is not None and (wanted is None or wanted) and has_references(row) and (own := references.missing_names(row, wanted)):
             size += references.whole_bytes(row, wanted)

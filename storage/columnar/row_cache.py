@@ -28,7 +28,7 @@ from dsdb.storage.engine.port import Family
 from dsdb.storage.errors import CorruptionError, KeyFormatError
 from dsdb.storage.keys import INDEX_PREFIX_BYTES, TABLE_PREFIX, decode_id, index_span_of
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
-from dsdb.storage.versions import DELTA, INTENT, SUFFIX_BYTES, TOMBSTONE, VALUE, Newest, decode_intent
+from dsdb.storage.versions import DELTA, INTENT, SUFFIX_BYTES, TOMBSTONE, VALUE, Intent, Newest, decode_intent
 
 BUDGET_PART = 8
 """The rows take at most one in so many bytes of the column cache.  They must not push out their pages, which cost more to load."""
@@ -90,22 +90,24 @@ class RowCache:
 
     def _keep(self, states: Mapping[bytes, Newest]) -> None:
         """Add keys that are not cached, and drop others if the cache is full."""
-        kept = {}
         for key, state in states.items():
-            # The intent of a flush has earlier writes too, and stays for long.
-            is_small = len(state.value or b"") <= VALUE_BYTES_MAX and (state.intent is None or not state.intent.sequence)
-            if is_small and state is not point_reads.PERHAPS_DELETED:
-                kept[key] = state
-                self._prefixes.add(key[:INDEX_PREFIX_BYTES])
-        self._recent |= kept
-        self.size_bytes += _size_bytes(kept)
+            size_bytes = len(state.value or b"")
+            if size_bytes > VALUE_BYTES_MAX or state is point_reads.PERHAPS_DELETED:
+                continue
+            if state.intent is not None:
+                if state.intent.sequence:
+                    continue  # the intent of a flush has earlier writes too, and stays for long
+                size_bytes += _intent_bytes(state.intent)
+            self._recent[key] = state
+            self._prefixes.add(key[:INDEX_PREFIX_BYTES])
+            self.size_bytes += _ENTRY_BYTES + len(key) + size_bytes
         self._evict()
 
     def _evict(self) -> None:
         while self.size_bytes > self._bytes_max:
             if not self._older:
                 self._recent, self._older = {}, self._recent
-            self.size_bytes -= _size_bytes(dict([self._older.popitem() for _ in range(min(len(self._older), EVICTED_AT_ONCE))]))
+            self.size_bytes -= sum([_entry_bytes(*self._older.popitem()) for _ in range(min(len(self._older), EVICTED_AT_ONCE))])
         self._column_cache.lend(self.size_bytes)
 
     def evict_tables(self, is_dropped: Callable[[int], bool]) -> Iterator[None]:
@@ -121,7 +123,7 @@ class RowCache:
             dropped = [key for key in keys[-STEP_KEYS:] if key[:INDEX_PREFIX_BYTES] in self._leaving]
             del keys[-STEP_KEYS:]
             for entries in (self._recent, self._older):
-                self.size_bytes -= _size_bytes({key: entries.pop(key) for key in dropped if key in entries})
+                self.size_bytes -= sum([_entry_bytes(key, entries.pop(key)) for key in dropped if key in entries])
             self._column_cache.lend(self.size_bytes)
             yield
         self._leaving = set()
@@ -148,8 +150,11 @@ class RowCache:
         recent, older = self._recent, self._older
         for engine_key, stored in changes:
             key = engine_key[:-SUFFIX_BYTES]
-            entries = older if key in older else recent
-            if key not in entries:
+            if key in older:
+                entries = older
+            elif key in recent:
+                entries = recent
+            else:
                 continue
             state, ts = entries[key], Timestamp(MAX_TIMESTAMP - int.from_bytes(engine_key[-SUFFIX_BYTES:]))
             if ts < state.ts:
@@ -158,10 +163,10 @@ class RowCache:
                 entries[key] = Newest(ts, stored[1:], state.intent)
                 self.size_bytes += len(stored) - 1 - len(state.value or b"")
                 continue
-            self.size_bytes -= _size_bytes({key: entries.pop(key)})
+            self.size_bytes -= _entry_bytes(key, entries.pop(key))
             if (changed := _changed(state, ts, stored)) is not None:
                 entries[key] = changed
-                self.size_bytes += _size_bytes({key: changed})
+                self.size_bytes += _entry_bytes(key, changed)
 
     def _may_have(self, first: bytes, last: bytes) -> bool:
         """Tell whether a cached key may lie between two keys."""
@@ -203,10 +208,9 @@ def _changed(state: Newest, ts: Timestamp, stored: bytes) -> Newest | None:
     return None if intent.sequence else Newest(state.ts, state.value, intent)
 
 
-def _size_bytes(states: Mapping[bytes, Newest]) -> int:
-    size = _ENTRY_BYTES * len(states)
-    for key, state in states.items():
-        size += len(key) + len(state.value or b"")
-        if state.intent is not None:
-            size += _INTENT_BYTES + len(state.intent.anchor) + len(state.intent.value or b"")
-    return size
+def _entry_bytes(key: bytes, state: Newest) -> int:
+    return _ENTRY_BYTES + len(key) + len(state.value or b"") + (0 if state.intent is None else _intent_bytes(state.intent))
+
+
+def _intent_bytes(intent: Intent) -> int:
+    return _INTENT_BYTES + len(intent.anchor) + len(intent.value or b"")

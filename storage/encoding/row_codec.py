@@ -43,6 +43,7 @@ from dsdb.storage.encoding.datum_terms import DECODER_SCOPE, ENCODER_SCOPE, fixe
 from dsdb.storage.encoding.row_arrow import LayoutColumn, arrow_type, check_kinds, field_name, rows_to_batch
 from dsdb.storage.encoding.row_head import LAYOUT_ID_BYTES, MARK, HeadShape
 from dsdb.storage.errors import CorruptionError, TimeRangeError, UnknownLayoutError, ValueRangeError
+from dsdb.storage.python_source import tuple_of
 
 __all__ = ["Decode", "LayoutColumn", "RowCodec", "RowLayout", "codec_for", "decode_batches", "decode_datum", "encode_datum", "row_decoder"]
 
@@ -58,6 +59,8 @@ Decode: TypeAlias = Callable[[bytes], tuple[Datum, ...]]
 
 _REFUSALS = (TypeError, ValueError, AttributeError, LookupError, ArithmeticError, struct.error)
 """Exceptions that an encoder's expressions raise for a value that does not fit its column."""
+_TUPLE_ITEMS_MAX = 30
+"""Python builds a longer tuple as a list, item by item."""
 _NEXT_LINE = "\n" + " " * 12
 
 
@@ -268,24 +271,36 @@ def encoder(refuse_row, bytes_max):
 # ---- Compiled decoders ------------------------------------------------------------------------------------------------------------
 
 
+def _row_term(items: Sequence[str]) -> str:
+    """Return the expression of a tuple.  A long one is the sum of its halves, and a half that has only NULLs is a constant."""
+    half = len(items) // 2
+    return tuple_of(items) if len(items) <= _TUPLE_ITEMS_MAX else f"({_row_term(items[:half])} + {_row_term(items[half:])})"
+
+
 def _compile_decoder(shape: HeadShape, positions: Sequence[int | None]) -> Callable[[Decode | None], Decode]:
     """Compile `decode(value)`: one struct unpack of the wanted parts of the head, a check of the tail's length, and their expressions."""
     head, start = shape.head_bytes, shape.layout_id.to_bytes(LAYOUT_ID_BYTES, "little")
     letters, names, ends, terms, wanted = [f"<{LAYOUT_ID_BYTES + shape.bitmap_bytes}s"], ["start"], list[str](), {}, set(positions)
+    bounds: set[str] = set()
     for position, column in enumerate(shape.columns):
         name = f"v{position}"
         if not shape.is_fixed(position):
             raw = f"value[{head}{f' + {ends[-1]}' if ends else ''} : {head} + {name}]"
             terms[position] = f"array{position}({raw})" if column.element is not None else tail_value(column, raw)
             ends.append(name)
+            bounds.update(ends[-2:] if position in wanted else ())
         elif position in wanted:
             terms[position] = fixed_value(column, name)
             letters.append(shape.letters[position])
             names += [f"{name}_months", f"{name}_days", f"{name}_nanoseconds"] if column.kind is Kind.INTERVAL else [name]
         else:
             letters.append(f"{struct.calcsize('<' + shape.letters[position])}x")
-    plain = "".join("None, " if at is None else f"{terms[at]}, " for at in positions)
-    nullable = "".join("None, " if at is None else f"None if nulls{at // 8} & {1 << at % 8} else {terms[at]}, " for at in positions)
+    # Only the bounds of wanted columns are read, and the end of the row.
+    bounds.update(ends[-1:])
+    letters += ["I" if name in bounds else "4x" for name in ends]
+    ends = [name for name in ends if name in bounds]
+    plain = _row_term(["None" if at is None else terms[at] for at in positions])
+    nullable = _row_term(["None" if at is None else f"None if nulls{at // 8} & {1 << at % 8} else {terms[at]}" for at in positions])
     bitmap = [f"nulls{at} = start[{LAYOUT_ID_BYTES + at}]" for at in sorted({at // 8 for at in wanted if at is not None})]
     source = f"""
 def decoder(referring):
@@ -294,10 +309,10 @@ def decoder(referring):
             [{", ".join(names + ends)}] = unpack(value)
             if {f"{' <= '.join(ends)} == len(value) - {head}" if ends else f"len(value) == {head}"}:
                 if start == {start + bytes(shape.bitmap_bytes)!r}:
-                    return ({plain})
+                    return {plain}
                 if start[:{LAYOUT_ID_BYTES}] == {start!r}:
                     {"; ".join(bitmap)}
-                    return ({nullable})
+                    return {nullable}
             fail("layout or length")
         except malformed as error:
             if referring is None or value[3:4] != {MARK!r}:
@@ -308,7 +323,7 @@ def decoder(referring):
     scope = {
         **DECODER_SCOPE,
         **_array_functions(shape, array_decoder),
-        "unpack": struct.Struct("".join(letters) + "I" * len(ends)).unpack_from,
+        "unpack": struct.Struct("".join(letters)).unpack_from,
     }
     scope |= {"malformed": (struct.error, ValueError, ArithmeticError), "corruption": functools.partial(_corruption, shape)}
     exec(source, scope)

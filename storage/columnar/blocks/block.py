@@ -15,7 +15,7 @@ A block's entry and chunks must come from one state.  So a reader that pauses, o
 from bisect import bisect_right
 from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from functools import partial
-from itertools import chain
+from itertools import chain, starmap
 from typing import Any, NamedTuple, TypeVar, cast
 
 import msgspec
@@ -271,8 +271,9 @@ class Blocks:
         """Return row pages, each given by its run and its number.  One call of the engine reads all that are not cached."""
         # A Raft snapshot may bring the same run with other bounds between its pages, so their size is a part of the name.
         names = [(run, (number, run.row_pages and run.row_pages.size_bytes)) for run, number in wanted]
-        pages: list[Any] = [None] * len(names) if self._cache is None else [self._cache.part(run, name) for run, name in names]
-        if missing := [(at, run, FIRST_ROW_PAGE_SLOT + number) for at, (run, number) in enumerate(wanted) if pages[at] is None]:
+        pages: list[Any] = [None] * len(names) if self._cache is None else [*starmap(self._cache.part, names)]
+        if not all(pages):
+            missing = [(at, run, FIRST_ROW_PAGE_SLOT + number) for at, (run, number) in enumerate(wanted) if pages[at] is None]
             found = self.reader.multi_get(BLOCK, [chunk_key(run.last_key, slot) for _, run, slot in missing])
             for (at, run, slot), stored in zip(missing, found):
                 pages[at], size_bytes = decode_row_page(check_chunk(run, slot, stored, self._checks_sums))

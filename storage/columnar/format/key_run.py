@@ -154,14 +154,16 @@ def _template_of(shared: bytes, differing: tuple[int, ...]) -> tuple[bytes, byte
 
 
 @lru_cache(maxsize=256)
-def _pieces_of(template: bytes, differing: tuple[int, ...]) -> tuple[bytes, struct.Struct]:
-    """Return a template for `%` that fills in each series of adjacent differing bytes, and the struct that cuts a rest into these."""
-    parts, letters, at = [], "", 0
+def _pieces_of(template: bytes, differing: tuple[int, ...]) -> tuple[bytes, struct.Struct, Sequence[slice]]:
+    """Return, for the series of adjacent differing bytes, a template for `%`, the struct that cuts a rest into them, and their places."""
+    parts, letters, at, series = [], "", 0, []
     for differs, places in groupby(range(len(template)), set(differing).__contains__):
         length = len([*places])
         parts.append(b"%b" if differs else template[at : at + length].replace(b"%", b"%%"))
+        if differs:
+            series.append(slice(at, at + length))
         letters, at = letters + f"{length}s" * differs, at + length
-    return b"".join(parts), struct.Struct(letters)
+    return b"".join(parts), struct.Struct(letters), series
 
 
 class WantedKeys:
@@ -208,6 +210,8 @@ class KeyRun:
         self._differing_places = decoded[0].differing or ()
         self._ends: npt.NDArray[Any] | None = None
         """The bounds of the rests; None for keys of one length."""
+        self._word_prefix: bytes | None = self._shared
+        """The bytes before the word of each key; None unless the word is made of the 8 bytes that follow them."""
         if decoded[0].differing is None:
             starts = accumulate([len(page.rests) for page in decoded], initial=0)
             ends = [np.frombuffer(page.ends, "<u4").astype(np.int64) + start for page, start in zip(decoded, starts)]
@@ -218,8 +222,11 @@ class KeyRun:
             self._format, self._shared, self._pick = _template_of(self._shared, self._differing_places)
             width = len(self._differing_places)
             self.is_exact = width <= WORD_BYTES
+            self._word_prefix = None
             if not self.is_exact:
-                self._piece_format, self._pieces = _pieces_of(self._shared, self._differing_places)
+                self._piece_format, self._pieces, self._series = _pieces_of(self._shared, self._differing_places)
+                if self._series[0].stop - self._series[0].start >= WORD_BYTES:
+                    self._word_prefix = self._shared[: self._series[0].start]
             fits = len(self._rests) == (0 if self.is_exact else self.rows * width)
             fits = fits and (not self.is_exact or self.rows == 0 or int(self.words.max()) >> 8 * width == 0)
         if self.rows == 0 or not fits:
@@ -259,16 +266,21 @@ class KeyRun:
         if self._ends is not None:
             return [shared + rests[low:high] for low, high in pairwise(self._ends[begin : end + 1].tolist())]
         if not self.is_exact:
-            rests, step = rests[begin * width : end * width], width
             if end - begin <= _FEW_KEYS:
-                return [*map(self._piece_format.__mod__, self._pieces.iter_unpack(rests))]
-        elif end - begin > _FEW_ADJACENT_KEYS:
-            rests, step = self.words[begin:end].astype(">u8").tobytes(), WORD_BYTES
-        else:
+                return [*map(self._piece_format.__mod__, self._pieces.iter_unpack(rests[begin * width : end * width]))]
+        elif end - begin <= _FEW_ADJACENT_KEYS:
             return [*map(self._format.__mod__, map(tuple, map(int.to_bytes, self._word_view[begin:end], repeat(width))))]
         joined, length = bytearray(shared) * (end - begin), len(shared)
-        for at, place in enumerate(self._differing_places, step - width):
-            joined[place::length] = rests[at::step]
+        if self.is_exact:
+            rests = self.words[begin:end].astype(">u8").tobytes()
+            for at, place in enumerate(self._differing_places, WORD_BYTES - width):
+                joined[place::length] = rests[at::WORD_BYTES]
+        else:
+            matrix = np.frombuffer(joined, np.uint8).reshape(-1, length)
+            left = np.frombuffer(rests, np.uint8).reshape(-1, width)[begin:end]
+            for places in self._series:
+                size = places.stop - places.start
+                matrix[:, places], left = left[:, :size], left[:, size:]
         keys: list[bytes] = np.frombuffer(joined, f"V{length}").tolist()
         return keys
 
@@ -296,12 +308,12 @@ class KeyRun:
 
     def lower(self, bound: bytes) -> int:
         """Return the number of keys below a bound, which may be any byte string."""
-        shared = self._shared
-        if self._ends is not None:
+        if (shared := self._word_prefix) is not None:
             if not bound.startswith(shared):
                 return 0 if bound <= shared else self.rows
             word = _word_of(bound[len(shared) :])
         else:
+            shared = self._shared
             # The bound is cut or filled up to the length of the keys.  No key lies between the two.
             padded = bound[: len(shared)] + shared[len(bound) :]
             rest = self._pick(padded)

@@ -73,8 +73,8 @@ def _visible(blocks: Blocks, part: Span, over: Layer, view: View, reverse: bool,
     """Yield the rows of a part of the span, merged with those of the delta, and without the deleted ones."""
     for keys, values in (_merged_backwards if reverse else _merged)(blocks, part, over, view, rows_max, only_keys):
         if None in values:
-            keys = [key for key, value in zip(keys, values) if value is not None]
-            values = [value for value in values if value is not None]
+            is_there = [value is not None for value in values]
+            keys, values = [*compress(keys, is_there)], [*compress(values, is_there)]
         if keys:
             yield cast("_Chunk", (keys[::-1], values[::-1]) if reverse else (keys, values))
 

@@ -145,6 +145,16 @@ def test_keys_round_trip_and_are_found(
     assert [run.lower(bound) for bound in bounds] == [bisect_left(keys, bound) for bound in bounds]
 
 
+@pytest.mark.parametrize("first_bytes", [0, 7, 8, 16])
+def test_keys_with_two_random_columns_are_decoded_and_found(first_bytes: int) -> None:
+    draw = np.random.default_rng(1).bytes
+    keys = sorted([b"p%b\x01%b%%" % (first, draw(16)) for first in [draw(first_bytes) for _ in range(20)] * 3])
+    run = key_run_of(keys)
+    assert run.between(3, 55) == keys[3:55]
+    bounds = [key[:cut] + more for key in keys[::9] for cut in range(len(key) + 1) for more in (b"", b"\x00", b"\xff")]
+    assert [run.lower(bound) for bound in bounds] == [bisect_left(keys, bound) for bound in bounds]
+
+
 def test_keys_that_lack_the_common_bytes_are_placed_together(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delattr(KeyRun, "lower")
     monkeypatch.delattr(KeyRun, "_find_decoded")

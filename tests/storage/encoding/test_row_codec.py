@@ -408,3 +408,13 @@ def test_a_row_of_another_layout_is_not_taken_for_damage() -> None:
     old, new = (codec_for(RowLayout(layout_id=number, columns=(column,) * number)) for number in (1, 2))
     with pytest.raises(UnknownLayoutError):
         old.decode(new.encode((1, 2)))
+
+
+@pytest.mark.parametrize("wanted", [(), (0,), (5, 40, 41), (69,), range(70)])
+def test_some_columns_of_a_wide_row_are_decoded_and_its_length_is_checked(wanted) -> None:
+    codec = codec_for(RowLayout(layout_id=1, columns=tuple([LayoutColumn(column_id=at, kind=Kind.TEXT) for at in range(70)])))
+    decode = codec.decoder([at if at in wanted else None for at in range(70)])
+    for row in [str(at) for at in range(70)], [str(at) if at % 4 else None for at in range(70)]:
+        assert decode(codec.encode(row)) == tuple([value if at in wanted else None for at, value in enumerate(row)])
+        with pytest.raises(CorruptionError):
+            decode(codec.encode(row)[:-1])
