@@ -17,7 +17,7 @@ import contextlib
 from collections.abc import AsyncGenerator, Iterator, Sequence
 from contextlib import AbstractContextManager
 from functools import partial
-from itertools import zip_longest
+from itertools import chain, zip_longest
 from operator import call, itemgetter
 from typing import Self
 
@@ -54,7 +54,7 @@ FIRST_ROWS_MAX = 8
 EXPANDED_BYTES_MAX = 2 << 20
 """Bytes of rows that are expanded without a pause."""
 
-_value_of = itemgetter(1)
+_key_of, _value_of = itemgetter(0), itemgetter(1)
 _NO_CONTEXT = contextlib.nullcontext()
 
 
@@ -435,7 +435,7 @@ class TxnReads(TxnWrites, eq=False):
             if (cursor.overlay.keys or self._known.has_prefetched) and may_have_references(map(_value_of, cursor.rows)):
                 await self._expand_rows(cursor)
         if self._sample is not None:
-            self._sample.note_read([row[0] for rows in found for row in rows] or [scans[0][0].start], expected is not None)
+            self._sample.note_read([*map(_key_of, chain(*found))] or [scans[0][0].start], expected is not None)
         return found
 
     async def _run_scans(

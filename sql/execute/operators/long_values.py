@@ -140,4 +140,4 @@ def counted_rows(work: Work, items: Sequence[Any], values: Sequence[Datum]) -> S
 
 def _size(values: Sequence[Any]) -> int:
     """Return the rough number of bytes of some values."""
-    return sum([len(value) * factor for value in values if (factor := _BYTES_EACH.get(type(value)))])
+    return sum([len(value) * factor for value in values if value is not None and (factor := _BYTES_EACH.get(type(value)))])

@@ -86,7 +86,7 @@ class _Progress(msgspec.Struct, eq=False):
     skipped: int = 0
     """The rows that it has read so far: with their values, and without."""
     allowed: set[int] | None = None
-    """Hashes of the keys of the rows that the intersected indexes have."""
+    """Hashes of the `_key_tails` that the intersected indexes have."""
 
 
 def write_scan(scan: Scan, pipeline: Pipeline, flow: Flow, count_read: Callable[[int], None] | None = None) -> None:
@@ -254,6 +254,12 @@ class ScanReader:
         prefix, tail = self._rows.prefix, slice(-self._key_bytes, None)
         return [prefix + key[tail] for key, _ in entries]
 
+    def _key_tails(self, entries: Pairs, run: Run) -> Iterable[bytes]:
+        """Return the same keys without the table's prefix, which only the few rows in an intersection need."""
+        if self._key_bytes:
+            return map(itemgetter(slice(-self._key_bytes, None)), map(_key_of, entries))
+        return [key[len(self._rows.prefix) :] for key in self.keys_of_rows(entries, run)]
+
     async def located(self, run: Run) -> Sequence[Any]:
         """Return the keys or spans, of any number and size.  Up to SPANS_MAX cost nothing: the engine would not read them faster."""
         access, merged = self.scan.access, self.scan.merged
@@ -287,10 +293,9 @@ class ScanReader:
         progress.total += last
         pairs = pairs[skipped:] if skipped else pairs
         if self.looks_up:
-            keys = self.keys_of_rows(pairs, run)
-            if progress.allowed is not None:
-                keys = [key for key in keys if hash(key) in progress.allowed]
-            return await self.rows_at(keys, run)
+            if (allowed := progress.allowed) is None:
+                return await self.rows_at(self.keys_of_rows(pairs, run), run)
+            return await self.rows_at([self._rows.prefix + tail for tail in self._key_tails(pairs, run) if hash(tail) in allowed], run)
         return [*map(self.stored_of, pairs)]
 
     def _count(self, progress: _Progress, wanted: int, run: Run) -> int:
@@ -370,7 +375,7 @@ class ScanReader:
             spans, found = await reader.located(run), set[int]()
             while spans and len(found) < entries_max:
                 entries, spans = await reader._of_several(spans, READ_ROWS_MAX, run)
-                found.update(map(hash, reader.keys_of_rows(entries, run)))
+                found.update(map(hash, reader._key_tails(entries, run)))
             reader.counter.note(run.execution, 1, len(found))
             if not spans:
                 allowed = found if allowed is None else allowed & found
