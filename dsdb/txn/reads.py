@@ -17,7 +17,7 @@ import contextlib
 from collections.abc import AsyncGenerator, Iterator, Sequence
 from contextlib import AbstractContextManager
 from functools import partial
-from itertools import chain, zip_longest
+from itertools import zip_longest
 from operator import call, itemgetter
 from typing import Self
 
@@ -46,6 +46,7 @@ from dsdb.txn.isolation.weak_level import WeakLevel
 from dsdb.txn.marked_reader import MarkedReader
 from dsdb.txn.port_errors import changes_collected_error, future_read_error
 from dsdb.txn.range_reads import SCAN_ROWS_MAX, Cursor, ExpectedLookups, RangeReads, ScanAsked
+from dsdb.txn.sampling import TxnSample
 from dsdb.txn.sender import FEW_ITEMS
 from dsdb.txn.writes import TxnWrites
 
@@ -194,12 +195,12 @@ class TxnReads(TxnWrites, eq=False):
         expected, self._expected = self._expected, None
         if self._first_rows and not self._first_rows.keys().isdisjoint(keys):
             self._record_first_rows()
-        # Prefetched keys count as reads, because another layout of ranges may not prefetch them.
-        if self._sample is not None and (new := self._new_keys(keys)):
-            self._sample.note_read(new, expected is not None, is_lookup=True)
+        if self._sample is not None:
+            self._sample_keys(self._sample, keys, expected)
         if not (self._known.rows or self._buffer.by_key) or not (found := self._recall(keys, mark, is_recorded)):
-            return await self._fetch(keys, wanted, mark, expected, is_recorded) if keys else []
-        if len(found) < len(keys) and (asked := [key for key in keys if key not in found]):
+            return await self._fetch(keys, wanted, mark, expected, is_recorded)
+        if len(found) < len(keys):
+            asked = [key for key in keys if key not in found]
             found.update(zip(asked, await self._fetch(asked, wanted, mark, expected, is_recorded)))
         values = [found[key] for key in keys]
         return await self._expanded(keys, values, wanted) if may_have_references(values) else values
@@ -209,12 +210,13 @@ class TxnReads(TxnWrites, eq=False):
         self._snapshot.reads.note_keys(rows)
         self._known.add(rows, rows.values(), self._snapshot.tag, self._snapshot.ts)
 
-    def _new_keys(self, keys: Sequence[bytes]) -> Sequence[bytes]:
-        """Return those keys that are neither buffered nor in the snapshot's read set."""
+    def _sample_keys(self, sample: TxnSample, keys: Sequence[bytes], expected: ExpectedLookups) -> None:
+        """Sample the keys that are neither buffered nor in the read set.  Prefetched ones count: another layout may not prefetch them."""
         written, read = self._buffer.by_key, self._snapshot.reads.keys
         if (written or read) and (old := written.keys() & keys | read.keys() & keys):
-            return [key for key in keys if key not in old]
-        return keys
+            keys = [key for key in keys if key not in old]
+        if keys:
+            sample.note_read(keys, expected is not None, is_lookup=True)
 
     def _recall(self, keys: Sequence[bytes], mark: Mark | None, is_recorded: bool) -> dict[bytes, bytes | None]:
         """Read those keys that need no range, because they are buffered or known."""
@@ -238,6 +240,8 @@ class TxnReads(TxnWrites, eq=False):
         self, keys: Sequence[bytes], wanted: WantedColumns, mark: Mark | None, expected: ExpectedLookups, is_recorded: bool
     ) -> list[bytes | None]:
         """Read keys from their ranges: a few from this node's own store if it can answer without a wait, else by requests."""
+        if not keys:
+            return []
         snapshot, local, sequence = self._snapshot, self._services.local, None if mark is None else mark.sequence
         latched = None if snapshot.ts else self._begin_snapshot(snapshot)
         ts, values = snapshot.ts, None
@@ -428,15 +432,22 @@ class TxnReads(TxnWrites, eq=False):
             return found
         if await self._run_scans(cursors, snapshot, None if mark is None else mark.sequence, expected) != snapshot.ts:
             return await self.scan_many(scans, mark)  # another read has set or moved the timestamp during a wait
-        for cursor in cursors:
-            snapshot.reads.note_span(cursor.covered())
+        self._record_scans(cursors, snapshot, expected)
         for cursor in cursors:
             # Only buffered and prefetched rows may lack wanted large values.
             if (cursor.overlay.keys or self._known.has_prefetched) and may_have_references(map(_value_of, cursor.rows)):
                 await self._expand_rows(cursor)
-        if self._sample is not None:
-            self._sample.note_read([*map(_key_of, chain(*found))] or [scans[0][0].start], expected is not None)
         return found
+
+    def _record_scans(self, cursors: list[Cursor], snapshot: ReadSnapshot, expected: ExpectedLookups) -> None:
+        """Add finished scans to the read set and to the sample."""
+        for cursor in cursors:
+            snapshot.reads.note_span(cursor.covered())
+        if self._sample is not None:
+            keys: list[bytes] = []
+            for cursor in cursors:
+                keys += map(_key_of, cursor.rows)
+            self._sample.note_read(keys or [cursors[0].span.start], expected is not None)
 
     async def _run_scans(
         self, cursors: list[Cursor], snapshot: ReadSnapshot, sequence: int | None, expected: ExpectedLookups
