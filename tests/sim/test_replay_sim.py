@@ -29,7 +29,9 @@ def test_a_conflict_names_the_statement_of_another_node() -> None:
                 one, two = (Session(host.node) for host in self.hosts)
                 for text in ("BEGIN", "SELECT * FROM t", "INSERT INTO t VALUES (1)"):
                     await one.run(text)
-                await two.run("INSERT INTO t SELECT count(*) + 2 FROM t")
+                undone = "SAVEPOINT s", "DELETE FROM t", "ROLLBACK TO s"
+                for text in ("BEGIN", "INSERT INTO t SELECT count(*) + 2 FROM t", *undone, "COMMIT"):
+                    await two.run(text)
                 with pytest.raises(SerializationError) as caught:
                     await one.run("COMMIT")
                 assert "wrote to the table with: INSERT INTO t SELECT count(*) + 2 FROM t" in str(caught.value.detail)

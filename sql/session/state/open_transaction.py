@@ -85,6 +85,7 @@ class Savepoint(msgspec.Struct, frozen=True, kw_only=True):
     used: frozenset[int]
     written: frozenset[int]
     """As of `OpenTransaction`.  Under READ COMMITTED a rollback restores them, because it releases the locks on later tables."""
+    writers: Mapping[int, str]
 
 
 class OpenTransaction(msgspec.Struct, eq=False):
@@ -278,6 +279,7 @@ class OpenTransaction(msgspec.Struct, eq=False):
             locks=locks,
             used=frozenset(self.used),
             written=frozenset(self.written),
+            writers=dict(self.writers),
         )
 
     def release(self, name: str) -> None:
@@ -301,6 +303,7 @@ class OpenTransaction(msgspec.Struct, eq=False):
             draft = draft.onto(self.catalog)
         del self.savepoints[position + 1 :]
         self.undo(savepoint)
+        self.writers = dict(savepoint.writers)
         if self.txn.isolation is Isolation.READ_COMMITTED:
             self.used, self.written = set(savepoint.used), set(savepoint.written)
         self.journal.mark(Verb.ROLLBACK_TO, position)
