@@ -10,7 +10,7 @@ code that makes an array of another uses `map_items`.
 Invariants:
 - An array has one form: a flat or empty one is a tuple.  So arrays are equal if their datums are.
 
-Not here: the form in rows, Arrow and the engine (`encoding.array_header`).
+Not here: the form in rows, Arrow and DuckDB (`encoding.array_header`).
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence

@@ -63,5 +63,5 @@ CALENDAR_BOUNDS = {
 }
 """The least and greatest finite value that can be written.  Older releases had no bounds, so reads accept values outside of them."""
 INFINITIES = {Kind.DATE: INT32_MAX, Kind.TIMESTAMP: INT64_MAX}
-"""The value 'infinity'; its negative is '-infinity'.  The query engine, Arrow tables and Parquet files have the same numbers."""
+"""The value 'infinity'; its negative is '-infinity'.  DuckDB, Arrow tables and Parquet files have the same numbers."""
 MONTH_DAYS = 30

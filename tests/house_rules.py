@@ -58,7 +58,7 @@ FLOORS: tuple[tuple[tuple[str, ...], str], ...] = (
     (("dsdb.sql.execute.plans",), "compiles and runs the plans of queries, writes and COPY"),
     (("dsdb.sql.execute.writes",), "the steps that write rows"),
     (("dsdb.sql.execute.operators",), "the row executor"),
-    (("dsdb.sql.execute.engine_queries",), "runs the stages of a query in the engine"),
+    (("dsdb.sql.execute.duckdb_queries",), "runs the stages of a query in DuckDB"),
     (("dsdb.sql.history",), "reads of the past"),
     (("dsdb.sql.session",), "a session and the context of its statements"),
     (("dsdb.sql.session.commands",), "the statements and functions that act on a session"),
@@ -66,14 +66,14 @@ FLOORS: tuple[tuple[tuple[str, ...], str], ...] = (
     (("dsdb.sql.session.context",), "what a running plan gets: the node's services, and its execution"),
     (("dsdb.sql.session.state",), "what lasts for a session, a transaction or an attempt"),
     (("dsdb.sql.session.settings",), "the kinds of settings, and their values"),
-    (("dsdb.sql.locks", "dsdb.sql.sequences", "dsdb.sql.duckdb.engine"), "replicated locks; counters; DuckDB and the workers for Python"),
+    (("dsdb.sql.locks", "dsdb.sql.sequences", "dsdb.sql.duckdb.runtime"), "replicated locks; counters; DuckDB and the workers for Python"),
     (("dsdb.sql.plan",), "decides how queries run, and runs nothing"),
     (("dsdb.sql.plan.explain",), "prints plans"),
     (("dsdb.sql.plan.tree",), "builds the tree of operators, and chooses the executor of each part"),
     (("dsdb.sql.plan.operators",), "the operators that execution runs"),
-    (("dsdb.sql.plan.runs",), "the strategy and the stages of one run in the engine"),
+    (("dsdb.sql.plan.runs",), "the strategy and the stages of one run in DuckDB"),
     (("dsdb.sql.plan.estimates",), "rows, by statistics and samples"),
-    (("dsdb.sql.plan.engine",), "divides a query between leaves and the gateway"),
+    (("dsdb.sql.plan.duckdb_plans",), "divides a query between leaves and the gateway"),
     (("dsdb.sql.plan.access",), "spans of keys, and paths by indexes"),
     (("dsdb.sql.plan.rewrites",), "brings equal questions to one form"),
     (("dsdb.sql.plan.assumptions",), "what a plan has concluded from the values of parameters"),
@@ -495,11 +495,11 @@ def facts_are_declared(tree: Tree) -> Iterator[Fault]:
 
 def printed_sql_is_not_parsed(tree: Tree) -> Iterator[Fault]:
     """A template reads the fields of its operands.  It never searches or cuts their SQL, and the printer has no regular expressions."""
-    do = "read `Operand.value` or `Operand.type`, or add a field (sql/types/engine_operands.py)"
+    do = "read `Operand.value` or `Operand.type`, or add a field (sql/types/duckdb_operands.py)"
     for source in tree.sources:
         if source.module.rpartition(".")[0] == "dsdb.sql.duckdb":
             yield from (source.fault(node, "the printer imports re", do) for node, module, _ in source.imports if module == "re")
-        if not any(module == "dsdb.sql.types.engine_operands" for _, module, _ in source.imports):
+        if not any(module == "dsdb.sql.types.duckdb_operands" for _, module, _ in source.imports):
             continue
         for function in [node for node in source.nodes if isinstance(node, ast.FunctionDef)]:
             nodes = list(ast.walk(function))

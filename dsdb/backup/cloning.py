@@ -35,7 +35,7 @@ from dsdb.sql.catalog.descriptors import DatabaseDescriptor
 from dsdb.sql.catalog.locales import check_template
 from dsdb.sql.catalog.rights import Access
 from dsdb.sql.catalog.roles import RoleDescriptor
-from dsdb.sql.catalog.sequence_rows import Mark, Position, write_mark
+from dsdb.sql.catalog.sequence_rows import HighWaterMark, Position, write_mark
 from dsdb.sql.ddl.core.checks import check_changes
 from dsdb.sql.ddl.databases import add_database
 from dsdb.sql.errors import InsufficientPrivilegeError, InvalidCatalogNameError, InvalidParameterError, ObjectInUseError, SqlError
@@ -156,7 +156,7 @@ class Clone:
             await copies.keep(txn)
             write_rules(txn, self._rules, database_id)
             for sequence in definitions.sequences:
-                write_mark(txn, self._ids[sequence.sequence_id], sequence.increment, Mark(self._positions[sequence.sequence_id]))
+                write_mark(txn, self._ids[sequence.sequence_id], sequence.increment, HighWaterMark(self._positions[sequence.sequence_id]))
             return await session.locks.deadline_under(editor.catalog)
 
         editor.before_commit = before_commit

@@ -210,7 +210,7 @@ class IndexCopies:
         async def singles(few: Ordered) -> None:
             await _put(txn, few.keys, values_of(target, few, txn.may_detach))
 
-        out = BlockIngest(target, txn.block_writer(target.layout), singles, trio.lowlevel.checkpoint, services.engine.spill_directory)
+        out = BlockIngest(target, txn.block_writer(target.layout), singles, trio.lowlevel.checkpoint, services.duckdb.spill_directory)
         async with (
             out.opened(),
             aclosing(services.runner.run(stage, self._past)) as batches,  # type: ignore[type-var]  # an async generator, always

@@ -20,7 +20,7 @@ from dsdb.backup.descriptor_rewrite import warning
 from dsdb.backup.internal_session import InternalSession
 from dsdb.backup.manifest import OWN_NAME, Manifest, SavedColumn, SavedTable
 from dsdb.backup.old_statements import OldTable, position_of, repaired_tables, search_path, sql_name, with_index_schemas
-from dsdb.sql.bind.context.effects import catalog_change, is_refused_in_block
+from dsdb.sql.bind.context.effects import catalog_change, is_refused_in_txn_block
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.descriptors import DatabaseDescriptor, TableDescriptor
@@ -154,7 +154,7 @@ class OldBackup:
         """Run statements about an object of a schema.  Raises SqlErrors, DataCorruptedError for other kinds of statements."""
         for statement in self._session.parse(text):
             change = catalog_change(statement)
-            if change is None or is_refused_in_block(change):
+            if change is None or is_refused_in_txn_block(change):
                 raise DataCorruptedError(f"the backup has a statement that creates nothing: {statement.text[:100]}")
         self._session.state.change_setting("search_path", search_path([schema, *self._schemas]))
         await self._session.run(text)

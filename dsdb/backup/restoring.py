@@ -49,7 +49,7 @@ from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.search_path import PUBLIC_SCHEMA, schema_name
 from dsdb.sql.catalog.stored.collation_versions import without_versions
 from dsdb.sql.ddl.core.checks import check_changes
-from dsdb.sql.ddl.tables.online.chunks import BlockChunks, OnlineChunks
+from dsdb.sql.ddl.tables.online.chunks import OnlineChunks, TxnBlockChunks
 from dsdb.sql.ddl.tables.online.index_backfill import load_index
 from dsdb.sql.ddl.tables.online.index_correction import correct_index
 from dsdb.sql.ddl.tables.online.unicode_keys import correct_keys
@@ -232,7 +232,7 @@ class Restore:
                 self.rows += load.finish(self.notices)
                 if load.defers_indexes:
                     async with session.transaction():
-                        await session.step(partial(load.write_indexes, is_block=False))
+                        await session.step(partial(load.write_indexes, is_txn_block=False))
             await self._correct_keys(contents)
             yield session
         except BaseException:
@@ -268,7 +268,7 @@ class Restore:
                     await session.step(partial(load.write, files), self._new_ids[table_id])
                 self.rows += load.finish(self.notices)
                 if load.defers_indexes:
-                    await session.step(partial(load.write_indexes, is_block=True))
+                    await session.step(partial(load.write_indexes, is_txn_block=True))
             await job.begin_commit()
             await session.run("COMMIT")
             self._execution.session.note_commit()
@@ -396,7 +396,7 @@ class _Load:
         if identity is not None and self._row_id_max and (sequence := execution.catalog.sequence_by_id(identity.sequence_id)):
             await set_sequence(execution, sequence, self._row_id_max, is_called=True)
 
-    async def write_indexes(self, execution: Execution, *, is_block: bool) -> None:
+    async def write_indexes(self, execution: Execution, *, is_txn_block: bool) -> None:
         """Load the indexes as CREATE INDEX does: in the open transaction, or in many of their own.  Raises SqlErrors."""
         await execution.check_and_release_catalog()
         table, services = self._table(execution.catalog), execution.services
@@ -408,10 +408,10 @@ class _Load:
                 raise self._altered()
             return True
 
-        parts = BlockChunks(execution) if is_block else OnlineChunks(services, is_due, lambda _: None, services.now())
+        parts = TxnBlockChunks(execution) if is_txn_block else OnlineChunks(services, is_due, lambda _: None, services.now())
         for index in table.indexes:
             await load_index(target, index.index_id, binder, services, parts)
-            if not is_block:
+            if not is_txn_block:
                 # This also finds duplicates in a unique index.
                 await correct_index(target, index.index_id, binder, services, parts)
 

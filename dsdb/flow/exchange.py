@@ -37,7 +37,7 @@ from dsdb.kv.ids import NodeId
 from dsdb.large_imports import deferrable_imports
 from dsdb.rpc import Method, MethodKind, RpcError
 from dsdb.scheduler import turn
-from dsdb.sql.duckdb.engine.query_engine import QueryEngine
+from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.stages import FragmentCounts, PartitionOrder, SideTable
 from dsdb.sql.python.vector_functions import VectorFunction
@@ -85,7 +85,7 @@ class JoinInput(msgspec.Struct, frozen=True, array_like=True):
 
 
 class PartJoinRequest(msgspec.Struct, frozen=True, array_like=True):
-    """Join the parts with the same number of all inputs, by a query in the engine's dialect."""
+    """Join the parts with the same number of all inputs, by a query in DuckDB's dialect."""
 
     sql: str
     inputs: tuple[JoinInput, ...]
@@ -179,15 +179,15 @@ class _Buffer:
 class ExchangeBuffers:
     """The rows that fragments have buffered on this node."""
 
-    def __init__(self, engine: QueryEngine, clock: Clock) -> None:
-        self._engine = engine
+    def __init__(self, duckdb: DuckdbRunner, clock: Clock) -> None:
+        self._duckdb = duckdb
         self._clock = clock
         self._kept: dict[str, _Buffer] = {}
 
     async def keep(self, cut: Cut, batches: AsyncIterator[pa.RecordBatch]) -> None:
         """Buffer the rows of a fragment.  Raises OutOfMemoryError, DiskFullError."""
         schema, parts_of = pa.ipc.read_schema(pa.py_buffer(cut.schema)), partitioner(cut)
-        spool = self._engine.spool(share=BUFFER_SHARE)
+        spool = self._duckdb.spool(share=BUFFER_SHARE)
         with ExitStack() as stack:
             parts = [stack.enter_context(spool.part(schema)) for _ in range(cut.parts)]
             async for batch in batches:
@@ -228,16 +228,16 @@ Fetch = Callable[[NodeId, PartRequest], AsyncGenerator[bytes, None]]
 class PartJoiner:
     """Joins parts on this node."""
 
-    def __init__(self, node_id: NodeId, kept: ExchangeBuffers, engine: QueryEngine, fetch: Fetch) -> None:
+    def __init__(self, node_id: NodeId, kept: ExchangeBuffers, duckdb: DuckdbRunner, fetch: Fetch) -> None:
         self._node_id = node_id
         self._kept = kept
-        self._engine = engine
+        self._duckdb = duckdb
         self._fetch = fetch
 
     async def run(self, request: PartJoinRequest) -> tuple[pa.Table, FragmentCounts]:
         """Fetch the parts, run the query over them, and return its rows and times.  Raises KvError, SqlError, RpcError."""
         begun = time.perf_counter()
-        spool, inputs = self._engine.spool(), {}
+        spool, inputs = self._duckdb.spool(), {}
         for wanted in request.inputs:
             schema = pa.ipc.read_schema(pa.py_buffer(wanted.schema))
             with spool.part(schema) as part:
@@ -248,7 +248,7 @@ class PartJoiner:
                 inputs[wanted.name] = part.table()
         inputs |= {side.name: pa.ipc.open_stream(side.data).read_all() for side in request.beside}
         fetched = time.perf_counter()
-        table = await self._engine.run(request.sql, inputs, is_bounded=True, functions=request.functions)
+        table = await self._duckdb.run(request.sql, inputs, is_bounded=True, functions=request.functions)
         return table, FragmentCounts(seconds=time.perf_counter() - begun, engine_s=time.perf_counter() - fetched)
 
     async def _batches(self, node_id: NodeId, request: PartRequest, schema: pa.Schema) -> AsyncGenerator[pa.RecordBatch, None]:

@@ -24,7 +24,7 @@ from dsdb.flow.scanning import Piece, Scanner, ScanSource, input_table
 from dsdb.kv.ids import AttemptId, RangeId
 from dsdb.large_imports import deferrable_imports
 from dsdb.rpc import Method, MethodKind
-from dsdb.sql.duckdb.engine.query_engine import QueryEngine
+from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.stages import FragmentCounts, LeafStage
 from dsdb.sql.resources.memory_budget import BufferSize
@@ -33,17 +33,17 @@ from dsdb.storage.timestamp import Timestamp
 from dsdb.txn import Overlay
 
 with deferrable_imports():
-    from dsdb.sql.duckdb.engine.column_calls import with_calls
+    from dsdb.sql.duckdb.runtime.column_calls import with_calls
 
 FIRST_QUERY_ROWS = 16_384
 """Rows collected before a row-wise query runs for the first time."""
 QUERY_ROWS = 1_048_576
-"""Rows collected for each later run, at most.  The engine needs half the time for one call as for four smaller ones."""
+"""Rows collected for each later run, at most.  DuckDB needs half the time for one call as for four smaller ones."""
 QUERY_ROWS_STEP = 4
 """Factor by which the number of rows grows from run to run, up to QUERY_ROWS."""
 QUERY_BYTES = 64 << 20
 """The same in bytes, of the input and of the output.  A node with little memory takes fewer."""
-ENGINE_INPUT = "input"
+DUCKDB_INPUT = "input"
 """The name of the scan in a stage's query."""
 
 
@@ -111,10 +111,10 @@ class Meter:
 class FragmentRunner:
     """Runs fragments on this node, for the own gateway and for others."""
 
-    def __init__(self, source: ScanSource, engine: QueryEngine, kept: ExchangeBuffers | None = None) -> None:
+    def __init__(self, source: ScanSource, duckdb: DuckdbRunner, kept: ExchangeBuffers | None = None) -> None:
         """kept: buffers for exchanges; None if no request has a `Cut`."""
         self.source = source
-        self._engine = engine
+        self._duckdb = duckdb
         self._kept = kept
 
     def reads_past(self, range_id: RangeId, ts: Timestamp) -> bool:
@@ -155,7 +155,7 @@ class FragmentRunner:
     async def _run(self, request: FragmentRequest, scanner: Scanner | None) -> AsyncGenerator[FragmentOutput, None]:
         sql = request.stage.sql
         if scanner is None:
-            scanner = Scanner(self.source, request.stage.scan, request.ts, request.attempt, request.overlay, for_engine=sql is not None)
+            scanner = Scanner(self.source, request.stage.scan, request.ts, request.attempt, request.overlay, for_duckdb=sql is not None)
         meter = Meter(scanner)
         if sql is None:
             steps = self._run_scan(request, meter)
@@ -211,7 +211,7 @@ class FragmentRunner:
         the slices start with the largest.
         """
         batches: list[pa.RecordBatch] = []
-        bytes_max = min(QUERY_BYTES, 2 * self._engine.long_bytes_max)
+        bytes_max = min(QUERY_BYTES, 2 * self._duckdb.long_bytes_max)
         rows, size = 0, BufferSize(bytes_max, times=2)
         enough, has_run = QUERY_ROWS if request.stage.is_partial else FIRST_QUERY_ROWS, False
         async with aclosing(meter.scanner.read(request.pieces)) as chunks:
@@ -243,10 +243,10 @@ class FragmentRunner:
 
     async def _query(self, sql: str, request: FragmentRequest, batches: list[pa.RecordBatch], meter: Meter) -> list[pa.RecordBatch]:
         begun = time.perf_counter()
-        inputs = {ENGINE_INPUT: await with_calls(input_table(batches, request.stage.scan), request.stage.calls, self._engine.threads)}
+        inputs = {DUCKDB_INPUT: await with_calls(input_table(batches, request.stage.scan), request.stage.calls, self._duckdb.threads)}
         inputs |= {side.name: pa.ipc.open_stream(side.data).read_all() for side in request.stage.beside}
         # The slices of a row-wise query are bounded, and so are the tables that it joins.
-        table = await self._engine.run(sql, inputs, is_bounded=request.stage.is_rowwise, functions=request.stage.functions)
+        table = await self._duckdb.run(sql, inputs, is_bounded=request.stage.is_rowwise, functions=request.stage.functions)
         meter.engine_s += time.perf_counter() - begun
         return [*cut_all(table.to_batches())] or [pa.RecordBatch.from_pylist([], schema=table.schema)]
 

@@ -45,7 +45,7 @@ from dsdb.timeline import Purpose, spending
 from dsdb.txn import Overlay, StageTransaction
 
 with deferrable_imports():
-    from dsdb.sql.duckdb.engine.python_functions import calls_functions
+    from dsdb.sql.duckdb.runtime.python_functions import calls_functions
 
 log = logging.getLogger("dsdb.flow")
 
@@ -169,7 +169,7 @@ class Gatherer:
         """Run an exchange; see `dsdb.sql.ports.transactions.StageRunner.exchange`."""
         assert isinstance(txn, StageTransaction)
         leading = {NodeId(node) for leaf in stage.leaves for node, _ in await self.placement(leaf.stage.scan.spans)}
-        nodes = sorted({self.engine_node(node, stage.sql) for node in leading})
+        nodes = sorted({self.duckdb_node(node, stage.sql) for node in leading})
         # The time makes the name unique across restarts of this node.
         name = f"{self._router.node_id}.{self._clock.now():.6f}"
         keepings = [LeafExchange(f"{name}.{leaf.name}", leaf, len(nodes), []) for leaf in stage.leaves]
@@ -284,13 +284,13 @@ class Gatherer:
                     return reply.leaseholder
         return None
 
-    def engine_node(self, node: NodeId, sql: str | None) -> NodeId:
+    def duckdb_node(self, node: NodeId, sql: str | None) -> NodeId:
         """Return the node that runs a query over the rows of `node`: this one if the other's version may lack functions of the query."""
         return self._router.node_id if self._is_outdated(node) and sql is not None and calls_functions(sql) else node
 
     async def steps(self, node: NodeId, request: FragmentRequest) -> AsyncIterator[FragmentOutput]:
         """Run a fragment over the rows of this or another node, and return its steps."""
-        if self.engine_node(node, request.stage.sql) == self._router.node_id:
+        if self.duckdb_node(node, request.stage.sql) == self._router.node_id:
             is_here = node == self._router.node_id
             scanner = None if is_here else RemoteScanner(self._runner.source, request, partial(self._download, node))
             async with aclosing(self._runner.run(request, scanner)) as steps:
@@ -481,7 +481,7 @@ class _StageRun:
                     elif held:
                         raise ExchangeBrokenError(f"node {node} returned rows instead of buffering them: it runs an older version")
                     else:
-                        self._keeping.kept.append((self._gatherer.engine_node(node, self._stage.sql), cut.name))
+                        self._keeping.kept.append((self._gatherer.duckdb_node(node, self._stage.sql), cut.name))
                     return
                 raise InternalError("a fragment ended before its last piece")
             finally:
@@ -537,7 +537,7 @@ class RemoteScanner(Scanner):
 
         node of an older version ── FRAGMENT without a query ─▶ rows ─▶ the stage's query, at the gateway
 
-    A query may call functions that dsdb defines in its engine.  Later versions define more of them.
+    A query may call functions that dsdb defines in DuckDB.  Later versions define more of them.
     """
 
     def __init__(

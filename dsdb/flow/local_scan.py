@@ -26,7 +26,7 @@ from dsdb.kv.errors import DiskTrouble, InvalidRequest, KvError, NotLeaseholder,
 from dsdb.kv.ids import AttemptId, RangeId, StoreId
 from dsdb.kv.requests import Reply, VouchReply, VouchRequest
 from dsdb.ranges import CachedRange, Router
-from dsdb.sql.duckdb.engine.spool import SPARE
+from dsdb.sql.duckdb.runtime.spool import SPARE
 from dsdb.sql.ports.stages import FragmentCounts, StageReport, TableScan
 from dsdb.sql.resources.memory_budget import Holding, tied
 from dsdb.storage.keys import Span
@@ -147,7 +147,7 @@ class LocalReader:
         """Return all rows of each scan; None if this node lacks some of them, or if they exceed `bytes_max` together.
 
         If some returned rows do not belong to the result, a last column SELECTED marks those that do.  Columns have the types that are
-        cheapest for the engine.  Raises PortError.
+        cheapest for DuckDB.  Raises PortError.
         """
         found: list[pa.Table | None] = [None] * len(scans)
         failures: list[Exception] = []
@@ -200,7 +200,7 @@ class LocalReader:
             return None
         pieces = [Piece(entry.desc.range_id, span) for entry, span in cut]
         source = ReadIndexSource(self._store, self._router, self._store_id, pieces if scan.limit is None else ())
-        scanner = Scanner(source, scan, ts, txn.owner, txn.overlay(scan.spans), for_engine=True, in_order=False)
+        scanner = Scanner(source, scan, ts, txn.owner, txn.overlay(scan.spans), for_duckdb=True, in_order=False)
         begun = time.perf_counter()
         batches = await _batches(scanner, pieces, budget)
         if batches is None:

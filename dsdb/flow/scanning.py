@@ -26,7 +26,7 @@ from dsdb.scheduler import turn
 from dsdb.sql.ports.stages import ColumnBound, TableScan
 from dsdb.sql.table.placeholders import with_placeholders
 from dsdb.storage.columnar.format.directory_entry import Bounds
-from dsdb.storage.columnar.scans.engine_scan import SELECTED, selected_row_count
+from dsdb.storage.columnar.scans.duckdb_scan import SELECTED, selected_row_count
 from dsdb.storage.columnar.scans.merge import Columns, Step
 from dsdb.storage.columnar.scans.overlay import Layer
 from dsdb.storage.columnar.scans.regions import ScanCounts
@@ -66,7 +66,7 @@ class Piece(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Chunk(NamedTuple):
-    """Decoded rows of a piece.  batch: a table if the scan is for the engine and need not be in order; None without rows."""
+    """Decoded rows of a piece.  batch: a table if the scan is for DuckDB and need not be in order; None without rows."""
 
     batch: pa.RecordBatch | pa.Table | None
     size_bytes: int
@@ -105,7 +105,7 @@ class PieceSnapshot(Protocol):
         """
 
     def tables(self, columns: Columns, writes: Layer, bounds: Sequence[Bounds], tally: ScanCounts) -> Iterator[Step]:
-        """Like `batches`, but return tables in any order.  A last column may mark the rows that count (`engine_scan`)."""
+        """Like `batches`, but return tables in any order.  A last column may mark the rows that count (`duckdb_scan`)."""
 
     def nearest(self, search: Search, columns: Columns, writes: Layer, bounds: Sequence[Bounds], tally: ScanCounts) -> Iterator[Step]:
         """Like `batches`, but in any order, and only the rows that a search keeps.  Also for a snapshot without blocks."""
@@ -140,12 +140,12 @@ class Scanner:
         attempt: AttemptId | None,
         overlay: Overlay,
         *,
-        for_engine: bool = False,
+        for_duckdb: bool = False,
         in_order: bool = True,
     ) -> None:
         """attempt: the transaction attempt that reads; overlay: its buffered writes.
 
-        for_engine: columns may have the cheapest types (dictionaries, 64-bit decimals), which may differ between chunks.
+        for_duckdb: columns may have the cheapest types (dictionaries, 64-bit decimals), which may differ between chunks.
         in_order: if False, chunks may be tables with a column that marks the rows that count (`PieceSnapshot.tables`).
         """
         self._source = source
@@ -156,7 +156,7 @@ class Scanner:
         self._attempt = attempt
         self._overlay = overlay
         self._writes_references = may_have_references(overlay.values)
-        self._for_engine = for_engine
+        self._for_duckdb = for_duckdb
         self._in_order = in_order
         self._search = None if scan.nearest is None else Search(scan.nearest)
         self.tally = ScanCounts()
@@ -297,7 +297,7 @@ class Scanner:
     def _block_chunks(self, snapshot: PieceSnapshot, span: Span) -> Iterator[Chunk]:
         scan = self._scan
         writes = self._overlay.clipped([span])
-        columns = Columns(scan.columns, self._layouts, self._initials, dictionaries=self._for_engine, as_narrow=self._for_engine)
+        columns = Columns(scan.columns, self._layouts, self._initials, dictionaries=self._for_duckdb, as_narrow=self._for_duckdb)
         if carried := scan.carried if snapshot.has_references or self._writes_references else ():
             columns = columns._replace(target=(*scan.columns, REFERENCES), unexpanded=frozenset(carried))
         bounds = [_stored_bounds(bound) for bound in scan.bounds]
@@ -353,7 +353,7 @@ def _concatenated(batches: list[pa.RecordBatch], names: tuple[str, ...]) -> pa.R
 
 
 def input_table(parts: Sequence[pa.RecordBatch | pa.Table], scan: TableScan) -> pa.Table:
-    """Combine a scan's rows into one input table for the engine.
+    """Combine a scan's rows into one input table for DuckDB.
 
     A last column SELECTED marks the rows that count, unless all do.  A column whose parts have different types gets its plain type.
     """

@@ -222,7 +222,7 @@ class Node:
         serve_methods(parts)
         if self._config.store is not None:
             parts.directory.on_change = partial(write_cluster_file, self._config.store, parts.identity, parts.directory)
-        parts.sessions.memory.directory = parts.engine.spill_directory
+        parts.sessions.memory.directory = parts.duckdb.spill_directory
         self.parts = parts
         self.node_id = parts.identity.node_id
         if self._config.otlp_endpoint is not None:
@@ -269,7 +269,7 @@ class Node:
                 nursery.cancel_scope.cancel()
         finally:
             parts.services.python.close()
-            parts.engine.close()
+            parts.duckdb.close()
             parts.audit.close()
         log.info("stopped")
 

@@ -19,7 +19,7 @@ DRAIN_S = 5.0
 CACHE_BYTES = 512 << 20
 """Default size of the cache of decoded columns."""
 QUERY_BYTES = 1 << 30
-"""Memory for the query engine, and for the rows that one query collects, on a large machine.  Both spill to files beyond it."""
+"""Memory for DuckDB, and for the rows that one query collects, on a large machine.  Both spill to files beyond it."""
 QUERY_BYTES_MIN = 64 << 20
 """The least that one process works with."""
 PROCESS_BYTES = 512 << 20
@@ -34,7 +34,7 @@ def default_cache_bytes(memory_bytes: int) -> int:
 
 
 def default_query_bytes(memory_bytes: int, processes: int = 1) -> int:
-    """Return the query memory for the memory of a machine or container.  The engine, the sessions and Raft use it 3.5 times."""
+    """Return the query memory for the memory of a machine or container.  DuckDB, the sessions and Raft use it 3.5 times."""
     affordable = (memory_bytes - processes * PROCESS_BYTES) // 5
     return max(min(affordable, QUERY_BYTES), processes * QUERY_BYTES_MIN)
 
@@ -84,7 +84,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     rows_cache_bytes: int = ROWS_CACHE_BYTES
     """Extra memory of that cache, for point reads."""
     query_bytes: int = QUERY_BYTES
-    """Memory of the query engine, and of the rows that one query collects."""
+    """Memory of DuckDB, and of the rows that one query collects."""
     transactions: TxnLimits = TxnLimits()
     python: PythonConfig | None = None
     """None: the node runs no functions in Python."""

@@ -76,8 +76,8 @@ from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.lease_trust import LeaseTrust
 from dsdb.sql.catalog.leases import CatalogLeases
 from dsdb.sql.catalog.table_caches import evict_dropped_tables
-from dsdb.sql.duckdb.engine.python_pool import WorkerPool
-from dsdb.sql.duckdb.engine.query_engine import EngineLimits, QueryEngine
+from dsdb.sql.duckdb.runtime.python_pool import WorkerPool
+from dsdb.sql.duckdb.runtime.query_runner import DuckdbLimits, DuckdbRunner
 from dsdb.sql.session.context.catalog_moves import CatalogUsers
 from dsdb.sql.session.context.execution import StatementServices
 from dsdb.sql.session.state.session_state import SessionState
@@ -303,15 +303,15 @@ class NodeParts:
         )
 
     def _wire_flow(self, worker: Offload) -> None:
-        """Create the query engine, distributed stages, catalogue leases and table statistics."""
-        limits = EngineLimits.for_node(self._config.cores, self._config.query_bytes)
+        """Create the DuckDB runner, distributed stages, catalogue leases and table statistics."""
+        limits = DuckdbLimits.for_node(self._config.cores, self._config.query_bytes)
         python = WorkerPool(python_workers(self._config.python, trusted_code(self._config)), self.identity.node_id)
-        self.engine = QueryEngine(limits, spill_directory=new_spill_directory(self._config.store), python=python)
-        self.exchange_buffers = ExchangeBuffers(self.engine, self._clock)
+        self.duckdb = DuckdbRunner(limits, spill_directory=new_spill_directory(self._config.store), python=python)
+        self.exchange_buffers = ExchangeBuffers(self.duckdb, self._clock)
         self.joiner = PartJoiner(
-            self.identity.node_id, self.exchange_buffers, self.engine, lambda node_id, request: self.peers.download(node_id, PART, request)
+            self.identity.node_id, self.exchange_buffers, self.duckdb, lambda node_id, request: self.peers.download(node_id, PART, request)
         )
-        self.fragments = FragmentRunner(self.store, self.engine, self.exchange_buffers)
+        self.fragments = FragmentRunner(self.store, self.duckdb, self.exchange_buffers)
         self.leaders = LeaderLookup(
             node_id=self.identity.node_id,
             store=self.store,
@@ -457,7 +457,7 @@ class NodeParts:
             begin=self.transactions.begin,
             speculative=self.transactions.speculative,
             runner=self.gatherer,
-            engine=self.engine,
+            duckdb=self.duckdb,
             cluster=self.cluster,
             steering=self.steering,
             statistics=self.statistics.source,

@@ -100,7 +100,7 @@ class CommitStream:
     ) -> None:
         self._services, self._database_id, self._names = services, database_id, command.publications
         self._forms = ValueForms(services, settings, is_binary=command.is_binary)
-        self._encoder = TransactionEncoder(services.engine.spill_directory, is_local_only=command.is_local_only)
+        self._encoder = TransactionEncoder(services.duckdb.spill_directory, is_local_only=command.is_local_only)
         self._resolved = before(position)
         """All transactions up to here were sent."""
         self._version: _Version
@@ -161,7 +161,7 @@ class CommitStream:
     async def _step(self, goal: Timestamp, send: Send, check: Callable[[], Awaitable[None]]) -> bool:
         """Send the transactions up to a timestamp, or the first ones.  Return whether there were changes."""
         until = min(goal, Timestamp(self._resolved + from_milliseconds(self._window_ms)))
-        with SortedChanges(self._services.engine.spill_directory) as changes:
+        with SortedChanges(self._services.duckdb.spill_directory) as changes:
             step = await self._patiently(lambda: self._read(changes, until))
             if not changes.is_empty:
                 await self._patiently(check)

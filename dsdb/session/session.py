@@ -247,11 +247,11 @@ class Session:
     @property
     def idle_deadline(self) -> float:
         """Return the time at which a timeout ends the session unless a statement comes, `NEVER` without one."""
-        settings, is_in_block = self.state.settings, self.state.transaction is not None
+        settings, is_in_txn_block = self.state.settings, self.state.transaction is not None
         if self.running_id:
             return NEVER
-        timeout_ms = settings.idle_timeouts_ms[is_in_block]
-        return min(self._idle_since + timeout_ms / 1000 if timeout_ms else NEVER, self._transaction_deadline if is_in_block else NEVER)
+        timeout_ms = settings.idle_timeouts_ms[is_in_txn_block]
+        return min(self._idle_since + timeout_ms / 1000 if timeout_ms else NEVER, self._transaction_deadline if is_in_txn_block else NEVER)
 
     def end_idle(self) -> None:
         """End the session, because its `idle_deadline` has passed."""

@@ -117,19 +117,19 @@ class BlockWriter:
 
     async def change(self, keys: Sequence[bytes], columns: Sequence[pa.Array], actions: npt.NDArray[np.uint8]) -> npt.NDArray[np.int64]:
         """Write changes as blocks.  Returns the positions of the rows that were left out.  Raises PortError, SqlError."""
-        place, laid = self._begun(), actions.copy()
+        place, applied = self._begun(), actions.copy()
         if buffered := await self._prepare(place, keys):
-            laid[[bisect_left(keys, key) for key in buffered]] = RowAction.NOTHING
+            applied[[bisect_left(keys, key) for key in buffered]] = RowAction.NOTHING
 
         async def send(begin: int, end: int, block: _Encoded) -> None:
-            if found := await self._send(place, keys[begin], keys[end - 1], block, laid[begin:end].tobytes()):
-                laid[begin:end] = np.frombuffer(found, np.uint8)
+            if found := await self._send(place, keys[begin], keys[end - 1], block, applied[begin:end].tobytes()):
+                applied[begin:end] = np.frombuffer(found, np.uint8)
                 place.flushed.rows_to_merge += end - begin
-            rows = int(np.count_nonzero(laid[begin:end] != RowAction.NOTHING))
+            rows = int(np.count_nonzero(applied[begin:end] != RowAction.NOTHING))
             place.flushed.note_block(rows, sum(map(len, (block.entry, *block.chunks, *block.large.values()))), place.sequence)
 
-        await self._lay(place, keys, columns, send)
-        return np.flatnonzero(laid != actions)
+        await self._write_intents(place, keys, columns, send)
+        return np.flatnonzero(applied != actions)
 
     def _begun(self) -> BlockPlace:
         assert self._place is not None, "`begin` comes first"
@@ -141,10 +141,10 @@ class BlockWriter:
         except KvError as error:
             raise self._port_error(error) from error
 
-    async def _lay(self, place: BlockPlace, keys: Sequence[bytes], columns: Sequence[pa.Array], send: _Send) -> None:
+    async def _write_intents(self, place: BlockPlace, keys: Sequence[bytes], columns: Sequence[pa.Array], send: _Send) -> None:
         is_known = False
         try:
-            await self._lay_by_range(place, keys, columns, send)
+            await self._write_by_range(place, keys, columns, send)
             is_known = True
         except KvError as error:
             if isinstance(error.detail, DiskTrouble) or (
@@ -156,7 +156,7 @@ class BlockWriter:
         finally:
             place.flushed.is_broken = place.flushed.is_broken or not is_known
 
-    async def _lay_by_range(self, place: BlockPlace, keys: Sequence[bytes], columns: Sequence[pa.Array], send: _Send) -> None:
+    async def _write_by_range(self, place: BlockPlace, keys: Sequence[bytes], columns: Sequence[pa.Array], send: _Send) -> None:
         rest = [(0, len(keys))]
         cuts = 0
         sender = place.flushed.sender()

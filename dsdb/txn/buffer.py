@@ -3,7 +3,7 @@
     put, insert, delete ──▶ key → Write        in the order in which keys were first written
                        └──▶ journal            the write that each one replaced, and its *sequence*
     merged(rows, span)  ◀── reads put the writes over the rows of the ranges
-    open_mark ──▶ `Mark`                       the writes as they were then, for a reader that must not see later ones
+    open_mark ──▶ `BufferPosition`             the writes as they were then, for a reader that must not see later ones
     layers ──▶ the writes to flush, divided at the savepoints
 
 Each savepoint and each flush starts a new sequence number, which all writes up to the next one share.
@@ -65,7 +65,7 @@ class Overlay(msgspec.Struct, frozen=True, array_like=True):
 NO_WRITES = Overlay()
 
 
-class Mark(msgspec.Struct, frozen=True, eq=False):
+class BufferPosition(msgspec.Struct, frozen=True, eq=False):
     """A place in the writes, at which a reader stays."""
 
     sequence: int
@@ -93,13 +93,13 @@ class WriteBuffer(msgspec.Struct, eq=False):
     """Keys and values of all writes, including replaced ones."""
     sequence: int = 1
     """Sequence of the next write.  Others only read it."""
-    marks: list[Mark] = []
+    marks: list[BufferPosition] = []
     """The marks of open readers."""
 
     def __len__(self) -> int:
         return len(self.by_key)
 
-    def get(self, key: bytes, mark: Mark | None = None) -> Write | None:
+    def get(self, key: bytes, mark: BufferPosition | None = None) -> Write | None:
         """Return the write of a key, now or at a mark; None if there is none."""
         if mark is not None and key in mark.before:
             return mark.before[key]
@@ -133,7 +133,7 @@ class WriteBuffer(msgspec.Struct, eq=False):
                 return True
         return False
 
-    def overlay(self, spans: Sequence[Span], mark: Mark | None = None) -> Overlay:
+    def overlay(self, spans: Sequence[Span], mark: BufferPosition | None = None) -> Overlay:
         """Return a copy of the writes in disjoint, ascending spans, now or at a mark."""
         if not self.by_key and mark is None:
             return NO_WRITES
@@ -158,9 +158,9 @@ class WriteBuffer(msgspec.Struct, eq=False):
         """Return the journal of the buffered writes after a savepoint."""
         return self._journal[bisect_right(self._journal, savepoint, key=sequence_of) :]
 
-    def open_mark(self) -> Mark:
+    def open_mark(self) -> BufferPosition:
         """Add a mark after the writes so far to `marks`.  The writes before it must not be rolled back while it is there."""
-        self.marks.append(Mark(self.savepoint(), {}))
+        self.marks.append(BufferPosition(self.savepoint(), {}))
         return self.marks[-1]
 
     def rollback_to(self, savepoint: int) -> None:

@@ -145,11 +145,13 @@ class FlushedWrites:
                 await turn(is_urgent=True)
             await self._begin()
         for tries in range(1, BLOCKED_MAX + 1):
-            laid: set[bytes] = set()
+            inserted: set[bytes] = set()
             try:
                 for layer, each in zip(layers, keys):
                     if each:
-                        await self._lay(layer, each, tuple([mark for mark in marks if mark < layer.sequence]), ts, laid, is_checked)
+                        await self._write_intents(
+                            layer, each, tuple([mark for mark in marks if mark < layer.sequence]), ts, inserted, is_checked
+                        )
                 break
             except KvError as error:
                 if not isinstance(error.detail, LockNotAvailable) or tries == BLOCKED_MAX:
@@ -200,14 +202,14 @@ class FlushedWrites:
         assert isinstance(reply, RecordReply)
         return reply.status
 
-    async def _lay(
-        self, layer: Layer, keys: list[bytes], marks: tuple[int, ...], ts: Timestamp, laid: set[bytes], is_checked: bool
+    async def _write_intents(
+        self, layer: Layer, keys: list[bytes], marks: tuple[int, ...], ts: Timestamp, inserted: set[bytes], is_checked: bool
     ) -> None:
         meta, writes, sequence = self.meta, layer.writes, layer.sequence
         read_ts = ts
         # An earlier layer has already checked the keys that it wrote.
-        absent = {key for key, write in writes.items() if write.must_be_absent and key not in laid}
-        laid |= absent
+        absent = {key for key, write in writes.items() if write.must_be_absent and key not in inserted}
+        inserted |= absent
 
         def make(desc: RangeDescriptor, group: tuple[bytes, ...]) -> PrewriteRequest:
             values = tuple([writes[key].value for key in group])

@@ -12,27 +12,27 @@ from typing import Any, Protocol
 from dsdb.sql.ports.transactions import SpanScan
 from dsdb.storage.keys import Span
 from dsdb.storage.wanted_columns import WantedColumns
-from dsdb.txn.buffer import Mark, Overlay
+from dsdb.txn.buffer import BufferPosition, Overlay
 from dsdb.txn.range_reads import ScanAsked
 
 
 class ReadsAtMarks(Protocol):
     """The reads of `KvTransaction` that take a mark."""
 
-    def overlay(self, spans: Sequence[Span], mark: Mark) -> Overlay:
+    def overlay(self, spans: Sequence[Span], mark: BufferPosition) -> Overlay:
         """Return the buffered writes in spans."""
 
-    async def get(self, keys: Sequence[bytes], wanted: WantedColumns, mark: Mark) -> list[bytes | None]:
+    async def get(self, keys: Sequence[bytes], wanted: WantedColumns, mark: BufferPosition) -> list[bytes | None]:
         """Read values by key."""
 
-    async def scan_many(self, scans: Sequence[ScanAsked], mark: Mark) -> list[list[tuple[bytes, bytes]]]:
+    async def scan_many(self, scans: Sequence[ScanAsked], mark: BufferPosition) -> list[list[tuple[bytes, bytes]]]:
         """Read spans."""
 
 
 class MarkedReader:
     """Implements `Transaction`.  All but these reads is left to the transaction, so locking reads see the newest writes."""
 
-    def __init__(self, txn: ReadsAtMarks, mark: Mark) -> None:
+    def __init__(self, txn: ReadsAtMarks, mark: BufferPosition) -> None:
         self._txn = txn
         self._mark = mark
 

@@ -37,7 +37,7 @@ from dsdb.storage.encoding.references import expand, has_references, may_have_re
 from dsdb.storage.keys import TABLE_PREFIX, Span, point_span
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.storage.wanted_columns import NO_LARGE_VALUES, WantedColumns
-from dsdb.txn.buffer import Mark, Overlay
+from dsdb.txn.buffer import BufferPosition, Overlay
 from dsdb.txn.change_reads import ChangesQuery, read_changes
 from dsdb.txn.isolation.known_rows import KnownRows
 from dsdb.txn.isolation.read_set import ReadSet
@@ -177,7 +177,7 @@ class TxnReads(TxnWrites, eq=False):
         """Record a span that a leaf stage reads for this transaction."""
         self._snapshot.reads.note_span(span)
 
-    def overlay(self, spans: Sequence[Span], mark: Mark | None = None) -> Overlay:
+    def overlay(self, spans: Sequence[Span], mark: BufferPosition | None = None) -> Overlay:
         """Return the writes that are buffered now, or were at a mark, in disjoint, ascending spans, for a leaf stage that reads them."""
         return self._buffer.overlay(spans, mark)
 
@@ -187,7 +187,7 @@ class TxnReads(TxnWrites, eq=False):
         return await self.read_timestamp()
 
     async def get(
-        self, keys: Sequence[bytes], wanted: WantedColumns = None, mark: Mark | None = None, *, is_recorded: bool = True
+        self, keys: Sequence[bytes], wanted: WantedColumns = None, mark: BufferPosition | None = None, *, is_recorded: bool = True
     ) -> list[bytes | None]:
         """Read values by key.  mark: see only the writes up to it.  is_recorded: the reads join those of the snapshot."""
         if self._flushed is not None or self._past is not None:
@@ -218,7 +218,7 @@ class TxnReads(TxnWrites, eq=False):
         if keys:
             sample.note_read(keys, expected is not None, is_lookup=True)
 
-    def _recall(self, keys: Sequence[bytes], mark: Mark | None, is_recorded: bool) -> dict[bytes, bytes | None]:
+    def _recall(self, keys: Sequence[bytes], mark: BufferPosition | None, is_recorded: bool) -> dict[bytes, bytes | None]:
         """Read those keys that need no range, because they are buffered or known."""
         written = self._buffered_values(keys, mark) if self._buffer.by_key else {}
         # Known rows include the newest flushed writes, which a reader at a mark may not see.
@@ -229,7 +229,7 @@ class TxnReads(TxnWrites, eq=False):
             self._snapshot.reads.note_keys(known)
         return known | written
 
-    def _buffered_values(self, keys: Sequence[bytes], mark: Mark | None) -> dict[bytes, bytes | None]:
+    def _buffered_values(self, keys: Sequence[bytes], mark: BufferPosition | None) -> dict[bytes, bytes | None]:
         found = {}
         for key in self._buffer.by_key.keys() & keys:
             if (write := self._buffer.get(key, mark)) is not None:
@@ -237,7 +237,7 @@ class TxnReads(TxnWrites, eq=False):
         return found
 
     async def _fetch(
-        self, keys: Sequence[bytes], wanted: WantedColumns, mark: Mark | None, expected: ExpectedLookups, is_recorded: bool
+        self, keys: Sequence[bytes], wanted: WantedColumns, mark: BufferPosition | None, expected: ExpectedLookups, is_recorded: bool
     ) -> list[bytes | None]:
         """Read keys from their ranges: a few from this node's own store if it can answer without a wait, else by requests."""
         if not keys:
@@ -417,7 +417,7 @@ class TxnReads(TxnWrites, eq=False):
         """Read keys and values of a span, in ascending or descending key order."""
         return (await self.scan_many([(span, limit, reverse, False, None)]))[0]
 
-    async def scan_many(self, scans: Sequence[ScanAsked], mark: Mark | None = None) -> list[list[tuple[bytes, bytes]]]:
+    async def scan_many(self, scans: Sequence[ScanAsked], mark: BufferPosition | None = None) -> list[list[tuple[bytes, bytes]]]:
         """Read spans, each with a limit and a direction.  mark: see only the writes up to it."""
         if self._flushed is not None or self._past is not None:
             await self.begin_read([scan[0] for scan in scans])

@@ -172,7 +172,7 @@ class KvTransaction(TxnLockedReads, eq=False):
             layers = self._buffer.layers(marks)
             if self._flushed is None:
                 self._flushed = await self._new_flushed_writes(next(iter(layers[0].writes)), snapshot)
-                self._own_locks().has_laid = True
+                self._own_locks().has_intents = True
             await self._flushed.flush(layers, marks, ts, partial(self.lock_writes, timeout_s), is_checked=weak is not None)
         except KvError as error:
             raise self.port_error(error) from error
@@ -207,7 +207,7 @@ class KvTransaction(TxnLockedReads, eq=False):
         ts = snapshot.ts or await self._take_timestamp(snapshot)
         if self._flushed is None:
             self._flushed = await self._new_flushed_writes(first_key, snapshot)
-            self._own_locks().has_laid = True
+            self._own_locks().has_intents = True
         await self._flushed.register_span(span := Span(first_key, key_after(last_key)))
         self._known.clear()
         mark = max([self._latest_savepoint, *[mark.sequence for mark in self._buffer.marks]])
@@ -342,8 +342,10 @@ class KvTransaction(TxnLockedReads, eq=False):
 
     async def _move_unless_changed(self, ts: Timestamp) -> None:
         """Move reads of single keys to a timestamp, unless a key has changed that the transaction does not write.  Raises KvError."""
-        others, laid = self._read_set(), () if self._flushed is None else self._flushed.spans
-        written = others.of_keys([key for key in others.keys if key in self._buffer.by_key or any(span.contains(key) for span in laid)])
+        others, flushed_spans = self._read_set(), () if self._flushed is None else self._flushed.spans
+        written = others.of_keys(
+            [key for key in others.keys if key in self._buffer.by_key or any(span.contains(key) for span in flushed_spans)]
+        )
         others.remove(written.keys)
         try:
             # These come first, because a refresh of written keys keeps the commit from its read timestamp, also if it fails.

@@ -12,7 +12,7 @@ from dsdb.sql.catalog.key_types import check_key_types
 from dsdb.sql.catalog.roles import RoleDescriptor
 from dsdb.sql.catalog.row_layouts import with_present_shapes
 from dsdb.sql.catalog.sequence_owners import owning_column
-from dsdb.sql.catalog.sequence_rows import Mark, Position, write_mark
+from dsdb.sql.catalog.sequence_rows import HighWaterMark, Position, write_mark
 from dsdb.sql.catalog.stored.collation_versions import with_versions
 from dsdb.sql.catalog.stored.indexed_routines import changed_code, check_indexed_routines
 from dsdb.sql.ports.transactions import Transaction
@@ -216,7 +216,7 @@ class CatalogEditor:
             else:
                 txn.put(key, value)
         for sequence, first in self.restarted.items():
-            write_mark(txn, sequence.sequence_id, sequence.increment, Mark(Position(first, False)))
+            write_mark(txn, sequence.sequence_id, sequence.increment, HighWaterMark(Position(first, False)))
         marks: dict[tuple[str, int], SchemaBarrier | TableWatch | None] = {
             ("fence", table_id): barrier for table_id, barrier in self.barriers.items()
         }

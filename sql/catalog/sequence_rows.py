@@ -27,14 +27,14 @@ class Position(NamedTuple):
         return self.last_value + increment if self.is_called else self.last_value
 
 
-class Mark(NamedTuple):
+class HighWaterMark(NamedTuple):
     """A position after all values that were handed out.  reservation: the id of the one that ends here; empty if no values are reserved."""
 
     position: Position
     reservation: bytes = b""
 
 
-_decode = msgspec.msgpack.Decoder(tuple[bytes, Mark]).decode
+_decode = msgspec.msgpack.Decoder(tuple[bytes, HighWaterMark]).decode
 
 
 def sequence_value_key(sequence_id: int) -> bytes:
@@ -46,25 +46,25 @@ def _mark_key(sequence_id: int) -> bytes:
     return system_key("sequence_mark", sequence_id)
 
 
-async def read_mark(txn: Transaction, sequence_id: int) -> Mark | int | None:
+async def read_mark(txn: Transaction, sequence_id: int) -> HighWaterMark | int | None:
     """Return a sequence's mark; only its next value if a node of dsdb 0.1 wrote it; None if it is at its start.  Raises PortError."""
     return (await read_marks(txn, [sequence_id]))[0]
 
 
-async def read_marks(txn: Transaction, sequence_ids: Sequence[int]) -> list[Mark | int | None]:
+async def read_marks(txn: Transaction, sequence_ids: Sequence[int]) -> list[HighWaterMark | int | None]:
     """Return what `read_mark` returns for each of several sequences.  Raises PortError."""
     found = await txn.get([key for number in sequence_ids for key in (sequence_value_key(number), _mark_key(number))])
     return list(map(_mark_of, found[::2], found[1::2]))
 
 
-def _mark_of(value: bytes | None, row: bytes | None) -> Mark | int | None:
+def _mark_of(value: bytes | None, row: bytes | None) -> HighWaterMark | int | None:
     if value is None:
         return None
     written_with, mark = (None, None) if row is None else _decode(row)
     return mark if written_with == value else int(value)
 
 
-def write_mark(txn: Transaction, sequence_id: int, increment: int, mark: Mark) -> None:
+def write_mark(txn: Transaction, sequence_id: int, increment: int, mark: HighWaterMark) -> None:
     """Write a sequence's mark."""
     # The next value is text, because after the sequence's end it may need more than 64 bits.
     value = str(mark.position.next_value(increment)).encode()

@@ -36,7 +36,7 @@ class FetchedRows(HoldableBatches):
 
     def __init__(self, first: Result, services: Services, keys: RowKeys | None = None, places: Sequence[Sequence[int]] = ()) -> None:
         columns = first.columns[: len(first.columns) - sum(map(len, places))]
-        super().__init__(None, arrow_schema(columns), services.engine.spool)
+        super().__init__(None, arrow_schema(columns), services.duckdb.spool)
         self.rest = first.rest
         self._columns, self._keys, self._places = columns, keys, places
         self.count = 0
@@ -120,4 +120,4 @@ async def _unchanged_rows(
                 fetched.rows.append(found.rows[at])
                 yield batch.slice(at, 1)
 
-    return _InMemory(unchanged(), batch.schema, execution.services.engine.spool), fetched
+    return _InMemory(unchanged(), batch.schema, execution.services.duckdb.spool), fetched

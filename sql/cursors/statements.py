@@ -37,7 +37,7 @@ class DeclarePlan:
     async def run(self, execution: Execution) -> Result:
         """Open the cursor."""
         options, cursors = self._options, execution.session.cursors
-        if not execution.is_in_block:
+        if not execution.is_in_txn_block:
             raise NoActiveTransactionError(
                 "DECLARE CURSOR can only be used in transaction blocks", hint="Send BEGIN first, or say WITH HOLD."
             )

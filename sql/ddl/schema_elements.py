@@ -10,7 +10,7 @@ import msgspec
 from dsdb.sql.bind.statements.nested import NestedStatement
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.ddl.core.objects import place_of
-from dsdb.sql.ddl.core.plan import need_block
+from dsdb.sql.ddl.core.plan import need_txn_block
 from dsdb.sql.ddl.schemas import new_schema_name, plan_create_schema
 from dsdb.sql.errors import SqlError
 from dsdb.sql.parse.cursor import TableName
@@ -37,7 +37,7 @@ class SchemaElementsPlan:
 
     async def run(self, execution: Execution) -> Result:
         """Create the schema, and run the elements."""
-        need_block(execution)
+        need_txn_block(execution)
         schema, attempt = self._statement.schema, execution.attempt
         name = new_schema_name(schema, execution.session)
         statements = [ParsedStatement(text=text, tree=_in_schema(tree, name)) for text, tree in self._statement.elements]

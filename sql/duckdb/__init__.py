@@ -1,1 +1,1 @@
-"""Everything that prints or runs the SQL of DuckDB, the engine for queries over many rows."""
+"""Everything that prints or runs the SQL of DuckDB, which runs queries over many rows."""

@@ -1,42 +1,42 @@
-"""Prints types and casts for the engine."""
+"""Prints types and casts for DuckDB."""
 
 from functools import partial
 
 from dsdb.sql.duckdb.jsonb import by_integer, number_of_part
-from dsdb.sql.functions.arrays.engine import guarded
-from dsdb.sql.functions.arrays.texts import engine_array_to_text, engine_text_to_array
+from dsdb.sql.functions.arrays.duckdb_calls import guarded
+from dsdb.sql.functions.arrays.texts import duckdb_array_to_text, duckdb_text_to_array
 from dsdb.sql.functions.casts import CAST_UDFS
-from dsdb.sql.functions.rows.general import ENGINE_ROW_CASTS
+from dsdb.sql.functions.rows.general import DUCKDB_ROW_CASTS
 from dsdb.sql.functions.short_decimals import of_fixed
-from dsdb.sql.types.engine_operands import PrintedCall, once
+from dsdb.sql.types.duckdb_operands import PrintedCall, once
 from dsdb.sql.types.sql_type import CASTS, NUMERIC, TEXT, VARBIT, VECTORS, SqlType, TypeName, array_of
 
 
-def engine_type(type_: SqlType) -> str:
-    """Return the engine's name of a type.  A DECIMAL without precision is VARCHAR."""
-    return type_.definition.engine_type(type_)
+def duckdb_type(type_: SqlType) -> str:
+    """Return DuckDB's name of a type.  A DECIMAL without precision is VARCHAR."""
+    return type_.definition.duckdb_type(type_)
 
 
-def engine_cast(text: str, source: SqlType, target: SqlType, *, explicit: bool = False, is_flat: bool = False) -> str:
+def duckdb_cast(text: str, source: SqlType, target: SqlType, *, explicit: bool = False, is_flat: bool = False) -> str:
     """Print a cast with Postgres's meaning.  is_flat: the value is known to be a flat array."""
     if target.name in (TypeName.DECIMAL, TypeName.DOUBLE) and (number := number_of_part(text)) is not None:
-        return f"coalesce({engine_cast(number, NUMERIC, target)}, {engine_cast(str(text), source, target, explicit=explicit)})"
+        return f"coalesce({duckdb_cast(number, NUMERIC, target)}, {duckdb_cast(str(text), source, target, explicit=explicit)})"
     if target.name in (TypeName.SMALLINT, TypeName.INT, TypeName.BIGINT):
-        of_others = partial(engine_cast, source=source, target=target, explicit=explicit)
-        if (integer := by_integer(text, engine_type(target), str, of_others)) is not None:
+        of_others = partial(duckdb_cast, source=source, target=target, explicit=explicit)
+        if (integer := by_integer(text, duckdb_type(target), str, of_others)) is not None:
             return integer
     if source != target and (source.element or source).modifier is not None:
         source = source.evaluated
     item = target.element or target
     if source != target and (any(each.is_row or each.ranges for each in (source.element or source, item)) or item.modifier is not None):
-        return ENGINE_ROW_CASTS[explicit](PrintedCall.of([text], [source], target))
+        return DUCKDB_ROW_CASTS[explicit](PrintedCall.of([text], [source], target))
     if (source.element is not None or target.element is not None) and (source.name, target.name) not in CASTS:
         return _array_cast(text, source, target, explicit, is_flat)
     if target.has_second_digits and source != target:
-        unrounded = text if source.name is target.name else engine_cast(text, source, target.plain)
+        unrounded = text if source.name is target.name else duckdb_cast(text, source, target.plain)
         return f'"py ROUND_SECONDS({target.name.name.lower()},int4)"({unrounded}, {target.scale})'
-    if (cast := CASTS.get((source.name, target.name))) is not None and cast.engine is not None:
-        return engine_cast(_by_template(cast.engine, text, source, target), target.plain, target, explicit=explicit)
+    if (cast := CASTS.get((source.name, target.name))) is not None and cast.duckdb is not None:
+        return duckdb_cast(_by_template(cast.duckdb, text, source, target), target.plain, target, explicit=explicit)
     if NUMERIC in (source, target) and source != target:
         return _plain_cast(text, source, target, explicit)
     if source == target:
@@ -48,10 +48,10 @@ def engine_cast(text: str, source: SqlType, target: SqlType, *, explicit: bool =
     if source.is_text:
         return _from_text(text, target)
     if target.name is TypeName.DECIMAL and source.is_float:
-        return f"CAST({_as_digits(text, source)} AS {engine_type(target)})"
+        return f"CAST({_as_digits(text, source)} AS {duckdb_type(target)})"
     if target.name is TypeName.REAL and source.name is TypeName.DOUBLE:
         return _narrowed(text, source, target)
-    return target.definition.engine_fitted(text, target) if source.name is target.name else f"CAST({text} AS {engine_type(target)})"
+    return target.definition.duckdb_fitted(text, target) if source.name is target.name else f"CAST({text} AS {duckdb_type(target)})"
 
 
 def _by_template(template: str, text: str, source: SqlType, target: SqlType) -> str:
@@ -65,7 +65,7 @@ def _narrowed(text: str, source: SqlType, target: SqlType) -> str:
     """Print a cast to a float.  Python takes the values that become 0 or infinite, because these can be errors."""
 
     def printed(value: str) -> str:
-        cast, udf = f"TRY_CAST({value} AS {engine_type(target)})", _udf(value, source, target)
+        cast, udf = f"TRY_CAST({value} AS {duckdb_type(target)})", _udf(value, source, target)
         is_zero = f"{value} = 0" if source.is_float else f"ltrim({value}, '0.') = ''"
         return f"(CASE WHEN ({cast} <> 0 AND isfinite({cast})) OR {is_zero} THEN {cast} WHEN {value} IS NOT NULL THEN {udf} END)"
 
@@ -78,19 +78,19 @@ def _array_cast(text: str, source: SqlType, target: SqlType, explicit: bool, is_
     if target.element is None:
         if source.element is not None and source.element.labels is not None:
             text, source = _array_cast(text, source, array_of(TEXT), explicit, is_flat), array_of(TEXT)
-        return _fit_length(engine_array_to_text(text, source), source, target, explicit)
+        return _fit_length(duckdb_array_to_text(text, source), source, target, explicit)
     if source.element is None:
         plain = TEXT if target.element.labels is not None else SqlType(target.element.name)
-        text, source, is_flat = engine_text_to_array(text, plain, is_vector=target.name in VECTORS), array_of(plain), False
+        text, source, is_flat = duckdb_text_to_array(text, plain, is_vector=target.name in VECTORS), array_of(plain), False
     assert source.element is not None
-    item = engine_cast("i", source.element, target.element, explicit=explicit)
+    item = duckdb_cast("i", source.element, target.element, explicit=explicit)
     if item == "i":
         return text
     return guarded(
         [text],
         [] if is_flat else [0],
         lambda given: f"list_transform({given[0]}, lambda i: {item})",
-        lambda given: ENGINE_ROW_CASTS[explicit](PrintedCall.of(given, [source], target)),
+        lambda given: DUCKDB_ROW_CASTS[explicit](PrintedCall.of(given, [source], target)),
     )
 
 
@@ -114,19 +114,19 @@ _POSTGRES_NUMBER = "(-?[1-9][0-9]{0,30}|0)([.][0-9]{1,30})?|-0[.]0{0,30}[1-9][0-
 
 
 def _plain_cast(text: str, source: SqlType, target: SqlType, explicit: bool) -> str:
-    """Print a cast from or to a plain DECIMAL, which is text in the engine."""
+    """Print a cast from or to a plain DECIMAL, which is text in DuckDB."""
     if target == NUMERIC:
         if source.is_text:
             return once(_plain_of_text, text)
         if source.is_float:
-            # The engine prints the sign of a NaN.
+            # DuckDB prints the sign of a NaN.
             return once(_plain_of_text, f"replace({_as_digits(text, source)}, '-nan', 'nan')")
         return of_fixed(_as_text(text, source), text, source.scale or 0)
     if target.is_text:
         return _fit_length(text, source, target, explicit)
     if target.is_integer:
         return once(partial(_integer_of_plain, target), text)
-    return _narrowed(text, source, target) if target.is_float else f"CAST({text} AS {engine_type(target)})"
+    return _narrowed(text, source, target) if target.is_float else f"CAST({text} AS {duckdb_type(target)})"
 
 
 def _plain_of_text(text: str) -> str:
@@ -135,13 +135,13 @@ def _plain_of_text(text: str) -> str:
 
 
 def _as_digits(text: str, source: SqlType) -> str:
-    """Print the text of a float with the 15 significant digits that Postgres keeps (REAL: 6).  The engine's casts keep inexact ones too."""
+    """Print the text of a float with the 15 significant digits that Postgres keeps (REAL: 6).  DuckDB's casts keep inexact ones too."""
     return f"printf('%.{6 if source.name is TypeName.REAL else 15}g', CAST({text} AS DOUBLE))"
 
 
 def _integer_of_plain(target: SqlType, text: str) -> str:
     # The cast to DECIMAL rounds half away from zero.
-    cast = f"TRY_CAST(TRY_CAST({text} AS DECIMAL(18,0)) AS {engine_type(target)})"
+    cast = f"TRY_CAST(TRY_CAST({text} AS DECIMAL(18,0)) AS {duckdb_type(target)})"
     return f"coalesce({cast}, CASE WHEN {text} IS NOT NULL THEN {_udf(text, NUMERIC, target)} END)"
 
 
@@ -152,11 +152,11 @@ def _udf(text: str, source: SqlType, target: SqlType) -> str:
 
 
 def _from_text(text: str, target: SqlType) -> str:
-    return once(lambda value: target.definition.engine_from_text(value, target, _udf(value, TEXT, target)), text)
+    return once(lambda value: target.definition.duckdb_from_text(value, target, _udf(value, TEXT, target)), text)
 
 
 def _as_text(text: str, source: SqlType) -> str:
-    return source.definition.engine_to_text(text, source, _udf(text, source, TEXT))
+    return source.definition.duckdb_to_text(text, source, _udf(text, source, TEXT))
 
 
 def _fit_length(text: str, source: SqlType, target: SqlType, explicit: bool) -> str:

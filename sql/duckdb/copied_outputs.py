@@ -1,6 +1,6 @@
-"""Finds the nested queries whose outputs the engine would copy too often when it pushes conditions down.
+"""Finds the nested queries whose outputs DuckDB would copy too often when it pushes conditions down.
 
-The engine replaces each column of a condition by its definition, without a limit.  Through a chain of queries the copies multiply:
+DuckDB replaces each column of a condition by its definition, without a limit.  Through a chain of queries the copies multiply:
 
     x2 > 0   ─▶   coalesce(x1, x1) > 0   ─▶   coalesce(coalesce(x0, x0), coalesce(x0, x0)) > 0
 
@@ -17,7 +17,7 @@ from dsdb.sql.ir.scalars import AggregateCall, ColumnRef, Scalar, column_of
 COPIES_MAX = 32
 """Copies of a computed output that one condition may get."""
 TEMPLATE_COPIES = 4
-"""Estimate of how often templates, macros and the engine's rewrites (as of IN) repeat a column."""
+"""Estimate of how often templates, macros and DuckDB's rewrites (as of IN) repeat a column."""
 
 
 class _Definition(NamedTuple):

@@ -1,4 +1,4 @@
-"""Controls for which rows, and how often, the engine evaluates an operand.
+"""Controls for which rows, and how often, DuckDB evaluates an operand.
 
 A *guard* keeps it from evaluating an operand that may fail for the rows that another operand excludes:
 
@@ -6,10 +6,10 @@ A *guard* keeps it from evaluating an operand that may fail for the rows that an
     coalesce(a, 1 / n)                ─▶   CASE WHEN a IS NOT NULL THEN a ELSE 1 / n END
     sum(1 / n) FILTER (WHERE n > 0)   ─▶   sum(CASE WHEN n > 0 THEN 1 / n END) FILTER (WHERE n > 0)
 
-The engine evaluates only the branches of CASE lazily, and AND and OR only in conditions.  It never does so for a sub-query, which it runs
-as a join.  If a query with such a sub-query fails, the row executor runs it again (`EngineQuery.by_rows`).
+DuckDB evaluates only the branches of CASE lazily, and AND and OR only in conditions.  It never does so for a sub-query, which it runs
+as a join.  If a query with such a sub-query fails, the row executor runs it again (`DuckdbQuery.by_rows`).
 
-A *draw* is a volatile call without an effect.  A lambda makes the engine evaluate it once, although its SQL has several copies of it:
+A *draw* is a volatile call without an effect.  A lambda makes DuckDB evaluate it once, although its SQL has several copies of it:
 
     nullif(random(), 0)               ─▶   list_transform([{v0: random()}], lambda drawn: nullif(drawn.v0, 0))[1]
 
@@ -20,7 +20,7 @@ from collections.abc import Callable, Sequence
 
 from dsdb.sql.duckdb.large_values import large_values_in_text
 from dsdb.sql.functions import FunctionKind
-from dsdb.sql.functions.aggregates.ordered_sets import ENGINE_NAMES
+from dsdb.sql.functions.aggregates.ordered_sets import DUCKDB_NAMES
 from dsdb.sql.ir.properties import is_draw, is_harmless, is_volatile, origin_of
 from dsdb.sql.ir.relational import Block, Quantified, Query, Select, SubQuery, own_nodes
 from dsdb.sql.ir.rewriting import find_relations, has_node, has_query, nodes_in, relations_in, rewritten
@@ -33,19 +33,19 @@ from dsdb.sql.ir.scalars import (
     Coalesce,
     ColumnRef,
     Comparator,
-    EngineText,
+    DuckdbText,
     Or,
     Render,
     Scalar,
     case_of,
     comparator_of,
     constant,
-    engine_text,
+    duckdb_text,
     flattened,
     with_sorted_values,
 )
 from dsdb.sql.ir.sharing import is_evaluated_apart
-from dsdb.sql.types.engine_operands import invoked
+from dsdb.sql.types.duckdb_operands import invoked
 
 COPIED_GUARD_CHARS_MAX = 500
 """A lambda names a longer guard, if the operands after it can stand in the lambda's body."""
@@ -72,14 +72,14 @@ def _is_lazy(node: Scalar) -> bool:
     return isinstance(node, Case | Coalesce | And | Or) or (isinstance(node, AggregateCall) and node.condition is not None)
 
 
-def engine_condition(node: And | Or, render: Render) -> str:
+def duckdb_condition(node: And | Or, render: Render) -> str:
     """Print AND or OR as a condition, in which NULL counts as false."""
-    texts = [_engine_branch(each, render) if isinstance(each, And) else render(each) for each in flattened(node, type(node))]
+    texts = [_duckdb_branch(each, render) if isinstance(each, And) else render(each) for each in flattened(node, type(node))]
     return f"({f' {type(node).__name__.upper()} '.join(texts)})"
 
 
-def _engine_branch(branch: And, render: Render) -> str:
-    """Print a branch of OR.  The engine derives conditions from the operands that it sees there, and tests them without their guards."""
+def _duckdb_branch(branch: And, render: Render) -> str:
+    """Print a branch of OR.  DuckDB derives conditions from the operands that it sees there, and tests them without their guards."""
     if not has_guard(branch):
         return render(branch)
     seen = [render(each) for each in flattened(branch, And) if is_harmless(each) or _may_join(each)]
@@ -92,7 +92,7 @@ def _may_join(condition: Scalar) -> bool:
     return is_key and not any(isinstance(node, Or) or _may_differ(node) for node in own_nodes(condition))
 
 
-def engine_connector(node: And | Or, render: Render) -> str:
+def duckdb_connector(node: And | Or, render: Render) -> str:
     """Print AND or OR as a value."""
 
     def printed(texts: Sequence[str], guards: Sequence[str]) -> str:
@@ -103,8 +103,8 @@ def engine_connector(node: And | Or, render: Render) -> str:
     return _with_guards(flattened(node, type(node)), render, printed)
 
 
-def engine_coalesce(node: Scalar, render: Render) -> str:
-    """Print COALESCE.  The engine's own is lazy too, but it computes an operand for all rows if the query has it twice."""
+def duckdb_coalesce(node: Scalar, render: Render) -> str:
+    """Print COALESCE.  DuckDB's own is lazy too, but it computes an operand for all rows if the query has it twice."""
 
     def printed(texts: Sequence[str], guards: Sequence[str]) -> str:
         rest = f"coalesce({', '.join(texts[len(guards) :])})"
@@ -124,7 +124,7 @@ def _with_guards(operands: Sequence[Scalar], render: Render, printed: Callable[[
     with large_values_in_text():
         rest = ["guard", *map(render, later)]
     texts[at:] = [invoked(printed(rest, _guards(operands[at:], rest)), {"guard": longest})]
-    return printed(texts, _guards([*operands[:at], engine_text(texts[at], operands[at].type)], texts)) if at else texts[0]
+    return printed(texts, _guards([*operands[:at], duckdb_text(texts[at], operands[at].type)], texts)) if at else texts[0]
 
 
 def _guards(operands: Sequence[Scalar], texts: Sequence[str]) -> Sequence[str]:
@@ -145,7 +145,7 @@ def filtered_call(call: AggregateCall) -> AggregateCall:
         return case_of([(condition, value)], constant(None, value.type), value.type) if is_computed else value
 
     # The fraction of a percentile belongs to the group, not to a row.
-    arguments = call.arguments if call.name in ENGINE_NAMES else list(map(guarded, call.arguments))
+    arguments = call.arguments if call.name in DUCKDB_NAMES else list(map(guarded, call.arguments))
     return call.with_arguments(arguments).with_order(with_sorted_values(call.order, guarded))
 
 
@@ -157,7 +157,7 @@ def _may_differ(node: Scalar) -> bool:
 # ---- Draws ----
 
 
-def engine_with_draws(node: Scalar, render: Render) -> str | None:
+def duckdb_with_draws(node: Scalar, render: Render) -> str | None:
     """Print a scalar as a lambda over its draws; None if it has no draw as an operand.
 
     A lambda cannot contain sub-queries, aggregates or windows, so these are passed in as well.
@@ -171,7 +171,7 @@ def engine_with_draws(node: Scalar, render: Render) -> str | None:
             return None
         text = render(part)
         name, _ = fields.setdefault((origin_of(part), text), (f"v{len(fields)}", text))
-        return engine_text(f"drawn.{name}", part.type)
+        return duckdb_text(f"drawn.{name}", part.type)
 
     body = rewritten(node, replace)
     with large_values_in_text():
@@ -189,4 +189,4 @@ def _is_passed(node: Scalar) -> bool:
     """Tell whether a node is evaluated outside the lambda."""
     if isinstance(node, Call):
         return is_draw(node) or node.overload.kind is not FunctionKind.SCALAR
-    return isinstance(node, ColumnRef | CellValue | EngineText | SubQuery | Quantified)
+    return isinstance(node, ColumnRef | CellValue | DuckdbText | SubQuery | Quantified)

@@ -1,6 +1,6 @@
-"""Fast paths: SQL with which the engine computes the common values of an overload itself, and calls Python for the rest and all errors.
+"""Fast paths: SQL with which DuckDB computes the common values of an overload itself, and calls Python for the rest and all errors.
 
-The functions for times take names (`engine_operands.once`).
+The functions for times take names (`duckdb_operands.once`).
 
 Not here: the fast paths of JSON (`jsonb`), and those that a format string can express, which stand with their overloads.
 """
@@ -10,7 +10,7 @@ from functools import partial
 
 from dsdb.sql.duckdb.jsonb import JSON_FAST_PATHS, FastPath
 from dsdb.sql.types.builtin.times import ISO_MOMENT
-from dsdb.sql.types.engine_operands import Operand, literal_of, once
+from dsdb.sql.types.duckdb_operands import Operand, literal_of, once
 from dsdb.sql.types.times.calendar import SECOND_MICROSECONDS
 
 _COMMON_YEARS = "BETWEEN '0001-01-01' AND '9999-12-31'"
@@ -24,7 +24,7 @@ def _date(year: str, month: str, day: str) -> str:
 
 
 def _interval(*parts: str) -> str:
-    """Print make_interval.  The engine takes whole seconds, and parts that are far from their limits."""
+    """Print make_interval.  DuckDB takes whole seconds, and parts that are far from their limits."""
     years, months, weeks, days, hours, minutes, seconds = parts
     is_common = " AND ".join([*[f"{part} BETWEEN -2000000 AND 2000000" for part in parts], f"{seconds} = trunc({seconds})"])
     clock = f"({hours} * CAST(3600 AS BIGINT) + {minutes} * 60 + CAST({seconds} AS BIGINT)) * {SECOND_MICROSECONDS}"
@@ -33,7 +33,7 @@ def _interval(*parts: str) -> str:
 
 
 def _bin_start(code: str, stride: str, moment: str, origin: str) -> str:
-    """Print date_bin.  The engine takes strides without months, and times since the year 1."""
+    """Print date_bin.  DuckDB takes strides without months, and times since the year 1."""
     length = f"epoch_us({stride})"
     is_common = f"datepart('year', {stride}) = 0 AND datepart('month', {stride}) = 0 AND abs(datepart('day', {stride})) < 100000"
     is_common = f"CASE WHEN {is_common} THEN {length} > 0 AND {moment} {_COMMON_YEARS} AND {origin} {_COMMON_YEARS} END"
@@ -43,13 +43,13 @@ def _bin_start(code: str, stride: str, moment: str, origin: str) -> str:
 
 
 def _moment_in_zone(zone: str, text: str) -> str:
-    """Print the cast of a text to TIMESTAMPTZ.  The engine takes ISO 8601 with an offset, as JSON has it."""
+    """Print the cast of a text to TIMESTAMPTZ.  DuckDB takes ISO 8601 with an offset, as JSON has it."""
     common = f"CASE WHEN regexp_full_match({text}, '{ISO_MOMENT}') THEN TRY_CAST({text} AS TIMESTAMPTZ) END"
     return f'coalesce({common}, CASE WHEN {text} IS NOT NULL THEN "py MOMENT_IN_ZONE(text,text)"({zone}, {text}) END)'
 
 
 def _text_in_zone(zone: str, moment: str) -> str:
-    """Print the cast of a TIMESTAMPTZ to text.  The engine takes the offsets that are whole hours."""
+    """Print the cast of a TIMESTAMPTZ to text.  DuckDB takes the offsets that are whole hours."""
     local = f'CASE WHEN {moment} {_COMMON_YEARS} THEN "py timezone(text,timestamptz)"({zone}, {moment}) END'
     hours = "(epoch_us(t) - epoch_us(m)) / 3600e6"
     common = f"CASE WHEN year(t) > 0 AND {hours} = trunc({hours}) THEN CAST(t AS VARCHAR) || printf('%+03d', CAST({hours} AS INTEGER)) END"
@@ -58,7 +58,7 @@ def _text_in_zone(zone: str, moment: str) -> str:
 
 
 def _scaled(span: str, by: str) -> str:
-    """Print an interval times a number.  The engine takes whole factors, if all parts of the product are far from their limits."""
+    """Print an interval times a number.  DuckDB takes whole factors, if all parts of the product are far from their limits."""
     parts = " + ".join([f"abs(datepart('{unit}', {span}))" for unit in ("year", "month", "day", "hour")])
     is_common = f"{by} = trunc({by}) AND abs({by}) * ({parts} + 2) < 2e6"
     python = f'"py *(interval,float8)"({span}, {by})'

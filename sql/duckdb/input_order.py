@@ -1,6 +1,6 @@
 """Keeps the order of a sorted sub-query for the parts of a query that depend on it.
 
-PostgreSQL and the row executor pass rows on in their order.  The engine does not, once it uses threads or runs a sub-query as a join.
+PostgreSQL and the row executor pass rows on in their order.  DuckDB does not, once it uses threads or runs a sub-query as a join.
 So the sort keys become outputs, and whatever depends on the order sorts by them again:
 
     SELECT json_agg(id) FROM (SELECT id FROM t ORDER BY k DESC)

@@ -1,9 +1,9 @@
-"""Prints the operators of JSONB so that the engine's parser answers for most values, and Python only for the rest.
+"""Prints the operators of JSONB so that DuckDB's parser answers for most values, and Python only for the rest.
 
     doc -> 'user' ->> 'name'      one parse of doc, for the path $."user"."name"
     doc @> '{"tags": ["a"]}'      a search in doc for texts of the constant; if they are all there, a test of each path
 
-The engine writes a part anew.  That gives the text of JSONB for integers, booleans, null, and strings without escapes.  It would lose
+DuckDB writes a part anew.  That gives the text of JSONB for integers, booleans, null, and strings without escapes.  It would lose
 digits of other numbers, and the blanks in arrays and objects, so these are cut out of the text: a number by a search for its key, all
 else in Python (`dsdb.sql.functions.json.columns`).
 
@@ -16,10 +16,10 @@ from typing import Any, NamedTuple, TypeAlias
 
 from dsdb.sql.functions.json import access, columns
 from dsdb.sql.functions.json.operators import AS_TEXT_UDF, MEMBER_UDF
-from dsdb.sql.functions.sort_keys import engine_canonical_json
+from dsdb.sql.functions.sort_keys import duckdb_canonical_json
 from dsdb.sql.text.characters import is_digits
 from dsdb.sql.text.names import quoted_text
-from dsdb.sql.types.engine_operands import Operand, literal_of, once
+from dsdb.sql.types.duckdb_operands import Operand, literal_of, once
 from dsdb.sql.types.json_text import canonical_numbers, jsonb_text, value_of
 from dsdb.sql.types.sql_type import JSONB, TEXT
 
@@ -34,7 +34,7 @@ _NO, _MAYBE, _YES = "0", "1", "2"
 """The results of a test for containment.  `least` is their AND, and `greatest` their OR."""
 
 JSON_MACROS = (
-    # Whether a text may be the engine's spelling of an array, an object, or a number with a fraction, which is shorter than a UUID.
+    # Whether a text may be DuckDB's spelling of an array, an object, or a number with a fraction, which is shorter than a UUID.
     """json_is_rewritten(a) AS invoke(lambda t, first: CASE WHEN first > ascii('9') THEN first IN (ascii('['), ascii('{'))
         ELSE strlen(t) < 32 AND (contains(t, '.') OR contains(t, 'e')) END, a, ascii(a))""",
     # The number that follows a key which occurs once in a document.
@@ -49,13 +49,13 @@ JSON_MACROS = (
         WHEN strlen(m) = 4 THEN '31' ELSE concat('32', m, ' ') END,
         starts_with(a, '-'), jsonb_magnitude(CASE WHEN starts_with(a, '-') THEN a[2:] ELSE a END))""",
 )
-"""Macros for JSONB, which each engine database defines."""
+"""Macros for JSONB, which each DuckDB database defines."""
 
 
 class Step(NamedTuple):
     """A step into a document.
 
-    path: in the engine's syntax; function, argument: the call that takes the step exactly; may_miss: the path can find nothing where
+    path: in DuckDB's syntax; function, argument: the call that takes the step exactly; may_miss: the path can find nothing where
     the call finds something, namely a scalar as its own element 0, or a member whose key is a number; key: of a member.
     """
 
@@ -69,7 +69,7 @@ class Step(NamedTuple):
 FastPath: TypeAlias = Callable[..., str | None]
 """The operands of a call → faster SQL than that of its overload, or None."""
 StepsOf: TypeAlias = Callable[[Operand], Sequence[Step | None]]
-"""The printed place of a part → its steps, with None for one that the engine cannot take."""
+"""The printed place of a part → its steps, with None for one that DuckDB cannot take."""
 
 
 class _Part(Operand):
@@ -119,7 +119,7 @@ def _texts_of(array: Operand) -> Sequence[str]:
 
 
 def part(steps_of: StepsOf, document: str, place: Operand, *, as_text: bool = False, is_jsonb: bool = True) -> str | None:
-    """Print a part of a document.  The engine would read the first of equal keys in JSON, not the last."""
+    """Print a part of a document.  DuckDB would read the first of equal keys in JSON, not the last."""
     given = steps_of(place)
     if len(steps := list(filter(None, given))) < len(given):
         return None
@@ -137,19 +137,19 @@ def _extended(document: str, steps: Sequence[Step], *, as_text: bool) -> _Part:
 
 
 def _with_found(document: str, steps: Sequence[Step], as_text: bool, printed: Callable[[str, str], str]) -> str:
-    """Print a function of a document and of the engine's text of its part, which parses the document once."""
+    """Print a function of a document and of DuckDB's text of its part, which parses the document once."""
     extract = "json_extract_string({}, '{}')".format if as_text else _extracted
     return once(lambda whole: once(printed, whole, extract(whole, _path(steps))), document)
 
 
-def by_integer(text: str, engine_type: str, of_integer: Callable[[str], str], of_part: Callable[[str], str]) -> str | None:
+def by_integer(text: str, duckdb_type: str, of_integer: Callable[[str], str], of_part: Callable[[str], str]) -> str | None:
     """Print a function of a part, with a fast path for the parts that are integers of a type.  None for SQL that is no part."""
     if not isinstance(text, _Part):
         return None
 
     def printed(whole: str, found: str) -> str:
-        # The engine's cast also takes fractions and other spellings.
-        number = once("CASE WHEN CAST({0} AS VARCHAR) = {1} THEN {0} END".format, f"TRY_CAST({found} AS {engine_type})", found)
+        # DuckDB's cast also takes fractions and other spellings.
+        number = once("CASE WHEN CAST({0} AS VARCHAR) = {1} THEN {0} END".format, f"TRY_CAST({found} AS {duckdb_type})", found)
         return f"coalesce({of_integer(number)}, {of_part(_corrected(text.steps, text.as_text, whole, found))})"
 
     return _with_found(text.document, text.steps, text.as_text, printed)
@@ -167,7 +167,7 @@ def _exact(document: str, steps: Sequence[Step], *, as_text: bool) -> str:
 
 
 def _corrected(steps: Sequence[Step], as_text: bool, document: str, found: str) -> str:
-    """Print a part, given the engine's text of it."""
+    """Print a part, given DuckDB's text of it."""
     exact = _exact(document, steps, as_text=as_text)
     if as_text:
         # Without its quotes, a string may look like any other value.
@@ -301,7 +301,7 @@ def _scalar_test(found: str, value: Any) -> str:
     is_same = f"WHEN {found} = '{text}' THEN {_YES}"
     if text[0] in '"tfn':
         return f"CASE {is_same} ELSE {_NO} END"
-    # The engine has rounded a number with a fraction to a double.
+    # DuckDB has rounded a number with a fraction to a double.
     is_equal = f"TRY_CAST({found} AS DOUBLE) = CAST('{text}' AS DOUBLE)"
     is_near = f"WHEN CASE WHEN ascii({found}) BETWEEN ascii('-') AND ascii('9') THEN {is_equal} END"
     return f"CASE {'' if '.' in text else is_same} {is_near} THEN {_MAYBE} ELSE {_NO} END"
@@ -321,7 +321,7 @@ JSON_FAST_PATHS: Mapping[str, FastPath] = {
     **dict(_paths_of_parts()),
     "JSON_SUBSCRIPT(jsonb,text)": partial(part, subscript_steps),
     "JSON_AS_TEXT(jsonb)": part_as_text,
-    "CANONICAL(jsonb)": engine_canonical_json,
+    "CANONICAL(jsonb)": duckdb_canonical_json,
     "jsonb_typeof(jsonb)": _TYPE_OF.format,
     "jsonb_array_length(jsonb)": length,
     "@>(jsonb,jsonb)": contains,

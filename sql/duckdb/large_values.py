@@ -1,9 +1,9 @@
-"""Passes large parameter values to the engine as tables, not as text in the SQL.
+"""Passes large parameter values to DuckDB as tables, not as text in the SQL.
 
     length($1)      ─▶  length((SELECT v FROM value_1))      and     value_1: [15 MiB]
     unnest($1)      ─▶  unnest((SELECT v FROM value_1_ints)) and     value_1_ints: [[1, 2, 5, …]]
 
-This happens only inside `with large_values_as_tables()`, for callers that can pass the tables to the engine.  Elsewhere the SQL contains
+This happens only inside `with large_values_as_tables()`, for callers that can pass the tables to DuckDB.  Elsewhere the SQL contains
 the values.
 """
 
@@ -14,7 +14,7 @@ from contextvars import ContextVar
 import pyarrow as pa
 
 from dsdb.sql.catalog.row_layouts import layout_column
-from dsdb.sql.duckdb.casts import engine_type
+from dsdb.sql.duckdb.casts import duckdb_type
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.storage.arrays import Array, ShapedArray
 from dsdb.storage.datum import Datum
@@ -43,7 +43,7 @@ def large_values_as_tables() -> Iterator[dict[str, pa.Table]]:
 
 @contextmanager
 def large_values_in_text() -> Iterator[None]:
-    """Make `render` print all values in the text, for places where the engine takes no sub-query."""
+    """Make `render` print all values in the text, for places where DuckDB takes no sub-query."""
     token = _tables.set(None)
     try:
         yield
@@ -51,7 +51,7 @@ def large_values_in_text() -> Iterator[None]:
         _tables.reset(token)
 
 
-def engine_tables() -> dict[str, pa.Table] | None:
+def duckdb_tables() -> dict[str, pa.Table] | None:
     """Return the tables of `large_values_as_tables`, for the caller to add one; None if all values belong in the text."""
     return _tables.get()
 
@@ -71,8 +71,8 @@ def move_to_table(number: int, value: Datum, type_: SqlType) -> str | None:
         try:
             tables[name] = pa.table({"v": datums_to_arrow(layout_column(0, type_), [value])})
         except ValueRangeError:
-            return None  # the engine reads it from the text, or names the error
-    return f"(SELECT CAST(v AS {engine_type(type_)}) FROM {name})"
+            return None  # DuckDB reads it from the text, or names the error
+    return f"(SELECT CAST(v AS {duckdb_type(type_)}) FROM {name})"
 
 
 def _is_large(items: Array) -> bool:

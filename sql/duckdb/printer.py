@@ -1,14 +1,14 @@
-"""Prints bound trees as SQL for the engine, DuckDB.
+"""Prints bound trees as SQL for DuckDB.
 
 This module prints scalar expressions.  They have all parentheses, and each constant and cast has its type, because DuckDB infers types
 differently than PostgreSQL.  `query_printer` prints the query around them.
 
 Invariants:
-- In the engine a printed expression has the type that `engine_type` returns for its bound type (of a DECIMAL, only the scale).
-- A DECIMAL without precision ("plain") is text in the engine.  Comparisons, ORDER BY and DISTINCT use its `numeric_key`,
-  except a comparison with a column of fixed scale (`engine_compared`).
+- In DuckDB a printed expression has the type that `duckdb_type` returns for its bound type (of a DECIMAL, only the scale).
+- A DECIMAL without precision ("plain") is text in DuckDB.  Comparisons, ORDER BY and DISTINCT use its `numeric_key`,
+  except a comparison with a column of fixed scale (`duckdb_compared`).
 - The text grows linearly with the tree, however often templates use their operands (`shared_operands`).
-- Printing refuses nothing: the planner gives the engine only what it `supports`.
+- Printing refuses nothing: the planner gives DuckDB only what it `supports`.
 """
 
 import math
@@ -19,12 +19,12 @@ from decimal import Decimal
 from functools import partial
 from typing import Any
 
-from dsdb.sql.duckdb.casts import engine_cast, engine_type
+from dsdb.sql.duckdb.casts import duckdb_cast, duckdb_type
 from dsdb.sql.duckdb.evaluation_order import (
-    engine_coalesce,
-    engine_condition,
-    engine_connector,
-    engine_with_draws,
+    duckdb_coalesce,
+    duckdb_condition,
+    duckdb_connector,
+    duckdb_with_draws,
     filtered_call,
     has_guard,
 )
@@ -36,31 +36,31 @@ from dsdb.sql.duckdb.shared_operands import COPIED_CHARS_MAX, UNCUT_CHARS_MAX, h
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions import FunctionKind
 from dsdb.sql.functions.aggregates.ordered_sets import (
-    ENGINE_NAMES,
+    DUCKDB_NAMES,
     OrderedValues,
-    engine_ordered_set,
-    engine_percentiles,
+    duckdb_ordered_set,
+    duckdb_percentiles,
     python_percentiles,
 )
-from dsdb.sql.functions.arrays.building import engine_collected
-from dsdb.sql.functions.arrays.engine import engine_items, guarded_call
+from dsdb.sql.functions.arrays.building import duckdb_collected
+from dsdb.sql.functions.arrays.duckdb_calls import duckdb_items, guarded_call
 from dsdb.sql.functions.decimals import (
     PRECISION_MAX,
     Share,
     decimal_of,
-    engine_compared,
-    engine_distinct,
-    engine_plain_sum,
-    engine_quotient,
-    engine_sum,
+    duckdb_compared,
+    duckdb_distinct,
+    duckdb_plain_sum,
+    duckdb_quotient,
+    duckdb_sum,
     lack_common_type,
     precision_and_scale,
     sum_aggregate_type,
 )
 from dsdb.sql.functions.domains import TESTED_ITEMS
-from dsdb.sql.functions.python_udfs import engine_message
-from dsdb.sql.functions.short_decimals import engine_plain_call
-from dsdb.sql.functions.sort_keys import engine_equality_key, engine_first_of_keys, engine_sort_key
+from dsdb.sql.functions.python_udfs import duckdb_message
+from dsdb.sql.functions.short_decimals import duckdb_plain_call
+from dsdb.sql.functions.sort_keys import duckdb_equality_key, duckdb_first_of_keys, duckdb_sort_key
 from dsdb.sql.ir.evaluate import compile_scalar, is_fixed
 from dsdb.sql.ir.properties import is_flat, is_group_aggregate
 from dsdb.sql.ir.relational import Derived, Output, Quantified, Relational, Select, SubQuery, SubQueryKind, own_nodes
@@ -79,8 +79,8 @@ from dsdb.sql.ir.scalars import (
     Comparator,
     Comparison,
     Constant,
-    EngineSpelling,
-    EngineText,
+    DuckdbSpelling,
+    DuckdbText,
     FrameEnd,
     InList,
     IsNull,
@@ -100,36 +100,36 @@ from dsdb.sql.ir.scalars import (
     constant,
     constant_of,
     decimal_type,
-    engine_text,
+    duckdb_text,
     in_list,
     is_constant,
     let_name,
 )
 from dsdb.sql.ir.sharing import is_evaluated_apart
 from dsdb.sql.text.characters import is_digits
-from dsdb.sql.types.engine_operands import Operand, PrintedCall, constant_operand, invoked, once, render_constant, typed
+from dsdb.sql.types.duckdb_operands import Operand, PrintedCall, constant_operand, invoked, once, render_constant, typed
 from dsdb.sql.types.sql_type import BYTEA, DOUBLE, INTERVAL, NUMERIC, TEXT, UNKNOWN, SqlType, TypeName
 from dsdb.storage.arrays import ShapedArray
 from dsdb.storage.datum import Datum
 
 SUMMED_PRECISION_MAX = 26
-"""Sums of values with up to so many digits fit the engine's DECIMAL."""
+"""Sums of values with up to so many digits fit DuckDB's DECIMAL."""
 
 
-def engine_output(column_sql: str, type_: SqlType) -> str:
+def duckdb_output(column_sql: str, type_: SqlType) -> str:
     """Print an output column, cast to its type so that Arrow has it too."""
-    return f"CAST({column_sql} AS {engine_type(type_)})"
+    return f"CAST({column_sql} AS {duckdb_type(type_)})"
 
 
-def engine_sql(bound: Scalar) -> str:
-    """Print a bound scalar for the engine."""
-    text = engine_with_draws(bound, render) or render(bound)
+def duckdb_sql(bound: Scalar) -> str:
+    """Print a bound scalar for DuckDB."""
+    text = duckdb_with_draws(bound, render) or render(bound)
     if len(text) <= UNCUT_CHARS_MAX or (cut := hidden_if_deep(in_segments(bound))) is bound:
         return text
-    return engine_with_draws(cut, render) or render(cut)
+    return duckdb_with_draws(cut, render) or render(cut)
 
 
-ENGINE = QueryPrinter(engine_sql, lambda condition: _render_condition(condition, engine_sql))
+DUCKDB = QueryPrinter(duckdb_sql, lambda condition: _render_condition(condition, duckdb_sql))
 """Prints bound queries and their clauses."""
 
 
@@ -140,7 +140,7 @@ def _render_with(template: Callable[[str, SqlType], str], node: Scalar) -> str:
 
 def _sort_key(node: Scalar, text: str) -> str:
     """Print the key by which ORDER BY, GROUP BY and DISTINCT compare a value."""
-    return engine_sort_key(text, node.type)
+    return duckdb_sort_key(text, node.type)
 
 
 def _has_own_key(type_: SqlType) -> bool:
@@ -148,10 +148,10 @@ def _has_own_key(type_: SqlType) -> bool:
     return type_.has_sort_key and not type_.is_numeric
 
 
-def _comparable(*nodes: Scalar, key: Callable[[str, SqlType], str] = engine_equality_key) -> list[str]:
-    """Print values so that the engine compares them correctly with one another.  key: `engine_sort_key` if it orders them."""
+def _comparable(*nodes: Scalar, key: Callable[[str, SqlType], str] = duckdb_equality_key) -> list[str]:
+    """Print values so that DuckDB compares them correctly with one another.  key: `duckdb_sort_key` if it orders them."""
     narrow = [_narrow_constant(node) for node in nodes]
-    if key is engine_equality_key and all(map(_has_one_spelling, nodes[1:])):
+    if key is duckdb_equality_key and all(map(_has_one_spelling, nodes[1:])):
         return [render(node) for node in nodes]
     if _has_own_key(nodes[0].type) or nodes[0].type.is_array:
         return [_render_with(key, node) for node in nodes]
@@ -172,7 +172,7 @@ def _compared_as_numbers(nodes: Sequence[Scalar]) -> list[str] | None:
     fixed = [node for node in bare if node.type != NUMERIC]
     if len(bare) != 2 or len(fixed) != 1 or is_constant(fixed[0]) or not _has_spare_digit(fixed[0].type):
         return None
-    return [render(node) if node is fixed[0] else _render_with(lambda sql, _: engine_compared(sql, fixed[0].type), node) for node in bare]
+    return [render(node) if node is fixed[0] else _render_with(lambda sql, _: duckdb_compared(sql, fixed[0].type), node) for node in bare]
 
 
 def _uncast(node: Scalar) -> Scalar:
@@ -182,7 +182,7 @@ def _uncast(node: Scalar) -> Scalar:
 
 
 def _has_spare_digit(type_: SqlType) -> bool:
-    """Return whether a type is an integer, or a DECIMAL(p, s) with fewer digits than the engine allows."""
+    """Return whether a type is an integer, or a DECIMAL(p, s) with fewer digits than DuckDB allows."""
     if type_.name is TypeName.DECIMAL:
         return type_.precision is not None and type_.precision < PRECISION_MAX
     return type_.name in (TypeName.SMALLINT, TypeName.INT, TypeName.BIGINT)
@@ -196,7 +196,7 @@ def _narrow_constant(node: Scalar) -> Scalar:
 
 def _comparison_key(text: str, type_: SqlType) -> str:
     """Print the key by which a number is compared with a plain DECIMAL."""
-    return engine_sort_key(engine_cast(text, type_, NUMERIC), NUMERIC)
+    return duckdb_sort_key(duckdb_cast(text, type_, NUMERIC), NUMERIC)
 
 
 def render(node: Scalar) -> str:
@@ -210,11 +210,11 @@ def _render_constant(node: Constant) -> str:
 
 
 def _render_condition(node: Scalar, operand: Render = render) -> str:
-    """Print a condition that chooses rows or a branch.  There the engine stops at the operand of AND or OR that decides."""
+    """Print a condition that chooses rows or a branch.  There DuckDB stops at the operand of AND or OR that decides."""
     if not isinstance(node, And | Or) or (operand is not render and with_draws_as_columns(node)[1]):
         search = _render_search(node)
         return operand(node) if search is None else f"({search} AND {operand(node)})"
-    return engine_condition(node, lambda each: _render_condition(each, operand))
+    return duckdb_condition(node, lambda each: _render_condition(each, operand))
 
 
 _JSON_PARTS = frozenset(
@@ -248,7 +248,7 @@ def _render_tested(node: Scalar, test: Scalar) -> str:
 
 def _render_items(array: Scalar) -> str:
     """Print the list of an array's items."""
-    return render(array) if is_flat(array) else _render_with(lambda sql, _: engine_items(sql), array)
+    return render(array) if is_flat(array) else _render_with(lambda sql, _: duckdb_items(sql), array)
 
 
 def _render_call(node: Call) -> str:
@@ -263,53 +263,53 @@ def _render_call(node: Call) -> str:
     if all(map(is_constant, nodes)) if _is_plain_call(node) else overload.reads_catalog and is_constant(nodes[-1]) and is_fixed(node):
         return _render_folded(node)
     if overload.kind is FunctionKind.SET:
-        return _call_sql(node, _render_operands(node, engine_sql))
+        return _call_sql(node, _render_operands(node, duckdb_sql))
     return with_shared_operands(partial(_call_sql, node), nodes, _render_operands(node, render))
 
 
 def _is_plain_call(node: Call) -> bool:
     """Tell whether a call takes or gives a plain DECIMAL."""
     overload = node.overload
-    return overload.plain_function is not None and (overload.engine is None or NUMERIC in [each.type for each in (node, *node.operands)])
+    return overload.plain_function is not None and (overload.duckdb is None or NUMERIC in [each.type for each in (node, *node.operands)])
 
 
 def _call_sql(node: Call, operands: Sequence[Operand]) -> str:
     """Print a call, given the SQL of its operands."""
     overload, nodes, call = node.overload, node.operands, PrintedCall(operands, node.type)
     if (vector := node.vector_function) is not None:
-        return f'"{vector.engine_name}"({", ".join(map(engine_cast, operands, call.types, vector.arguments))})'
+        return f'"{vector.duckdb_name}"({", ".join(map(duckdb_cast, operands, call.types, vector.arguments))})'
     if overload.plain_function is not None and _is_plain_call(node):
         return _plain_call_sql(node, overload.plain_function, operands)
-    engine, any_shape = overload.engine, overload.any_shape
-    assert engine is not None, f"the engine does not support {overload.key}"
+    duckdb, any_shape = overload.duckdb, overload.any_shape
+    assert duckdb is not None, f"the engine does not support {overload.key}"
     if (fast_path := FAST_PATHS.get(overload.key)) is not None and (faster := fast_path(*call.operands)) is not None:
         return faster
     if any_shape is None:
-        return call.printed(engine)
+        return call.printed(duckdb)
     places = [at for at, each in enumerate(nodes) if not is_flat(each)]
     if has_query(*[each for each in nodes if not each.type.is_array]):
-        # An item may end up in the lambda that visits the array, where the engine takes no sub-query.
-        return once(lambda *names: guarded_call(call.with_texts(names), places, engine, any_shape), *call.operands)
-    return guarded_call(call, places, engine, any_shape)
+        # An item may end up in the lambda that visits the array, where DuckDB takes no sub-query.
+        return once(lambda *names: guarded_call(call.with_texts(names), places, duckdb, any_shape), *call.operands)
+    return guarded_call(call, places, duckdb, any_shape)
 
 
 def _render_folded(node: Call) -> str:
-    """Print the value of a call, or an error that the engine raises if a row needs the value."""
+    """Print the value of a call, or an error that DuckDB raises if a row needs the value."""
     try:
         return constant_operand(compile_scalar(node, {})((), ()), node.type)
     except SqlError as error:
-        return engine_output(f"error({render_constant(engine_message(error), TEXT)})", node.type)
+        return duckdb_output(f"error({render_constant(duckdb_message(error), TEXT)})", node.type)
 
 
 def _plain_call_sql(node: Call, function: str, operands: Sequence[Operand]) -> str:
     overload = node.overload
-    values = [engine_cast(each, each.type, NUMERIC) if overload.argument(at) == "numeric" else each for at, each in enumerate(operands)]
-    return engine_plain_call(function, overload.short_rule, values) if overload.result == "numeric" else f"{function}({', '.join(values)})"
+    values = [duckdb_cast(each, each.type, NUMERIC) if overload.argument(at) == "numeric" else each for at, each in enumerate(operands)]
+    return duckdb_plain_call(function, overload.short_rule, values) if overload.result == "numeric" else f"{function}({', '.join(values)})"
 
 
 def _render_operands(node: Call, print_: Render) -> list[Operand]:
     """Print the arguments of a call.  Items beside an array may end up in a lambda."""
-    has_lambda = callable(node.overload.engine) and any(each.type.is_array for each in node.arguments)
+    has_lambda = callable(node.overload.duckdb) and any(each.type.is_array for each in node.arguments)
     printed = []
     for each in node.arguments:
         with large_values_in_text() if has_lambda and not each.type.is_array else nullcontext():
@@ -319,11 +319,11 @@ def _render_operands(node: Call, print_: Render) -> list[Operand]:
 
 def _render_aggregate(node: AggregateCall) -> str:
     clause, node = _filter_clause(node) + ("" if node.over is None else _over_clause(node.over)), filtered_call(node)
-    name, engine = node.name, node.overload.engine
-    assert engine is not None, f"the engine does not support {node.overload.key}"
+    name, duckdb = node.name, node.overload.duckdb
+    assert duckdb is not None, f"the engine does not support {node.overload.key}"
     if _is_plain_sum(node):
         return _render_plain_sum(node, clause)
-    if name in ENGINE_NAMES:
+    if name in DUCKDB_NAMES:
         return _render_ordered_set(node, clause)
     operands = _render_operands(node, render)
     if name == "string_agg" and not is_constant(node.operands[1]):
@@ -331,9 +331,9 @@ def _render_aggregate(node: AggregateCall) -> str:
     if node.is_distinct and name in ("array_agg", "string_agg"):
         return _render_distinct(node, operands, clause)
     if node.is_distinct and name == "count" and not (type_ := operands[0].type).has_plain_equality:
-        operands[0] = typed(engine_sort_key(operands[0], type_), type_)
+        operands[0] = typed(duckdb_sort_key(operands[0], type_), type_)
     order = f" ORDER BY {_render_order(node.order)}" if node.order else ""
-    return PrintedCall(operands, node.type, "DISTINCT " if node.is_distinct else "", order, clause).printed(engine)
+    return PrintedCall(operands, node.type, "DISTINCT " if node.is_distinct else "", order, clause).printed(duckdb)
 
 
 def _is_plain_sum(node: Scalar) -> bool:
@@ -345,13 +345,13 @@ def _render_plain_sum(node: AggregateCall, clause: str, share: Share | None = No
     name, [summed] = node.overload.name, node.arguments
     if (fixed := _with_fixed_scale(summed)) is not None:
         value = f"{'DISTINCT ' if node.is_distinct else ''}{render(fixed)}"
-        total = engine_cast(engine_sum(value, fixed.type, clause), sum_aggregate_type([fixed.type], ()), NUMERIC)
+        total = duckdb_cast(duckdb_sum(value, fixed.type, clause), sum_aggregate_type([fixed.type], ()), NUMERIC)
         count = f"count({value}){clause}"
     elif node.is_distinct:
-        return engine_distinct(name, render(summed), clause)
+        return duckdb_distinct(name, render(summed), clause)
     else:
-        total, count = engine_plain_sum(render(summed), clause, share)
-    return total if name == "sum" else engine_quotient(total, count)
+        total, count = duckdb_plain_sum(render(summed), clause, share)
+    return total if name == "sum" else duckdb_quotient(total, count)
 
 
 def _render_ordered_set(node: AggregateCall, clause: str) -> str:
@@ -360,19 +360,19 @@ def _render_ordered_set(node: AggregateCall, clause: str) -> str:
     value, given = render(item.value), node.arguments[0] if node.arguments else None
     chosen = OrderedValues(value, _sort_key(item.value, value), item.direction, item.value.type, clause)
     if given is not None and is_constant(given) and isinstance(fractions := constant_of(given), tuple | ShapedArray):
-        return engine_percentiles(node.name, fractions, chosen, node.type)
+        return duckdb_percentiles(node.name, fractions, chosen, node.type)
     if given is not None and (not is_fixed(given) or given.type.is_array):
         return python_percentiles(node.name, render(given), chosen, node.type)
     with large_values_in_text():
         if given is None or (is_constant(given) and constant_of(given) is not None):
-            return engine_ordered_set(node.name, "" if given is None else render(given), chosen)
-        # The engine refuses a fraction that is NULL.
-        found = engine_ordered_set(node.name, f"coalesce({render(given)}, 0)", chosen)
+            return duckdb_ordered_set(node.name, "" if given is None else render(given), chosen)
+        # DuckDB refuses a fraction that is NULL.
+        found = duckdb_ordered_set(node.name, f"coalesce({render(given)}, 0)", chosen)
         return f"(CASE WHEN {render(given)} IS NOT NULL THEN {found} END)"
 
 
 def _with_fixed_scale(node: Scalar) -> Scalar | None:
-    """Return a plain CASE as a DECIMAL(p, s), if only a NULL has made it plain.  The engine sums these some thirty times as fast."""
+    """Return a plain CASE as a DECIMAL(p, s), if only a NULL has made it plain.  DuckDB sums these some thirty times as fast."""
     if not isinstance(node, Case):
         return None
     values = node.results
@@ -385,35 +385,35 @@ def _with_fixed_scale(node: Scalar) -> Scalar | None:
     if len(set(scales)) > 1 or max(precisions) > SUMMED_PRECISION_MAX:
         return None
     fixed = decimal_of(max(precisions), scales[0])
-    *results, default = [f"CAST({'NULL' if value is None else render(value)} AS {engine_type(fixed)})" for value in bare]
+    *results, default = [f"CAST({'NULL' if value is None else render(value)} AS {duckdb_type(fixed)})" for value in bare]
     branches = " ".join(f"WHEN {_render_condition(when)} THEN {result}" for when, result in zip(node.conditions, results))
-    return engine_text(f"(CASE {branches} ELSE {default} END)", fixed)
+    return duckdb_text(f"(CASE {branches} ELSE {default} END)", fixed)
 
 
 def _render_distinct(node: AggregateCall, arguments: Sequence[str], clause: str) -> str:
     """Print array_agg or string_agg with DISTINCT.  PostgreSQL sorts the values to find the distinct ones, also without ORDER BY."""
     value, type_, order = arguments[0], node.operands[0].type, node.order
     direction = (order[0] if order else SortKey(node)).direction
-    if (key := engine_sort_key(value, type_)) == value:
+    if (key := duckdb_sort_key(value, type_)) == value:
         items = "list_sort(list(DISTINCT {}){}, '{}', '{}')".format(value, clause, *direction.split(" ", 1))
     else:
         pairs = f"list({{'k': {key}, 'v': {value}}} ORDER BY {key} {direction}){clause}"
-        items = engine_first_of_keys(pairs)
+        items = duckdb_first_of_keys(pairs)
     if node.name == "array_agg":
-        return engine_collected(items, type_)
+        return duckdb_collected(items, type_)
     if type_ == BYTEA:
         return f"unhex(list_aggregate(list_transform({items}, lambda item: hex(item)), 'string_agg', coalesce(hex({arguments[1]}), '')))"
     return f"list_aggregate({items}, 'string_agg', coalesce({arguments[1]}, ''))"
 
 
 def _render_separated(node: AggregateCall, arguments: Sequence[str], clause: str) -> str:
-    """Print string_agg with a separator that may differ between rows.  The engine's own takes only a constant."""
+    """Print string_agg with a separator that may differ between rows.  DuckDB's own takes only a constant."""
     is_bytes, order = node.type == BYTEA, node.order
     item = "{{'text': {}, 'before': {}}}".format(*[f"hex({each})" if is_bytes else each for each in arguments])
     if node.is_distinct:
         key = f"row({', '.join(map(_sort_key, node.arguments, arguments))})"
         order_by = _render_order([*order, *map(SortKey, node.arguments)])
-        items = engine_first_of_keys(f"list({{'k': {key}, 'v': {item}}} ORDER BY {order_by}){clause}")
+        items = duckdb_first_of_keys(f"list({{'k': {key}, 'v': {item}}} ORDER BY {order_by}){clause}")
     else:
         items = f"list({item}{f' ORDER BY {_render_order(order)}' if order else ''}){clause}"
     present = f"list_filter({items}, lambda item: item.text IS NOT NULL)"
@@ -429,7 +429,7 @@ def _filter_clause(node: AggregateCall) -> str:
     condition = node.condition
     if condition is None:
         return ""
-    # The engine computes a FILTER as a value, so all operands of its AND and OR.
+    # DuckDB computes a FILTER as a value, so all operands of its AND and OR.
     return f" FILTER (WHERE {f'CASE WHEN {_render_condition(condition)} THEN TRUE END' if has_guard(condition) else render(condition)})"
 
 
@@ -468,7 +468,7 @@ def _with_wide_range(order: list[SortKey], frame: WindowFrame | None) -> tuple[l
         return order, frame
 
     def widened(node: Scalar) -> Scalar:
-        return engine_text(engine_cast(render(node), node.type, wide), wide)
+        return duckdb_text(duckdb_cast(render(node), node.type, wide), wide)
 
     return [order[0].of(widened(order[0].value))], frame.with_offsets(widened)
 
@@ -480,7 +480,7 @@ def _render_frame_end(end: FrameEnd) -> str:
 
 
 def _render_parameter(node: Parameter) -> str:
-    return f"CAST(${node.number} AS {engine_type(node.type)})"
+    return f"CAST(${node.number} AS {duckdb_type(node.type)})"
 
 
 def _render_comparison(node: Comparison) -> str:
@@ -498,18 +498,18 @@ def _render_json_integer(node: Comparison) -> str | None:
     type_, symbol, bound = part.type, node.operator, str(constant_of(other))
     if not type_.is_json or not is_digits(digits := bound.removeprefix("-")) or len(digits) > 18:
         return None
-    key = engine_sort_key(render(other), type_)
-    return by_integer(render(part), "BIGINT", f"{{}} {symbol} {bound}".format, lambda sql: f"{engine_sort_key(sql, type_)} {symbol} {key}")
+    key = duckdb_sort_key(render(other), type_)
+    return by_integer(render(part), "BIGINT", f"{{}} {symbol} {bound}".format, lambda sql: f"{duckdb_sort_key(sql, type_)} {symbol} {key}")
 
 
 def _key_for(operator: Comparator) -> Callable[[str, SqlType], str]:
-    return engine_sort_key if operator in ORDER_COMPARATORS else engine_equality_key
+    return duckdb_sort_key if operator in ORDER_COMPARATORS else duckdb_equality_key
 
 
 def _render_quantified(node: Quantified) -> str:
-    """Print a value and a query so that the engine compares the value correctly with the query's values."""
-    value, rows, ours, theirs = engine_sql(node.operands[0]), render(node.rows), node.operands[0].type, node.rows.type
-    # The engine would round numbers that lack a common type.
+    """Print a value and a query so that DuckDB compares the value correctly with the query's values."""
+    value, rows, ours, theirs = duckdb_sql(node.operands[0]), render(node.rows), node.operands[0].type, node.rows.type
+    # DuckDB would round numbers that lack a common type.
     is_plain = NUMERIC in (ours, theirs) or lack_common_type((ours, theirs))
     key = _key_for(node.operator) if _has_own_key(ours) or ours.is_array else _comparison_key if is_plain else None
     if key is not None:
@@ -518,9 +518,9 @@ def _render_quantified(node: Quantified) -> str:
 
 
 def _render_sub_query(node: SubQuery) -> str:
-    text, type_ = f"({ENGINE.query(node.query)})", node.type
+    text, type_ = f"({DUCKDB.query(node.query)})", node.type
     if node.kind in (SubQueryKind.ARRAY, SubQueryKind.ARRAY_OF_ARRAYS):
-        return engine_collected(f"ARRAY{text}", (type_.element or type_) if node.kind is SubQueryKind.ARRAY else type_)
+        return duckdb_collected(f"ARRAY{text}", (type_.element or type_) if node.kind is SubQueryKind.ARRAY else type_)
     return f"(EXISTS{text})" if node.kind is SubQueryKind.EXISTS else text
 
 
@@ -551,7 +551,7 @@ _LISTS = frozenset({"=ANY(any,anyarray)", "<>ALL(any,anyarray)"})
 def _render_in_array(operand: Scalar, array: Scalar, *, is_negated: bool) -> str | None:
     """Print whether a value is among the items of an array that is the same for all rows; None for other arrays.
 
-    The engine looks a value up in the list or sub-query of IN, but searches an array item by item.
+    DuckDB looks a value up in the list or sub-query of IN, but searches an array item by item.
     """
     given = array
     while isinstance(given, Cast):
@@ -561,7 +561,7 @@ def _render_in_array(operand: Scalar, array: Scalar, *, is_negated: bool) -> str
     number = given.parameter
     if number is None or move_to_table(number, items, given.type) is None:
         return _render_in_items(operand, items, is_negated=is_negated) if given is array else None
-    value, item = _comparable(operand, engine_text("v", array.type.element or operand.type))
+    value, item = _comparable(operand, duckdb_text("v", array.type.element or operand.type))
     return f"({value} {'NOT IN' if is_negated else 'IN'} (SELECT {item} FROM (SELECT unnest({_render_items(array)}) AS v)))"
 
 
@@ -580,7 +580,7 @@ def _render_case(node: Case) -> str:
 
 def _render_cast(node: Cast) -> str:
     [operand] = node.operands
-    return _render_with(partial(engine_cast, target=node.type, explicit=node.is_explicit, is_flat=is_flat(operand)), operand)
+    return _render_with(partial(duckdb_cast, target=node.type, explicit=node.is_explicit, is_flat=is_flat(operand)), operand)
 
 
 def _render_let(node: Let) -> str:
@@ -591,14 +591,14 @@ def _render_let(node: Let) -> str:
         if not is_evaluated_apart(part):
             return None
         values[name := f"passed_{len(values)}"] = render(part)
-        return engine_text(name, part.type)
+        return duckdb_text(name, part.type)
 
     body = rewritten(node.body, passed)
     with large_values_in_text():
         return invoked(render(body), values)
 
 
-# ---- Checks of float arithmetic, which gives infinity in the engine where PostgreSQL reports an overflow ----
+# ---- Checks of float arithmetic, which gives infinity in DuckDB where PostgreSQL reports an overflow ----
 
 _OVERFLOWING = frozenset({"+", "-", "*", "/", "exp", "degrees", "power", "pow", "^"})
 """Operations on floats that can return infinity for finite operands."""
@@ -627,17 +627,17 @@ def _render_checked(node: Call) -> str:
 
 def _unchecked_template(node: Call, leaves: list[Scalar]) -> str:
     """Return the format string of float arithmetic without a check.  Add the scalars that fill its places to `leaves`."""
-    assert isinstance(node.overload.engine, str), node.overload
+    assert isinstance(node.overload.duckdb, str), node.overload
     parts = []
     for position, operand in enumerate(node.operands):
         # The other operations can turn infinity into a finite result (1 / infinity is 0), so their operands have their own checks.
         keeps_infinity = node.name in ("+", "-", "*") or (node.name == "/" and position == 0)
-        if keeps_infinity and isinstance(operand, Call) and _may_overflow(operand) and node.overload.engine.count(f"{{{position}}}") == 1:
+        if keeps_infinity and isinstance(operand, Call) and _may_overflow(operand) and node.overload.duckdb.count(f"{{{position}}}") == 1:
             parts.append(_unchecked_template(operand, leaves))
         else:
             parts.append(f"{{{len(leaves)}}}")
             leaves.append(operand)
-    return node.overload.engine.format(*parts)
+    return node.overload.duckdb.format(*parts)
 
 
 def _is_finite(value: Datum) -> bool:
@@ -652,7 +652,7 @@ def with_shared_summands(select: Relational) -> Relational:
 
         SELECT sum(price * 3) FROM t   ─▶   SELECT … sum(summand_2), max(summand_4) … FROM (SELECT *, … AS summand_4 FROM (… FROM t))
 
-    Such a sum is six aggregates (`decimals.engine_sum`).  If each repeats the argument, the engine plans for 30 to 100 ms.  The SELECT must
+    Such a sum is six aggregates (`decimals.duckdb_sum`).  If each repeats the argument, DuckDB plans for 30 to 100 ms.  The SELECT must
     have no parameters.  The result serves only to be printed, because its sums are SQL already.
     """
     if not isinstance(select, Select) or not any(map(_is_shared, own_nodes(*select.results))):
@@ -666,13 +666,13 @@ def with_shared_summands(select: Relational) -> Relational:
         if text not in names:
             names[text] = f"summand_{len(names) + 1}"
             levels.extend([] for _ in range(len(levels), level + 1))
-            levels[level].append(Output(names[text], engine_text(text, UNKNOWN)))
+            levels[level].append(Output(names[text], duckdb_text(text, UNKNOWN)))
         return names[text]
 
     def printed(node: Scalar) -> Scalar | None:
         if _is_shared(node):
             total = as_aggregate(node)
-            return engine_text(_render_plain_sum(filtered_call(total), _filter_clause(total), share), node.type)
+            return duckdb_text(_render_plain_sum(filtered_call(total), _filter_clause(total), share), node.type)
         return node if isinstance(node, SubQuery) else None
 
     changed = select.with_results(lambda value: rewritten(value, printed))
@@ -688,21 +688,21 @@ def _is_shared(node: Scalar) -> bool:
 _RENDERERS: dict[type[Scalar], Callable[[Any], str]] = {
     Constant: _render_constant,
     **dict.fromkeys((ColumnRef, CellValue, LetValue), lambda node: node.name),
-    EngineText: lambda node: node.text,
+    DuckdbText: lambda node: node.text,
     Call: _render_call,
     Parameter: _render_parameter,
-    And: lambda node: engine_connector(node, render),
-    Or: lambda node: engine_connector(node, render),
+    And: lambda node: duckdb_connector(node, render),
+    Or: lambda node: duckdb_connector(node, render),
     Not: lambda node: f"(NOT {render(node.operands[0])})",
     Comparison: _render_comparison,
     IsNull: lambda node: f"({render(node.operands[0])} IS NULL)",
     InList: _render_in,
     Case: _render_case,
-    Coalesce: lambda node: engine_coalesce(node, render),
+    Coalesce: lambda node: duckdb_coalesce(node, render),
     Let: _render_let,
     Cast: _render_cast,
     AggregateCall: _render_aggregate,
     SubQuery: _render_sub_query,
     Quantified: _render_quantified,
-    EngineSpelling: lambda node: f"(TRY_CAST({render(node.operands[0])} AS TEXT))",
+    DuckdbSpelling: lambda node: f"(TRY_CAST({render(node.operands[0])} AS TEXT))",
 }

@@ -1,6 +1,6 @@
-"""Prints bound queries as SQL for the engine, DuckDB.  `printer` prints their scalars.
+"""Prints bound queries as SQL for DuckDB.  `printer` prints their scalars.
 
-An `Expansion` has three forms.  Only in the last does the engine hold a whole series in memory:
+An `Expansion` has three forms.  Only in the last does DuckDB hold a whole series in memory:
 
     one series without FROM      the table function generate_series
     series of integers           number the copies of each row, and compute the values from these numbers
@@ -15,17 +15,17 @@ from typing import NamedTuple, TypeAlias, assert_never
 import pyarrow as pa
 
 from dsdb.sql.catalog.row_layouts import layout_column
-from dsdb.sql.duckdb.casts import engine_type
-from dsdb.sql.duckdb.large_values import engine_tables
+from dsdb.sql.duckdb.casts import duckdb_type
+from dsdb.sql.duckdb.large_values import duckdb_tables
 from dsdb.sql.functions.sets import ORDINALITY, SERIES
-from dsdb.sql.functions.sort_keys import engine_equality_key, engine_sort_key
+from dsdb.sql.functions.sort_keys import duckdb_equality_key, duckdb_sort_key
 from dsdb.sql.ir.evaluate import compile_scalar
 from dsdb.sql.ir.relational import (
     Block,
     CommonTable,
     CteReference,
     Derived,
-    EngineRows,
+    DuckdbRows,
     Expansion,
     GroupElement,
     GroupingList,
@@ -40,13 +40,13 @@ from dsdb.sql.ir.relational import (
     ValuesList,
 )
 from dsdb.sql.ir.scalars import Call, Render, Scalar, SortKey, is_constant
-from dsdb.sql.types.engine_operands import render_constant
+from dsdb.sql.types.duckdb_operands import render_constant
 from dsdb.storage.datum import INT64_MAX, Kind
 from dsdb.storage.encoding.row_arrow import datums_to_arrow
 from dsdb.storage.errors import ValueRangeError
 
 CHUNK = 1_024
-"""Number of values of a series that the engine generates at a time, for each row of a batch."""
+"""Number of values of a series that DuckDB generates at a time, for each row of a batch."""
 _MATERIALIZED = {None: "", True: "MATERIALIZED ", False: "NOT MATERIALIZED "}
 
 _Steps: TypeAlias = list[list[str]]
@@ -72,7 +72,7 @@ class QueryPrinter(NamedTuple):
 
     def order(self, keys: Sequence[SortKey]) -> str:
         """Print the elements of an ORDER BY."""
-        return ", ".join([f"{engine_sort_key(self.value(key.value), key.value.type)} {key.direction}" for key in keys])
+        return ", ".join([f"{duckdb_sort_key(self.value(key.value), key.value.type)} {key.direction}" for key in keys])
 
     def _common_table(self, cte: CommonTable) -> str:
         return f"{_alias(cte)} AS {_MATERIALIZED[cte.is_materialized]}({self.query(cte.query)})"
@@ -81,9 +81,9 @@ class QueryPrinter(NamedTuple):
         assert not select.locks, "only the row executor locks rows"
         parts = ["SELECT DISTINCT" if select.is_distinct else "SELECT"]
         if select.distinct_on:
-            # The engine refuses a bare literal here, and all constants make the same groups.
+            # DuckDB refuses a bare literal here, and all constants make the same groups.
             keys = [
-                "CAST(0 AS INTEGER)" if is_constant(key) else engine_equality_key(self.value(key), key.type) for key in select.distinct_on
+                "CAST(0 AS INTEGER)" if is_constant(key) else duckdb_equality_key(self.value(key), key.type) for key in select.distinct_on
             ]
             parts.append(f"ON ({', '.join(keys)})")
         parts.append(self._block(select, [f"{self.value(value)} AS {name}" for name, value in select.outputs]))
@@ -131,7 +131,7 @@ class QueryPrinter(NamedTuple):
             case ValuesList():
                 rows = _values(map(self.value, row) for row in item.rows) if item.table is None else _evaluated(item, item.table)
                 return f"({rows}) AS {_alias(item)}"
-            case EngineRows():
+            case DuckdbRows():
                 return f"({item.sql}) AS {item.name}"
             case _:
                 assert_never(item)
@@ -141,7 +141,7 @@ class QueryPrinter(NamedTuple):
         given = {name: call for name, call in expansion.outputs if isinstance(call, Call)}
         numbers = [name for name, call in given.items() if call.name == ORDINALITY]
         calls = {name: call for name, call in given.items() if name not in numbers}
-        # The engine has no series of decimals.  They come as a list.
+        # DuckDB has no series of decimals.  They come as a list.
         are_series = all(call.name == SERIES and call.type.kind is not Kind.DECIMAL for call in calls.values())
         if are_series and len(calls) == 1 and expansion.first is None:
             [(name, call)] = calls.items()
@@ -193,7 +193,7 @@ def _alias(node: CommonTable | CteReference | ValuesList) -> str:
 
 
 def _typed(value: str, call: Scalar, name: str) -> str:
-    return f"CAST({value} AS {engine_type(call.type)}) AS {name}"
+    return f"CAST({value} AS {duckdb_type(call.type)}) AS {name}"
 
 
 def _values(rows: Iterable[Iterable[str]]) -> str:
@@ -201,16 +201,16 @@ def _values(rows: Iterable[Iterable[str]]) -> str:
 
 
 def _evaluated(values: ValuesList, table: ParameterTable) -> str:
-    """Evaluate all rows of a long VALUES, and return a query that gives them to the engine."""
+    """Evaluate all rows of a long VALUES, and return a query that gives them to DuckDB."""
     positions = {name: at for at, name in enumerate(table.columns)}
     functions = [compile_scalar(value, positions) for value in values.rows[0]]
     columns = [[function(row, table.parameters) for row in table.rows] for function in functions]
-    tables, names, types = engine_tables(), values.columns, values.types
+    tables, names, types = duckdb_tables(), values.columns, values.types
     if tables is not None and not any((type_.element or type_).is_row for type_ in types):
-        # The engine reads a value that Arrow cannot hold from the text, or names the error.
+        # DuckDB reads a value that Arrow cannot hold from the text, or names the error.
         with suppress(ValueRangeError):
             arrays = [datums_to_arrow(layout_column(0, type_), column) for type_, column in zip(types, columns)]
             tables[f"rows_{names[0]}"] = pa.table(arrays, names=names)
-            outputs = [f"CAST({name} AS {engine_type(type_)})" for name, type_ in zip(names, types)]
+            outputs = [f"CAST({name} AS {duckdb_type(type_)})" for name, type_ in zip(names, types)]
             return f"SELECT {', '.join(outputs)} FROM rows_{names[0]}"
     return _values(map(render_constant, row, types) for row in zip(*columns))

@@ -1,20 +1,20 @@
-"""Rewrites a bound query where the engine would otherwise give another result than PostgreSQL.
+"""Rewrites a bound query where DuckDB would otherwise give another result than PostgreSQL.
 
-`rewrite_for_engine` lists the passes in their order.  Each leaves a query that does not need it unchanged.
+`rewrite_for_duckdb` lists the passes in their order.  Each leaves a query that does not need it unchanged.
 
 Draws (`evaluation_order`) move below the aggregates, windows and sort keys whose SQL may repeat them.  A LATERAL list of values with draws
-becomes further columns, because the engine would compute it once for all rows with equal values:
+becomes further columns, because DuckDB would compute it once for all rows with equal values:
 
     SELECT max(random()::numeric) FROM t                 ─▶   SELECT arg_max(r1, numeric_key(r1)) FROM (SELECT *, random() AS r1 FROM t)
     … FROM t, LATERAL (SELECT t.a + random() AS r) q     ─▶   … FROM (SELECT *, a + random() AS r FROM t)
 
-The engine runs a sub-query once for all outer rows whose columns are equal.  But '1 month' equals '30 days', and 0 equals -0.  So the
-sub-query also refers to the text of such a column.  Other types with spellings, such as 1.0 and 1.00, are texts or bytes in the engine:
+DuckDB runs a sub-query once for all outer rows whose columns are equal.  But '1 month' equals '30 days', and 0 equals -0.  So the
+sub-query also refers to the text of such a column.  Other types with spellings, such as 1.0 and 1.00, are texts or bytes in DuckDB:
 
     SELECT (SELECT day + term …) FROM t
         ─▶  SELECT (SELECT day + CASE WHEN r1 IS NULL THEN NULL ELSE term END …) FROM (SELECT *, CAST(term AS VARCHAR) AS r1 FROM t)
 
-The planner has moved all conditions that may move (`dsdb.sql.plan.rewrites.filters`).  A LIMIT keeps the engine from moving others to
+The planner has moved all conditions that may move (`dsdb.sql.plan.rewrites.filters`).  A LIMIT keeps DuckDB from moving others to
 rows for which they may fail, or may tell equal values apart, and into queries where they would grow (`copied_outputs`):
 
     SELECT * FROM (… EXCEPT …) WHERE 12 / k > 3          ─▶   SELECT * FROM (SELECT * FROM (… EXCEPT …) LIMIT barrier) WHERE 12 / k > 3
@@ -60,7 +60,7 @@ from dsdb.sql.ir.scalars import (
     ColumnRef,
     Comparison,
     Constant,
-    EngineSpelling,
+    DuckdbSpelling,
     InList,
     IsNull,
     Scalar,
@@ -78,7 +78,7 @@ _COMPARISONS = (Comparison, IsNull, InList, Quantified)
 _ARITHMETIC = ("+", "-", "*", "/", "neg")
 
 
-def rewrite_for_engine(tree: Query) -> Query:
+def rewrite_for_duckdb(tree: Query) -> Query:
     """Rewrite a bound query."""
     names = (f"r{number}" for number in itertools.count(1))
     # First, because it follows the order of rows through the SELECTs that the binder has made, and adds sort keys that may be volatile.
@@ -146,7 +146,7 @@ def _is_drawn(node: Scalar) -> bool:
 def _write_out_keys(select: Relational) -> Relational:
     """Replace the names of outputs in the sort keys of a SELECT by their expressions.
 
-    The engine refuses such a name within an expression if the output may call error(), which it takes to be volatile.
+    DuckDB refuses such a name within an expression if the output may call error(), which it takes to be volatile.
     """
     if not isinstance(select, Select) or not (keys := _keyed_values(select)):
         return select
@@ -163,7 +163,7 @@ def _write_out_keys(select: Relational) -> Relational:
 
 
 def _keyed_values(select: Select) -> list[Scalar]:
-    """Return the values of ORDER BY and DISTINCT ON that the engine compares by a key."""
+    """Return the values of ORDER BY and DISTINCT ON that DuckDB compares by a key."""
     values = [*sorted_values(select.order), *select.distinct_on]
     return [value for value in values if value.type.has_sort_key or value.type.is_array]
 
@@ -190,7 +190,7 @@ def _passing(node: Node, outer: Mapping[str, dict[str, Output]], names: Iterator
             return part if isinstance(part, SubQuery) else None
         wanted = outer[part.name]
         if part.name not in wanted:
-            wanted[part.name] = Output(next(names), EngineSpelling(operands=(part,), type=TEXT))
+            wanted[part.name] = Output(next(names), DuckdbSpelling(operands=(part,), type=TEXT))
         is_null = null_test(column_for(*wanted[part.name]))
         return case_of([(is_null, constant(None, part.type))], part, part.type)
 

@@ -1,12 +1,12 @@
-"""Keeps templates from copying long operands, so that the SQL of nested calls, and the engine's work, grow linearly.
+"""Keeps templates from copying long operands, so that the SQL of nested calls, and DuckDB's work, grow linearly.
 
     reverse(long)   ─▶   invoke(lambda shared_0: CASE WHEN strlen(shared_0) = length(shared_0) THEN reverse(shared_0) … END, long)
 
-A template may therefore use an operand as often as it likes.  The engine makes copies too: it expands macros, and it binds the body of a
+A template may therefore use an operand as often as it likes.  DuckDB makes copies too: it expands macros, and it binds the body of a
 lambda more than once.
 
 Invariants:
-- The body of a lambda around a template has only constants and its own parameters.  The engine would refuse a sub-query there.
+- The body of a lambda around a template has only constants and its own parameters.  DuckDB would refuse a sub-query there.
 
 Not here: the copies that the binder makes (`dsdb.sql.ir.sharing`).
 """
@@ -17,11 +17,11 @@ from dsdb.sql.ir.evaluate import is_fixed
 from dsdb.sql.ir.relational import own_nodes
 from dsdb.sql.ir.scalars import Call, Comparison, Let, Scalar, constant
 from dsdb.sql.ir.sharing import is_evaluated_apart, with_let
-from dsdb.sql.types.engine_operands import Operand, invoked, typed
+from dsdb.sql.types.duckdb_operands import Operand, invoked, typed
 from dsdb.sql.types.sql_type import BOOL
 
 COPIED_CHARS_MAX = 120
-"""Longest operand that may be copied.  The engine's optimiser does not look into lambdas, so short operands do without."""
+"""Longest operand that may be copied.  DuckDB's optimiser does not look into lambdas, so short operands do without."""
 INLINE_CHARS_MAX = 600
 INLINE_LEVELS_MAX = 5
 """A longer or deeper operand is passed even if the template uses it once, because that may be in a macro or in a lambda's body."""
@@ -30,13 +30,13 @@ FUSED_CHARS_MAX = 3_000
 SEGMENT_LEVELS = 8
 """Levels of a deep scalar that share a lambda."""
 SEARCHED_LEVELS_MAX = 48
-"""Deepest scalar in which the engine may search for common subexpressions."""
+"""Deepest scalar in which DuckDB may search for common subexpressions."""
 UNCUT_CHARS_MAX = 1_000
 """A scalar with no more SQL is not cut into segments."""
 
 
 def with_shared_operands(template: Callable[[Sequence[Operand]], str], nodes: Sequence[Scalar], operands: Sequence[Operand]) -> str:
-    """Print an operation that needs all its operands, so that the engine evaluates the long ones once.  operands: the printed nodes."""
+    """Print an operation that needs all its operands, so that DuckDB evaluates the long ones once.  operands: the printed nodes."""
     text = template(operands)
     if len(text) <= COPIED_CHARS_MAX or not any(_is_copied(node, operand, text) for node, operand in zip(nodes, operands)):
         return text
@@ -46,7 +46,7 @@ def with_shared_operands(template: Callable[[Sequence[Operand]], str], nodes: Se
 
 
 def _is_copied(node: Scalar, operand: Operand, text: str) -> bool:
-    """Tell whether an operand is long, and the engine may get several copies of it from the SQL of an operation."""
+    """Tell whether an operand is long, and DuckDB may get several copies of it from the SQL of an operation."""
     if len(operand) <= COPIED_CHARS_MAX or operand.value is not None or text == operand:
         return False
     count = text.count(operand)
@@ -66,7 +66,7 @@ def _has_parts(text: str) -> bool:
 def in_segments(node: Scalar) -> Scalar:
     """Cut the long paths of a scalar into lambdas; return the scalar itself if it has none.
 
-    The engine's search for common subexpressions takes cubic time in the depth, but does not enter the bodies of lambdas.
+    DuckDB's search for common subexpressions takes cubic time in the depth, but does not enter the bodies of lambdas.
     """
     path, places = [node], list[int]()
     while (last := path[-1]).operands and not is_evaluated_apart(last):
@@ -80,7 +80,7 @@ def in_segments(node: Scalar) -> Scalar:
     result = start = in_segments(path.pop())
     for level, (part, at) in enumerate(zip(reversed(path), reversed(places)), start=1):
         result = part.with_operands([*part.operands[:at], result, *part.operands[at + 1 :]])
-        # The engine must see the outermost operator, which may be the condition of a join.
+        # DuckDB must see the outermost operator, which may be the condition of a join.
         if level % SEGMENT_LEVELS == 0 and part is not node:
             # A fixed value stays in place, because the printer may have to evaluate the call around it.
             result = start = result if is_fixed(start) else with_let(result, [start])

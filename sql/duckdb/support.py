@@ -1,6 +1,6 @@
-"""Tells which queries the engine can run.  The planner gives all others to the row executor, and asks again for their parts.
+"""Tells which queries DuckDB can run.  The planner gives all others to the row executor, and asks again for their parts.
 
-    the engine lacks                        example
+    DuckDB lacks                            example
     writes, locks and calls with effects    SELECT nextval('s') FROM t FOR UPDATE
     a recursive UNION by sort keys          WITH RECURSIVE r(name) AS (SELECT 'A'::citext UNION SELECT lower(name)::citext FROM r) …
     a recursion that only a LIMIT ends      WITH RECURSIVE r(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM r) SELECT * FROM t, r LIMIT 5
@@ -11,7 +11,7 @@
 Invariants:
 - The printer refuses nothing that `supports` accepts.
 
-Not here: errors that depend on values, after which the row executor runs the query again (`dsdb.sql.execute.operators.engine`).
+Not here: errors that depend on values, after which the row executor runs the query again (`dsdb.sql.execute.operators.duckdb_operators`).
 """
 
 import itertools
@@ -27,7 +27,7 @@ with deferrable_imports():
 
 
 def supports(tree: Tree, parameters: Set[str], lazy_recursions: Set[str]) -> bool:
-    """Tell whether the engine can run a query or evaluate a scalar.
+    """Tell whether DuckDB can run a query or evaluate a scalar.
 
     parameters: the outer columns that it gets as constants.  lazy_recursions: the statement's queries of WITH that `needs_lazy_steps`.
     """
@@ -40,7 +40,7 @@ def supports(tree: Tree, parameters: Set[str], lazy_recursions: Set[str]) -> boo
         if isinstance(node, Select):
             for join in node.joins:
                 rewritten += join.item.inputs() if only_extends(join) else ()
-            # The engine runs a sub-query once for all outer rows with equal values, which would share their draws.
+            # DuckDB runs a sub-query once for all outer rows with equal values, which would share their draws.
             fixed: list[Tree] = [*node.counts, *(() if node in rewritten else node.runs_for)]
             if fixed and not all(parameters >= free_columns(each) for each in ([node] if has_query(*node.counts) else fixed)):
                 return False
@@ -48,9 +48,9 @@ def supports(tree: Tree, parameters: Set[str], lazy_recursions: Set[str]) -> boo
 
 
 def needs_lazy_steps(cte: CommonTable, holder: Relational) -> bool:
-    """Tell whether a query of WITH is a recursion that may have no end, and that the engine would try to finish.  holder: has the WITH.
+    """Tell whether a query of WITH is a recursion that may have no end, and that DuckDB would try to finish.  holder: has the WITH.
 
-    The engine streams the rows to a single reader in FROM, but for any other readers it first runs the recursion to its end.  The row
+    DuckDB streams the rows to a single reader in FROM, but for any other readers it first runs the recursion to its end.  The row
     executor takes each step only when a reader wants more rows.
     """
     if cte.recursion is None:
@@ -62,7 +62,7 @@ def needs_lazy_steps(cte: CommonTable, holder: Relational) -> bool:
 
 
 def _runs_once(parent: Relational, child: Relational) -> bool:
-    """Tell whether the engine runs a node once for its parent.  A query in a join may be lateral."""
+    """Tell whether DuckDB runs a node once for its parent.  A query in a join may be lateral."""
     if isinstance(parent, Block) and any(child is join.item for join in parent.joins):
         return False
     return not isinstance(parent, Modify) and child in parent.inputs()

@@ -1,4 +1,4 @@
-"""All functions and operators of SQL: their types, their SQL for the engine, and their Python implementations.
+"""All functions and operators of SQL: their types, their SQL for DuckDB, and their Python implementations.
 
 Start with `registry`, which defines what an overload is.  Importing this package registers all overloads.
 """

@@ -10,7 +10,7 @@ Invariants:
 - A call with an effect is made once, however often its statement runs, unless the effect was undone.
 - A record has at most RESULTS_MAX results.  A statement that had more is not replayed.
 
-Not here: the engine's random values, which are drawn again.  A replay notices if the client has seen them.
+Not here: DuckDB's random values, which are drawn again.  A replay notices if the client has seen them.
 """
 
 from collections import deque

@@ -113,7 +113,7 @@ def to_text(value: Any, source: SqlType) -> str:
 
 
 def _define_cast_udfs() -> dict[tuple[TypeName, TypeName], str]:
-    """Register the casts that the engine does differently than Postgres as Python UDFs.  Plain DECIMALs are passed as text."""
+    """Register the casts that DuckDB does differently than Postgres as Python UDFs.  Plain DECIMALs are passed as text."""
     names: dict[tuple[TypeName, TypeName], str] = {}
 
     def define(source: SqlType, target: SqlType, shown: object) -> None:
@@ -125,7 +125,7 @@ def _define_cast_udfs() -> dict[tuple[TypeName, TypeName], str]:
             define(TEXT, SqlType(name), definition.sql_name)
             define(SqlType(name), TEXT, TEXT)
     for cast in CASTS.values():
-        if "{udf}" in (cast.engine or ""):
+        if "{udf}" in (cast.duckdb or ""):
             define(SqlType(cast.source), SqlType(cast.target), SqlType(cast.target))
     for source, target in (*[(NUMERIC, each) for each in (SMALLINT, INT, BIGINT)], (REAL, NUMERIC), (DOUBLE, NUMERIC)):
         define(source, target, target)
@@ -135,4 +135,4 @@ def _define_cast_udfs() -> dict[tuple[TypeName, TypeName], str]:
 
 
 CAST_UDFS = _define_cast_udfs()
-"""The engine's quoted name of each cast function, by source and target."""
+"""DuckDB's quoted name of each cast function, by source and target."""

@@ -11,9 +11,9 @@ from dsdb.sql.functions.call_record import recorded
 from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import Volatility, define
-from dsdb.sql.functions.rows.engine import engine_rule
-from dsdb.sql.functions.sort_keys import engine_sort_key
-from dsdb.sql.types.engine_operands import EngineRule, PrintedCall
+from dsdb.sql.functions.rows.duckdb_calls import duckdb_rule
+from dsdb.sql.functions.sort_keys import duckdb_sort_key
+from dsdb.sql.types.duckdb_operands import DuckdbRule, PrintedCall
 from dsdb.sql.types.sql_type import INTERVAL, SqlType, TypeName
 
 
@@ -30,11 +30,11 @@ def _extreme(choose: Callable[..., Any]) -> Callable[[Sequence[SqlType], SqlType
     return make
 
 
-def _engine_extreme(name: str, choose: Callable[..., Any]) -> EngineRule:
-    # The engine's greatest() and least() compare months, days and microseconds of intervals separately.
+def _duckdb_extreme(name: str, choose: Callable[..., Any]) -> DuckdbRule:
+    # DuckDB's greatest() and least() compare months, days and microseconds of intervals separately.
     pair = define_udf(f"{name}(interval,interval)", [INTERVAL, INTERVAL], INTERVAL, _extreme(choose)([INTERVAL], INTERVAL), strict=False)
 
-    of_arrays = engine_rule(f"{name} of arrays", _extreme(choose))
+    of_arrays = duckdb_rule(f"{name} of arrays", _extreme(choose))
 
     def printed(call: PrintedCall) -> str:
         arguments, result = call.operands, call.result
@@ -42,7 +42,7 @@ def _engine_extreme(name: str, choose: Callable[..., Any]) -> EngineRule:
             return of_arrays(call)
         if result.has_sort_key or result.is_array:
             step = -1 if choose is max else 1  # of equal values, the first one wins
-            keys = (f"{{'k': {engine_sort_key(text, result)}, 'p': {at * step}, 'v': {text}}}" for at, text in enumerate(arguments))
+            keys = (f"{{'k': {duckdb_sort_key(text, result)}, 'p': {at * step}, 'v': {text}}}" for at, text in enumerate(arguments))
             pairs = (f"(CASE WHEN {text} IS NOT NULL THEN {key} END)" for text, key in zip(arguments, keys))
             return f"({name}({', '.join(pairs)})).v"
         if result.name is not TypeName.INTERVAL:
@@ -57,10 +57,10 @@ def _nullif(types: Sequence[SqlType], _: SqlType) -> Callable[[Any, Any], Any]:
     return lambda left, right: None if left is not None and right is not None and key(left) == key(right) else left
 
 
-def _engine_nullif(call: PrintedCall) -> str:
+def _duckdb_nullif(call: PrintedCall) -> str:
     (left, right), result = call.operands, call.result
     if result.has_spellings:
-        return f"(CASE WHEN {engine_sort_key(left, result)} = {engine_sort_key(right, result)} THEN NULL ELSE {left} END)"
+        return f"(CASE WHEN {duckdb_sort_key(left, result)} = {duckdb_sort_key(right, result)} THEN NULL ELSE {left} END)"
     return f"nullif({left}, {right})"
 
 
@@ -73,7 +73,7 @@ def _type_name(types: Sequence[SqlType], _: SqlType) -> Callable[[Any], str]:
     return lambda value: types[0].general_name
 
 
-def _engine_type_name(call: PrintedCall) -> str:
+def _duckdb_type_name(call: PrintedCall) -> str:
     name = f"'{call.types[0].general_name}'"
     return f"(CASE WHEN {call.operands[0]} IS NULL THEN {name} ELSE {name} END)"
 
@@ -82,7 +82,7 @@ def _define_count(name: str, *, of_nulls: bool) -> None:
     test = "IS NULL" if of_nulls else "IS NOT NULL"
     define(
         f"{name}(each...) -> int4",
-        engine=lambda call: f"({' + '.join([f'CAST(({argument}) {test} AS INTEGER)' for argument in call.operands])})",
+        duckdb=lambda call: f"({' + '.join([f'CAST(({argument}) {test} AS INTEGER)' for argument in call.operands])})",
         evaluate=lambda *values: sum([(value is None) is of_nulls for value in values]),
         strict=False,
         never_null=True,
@@ -92,14 +92,14 @@ def _define_count(name: str, *, of_nulls: bool) -> None:
 
 _define_count("num_nulls", of_nulls=True)
 _define_count("num_nonnulls", of_nulls=False)
-define("pg_typeof(each) -> text", engine=_engine_type_name, evaluate=_type_name, typed=True, strict=False, never_null=True)
-define("greatest(any...) -> any", engine=_engine_extreme("greatest", max), evaluate=_extreme(max), typed=True, strict=False)
-define("least(any...) -> any", engine=_engine_extreme("least", min), evaluate=_extreme(min), typed=True, strict=False)
-define("nullif(any, any) -> any", engine=_engine_nullif, evaluate=_nullif, typed=True, strict=False)
-for _name, _type, _engine, _draw in (
+define("pg_typeof(each) -> text", duckdb=_duckdb_type_name, evaluate=_type_name, typed=True, strict=False, never_null=True)
+define("greatest(any...) -> any", duckdb=_duckdb_extreme("greatest", max), evaluate=_extreme(max), typed=True, strict=False)
+define("least(any...) -> any", duckdb=_duckdb_extreme("least", min), evaluate=_extreme(min), typed=True, strict=False)
+define("nullif(any, any) -> any", duckdb=_duckdb_nullif, evaluate=_nullif, typed=True, strict=False)
+for _name, _type, _duckdb, _draw in (
     ("random", "float8", "random()", random.random),
     ("gen_random_uuid", "uuid", "uuid()", random_uuid),
     ("clock_timestamp", "timestamptz since=2", "CAST(get_current_timestamp() AS TIMESTAMPTZ)", lambda: time.time_ns() // 1000),
 ):
-    define(f"{_name}() -> {_type}", engine=_engine, evaluate=recorded(_name, _draw), volatility=Volatility.VOLATILE, never_null=True)
-define("pi() -> float8", engine="pi()", evaluate=lambda: 3.141592653589793, never_null=True)
+    define(f"{_name}() -> {_type}", duckdb=_duckdb, evaluate=recorded(_name, _draw), volatility=Volatility.VOLATILE, never_null=True)
+define("pi() -> float8", duckdb="pi()", evaluate=lambda: 3.141592653589793, never_null=True)

@@ -1,4 +1,4 @@
-"""DECIMAL arithmetic: the types of results, the Python functions, and the SQL for the engine.
+"""DECIMAL arithmetic: the types of results, the Python functions, and the SQL for DuckDB.
 
 A numeric value in Postgres has any number of digits, and the operation determines its scale, the digits after the point: 1.50 + 1 is
 2.50, 10 / 4 is 2.5000000000000000.  The functions here return Decimals with the same scales.
@@ -12,12 +12,12 @@ values have the scale s:
 
 p is at most 38.  A value that does not fit is never rounded: it is an error, after which the statement runs again without that limit
 (`dsdb.sql.bind.scalars.wide_numerics`).  All other expressions are DECIMAL without precision, "plain" DECIMAL for short: quotients,
-averages, roots, and expressions with a plain DECIMAL column.  In the engine a plain DECIMAL is text in Postgres's output format.  Macros
+averages, roots, and expressions with a plain DECIMAL column.  In DuckDB a plain DECIMAL is text in Postgres's output format.  Macros
 (`short_decimals`) and Python functions compute with it, and its `numeric_key` serves to compare and sort it, so that 1.5 equals 1.50.  Only
 a plain DECIMAL can be NaN, Infinity or -Infinity.
 
 Invariants:
-- The SQL of a DECIMAL(p, s) expression has the scale s in the engine too.
+- The SQL of a DECIMAL(p, s) expression has the scale s in DuckDB too.
 - Results are exact, or rounded half away from zero, as in Postgres.
 """
 
@@ -37,18 +37,18 @@ from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import NOT_CONSTANT
 from dsdb.sql.functions.short_decimals import scale_of
 from dsdb.sql.types.builtin.numeric import DIGITS_MAX, EXACT, too_many_digits
-from dsdb.sql.types.engine_operands import PrintedCall, once, value_of_operand
+from dsdb.sql.types.duckdb_operands import PrintedCall, once, value_of_operand
 from dsdb.sql.types.sql_type import INT, NUMERIC, TEXT, SqlType, TypeName
 from dsdb.sql.types.text_format import format_text
 
 PRECISION_MAX = 38
 SCALE_MAX = 30
 _INT64_PRECISION = 18
-"""Largest precision that the engine computes in 64 bits.  It raises an error if the result does not fit."""
+"""Largest precision that DuckDB computes in 64 bits.  It raises an error if the result does not fit."""
 _is_in_64_bits: ContextVar[bool] = ContextVar("in_64_bits", default=False)
 
 _KEY_CHARS = short_decimals.DIGITS_MAX
-ENGINE_MACROS = (
+DUCKDB_MACROS = (
     *short_decimals.SHORT_MACROS,
     """numeric_magnitude(a) AS invoke(lambda p: lpad(CAST(strpos(p || '.', '.') AS VARCHAR), 4, '0')
         || rtrim(replace(p, '.', ''), '0'), a)""",
@@ -87,7 +87,7 @@ ENGINE_MACROS = (
     f"""numeric_short_fraction(a) AS CASE WHEN numeric_is_long(a) THEN 0
         ELSE CAST((CASE WHEN starts_with(a, '-') THEN '-0.' ELSE '0.' END) || split_part(a, '.', 2) AS DECIMAL(38,{SCALE_MAX})) END""",
 )
-"""Macros for plain DECIMALs, which each engine database defines."""
+"""Macros for plain DECIMALs, which each DuckDB database defines."""
 _SUMMED_WHOLE_DIGITS, _SUMMED_SCALE = 9, 20
 """Texts with up to so many digits before and after the point are summed as one DECIMAL.  A billion of them fit into 38 digits."""
 Share: TypeAlias = Callable[[str, int], str]
@@ -96,7 +96,7 @@ Share: TypeAlias = Callable[[str, int], str]
 
 @contextmanager
 def in_64_bits() -> Iterator[None]:
-    """Print sums and products of narrow DECIMALs so that the engine computes them in 64 bits, which is faster but can overflow."""
+    """Print sums and products of narrow DECIMALs so that DuckDB computes them in 64 bits, which is faster but can overflow."""
     token = _is_in_64_bits.set(True)
     try:
         yield
@@ -175,40 +175,40 @@ def plain_type(_: Sequence[SqlType], __: Sequence[Any]) -> SqlType:
     return NUMERIC
 
 
-def engine_name(type_: SqlType) -> str:
-    """Return the engine's name of a DECIMAL type."""
+def duckdb_name(type_: SqlType) -> str:
+    """Return DuckDB's name of a DECIMAL type."""
     if type_ == NUMERIC:
         return "VARCHAR"
     precision, scale = precision_and_scale(type_)
     return f"DECIMAL({precision},{scale})"
 
 
-def engine_arithmetic(operator: str, call: PrintedCall) -> str:
-    """Print a + b, a - b, a * b or a % b so that the engine computes it with the precision of the result."""
+def duckdb_arithmetic(operator: str, call: PrintedCall) -> str:
+    """Print a + b, a - b, a * b or a % b so that DuckDB computes it with the precision of the result."""
     (left, right), result = call.operands, call.result
     if operator == "%":
-        # The engine would compute in DOUBLE if the common type of the operands needs more than 38 digits.
-        return f"(CAST({left} AS {engine_name(result)}) % CAST({right} AS {engine_name(result)}))"
+        # DuckDB would compute in DOUBLE if the common type of the operands needs more than 38 digits.
+        return f"(CAST({left} AS {duckdb_name(result)}) % CAST({right} AS {duckdb_name(result)}))"
     (precision, scale), (other_precision, _) = map(precision_and_scale, call.types)
     is_widened = max(precision, other_precision) <= _INT64_PRECISION < precision_and_scale(result)[0] and not _is_in_64_bits.get()
     first = f"CAST({left} AS DECIMAL({_INT64_PRECISION + 1},{scale}))" if is_widened else left
     text = f"({first} {operator} {right})"
     if operator != "*" and precision_and_scale(result)[0] == PRECISION_MAX:
-        return f"CAST({text} AS {engine_name(result)})"
+        return f"CAST({text} AS {duckdb_name(result)})"
     return text
 
 
-def engine_sum(argument: str, type_: SqlType, clause: str = "") -> str:
+def duckdb_sum(argument: str, type_: SqlType, clause: str = "") -> str:
     """Print sum() of a DECIMAL.  clause: the FILTER and OVER after the call."""
     if type_ != NUMERIC:
-        return f"CAST(sum({argument}){clause} AS {engine_name(sum_aggregate_type([type_], ()))})"
-    return engine_plain_sum(argument, clause)[0]
+        return f"CAST(sum({argument}){clause} AS {duckdb_name(sum_aggregate_type([type_], ()))})"
+    return duckdb_plain_sum(argument, clause)[0]
 
 
-def engine_plain_sum(argument: str, clause: str, share: Share | None = None) -> tuple[str, str]:
+def duckdb_plain_sum(argument: str, clause: str, share: Share | None = None) -> tuple[str, str]:
     """Print sum() and count() of a plain DECIMAL.
 
-    The engine adds the values that fit one DECIMAL(p, s) in that type.  The others, the *rest*, stay texts.
+    DuckDB adds the values that fit one DECIMAL(p, s) in that type.  The others, the *rest*, stay texts.
     """
     named = share or (lambda text, _: text)
     forms = argument.forms if isinstance(argument, short_decimals.PlainDecimal) else None
@@ -231,7 +231,7 @@ def engine_plain_sum(argument: str, clause: str, share: Share | None = None) -> 
     parts = [f"sum({once(f'numeric_{part}({{}})'.format, rest)})" for part in ("special", "short_whole", "short_fraction")]
     parts += [f"string_agg({once('numeric_long({})'.format, rest)}, ' ')", f"max({scale})"]
     fitting = f"CAST(sum({number}){clause} AS VARCHAR)"
-    return once(_engine_total, fitting, *[part + clause for part in parts]), f"count({scale}){clause}"
+    return once(_duckdb_total, fitting, *[part + clause for part in parts]), f"count({scale}){clause}"
 
 
 def _summed_number(text: str, scale: str) -> str:
@@ -239,14 +239,14 @@ def _summed_number(text: str, scale: str) -> str:
     return f"CASE WHEN {fits} THEN TRY_CAST({text} AS DECIMAL({_SUMMED_WHOLE_DIGITS + _SUMMED_SCALE},{_SUMMED_SCALE})) END"
 
 
-def _engine_total(fitting: str, special: str, whole: str, fraction: str, long: str, scale: str) -> str:
+def _duckdb_total(fitting: str, special: str, whole: str, fraction: str, long: str, scale: str) -> str:
     """Print the total of the parts of a sum.  Python adds them, unless there is no rest."""
     total = f"{_SUM_UDF}(concat_ws(' ', {fitting}, {whole}, {long}), CAST({fraction} AS VARCHAR), CAST({scale} AS INTEGER))"
     cut = f"rtrim(left({fitting}, strpos({fitting}, '.') + {scale}), '.')"
     return f"CASE WHEN {fraction} IS NULL THEN {cut} ELSE numeric_total({special}, {total}) END"
 
 
-def engine_key(text: str) -> str:
+def duckdb_key(text: str) -> str:
     """Print the key by which a plain DECIMAL is compared and sorted."""
     if (value := value_of_operand(text)) is not None and len(format_text(value, NUMERIC)) <= _KEY_CHARS:
         return f"numeric_short_key(CAST({text} AS DOUBLE))"
@@ -255,7 +255,7 @@ def engine_key(text: str) -> str:
     return f"coalesce(numeric_key_of_short({forms.short}), numeric_key({forms.otherwise(forms.exact)}))"
 
 
-def engine_compared(plain: str, other: SqlType) -> str:
+def duckdb_compared(plain: str, other: SqlType) -> str:
     """Print a plain DECIMAL as a number that compares with all values of an integer or DECIMAL(p, s) type as it does.
 
     The other values then need not become text.  p must be below PRECISION_MAX.
@@ -265,12 +265,12 @@ def engine_compared(plain: str, other: SqlType) -> str:
     return f"CAST({cut} AS DECIMAL({precision + 1},{scale + 1}))"
 
 
-def engine_quotient(total: str, count: str) -> str:
+def duckdb_quotient(total: str, count: str) -> str:
     """Print an average.  total: SQL for the sum as text.  count: SQL for the number of values."""
     return short_decimals.long_decimal(f"{short_decimals.DIVIDE}({total}, CAST(nullif({count}, 0) AS VARCHAR))")
 
 
-def engine_distinct(name: str, argument: str, clause: str) -> str:
+def duckdb_distinct(name: str, argument: str, clause: str) -> str:
     """Print sum(DISTINCT …) or avg(DISTINCT …) of a plain DECIMAL."""
     return f"{_DISTINCT_UDF}(string_agg(DISTINCT {argument}, ' '){clause}, '{name}')"
 
@@ -312,7 +312,7 @@ def check_digits(value: Decimal) -> Decimal:
 
 
 def _check_precision(value: Decimal, result: SqlType) -> Decimal:
-    """Check that a value fits the precision of its type, as the engine does.  Raises NumericOutOfRangeError."""
+    """Check that a value fits the precision of its type, as DuckDB does.  Raises NumericOutOfRangeError."""
     if result.precision is not None and value.is_finite() and value.adjusted() >= result.precision - (result.scale or 0) and value:
         raise too_many_digits(f"value out of range: more than {result.precision} digits")
     return check_digits(value)

@@ -39,8 +39,8 @@ def _row(overload: Overload) -> str:
     if name in _SIGNS:
         call = f"{_SIGNS[name]} {arguments[0]}"
     in_rows = overload.evaluate is not None or overload.has_effect
-    in_engine = overload.engine is not None or overload.plain_function is not None or not in_rows
-    place = _PLACES[in_rows, in_engine]
+    in_duckdb = overload.duckdb is not None or overload.plain_function is not None or not in_rows
+    place = _PLACES[in_rows, in_duckdb]
     return f"| `{call}` | {_shown(overload.result)} | {place} |".replace("||", "\\|\\|")
 
 

@@ -25,10 +25,10 @@ def _rule(holds: bool | None, schema: str, domain: str, constraint: str, message
 
 define(
     "DOMAIN_RULE(bool, text, text, text, text) -> bool",
-    engine="(CASE WHEN NOT {0} THEN error((CASE WHEN {3} = '' THEN '[23502] ' ELSE '[23514] ' END) || {4}) ELSE TRUE END)",
+    duckdb="(CASE WHEN NOT {0} THEN error((CASE WHEN {3} = '' THEN '[23502] ' ELSE '[23514] ' END) || {4}) ELSE TRUE END)",
     evaluate=_rule,
     strict=False,
     never_null=True,
 )
-define("DOMAIN_VALUE(each...) -> any", engine="{0}", evaluate=lambda value, *_: value, strict=False)
-define("DOMAIN_ITEMS(each...) -> bool", engine="TRUE", evaluate=lambda *_: True, strict=False, never_null=True)
+define("DOMAIN_VALUE(each...) -> any", duckdb="{0}", evaluate=lambda value, *_: value, strict=False)
+define("DOMAIN_ITEMS(each...) -> bool", duckdb="TRUE", evaluate=lambda *_: True, strict=False, never_null=True)

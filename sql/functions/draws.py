@@ -54,9 +54,9 @@ def _sample(seed: float, array: Array, count: int | None = None) -> Array:
 
 
 for _code, _draw in (("int4", _integer), ("int8", _integer), ("numeric", _decimal)):
-    define(f"DRAWN_RANDOM(float8, {_code}, {_code}) -> {_code} since=4", engine="{udf}", evaluate=_draw)
+    define(f"DRAWN_RANDOM(float8, {_code}, {_code}) -> {_code} since=4", duckdb="{udf}", evaluate=_draw)
 for _count in range(3):
-    define(f"DRAWN_RANDOM_NORMAL(float8{', float8' * _count}) -> float8 since=4", engine="{udf}", evaluate=_normal)
-define("DRAWN_ARRAY_SAMPLE(float8, anyarray, int4) -> anyarray since=4", engine="{python}", evaluate=_sample)
-define("DRAWN_ARRAY_SHUFFLE(float8, anyarray) -> anyarray since=4", engine="{python}", evaluate=_sample)
-define("DRAWN_NORMAL_VALUES(float8, int4, float8, float8) -> float8[] since=5", engine="{udf}", evaluate=_normal_values)
+    define(f"DRAWN_RANDOM_NORMAL(float8{', float8' * _count}) -> float8 since=4", duckdb="{udf}", evaluate=_normal)
+define("DRAWN_ARRAY_SAMPLE(float8, anyarray, int4) -> anyarray since=4", duckdb="{python}", evaluate=_sample)
+define("DRAWN_ARRAY_SHUFFLE(float8, anyarray) -> anyarray since=4", duckdb="{python}", evaluate=_sample)
+define("DRAWN_NORMAL_VALUES(float8, int4, float8, float8) -> float8[] since=5", duckdb="{udf}", evaluate=_normal_values)

@@ -1,11 +1,11 @@
-"""Functions of enums.  The engine has their values as numbers."""
+"""Functions of enums.  DuckDB has their values as numbers."""
 
 from collections.abc import Callable, Sequence
 from typing import Any
 
 from dsdb.sql.errors import UndefinedFunctionError
 from dsdb.sql.functions.registry import define
-from dsdb.sql.types.engine_operands import EngineRule, PrintedCall, once
+from dsdb.sql.types.duckdb_operands import DuckdbRule, PrintedCall, once
 from dsdb.sql.types.enum_labels import EnumLabels
 from dsdb.sql.types.sql_type import SqlType
 
@@ -20,7 +20,7 @@ def _end(place: int) -> Callable[[Sequence[SqlType], SqlType], Callable[[Any], i
     return lambda _, result: lambda value: _labels_of(result).values[place][0]
 
 
-def _engine_end(place: int) -> EngineRule:
+def _duckdb_end(place: int) -> DuckdbRule:
     return lambda call: f"CAST({_labels_of(call.result).values[place][0]} AS BIGINT)"
 
 
@@ -37,7 +37,7 @@ def _whole_range(types: Sequence[SqlType], _: SqlType) -> Callable[[Any], tuple[
     return lambda _: tuple([number for number, _ in _labels_of(types[0]).values])
 
 
-def _engine_range(call: PrintedCall) -> str:
+def _duckdb_range(call: PrintedCall) -> str:
     numbers = ", ".join([f"CAST({number} AS BIGINT)" for number, _ in _labels_of(call.types[0]).values])
     if len(call.operands) == 1:
         return f"[{numbers}]"
@@ -46,7 +46,7 @@ def _engine_range(call: PrintedCall) -> str:
     )
 
 
-define("enum_range(any) -> anyarray", engine=_engine_range, evaluate=_whole_range, typed=True, strict=False, never_null=True)
-define("enum_range(any, any) -> anyarray", engine=_engine_range, evaluate=_range, typed=True, strict=False, never_null=True)
+define("enum_range(any) -> anyarray", duckdb=_duckdb_range, evaluate=_whole_range, typed=True, strict=False, never_null=True)
+define("enum_range(any, any) -> anyarray", duckdb=_duckdb_range, evaluate=_range, typed=True, strict=False, never_null=True)
 for _name, _place in (("enum_first", 0), ("enum_last", -1)):
-    define(f"{_name}(any) -> any", engine=_engine_end(_place), evaluate=_end(_place), typed=True, strict=False, since=2)
+    define(f"{_name}(any) -> any", duckdb=_duckdb_end(_place), evaluate=_end(_place), typed=True, strict=False, since=2)

@@ -59,7 +59,7 @@ def _define(names: str, arguments: str, result: str, function: _Function, *, mir
     for name in names.split():
         define(
             f"{name}({', '.join(codes)}) -> {result}",
-            engine="{udf}",
+            duckdb="{udf}",
             evaluate=evaluate,
             may_be_slow=may_be_slow,
             can_be_null=name in _PARTIAL,
@@ -121,7 +121,7 @@ def _define_constructors() -> None:
             part = each.part_type.definition.entry.name
             _define("PART", f"{code} int4", part, lambda shape, place: shape[place] if 0 <= place < len(shape) else None)
             define(
-                f"WITH_PART({code}, int4, {part}) -> {code}", engine="{udf}", evaluate=partial(with_part, SqlType(each.name)), strict=False
+                f"WITH_PART({code}, int4, {part}) -> {code}", duckdb="{udf}", evaluate=partial(with_part, SqlType(each.name)), strict=False
             )
 
 

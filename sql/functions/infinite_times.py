@@ -4,7 +4,7 @@
     infinity - timestamp '2024-01-01'  an error
     to_char(infinity, 'MM')            NULL, as for all functions whose result is no time
 
-Not here: the engine's own functions, which do the same; fields such as the year (`times`).
+Not here: DuckDB's own functions, which do the same; fields such as the year (`times`).
 """
 
 from collections.abc import Callable, Sequence
@@ -17,7 +17,7 @@ INFINITIES = {"date": DATE_INFINITY, "timestamp": TIMESTAMP_INFINITY, "timestamp
 """The value 'infinity' by type code."""
 
 FINITE_ONLY = """(CASE WHEN NOT (isfinite({0}) AND isfinite({1})) THEN error('[22008] cannot subtract infinite timestamps') ELSE """
-"""Begins the engine's SQL of a difference of two times.  `END)` ends it."""
+"""Begins DuckDB's SQL of a difference of two times.  `END)` ends it."""
 
 
 def with_infinities(name: str, arguments: Sequence[str], result: str, evaluate: Callable[..., Any]) -> Callable[..., Any]:

@@ -13,8 +13,8 @@ from dsdb.sql.resources.memory_budget import Holding
 LENGTHENING = frozenset({"repeat", "lpad", "rpad", "format", "factorial", "array_fill"})
 """Functions that can make very long values of short ones.  They run only where their time and memory count."""
 INLINE_CHARS_MAX = 16_384
-"""Longest result that the engine's own repeat, lpad and replace build, for 2,048 rows at a time.  Longer ones use the Python UDF, which
-checks limits.  The engine also computes branches of CASE that are not taken if they are constant, so they must be harmless too."""
+"""Longest result that DuckDB's own repeat, lpad and replace build, for 2,048 rows at a time.  Longer ones use the Python UDF, which
+checks limits.  DuckDB also computes branches of CASE that are not taken if they are constant, so they must be harmless too."""
 RESULT_CHARS_MAX = 64 << 20
 RESULT_ITEMS_MAX = 8 << 20
 

@@ -12,13 +12,13 @@ from dsdb.sql.types.builtin.networks import V4_BITS, Address, address_of, joined
 from dsdb.storage.datum import INT64_MAX, INT64_MIN
 
 
-def _define(signature: str, function: Callable[..., Any], engine: str = "{udf}") -> None:
+def _define(signature: str, function: Callable[..., Any], duckdb: str = "{udf}") -> None:
     """Register an overload whose function gets the parts of each address."""
 
     def evaluate(*values: Any) -> Any:
         return function(*[address_of(value) if type(value) is str else value for value in values])
 
-    define(signature, engine=engine, evaluate=evaluate)
+    define(signature, duckdb=duckdb, evaluate=evaluate)
 
 
 def _shared_bits(one: Address, other: Address) -> int:
@@ -99,8 +99,8 @@ _define("+(int8, inet) -> inet", lambda count, address: _added(address, count))
 _define("-(inet, int8) -> inet", lambda address, count: _added(address, -count))
 _define("-(inet, inet) -> int8", _distance)
 # The texts that clients get, for concat() and JSON.  Users cannot call them, because function names are folded to lower case.
-define("AS_SHOWN(inet) -> text", engine="{0}", evaluate=str)
-define("AS_SHOWN(inet[]) -> text[]", engine="{0}", any_shape=None, evaluate=lambda items: items)
+define("AS_SHOWN(inet) -> text", duckdb="{0}", evaluate=str)
+define("AS_SHOWN(inet[]) -> text[]", duckdb="{0}", any_shape=None, evaluate=lambda items: items)
 _define("abbrev(inet) -> text", Address.inet, "{0}")
 _define("abbrev(cidr) -> text", _abbreviated)
 _define("broadcast(inet) -> inet", lambda address: address._replace(number=address.number | address.host_mask).inet())
@@ -128,12 +128,12 @@ def _inverted(address: str) -> str:
 
 
 def _define_mac(code: str, zeros: str) -> None:
-    define(f"&({code}, {code}) -> {code}", engine="{udf}", evaluate=_mac_bitwise(operator.and_))
-    define(f"|({code}, {code}) -> {code}", engine="{udf}", evaluate=_mac_bitwise(operator.or_))
-    define(f"~({code}) -> {code}", engine="{udf}", evaluate=_inverted)
-    define(f"trunc({code}) -> {code}", engine=f"(left({{0}}, 9) || '{zeros}')", evaluate=lambda address: address[:9] + zeros)
+    define(f"&({code}, {code}) -> {code}", duckdb="{udf}", evaluate=_mac_bitwise(operator.and_))
+    define(f"|({code}, {code}) -> {code}", duckdb="{udf}", evaluate=_mac_bitwise(operator.or_))
+    define(f"~({code}) -> {code}", duckdb="{udf}", evaluate=_inverted)
+    define(f"trunc({code}) -> {code}", duckdb=f"(left({{0}}, 9) || '{zeros}')", evaluate=lambda address: address[:9] + zeros)
 
 
 _define_mac("macaddr", "00:00:00")
 _define_mac("macaddr8", "00:00:00:00:00")
-define("macaddr8_set7bit(macaddr8) -> macaddr8", engine="{udf}", evaluate=lambda address: f"{int(address[:2], 16) | 2:02x}{address[2:]}")
+define("macaddr8_set7bit(macaddr8) -> macaddr8", duckdb="{udf}", evaluate=lambda address: f"{int(address[:2], 16) | 2:02x}{address[2:]}")

@@ -2,7 +2,7 @@
 
 Invariants:
 - An integer result that does not fit its type is an error (22003).  Division truncates toward zero; the remainder has the dividend's sign.
-- A float result that overflows is an error, one that underflows is 0.  `dsdb.sql.duckdb.printer` adds this check to the engine's SQL.
+- A float result that overflows is an error, one that underflows is 0.  `dsdb.sql.duckdb.printer` adds this check to DuckDB's SQL.
 
 Not here: comparisons, AND, OR and NOT (`dsdb.sql.bind.scalars.operators`).
 """
@@ -29,7 +29,7 @@ DAY_SECONDS = 86_400
 _ARITHMETIC = {"+": operator.add, "-": operator.sub, "*": operator.mul}
 _BITS = {"int2": 16, "int4": 32, "int8": 64}
 _INTEGER_NAMES = {"int2": "smallint", "int4": "integer", "int8": "bigint"}
-_ENGINE_INTEGERS = {"int2": "SMALLINT", "int4": "INTEGER", "int8": "BIGINT"}
+_DUCKDB_INTEGERS = {"int2": "SMALLINT", "int4": "INTEGER", "int8": "BIGINT"}
 
 
 def checked_integer(code: str, function: Callable[..., int]) -> Callable[..., int]:
@@ -91,44 +91,44 @@ def _define_integers() -> None:
         pair = f"({code}, {code}) -> {code}"
         for symbol, operation in _ARITHMETIC.items():
             inline = _within(symbol, 1 << (_BITS[code] - 1))
-            define(f"{symbol}{pair}", engine=f"({{0}} {symbol} {{1}})", evaluate=checked_integer(code, operation), inline=inline)
+            define(f"{symbol}{pair}", duckdb=f"({{0}} {symbol} {{1}})", evaluate=checked_integer(code, operation), inline=inline)
         define(
-            f"/{pair}", engine="({0} // {1})", evaluate=checked_integer(code, _divide), inline="{0} // {1} if {0} >= 0 < {1} else {call}"
+            f"/{pair}", duckdb="({0} // {1})", evaluate=checked_integer(code, _divide), inline="{0} // {1} if {0} >= 0 < {1} else {call}"
         )
         for name in ("%", "mod"):
-            define(f"{name}{pair}", engine="({0} % {1})", evaluate=integer_remainder, inline="{0} % {1} if {0} >= 0 < {1} else {call}")
-        define(f"&{pair}", engine="({0} & {1})", evaluate=operator.and_)
-        define(f"|{pair}", engine="({0} | {1})", evaluate=operator.or_)
-        define(f"#{pair}", engine="xor({0}, {1})", evaluate=operator.xor)
-        define(f"<<({code}, int4) -> {code}", engine=_engine_shift_left(code), evaluate=_shift_left(_BITS[code]))
-        define(f">>({code}, int4) -> {code}", engine=_engine_shift_right(code), evaluate=_shift_right(_BITS[code]))
-        define(f"~({code}) -> {code}", engine="(~{0})", evaluate=operator.invert)
-        # The engine's negation of the smallest value would return a wider type instead of an error.
+            define(f"{name}{pair}", duckdb="({0} % {1})", evaluate=integer_remainder, inline="{0} % {1} if {0} >= 0 < {1} else {call}")
+        define(f"&{pair}", duckdb="({0} & {1})", evaluate=operator.and_)
+        define(f"|{pair}", duckdb="({0} | {1})", evaluate=operator.or_)
+        define(f"#{pair}", duckdb="xor({0}, {1})", evaluate=operator.xor)
+        define(f"<<({code}, int4) -> {code}", duckdb=_duckdb_shift_left(code), evaluate=_shift_left(_BITS[code]))
+        define(f">>({code}, int4) -> {code}", duckdb=_duckdb_shift_right(code), evaluate=_shift_right(_BITS[code]))
+        define(f"~({code}) -> {code}", duckdb="(~{0})", evaluate=operator.invert)
+        # DuckDB's negation of the smallest value would return a wider type instead of an error.
         define(
-            f"neg({code}) -> {code}", engine=f"(CAST(0 AS {_ENGINE_INTEGERS[code]}) - {{0}})", evaluate=checked_integer(code, operator.neg)
+            f"neg({code}) -> {code}", duckdb=f"(CAST(0 AS {_DUCKDB_INTEGERS[code]}) - {{0}})", evaluate=checked_integer(code, operator.neg)
         )
-        define(f"pos({code}) -> {code}", engine="{0}", evaluate=operator.pos)
+        define(f"pos({code}) -> {code}", duckdb="{0}", evaluate=operator.pos)
 
 
-def _engine_count(code: str) -> str:
+def _duckdb_count(code: str) -> str:
     wrap = max(_BITS[code], 32)
-    return f"CAST((({{1}} % {wrap} + {wrap}) % {wrap}) AS {_ENGINE_INTEGERS[code]})"
+    return f"CAST((({{1}} % {wrap} + {wrap}) % {wrap}) AS {_DUCKDB_INTEGERS[code]})"
 
 
-def _engine_shift_right(code: str) -> str:
+def _duckdb_shift_right(code: str) -> str:
     if code == "int2":
-        return f"CAST((CAST({{0}} AS INTEGER) >> {_engine_count('int4')}) AS SMALLINT)"
-    return f"({{0}} >> {_engine_count(code)})"
+        return f"CAST((CAST({{0}} AS INTEGER) >> {_duckdb_count('int4')}) AS SMALLINT)"
+    return f"({{0}} >> {_duckdb_count(code)})"
 
 
-def _engine_shift_left(code: str) -> str:
-    # The engine's shift raises an error if bits are lost.  So shift in a wider type, mask the result and restore the sign.
+def _duckdb_shift_left(code: str) -> str:
+    # DuckDB's shift raises an error if bits are lost.  So shift in a wider type, mask the result and restore the sign.
     bits, wide = _BITS[code], "HUGEINT" if code == "int8" else "BIGINT"
     ones = f"CAST({(1 << bits) - 1} AS {wide})"
     value = f"(CAST({{0}} AS {wide}) & {ones})"
-    cut = f"(({value} << CAST({_engine_count('int4' if code == 'int2' else code)} AS {wide})) & {ones})"
+    cut = f"(({value} << CAST({_duckdb_count('int4' if code == 'int2' else code)} AS {wide})) & {ones})"
     sign = f"(CASE WHEN {cut} > {(1 << (bits - 1)) - 1} THEN CAST({1 << bits} AS {wide}) ELSE 0 END)"
-    return f"CAST({cut} - {sign} AS {_ENGINE_INTEGERS[code]})"
+    return f"CAST({cut} - {sign} AS {_DUCKDB_INTEGERS[code]})"
 
 
 def _shift_left(bits: int) -> Callable[[int, int], int]:
@@ -155,7 +155,7 @@ def _define_decimals() -> None:
     ):
         define(
             f"{name}(numeric, numeric) -> numeric",
-            engine=partial(decimals.engine_arithmetic, symbol),
+            duckdb=partial(decimals.duckdb_arithmetic, symbol),
             evaluate=decimals.arithmetic(operation),
             typed=True,
             result_rule=rule,
@@ -171,12 +171,12 @@ def _define_decimals() -> None:
     )
     define(
         "neg(numeric) -> numeric",
-        engine="(-{0})",
+        duckdb="(-{0})",
         evaluate=_negate_decimal,
         result_rule=decimals.same_type,
         short_rule=by_template("short_negate({})"),
     )
-    define("pos(numeric) -> numeric", engine="{0}", evaluate=lambda value: value, result_rule=decimals.same_type)
+    define("pos(numeric) -> numeric", duckdb="{0}", evaluate=lambda value: value, result_rule=decimals.same_type)
 
 
 def _negate_decimal(value: Decimal) -> Decimal:
@@ -189,11 +189,11 @@ def _define_floats() -> None:
         signature, single = f"({left}, {right}) -> {result}", result == "float4"
         for symbol, operation in _ARITHMETIC.items():
             evaluate, inline = checked_float(operation, single=single), None if single else _within(symbol, 1e308)
-            define(f"{symbol}{signature}", engine=f"({{0}} {symbol} {{1}})", evaluate=evaluate, inline=inline)
-        define(f"/{signature}", engine="({0} / {1})", evaluate=checked_float(_float_divide, single=single))
+            define(f"{symbol}{signature}", duckdb=f"({{0}} {symbol} {{1}})", evaluate=evaluate, inline=inline)
+        define(f"/{signature}", duckdb="({0} / {1})", evaluate=checked_float(_float_divide, single=single))
     for code in ("float4", "float8"):
-        define(f"neg({code}) -> {code}", engine="(-{0})", evaluate=operator.neg)
-        define(f"pos({code}) -> {code}", engine="{0}", evaluate=operator.pos)
+        define(f"neg({code}) -> {code}", duckdb="(-{0})", evaluate=operator.neg)
+        define(f"pos({code}) -> {code}", duckdb="{0}", evaluate=operator.pos)
 
 
 def _scaled_interval(value: Interval, scale: Callable[[int], float]) -> Interval:
@@ -246,44 +246,44 @@ def _add_intervals(left: Interval, right: Interval) -> Interval:
     return check_interval((left[0] + right[0], left[1] + right[1], left[2] + right[2]))
 
 
-_ENGINE_DIFFERENCE = (
+_DUCKDB_DIFFERENCE = (
     f"{FINITE_ONLY}(to_days(CAST((epoch_us({{0}}) - epoch_us({{1}})) // {DAY_MICROSECONDS} AS INTEGER)) "
     f"+ to_microseconds((epoch_us({{0}}) - epoch_us({{1}})) % {DAY_MICROSECONDS})) END)"
 )
 
 
 def _check_date_range(text: str) -> str:
-    """Add a range check to a date expression, because the engine's range is wider than Postgres's."""
+    """Add a range check to a date expression, because DuckDB's range is wider than Postgres's."""
     first, last = (f"(DATE '1970-01-01' + {days})" for days in (DATE_MIN, DATE_MAX))
     return f"(CASE WHEN ({text} < {first} OR {text} > {last}) AND isfinite({text}) THEN error('[22008] date out of range') ELSE {text} END)"
 
 
 def _check_timestamp_range(text: str) -> str:
-    """Add a range check to a timestamp expression.  The engine's earliest timestamp differs from Postgres's, the latest is the same."""
+    """Add a range check to a timestamp expression.  DuckDB's earliest timestamp differs from Postgres's, the latest is the same."""
     is_wrong = f"t < make_timestamp({TIMESTAMP_MIN}) AND isfinite(t)"
     return f"invoke(lambda t: CASE WHEN {is_wrong} THEN error('[22008] timestamp out of range') ELSE t END, {text})"
 
 
 def _define_times() -> None:
     _define_commutative("date, int4", "date", _check_date_range("({0} + {1})"), lambda day, count: check_date(day + count))
-    define("-(date, int4) -> date", engine=_check_date_range("({0} - {1})"), evaluate=lambda day, count: check_date(day - count))
+    define("-(date, int4) -> date", duckdb=_check_date_range("({0} - {1})"), evaluate=lambda day, count: check_date(day - count))
     define(
         "-(date, date) -> int4",
-        engine=f"{FINITE_ONLY}CAST(({{0}} - {{1}}) AS INTEGER) END)".replace("timestamps", "dates"),
+        duckdb=f"{FINITE_ONLY}CAST(({{0}} - {{1}}) AS INTEGER) END)".replace("timestamps", "dates"),
         evaluate=operator.sub,
     )
     _define_commutative("date, time", "timestamp", "({0} + {1})", lambda day, time: check_timestamp(day * DAY_MICROSECONDS + time))
     for code in ("timestamp", "timestamptz"):
-        # From a TIMESTAMPTZ, the engine would subtract hours before months.
+        # From a TIMESTAMPTZ, DuckDB would subtract hours before months.
         form = "{}" if code == "timestamp" else "utc_moment({})"
         first = "{0}" if code == "timestamp" else "utc_timestamp({0})"
         _define_commutative(f"{code}, interval", code, form.format(_check_timestamp_range(f"({first} + {{1}})")), add_interval)
         define(
             f"-({code}, interval) -> {code}",
-            engine=form.format(_check_timestamp_range(f"({first} - {{1}})")),
+            duckdb=form.format(_check_timestamp_range(f"({first} - {{1}})")),
             evaluate=lambda ts, span: add_interval(ts, _negate_interval(span)),
         )
-        define(f"-({code}, {code}) -> interval", engine=_ENGINE_DIFFERENCE, evaluate=_timestamp_difference)
+        define(f"-({code}, {code}) -> interval", duckdb=_DUCKDB_DIFFERENCE, evaluate=_timestamp_difference)
     _define_commutative(
         "date, interval",
         "timestamp",
@@ -292,43 +292,43 @@ def _define_times() -> None:
     )
     define(
         "-(date, interval) -> timestamp",
-        engine=_check_timestamp_range("(CAST({0} AS TIMESTAMP) - {1})"),
+        duckdb=_check_timestamp_range("(CAST({0} AS TIMESTAMP) - {1})"),
         evaluate=lambda day, span: add_interval(day * DAY_MICROSECONDS, _negate_interval(span)),
     )
     _define_commutative("time, interval", "time", "({0} + {1})", lambda time, span: (time + span[2]) % DAY_MICROSECONDS)
-    define("-(time, interval) -> time", engine="({0} - {1})", evaluate=lambda time, span: (time - span[2]) % DAY_MICROSECONDS)
+    define("-(time, interval) -> time", duckdb="({0} - {1})", evaluate=lambda time, span: (time - span[2]) % DAY_MICROSECONDS)
     define(
         "-(time, time) -> interval",
-        engine="to_microseconds(epoch_us({0}) - epoch_us({1}))",
+        duckdb="to_microseconds(epoch_us({0}) - epoch_us({1}))",
         evaluate=lambda left, right: (0, 0, left - right),
     )
-    define("+(interval, interval) -> interval", engine="({0} + {1})", evaluate=_add_intervals)
+    define("+(interval, interval) -> interval", duckdb="({0} + {1})", evaluate=_add_intervals)
     define(
         "-(interval, interval) -> interval",
-        engine="({0} - {1})",
+        duckdb="({0} - {1})",
         evaluate=lambda left, right: _add_intervals(left, _negate_interval(right)),
     )
-    define("neg(interval) -> interval", engine="(-{0})", evaluate=_negate_interval)
-    define("*(interval, float8) -> interval", engine="{udf}", evaluate=scale_interval)
-    define("*(float8, interval) -> interval", engine="{udf}", evaluate=lambda by, span: scale_interval(span, by))
-    define("/(interval, float8) -> interval", engine="{udf}", evaluate=divide_interval)
+    define("neg(interval) -> interval", duckdb="(-{0})", evaluate=_negate_interval)
+    define("*(interval, float8) -> interval", duckdb="{udf}", evaluate=scale_interval)
+    define("*(float8, interval) -> interval", duckdb="{udf}", evaluate=lambda by, span: scale_interval(span, by))
+    define("/(interval, float8) -> interval", duckdb="{udf}", evaluate=divide_interval)
 
 
-def _define_commutative(pair: str, result: str, engine: str, evaluate: Callable[[Any, Any], Any]) -> None:
+def _define_commutative(pair: str, result: str, duckdb: str, evaluate: Callable[[Any, Any], Any]) -> None:
     """Define an addition for both orders of its operands."""
     left, right = pair.split(", ")
-    define(f"+({pair}) -> {result}", engine=engine, evaluate=evaluate)
-    define(f"+({right}, {left}) -> {result}", engine=engine.format("{1}", "{0}"), evaluate=lambda a, b: evaluate(b, a))
+    define(f"+({pair}) -> {result}", duckdb=duckdb, evaluate=evaluate)
+    define(f"+({right}, {left}) -> {result}", duckdb=duckdb.format("{1}", "{0}"), evaluate=lambda a, b: evaluate(b, a))
 
 
 def _define_strings() -> None:
     # The binder has already cast the other operand of `any || text` to text.
-    define("||(text, text) -> text", engine="({0} || {1})", evaluate=concatenate)
-    define("||(bytea, bytea) -> bytea", engine="({0} || {1})", evaluate=concatenate)
+    define("||(text, text) -> text", duckdb="({0} || {1})", evaluate=concatenate)
+    define("||(bytea, bytea) -> bytea", duckdb="({0} || {1})", evaluate=concatenate)
     # Pads a parameter that is compared with a CHAR(n).  Longer text stays longer and equals no value.  Users cannot call it, as above.
     define(
         "PADDED(bpchar, int4) -> bpchar",
-        engine="rpad(rtrim({0}, ' '), CAST(greatest(length(rtrim({0}, ' ')), {1}) AS INTEGER), ' ')",
+        duckdb="rpad(rtrim({0}, ' '), CAST(greatest(length(rtrim({0}, ' ')), {1}) AS INTEGER), ' ')",
         evaluate=lambda text, length: text.rstrip(" ").ljust(length),
     )
 

@@ -1,16 +1,16 @@
-"""Python UDFs: Python functions that the engine calls, so that a function returns the same on single rows and in queries.
+"""Python UDFs: Python functions that DuckDB calls, so that a function returns the same on single rows and in queries.
 
-    define("reverse(text) -> text", engine="{udf}", evaluate=…)
+    define("reverse(text) -> text", duckdb="{udf}", evaluate=…)
         single rows    the evaluator calls the Python function
-        queries        the SQL is "py reverse(text)"(column), and the engine passes Arrow arrays to the same Python function
+        queries        the SQL is "py reverse(text)"(column), and DuckDB passes Arrow arrays to the same Python function
 
-A UDF takes about 2 µs per row, some twenty times longer than the engine's functions.  So the SQL can call the engine's function for values
+A UDF takes about 2 µs per row, some twenty times longer than DuckDB's functions.  So the SQL can call DuckDB's function for values
 where both agree: `(CASE WHEN contains({0}, 'ß') THEN {udf} ELSE upper({0}) END)`.
 
 Invariants:
-- A UDF is immutable: the engine can call it once for equal arguments, or during planning.
+- A UDF is immutable: DuckDB can call it once for equal arguments, or during planning.
 
-Not here: registering UDFs with the engine, and converting arrays (`dsdb.sql.duckdb.engine.python_functions`).
+Not here: registering UDFs with DuckDB, and converting arrays (`dsdb.sql.duckdb.runtime.python_functions`).
 """
 
 import json
@@ -28,7 +28,7 @@ not handle, or that are wrong; the function on datums then takes them one by one
 
 
 class PythonUdf(msgspec.Struct, frozen=True):
-    """A Python function on datums that the engine can call.  strict: whether the result is NULL if an argument is, without a call."""
+    """A Python function on datums that DuckDB can call.  strict: whether the result is NULL if an argument is, without a call."""
 
     arguments: tuple[SqlType, ...]
     result: SqlType
@@ -38,11 +38,11 @@ class PythonUdf(msgspec.Struct, frozen=True):
 
 
 PYTHON_UDFS: dict[str, PythonUdf] = {}
-"""All UDFs by their name in the engine.  Nodes send each other SQL with these names, so a name never changes its meaning."""
+"""All UDFs by their name in DuckDB.  Nodes send each other SQL with these names, so a name never changes its meaning."""
 
 
-def engine_message(error: SqlError) -> str:
-    """Return the text in which an error passes through the engine (`dsdb.sql.duckdb.engine.engine_errors`)."""
+def duckdb_message(error: SqlError) -> str:
+    """Return the text in which an error passes through DuckDB (`dsdb.sql.duckdb.runtime.duckdb_errors`)."""
     return f"[{error.sqlstate}]{json.dumps([error.message, error.detail, error.hint])}"
 
 
@@ -55,7 +55,7 @@ def define_udf(
     strict: bool = True,
     on_columns: ColumnFunction | None = None,
 ) -> str:
-    """Add a UDF.  Return its quoted name in the engine's SQL."""
+    """Add a UDF.  Return its quoted name in DuckDB's SQL."""
     name = f"py {signature}"
     assert name not in PYTHON_UDFS, name
     PYTHON_UDFS[name] = PythonUdf(tuple(arguments), result, evaluate, strict, on_columns)

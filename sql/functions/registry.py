@@ -1,8 +1,8 @@
 """The registry of functions and operators, and Postgres's rules for choosing an overload.
 
-An overload has a signature and two implementations, SQL for the engine and a Python function:
+An overload has a signature and two implementations, SQL for DuckDB and a Python function:
 
-    define("strpos(text, text) -> int4", engine="strpos({0}, {1})", evaluate=lambda text, part: text.find(part) + 1)
+    define("strpos(text, text) -> int4", duckdb="strpos({0}, {1})", evaluate=lambda text, part: text.find(part) + 1)
 
 Signatures use Postgres's short type names.  `numeric` accepts a DECIMAL of any precision.  All `any` arguments must have the same type,
 each `each` argument can have any type, and `anyarray` is an array whose items have the type of the `any` arguments.  `...` after the last
@@ -30,9 +30,9 @@ from dsdb.sql.functions.infinite_times import INFINITIES, with_infinities
 from dsdb.sql.functions.memory_limits import with_working_memory
 from dsdb.sql.functions.python_udfs import ColumnFunction, define_udf
 from dsdb.sql.functions.ranges.signatures import RANGE_CODES, SUBTYPE, family_of_call, range_code, type_in_family
-from dsdb.sql.functions.rows.engine import engine_rule, strict_maker
+from dsdb.sql.functions.rows.duckdb_calls import duckdb_rule, strict_maker
 from dsdb.sql.functions.short_decimals import ShortRule
-from dsdb.sql.types.engine_operands import EngineRule
+from dsdb.sql.types.duckdb_operands import DuckdbRule
 from dsdb.sql.types.sql_type import DEFINITIONS, OBJECT_NAMES, SqlType, TypeName, array_of
 
 TYPE_CODES: Mapping[str, TypeName] = {each.entry.name: name for name, each in sorted(DEFINITIONS.items()) if not each.is_generic}
@@ -78,8 +78,8 @@ NOT_CONSTANT = object()
 class Overload(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     """A function or operator for one list of argument types.
 
-    engine: its SQL, as a format string or a rule (`PrintedCall.printed`); None if the engine lacks it.  In a format string, {udf} is
-    a call of `evaluate` as a Python UDF.  The template {python} calls `evaluate` for any types, which is slower (`rows.engine`).
+    duckdb: its SQL, as a format string or a rule (`PrintedCall.printed`); None if DuckDB lacks it.  In a format string, {udf} is
+    a call of `evaluate` as a Python UDF.  The template {python} calls `evaluate` for any types, which is slower (`rows.duckdb_calls`).
     evaluate: the Python function.  typed: `evaluate` instead returns the function for (argument types, result type).
     result_rule: determines the precision of a numeric result.
     """
@@ -88,7 +88,7 @@ class Overload(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     arguments: tuple[str, ...]
     result: str
     variadic: bool = False
-    engine: str | EngineRule | None = None
+    duckdb: str | DuckdbRule | None = None
     evaluate: Callable[..., Any] | None = None
     inline: str | None = None
     """A Python expression for the common case, as a format string.  {call} calls `evaluate`, and {result} is a variable to assign."""
@@ -100,14 +100,14 @@ class Overload(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     volatility: Volatility = Volatility.IMMUTABLE
     kind: FunctionKind = FunctionKind.SCALAR
     result_rule: ResultRule | None = None
-    any_shape: EngineRule | None = None
-    """The SQL for arrays that are not flat, if `engine` is not right for them.  By default it calls `evaluate` (`arrays.engine`)."""
+    any_shape: DuckdbRule | None = None
+    """The SQL for arrays that are not flat, if `duckdb` is not right for them.  By default it calls `evaluate` (`arrays.duckdb_calls`)."""
     fold: FoldMaker | None = None
     """Makes the Python function of an aggregate (`functions.folds`)."""
     elements: Callable[..., Iterable[Any]] | None = None
     """The Python function of a set-returning function (`sets`)."""
     has_effect: bool = False
-    """Whether the row executor must await it (`statements.effects`).  Then it has neither `engine` nor `evaluate`."""
+    """Whether the row executor must await it (`statements.effects`).  Then it has neither `duckdb` nor `evaluate`."""
     reads_catalog: bool = False
     """Whether `evaluate` takes the session's number as a last argument (`catalog_functions`)."""
     setting: str | None = None
@@ -117,7 +117,7 @@ class Overload(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     on_columns: ColumnFunction | None = None
     """Computes `evaluate` for many rows at once.  Without `plain_function`, it also takes a datum in place of all arrays but one."""
     plain_function: str | None = None
-    """The engine's function to call if an argument or the result is a DECIMAL without precision; usually `evaluate` as a Python UDF."""
+    """DuckDB's function to call if an argument or the result is a DECIMAL without precision; usually `evaluate` as a Python UDF."""
     is_udf: bool = False
     """Whether its format string is only the call of a Python UDF."""
     calls_udf: bool = False
@@ -187,22 +187,22 @@ def define(signature: str, **fields: Any) -> None:
         fields["evaluate"] = (lambda types, result: knowing(given(types, result))) if fields.get("typed") else knowing(given)
     if fields.get("evaluate") is not None and not fields.get("typed"):
         fields["evaluate"] = with_working_memory(match[1], arguments, fields["evaluate"])
-    fields["is_udf"] = fields.get("is_udf") or fields.get("engine") == "{udf}"
+    fields["is_udf"] = fields.get("is_udf") or fields.get("duckdb") == "{udf}"
     fields["calls_udf"] = fields.get("calls_udf") or fields["is_udf"]
-    if isinstance(fields.get("engine"), str) and "{udf}" in fields["engine"]:
+    if isinstance(fields.get("duckdb"), str) and "{udf}" in fields["duckdb"]:
         fields["calls_udf"] = True
         more = ("int8",) if fields.get("reads_catalog") else ("text",) if fields.get("setting") else ()
         types = [type_of_code(code) for code in (*arguments, *more, match[3])]
         shown = f"{match[1]}({','.join(arguments)})"
         options = {option: fields[option] for option in ("strict", "on_columns") if option in fields}
         name = define_udf(shown, types[:-1], types[-1], fields["evaluate"], **options)
-        fields["engine"] = fields["engine"].replace("{udf}", f"{name}({{all}})")
+        fields["duckdb"] = fields["duckdb"].replace("{udf}", f"{name}({{all}})")
     overload = Overload(name=match[1], arguments=arguments, result=match[3], variadic=variadic, **fields)
     has_udf = overload.kind is FunctionKind.SCALAR and overload.evaluate is not None and overload.plain_function is None
     if has_udf and "numeric" in (*arguments, match[3]):
         overload = msgspec.structs.replace(overload, plain_function=_define_plain_udf(overload))
-    if overload.engine == "{python}":
-        overload = msgspec.structs.replace(overload, engine=_python_rule(overload))
+    if overload.duckdb == "{python}":
+        overload = msgspec.structs.replace(overload, duckdb=_python_rule(overload))
     elif "any_shape" not in fields and _reads_lists(overload):
         overload = msgspec.structs.replace(overload, any_shape=_python_rule(overload))
     assert overload.key not in OVERLOADS, f"{overload.key} is defined twice"
@@ -225,16 +225,16 @@ def _since(code: str) -> int:
 
 def _reads_lists(overload: Overload) -> bool:
     """Return whether the SQL of a scalar overload takes arrays apart itself."""
-    if overload.evaluate is None or overload.engine is None or overload.is_udf:
+    if overload.evaluate is None or overload.duckdb is None or overload.is_udf:
         return False
     return any(code == "anyarray" or code.endswith("[]") for code in overload.arguments)
 
 
-def _python_rule(overload: Overload) -> EngineRule:
+def _python_rule(overload: Overload) -> DuckdbRule:
     evaluate = overload.evaluate
     assert evaluate is not None, overload.key
     make = evaluate if overload.typed else lambda *_: evaluate
-    return engine_rule(overload.key, strict_maker(make) if overload.strict else make)
+    return duckdb_rule(overload.key, strict_maker(make) if overload.strict else make)
 
 
 def _define_plain_udf(overload: Overload) -> str:

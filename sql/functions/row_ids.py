@@ -16,8 +16,8 @@ from typing import Any
 
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.functions.registry import Volatility, define
-from dsdb.sql.functions.rows.engine import engine_rule, strict_maker
-from dsdb.sql.types.engine_operands import PrintedCall
+from dsdb.sql.functions.rows.duckdb_calls import duckdb_rule, strict_maker
+from dsdb.sql.types.duckdb_operands import PrintedCall
 from dsdb.sql.types.sql_type import SqlType
 from dsdb.sql.types.text_format import format_text, parse_text
 from dsdb.storage.datum import Datum
@@ -82,19 +82,19 @@ def _refuse_beyond_block(_: str) -> bool:
     raise FeatureNotSupportedError(_BEYOND_BLOCK)
 
 
-def _engine_row_id(call: PrintedCall) -> str:
+def _duckdb_row_id(call: PrintedCall) -> str:
     of_integer = f"('(0,' || CAST(CAST({{0}} AS HUGEINT) + CASE WHEN {{0}} > 0 THEN 0 ELSE {_WRAP} END AS VARCHAR) || ')')"
     return call.printed(of_integer if is_integer_key(call.types) else _row_id_in_python)
 
 
-_row_id_in_python = engine_rule(ROW_ID, strict_maker(_row_id))
+_row_id_in_python = duckdb_rule(ROW_ID, strict_maker(_row_id))
 
 
-define("ROW_ID(each...) -> tid", engine=_engine_row_id, evaluate=_row_id, typed=True)
-define("KEY_PART(tid, int4) -> each", engine="{python}", evaluate=_key_part, typed=True)
-define("KEY_PARTS(tid[], int4) -> each", engine="{python}", evaluate=_key_parts, typed=True)
-define(f"{BEYOND_BLOCK} -> bool", engine=f"CAST(error('[0A000] {_BEYOND_BLOCK}') AS BOOLEAN)", evaluate=_refuse_beyond_block)
-define("SAMPLE_PERCENT(tid, float8) -> float8", engine="{udf}", evaluate=_sample_percent)
+define("ROW_ID(each...) -> tid", duckdb=_duckdb_row_id, evaluate=_row_id, typed=True)
+define("KEY_PART(tid, int4) -> each", duckdb="{python}", evaluate=_key_part, typed=True)
+define("KEY_PARTS(tid[], int4) -> each", duckdb="{python}", evaluate=_key_parts, typed=True)
+define(f"{BEYOND_BLOCK} -> bool", duckdb=f"CAST(error('[0A000] {_BEYOND_BLOCK}') AS BOOLEAN)", evaluate=_refuse_beyond_block)
+define("SAMPLE_PERCENT(tid, float8) -> float8", duckdb="{udf}", evaluate=_sample_percent)
 # The xmin of a row, by the id of its table and the columns of its key.
 define("ROW_VERSION(int8, each...) -> int8 since=4", has_effect=True, volatility=Volatility.STABLE)
 for _row in ("NEW", "OLD"):

@@ -6,7 +6,7 @@
     UNPACK(text)                 the items of a JSON array of texts; UNPACK_ARRAYS: of arrays of texts
     ORDINALITY()                 1, 2, 3, … for as long as the functions beside it give values
 
-Each has `elements` for the row executor.  Its SQL for the engine is a list (`dsdb.sql.duckdb.query_printer`).
+Each has `elements` for the row executor.  Its SQL for DuckDB is a list (`dsdb.sql.duckdb.query_printer`).
 
 Invariants:
 - A NULL argument gives no values.
@@ -22,7 +22,7 @@ from typing import Any
 import msgspec
 
 from dsdb.sql.errors import InvalidParameterError
-from dsdb.sql.functions.arrays.engine import after_header
+from dsdb.sql.functions.arrays.duckdb_calls import after_header
 from dsdb.sql.functions.memory_limits import RESULT_ITEMS_MAX, check_items
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import OVERLOADS, FunctionKind, define
@@ -111,7 +111,7 @@ for _signature, _list, _elements in (
     ("UNPACK_ARRAYS(text) -> text[]", """from_json({0}, '[["VARCHAR"]]')""", _arrays),
     ("ORDINALITY() -> int8", "[]", tuple),
 ):
-    define(_signature, kind=FunctionKind.SET, engine=_list, elements=_elements, is_udf=_elements in (_decimals, _zoned_moments))
+    define(_signature, kind=FunctionKind.SET, duckdb=_list, elements=_elements, is_udf=_elements in (_decimals, _zoned_moments))
 define(
-    "UNNEST(anyarray) -> any", kind=FunctionKind.SET, engine="{0}", any_shape=lambda call: after_header(call.operands[0]), elements=tuple
+    "UNNEST(anyarray) -> any", kind=FunctionKind.SET, duckdb="{0}", any_shape=lambda call: after_header(call.operands[0]), elements=tuple
 )

@@ -1,6 +1,6 @@
-"""Prints arithmetic on plain DECIMALs so that the engine computes short values itself.
+"""Prints arithmetic on plain DECIMALs so that DuckDB computes short values itself.
 
-A plain DECIMAL is text in the engine (`decimals`).  Its *short form* is one BIGINT, 16 × digits + scale, with up to 15 digits and a scale
+A plain DECIMAL is text in DuckDB (`decimals`).  Its *short form* is one BIGINT, 16 × digits + scale, with up to 15 digits and a scale
 of up to 12.  It is NULL for longer values and for those that are not finite.  Macros compute with short forms:
 
     price * 3 + 0.5   ─▶   coalesce(short_text(short_add(short_multiply(short_of(price), 48), 81)), <the same in Python>)
@@ -19,7 +19,7 @@ from decimal import Decimal
 from typing import NamedTuple, TypeAlias
 
 from dsdb.sql.types.builtin.numeric import EXACT
-from dsdb.sql.types.engine_operands import Operand, constant_operand, value_of_operand
+from dsdb.sql.types.duckdb_operands import Operand, constant_operand, value_of_operand
 from dsdb.sql.types.sql_type import NUMERIC
 
 DIGITS_MAX = 15
@@ -27,7 +27,7 @@ SCALE_MAX = 12
 REPEATED_CHARS_MAX = 2_000
 """Longest operand that gets a short form.  That repeats the operand, so nested ones would grow exponentially."""
 DIVIDE = '"py plain /(numeric,numeric)"'
-"""The engine's function for quotients, which have 16 digits or more, and so no short form."""
+"""DuckDB's function for quotients, which have 16 digits or more, and so no short form."""
 _POWERS = ", ".join([f"1e{power}" for power in range(SCALE_MAX + 1)])
 
 SHORT_MACROS = (
@@ -75,7 +75,7 @@ SHORT_MACROS = (
         concat(CASE WHEN minus THEN '-' END, d // p, '.') || substr(CAST(d % p + p AS VARCHAR), 2),
         x < 0, abs(x >> 4), CAST(short_power(x & 15) AS BIGINT)) END, a)""",
 )
-"""Macros for short forms, which each engine database defines.  `short_value` is a double, `short_number` and `short_quotient`
+"""Macros for short forms, which each DuckDB database defines.  `short_value` is a double, `short_number` and `short_quotient`
 are DECIMALs."""
 
 
@@ -152,8 +152,8 @@ ShortRule: TypeAlias = Callable[[Sequence[str]], str | None]
 """The printed arguments of a call → the short form of its result, or None."""
 
 
-def engine_plain_call(function: str, rule: ShortRule | None, arguments: Sequence[str]) -> str:
-    """Print a call whose result is a plain DECIMAL.  function: the engine's function for all values."""
+def duckdb_plain_call(function: str, rule: ShortRule | None, arguments: Sequence[str]) -> str:
+    """Print a call whose result is a plain DECIMAL.  function: DuckDB's function for all values."""
     given = [forms_of(argument) for argument in arguments]
     operands = tuple([operand for forms in given for operand in forms.operands])
     if (short := None if rule is None else rule(arguments)) is not None:
@@ -185,7 +185,7 @@ def by_rounding(function: str) -> ShortRule:
         if forms.divided:
             return _rounded_quotient(function, scale, *forms.divided)
         if forms.short is None:
-            # The engine's cast rounds a text of any length, such as a quotient, half away from zero.
+            # DuckDB's cast rounds a text of any length, such as a quotient, half away from zero.
             can_cast = function == "round" and len(forms.exact) <= REPEATED_CHARS_MAX
             return _short_of_fixed(f"TRY_CAST({forms.exact} AS DECIMAL({DIGITS_MAX},{scale}))", scale) if can_cast else None
         dropped, added = f"short_power(greatest((x & 15) - {scale}, 0))", f"short_power(greatest({scale} - (x & 15), 0))"

@@ -26,7 +26,7 @@ _STEP_NS = 1_000_000 // 4_096 + 1
 
 
 class _AscendingClock:
-    """The wall clock, but each reading is a step later than the one before.  The engine's threads read it too."""
+    """The wall clock, but each reading is a step later than the one before.  DuckDB's threads read it too."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -66,10 +66,10 @@ def _timestamp(value: bytes) -> int | None:
 
 
 _DRAWN = {"volatility": Volatility.VOLATILE, "since": 4}
-define("uuidv4() -> uuid", engine="uuid()", evaluate=recorded("gen_random_uuid", random_uuid), never_null=True, **_DRAWN)
+define("uuidv4() -> uuid", duckdb="uuid()", evaluate=recorded("gen_random_uuid", random_uuid), never_null=True, **_DRAWN)
 define(
     "uuidv7() -> uuid",
-    engine=define_volatile_udf("uuid 7", [], UUID, _of_time),
+    duckdb=define_volatile_udf("uuid 7", [], UUID, _of_time),
     is_udf=True,
     evaluate=_recorded_of_time,
     never_null=True,
@@ -77,7 +77,7 @@ define(
 )
 define(
     "uuidv7(interval) -> uuid",
-    engine=define_volatile_udf("shifted uuid 7", [INTERVAL], UUID, _of_time),
+    duckdb=define_volatile_udf("shifted uuid 7", [INTERVAL], UUID, _of_time),
     is_udf=True,
     evaluate=_recorded_of_time,
     **_DRAWN,
@@ -85,4 +85,4 @@ define(
 for _name, _type, _part in (("version", "int2", _version), ("timestamp", "timestamptz", _timestamp)):
     # Not strict, so that the binder knows that the result may be NULL.
     _evaluate = lambda value, part=_part: None if value is None else part(value)  # noqa: E731
-    define(f"uuid_extract_{_name}(uuid) -> {_type} since=4", engine="{udf}", evaluate=_evaluate, strict=False)
+    define(f"uuid_extract_{_name}(uuid) -> {_type} since=4", duckdb="{udf}", evaluate=_evaluate, strict=False)

@@ -1,4 +1,4 @@
-"""Compiles bound scalar expressions to Python source, which evaluates them on single rows without the engine.
+"""Compiles bound scalar expressions to Python source, which evaluates them on single rows without DuckDB.
 
     a + 1 > $1 AND b        v1 = None if row[at_0] is None else add(row[at_0], constant_1)
                             v2 = None if v1 is None or parameters[at_2] is None else v1 > parameters[at_2]
@@ -11,7 +11,7 @@ Invariants:
 - AND, OR, CASE and COALESCE evaluate from left to right and stop when the result is known.
 - Every expression that `is_evaluable` accepts can be compiled.  One that is too long, deep or wide is cut into functions.
 
-Not supported: aggregates, window functions, sub-queries, and functions that only the engine has.
+Not supported: aggregates, window functions, sub-queries, and functions that only DuckDB has.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -39,7 +39,7 @@ from dsdb.sql.ir.scalars import (
     Comparator,
     Comparison,
     Constant,
-    EngineText,
+    DuckdbText,
     InList,
     IsNull,
     Let,
@@ -77,7 +77,7 @@ _LEAF = "leaf"
 def compile_scalar(bound: Scalar, columns: Mapping[str, int]) -> Callable[[Sequence[Datum], Sequence[Datum]], Datum]:
     """Compile a bound expression to a function of (row, parameters).
 
-    columns: the position of each engine name in the row.  The parameters are the client's values, then those of STATEMENT_VALUES.
+    columns: the position of each DuckDB name in the row.  The parameters are the client's values, then those of STATEMENT_VALUES.
 
     Raises: KeyError if `columns` lacks a column.
     """
@@ -132,7 +132,7 @@ def is_evaluable(bound: Scalar) -> bool:
 def is_fixed(bound: Scalar) -> bool:
     """Return whether an expression can be evaluated once for all rows: it has no column, and no call such as random()."""
     nodes = own_nodes(bound)
-    if not is_evaluable(bound) or any(isinstance(node, ColumnRef | CellValue | EngineText) or is_volatile(node) for node in nodes):
+    if not is_evaluable(bound) or any(isinstance(node, ColumnRef | CellValue | DuckdbText) or is_volatile(node) for node in nodes):
         return False
     return LetValue not in map(type, nodes) or not free_let_values(bound)
 

@@ -203,14 +203,14 @@ def is_null_with(node: Scalar, is_subject: Callable[[Scalar], bool]) -> bool:
     return is_strict and any(is_null_with(operand, is_subject) for operand in node.operands)
 
 
-# ---- Forms of values in the engine ----
+# ---- Forms of values in DuckDB ----
 
 _OF_ITEMS = frozenset({"ARRAY", "array_agg", "string_to_array", "regexp_split_to_array", "regexp_match"})
 """Functions that return a flat array, unless they take arrays."""
 
 
 def is_flat(node: Scalar) -> bool:
-    """Tell whether a value is known to have no header in the engine: it is no array, or a flat one in all rows."""
+    """Tell whether a value is known to have no header in DuckDB: it is no array, or a flat one in all rows."""
     if not node.type.is_array or node.type.name in VECTORS:
         return True
     if is_constant(node):
@@ -224,6 +224,6 @@ def is_flat(node: Scalar) -> bool:
 
 
 def has_unseen_spellings(type_: SqlType) -> bool:
-    """Tell whether the engine takes different values of a type for the same: '1 month' and '30 days', or 0 and -0."""
+    """Tell whether DuckDB takes different values of a type for the same: '1 month' and '30 days', or 0 and -0."""
     item = type_.element or type_
     return item.is_float or item.plain == INTERVAL

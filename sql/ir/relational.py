@@ -1,17 +1,17 @@
 """The nodes of bound queries and writes.
 
     Query          Select, Compound                      each may have `CommonTable`s, the queries of WITH
-    Item of FROM   TableInput, CteReference, Derived, Expansion, ValuesList, Modify, EngineRows
+    Item of FROM   TableInput, CteReference, Derived, Expansion, ValuesList, Modify, DuckdbRows
     in scalars     SubQuery, Quantified
 
 Each node lists its `inputs` and `scalars`, and `with_parts` replaces them.
 
 Invariants:
 - A node never changes, nor do its scalars.  So trees share their parts, and a node caches what it has found in them.
-- Engine names are unique in a statement, so no column has a qualifier, and any item may refer to the items before it.
+- DuckDB names are unique in a statement, so no column has a qualifier, and any item may refer to the items before it.
 - The conditions that were pushed down to a table are not in the tree, but in its `BaseSource`.
 
-Not here: visiting and replacing in whole trees (`rewriting`), and printing them for the engine (`dsdb.sql.duckdb.query_printer`).
+Not here: visiting and replacing in whole trees (`rewriting`), and printing them for DuckDB (`dsdb.sql.duckdb.query_printer`).
 """
 
 import enum
@@ -75,19 +75,19 @@ class _Leaf(_Node):
 
 
 class Output(NamedTuple):
-    """A value under an engine name."""
+    """A value under a DuckDB name."""
 
     name: str
     value: Scalar
 
 
 def outputs_of(values: Mapping[str, Scalar]) -> tuple[Output, ...]:
-    """Return the outputs for some values by their engine names."""
+    """Return the outputs for some values by their DuckDB names."""
     return tuple(map(Output, values, values.values()))
 
 
 def filler(name: str) -> tuple[Output, ...]:
-    """Return the only output of a query without columns, because the engine needs one."""
+    """Return the only output of a query without columns, because DuckDB needs one."""
     return (Output(name, constant(True, BOOL)),)
 
 
@@ -174,12 +174,12 @@ class Block(_Node):
 
     @property
     def item_columns(self) -> list[str]:
-        """The engine names of the columns of its items."""
+        """The DuckDB names of the columns of its items."""
         return [name for item in self.items for name in item.columns]
 
     @property
     def columns(self) -> tuple[str, ...]:
-        """The engine names of its columns."""
+        """The DuckDB names of its columns."""
         return (*(self.item_columns if self.is_star else ()), *[output.name for output in self.outputs])
 
     def with_items(self, items: "Sequence[Item]") -> Self:
@@ -310,7 +310,7 @@ class Compound(_Node):
 
     @cached_property
     def columns(self) -> tuple[str, ...]:
-        """The engine names of its columns, which are those of the left side."""
+        """The DuckDB names of its columns, which are those of the left side."""
         return self.left.columns
 
     @cached_property
@@ -466,8 +466,8 @@ class Modify(_Node):
 
 
 @dataclass(frozen=True, eq=False)
-class EngineRows(_Leaf):
-    """A query in the engine's SQL.  It takes the place of a table just before a stage is printed."""
+class DuckdbRows(_Leaf):
+    """A query in DuckDB's SQL.  It takes the place of a table just before a stage is printed."""
 
     sql: str
     name: str
@@ -475,7 +475,7 @@ class EngineRows(_Leaf):
 
 
 Query: TypeAlias = Select | Compound
-Item: TypeAlias = TableInput | CteReference | Derived | Expansion | ValuesList | Modify | EngineRows
+Item: TypeAlias = TableInput | CteReference | Derived | Expansion | ValuesList | Modify | DuckdbRows
 Relational: TypeAlias = Query | Item | CommonTable
 AnyBlock = TypeVar("AnyBlock", bound=Block)
 

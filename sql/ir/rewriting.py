@@ -144,12 +144,12 @@ def rewritten_by_level(node: Scalar, replace: Callable[[Scalar, bool], Scalar | 
 
 
 def with_columns(node: Scalar, values: Mapping[str, Scalar]) -> Scalar:
-    """Return a tree with expressions in place of some columns, by engine name."""
+    """Return a tree with expressions in place of some columns, by DuckDB name."""
     return rewritten(node, lambda part: values.get(part.name) if isinstance(part, ColumnRef) else None)
 
 
 def with_names(node: Scalar, names: Mapping[str, str]) -> Scalar:
-    """Return a tree with other engine names for some columns."""
+    """Return a tree with other DuckDB names for some columns."""
 
     def renamed(part: Scalar) -> Scalar | None:
         return msgspec.structs.replace(part, name=names[part.name]) if isinstance(part, ColumnRef) and part.name in names else None
@@ -199,7 +199,7 @@ def _with_values(scalar: Scalar, parameters: Sequence[Datum]) -> Scalar:
 
 
 def column_names(trees: Iterable[Tree]) -> set[str]:
-    """Return the engine names of all columns in some trees."""
+    """Return the DuckDB names of all columns in some trees."""
     names: set[str] = set()
     pending = list(trees)
     for node in pending:
@@ -213,7 +213,7 @@ def column_names(trees: Iterable[Tree]) -> set[str]:
 
 
 def free_columns(tree: Tree) -> set[str]:
-    """Return the engine names of the columns that a tree takes from the queries around it."""
+    """Return the DuckDB names of the columns that a tree takes from the queries around it."""
     return column_names([tree]).difference(*[node.columns for node in relations_in(tree)])
 
 

@@ -1,9 +1,9 @@
 """The nodes of bound scalar expressions, and the functions that make them.
 
-    leaves        Constant, ColumnRef, Parameter; CellValue, LetValue and EngineText
+    leaves        Constant, ColumnRef, Parameter; CellValue, LetValue and DuckdbText
     calls         Call, also for operators such as `+`; AggregateCall, with its ORDER BY, FILTER and OVER
     conditions    Comparison, InList, IsNull, Not, And, Or
-    others        Cast, Case, Coalesce, Let, ChosenParameter, EngineSpelling; SubQuery and Quantified (`dsdb.sql.ir.relational`)
+    others        Cast, Case, Coalesce, Let, ChosenParameter, DuckdbSpelling; SubQuery and Quantified (`dsdb.sql.ir.relational`)
 
 Invariants:
 - A node never changes.  So trees share their parts, and one node may stand in several places.
@@ -12,7 +12,7 @@ Invariants:
 - The `type` of a node is no domain, and has no modifier.  Such a type is its `declared_type`.
 - Two nodes are equal if they compute the same in the same types.  Positions, nullability and the binder's notes do not count.
 
-Not here: printing a scalar for the engine (`dsdb.sql.duckdb.printer`), and evaluating it on a row (`dsdb.sql.ir.evaluate`).
+Not here: printing a scalar for DuckDB (`dsdb.sql.duckdb.printer`), and evaluating it on a row (`dsdb.sql.ir.evaluate`).
 """
 
 import enum
@@ -33,9 +33,9 @@ from dsdb.sql.types.sql_type import BIGINT, BOOL, INT, UNKNOWN, SqlType, TypeNam
 from dsdb.storage.datum import INT64_MAX, INT64_MIN, Datum
 
 TESTED = "tested"
-"""Engine name of the value in a test of a domain.  With a number from 1 on, it names a parameter that the test's node passes in."""
+"""DuckDB name of the value in a test of a domain.  With a number from 1 on, it names a parameter that the test's node passes in."""
 STATE = "state"
-"""Engine name of the state of a `Reduction`."""
+"""DuckDB name of the state of a `Reduction`."""
 
 
 class Scalar(msgspec.Struct, frozen=True, kw_only=True, eq=False):
@@ -147,7 +147,7 @@ class Constant(Scalar, frozen=True, eq=False):
 
 
 class ColumnRef(Scalar, frozen=True, eq=False):
-    """A column, by its engine name."""
+    """A column, by its DuckDB name."""
 
     name: str
 
@@ -207,7 +207,7 @@ class Parameter(Scalar, frozen=True, eq=False):
     computed: Scalar | None = None
     """The scalar that it stands for, which is computed before the statement runs."""
     outer_column: str | None = None
-    """The engine name of the outer query's column that it stands for in a plan."""
+    """The DuckDB name of the outer query's column that it stands for in a plan."""
 
     def signature(self) -> object:
         """Return its number."""
@@ -215,7 +215,7 @@ class Parameter(Scalar, frozen=True, eq=False):
 
 
 class CellValue(Scalar, frozen=True, eq=False):
-    """A column of the table that has the literals of a long VALUES (`dsdb.sql.bind.queries.long_values`), by its engine name."""
+    """A column of the table that has the literals of a long VALUES (`dsdb.sql.bind.queries.long_values`), by its DuckDB name."""
 
     name: str
 
@@ -224,8 +224,8 @@ class CellValue(Scalar, frozen=True, eq=False):
         return self.name
 
 
-class EngineText(Scalar, frozen=True, eq=False):
-    """SQL that is printed for the engine unchanged."""
+class DuckdbText(Scalar, frozen=True, eq=False):
+    """SQL that is printed for DuckDB unchanged."""
 
     text: str
 
@@ -240,15 +240,15 @@ def constant(value: Datum, type_: SqlType, *, position: int | None = None) -> Co
     return Constant(value, type=evaluated, declared=declared, is_nullable=value is None, position=position)
 
 
-def column(engine_name: str, type_: SqlType, *, nullable: bool, position: int | None = None) -> ColumnRef:
+def column(duckdb_name: str, type_: SqlType, *, nullable: bool, position: int | None = None) -> ColumnRef:
     """Make a column."""
     evaluated, declared = split_type(type_)
-    return ColumnRef(engine_name, type=evaluated, declared=declared, is_nullable=nullable, position=position)
+    return ColumnRef(duckdb_name, type=evaluated, declared=declared, is_nullable=nullable, position=position)
 
 
-def column_for(engine_name: str, value: Scalar) -> ColumnRef:
+def column_for(duckdb_name: str, value: Scalar) -> ColumnRef:
     """Make the column that stands for a value, which an inner query gives under a name."""
-    return ColumnRef(engine_name, type=value.type, is_nullable=value.is_nullable)
+    return ColumnRef(duckdb_name, type=value.type, is_nullable=value.is_nullable)
 
 
 def parameter(number: int, type_: SqlType, *, nullable: bool = True) -> Parameter:
@@ -262,9 +262,9 @@ def session_number() -> Parameter:
     return Parameter(0, type=BIGINT, is_nullable=False)
 
 
-def engine_text(text: str, type_: SqlType) -> EngineText:
-    """Make a node from SQL that is printed for the engine unchanged."""
-    return EngineText(text, type=split_type(type_)[0])
+def duckdb_text(text: str, type_: SqlType) -> DuckdbText:
+    """Make a node from SQL that is printed for DuckDB unchanged."""
+    return DuckdbText(text, type=split_type(type_)[0])
 
 
 def is_constant(node: Scalar) -> bool:
@@ -289,7 +289,7 @@ def is_literal(node: Scalar) -> bool:
 
 
 def column_of(node: Scalar) -> str | None:
-    """Return the engine name of a column; None for other nodes."""
+    """Return the DuckDB name of a column; None for other nodes."""
     return node.name if isinstance(node, ColumnRef) else None
 
 
@@ -364,7 +364,7 @@ class Reduction(NamedTuple):
 
     @property
     def columns(self) -> list[str]:
-        """The engine names in a step."""
+        """The DuckDB names in a step."""
         return [STATE, *[each.name for each in self.values]]
 
     @property
@@ -772,7 +772,7 @@ class LetValue(Scalar, frozen=True, eq=False):
 
 
 def let_name(place: int) -> str:
-    """Return the engine name of a value of a `Let`."""
+    """Return the DuckDB name of a value of a `Let`."""
     return f"let_{place}"
 
 
@@ -780,8 +780,8 @@ class ChosenParameter(Scalar, frozen=True, eq=False):
     """The parameter whose number a row of a long VALUES has.  Its operand is the `CellValue` with the number."""
 
 
-class EngineSpelling(Scalar, frozen=True, eq=False):
-    """The text that the engine itself has for its operand.  It differs for equal values such as 0 and -0."""
+class DuckdbSpelling(Scalar, frozen=True, eq=False):
+    """The text that DuckDB itself has for its operand.  It differs for equal values such as 0 and -0."""
 
 
 def cast_of(operand: Scalar, type_: SqlType, *, explicit: bool = False) -> Cast:

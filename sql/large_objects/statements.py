@@ -15,7 +15,7 @@ from dsdb.sql.large_objects.store import LargeObject, LargeObjectStore, every_ob
 from dsdb.sql.parse.rights.grants import GrantOnLargeObjects, OwnedStatement
 from dsdb.sql.parse.rights.roles import DropRoleStatement
 from dsdb.sql.parse.schema.large_objects import AlterLargeObject, CommentOnLargeObject, LargeObjectStatement
-from dsdb.sql.session.context.execution import BlockNeededError, Execution, Plan
+from dsdb.sql.session.context.execution import Execution, Plan, TxnBlockNeededError
 from dsdb.sql.session.state.result import Result
 
 
@@ -78,8 +78,8 @@ class OwnedPlan:
         """Give away or remove the objects of the roles."""
         session, editor = execution.session, draft_editor(execution)
         table = stored_table(execution.catalog, current_database(execution.catalog, session).database_id, OBJECTS)
-        if table is not None and not execution.is_in_block:
-            raise BlockNeededError
+        if table is not None and not execution.is_in_txn_block:
+            raise TxnBlockNeededError
         result = await self._of_catalog.run(execution)
         # It may have written the rows of subscriptions, and nothing else.  Their commit needs a catalogue, too.
         self.is_reading = session.transaction is not None and session.transaction.has_written

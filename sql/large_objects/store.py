@@ -24,7 +24,7 @@ from dsdb.sql.errors import InsufficientPrivilegeError, ReadOnlyTransactionError
 from dsdb.sql.ports.transactions import DeadlineExceededError, Transaction
 from dsdb.sql.routines.frame import Frame
 from dsdb.sql.session.commands.definers import own_settings
-from dsdb.sql.session.context.execution import BlockNeededError, Execution
+from dsdb.sql.session.context.execution import Execution, TxnBlockNeededError
 from dsdb.sql.session.locks.advisory import ADVISORY_FUNCTIONS
 from dsdb.sql.session.locks.tables import present_catalog
 from dsdb.sql.session.state.attempt import Nesting
@@ -129,12 +129,12 @@ class LargeObjectStore:
         return large_objects.stored_table(self._execution.root.catalog, self._database_id, name)
 
     def begin_change(self, what: str) -> None:
-        """Check that the transaction may write.  what: the function or statement.  Raises BlockNeededError."""
+        """Check that the transaction may write.  what: the function or statement.  Raises TxnBlockNeededError."""
         session = self._execution.session
         if session.reads_past or (session.read_only if session.transaction is None else session.transaction.read_only):
             raise ReadOnlyTransactionError(f"cannot execute {what} in a read-only transaction")
         if session.transaction is None:
-            raise BlockNeededError
+            raise TxnBlockNeededError
 
     # ---- Objects and rights ----
 

@@ -1,6 +1,6 @@
 """Splits a text into tokens by PostgreSQL's rules, and the tokens into statements.  It also checks the limits on a statement's size.
 
-The parser, the binder and the engine recurse with the depth of an expression: ten thousand nested sub-queries would overflow the C stack
+The parser, the binder and DuckDB recurse with the depth of an expression: ten thousand nested sub-queries would overflow the C stack
 and end the process.  So `check_depth` bounds the depth before any of them runs.
 
 Invariants:

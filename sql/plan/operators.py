@@ -4,7 +4,7 @@
 
     Adaptive ─┬─ Project ◀─ Limit ◀─ NestedLoop ◀─┬─ Scan of orders, backwards
               │                                   └─ Scan of customers, id = $1      runs for each order, with its customer as $1
-              └─ EngineQuery                                                         runs instead, if the rows are too many
+              └─ DuckdbQuery                                                         runs instead, if the rows are too many
 
 A row is a tuple.  Scalars are bound trees (`dsdb.sql.ir.scalars`) over the columns of an operator's source.  A column of an outer query
 is a parameter there (`Arguments`), and a sub-query is a `PlannedQuery`.
@@ -34,7 +34,7 @@ from dsdb.sql.plan.access.nearest_paths import NearestOrder
 from dsdb.sql.plan.access.pruning import Pruning
 from dsdb.sql.plan.access.spans import KeyAccess
 from dsdb.sql.plan.access.virtual_keys import Lookup
-from dsdb.sql.plan.engine.select import SelectPlan
+from dsdb.sql.plan.duckdb_plans.select import SelectPlan
 from dsdb.sql.plan.estimates.selectivity import StatisticsOf
 from dsdb.sql.ports.transactions import LockStrength, RowWait
 from dsdb.sql.rows.result_columns import ResultColumn
@@ -62,8 +62,8 @@ class Estimate(NamedTuple):
         return self.startup + (self.cost - self.startup) * min(rows / max(self.rows, 1.0), 1.0)
 
 
-class EngineWork(NamedTuple):
-    """What the engine would do in place of a scan.
+class DuckdbWork(NamedTuple):
+    """What DuckDB would do in place of a scan.
 
     cells: the values that it reads.  pairs: the rows that it tests for each outer row.  index_id: of the covering index that it scans.
     """
@@ -74,7 +74,7 @@ class EngineWork(NamedTuple):
 
 
 class Operator(msgspec.Struct, frozen=True, kw_only=True, eq=False, dict=True):
-    """A step of a plan.  columns: the engine names of the values in its rows."""
+    """A step of a plan.  columns: the DuckDB names of the values in its rows."""
 
     columns: tuple[str, ...]
     estimate: Estimate
@@ -151,7 +151,7 @@ class Scan(Operator, frozen=True, kw_only=True, eq=False):
     access: KeyAccess
     conditions: tuple[Scalar, ...]
     wanted: frozenset[int]
-    in_engine: EngineWork
+    in_duckdb: DuckdbWork
     carried: frozenset[int] = frozenset()
     """As of `BaseSource`."""
     share: float = 1.0
@@ -220,9 +220,9 @@ class VirtualScan(Operator, frozen=True, kw_only=True, eq=False):
 
 
 class KeySearch(NamedTuple):
-    """Finds the few rows of a table that the engine then reads by their keys.
+    """Finds the few rows of a table that DuckDB then reads by their keys.
 
-    key: the columns of the plan that have the primary key.  budget: beyond this cost, the engine scans the table after all.
+    key: the columns of the plan that have the primary key.  budget: beyond this cost, DuckDB scans the table after all.
     """
 
     input_name: str
@@ -232,12 +232,12 @@ class KeySearch(NamedTuple):
     budget: int
 
 
-class EngineQuery(Operator, frozen=True, kw_only=True, eq=False):
-    """A query that runs in stages, in the engine.
+class DuckdbQuery(Operator, frozen=True, kw_only=True, eq=False):
+    """A query that runs in stages, in DuckDB.
 
     stages: plans them at the first call.  results: the types of its columns.  is_correlated: it may need arguments.
-    by_rows: plans the same query for the row executor, which decides if the engine fails.
-    is_guarded: the engine may fail in a sub-query that no row needs (`dsdb.sql.duckdb.evaluation_order`).
+    by_rows: plans the same query for the row executor, which decides if DuckDB fails.
+    is_guarded: DuckDB may fail in a sub-query that no row needs (`dsdb.sql.duckdb.evaluation_order`).
     """
 
     results: tuple[ResultColumn, ...]
@@ -247,22 +247,22 @@ class EngineQuery(Operator, frozen=True, kw_only=True, eq=False):
     is_guarded: bool = False
     searches: tuple[KeySearch, ...] = ()
     own_cost: float = 0.0
-    """What it would add to the cost of a larger query in the engine."""
+    """What it would add to the cost of a larger query in DuckDB."""
 
 
 class Adaptive(Operator, frozen=True, kw_only=True, eq=False):
-    """Runs a query by rows, or in the engine if the rows cost more than the budget."""
+    """Runs a query by rows, or in DuckDB if the rows cost more than the budget."""
 
     by_rows: Operator
-    in_engine: EngineQuery
+    in_duckdb: DuckdbQuery
     budget: int
-    engine_runs: int
-    """How many first runs go to the engine at once, because the rows are expected to cost more than the budget."""
+    duckdb_runs: int
+    """How many first runs go to DuckDB at once, because the rows are expected to cost more than the budget."""
 
     @property
     def is_unlikely(self) -> bool:
         """Whether there are any."""
-        return self.engine_runs > 0
+        return self.duckdb_runs > 0
 
 
 class CteScan(Operator, frozen=True, kw_only=True, eq=False):
@@ -332,8 +332,8 @@ class Window(Unary, frozen=True, kw_only=True, eq=False):
     """By how many first keys of both the rows come sorted.  It gives rows whenever these change."""
 
 
-class EngineStep(Unary, frozen=True, kw_only=True, eq=False):
-    """Runs a query in the engine, whose only table has the source's rows.  inputs: the types of these."""
+class DuckdbStep(Unary, frozen=True, kw_only=True, eq=False):
+    """Runs a query in DuckDB, whose only table has the source's rows.  inputs: the types of these."""
 
     inputs: tuple[ResultColumn, ...]
     stages: Callable[[], SelectPlan]

@@ -51,7 +51,7 @@ class TableScan(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ColumnCall(msgspec.Struct, frozen=True, array_like=True):
-    """A call that adds a column to a scan (`dsdb.sql.duckdb.engine.column_calls`).
+    """A call that adds a column to a scan (`dsdb.sql.duckdb.runtime.column_calls`).
 
     name: of that column; function: the key of an overload with `on_columns`; arguments: datums, and None in the place of `column`.
     is_certain: it fails for no row, so the query relies on its results.
@@ -72,7 +72,7 @@ class SideTable(msgspec.Struct, frozen=True, array_like=True):
 
 
 class LeafStage(msgspec.Struct, frozen=True, kw_only=True):
-    """A stage that runs on the nodes that hold the rows: a scan, and one query in the engine's dialect over it."""
+    """A stage that runs on the nodes that hold the rows: a scan, and one query in DuckDB's dialect over it."""
 
     scan: TableScan
     sql: str | None = None
@@ -115,7 +115,7 @@ class PartitionedLeaf(NamedTuple):
 
 
 class ExchangeStage(NamedTuple):
-    """Leaf stages that are repartitioned alike, and one query in the engine's dialect that runs on each partition of them.
+    """Leaf stages that are repartitioned alike, and one query in DuckDB's dialect that runs on each partition of them.
 
     beside: small tables that the query reads in full for each partition.  If the leaves are partitioned in order, the results come in it
     too.
@@ -129,7 +129,7 @@ class ExchangeStage(NamedTuple):
 class FragmentCounts(msgspec.Struct, frozen=True, array_like=True):
     """Work of a node for a stage.
 
-    moved_bytes: sent to the gateway from another node; seconds: in all; engine_s: in the query engine.
+    moved_bytes: sent to the gateway from another node; seconds: in all; engine_s: in DuckDB.
     """
 
     rows_read: int = 0

@@ -38,7 +38,7 @@ class IdHolder(Protocol):
 
 
 class TransactionIds:
-    """Numbers the transactions of a node.  `assign` may be called from the engine's threads."""
+    """Numbers the transactions of a node.  `assign` may be called from DuckDB's threads."""
 
     def __init__(self, node_id: int) -> None:
         self._node_bits = node_id % _NODES
@@ -60,7 +60,7 @@ class TransactionIds:
             return holder.transaction_id
 
     def end(self, own: list[int], block: IdHolder | None, latest: Timestamp) -> None:
-        """Note that the transactions of a session have ended by a timestamp, except its open block."""
+        """Note that the transactions of a session have ended by a timestamp, except its open transaction block."""
         with self._mutex:
             for number in [each for each in own if block is None or each != block.transaction_id]:
                 own.remove(number)

@@ -473,9 +473,9 @@ class StageRunner(Protocol):
     async def read_local(
         self, scans: Sequence[TableScan], txn: Transaction, *, bytes_max: int, reports: Sequence[StageReport] | None = None
     ) -> list[pa.Table] | None:
-        """Read all rows of each scan from this node's replicas, as tables of at least one column for the query engine.
+        """Read all rows of each scan from this node's replicas, as tables of at least one column for DuckDB.
 
-        A last column named `engine_scan.SELECTED` marks the rows that exist; without it, all do.
+        A last column named `duckdb_scan.SELECTED` marks the rows that exist; without it, all do.
         Return None if this node cannot read them, or they exceed `bytes_max` together.  Raises PortError.
         """
 

@@ -1,11 +1,11 @@
-"""Functions over Arrow arrays (LANGUAGE plpyarrow), as the engine's SQL names them and as stages carry them to other nodes.
+"""Functions over Arrow arrays (LANGUAGE plpyarrow), as DuckDB's SQL names them and as stages carry them to other nodes.
 
-    bound call ─▶ "py vector 3fa9…"(c1, c2) in the SQL ─▶ `functions_in(sql)` ─▶ LeafStage.functions ─▶ the engine of any node
+    bound call ─▶ "py vector 3fa9…"(c1, c2) in the SQL ─▶ `functions_in(sql)` ─▶ LeafStage.functions ─▶ DuckDB on any node
 
 A stage has the whole function, because other nodes may lack it: their catalogue is older, or its transaction is still open.
 
 Invariants:
-- A function's name in the engine is a digest of all that decides its results.
+- A function's name in DuckDB is a digest of all that decides its results.
 """
 
 import hashlib
@@ -33,8 +33,8 @@ class VectorFunction(msgspec.Struct, frozen=True, array_like=True, weakref=True)
     is_strict: bool
 
     @property
-    def engine_name(self) -> str:
-        """Its name in the engine's SQL."""
+    def duckdb_name(self) -> str:
+        """Its name in DuckDB's SQL."""
         return _PREFIX + hashlib.sha256(msgspec.msgpack.encode(self)).hexdigest()[:24]
 
     @property
@@ -54,7 +54,7 @@ _bound: WeakValueDictionary[str, VectorFunction] = WeakValueDictionary()
 
 def registered(function: VectorFunction) -> VectorFunction:
     """Return an equal function, which `functions_in` finds as long as the caller keeps it."""
-    return _bound.setdefault(function.engine_name, function)
+    return _bound.setdefault(function.duckdb_name, function)
 
 
 def functions_in(sql: str | None) -> tuple[VectorFunction, ...]:

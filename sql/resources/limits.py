@@ -2,7 +2,7 @@
 
 docs/limits.md lists them by `limit_lines`, and a test tries each.
 
-Not here: the memory of a query (`duckdb.engine`), the size of a transaction (`dsdb.txn.limits`), and of a message
+Not here: the memory of a query (`duckdb.runtime`), the size of a transaction (`dsdb.txn.limits`), and of a message
 (`dsdb.protocol.frames`).
 """
 

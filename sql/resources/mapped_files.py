@@ -1,6 +1,6 @@
 """Maps temporary files into memory, and keeps their pages from adding up there.
 
-A page that was read stays in the process's resident memory, so a reader of a large file would seem to need its size.  The engine's threads
+A page that was read stays in the process's resident memory, so a reader of a large file would seem to need its size.  DuckDB's threads
 read wherever they like.  So a thread drops the pages of all mappings whenever enough have gathered.  They stay in the system's cache.
 
 Invariants:

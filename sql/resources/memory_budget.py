@@ -16,7 +16,7 @@ Invariants:
 A session's task sets `ACCOUNT`.  All tasks and threads that it starts inherit it, so that no function has to pass it on.  A job keeps the
 account when the session has ended.
 
-Not here: the memory of the query engine, which has a limit of its own (`duckdb.engine`), and caches, which have fixed sizes.
+Not here: the memory of DuckDB, which has a limit of its own (`duckdb.runtime`), and caches, which have fixed sizes.
 """
 
 import sys
@@ -44,7 +44,7 @@ UNCOUNTED_ROWS = 100
 ROW_TIMES = 3
 """A statement takes so many times the memory of the rows that it changes: also for the changed ones, and for those that it returns."""
 ITEM_BYTES = 100
-"""Memory of an item of an array parameter: as a Python value, as Arrow, and in the engine."""
+"""Memory of an item of an array parameter: as a Python value, as Arrow, and in DuckDB."""
 TOKEN_BYTES = 1_500
 """Memory for each token of a statement: of its parsed tree, its bound tree and its plan."""
 SAMPLED_ROWS = 50
@@ -58,7 +58,7 @@ BUFFER_SPARE = 1 / 3
 
 
 TEXTS_TOO_LONG, RESULTS_NEED = "the texts that a function gives are too long together", "the results of a function need"
-"""Begin the errors for the values that a function makes in one call of the engine."""
+"""Begin the errors for the values that a function makes in one call of DuckDB."""
 MORE_MEMORY = "Start the node with more --query-memory, or select fewer rows."
 """Hint for queries that need too much."""
 

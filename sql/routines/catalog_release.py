@@ -9,21 +9,21 @@ from dsdb.sql.catalog.draft import check_used
 from dsdb.sql.catalog.temporary import shared_tables
 from dsdb.sql.errors import SerializationError
 from dsdb.sql.ports.transactions import DeadlineExceededError
-from dsdb.sql.session.context.execution import BlockNeededError, Execution
+from dsdb.sql.session.context.execution import Execution, TxnBlockNeededError
 from dsdb.sql.session.locks.tables import present_catalog
 from dsdb.sql.session.state.attempt import Nesting
 
 
 def commits_with_catalog(root: Execution) -> bool:
-    """Tell whether a statement outside a block needs its catalogue to the end, because it writes or locks."""
+    """Tell whether a statement outside a transaction block needs its catalogue to the end, because it writes or locks."""
     return root.plan is not None and (root.plan.is_writing or getattr(root.plan, "is_locking", False))
 
 
 async def leave_catalog(root: Execution, nesting: Nesting) -> None:
-    """Release the catalogue of the outermost statement.  Raises BlockNeededError, DeadlineExceededError."""
+    """Release the catalogue of the outermost statement.  Raises TxnBlockNeededError, DeadlineExceededError."""
     transaction = root.session.transaction
     if transaction is None and commits_with_catalog(root):
-        raise BlockNeededError
+        raise TxnBlockNeededError
     root.session.locks.is_newer_than_reads &= root.txn.read_ts is not None
     is_first = transaction is not None and (root.holds_catalog or transaction.catalog is None)
     await root.check_and_release_catalog()

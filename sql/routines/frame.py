@@ -24,7 +24,7 @@ from dsdb.sql.resources.worker_thread import BYTES_MAX, ITEMS_MAX, has_long_item
 from dsdb.sql.routines.catalog_release import leave_catalog
 from dsdb.sql.routines.subtransactions import subtransaction
 from dsdb.sql.session.context.epochs import begin_epoch
-from dsdb.sql.session.context.execution import BlockNeededError, Execution
+from dsdb.sql.session.context.execution import Execution, TxnBlockNeededError
 from dsdb.sql.session.state.attempt import PAUSE_COST, Nesting
 from dsdb.sql.session.state.client_inputs import NO_INPUTS, StatementInputs
 from dsdb.sql.session.state.cursors import Cursor, OpenCursors
@@ -166,13 +166,13 @@ class Frame(msgspec.Struct, eq=False):
         return rows[0][0] if (rows := (await self.run(statement, parameters, 1)).rows) else None
 
     def use_cursors(self) -> OpenCursors:
-        """Return the session's cursors.  A replay could not move them again, so the transaction gets none.  Raises BlockNeededError."""
+        """Return the session's cursors.  A replay could not move them again, so the transaction gets none.  Raises TxnBlockNeededError."""
         session = self.execution.session
         self.nesting.check_alone()
         if session.transaction is not None:
             session.transaction.journal.close()
         elif not session.reads_past:
-            raise BlockNeededError
+            raise TxnBlockNeededError
         else:
             hint = "Use BEGIN AS OF SYSTEM TIME."
             raise FeatureNotSupportedError("a function cannot use cursors in a statement AS OF SYSTEM TIME", hint=hint)

@@ -6,7 +6,7 @@ from itertools import chain, islice, repeat
 import msgspec
 
 from dsdb.sql.catalog.descriptors import SequenceDescriptor
-from dsdb.sql.catalog.sequence_rows import Mark, Position
+from dsdb.sql.catalog.sequence_rows import HighWaterMark, Position
 from dsdb.sql.errors import NumericOutOfRangeError
 
 
@@ -59,11 +59,11 @@ class Counting(msgspec.Struct, frozen=True, array_like=True):
             return range(self.minimum, self.maximum + 1, self.increment)
         return range(self.maximum, self.minimum - 1, self.increment)
 
-    def mark(self, stored: Mark | int | None) -> Mark:
+    def mark(self, stored: HighWaterMark | int | None) -> HighWaterMark:
         """Return the mark that `read_mark` found."""
         if stored is None:
-            return Mark(Position(self.start, False))
-        return Mark(self.before(stored)) if isinstance(stored, int) else stored
+            return HighWaterMark(Position(self.start, False))
+        return HighWaterMark(self.before(stored)) if isinstance(stored, int) else stored
 
     def before(self, next_value: int) -> Position:
         """Return a position of which only the next value is known, as in backups and from nodes of dsdb 0.1."""

@@ -19,7 +19,7 @@ from dataclasses import dataclass
 import msgspec
 import trio
 
-from dsdb.sql.catalog.sequence_rows import Mark, Position, read_mark, write_mark
+from dsdb.sql.catalog.sequence_rows import HighWaterMark, Position, read_mark, write_mark
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.transactions import PortError, Transaction
 from dsdb.sql.sequences.counting import Counting
@@ -55,7 +55,7 @@ class PeekRequest(msgspec.Struct, frozen=True, array_like=True, tag=3):
     """Asks for the position within the reservation that a mark names; the answer is the mark's own if the issuer does not have it."""
 
     counting: Counting
-    mark: Mark
+    mark: HighWaterMark
 
 
 SequenceRequest = TakeRequest | SetRequest | PeekRequest
@@ -132,7 +132,7 @@ class SequenceIssuer:
         # A reservation never wraps around, so that a crash does not make a cyclic sequence repeat its values early.
         left = 0 if not count or self._is_stopping else min(ahead, counting.room(position))
         reservation_id = txn.describe().attempt if left else b""
-        write_mark(txn, counting.sequence_id, counting.increment, Mark(counting.after(position, left), reservation_id))
+        write_mark(txn, counting.sequence_id, counting.increment, HighWaterMark(counting.after(position, left), reservation_id))
         await txn.commit()
         self._reservations.pop(counting.sequence_id, None)
         if left:
@@ -149,7 +149,7 @@ class SequenceIssuer:
             held.left = 0
         return held
 
-    def _position(self, counting: Counting, mark: Mark) -> Position:
+    def _position(self, counting: Counting, mark: HighWaterMark) -> Position:
         held = self._reservations.get(counting.sequence_id)
         return held.position if held is not None and held.reservation_id == mark.reservation else mark.position
 
@@ -187,7 +187,7 @@ class SequenceIssuer:
         self._close(counting.sequence_id)
         mark = counting.mark(await read_mark(txn, counting.sequence_id))
         if mark.reservation == held.reservation_id:
-            write_mark(txn, counting.sequence_id, counting.increment, Mark(held.position))
+            write_mark(txn, counting.sequence_id, counting.increment, HighWaterMark(held.position))
             await txn.commit()
         self._reservations.pop(counting.sequence_id, None)
 

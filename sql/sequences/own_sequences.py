@@ -1,7 +1,7 @@
 """The sequences that an open transaction has created or restarted.  It counts them itself, and its commit stores their positions."""
 
 from dsdb.sql.catalog.descriptors import SequenceDescriptor
-from dsdb.sql.catalog.sequence_rows import Mark, Position, write_mark
+from dsdb.sql.catalog.sequence_rows import HighWaterMark, Position, write_mark
 from dsdb.sql.ports.transactions import Transaction
 from dsdb.sql.sequences.counting import check_settable, counting_of, limit_reached
 
@@ -36,4 +36,4 @@ class OwnSequences:
 
     def store(self, sequence: SequenceDescriptor, txn: Transaction) -> None:
         """Write the position, so that other sessions continue there after the commit."""
-        write_mark(txn, sequence.sequence_id, sequence.increment, Mark(self.position(sequence)))
+        write_mark(txn, sequence.sequence_id, sequence.increment, HighWaterMark(self.position(sequence)))

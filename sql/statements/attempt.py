@@ -32,7 +32,7 @@ from dsdb.sql.resources.memory_budget import hold_items
 from dsdb.sql.resources.worker_thread import VALUES_MAX, are_heavy, are_light_once_converted, mark_statement, run_in_thread
 from dsdb.sql.session.commands.settings import MissingRoleError
 from dsdb.sql.session.context.epochs import begin_epoch
-from dsdb.sql.session.context.execution import BlockNeededError, Execution
+from dsdb.sql.session.context.execution import Execution, TxnBlockNeededError
 from dsdb.sql.session.context.port_failures import CATALOG_ERROR_CLASSES, finish_error, translate_errors
 from dsdb.sql.session.state.open_transaction import OpenTransaction
 from dsdb.sql.session.state.result import Parameter, Result, value_of_parameter
@@ -166,9 +166,9 @@ def _begin_in_transaction(
 
 
 def _begin_autocommit(cached: CachedPlan, execution: Execution) -> None:
-    """Choose the kind and the isolation level of a statement's own transaction.  Raises BlockNeededError if an earlier run has."""
-    if cached.history.needs_block:
-        raise BlockNeededError
+    """Choose the kind and the isolation level of a statement's own transaction.  Raises TxnBlockNeededError if an earlier run has."""
+    if cached.history.needs_txn_block:
+        raise TxnBlockNeededError
     if cached.duties.may_speculate and cached.plan.is_writing:
         if (record := cached.history.speculation).pause:
             record.pause -= 1
@@ -270,10 +270,10 @@ async def _check_described(described: PreparedStatement, cached: CachedPlan, exe
 async def _fail(error: Exception, execution: Execution, statement: ParsedStatement, cached: CachedPlan | None) -> None:
     """Complete an error for the client, and audit it.  Raises the error that repeats the statement instead, if that may help."""
     attempt, catalogs, audit = execution.attempt, execution.services.catalogs, execution.services.audit
-    if isinstance(error, BlockNeededError) and cached is not None:
+    if isinstance(error, TxnBlockNeededError) and cached is not None:
         if attempt.nesting is not None:
-            cached.history.needs_block = True
-        if cached.history.needs_block and attempt.may_speculate and cached.duties.may_speculate:
+            cached.history.needs_txn_block = True
+        if cached.history.needs_txn_block and attempt.may_speculate and cached.duties.may_speculate:
             attempt.speculation = cached.history.speculation
     else:
         attempt.admit(Effect.EXTERNAL)  # the client would see an error that stale rows may have caused
@@ -289,7 +289,7 @@ async def _fail(error: Exception, execution: Execution, statement: ParsedStateme
         if audit is not None and audit.is_on and not attempt.is_replay and execution.exclusion is None:
             note_failure(audit, execution, statement, error)
     elif isinstance(error, UnknownLayoutError):
-        if execution.is_in_block:
+        if execution.is_in_txn_block:
             # Locks find the newest rows, which may belong to a later version of the table than the transaction's.
             raise TransactionRetryError("the table of a row was changed meanwhile") from error
         # After its grace, the statement's own lease ends before that of its first version (`catalog_moves`).
@@ -297,12 +297,12 @@ async def _fail(error: Exception, execution: Execution, statement: ParsedStateme
             raise DeadlineExceededError("the catalogue's lease has run out") from error
 
 
-def _prepare_for_client(result: Result, execution: Execution, is_in_block: bool) -> None:
+def _prepare_for_client(result: Result, execution: Execution, is_in_txn_block: bool) -> None:
     """Give a result the notices that the session shows, and translate the errors of rows that are still to come."""
     notices = (*result.notices, *execution.attempt.notices)
     result.notices = tuple([notice for notice in notices if execution.session.shows(notice.severity)])
     if result.batches is not None:
         result.batches = translate_errors(result.batches, execution.catalog, execution.access)
-        if is_in_block:
+        if is_in_txn_block:
             result.batches = waiting = execution.services.holdable(result.batches, result.columns)
             execution.session.cursors.results.append(weakref.ref(waiting))

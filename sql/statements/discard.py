@@ -71,10 +71,10 @@ class DiscardPlan:
     async def run(self, execution: Execution) -> Result:
         """Discard all, or one kind of thing."""
         session, what = execution.session, self._what
-        if execution.is_in_block and what is Discarded.TEMPORARY:
+        if execution.is_in_txn_block and what is Discarded.TEMPORARY:
             has_schema = execution.catalog.temporary_schema_id is not None
             return await DdlPlan(what.value, _empty_temporary_schema).run(execution) if has_schema else Result(what.value)
-        if execution.is_in_block and what is Discarded.ALL:
+        if execution.is_in_txn_block and what is Discarded.ALL:
             raise ActiveTransactionError(
                 f"{what.value} cannot run inside a transaction block", hint="Send it before BEGIN or after COMMIT."
             )

@@ -27,7 +27,7 @@ import trio
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.scheduler import turn
-from dsdb.sql.bind.context.effects import ROW_STATEMENTS, check_read_only, may_run_in_one_commit, needs_implicit_block, writes_rows
+from dsdb.sql.bind.context.effects import ROW_STATEMENTS, check_read_only, may_run_in_one_commit, needs_implicit_txn_block, writes_rows
 from dsdb.sql.bind.context.session import names_of
 from dsdb.sql.bind.statements.bound_statement import PreparedStatement
 from dsdb.sql.catalog.catalog import Catalog
@@ -61,7 +61,7 @@ from dsdb.sql.ports.transactions import (
 from dsdb.sql.resources.worker_thread import SYNCHRONOUS_CHARS_MAX, run_in_thread
 from dsdb.sql.rows.result_columns import rows_of_batch
 from dsdb.sql.session.context.counts import count_error, count_transaction, undo_tentative_counts
-from dsdb.sql.session.context.execution import BlockNeededError, Execution, StatementServices
+from dsdb.sql.session.context.execution import Execution, StatementServices, TxnBlockNeededError
 from dsdb.sql.session.context.port_failures import CATALOG_ERROR_CLASSES, BarredTableError, tables_in, to_sql_error
 from dsdb.sql.session.locks.tables import keep_writers_out
 from dsdb.sql.session.state.attempt import Attempt
@@ -77,7 +77,7 @@ from dsdb.sql.statements.planning import StatementPlanner
 from dsdb.sql.statements.prepared import CALLS, check_columns, resolve_execute
 from dsdb.sql.statements.transactions.block_catalog import client_error, newest_catalog
 from dsdb.sql.statements.transactions.replay import RETRY_SECONDS_MAX
-from dsdb.sql.statements.transactions.session_transaction import SessionTransactions, fail_block
+from dsdb.sql.statements.transactions.session_transaction import SessionTransactions, fail_txn_block
 from dsdb.sql.text.backslash_strings import STANDARD_STRINGS, to_standard
 from dsdb.sql.text.scanner import masked
 from dsdb.sql.types.builtin.numeric import WIDE_NUMERICS, NanError, is_nan_error
@@ -107,12 +107,12 @@ _SHOWS = re.compile(r"\s*show\b", re.IGNORECASE)
 """These statements have no effect, and must run to have their columns."""
 _FULL_DISK_ERRORS = (CannotConnectNowError, DiskFullError, UnknownOutcomeError)
 """Errors that a full disk may cause."""
-_REPEATED = (BlockNeededError, TransactionRetryError, DeadlineExceededError, BarredTableError, SpeculationError)
+_REPEATED = (TxnBlockNeededError, TransactionRetryError, DeadlineExceededError, BarredTableError, SpeculationError)
 _AUTOCOMMIT = Scope.AUTOCOMMIT
 
 
 class _Retries(msgspec.Struct):
-    """What the attempts at a statement outside a block share."""
+    """What the attempts at a statement outside a transaction block share."""
 
     before: SessionMark
     calls: CallRecord
@@ -127,10 +127,13 @@ class _Retries(msgspec.Struct):
     """Attempts that had flushed writes when they found that a row had changed."""
 
     async def prepare(self, error: Exception, failed: Execution) -> bool:
-        """Wait until another attempt has a chance, and undo the failed one.  Return whether the next needs a block.  Raises SqlErrors."""
+        """Wait until another attempt has a chance, and undo the failed one.
+
+        Return whether the next needs a transaction block.  Raises SqlErrors.
+        """
         session, services = failed.session, failed.services
-        needs_block = isinstance(error, BlockNeededError | StatementRetryError) or is_nan_error(error)
-        if needs_block:
+        needs_txn_block = isinstance(error, TxnBlockNeededError | StatementRetryError) or is_nan_error(error)
+        if needs_txn_block:
             session.next_runs = ()
             session.retry_start_ts = failed.txn.start_ts if isinstance(error, StatementRetryError) else session.retry_start_ts
         elif isinstance(error, BarredTableError):
@@ -153,7 +156,7 @@ class _Retries(msgspec.Struct):
             self.large_conflicts += 1
             if self.large_conflicts >= LARGE_CONFLICTS_MAX:
                 await keep_writers_out(error.key, failed)
-        return needs_block
+        return needs_txn_block
 
 
 class StatementExecutor:
@@ -197,7 +200,7 @@ class StatementExecutor:
                 try:
                     result = await self._transactions.run_within(session, statement, parameters)
                 except BaseException as error:
-                    fail_block(session, transaction, error)
+                    fail_txn_block(session, transaction, error)
                     raise
             elif type(statement.tree) is TransactionStatement:
                 result = await self._transactions.control(session, statement.tree, begin)
@@ -272,7 +275,7 @@ class StatementExecutor:
         if isinstance(statement.tree, CallStatement | DoStatement):
             session.next_runs = ()
             return await ProcedureRun(self._services, self._planner, self._transactions, session).run(statement, parameters)
-        if needs_implicit_block(statement) or (session.temporary.empties_at_commit and writes_rows(statement)):
+        if needs_implicit_txn_block(statement) or (session.temporary.empties_at_commit and writes_rows(statement)):
             # Each run needs its own commit, which empties temporary tables.
             session.next_runs = ()
             return await self._transactions.run_alone(session, statement, parameters)
@@ -318,8 +321,8 @@ class StatementExecutor:
                     if isinstance(error, PortError | CorruptionError):
                         raise to_sql_error(error, catalog, execution.access) from error
                     raise
-                needs_block = await retries.prepare(error, execution)
-            if needs_block:
+                needs_txn_block = await retries.prepare(error, execution)
+            if needs_txn_block:
                 record = execution.attempt.speculation
                 return await self._transactions.run_alone(session, statement, parameters, calls=retries.calls, speculation=record)
             if retries.count >= ATTEMPTS_MAX or retries.spent_s >= RETRY_SECONDS_MAX:
@@ -461,9 +464,9 @@ async def standard_text(text: str) -> str:
 async def _run_in_one_commit(
     transactions: SessionTransactions, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter]
 ) -> Result | None:
-    """Try a schema change outside a block as one commit: without locks, steps or a job (rule 55).
+    """Try a schema change outside a transaction block as one commit: without locks, steps or a job (rule 55).
 
-        a block of its own: edit, work on the few rows, note the locks ▸ promises of all nodes ▸ commit
+        a transaction block of its own: edit, work on the few rows, note the locks ▸ promises of all nodes ▸ commit
                             └─ the table is large or in use, or an error ─▶ no effect; the statement runs again, with locks
 
     Invariants:

@@ -16,9 +16,9 @@ import msgspec
 
 from dsdb.sql.bind.scalars.binder import STATEMENT_VALUES
 from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.execute.engine_queries.select import batches_of
-from dsdb.sql.execute.operators.engine import EXPLAINING
-from dsdb.sql.execute.operators.engine_runs import run_strategy, stages_of, table_of
+from dsdb.sql.execute.duckdb_queries.select import batches_of
+from dsdb.sql.execute.operators.duckdb_operators import EXPLAINING
+from dsdb.sql.execute.operators.duckdb_runs import run_strategy, stages_of, table_of
 from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.run import ALL, Consumer, Producer, Run, begin_run
 from dsdb.sql.execute.operators.scans import FILTERED_ROWS_MIN, write_scan
@@ -28,12 +28,12 @@ from dsdb.sql.execute.plans.query_plan import CompiledTree, QueryPlan
 from dsdb.sql.parse.parser import ParsedStatement
 from dsdb.sql.parse.session.explain_options import ExplainOptions
 from dsdb.sql.pg_catalog.redaction import Viewer
-from dsdb.sql.plan.engine.select import SelectPlan
+from dsdb.sql.plan.duckdb_plans.select import SelectPlan
 from dsdb.sql.plan.explain.formats import Counts, Node, Summary, document_text, text_of
 from dsdb.sql.plan.explain.nodes import Describer, Facts
 from dsdb.sql.plan.explain.report import QueryReport
 from dsdb.sql.plan.explain.stages import StageLines, add_counts, explain_stages
-from dsdb.sql.plan.operators import Adaptive, EngineQuery, Operator, Scan, Subplan
+from dsdb.sql.plan.operators import Adaptive, DuckdbQuery, Operator, Scan, Subplan
 from dsdb.sql.plan.runs.strategy import RunLocally, Strategy, choose_strategy
 from dsdb.sql.resources.worker_thread import run_in_thread
 from dsdb.sql.rows.result_columns import ResultColumn
@@ -91,7 +91,7 @@ class ExplainPlan:
             tree = await inner.tree(execution)
             analysis = _Analysis(tree)
             if options.analyze:
-                if not inner.is_writing and (inner.sleeps or tree.in_engine is not None):
+                if not inner.is_writing and (inner.sleeps or tree.in_duckdb is not None):
                     await execution.check_and_release_catalog()
                 seconds = await analysis.run(execution)
             else:
@@ -140,7 +140,7 @@ class _Analysis:
 
     async def plan_stages(self, execution: Execution) -> None:
         """Plan the stages of the queries that DuckDB would run without a trial, unless they depend on outer rows."""
-        for query in _first_in_engine(self._tree.root):
+        for query in _first_in_duckdb(self._tree.root):
             if not query.is_correlated:
                 await self._choose(query, await stages_of(query, execution, {}), execution)
 
@@ -158,18 +158,18 @@ class _Analysis:
         await produce(run, drop, ALL)
         return time.perf_counter() - begun
 
-    async def _choose(self, query: EngineQuery, stages: SelectPlan, execution: Execution) -> Strategy:
+    async def _choose(self, query: DuckdbQuery, stages: SelectPlan, execution: Execution) -> Strategy:
         runner, statistics_of = execution.services.runner, execution.services.statistics.of
         with spending(Purpose.PLANNING):
             strategy = await choose_strategy(stages, execution.parameters, runner, statistics_of)
             self.stages[query] = await explain_stages(strategy, execution.parameters, runner, statistics_of)
         return strategy
 
-    async def _run_stages(self, query: EngineQuery, plan: SelectPlan, execution: Execution) -> Result:
+    async def _run_stages(self, query: DuckdbQuery, plan: SelectPlan, execution: Execution) -> Result:
         strategy = await self._choose(query, plan, execution)
         stages, report, begun = self.stages[query], QueryReport(), time.perf_counter()
         result = await run_strategy(strategy.plan, execution, strategy, report)
-        if query is self._tree.in_engine and not self._tree.adds_nextval:
+        if query is self._tree.in_duckdb and not self._tree.adds_nextval:
             # No operator needs the result of a whole statement.
             rows = len(result.rows or ()) if result.batches is None else sum([batch.num_rows async for batch in result.batches])
             result = Result("SELECT", columns=result.columns, rows=[])
@@ -191,14 +191,14 @@ def _code_lines(root: Operator) -> list[str]:
     return [line for text in dict.fromkeys(reversed(texts)) for line in ("", *text.splitlines())]
 
 
-def _first_in_engine(operator: Operator) -> Iterator[EngineQuery]:
-    if isinstance(operator, EngineQuery):
+def _first_in_duckdb(operator: Operator) -> Iterator[DuckdbQuery]:
+    if isinstance(operator, DuckdbQuery):
         yield operator
     elif isinstance(operator, Adaptive):
-        yield from [operator.in_engine] if operator.is_unlikely else []
+        yield from [operator.in_duckdb] if operator.is_unlikely else []
     else:
         for part in operator.parts:
-            yield from _first_in_engine(part.plan if isinstance(part, Subplan) else part)
+            yield from _first_in_duckdb(part.plan if isinstance(part, Subplan) else part)
 
 
 def plan_columns(options: ExplainOptions, session: SessionState) -> tuple[ResultColumn, ...]:
@@ -234,13 +234,13 @@ class CountingCompiler(Compiler):
     def __call__(self, operator: Operator) -> Producer:
         """Compile an operator and those below it."""
         counts = self.counts.setdefault(operator, Counts())
-        if isinstance(operator, EngineQuery):
+        if isinstance(operator, DuckdbQuery):
             return super().__call__(operator)
         if isinstance(operator, Scan):
             return _counted(self._scan(operator, counts), counts)
         return _counted(super().__call__(operator), counts)
 
-    def count_run(self, query: EngineQuery, rows: int, seconds: float) -> None:
+    def count_run(self, query: DuckdbQuery, rows: int, seconds: float) -> None:
         """Count a run in DuckDB.  It has no wrapper, because some operators start it themselves, to keep its rows in Arrow form."""
         counts = self.counts.setdefault(query, Counts())
         counts.loops, counts.rows = counts.loops + 1, counts.rows + rows

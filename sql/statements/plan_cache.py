@@ -47,7 +47,7 @@ _CASES = (
 class PlanHistory(msgspec.Struct, eq=False):
     """The lessons of a plan's earlier runs at this node."""
 
-    needs_block: bool = False
+    needs_txn_block: bool = False
     """Whether the routines of the plan have needed a transaction block.  Its next runs then begin with one."""
     unlatched_runs: int = 0
     """The next runs that take a timestamp without trying latched reads."""

@@ -19,8 +19,13 @@ def speculate_in_statement(execution: Execution, record: SpeculationRecord) -> N
         execution.session.tentative_counts = []
 
 
-def speculate_in_block(session: SessionState, transaction: OpenTransaction, services: StatementServices, record: SpeculationRecord) -> None:
-    """Do the same for the new block of a single statement.  It has no timestamp to check its catalogue with, and relies on rule 64."""
+def speculate_in_txn_block(
+    session: SessionState, transaction: OpenTransaction, services: StatementServices, record: SpeculationRecord
+) -> None:
+    """Do the same for the new transaction block of a single statement.
+
+    It has no timestamp to check its catalogue with, and relies on rule 64.
+    """
     if record.pause:
         record.pause -= 1
         return

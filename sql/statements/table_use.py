@@ -50,7 +50,7 @@ async def _check_open(cached: CachedPlan, execution: Execution) -> None:
 
 
 def checked_reads(statement: ParsedStatement, execution: Execution) -> AbstractContextManager[None]:
-    """Return the context for a statement in a block, in which the commit checks its reads if it is a schema change.
+    """Return the context for a statement in a transaction block, in which the commit checks its reads if it is a schema change.
 
     Under READ COMMITTED, VALIDATE CONSTRAINT needs no check: it reads the newest rows, and all later writes obey the constraint.
     """
@@ -64,7 +64,7 @@ async def finish_statement(execution: Execution) -> None:
     """Do the work that follows the plan of a statement."""
     if execution.queue is not None:
         await run_queue(execution)
-    if execution.is_in_block and execution.txn.is_full:
+    if execution.is_in_txn_block and execution.txn.is_full:
         await execution.flush()
     if execution.attempt.held.barriers or execution.session.locks.claims or execution.services.watches.by_table:
         # Foreign keys may have led a write to further tables.

@@ -1,6 +1,6 @@
 """Placeholders: the datums that stand for the large values which a write carries from the old row to the new one, unread.
 
-    reference in the old row ─▶ placeholder ─▶ operators, the query engine, the steps of the write ─▶ reference in the new row
+    reference in the old row ─▶ placeholder ─▶ operators, DuckDB, the steps of the write ─▶ reference in the new row
 
 A placeholder is a prefix, followed by the value's size and digest in hexadecimal.  So it fits Arrow's texts and binaries.  It fits columns
 of other kinds only while their rows are tuples.

@@ -222,7 +222,7 @@ class IndexEntries:
         return pa.RecordBatch.from_arrays(columns, names=[f"c{at}" for at in range(len(columns))])
 
     async def _computed(self, function: RowFunction, layout: LayoutColumn, rows: pa.RecordBatch) -> pa.Array:
-        """Evaluate an expression for each row.  The engine might round or spell a value differently, which would lose its entry."""
+        """Evaluate an expression for each row.  DuckDB might round or spell a value differently, which would lose its entry."""
         values: list[pa.Array] = []
         for part in slices(range(rows.num_rows), len(self._operands) + 1):
             operands = datum_rows(self._table_rows.layout.columns, rows.slice(part.start, len(part)), self._operands)

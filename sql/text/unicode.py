@@ -5,7 +5,7 @@ characters of Unicode 14, for which later versions keep them.
 
 Invariants:
 - A character that Unicode 14 lacks is no letter, has no other case, and is not the other case of any.
-- The engine's lower() and upper() give the same results, except for ß.
+- DuckDB's lower() and upper() give the same results, except for ß.
 
 Not here: the cases and orders of locales, which ICU decides (`dsdb.sql.types.collation`).
 """

@@ -1,6 +1,6 @@
 """Tells the modifiers that a user has declared from those that the binder has inferred.
 
-    price * 1.2     type: numeric(12,3), in which the engine computes     exposed type: numeric
+    price * 1.2     type: numeric(12,3), in which DuckDB computes         exposed type: numeric
     price           type: numeric(10,2)                                   exposed type: numeric(10,2)
 
 The *exposed* type of an expression is the one that PostgreSQL gives it.  A column of a new table or view, and a field of a record, get

@@ -1,6 +1,6 @@
 """SQL's types, with their forms in storage, Arrow and DuckDB.
 
-    SQL                      kind (storage)   Arrow                      engine (DuckDB)
+    SQL                      kind (storage)   Arrow                      DuckDB
     BOOL                     BOOL             bool                       BOOLEAN
     SMALLINT INT BIGINT      INT              int16 int32 int64          SMALLINT INTEGER BIGINT
     REAL DOUBLE PRECISION    FLOAT            float32 float64            FLOAT DOUBLE
@@ -27,7 +27,7 @@
     an enum                  INT              dictionary                 BIGINT, see `enum_labels`
 
 Invariants:
-- The binder determines the type of each expression, and the engine's output is cast to it.
+- The binder determines the type of each expression, and DuckDB's output is cast to it.
 """
 
 import enum
@@ -236,7 +236,7 @@ class SqlType(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def has_spellings(self) -> bool:
-        """Return whether the engine must compare keys instead of values: for plain DECIMALs, rows, and types with `key_bytes`."""
+        """Return whether DuckDB must compare keys instead of values: for plain DECIMALs, rows, and types with `key_bytes`."""
         if self.element is not None:
             return self.element.has_spellings
         is_plain_decimal = self.name is TypeName.DECIMAL and self.precision is None and self.scale is None
@@ -244,7 +244,7 @@ class SqlType(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def has_sort_key(self) -> bool:
-        """Return whether the engine must order keys instead of values: if they have spellings, or padding."""
+        """Return whether DuckDB must order keys instead of values: if they have spellings, or padding."""
         return self.has_spellings or DEFINITIONS[(self.element or self).name].is_padded
 
     @property
@@ -254,7 +254,7 @@ class SqlType(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def has_plain_equality(self) -> bool:
-        """Return whether the engine can test values for equality without keys, as under a deterministic collation."""
+        """Return whether DuckDB can test values for equality without keys, as under a deterministic collation."""
         item = self.element or self
         if item.definition.has_one_spelling:
             return True
@@ -350,10 +350,10 @@ class TypeDefinition:
     """Bytes of an integer or a float in Arrow."""
     is_utc = False
     """Whether a timestamp has the time zone UTC in Arrow."""
-    engine = "VARCHAR"
-    """Its name in the engine."""
-    engine_pattern: str | None = None
-    """Matches texts that the engine parses as `parse` does.  All others go to the slower Python function."""
+    duckdb = "VARCHAR"
+    """Its name in DuckDB."""
+    duckdb_pattern: str | None = None
+    """Matches texts that DuckDB parses as `parse` does.  All others go to the slower Python function."""
     bulk_form: tuple[str, int] | None = None
     """If a binary value is one number: its format for `struct`, and what to add to it for the datum."""
     column_type: SqlType | None = None
@@ -365,7 +365,7 @@ class TypeDefinition:
     is_padded = False
     """Whether trailing blanks mean nothing, so that keys lack them."""
     is_key_order = True
-    """Whether the engine orders and compares datums exactly as their keys do."""
+    """Whether DuckDB orders and compares datums exactly as their keys do."""
     has_equality = True
     """Whether values can be compared, grouped and sorted."""
     has_order_operators = True
@@ -453,7 +453,7 @@ class TypeDefinition:
     def key_bytes(self, type_: SqlType) -> Callable[[Any], bytes] | None:
         """Return the function from a value to bytes that are equal, and sort, as values do; None if the datums do.
 
-        Keys (`key_forms`), Python (`sort_key`) and the engine (`functions.sort_keys`) all use them.  They are stored, so they never change.
+        Keys (`key_forms`), Python (`sort_key`) and DuckDB (`functions.sort_keys`) all use them.  They are stored, so they never change.
         """
         return None
 
@@ -465,32 +465,32 @@ class TypeDefinition:
         """Return the conversion of a datum, or its form in dsdb's protocol, to the value that users' Python gets; None if it is that."""
         return None
 
-    def engine_type(self, type_: SqlType) -> str:
-        """Return the engine's name with its modifiers."""
-        return self.engine
+    def duckdb_type(self, type_: SqlType) -> str:
+        """Return DuckDB's name with its modifiers."""
+        return self.duckdb
 
-    def engine_key(self, text: str, type_: SqlType) -> str | None:
-        """Print the `key_bytes` of a value; None if the engine is to call that function."""
+    def duckdb_key(self, text: str, type_: SqlType) -> str | None:
+        """Print the `key_bytes` of a value; None if DuckDB is to call that function."""
         return None
 
-    def engine_constant(self, value: Any, type_: SqlType) -> str:
-        """Print a value for the engine."""
-        text, name = quoted_text(self.writer(type_)(value)), self.engine_type(type_)
+    def duckdb_constant(self, value: Any, type_: SqlType) -> str:
+        """Print a value for DuckDB."""
+        text, name = quoted_text(self.writer(type_)(value)), self.duckdb_type(type_)
         return text if name == "VARCHAR" else f"CAST({text} AS {name})"
 
-    def engine_fitted(self, text: str, type_: SqlType) -> str:
+    def duckdb_fitted(self, text: str, type_: SqlType) -> str:
         """Print the cast of a value to the same type with other modifiers."""
-        return f"CAST({text} AS {self.engine_type(type_)})"
+        return f"CAST({text} AS {self.duckdb_type(type_)})"
 
-    def engine_from_text(self, text: str, type_: SqlType, udf: str) -> str:
+    def duckdb_from_text(self, text: str, type_: SqlType, udf: str) -> str:
         """Print the cast of a text.  udf: the call of `parse` for it."""
-        if self.engine_pattern is None:
+        if self.duckdb_pattern is None:
             return udf
-        cast = f"TRY_CAST({text} AS {self.engine_type(type_)})"
-        usual = f"CASE WHEN regexp_full_match({text}, '{self.engine_pattern}') THEN {cast} END"
+        cast = f"TRY_CAST({text} AS {self.duckdb_type(type_)})"
+        usual = f"CASE WHEN regexp_full_match({text}, '{self.duckdb_pattern}') THEN {cast} END"
         return f"coalesce({usual}, CASE WHEN {text} IS NOT NULL THEN {udf} END)"
 
-    def engine_to_text(self, text: str, type_: SqlType, udf: str) -> str:
+    def duckdb_to_text(self, text: str, type_: SqlType, udf: str) -> str:
         """Print the cast of a value to TEXT.  udf: the call of `text_cast` for it."""
         return f"CAST({text} AS VARCHAR)"
 
@@ -507,7 +507,7 @@ class Cast(NamedTuple):
     """A cast between two types.  Those from and to text, and between arrays, follow from the types' forms (`functions.casts`).
 
     conversion: returns the function for a source and a target, None if values stay the same.  The target's `fitter` runs after it.
-    engine: its SQL if that is not CAST, where {0} is the value and {udf} the call of that function.
+    duckdb: its SQL if that is not CAST, where {0} is the value and {udf} the call of that function.
     items: if the source or the target is ARRAY, the types of items for which the cast exists.
     keeps_keys: each value has the `key_bytes` of its result, and both types' functions for them take both.
     in_zone: converts a value in a session whose time zone is not UTC, if that matters.
@@ -517,7 +517,7 @@ class Cast(NamedTuple):
     target: TypeName
     context: CastContext
     conversion: Callable[[SqlType, SqlType], Conversion | None] = lambda _, __: None
-    engine: str | None = None
+    duckdb: str | None = None
     items: frozenset[TypeName] = frozenset()
     keeps_keys: bool = False
     in_zone: Callable[[TimeZone, Any], Any] | None = None

@@ -1,4 +1,4 @@
-"""Writes an array of any shape as one list of items, which is its form in rows, blocks, Arrow and the engine.
+"""Writes an array of any shape as one list of items, which is its form in rows, blocks, Arrow and DuckDB.
 
 A flat array is the list of its items.  Any other array begins with a header.  That is a pattern of NULLs (0) and fillers (1), because a
 list of any type can hold these:
@@ -13,7 +13,7 @@ Invariants:
 - A flat array whose own NULLs happen to read as a header gets a real one before it.
 - Importing this module does not load Arrow, because the driver uses it for small results.
 
-Not here: how the engine's SQL recognises a header (`dsdb.sql.functions.arrays.engine`); columns of lists (`array_lists`).
+Not here: how DuckDB's SQL recognises a header (`dsdb.sql.functions.arrays.duckdb_calls`); columns of lists (`array_lists`).
 """
 
 import functools
@@ -37,7 +37,7 @@ FILLERS: dict[Kind, Datum] = {
     Kind.INTERVAL: (0, 0, 0),
     Kind.UUID: bytes(16),
     Kind.ROW: (),
-    Kind.BYTES: b"\x90",  # the bytes of the empty row, because the engine holds rows as bytes
+    Kind.BYTES: b"\x90",  # the bytes of the empty row, because DuckDB holds rows as bytes
     **dict.fromkeys((Kind.INT, Kind.DATE, Kind.TIME, Kind.TIMESTAMP), 0),
 }
 """By the kind of the items.  A filler need not be a value of their SQL type."""

@@ -2,7 +2,7 @@
 
     (7, 'a', None, (1.50,))     94 07 a1 61 c0 91 a4 "1.50"
 
-These bytes are its form in stored rows, in Arrow arrays and in the engine, so that fields can nest to any depth.
+These bytes are its form in stored rows, in Arrow arrays and in DuckDB, so that fields can nest to any depth.
 
 Invariants:
 - A value that was encoded before fields were added to its type has NULL in them.

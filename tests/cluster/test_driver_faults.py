@@ -11,7 +11,7 @@ from dsdb.cli.processes import NodeProcess
 from tests.cluster.cut_cluster import cancelling, wait_equal, wait_until
 
 LONG = "SELECT count(*) FROM generate_series(1, 200000) AS a(x), generate_series(1, 200000) AS b(y) WHERE a.x + b.y = 3"
-"""A query that runs for minutes and that the engine can interrupt."""
+"""A query that runs for minutes and that DuckDB can interrupt."""
 PATIENCE_S = 15.0
 
 

@@ -70,12 +70,12 @@ class Trial:
                     client.run(text)
             before = [outcome(client.run, state.query) for state in self.states]
             pid = _pid(client)
-            is_in_block = client.keeps_transactions and self.random.random() < 0.3
-            if is_in_block:
+            is_in_txn_block = client.keeps_transactions and self.random.random() < 0.3
+            if is_in_txn_block:
                 client.run("BEGIN; INSERT INTO public.sink VALUES (0); SET application_name = 'uncommitted'")
             first_host.close()
             error = self._cause_event(client, pid, proxy)
-            if is_in_block:
+            if is_in_txn_block:
                 assert self.event == "ctrl-c anywhere" or isinstance(outcome(client.run, "SELECT 1"), Failure), "the transaction goes on"
                 client.run("ROLLBACK")
             if isinstance(client, Alchemy) and isinstance(error, Failure):

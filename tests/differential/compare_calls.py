@@ -12,7 +12,7 @@ import time
 from collections import Counter
 from collections.abc import Sequence
 
-from dsdb.sql.duckdb.engine.query_engine import QueryEngine
+from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner
 from dsdb.sql.types.sql_type import TypeName
 from tests.differential.edges import is_left_out, is_newer_number
 from tests.differential.evaluators import REFUSED, STATEMENT_EXPRESSIONS, Answer, ByKey, Cell, Constants, InPostgres, OverRows, Tables
@@ -36,11 +36,11 @@ class Comparison:
         self._tables = Tables(self.texts)
         by_key = ByKey(self._tables)
         self.answers: dict[Case, Answer] = {case: by_key.run(case) for case in self.cases}
-        self._engine = QueryEngine()
+        self._duckdb = DuckdbRunner()
 
     def close(self) -> None:
-        """Close the engine."""
-        self._engine.close()
+        """Close DuckDB."""
+        self._duckdb.close()
 
     def check(self) -> None:
         """Raise AssertionError if there are differences."""
@@ -48,8 +48,8 @@ class Comparison:
         assert not found, "\n".join(found)
 
     def over_rows(self, cases: Sequence[Case] | None = None, *, errors_each: int) -> None:
-        """Compare with the engine, over rows of a table."""
-        way = OverRows(self._tables, self._engine)
+        """Compare with DuckDB, over rows of a table."""
+        way = OverRows(self._tables, self._duckdb)
         for case, answer in way.run(cases or self.cases, self.answers, errors_each=errors_each).items():
             self._compare("over rows", case, answer)
 

@@ -1,6 +1,6 @@
 """Compares queries between PostgreSQL and an embedded node of dsdb, which has each table in one range and split into many.
 
-Each query runs by rows and by the engine.
+Each query runs by rows and by DuckDB.
 
 python -m tests.differential.compare_queries --minutes 5 [--seed N]
 """
@@ -55,13 +55,13 @@ class Differences:
             self._keep(difference(whole, split, query.order), query.over("_split"), f"{label} {executor} split")
 
     def two_texts(self, first: str, second: str, label: str = "") -> None:
-        """Compare a text by rows with an equivalent one by the engine."""
+        """Compare a text by rows with an equivalent one by DuckDB."""
         outcomes: list[Outcome] = []
         for executor, text in zip(EXECUTORS, (first, second)):
             self.ours.use(executor)
             outcomes.append(self.ours.run(text))
         if any(outcome.sqlstate == REFUSED for outcome in outcomes):
-            # The row executor supports more expressions than the engine.
+            # The row executor supports more expressions than DuckDB.
             self.counts["refused"] += 1
             return
         self._keep(difference(*outcomes, is_quotient=True), f"{first}\n{second}", f"{label} paths")

@@ -1,11 +1,11 @@
 """The ways to evaluate an expression for every row of a table.  Each returns a value or an SQLSTATE for each row.
 
     ByKey       the evaluator, which serves reads by key, DEFAULT, CHECK and stored values
-    OverRows    the engine, over the rows of a table
+    OverRows    DuckDB, over the rows of a table
     Constants   a statement of its own for each row, with the row's values as literals
     InPostgres  PostgreSQL
 
-The engine computes many expressions in one statement.  CASE excludes rows with errors from it, and these run one by one.
+DuckDB computes many expressions in one statement.  CASE excludes rows with errors from it, and these run one by one.
 """
 
 from __future__ import annotations
@@ -20,8 +20,8 @@ import trio
 
 from dsdb.sql.bind.scalars.binder import BindContext, ScopeColumn
 from dsdb.sql.bind.scalars.scalar import bind_scalar
-from dsdb.sql.duckdb.engine.query_engine import QueryEngine
-from dsdb.sql.duckdb.printer import engine_output, render
+from dsdb.sql.duckdb.printer import duckdb_output, render
+from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ir.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.ir.scalars import Scalar
@@ -71,7 +71,7 @@ class _Columns:
 
     def resolve(self, parts: tuple[str, ...], position: int | None) -> ScopeColumn:
         name = parts[-1]
-        return ScopeColumn(engine_name=name, type=column_type(name), nullable=True)
+        return ScopeColumn(duckdb_name=name, type=column_type(name), nullable=True)
 
 
 class Tables:
@@ -126,11 +126,11 @@ class ByKey:
 
 
 class OverRows:
-    """dsdb's engine."""
+    """DuckDB, as dsdb runs it."""
 
-    def __init__(self, tables: Tables, engine: QueryEngine) -> None:
+    def __init__(self, tables: Tables, duckdb: DuckdbRunner) -> None:
         self._tables = tables
-        self._engine = engine
+        self._duckdb = duckdb
         self._inputs = {}
         for table, rows in tables.rows.items():
             columns = [ResultColumn("k", INT), *(ResultColumn(name, column_type(name)) for name in tables.names[table])]
@@ -187,11 +187,11 @@ class OverRows:
     def _select(self, cases: Sequence[Case], items: Sequence[str], condition: str) -> list[list[Cell]]:
         types = [self._tables.bound(case).type for case in cases]
         printed = [item.replace("{}", render(self._tables.bound(case))) for item, case in zip(items, cases)]
-        outputs = ", ".join(f"{engine_output(text, type_)} AS v{number}" for number, (text, type_) in enumerate(zip(printed, types)))
+        outputs = ", ".join(f"{duckdb_output(text, type_)} AS v{number}" for number, (text, type_) in enumerate(zip(printed, types)))
         table = cases[0].table
         sql = f"SELECT {outputs} FROM given WHERE {condition} ORDER BY k"
         columns = [ResultColumn(f"v{number}", type_) for number, type_ in enumerate(types)]
-        (batch,) = trio.run(self._engine.run, sql, self._inputs[table]).cast(arrow_schema(columns)).combine_chunks().to_batches()
+        (batch,) = trio.run(self._duckdb.run, sql, self._inputs[table]).cast(arrow_schema(columns)).combine_chunks().to_batches()
         rows = rows_of_batch(batch, columns)
         return [[_spelled(value, type_) for value in column] for type_, column in zip(types, zip(*rows))]
 

@@ -4,7 +4,7 @@
     volatile     an operand with two possible values: a second evaluation gives a result that neither value gives
     guards       an operand that fails for the rows that another operand excludes
     spellings    equal values with different texts, such as 1.0 and 1.00, or '1 month' and '30 days'
-    sizes        the order of a sorted sub-query, with enough rows for the engine to use threads
+    sizes        the order of a sorted sub-query, with enough rows for DuckDB to use threads
 
 Each query combines a value with a form and a place.  Its outputs are texts, so that spellings count.
 
@@ -22,7 +22,7 @@ from tests.differential.compare_queries import Differences, run_databases
 from tests.differential.queries import Query
 
 THREADED_ROWS = 130_000
-"""The engine gives each thread 122,880 rows."""
+"""DuckDB gives each thread 122,880 rows."""
 
 MODIFIED = (
     ("timestamp(0)", "2024-03-02", "2024-03-01 23:59:59.999", "timestamp(3)"),
@@ -239,7 +239,7 @@ def compare_kind(differences: Differences, kind: str, seed: int) -> None:
 
 
 def compare_threaded(differences: Differences, seed: int) -> None:
-    """Compare a query over many rows.  The row executor has one thread, so only the engine runs it."""
+    """Compare a query over many rows.  The row executor has one thread, so only DuckDB runs it."""
     differences.with_postgres(Query(sizes(random.Random(seed), THREADED_ROWS)), f"threads {seed}", executors=["engine"])
 
 

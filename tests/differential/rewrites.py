@@ -1,6 +1,6 @@
 """Compares values, errors and numbers of calls with PostgreSQL's, for queries whose answers a careless rewrite changes.
 
-Each query of `rewritten_queries` runs by rows, by the engine, and as dsdb chooses.  PostgreSQL moves conditions too, and now and then
+Each query of `rewritten_queries` runs by rows, by DuckDB, and as dsdb chooses.  PostgreSQL moves conditions too, and now and then
 changes an answer by that.  So dsdb may also give the answer that PostgreSQL gives when OFFSET 0 keeps each condition in its place.
 The order of joins is free in both, so dsdb may fail for a row that only a semi join removes, if PostgreSQL fails without that join.
 

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 SIZES = {"few": 36, "many": 6_000}
-"""Rows of the tables.  Left to itself, dsdb reads the first by rows and the second in the engine."""
+"""Rows of the tables.  Left to itself, dsdb reads the first by rows and the second in DuckDB."""
 SPELLED = (
     ("interval", ("1 mon", "30 days", "720 hours"), "1 day"),
     ("numeric", ("1", "1.0", "1.00"), "2"),

@@ -22,10 +22,10 @@ from unittest import mock
 from dsdb.flow import fragment, local_scan, scanning
 from dsdb.node import parts
 from dsdb.sql.ddl.tables import table_change
-from dsdb.sql.duckdb.engine import query_engine
-from dsdb.sql.execute.engine_queries import local_semi_joins
+from dsdb.sql.duckdb.runtime import query_runner
+from dsdb.sql.execute.duckdb_queries import local_semi_joins
 from dsdb.sql.execute.operators import bulk_limits, scans
-from dsdb.sql.plan.engine.select import BroadcastPlans, SelectPlan
+from dsdb.sql.plan.duckdb_plans.select import BroadcastPlans, SelectPlan
 from dsdb.sql.plan.runs import distributed_joins, late_materialisation, semi_joins, strategy, text_codes
 from dsdb.sql.plan.tree import scans as planned_scans
 from dsdb.sql.ports.stages import TableScan
@@ -127,7 +127,7 @@ def small_sizes() -> Iterator[None]:
             (strategy, "plan_keys_first", _materialise_late_sometimes),
             (local_scan.LocalReader, "has", _run_locally_sometimes),
             (BroadcastPlans, "by", _broadcast_sometimes),
-            (query_engine, "STEPS_ROWS_MIN", 4),
+            (query_runner, "STEPS_ROWS_MIN", 4),
             (local_semi_joins, "LARGE_ROWS_MIN", 1),
             (local_semi_joins, "PASSING_SHARE_MAX", 1),
             (text_codes, "CODED_ROWS_MIN", 1),

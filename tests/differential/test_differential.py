@@ -1,4 +1,4 @@
-"""Compares dsdb with PostgreSQL 15, split tables with whole ones, and the row executor with the engine, on generated queries.
+"""Compares dsdb with PostgreSQL 15, split tables with whole ones, and the row executor with DuckDB, on generated queries.
 
 `make differential ARGS="--minutes 10"` runs longer, with other seeds.
 """
@@ -74,7 +74,7 @@ def test_both_executors_avoid_the_pitfalls(databases: Differences, kind: str, se
 
 
 @pytest.mark.parametrize("seeds", THREADED)
-def test_the_threads_of_the_engine_keep_the_order_of_rows(databases: Differences, seeds: range) -> None:
+def test_the_threads_of_duckdb_keep_the_order_of_rows(databases: Differences, seeds: range) -> None:
     differences = Differences(databases.postgres, databases.ours)
     for seed in seeds:
         compare_threaded(differences, seed)

@@ -24,7 +24,7 @@ def comparison() -> Iterator[Comparison]:
 
 
 @pytest.mark.long
-def test_the_engine_agrees_with_the_evaluator(comparison: Comparison) -> None:
+def test_duckdb_agrees_with_the_evaluator(comparison: Comparison) -> None:
     comparison.over_rows(random.Random(SEED).sample(comparison.cases, 300), errors_each=0)
     comparison.check()
 

@@ -1,4 +1,4 @@
-"""hstore and ltree give PostgreSQL's answers for generated values: by rows, in the engine, and through their indexes."""
+"""hstore and ltree give PostgreSQL's answers for generated values: by rows, in DuckDB, and through their indexes."""
 
 import contextlib
 import random

@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from dsdb.kv.requests import TransferLeaseRequest
-from dsdb.sql.duckdb.engine.query_engine import QueryEngine
+from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner
 from dsdb.sql.errors import SqlError
 from dsdb.sql.session.state.session_state import SessionState
 from tests.differential.interleavings import SESSIONS, Script, on_postgres, outcome_of, play_all, scripts, written
@@ -76,7 +76,7 @@ def test_each_step_has_its_outcome(monkeypatch: pytest.MonkeyPatch, is_quick: bo
     # The scripts move leases in order to lose their locks.
     monkeypatch.setattr("dsdb.store.leases.lock_handover.LockHandover.receive", lambda *_: None)
     chosen = [script for script in scripts() if script.title.startswith(SAMPLE) == is_quick]
-    monkeypatch.setattr(QueryEngine, "_on_thread", _in_the_loop)
+    monkeypatch.setattr(DuckdbRunner, "_on_thread", _in_the_loop)
 
     async def body(cluster: Cluster) -> None:
         await cluster.wait_balanced()

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from dsdb.env import SystemClock
 from dsdb.flow.exchange import Cut, ExchangeBuffers, PartRequest, partition_rows, partitioner
 from dsdb.kv.errors import KvError
-from dsdb.sql.duckdb.engine.query_engine import QueryEngine
+from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner
 from dsdb.sql.ports.stages import PartitionOrder
 from dsdb.sql.statistics.table import serialize_table
 
@@ -70,14 +70,14 @@ def test_a_partition_can_be_fetched_once() -> None:
         yield pa.record_batch({"k": pa.array([1, 2, 3, None], pa.int64())})
 
     async def main() -> None:
-        engine = QueryEngine()
-        kept = ExchangeBuffers(engine, SystemClock())
+        duckdb = DuckdbRunner()
+        kept = ExchangeBuffers(duckdb, SystemClock())
         await kept.keep(Cut("x", "k", 2, schema.serialize().to_pybytes()), rows())
         tables = [kept.take(PartRequest("x", part)) for part in (0, 1)]
         assert sorted(pa.concat_tables(tables).column("k").to_pylist()) == [1, 2, 3]
         for request in (PartRequest("x", 0), PartRequest("y", 0)):
             with pytest.raises(KvError):
                 kept.take(request)
-        engine.close()
+        duckdb.close()
 
     trio.run(main)

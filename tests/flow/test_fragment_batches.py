@@ -13,7 +13,7 @@ from dsdb.flow.gather import RemoteScanner
 from dsdb.flow.scanning import BATCH_BYTES, Piece
 from dsdb.kv.ids import RangeId
 from dsdb.rpc.frames import FRAME_BYTES_MAX
-from dsdb.sql.duckdb.engine.query_engine import QueryEngine
+from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner
 from dsdb.sql.ports.stages import LeafStage, TableScan
 from dsdb.storage.datum import Kind
 from dsdb.storage.encoding.row_codec import LayoutColumn, RowLayout, codec_for
@@ -59,13 +59,13 @@ class Rows:
 @pytest.mark.parametrize(("count", "width"), [(300, 100_000), (1000, 10)])
 def test_batches_of_wide_rows_are_small(count: int, width: int) -> None:
     async def run() -> list[Any]:
-        engine = QueryEngine()
+        duckdb = DuckdbRunner()
         try:
             scan = TableScan(spans=(Span(b"", b"\xff"),), layouts=(LAYOUT,), columns=LAYOUT.columns, names=("c",))
             request = FragmentRequest(LeafStage(scan=scan), (Piece(RangeId(1), Span(b"", b"\xff")),), Timestamp(1), None)
-            return [output.batch async for output in FragmentRunner(Rows(count, width), engine).run(request)]
+            return [output.batch async for output in FragmentRunner(Rows(count, width), duckdb).run(request)]
         finally:
-            engine.close()
+            duckdb.close()
 
     batches = [batch for batch in trio.run(run) if batch is not None]
     assert sum(batch.num_rows for batch in batches) == count
@@ -77,8 +77,8 @@ def test_a_query_runs_here_over_the_rows_of_a_node_that_lacks_its_functions(is_r
     queries: list[str | None] = []
 
     async def run() -> list[Any]:
-        engine = QueryEngine()
-        older = FragmentRunner(Rows(500, 3), engine)
+        duckdb = DuckdbRunner()
+        older = FragmentRunner(Rows(500, 3), duckdb)
 
         async def download(request: FragmentRequest) -> AsyncGenerator[FragmentOutput, None]:
             queries.append(request.stage.sql)
@@ -90,9 +90,9 @@ def test_a_query_runs_here_over_the_rows_of_a_node_that_lacks_its_functions(is_r
             stage = LeafStage(scan=scan, sql='SELECT "py reverse(text)"(c) AS r FROM input', is_rowwise=is_rowwise)
             request = FragmentRequest(stage, (Piece(RangeId(1), Span(b"", b"\xff")),), Timestamp(1), None)
             here = Rows(0, 0)
-            return [output async for output in FragmentRunner(here, engine).run(request, RemoteScanner(here, request, download))]
+            return [output async for output in FragmentRunner(here, duckdb).run(request, RemoteScanner(here, request, download))]
         finally:
-            engine.close()
+            duckdb.close()
 
     steps = trio.run(run)
     assert sum(step.batch.num_rows for step in steps if step.batch is not None) == steps[-1].counts.rows_read == 500
@@ -102,20 +102,20 @@ def test_a_query_runs_here_over_the_rows_of_a_node_that_lacks_its_functions(is_r
 @pytest.mark.long
 def test_sorted_wide_rows_leave_in_chunks_that_fit_into_rpc_frames() -> None:
     async def run() -> None:
-        engine = QueryEngine()
+        duckdb = DuckdbRunner()
         try:
             scan = TableScan(spans=(Span(b"", b"\xff"),), layouts=(LAYOUT,), columns=LAYOUT.columns, names=("c",))
             stage = LeafStage(scan=scan, sql="SELECT row_number() OVER () AS n, c FROM input ORDER BY n LIMIT 1801", is_rowwise=False)
             request = FragmentRequest(stage, (Piece(RangeId(1), Span(b"", b"\xff")),), Timestamp(1), None)
             schema: pa.Schema | None = None
             numbers: list[int] = []
-            async for chunk in FragmentRunner(Rows(1810, 40_000), engine).serve(request):
+            async for chunk in FragmentRunner(Rows(1810, 40_000), duckdb).serve(request):
                 size_bytes = len(chunk)
                 assert size_bytes < FRAME_BYTES_MAX
                 step, schema = decode_chunk(chunk, schema)
                 numbers += [] if step.batch is None else step.batch.column("n").to_pylist()
             assert numbers == list(range(1, 1802))
         finally:
-            engine.close()
+            duckdb.close()
 
     trio.run(run)

@@ -9,7 +9,7 @@ import trio
 from dsdb.flow.fragment import FragmentOutput, FragmentRequest, FragmentRunner
 from dsdb.flow.scanning import LISTED_ROWS, Piece
 from dsdb.kv.ids import RangeId
-from dsdb.sql.duckdb.engine.query_engine import QueryEngine
+from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner
 from dsdb.sql.ports.stages import LeafStage, TableScan
 from dsdb.storage.datum import Kind
 from dsdb.storage.encoding.row_codec import LayoutColumn, RowLayout, codec_for
@@ -72,15 +72,15 @@ class Store:
 
 def read(store: Store, pieces: Sequence[Piece], overlay: Overlay | None = None, *, limit: int | None = None) -> list[FragmentOutput]:
     async def run() -> list[FragmentOutput]:
-        engine = QueryEngine()
+        duckdb = DuckdbRunner()
         try:
             scan = TableScan(
                 spans=tuple(piece.span for piece in pieces), layouts=(LAYOUT,), columns=LAYOUT.columns, names=("c",), limit=limit
             )
             request = FragmentRequest(LeafStage(scan=scan), tuple(pieces), Timestamp(1), None, overlay or Overlay())
-            return [output async for output in FragmentRunner(store, engine).run(request)]
+            return [output async for output in FragmentRunner(store, duckdb).run(request)]
         finally:
-            engine.close()
+            duckdb.close()
 
     return trio.run(run)
 

@@ -16,7 +16,7 @@ from functools import cache
 from typing import Any, NamedTuple
 
 import dsdb
-from dsdb.sql.duckdb.engine.query_engine import QueryEngine
+from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner
 from dsdb.storage.python_source import Source
 from tests.growth.forms import SCHEMA, WAYS, Form, column_of
 
@@ -51,8 +51,8 @@ def _watch_memory() -> None:
 @cache
 def _connection() -> Any:
     threading.Thread(target=_watch_memory, daemon=True).start()
-    run, function = QueryEngine.run, Source.function
-    QueryEngine.run = lambda engine, sql, *rest, **options: _printed.append(len(sql)) or run(engine, sql, *rest, **options)
+    run, function = DuckdbRunner.run, Source.function
+    DuckdbRunner.run = lambda duckdb, sql, *rest, **options: _printed.append(len(sql)) or run(duckdb, sql, *rest, **options)
     Source.function = lambda source: _printed.append(sum(len(line.strip()) for line in source._lines)) or function(source)
     connection = dsdb.connect()
     for statement in SCHEMA:
@@ -121,9 +121,9 @@ def _growth_fault(form: Form, way: str) -> str | None:
             return f"{executor}: the text grows from {half[executor].chars} to {chars} characters"
         if isinstance(answer, str) and not answer.startswith("22") and answer != _runs(WAYS[way](form, 1))[executor].answer:
             return f"{executor}: {answer}"
-    by_rows, by_engine = whole["rows"].answer, whole["engine"].answer
-    if by_rows != by_engine and isinstance(by_rows, list) and isinstance(by_engine, list):
-        return f"the answers differ: {by_rows} and {by_engine}"
+    by_rows, by_duckdb = whole["rows"].answer, whole["engine"].answer
+    if by_rows != by_duckdb and isinstance(by_rows, list) and isinstance(by_duckdb, list):
+        return f"the answers differ: {by_rows} and {by_duckdb}"
     return None
 
 

@@ -18,7 +18,7 @@ from dsdb.node.node import Node
 from dsdb.node.node_config import NodeConfig
 from dsdb.node.parts import NodeParts
 from dsdb.rpc import RpcError
-from dsdb.sql.duckdb.engine.query_engine import QueryEngine
+from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.engine.memory import MemoryEngine
@@ -159,6 +159,6 @@ def simulate(body: Callable[[Hosts], Awaitable[None]], seed: int = 1) -> None:
             nursery.cancel_scope.cancel()
 
     with pytest.MonkeyPatch.context() as patch:
-        # Simulated time would jump while a thread of the engine works.
-        patch.setattr(QueryEngine, "_on_thread", in_the_loop)
+        # Simulated time would jump while a thread of DuckDB works.
+        patch.setattr(DuckdbRunner, "_on_thread", in_the_loop)
         run_in_simulated_time(main)

@@ -1,4 +1,4 @@
-"""The query engine's threads and concurrent queries follow the cores and the memory of a node."""
+"""DuckDB's threads and concurrent queries follow the cores and the memory of a node."""
 
 import pytest
 import trio
@@ -6,7 +6,7 @@ import trio
 from dsdb.env import Address
 from dsdb.node.node import Node
 from dsdb.node.node_config import NodeConfig
-from dsdb.sql.duckdb.engine.query_engine import EngineLimits
+from dsdb.sql.duckdb.runtime.query_runner import DuckdbLimits
 
 
 @pytest.mark.parametrize(
@@ -14,7 +14,7 @@ from dsdb.sql.duckdb.engine.query_engine import EngineLimits
     [(1, 1024, 1, 4), (2, 64, 1, 4), (2, 65_536, 2, 4), (4, 1024, 4, 8), (64, 128, 2, 4), (64, 1024, 8, 8), (64, 65_536, 64, 128)],
 )
 def test_limits_follow_the_cores_as_far_as_the_memory_allows(cores: int, memory_mib: int, threads: int, queries: int) -> None:
-    limits = EngineLimits.for_node(cores, memory_mib << 20)
+    limits = DuckdbLimits.for_node(cores, memory_mib << 20)
     assert (limits.threads, limits.connections, limits.memory_bytes_max) == (threads, queries, memory_mib << 20)
 
 
@@ -24,7 +24,7 @@ def test_the_engine_of_a_node_runs_a_thread_for_each_of_its_cores() -> None:
         async with trio.open_nursery() as nursery:
             await nursery.start(node.run)
             assert node.parts is not None
-            found = await node.parts.engine.run("SELECT current_setting('threads') AS threads", {})
+            found = await node.parts.duckdb.run("SELECT current_setting('threads') AS threads", {})
             assert found.to_pylist() == [{"threads": 6}]
             nursery.cancel_scope.cancel()
 

@@ -15,7 +15,7 @@ from dsdb.cli.processes import NodeProcess
 from dsdb.env import Address
 from dsdb.node.incidents import Incidents
 from dsdb.sql.ddl.tables.online.table_work import TableWork
-from dsdb.sql.duckdb.engine.query_engine import QueryEngine
+from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner
 from dsdb.timeline import BEGINS, ENDS, PARTS, Lateness, Purpose, Timeline
 from tests.node.hosts import Host, Hosts, has_replicas, simulate, until
 from tests.session.postgres_client import Client, query
@@ -147,7 +147,7 @@ def test_a_wait_for_a_schema_change_names_no_session(monkeypatch: pytest.MonkeyP
         [slow] = await rows(second, "SELECT * FROM system.slow_statements WHERE statement LIKE '%DROP v'")
         assert (slow["lock_wait_ms"] > 500, slow["lock_type"], slow["blocker_pid"]) == (True, "relation", None), slow
 
-    monkeypatch.setattr(QueryEngine, "_on_thread", _in_the_loop)
+    monkeypatch.setattr(DuckdbRunner, "_on_thread", _in_the_loop)
     simulate(body)
 
 

@@ -71,11 +71,11 @@ class Scene:
 
 
 class Case(NamedTuple):
-    """Only `measured` counts.  fills_engine: the engine may use all its memory, which takes a larger table."""
+    """Only `measured` counts.  fills_duckdb: DuckDB may use all its memory, which takes a larger table."""
 
     measured: str | Callable[[Scene], None]
     before: str | Callable[[Scene], None] = ""
-    fills_engine: bool = False
+    fills_duckdb: bool = False
 
 
 def _wait_for(is_done: Callable[[], object]) -> None:
@@ -182,7 +182,7 @@ CASES = {
     "copy from": Case(_copy_from, EMPTY),
     "analyze": Case("ANALYZE t"),
     "analyze single rows": Case("ANALYZE c", f"{EMPTY}; {_TRIGGER}; INSERT INTO c SELECT * FROM t"),
-    **{name: Case(query, fills_engine=True) for name, query in _QUERIES.items()},
+    **{name: Case(query, fills_duckdb=True) for name, query in _QUERIES.items()},
     "result": Case("SELECT * FROM t WHERE k >= 0"),
     "result over postgres": Case(_over_postgres("SELECT * FROM t")),
     "cursor": Case(_CURSOR),
@@ -203,15 +203,15 @@ CASES = {
         Scene.ingest, f"{EMPTY}; {_PARENTS}; ALTER TABLE c ADD FOREIGN KEY (n) REFERENCES d INITIALLY DEFERRED"
     ),
     "insert select": Case("INSERT INTO c SELECT * FROM t", EMPTY),
-    # The engine makes 2,048 values at a time, within its memory.
+    # DuckDB makes 2,048 values at a time, within its memory.
     "insert generated": Case(
         "INSERT INTO c SELECT gen_random_uuid(), g, g, repeat(md5(g::text), {width} / 32) FROM generate_series(1, {rows}) g",
         EMPTY,
-        fills_engine=True,
+        fills_duckdb=True,
     ),
     "create table as": Case("CREATE TABLE c AS SELECT * FROM t"),
     "upsert": Case("INSERT INTO c SELECT id, n, k, '' FROM t ON CONFLICT (id) DO UPDATE SET k = 0", FULL),
-    "merge": Case("MERGE INTO c USING t ON c.id = t.id WHEN MATCHED THEN UPDATE SET doc = t.doc", FULL, fills_engine=True),
+    "merge": Case("MERGE INTO c USING t ON c.id = t.id WHEN MATCHED THEN UPDATE SET doc = t.doc", FULL, fills_duckdb=True),
     "update": Case("UPDATE c SET doc = doc || 'x'", FULL),
     "update keys": Case("UPDATE c SET id = gen_random_uuid()", FULL),
     "update lengthens": Case("UPDATE c SET doc = repeat(md5(n::text), {width} / 32)", f"{EMPTY}; INSERT INTO c SELECT id, n, k FROM t"),

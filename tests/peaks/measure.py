@@ -58,7 +58,7 @@ class Peaks:
             if large - small > allowed:
                 # The first run also loads code and fills caches.
                 large = self._rise(case, shape, TIMES)
-            if large - small > allowed and case.fills_engine:
+            if large - small > allowed and case.fills_duckdb:
                 largest = self._rise(case, shape, TIMES * TIMES)
                 return Outcome(largest - large > TIMES * allowed, f"{small}, {large} and {largest} MiB")
         except (dsdb.Error, psycopg.Error, TimeoutError) as error:

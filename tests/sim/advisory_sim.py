@@ -120,9 +120,9 @@ class LockSimulation(Simulation):
 
     async def take_turn(self, host: Host, session: LockSession) -> None:
         chance, died = self.chance, host.died
-        is_exclusive, is_in_block = chance.random() < 0.8, chance.random() < 0.3
-        name = f"advisory{'_xact' * is_in_block}_lock{'_shared' * (not is_exclusive)}(1)"
-        if is_in_block:
+        is_exclusive, is_in_txn_block = chance.random() < 0.8, chance.random() < 0.3
+        name = f"advisory{'_xact' * is_in_txn_block}_lock{'_shared' * (not is_exclusive)}(1)"
+        if is_in_txn_block:
             await session.run("BEGIN")
         if await session.value(f"SELECT pg_try_{name}" if chance.random() < 0.2 else f"SELECT pg_{name}") is False:
             return
@@ -139,7 +139,7 @@ class LockSimulation(Simulation):
         if is_exclusive:
             await session.run("INSERT INTO turns VALUES ($1, $2)", next(self.ids), last + 1)
         del self.believers[session]
-        await session.run("COMMIT" if is_in_block else "SELECT pg_advisory_unlock_all()")
+        await session.run("COMMIT" if is_in_txn_block else "SELECT pg_advisory_unlock_all()")
         self.model.events["turns"] += 1
 
     async def use_table(self, host: Host, session: LockSession) -> None:

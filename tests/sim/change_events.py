@@ -52,7 +52,7 @@ class ChangeEvents:
     def __init__(self, hooks: Hooks, events: Counter[str], committed: dict[bytes, int]) -> None:
         self._events = events
         self._committed = committed
-        hooks.wrap(block_changes, "lay", self._lay)
+        hooks.wrap(block_changes, "evaluate", self._lay)
         hooks.wrap(StateMachine, "_apply_intents", self._apply)
         hooks.wrap(ProvisionalBlocks, "take_back", self._take_back)
         hooks.wrap(evaluate, "intents_seen_by", self._seen)

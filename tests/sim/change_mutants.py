@@ -55,12 +55,12 @@ def changes_are_laid_under_a_latch_of_one_key(patch: Patch) -> None:
 
 
 def changes_are_laid_below_reads(patch: Patch) -> None:
-    """Changes are laid below later reads of their rows."""
+    """Changes are written below later reads of their rows."""
     rewrite(patch, _Lookup._bound, ("max(read, ", "max(0, "))
 
 
 def changes_are_laid_below_versions(patch: Patch) -> None:
-    """Changes are laid below newer versions of their rows."""
+    """Changes are written below newer versions of their rows."""
     rewrite(patch, _Lookup._bound, ("newest if newest >= ts else MIN_TIMESTAMP", "0"))
 
 
@@ -92,7 +92,7 @@ def changes_pass_by_block_intents(patch: Patch) -> None:
 def changes_meet_block_intents_last(patch: Patch) -> None:
     """Changes look for block intents after versions, and so miss one that is resolved in between."""
     last = "found.meet_foreign_blocks()\n    return found.command()"
-    rewrite(patch, block_changes.lay, ("found.meet_foreign_blocks()", "pass"), ("return found.command()", last))
+    rewrite(patch, block_changes.evaluate, ("found.meet_foreign_blocks()", "pass"), ("return found.command()", last))
 
 
 def changes_pass_by_buffered_writes(patch: Patch) -> None:
@@ -101,7 +101,7 @@ def changes_pass_by_buffered_writes(patch: Patch) -> None:
 
 
 def changes_without_live_rows_are_not_laid(patch: Patch) -> None:
-    """A block whose rows are all left out is not laid, so its late copy is."""
+    """A block whose rows are all left out is not written, so its late copy is."""
     skip = "if not is_live.any():\n        return LayChangesReply(block.ts, actions.tobytes())\n    replaced = "
     rewrite(patch, _Lookup.command, ("replaced = ", skip))
 
@@ -140,7 +140,7 @@ def rollbacks_pass_by_blocks(patch: Patch) -> None:
 
 
 def rollbacks_remove_blocks(patch: Patch) -> None:
-    """A rollback removes a block, so its late copy is laid."""
+    """A rollback removes a block, so its late copy is written."""
     ended = "[self.provisional.end(batch, block, None) for block in [self.provisional.find(*found)] if block]"
     found = "found = command.rows.last_key, command.attempt, command.rows.sequence; "
     rewrite(patch, StateMachine._apply_intents, ("self.provisional.take_back(batch, command.attempt, (command.rows,))", found + ended))

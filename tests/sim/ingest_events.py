@@ -78,7 +78,7 @@ class IngestEvents:
         hooks.wrap(StateMachine, "_resolve_blocks", self._resolve)
         hooks.wrap(ProvisionalBlocks, "end", self._end)
         hooks.wrap(ProvisionalBlocks, "hand_over", self._hand_over)
-        hooks.wrap(block_intents, "lay", self._lay)
+        hooks.wrap(block_intents, "evaluate", self._lay)
         hooks.wrap(Driver, "_clear", self._clear)
         hooks.wrap(RangeSplitter, "_check", self._check_split)
         hooks.wrap(Folding, "_write", self._write_folded)
@@ -88,7 +88,7 @@ class IngestEvents:
         hooks.wrap(intents, "stage", self._stage)
         hooks.wrap(AbandonedTxns, "_resolve_oldest_blocks", self._settle_oldest)
         hooks.wrap(receiver, "put_chunk", self._put_chunk)
-        hooks.wrap(BlockWriter, "_lay", self._lay_rows)
+        hooks.wrap(BlockWriter, "_write_intents", self._lay_rows)
         hooks.wrap(BlockWriter, "_send", self._send)
 
     def _count(self, name: str, is_so: bool = True) -> None:

@@ -81,12 +81,12 @@ def followers_read_past_block_intents(patch: pytest.MonkeyPatch) -> None:
 
 
 def blocks_are_laid_over_rows(patch: pytest.MonkeyPatch) -> None:
-    """A block intent is laid over existing rows and intents."""
+    """A block intent is written over existing rows and intents."""
     patch.setattr(block_intents, "_is_empty_span", lambda replica, span, last_key: not replica.machine.provisional.overlapping(span))
 
 
 def blocks_are_laid_over_blocks(patch: pytest.MonkeyPatch) -> None:
-    """A block intent is laid over existing columnar blocks."""
+    """A block intent is written over existing columnar blocks."""
 
     def is_void(replica: Any, span: Any, last_key: bytes) -> bool:
         has_rows = replica.context.engine.first(Family.DELTA, span.start, last_key + SUFFIXES_END) is not None
@@ -96,7 +96,7 @@ def blocks_are_laid_over_blocks(patch: pytest.MonkeyPatch) -> None:
 
 
 def blocks_are_laid_below_reads(patch: pytest.MonkeyPatch) -> None:
-    """A block intent is laid below later reads of its span."""
+    """A block intent is written below later reads of its span."""
     patch.setattr(TimestampCache, "bound_of_span", lambda self, span, ts, attempt: MIN_TIMESTAMP)
 
 
@@ -117,7 +117,7 @@ def records_do_not_name_blocks(patch: pytest.MonkeyPatch) -> None:
 
 
 def blocks_without_an_answer_count_as_laid(patch: pytest.MonkeyPatch) -> None:
-    """An ingest continues although it does not know whether a block was laid."""
+    """An ingest continues although it does not know whether a block was written."""
     send = BlockWriter._send
 
     async def sent(self: BlockWriter, *args: Any) -> bytes:

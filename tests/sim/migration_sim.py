@@ -43,9 +43,9 @@ class MigrationSimulation(LockSimulation):
             await session.run("COMMIT")
             self.model.events[f"migrations in {mode} mode"] += 1
             return
-        is_in_block = chance.random() < 0.6
-        await session.all(f"{'BEGIN;' * is_in_block} INSERT INTO moved (id, n) VALUES ({number}, {number})")
-        await trio.sleep(chance.choice((0, 0.3, 1.0)) * is_in_block)
+        is_in_txn_block = chance.random() < 0.6
+        await session.all(f"{'BEGIN;' * is_in_txn_block} INSERT INTO moved (id, n) VALUES ({number}, {number})")
+        await trio.sleep(chance.choice((0, 0.3, 1.0)) * is_in_txn_block)
         await session.run("COMMIT")
         self.acknowledged.add(number)
         self.model.events["rows written beside migrations"] += 1

@@ -21,7 +21,7 @@
 | merges | from now on nodes merge ranges in use, or no longer do |
 | storm, splits | leases move, or tables are split, many times while messages of one host are slow |
 
-A seed also draws the delay of messages, the number of keys that a record may promise and that a buffer holds before a flush, and the share
+A seed also draws the delay of messages, the number of keys that a record may list and that a buffer holds before a flush, and the share
 of requests on broken connections that still arrive late.
 """
 
@@ -140,7 +140,7 @@ class Mix:
     late_copies: float
     """Share of the requests on broken connections that still arrive late."""
     staged_keys: int | None
-    """Number of keys that a record may promise.  None: the product's limit."""
+    """Number of keys that a record may list.  None: the product's limit."""
     closed_lag_s: float
     """Age at which timestamps are closed."""
     flush_keys: int | None = None

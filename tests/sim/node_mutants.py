@@ -280,7 +280,7 @@ def abort_does_not_ask_the_record(patch: pytest.MonkeyPatch) -> None:
 
 
 def recovery_does_not_prevent(patch: pytest.MonkeyPatch) -> None:
-    """After recovery has missed a promised write, the write can still be laid (rule 19)."""
+    """After recovery has missed an in-flight write, its intent can still be written (rule 19)."""
 
     def query(replica: Replica, request: QueryIntentsRequest) -> QueryIntentsReply:
         replica.require_writable()
@@ -388,13 +388,13 @@ def flushes_at_once(patch: pytest.MonkeyPatch) -> None:
 def flushes_are_not_waited_for(patch: pytest.MonkeyPatch) -> None:
     """The record is committed before every intent is acknowledged (rule 27)."""
     flushes_at_once(patch)
-    lay = FlushedWrites._lay
+    lay = FlushedWrites._write_intents
 
     async def later(self: FlushedWrites, *args: Any) -> None:
         self._cleaner.start(lambda: lay(self, *args))
         await trio.lowlevel.checkpoint()
 
-    patch.setattr(FlushedWrites, "_lay", later)
+    patch.setattr(FlushedWrites, "_write_intents", later)
 
 
 def flushed_intents_above_are_counted(patch: pytest.MonkeyPatch) -> None:

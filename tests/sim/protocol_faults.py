@@ -95,7 +95,7 @@ class Mix:
     clients: tuple[str, ...]
     delay_ms: tuple[int, int]
     staged_keys: int | None
-    """Number of keys that a record may promise.  None: the product's limit."""
+    """Number of keys that a record may list as in flight.  None: the product's limit."""
     flush_keys: int | None
     """Number of keys that a transaction buffers before it flushes.  None: the product's limit."""
     closed_lag_s: float

@@ -83,7 +83,7 @@ def removed_records_leave_no_tombstone(patch: pytest.MonkeyPatch) -> None:
 
 
 def newer_versions_do_not_bump_prewrites(patch: pytest.MonkeyPatch) -> None:
-    """A late copy of a flush is laid below its transaction's committed version, and replaces it (rules 6 and 13)."""
+    """A late copy of a flush is written below its transaction's committed version, and replaces it (rules 6 and 13)."""
     key_states = CachedRows.key_states
 
     def older(self: CachedRows, *args: Any) -> Any:
@@ -112,7 +112,7 @@ def earlier_flushes_replace_later_ones(patch: pytest.MonkeyPatch) -> None:
 
 
 def nothing_is_noted_where_nothing_was_resolved(patch: pytest.MonkeyPatch) -> None:
-    """A late copy of a rolled-back write is laid after the commit, and becomes a version (rule 29)."""
+    """A late copy of a rolled-back write is written after the commit, and becomes a version (rule 29)."""
     finish = Replica.finish
 
     def forget(self: Replica, *args: Any) -> None:

@@ -26,7 +26,7 @@ from dsdb.sql.catalog import draft
 from dsdb.sql.catalog.descriptors import IndexState
 from dsdb.sql.ddl.tables.online import chunks, index_backfill
 from dsdb.sql.ddl.tables.online.online_change import OnlineChange
-from dsdb.sql.duckdb.engine.query_engine import QueryEngine
+from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.statements import executor
 from dsdb.storage import mvcc
@@ -174,12 +174,12 @@ class Hooks:
     ) -> None:
         """Install all wrappers and settings of a run.
 
-        staged_keys, flush_keys: number of keys that a record may promise and a buffer may hold.  None: the product's limits.
+        staged_keys, flush_keys: number of keys that a record may list as in flight and a buffer may hold.  None: the product's limits.
         closed_lag_s: age at which stores close timestamps.
         splits_soon: split ranges at a low load and a small size.
         folds: fold a few rows at a time, and soon.
         """
-        self.wrap(QueryEngine, "_on_thread", lambda _: _in_the_loop)
+        self.wrap(DuckdbRunner, "_on_thread", lambda _: _in_the_loop)
         if staged_keys is not None:
             self.wrap(staged, "STAGED_KEYS_MAX", lambda _: staged_keys)
         if flush_keys is not None:
@@ -385,7 +385,7 @@ class Hooks:
         self.wrap(intents, "_push_pending", push_pending)
         self.wrap(intents, "prewrite", prewrite)
         self.wrap(mvcc, "resolve_intents", resolve_stored)
-        self.wrap(FlushedWrites, "_lay", acted)
+        self.wrap(FlushedWrites, "_write_intents", acted)
 
     def _wrap_schema_changes(self) -> None:
         def can_outlive(original: Any) -> Any:

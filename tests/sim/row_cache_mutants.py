@@ -29,7 +29,7 @@ def cached_rows_miss_versions(patch: pytest.MonkeyPatch) -> None:
 
 
 def cached_rows_miss_intents(patch: pytest.MonkeyPatch) -> None:
-    """The row cache hides an intent that is laid on one of its keys."""
+    """The row cache hides an intent that is written on one of its keys."""
     _ignore(patch, lambda key, stored: bool(stored) and key.endswith(INTENT_SUFFIX))
 
 

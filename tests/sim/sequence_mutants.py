@@ -10,7 +10,7 @@ import trio
 from msgspec.structs import replace
 
 from dsdb.node.sequences import NodeSequences
-from dsdb.sql.catalog.sequence_rows import Mark, Position, write_mark
+from dsdb.sql.catalog.sequence_rows import HighWaterMark, Position, write_mark
 from dsdb.sql.sequences import client, counting, issuer
 from dsdb.sql.sequences.client import Sequences
 from dsdb.sql.sequences.counting import Counting
@@ -45,9 +45,9 @@ def restarts_keep_reserved_values(patch: pytest.MonkeyPatch) -> None:
 def marks_lag_behind(patch: pytest.MonkeyPatch) -> None:
     """The stored mark does not cover the last reserved values."""
 
-    def lower(txn: Any, sequence_id: int, increment: int, mark: Mark) -> None:
+    def lower(txn: Any, sequence_id: int, increment: int, mark: HighWaterMark) -> None:
         position = Position(mark.position.last_value - increment * issuer.AHEAD_MIN * bool(mark.reservation), mark.position.is_called)
-        write_mark(txn, sequence_id, increment, Mark(position, mark.reservation))
+        write_mark(txn, sequence_id, increment, HighWaterMark(position, mark.reservation))
 
     patch.setattr(issuer, "write_mark", lower)
 
@@ -58,7 +58,7 @@ def values_are_given_back_blindly(patch: pytest.MonkeyPatch) -> None:
     async def blindly(self: SequenceIssuer, held: Any) -> None:
         txn = self._begin()
         del self._reservations[held.counting.sequence_id]
-        write_mark(txn, held.counting.sequence_id, held.counting.increment, Mark(held.position))
+        write_mark(txn, held.counting.sequence_id, held.counting.increment, HighWaterMark(held.position))
         await txn.commit()
 
     patch.setattr(SequenceIssuer, "_give_back", blindly)

@@ -20,8 +20,8 @@ from dsdb.node.node_config import PythonConfig
 from dsdb.node.python_workers import python_workers
 from dsdb.sql.catalog.leases import Answers, CatalogLeases
 from dsdb.sql.catalog.node_lease import VersionNotice
-from dsdb.sql.duckdb.engine.python_pool import WorkerPool
-from dsdb.sql.duckdb.engine.query_engine import QueryEngine
+from dsdb.sql.duckdb.runtime.python_pool import WorkerPool
+from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner
 from dsdb.sql.errors import SqlError
 from dsdb.sql.pg_catalog.virtual_tables import VirtualTables
 from dsdb.sql.routines.invoke import call_routine, call_together
@@ -60,8 +60,8 @@ class LocalDatabase:
 
     def __init__(self) -> None:
         self.store = LocalStore()
-        self.engine = QueryEngine(python=WorkerPool(python_workers(PythonConfig()), 1))
-        self.runner = LocalRunner(self.engine)
+        self.duckdb = DuckdbRunner(python=WorkerPool(python_workers(PythonConfig()), 1))
+        self.runner = LocalRunner(self.duckdb)
         self.catalogs = CatalogLeases(
             node_id=1,
             transactions=self.store.begin,
@@ -80,7 +80,7 @@ class LocalDatabase:
             catalogs=self.catalogs,
             begin=self.store.begin,
             runner=self.runner,
-            engine=self.engine,
+            duckdb=self.duckdb,
             cluster=LocalCluster(self.store),
             steering=LocalSteering(),
             statistics=LocalStatistics(self.store),
@@ -97,7 +97,7 @@ class LocalDatabase:
 
     def close(self) -> None:
         self.services.python.close()
-        self.engine.close()
+        self.duckdb.close()
 
     async def run(self, session: SessionState, text: str, parameters: Sequence[Parameter] = ()) -> list[tuple[Result, list[Row]]]:
         """Run a text, and return each result with its rows."""

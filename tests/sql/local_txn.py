@@ -14,10 +14,10 @@ import duckdb
 import pyarrow as pa
 
 from dsdb.flow.scanning import initials_of
-from dsdb.sql.duckdb.engine.column_calls import with_calls
-from dsdb.sql.duckdb.engine.engine_errors import sql_error
-from dsdb.sql.duckdb.engine.python_functions import EngineFunctions
-from dsdb.sql.duckdb.engine.query_engine import QueryEngine
+from dsdb.sql.duckdb.runtime.column_calls import with_calls
+from dsdb.sql.duckdb.runtime.duckdb_errors import sql_error
+from dsdb.sql.duckdb.runtime.python_functions import DuckdbFunctions
+from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner
 from dsdb.sql.ports.cluster import (
     ActivityInfo,
     AuditEvent,
@@ -466,8 +466,8 @@ class LocalReader:
 
 
 @functools.cache
-def _leaf_engine() -> tuple[duckdb.DuckDBPyConnection, EngineFunctions]:
-    """Open the engine for the stages of all tests, because opening one costs more than most tests."""
+def _leaf_duckdb() -> tuple[duckdb.DuckDBPyConnection, DuckdbFunctions]:
+    """Open DuckDB for the stages of all tests, because opening one costs more than most tests."""
     connection = duckdb.connect(config={"threads": 1})
     for setting in (
         "SET integer_division=true",
@@ -477,18 +477,18 @@ def _leaf_engine() -> tuple[duckdb.DuckDBPyConnection, EngineFunctions]:
         "SET arrow_lossless_conversion=true",
     ):
         connection.execute(setting)
-    return connection, EngineFunctions(connection)
+    return connection, DuckdbFunctions(connection)
 
 
 class LocalRunner:
-    """Implements `StageRunner`: scans the store directly, and runs a stage's SQL in an engine apart from the gateway's."""
+    """Implements `StageRunner`: scans the store directly, and runs a stage's SQL in a DuckDB database apart from the gateway's."""
 
     node_id = 1
 
-    def __init__(self, engine: QueryEngine | None = None) -> None:
-        self.engine = engine
+    def __init__(self, runner: DuckdbRunner | None = None) -> None:
+        self.duckdb = runner
         self.stages: list[LeafStage] = []
-        self.connection, self.functions = _leaf_engine()
+        self.connection, self.functions = _leaf_duckdb()
 
     async def run(self, stage: LeafStage, txn: LocalTransaction, report: object = None) -> AsyncIterator[pa.RecordBatch]:
         self.stages.append(stage)
@@ -507,8 +507,8 @@ class LocalRunner:
         scanned = await with_calls(pa.Table.from_batches(batches), stage.calls, 1)
         if stage.functions:
             inputs = {side.name: pa.ipc.open_stream(side.data).read_all() for side in stage.beside}
-            assert self.engine is not None, "functions in Python need its workers"
-            found = await self.engine.run(stage.sql, {"input": scanned, **inputs}, functions=stage.functions)
+            assert self.duckdb is not None, "functions in Python need its workers"
+            found = await self.duckdb.run(stage.sql, {"input": scanned, **inputs}, functions=stage.functions)
             for batch in found.to_batches():
                 yield batch
             return

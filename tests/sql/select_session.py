@@ -1,4 +1,4 @@
-"""Runs queries over a few tables through binder, planner and engine, without the executor."""
+"""Runs queries over a few tables through binder, planner and DuckDB, without the executor."""
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from types import TracebackType
@@ -18,12 +18,12 @@ from dsdb.sql.catalog.descriptors import (
     SchemaDescriptor,
     TableDescriptor,
 )
-from dsdb.sql.duckdb.engine.query_engine import EngineLimits, QueryEngine
-from dsdb.sql.execute.engine_queries.select import QueryRun
+from dsdb.sql.duckdb.runtime.query_runner import DuckdbLimits, DuckdbRunner
+from dsdb.sql.execute.duckdb_queries.select import QueryRun
 from dsdb.sql.ir.scalars import ParameterTypes
 from dsdb.sql.parse.parser import parse_statements
 from dsdb.sql.plan.assumptions import Assumptions
-from dsdb.sql.plan.engine.select import SelectPlan, plan_select
+from dsdb.sql.plan.duckdb_plans.select import SelectPlan, plan_select
 from dsdb.sql.plan.estimates.estimate import nothing_known
 from dsdb.sql.plan.explain.stages import explain_stages, text_lines
 from dsdb.sql.plan.rewrites.rules import rewrite
@@ -171,8 +171,8 @@ class TwoNodeRunner:
 
     node_id = 1
 
-    def __init__(self, engine: QueryEngine, *, has_all: bool = False) -> None:
-        self._engine = engine
+    def __init__(self, duckdb: DuckdbRunner, *, has_all: bool = False) -> None:
+        self._duckdb = duckdb
         self._has_all = has_all
         self.read = 0
         """Number of scans that read local replicas."""
@@ -195,7 +195,7 @@ class TwoNodeRunner:
                     continue
                 inputs = {"input": pa.Table.from_batches([batch])}
                 inputs |= {side.name: pa.ipc.open_stream(side.data).read_all() for side in stage.beside}
-                found = await self._engine.run(stage.sql, inputs, is_bounded=True)
+                found = await self._duckdb.run(stage.sql, inputs, is_bounded=True)
                 for part in found.to_batches():
                     yield part
         finally:
@@ -213,7 +213,7 @@ class TwoNodeRunner:
                 part[leaf.name] = pa.Table.from_batches(batches, leaf.schema)
         beside = {side.name: pa.ipc.open_stream(side.data).read_all() for side in stage.beside}
         for part in parts:
-            for batch in (await self._engine.run(stage.sql, part | beside, is_bounded=True)).to_batches():
+            for batch in (await self._duckdb.run(stage.sql, part | beside, is_bounded=True)).to_batches():
                 await give(batch)
 
     def seen_rows(self, spans: Sequence[Any]) -> int | None:
@@ -252,10 +252,10 @@ def _as_blocks_give_it(batch: pa.RecordBatch) -> pa.Table:
 class SelectSession:
     """Runs queries.  An asynchronous context manager."""
 
-    def __init__(self, limits: EngineLimits | None = None, *, has_all: bool = False) -> None:
-        self.engine = QueryEngine(limits or EngineLimits(memory_bytes_max=128 << 20, connections=2))
+    def __init__(self, limits: DuckdbLimits | None = None, *, has_all: bool = False) -> None:
+        self.duckdb = DuckdbRunner(limits or DuckdbLimits(memory_bytes_max=128 << 20, connections=2))
         self.store = LocalStore()
-        self.runner = TwoNodeRunner(self.engine, has_all=has_all)
+        self.runner = TwoNodeRunner(self.duckdb, has_all=has_all)
 
     async def __aenter__(self) -> "SelectSession":
         txn = self.store.begin()
@@ -268,7 +268,7 @@ class SelectSession:
         return self
 
     async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
-        self.engine.close()
+        self.duckdb.close()
 
     def plan(self, sql: str, parameters: Sequence[tuple[SqlType, Datum]] = ()) -> SelectPlan:
         [statement] = parse_statements(sql)
@@ -283,7 +283,7 @@ class SelectSession:
     async def result(self, sql: str, *parameters: tuple[SqlType, Datum]) -> tuple[SelectPlan, list[Row]]:
         plan = self.plan(sql, parameters)
         values = [*(value for _, value in parameters), NOW, SESSION]
-        result = await QueryRun(values, self.store.begin(), self.runner, self.engine).result(plan)  # type: ignore[arg-type]
+        result = await QueryRun(values, self.store.begin(), self.runner, self.duckdb).result(plan)  # type: ignore[arg-type]
         rows: list[Row] = []
         assert result.batches is not None
         async for batch in result.batches:

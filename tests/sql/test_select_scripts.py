@@ -18,8 +18,8 @@ import trio
 
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.errors import SqlError
-from dsdb.sql.plan.engine.partial import Partitioning
-from dsdb.sql.plan.engine.select import LeafPlan, SelectPlan
+from dsdb.sql.plan.duckdb_plans.partial import Partitioning
+from dsdb.sql.plan.duckdb_plans.select import LeafPlan, SelectPlan
 from dsdb.sql.plan.runs import distributed_joins, strategy
 from dsdb.sql.ports.stages import PartitionOrder
 from dsdb.sql.statistics.table import serialize_table

@@ -19,7 +19,7 @@ from dsdb.storage.keys import Span
 from dsdb.txn import KvTransaction
 from tests.seeds import seeds
 from tests.storage.small_pages import small_pages
-from tests.txn.test_large_transactions import SPAN, Cluster, engine_in_the_loop, on_nodes  # noqa: F401 (a fixture)
+from tests.txn.test_large_transactions import SPAN, Cluster, duckdb_in_the_loop, on_nodes  # noqa: F401 (a fixture)
 from tests.txn.test_transfers import KEYS
 
 LAYOUT = RowLayout(layout_id=7, columns=(LayoutColumn(column_id=1, kind=Kind.INT, width=8),))

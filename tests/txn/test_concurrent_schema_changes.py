@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from dsdb.sql.duckdb.engine.query_engine import QueryEngine
+from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner
 from dsdb.sql.session.state.session_state import SessionState
 from tests.sim.rare_events import _in_the_loop
 from tests.txn.test_large_transactions import Cluster, on_nodes
@@ -18,7 +18,7 @@ MIGRATIONS = (
 
 
 def test_migrations_of_different_tables_do_not_fail_each_other(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(QueryEngine, "_on_thread", _in_the_loop)
+    monkeypatch.setattr(DuckdbRunner, "_on_thread", _in_the_loop)
     found: list[object] = []
 
     async def migrate(cluster: Cluster, number: int) -> None:

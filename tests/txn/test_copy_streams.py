@@ -10,7 +10,7 @@ import trio
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import RangeId
 from dsdb.kv.requests import SplitRequest, TransferLeaseRequest
-from dsdb.sql.duckdb.engine.query_engine import QueryEngine
+from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner
 from dsdb.sql.errors import CheckViolationError, SerializationError, SqlError
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.ports.transactions import TransactionRetryError
@@ -29,7 +29,7 @@ BATCH_ROWS = 64
 @pytest.fixture(autouse=True)
 def small_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
     """Use small blocks, and run worker calls in the event loop, because threads know no simulated time."""
-    monkeypatch.setattr(QueryEngine, "_on_thread", _in_the_loop)
+    monkeypatch.setattr(DuckdbRunner, "_on_thread", _in_the_loop)
     monkeypatch.setattr(bulk_limits, "BLOCK_ROWS_MIN", 16)
     monkeypatch.setattr(bulk_limits, "BLOCK_ROWS_MAX", 32)
     monkeypatch.setattr(bulk_limits, "GATHER_ROWS", 128)

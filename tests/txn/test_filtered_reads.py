@@ -7,7 +7,7 @@ import pytest
 import trio
 
 from dsdb.kv.errors import Conflict, KvError
-from dsdb.sql.duckdb.engine.query_engine import QueryEngine
+from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.ports.transactions import TransactionRetryError
 from dsdb.sql.statements.transactions import replay
@@ -15,7 +15,7 @@ from dsdb.store.evaluation import changed_rows
 from dsdb.txn.block_writer import BlockWriter
 from tests.differential.test_interleavings import Nodes
 from tests.sim.rare_events import _in_the_loop
-from tests.txn.test_large_transactions import Cluster, engine_in_the_loop, on_nodes  # noqa: F401 (a fixture)
+from tests.txn.test_large_transactions import Cluster, duckdb_in_the_loop, on_nodes  # noqa: F401 (a fixture)
 
 TABLES = (
     "CREATE TABLE t (id int PRIMARY KEY, kind int, n int)",
@@ -50,7 +50,7 @@ def few_are_many(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(bulk_limits, "ROWS_ONE_BY_ONE_MAX", 4)
     monkeypatch.setattr(bulk_limits, "BLOCK_ROWS_MIN", 2)
     monkeypatch.setattr(changed_rows, "CHANGES_MAX", 6)
-    monkeypatch.setattr(QueryEngine, "_on_thread", _in_the_loop)
+    monkeypatch.setattr(DuckdbRunner, "_on_thread", _in_the_loop)
 
 
 class Sessions(Nodes):

@@ -12,7 +12,7 @@ from dsdb.sql.ports.transactions import ConcurrentUpdateError, Isolation, LockSt
 from dsdb.storage.keys import Span
 from dsdb.txn import KvTransaction
 from dsdb.txn.isolation import read_set
-from tests.txn.test_large_transactions import ROWS, Cluster, engine_in_the_loop, on_nodes  # noqa: F401 (a fixture)
+from tests.txn.test_large_transactions import ROWS, Cluster, duckdb_in_the_loop, on_nodes  # noqa: F401 (a fixture)
 
 SERIALIZABLE, REPEATABLE_READ, READ_COMMITTED = Isolation
 WEAK = (REPEATABLE_READ, READ_COMMITTED)

@@ -11,7 +11,7 @@ import trio
 from dsdb.kv.errors import KvError
 from dsdb.kv.requests import SplitRequest, TransferLeaseRequest
 from dsdb.node.parts import NodeParts
-from dsdb.sql.duckdb.engine.query_engine import QueryEngine
+from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner
 from dsdb.sql.errors import ProgramLimitError
 from dsdb.sql.ports.transactions import DeadlockError, KeyExistsError, LockStrength, RowLockedError, RowWait, TransactionRetryError
 from dsdb.sql.session.state.session_state import SessionState
@@ -31,9 +31,9 @@ LIMITS = TxnLimits(flush_keys=16)
 
 
 @pytest.fixture(autouse=True)
-def engine_in_the_loop(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Run the query engine in the event loop, because threads know no simulated time."""
-    monkeypatch.setattr(QueryEngine, "_on_thread", _in_the_loop)
+def duckdb_in_the_loop(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Run DuckDB in the event loop, because threads know no simulated time."""
+    monkeypatch.setattr(DuckdbRunner, "_on_thread", _in_the_loop)
 
 
 class Cluster(Bank):

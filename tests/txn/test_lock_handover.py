@@ -12,7 +12,7 @@ from dsdb.kv.lock_requests import PASSED_KEYS_MAX
 from dsdb.kv.requests import SplitRequest, TransferLeaseRequest
 from dsdb.sql.ports.transactions import CommitDisturbedError, Isolation, LockStrength, RowLockedError, RowWait
 from tests.txn.test_isolation_levels import C, change
-from tests.txn.test_large_transactions import ROWS, engine_in_the_loop  # noqa: F401 (a fixture)
+from tests.txn.test_large_transactions import ROWS, duckdb_in_the_loop  # noqa: F401 (a fixture)
 from tests.txn.test_node_commits import GATEWAY, LEASEHOLDER, ORACLE, move, placed
 
 KEYS = sorted(ROWS)[1:4]

@@ -6,7 +6,7 @@ import trio
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import RangeId
 from dsdb.kv.requests import SplitRequest
-from dsdb.sql.duckdb.engine.query_engine import QueryEngine
+from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.operators.locks import in_parts
 from dsdb.sql.execute.writes import source_rows
@@ -18,7 +18,7 @@ from dsdb.txn.locking import row_locks
 from tests.differential.test_interleavings import Nodes
 from tests.sim.rare_events import _in_the_loop
 from tests.txn.test_isolation_levels import change, commits, lose_locks
-from tests.txn.test_large_transactions import ROWS, Cluster, engine_in_the_loop, on_nodes  # noqa: F401 (a fixture)
+from tests.txn.test_large_transactions import ROWS, Cluster, duckdb_in_the_loop, on_nodes  # noqa: F401 (a fixture)
 
 MANY, BETWEEN = ROWS[::2], ROWS[1::2]
 PACKED = MANY[3]
@@ -31,7 +31,7 @@ def few_are_many(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(validation, "_FEW_KEYS", 2)
     monkeypatch.setattr(bulk_limits, "ROWS_ONE_BY_ONE_MAX", 4)
     monkeypatch.setattr(bulk_limits, "LOOKED_UP_KEYS_MAX", 4)
-    monkeypatch.setattr(QueryEngine, "_on_thread", _in_the_loop)
+    monkeypatch.setattr(DuckdbRunner, "_on_thread", _in_the_loop)
 
 
 def begin(cluster: Cluster, node: int = 0) -> KvTransaction:

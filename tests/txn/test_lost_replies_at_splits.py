@@ -19,7 +19,7 @@ from dsdb.kv.requests import BumpReply, CommitRequest, NodeCommitRequest, Outcom
 from dsdb.rpc import ReplyLost
 from dsdb.sql.ports.transactions import AmbiguousCommitError, CommitDisturbedError, Isolation
 from tests.txn.test_isolation_levels import A, B, C
-from tests.txn.test_large_transactions import Cluster, engine_in_the_loop  # noqa: F401 (a fixture)
+from tests.txn.test_large_transactions import Cluster, duckdb_in_the_loop  # noqa: F401 (a fixture)
 from tests.txn.test_node_commits import GATEWAY, LEASEHOLDER, ORACLE, move, placed
 
 ROUTES = {

@@ -17,7 +17,7 @@ from dsdb.txn import KvTransaction
 from dsdb.txn.commit.staged import StagedRoute
 from dsdb.txn.limits import TxnLimits
 from tests.txn.test_isolation_levels import ABSENT, A, B, C, change, lose_locks
-from tests.txn.test_large_transactions import ROWS, Cluster, engine_in_the_loop, on_nodes  # noqa: F401 (a fixture)
+from tests.txn.test_large_transactions import ROWS, Cluster, duckdb_in_the_loop, on_nodes  # noqa: F401 (a fixture)
 
 GATEWAY, ORACLE, LEASEHOLDER = range(3)
 Counts = Callable[[], Counter[str]]

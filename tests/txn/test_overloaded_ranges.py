@@ -11,14 +11,14 @@ from dsdb.store.evaluation import block_intents
 from dsdb.txn import sender
 from dsdb.txn.locking.row_locks import LockHeartbeats
 from tests.txn.test_block_changes import ROWS, change, commit, rows_of, stored
-from tests.txn.test_large_transactions import Cluster, engine_in_the_loop, on_nodes  # noqa: F401 (a fixture)
+from tests.txn.test_large_transactions import Cluster, duckdb_in_the_loop, on_nodes  # noqa: F401 (a fixture)
 
 CHANGES = dict.fromkeys(ROWS[:30], 1)
 
 
 @pytest.mark.long
 def test_a_load_outlasts_its_time_budget_only_while_the_nodes_answer(monkeypatch: pytest.MonkeyPatch) -> None:
-    check, busy_until = block_intents.check_lay, 0.0
+    check, busy_until = block_intents.check_request, 0.0
 
     def refusing(request):
         if trio.current_time() < busy_until:
@@ -39,7 +39,7 @@ def test_a_load_outlasts_its_time_budget_only_while_the_nodes_answer(monkeypatch
         with trio.fail_after(sender.PATIENCE_S), pytest.raises(PortError, match="unreachable"):
             await change(txn, {ROWS[5]: 2})
 
-    monkeypatch.setattr(block_intents, "check_lay", refusing)
+    monkeypatch.setattr(block_intents, "check_request", refusing)
     monkeypatch.setattr(sender, "PATIENCE_S", 1.5 * sender.BUDGET_S)
     on_nodes(body)
 

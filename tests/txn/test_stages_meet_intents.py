@@ -19,7 +19,7 @@ def test_sums_are_of_whole_statements(tmp_path: Path) -> None:
     def add(number: int) -> None:
         with dsdb.connect(tmp_path, autocommit=True) as connection:
             for _ in range(ROUNDS):
-                # Update more keys than a record may promise, or fewer.
+                # Update more keys than a record may list as in flight, or fewer.
                 keys = "" if number else f"WHERE id % {ROWS // 4} = 0"
                 connection.run(lambda it, keys=keys: it.execute(f"UPDATE t SET v = v + 4 {keys}"))  # type: ignore[misc]
         done.set()

@@ -26,7 +26,7 @@ LAG_MAX_S = 5.0
 """Longest time for another client's ping on a busy machine.  Leases have a check of their own."""
 STATEMENT_TIMEOUT_S = 3.0
 STATEMENT_S = 30.0
-"""Longest time that a hostile statement may run on after its timeout, because some engine functions cannot be interrupted."""
+"""Longest time that a hostile statement may run on after its timeout, because some DuckDB functions cannot be interrupted."""
 
 
 class WireFuzz:

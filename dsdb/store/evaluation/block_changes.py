@@ -47,7 +47,7 @@ _WITH_VALUES = frozenset({RowAction.PUT, RowAction.INSERT})
 
 def check_changes(request: LayChangesRequest) -> KeyRun:
     """Return the keys of a block to write.  Raises InvalidRequest if it is damaged or too large."""
-    entry, actions = block_intents.check_lay(request.block), set(request.actions)
+    entry, actions = block_intents.check_request(request.block), set(request.actions)
     try:
         keys = keys_among(entry, request.block.chunks)
     except CorruptionError as error:
@@ -60,8 +60,8 @@ def check_changes(request: LayChangesRequest) -> KeyRun:
     return keys
 
 
-def lay(
-    replica: Replica, request: LayChangesRequest, laid: KeyRun, running: Collection[bytes]
+def evaluate(
+    replica: Replica, request: LayChangesRequest, key_run: KeyRun, running: Collection[bytes]
 ) -> Generator[None, None, LayBlockCommand | LayChangesCommand | LayChangesReply]:
     """Write a block intent, and yield between the parts of that work.  Raises IntentConflict, KvError.
 
@@ -73,12 +73,12 @@ def lay(
     if standing is not None:
         # The request was sent twice.
         return LayChangesReply(standing.ts, standing.actions)
-    is_new = request.actions.count(RowAction.INSERT) == laid.rows
-    if is_new and isinstance(exclusive := block_intents.lay(replica, block), LayBlockCommand):
+    is_new = request.actions.count(RowAction.INSERT) == key_run.rows
+    if is_new and isinstance(exclusive := block_intents.evaluate(replica, block), LayBlockCommand):
         return exclusive
     term = replica.lease_term
     yield
-    found = _Lookup(replica, request, keys := laid.keys(), running)
+    found = _Lookup(replica, request, keys := key_run.keys(), running)
     found.meet_foreign_blocks()
     end = 0
     while end < len(keys):
@@ -152,9 +152,9 @@ class _Lookup:
             actions[np.fromiter(map(locked.__contains__, self._keys), np.bool_, len(actions))] = RowAction.NOTHING
         is_live = actions != RowAction.NOTHING
         replaced = tuple([_rows(earlier, rows[is_live[places]]) for earlier, places, rows in own])
-        laid = block_intents.command_of(replica, block, self._bound(is_live), actions.tobytes())
-        ts = max([laid.ts, *[earlier.ts for earlier, _, _ in own]])
-        return LayChangesCommand(laid.generation, laid.lease_term, msgspec.structs.replace(laid, ts=ts), actions.tobytes(), replaced)
+        intent = block_intents.command_of(replica, block, self._bound(is_live), actions.tobytes())
+        ts = max([intent.ts, *[earlier.ts for earlier, _, _ in own]])
+        return LayChangesCommand(intent.generation, intent.lease_term, msgspec.structs.replace(intent, ts=ts), actions.tobytes(), replaced)
 
     def _meet_own_blocks(self) -> list[tuple[ProvisionalBlock, Places, Places]]:
         """Return the attempt's block intents around the keys, with the places and rows that may be replaced."""

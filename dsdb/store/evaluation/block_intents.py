@@ -26,7 +26,7 @@ BLOCK_BYTES_MAX = 16 << 20
 """Limit for the chunks of a block: the size of a log entry, and half of what may be in flight to a quorum."""
 
 
-def check_lay(request: LayBlockRequest) -> BlockEntry:
+def check_request(request: LayBlockRequest) -> BlockEntry:
     """Return the entry of a block to write.  Raises InvalidRequest if it is damaged or too large."""
     try:
         entry = decode_provisional(request.last_key, request.entry, request.chunks)
@@ -42,7 +42,7 @@ def span_of(request: LayBlockRequest) -> Span:
     return Span(request.first_key, key_after(request.last_key))
 
 
-def lay(replica: Replica, request: LayBlockRequest) -> LayBlockCommand | LayBlockReply:
+def evaluate(replica: Replica, request: LayBlockRequest) -> LayBlockCommand | LayBlockReply:
     """Write a block intent, if its span is empty and others have locked nothing there.  Raises KvError."""
     replica.require_writable(request.first_key, request.last_key)
     meta, ts, span = request.meta, request.ts, span_of(request)

@@ -300,12 +300,12 @@ def stage(replica: Replica, request: StageRequest) -> StageCommand | PrewriteCom
             return BumpReply(pushed)
     elif record.is_final or record.ts > ts or (record.ts == ts and not request.is_final):
         return record.reply(has_keys=False)
-    laid: PrewriteCommand | None = None
+    written: PrewriteCommand | None = None
     if request.laid:
         decided = prewrite(replica, meta, ts, Writes(request.laid, request.values, lows=request.lows))
         if decided.ts > ts:
             return decided if isinstance(decided, PrewriteCommand) else BumpReply(decided.ts)
-        laid = decided if isinstance(decided, PrewriteCommand) else None
+        written = decided if isinstance(decided, PrewriteCommand) else None
     return StageCommand(
         generation=replica.descriptor.generation,
         lease_term=replica.lease_term,
@@ -313,9 +313,9 @@ def stage(replica: Replica, request: StageRequest) -> StageCommand | PrewriteCom
         ts=ts,
         keys=keys,
         is_final=request.is_final,
-        laid=() if laid is None else laid.keys,
-        values=() if laid is None else laid.values,
-        closed=replica.newly_closed() if laid is None else laid.closed,
+        laid=() if written is None else written.keys,
+        values=() if written is None else written.values,
+        closed=replica.newly_closed() if written is None else written.closed,
         spans=request.spans,
     )
 

@@ -80,8 +80,8 @@ class IntentScanner:
                 intent = get_intent(engine, key[:-_SUFFIX_BYTES])
                 assert intent is not None, key
                 found.setdefault(intent.ts, []).append(key[:-_SUFFIX_BYTES])
-        for ts, laid in found.items():
-            intents.lay(laid, ts)
+        for ts, keys_at_ts in found.items():
+            intents.add(keys_at_ts, ts)
         if not keys:
             intents.is_complete = True
             return None

@@ -3,7 +3,7 @@
     lease begins ─▶ `want` ─▶ one timestamp of the oracle for all that wait ─▶ `Replica.set_low_water`
 
 Invariants:
-- The timestamp is fetched after the lease began, and after all read leases have expired that an earlier run has promised (rule 63).
+- The timestamp is fetched after the lease began, and after all read leases have expired that an earlier run has granted (rule 63).
 - A lease waits until it has its low water or has ended, even if the task that fetches it fails.
 """
 

@@ -65,14 +65,14 @@ def is_of_one_table(span: Span) -> bool:
     return (table := table_of(span.start)) is not None and table.covers(span)
 
 
-async def find_large(snapshot: EngineSnapshot, span: Span, laid: Sequence[tuple[Span, int]], bytes_min: int) -> list[Span]:
-    """Return the tables that have at least so many bytes in a span.  laid: its block intents, with their sizes.  Raises StorageError."""
+async def find_large(snapshot: EngineSnapshot, span: Span, intents: Sequence[tuple[Span, int]], bytes_min: int) -> list[Span]:
+    """Return the tables that have at least so many bytes in a span.  intents: its block intents, with their sizes.  Raises StorageError."""
     missing_bytes: dict[Span, int] = {}
     rest = span
     while not rest.is_empty and (table := table_of(stored_key_from(snapshot, rest) or b"")) is not None:
         missing_bytes[table], rest = bytes_min, Span(table.end, span.end)
         await turn()
-    for block, size_bytes in laid:
+    for block, size_bytes in intents:
         if (table := table_of(block.start)) is not None:
             missing_bytes[table] = missing_bytes.get(table, bytes_min) - size_bytes
     return [table for table, missing in sorted(missing_bytes.items()) if await has_bytes(snapshot, table.clipped(span), missing)]

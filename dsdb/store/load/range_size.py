@@ -74,13 +74,15 @@ def _sizes(snapshot: EngineSnapshot, span: Span) -> Iterator[int]:
         yield sum(map(len, keys)) + sum(map(len, values))
 
 
-async def find_middle(snapshot: EngineSnapshot, span: Span, *, size_bytes: int, laid: Sequence[tuple[Span, int]] = ()) -> Midpoint | None:
+async def find_middle(
+    snapshot: EngineSnapshot, span: Span, *, size_bytes: int, intents: Sequence[tuple[Span, int]] = ()
+) -> Midpoint | None:
     """Return the key that divides a span into halves; None if no key lies above its first one.  A checkpoint follows every slice.
 
-    size_bytes: approximate size of the span.  laid: spans and sizes of its block intents, ascending; none of them is split.
+    size_bytes: approximate size of the span.  intents: spans and sizes of its block intents, ascending; none of them is split.
     """
     step = max(size_bytes // SAMPLES, SAMPLE_BYTES_MIN)
-    weights = [(held.start, size) for held, size in laid]
+    weights = [(held.start, size) for held, size in intents]
     last = max([key for key, _ in weights], default=b"")
     for found in measure.weights(SnapshotBlocks(snapshot), span, step):
         weights += found
@@ -94,8 +96,8 @@ async def find_middle(snapshot: EngineSnapshot, span: Span, *, size_bytes: int, 
     offsets = list(accumulate([weight for _, weight in weights], initial=0))
     total = offsets[-1]
     samples = [*zip(offsets, [key for key, _ in weights]), (total, last)]
-    if laid:
-        samples = [sample for sample in samples if not _is_inside(laid, sample[1])]
+    if intents:
+        samples = [sample for sample in samples if not _is_inside(intents, sample[1])]
     first = weights[0][0] if weights else last
     above = [(offset, key) for offset, key in samples if key > max(first, span.start)]
     if not above:
@@ -105,9 +107,9 @@ async def find_middle(snapshot: EngineSnapshot, span: Span, *, size_bytes: int, 
     return Midpoint(key=key, left_bytes=offset, total_bytes=total)
 
 
-def _is_inside(laid: Sequence[tuple[Span, int]], key: bytes) -> bool:
-    place = bisect_left(laid, key, key=lambda held: held[0].end)
-    return place < len(laid) and laid[place][0].start < key < laid[place][0].end
+def _is_inside(intents: Sequence[tuple[Span, int]], key: bytes) -> bool:
+    place = bisect_left(intents, key, key=lambda held: held[0].end)
+    return place < len(intents) and intents[place][0].start < key < intents[place][0].end
 
 
 def _delta_weights(snapshot: EngineSnapshot, span: Span, step: int) -> Iterator[tuple[list[tuple[bytes, int]], bytes]]:

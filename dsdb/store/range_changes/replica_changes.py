@@ -218,7 +218,7 @@ class MembershipChanges:
             raise KvError(InvalidRequest(f"range {replica.range_id} has changed to generation {reply.descriptor.generation} meanwhile"))
 
     async def _end_read_leases(self, replica: Replica) -> None:
-        """Wait until the range has no read lease, because a new replica would not have promised it (rule 63)."""
+        """Wait until the range has no read lease, because a new replica would not have granted it (rule 63)."""
         context, latches, replicas = self._context, replica.latches, len(replica.descriptor.replicas)
         read_latches = latches.want_read_latches((), [replica.descriptor.span])
         while any(read_latch in latches.read_latches for read_latch in read_latches) or context.liveness.may_have_read_leases(

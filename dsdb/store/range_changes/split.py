@@ -133,8 +133,8 @@ class RangeSplitter:
         left = Span(replica.descriptor.start_key, key)
         with self._context.snapshot() as snapshot:
             counted = await count_bytes(snapshot, left, is_over=lambda: clock.now() > until)
-        laid = sum([block.size_bytes for block in replica.machine.provisional.overlapping(left)])
-        return 0.5 if counted is None or not size_bytes else min((counted + laid) / size_bytes, 1.0)
+        intent_bytes = sum([block.size_bytes for block in replica.machine.provisional.overlapping(left)])
+        return 0.5 if counted is None or not size_bytes else min((counted + intent_bytes) / size_bytes, 1.0)
 
     @staticmethod
     def _command(replica: Replica, request: SplitRequest, left_part: float) -> SplitCommand:

@@ -285,15 +285,15 @@ class LoadMonitor:
     async def _look_for_key(self, replica: Replica, kind: SplitKind, snapshot: EngineSnapshot) -> bytes | None:
         span, size_bytes = replica.descriptor.span, replica.machine.applied.size_bytes
         settings, key = self._limits.of(span), None
-        laid = [(block.span, block.size_bytes) for block in replica.machine.provisional.overlapping(span)]
+        intents = [(block.span, block.size_bytes) for block in replica.machine.provisional.overlapping(span)]
         if kind is SplitKind.TABLE:
             if (large := self._large_tables(replica)) is None:
-                large = LargeTables(await find_large(snapshot, span, laid, settings.large_table_bytes), span, size_bytes)
+                large = LargeTables(await find_large(snapshot, span, intents, settings.large_table_bytes), span, size_bytes)
             if replica.range_id in self._shared:
                 self._shared[replica.range_id] = large
                 key = _table_bound(replica, large)
         elif kind is SplitKind.SIZE:
-            middle = await find_middle(snapshot, span, size_bytes=size_bytes, laid=laid)
+            middle = await find_middle(snapshot, span, size_bytes=size_bytes, intents=intents)
             # The counted size is exact; the replica's is an estimate.
             if middle is not None and middle.total_bytes > settings.max_bytes:
                 key = middle.key

@@ -17,7 +17,7 @@ import trio
 
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import RangeId
-from dsdb.storage.columnar.scans.engine_scan import SpanRows
+from dsdb.storage.columnar.scans.duckdb_scan import SpanRows
 from dsdb.storage.columnar.scans.merge import Columns
 from dsdb.storage.columnar.scans.regions import NO_WRITES
 from dsdb.storage.encoding.row_arrow import LayoutColumn

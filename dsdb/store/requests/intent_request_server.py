@@ -99,8 +99,8 @@ class IntentRequestServer:
         self.handlers: dict[type, Callable[[Replica, Any], Coroutine[Any, Any, Reply]]] = {
             RollBackRequest: self._roll_back,
             ResolveSpansRequest: self._resolve_spans,
-            LayBlockRequest: self._lay_block,
-            LayChangesRequest: self._lay_changes,
+            LayBlockRequest: self._write_block,
+            LayChangesRequest: self._write_changes,
         }
         """Both as in `RequestServer`."""
 
@@ -179,11 +179,13 @@ class IntentRequestServer:
 
     # ---- Block intents ----
 
-    async def _lay_block(self, replica: Replica, request: LayBlockRequest) -> Reply:
-        block_intents.check_lay(request)
-        return await self._driver.run(Latched(replica, partial(block_intents.lay, replica, request), (), (block_intents.span_of(request),)))
+    async def _write_block(self, replica: Replica, request: LayBlockRequest) -> Reply:
+        block_intents.check_request(request)
+        return await self._driver.run(
+            Latched(replica, partial(block_intents.evaluate, replica, request), (), (block_intents.span_of(request),))
+        )
 
-    async def _lay_changes(self, replica: Replica, request: LayChangesRequest) -> Reply:
+    async def _write_changes(self, replica: Replica, request: LayChangesRequest) -> Reply:
         keys = block_changes.check_changes(request)
         if self._context.disk_reads.is_slow and RowAction.INSERT in request.actions:
             # So many keys share their pages, and a sample finds these.
@@ -290,7 +292,7 @@ class _WriteChanges(Operation[Reply]):
 
     async def evaluate(self) -> Decided[Reply]:
         self.latch((), (block_intents.span_of(self.request.block),))
-        context, steps = self.replica.context, block_changes.lay(self.replica, self.request, self.keys, self._running)
+        context, steps = self.replica.context, block_changes.evaluate(self.replica, self.request, self.keys, self._running)
         try:
             while True:
                 began = context.clock.now()

@@ -19,7 +19,7 @@ from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 
 
 class IndexCopy(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """keys: ascending; stores: those of the range's replicas, which must all promise."""
+    """keys: ascending; stores: those of the range's replicas, which must all grant the lease."""
 
     ts: Timestamp
     keys: tuple[bytes, ...]

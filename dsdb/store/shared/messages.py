@@ -136,9 +136,9 @@ class ReadLeaseNote(msgspec.Struct, frozen=True, array_like=True, gc=False):
     generation: int = 0
     """Both of the holder's replica, or of its copy.  A request with the term 0 asks the leaseholder for a copy."""
     index: int = 0
-    """In the promise of the leaseholder: its log has all writes of these keys up to this index."""
+    """In the grant of the leaseholder: its log has all writes of these keys up to this index."""
     duration_s: float = 0.0
-    """Of a promise; in a refusal, the least time until the next request."""
+    """Of a grant; in a refusal, the least time until the next request."""
     copy: IndexCopy | None = None
 
 

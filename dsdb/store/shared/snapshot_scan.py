@@ -12,7 +12,7 @@ from dsdb.storage.columnar.blocks.block import Blocks, SnapshotBlocks
 from dsdb.storage.columnar.caches.dead_spans import KnownDeadSpans
 from dsdb.storage.columnar.format.directory_entry import Bounds
 from dsdb.storage.columnar.rows import DeltaRows, FoldedRows, Rows
-from dsdb.storage.columnar.scans.engine_scan import scan_tables
+from dsdb.storage.columnar.scans.duckdb_scan import scan_tables
 from dsdb.storage.columnar.scans.merge import Columns, Step, scan_steps
 from dsdb.storage.columnar.scans.overlay import Layer
 from dsdb.storage.columnar.scans.regions import DELTA_CHUNK_ROWS, Request, ScanCounts

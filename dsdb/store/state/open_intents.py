@@ -64,7 +64,7 @@ class OpenIntents:
         """The number of intents, or UNKNOWN.  Those that may be unlisted count as one."""
         return len(self._at) + (self.unlisted is not None) if self.is_complete else UNKNOWN
 
-    def lay(self, keys: Sequence[bytes], ts: Timestamp, intents: Sequence[Intent] = ()) -> None:
+    def add(self, keys: Sequence[bytes], ts: Timestamp, intents: Sequence[Intent] = ()) -> None:
         """Add the intents of one command, which replace earlier ones on the same keys."""
         has_room = intents and not intents[0].sequence and len(self.kept) + len(keys) <= KEPT_MAX
         if has_room and all(len(intent.value or b"") <= KEPT_BYTES_MAX for intent in intents):
@@ -137,6 +137,6 @@ class OpenIntents:
         moved = OpenIntents(is_complete=self.is_complete)
         moved.unlisted = self.unlisted
         for key, ts in [(key, ts) for key, ts in self._at.items() if key >= start]:
-            moved.lay((key,), ts)
+            moved.add((key,), ts)
             self.drop(key)
         return moved

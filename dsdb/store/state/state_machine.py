@@ -533,14 +533,14 @@ class StateMachine:
             intents[at] = msgspec.structs.replace(intents[at], older=older)
         for at in command.nothing:
             intents[at] = msgspec.structs.replace(intents[at], is_rolled_back=True)
-        self._lay(batch, command.keys, command.ts, intents)
+        self._put_intents(batch, command.keys, command.ts, intents)
         return PrewriteReply(command.ts), _version_bytes(command.keys, command.values)
 
-    def _lay(self, batch: WriteBatch, keys: Sequence[bytes], ts: Timestamp, intents: Sequence[mvcc.Intent]) -> None:
-        if laid := dict(zip(keys, intents)):
-            mvcc.put_intents(batch, laid)
-            self._unwritten |= laid
-            self.intents.lay(keys, ts, intents)
+    def _put_intents(self, batch: WriteBatch, keys: Sequence[bytes], ts: Timestamp, intents: Sequence[mvcc.Intent]) -> None:
+        if by_key := dict(zip(keys, intents)):
+            mvcc.put_intents(batch, by_key)
+            self._unwritten |= by_key
+            self.intents.add(keys, ts, intents)
 
     def _apply_begin(self, batch: WriteBatch, command: BeginTxnCommand) -> RecordReply:
         meta = command.meta
@@ -564,7 +564,7 @@ class StateMachine:
                 self._raise_floor(batch, command.floor)
             if may_have_references(command.values):
                 command = msgspec.structs.replace(command, values=self._store_carried(batch, command.laid, command.values))
-            self._lay(batch, command.laid, ts, _intents(meta, ts, 0, command.values))
+            self._put_intents(batch, command.laid, ts, _intents(meta, ts, 0, command.values))
             size = _version_bytes(command.laid, command.values)
         return record.reply(has_keys=False), size
 

@@ -51,7 +51,7 @@ class WeakLevel(msgspec.Struct, eq=False):
     _latest_at_s: float = 0.0
     """Time at which it was taken, by this node's clock."""
     may_borrow: bool = False
-    """Locked reads may do without a timestamp (rule 53).  A statement outside a block gains nothing: its commit needs one."""
+    """Locked reads may do without a timestamp (rule 53).  A statement outside a transaction block gains nothing: its commit needs one."""
     borrowed: Timestamp = MIN_TIMESTAMP
     """The highest low of such a read.  The commit must lie above it."""
 

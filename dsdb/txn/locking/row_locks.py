@@ -253,7 +253,7 @@ class TxnLocks(msgspec.Struct, eq=False):
     """Releases that may be under way.  One that arrived after a new lock would undo it."""
     _strong: set[bytes] = set()
     """The noted keys on which it may have a lock above KEY SHARE."""
-    has_laid: bool = False
+    has_intents: bool = False
     """The attempt has written intents, for which others may wait as for locks (rule 30)."""
     granted: dict[bytes, int] = {}
     """The strengths of some keys that it has locked, and not released since."""
@@ -263,7 +263,7 @@ class TxnLocks(msgspec.Struct, eq=False):
     @property
     def holds_any(self) -> bool:
         """Other transactions may be waiting for this one."""
-        return bool(self._noted) or self.has_laid
+        return bool(self._noted) or self.has_intents
 
     def note_granted(self, keys: Sequence[bytes], strength: int) -> None:
         """Remember locks, so that another read of their rows needs no request."""

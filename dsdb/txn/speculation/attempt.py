@@ -26,7 +26,7 @@ from dsdb.storage.encoding.row_codec import RowLayout
 from dsdb.storage.timestamp import Timestamp
 from dsdb.storage.wanted_columns import NO_LARGE_VALUES, WantedColumns
 from dsdb.txn.block_writer import BlockWriter
-from dsdb.txn.buffer import Mark, WriteBuffer
+from dsdb.txn.buffer import BufferPosition, WriteBuffer
 from dsdb.txn.commit.delegated import FollowerLogs, NodeRoute
 from dsdb.txn.isolation.read_set import NO_LOW, ReadSet
 from dsdb.txn.isolation.read_snapshot import ReadSnapshot
@@ -88,7 +88,9 @@ class SpeculativeTransaction(KvTransaction, eq=False, kw_only=True):
 
     # ---- Reading ----
 
-    def _speculative_get(self, keys: Sequence[bytes], mark: Mark | None = None, *, only_existence: bool = False) -> list[bytes | None]:
+    def _speculative_get(
+        self, keys: Sequence[bytes], mark: BufferPosition | None = None, *, only_existence: bool = False
+    ) -> list[bytes | None]:
         unchecked, found = self._unchecked, self._buffered_values(keys, mark) if self._buffer.by_key else {}
         for key in unchecked.values.keys() & keys:
             found.setdefault(key, unchecked.values[key])
@@ -107,7 +109,7 @@ class SpeculativeTransaction(KvTransaction, eq=False, kw_only=True):
         return [found[key] for key in keys]
 
     async def get(
-        self, keys: Sequence[bytes], wanted: WantedColumns = None, mark: Mark | None = None, *, is_recorded: bool = True
+        self, keys: Sequence[bytes], wanted: WantedColumns = None, mark: BufferPosition | None = None, *, is_recorded: bool = True
     ) -> list[bytes | None]:
         """Read values by key."""
         if not self._will_speculate(keys):
@@ -143,7 +145,7 @@ class SpeculativeTransaction(KvTransaction, eq=False, kw_only=True):
             values = await self._expanded(keys, values, wanted)
         return list(zip(repeat(True), values))
 
-    async def scan_many(self, scans: Sequence[ScanAsked], mark: Mark | None = None) -> list[list[tuple[bytes, bytes]]]:
+    async def scan_many(self, scans: Sequence[ScanAsked], mark: BufferPosition | None = None) -> list[list[tuple[bytes, bytes]]]:
         """Read spans, each with a limit and a direction."""
         if not self._will_speculate([scan[0].start for scan in scans]):
             return await super().scan_many(scans, mark)

@@ -274,7 +274,7 @@ class StatementBinder:
         return with_computed_calls(bound, self.catalog, self.session, self.compile_call) if may_call else bound
 
     def compile(self, bound: Scalar, columns: Mapping[str, int]) -> Compiled:
-        """Compile a bound expression.  columns: position in the row by engine name.  Raises FeatureNotSupportedError."""
+        """Compile a bound expression.  columns: position in the row by DuckDB name.  Raises FeatureNotSupportedError."""
         bound = self.computed(bound)
         if not is_evaluable(bound):
             raise FeatureNotSupportedError("this expression is only supported in queries", position=first_position(bound))
@@ -304,7 +304,7 @@ class StatementBinder:
 
 def value_scope(type_: SqlType) -> QueryScope:
     """Return the scope of a domain's constraint, which has only the value.  As in PostgreSQL, that lacks the domain's collation."""
-    columns = (RelationColumn(name=VALUE, engine_name=TESTED, type=type_.with_collation(None)),)
+    columns = (RelationColumn(name=VALUE, duckdb_name=TESTED, type=type_.with_collation(None)),)
     return QueryScope((Relation(alias="", columns=columns),), columns)
 
 

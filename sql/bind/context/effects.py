@@ -94,7 +94,7 @@ def catalog_change(statement: ParsedStatement) -> str | None:
     return _COMMAND_TAGS.get(type(tree))
 
 
-def is_refused_in_block(change: str) -> bool:
+def is_refused_in_txn_block(change: str) -> bool:
     """Tell whether a change cannot be part of a transaction: as in PostgreSQL, or because it does not change the catalogue."""
     ends = (
         " DATABASE",
@@ -117,7 +117,7 @@ def is_refused_in_block(change: str) -> bool:
     return change.endswith(ends)
 
 
-def needs_implicit_block(statement: ParsedStatement) -> bool:
+def needs_implicit_txn_block(statement: ParsedStatement) -> bool:
     """Tell whether a statement outside a transaction runs in a block of its own.
 
     CREATE TABLE … AS creates a table and writes its rows.  Only a transaction's draft can have new temporary objects.  COPY and IMPORT run

@@ -151,7 +151,7 @@ def _has_window(values: Sequence[Scalar]) -> bool:
 
 def _uses_only(value: Scalar, scope: QueryScope) -> bool:
     """Tell whether a bound value has no other columns than those of a scope, apart from its sub-queries."""
-    return all(node.name in scope.engine_names for node in own_nodes(value) if isinstance(node, ColumnRef))
+    return all(node.name in scope.duckdb_names for node in own_nodes(value) if isinstance(node, ColumnRef))
 
 
 def _conjuncts(condition: exp.Expr) -> list[exp.Expr]:

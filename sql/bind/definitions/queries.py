@@ -44,12 +44,12 @@ class StoredQuery(NamedTuple):
 
 
 def row_scope(table: TableDescriptor, binder: StatementBinder, names: Mapping[int, str] | None = None) -> QueryScope:
-    """Return the columns of a policy's table, under engine names that differ from those of its sub-queries.
+    """Return the columns of a policy's table, under DuckDB names that differ from those of its sub-queries.
 
     names: the only columns, by id, with their names in a stored condition.
     """
     relation = WriteTarget(table, binder.database.name, schema=binder.names.schema_of(table)).relation
-    columns = tuple([_replace(column, engine_name=f"own_{column.engine_name}") for column in relation.columns])
+    columns = tuple([_replace(column, duckdb_name=f"own_{column.duckdb_name}") for column in relation.columns])
     if names is not None:
         pairs = zip(columns, [column.column_id for column in table.columns])
         columns = tuple([_replace(column, name=names[number]) for column, number in pairs if number in names])
@@ -65,7 +65,7 @@ def bind_definition(tree: exp.Expr, scope: QueryScope | None, binder: StatementB
     if scope is None:
         return state, bind_query(state, tree, Environment())
     condition = coerce_condition(state.scalar(tree, scope, Clause.WHERE), "POLICY")
-    return state, BoundQuery(tree=Select((Output(state.engine_name(), condition),)), columns=())
+    return state, BoundQuery(tree=Select((Output(state.duckdb_name(), condition),)), columns=())
 
 
 def stored_query(tree: exp.Expr, scope: QueryScope | None, binder: StatementBinder) -> StoredQuery:
@@ -91,7 +91,7 @@ def stored_query(tree: exp.Expr, scope: QueryScope | None, binder: StatementBind
 
 
 def references_in(stored: exp.Expr, state: QueryState, used: Set[str], binder: StatementBinder) -> tuple[ViewReference, ...]:
-    """Return the references of a stored text that has been bound.  used: engine names.  Raises InsufficientPrivilegeError."""
+    """Return the references of a stored text that has been bound.  used: DuckDB names.  Raises InsufficientPrivilegeError."""
     references: list[ViewReference] = []
     for node in named_tables(stored):
         table, ids = msgspec.structs.astuple(state.named[position_of(node) or 0])
@@ -99,7 +99,7 @@ def references_in(stored: exp.Expr, state: QueryState, used: Set[str], binder: S
             binder.access.check_schema(table)
         # `t AS u (x, y)` names columns by their places, so it needs them all.
         listed = [column.column_id for column in table.columns if not column.hidden][: len(node.alias_column_names)]
-        needed = [number for engine_name, number in ids.items() if engine_name in used or number in listed]
+        needed = [number for duckdb_name, number in ids.items() if duckdb_name in used or number in listed]
         columns = tuple([(number, table.column_by_id(number).name) for number in needed])
         references.append(ViewReference(table_id=table.table_id, schema=node.db, name=table.name, columns=columns))
     return tuple(references)

@@ -109,7 +109,7 @@ class _Body:
         return text, references_in(tree, state, used | notes.used | _written_columns(tree, state), self._binder)
 
     def bind(self, tree: exp.Expr) -> tuple[QueryState, set[str]]:
-        """Bind a statement without rights and policies.  Also return the engine names of the columns that it reads."""
+        """Bind a statement without rights and policies.  Also return the DuckDB names of the columns that it reads."""
         binder = self._binder.as_root()
         context = binder.context.within("this clause")
         context.access, context.is_validating = None, True
@@ -145,7 +145,7 @@ class _Body:
 
 
 def _written_columns(tree: exp.Expr, state: QueryState) -> set[str]:
-    """Return the engine names of the columns of written tables that a statement may name, or fills without a list."""
+    """Return the DuckDB names of the columns of written tables that a statement may name, or fills without a list."""
     found: set[str] = set()
     for write in writes_in(tree):
         table, ids = msgspec.structs.astuple(state.named[position_of(target_of(write)) or 0])

@@ -89,14 +89,14 @@ def bind_changes(state: QueryState, node: exp.Expr) -> FromItem:
     stored = _table(state, arguments[0])
     refuse_partitioned(stored, f"{name}()")
     table = with_change(stored)
-    positions = {state.engine_name(): position for position in range(len(table.columns))}
+    positions = {state.duckdb_name(): position for position in range(len(table.columns))}
     moments = [_moment(state, argument) for argument in arguments[1:]]
     source = ChangesSource(state.input_name(), stored, positions, is_net=_FUNCTIONS[name], moments=moments)
     state.sources.append(source)
     alias = node.args.get("alias")
     columns = _columns(table, positions, [] if alias is None else [column.name for column in alias.columns], node)
     columns, virtual = state.with_virtual(source, columns)
-    state.reads.append(NamedTable(stored, {found.engine_name: each.column_id for found, each in zip(columns, table.columns)}))
+    state.reads.append(NamedTable(stored, {found.duckdb_name: each.column_id for found, each in zip(columns, table.columns)}))
     relation = Relation(alias=name if alias is None else alias.name, columns=columns)
     rows = state.extended(source.item(), virtual) if virtual else source.item()
     return FromItem(tree=rows, relations=(relation,), visible=columns, filterable=())
@@ -129,10 +129,10 @@ def _columns(table: TableDescriptor, positions: dict[str, int], names: Sequence[
     return tuple(
         RelationColumn(
             name=names[position] if position < len(names) else table.columns[position].name,
-            engine_name=engine_name,
+            duckdb_name=duckdb_name,
             type=table.columns[position].type,
             exposed=table.columns[position].type,
             ordinal=position,
         )
-        for engine_name, position in positions.items()
+        for duckdb_name, position in positions.items()
     )

@@ -2,7 +2,7 @@
 
     WHERE tenant = current_tenant()     ─▶     WHERE tenant = $computed
 
-The value is then a parameter: it can pin a key or an index, and the engine can run the query.  PostgreSQL also calls these functions
+The value is then a parameter: it can pin a key or an index, and DuckDB can run the query.  PostgreSQL also calls these functions
 before a plan runs, for its estimates.
 
 Invariants:

@@ -10,7 +10,7 @@ Invariants:
 - In a bound query, such a call is a whole output of an expansion.
 - As in PostgreSQL, the calls follow aggregates and windows.  They also follow ORDER BY and DISTINCT ON, unless these need their values.
 
-Not here: running an expansion by rows (`operators.ProjectSet`), and in the engine (`dsdb.sql.duckdb.query_printer`).
+Not here: running an expansion by rows (`operators.ProjectSet`), and in DuckDB (`dsdb.sql.duckdb.query_printer`).
 """
 
 from dataclasses import replace
@@ -43,7 +43,7 @@ class Expansions:
         # Pure calls give the same rows whether or not they share a column.  So their literals, such as arrays of rows, stay parameters.
         is_pure = not any(is_volatile(part) or routine_of(part) is not None or isinstance(part, SubQuery) for part in nodes_in(call))
         same = (name for name, known in self.levels[depth].items() if (known == call if is_pure else is_same(known, call)))
-        name = next(same, None) or self._state.engine_name()
+        name = next(same, None) or self._state.duckdb_name()
         self.levels[depth][name] = call
         return column(name, call.type, nullable=True)
 
@@ -71,11 +71,11 @@ def with_expansions(state: QueryState, body: Select) -> Select:
             inner[node.name] = node
         if not is_window_call(node) or is_nested:
             return None
-        inner[name := state.engine_name()] = node
+        inner[name := state.duckdb_name()] = node
         return column_for(name, node)
 
     expansions = Expansions(state)
     last = last.with_results(lambda value: expansions.without_calls(rewritten_by_level(value, lifted)))
     if not (inner or rows.first or rows.where or rows.order):
         return last.reading(expansions.over(None))
-    return last.reading(expansions.over(state.derived(replace(rows, outputs=outputs_of(inner) or filler(state.engine_name())))))
+    return last.reading(expansions.over(state.derived(replace(rows, outputs=outputs_of(inner) or filler(state.duckdb_name())))))

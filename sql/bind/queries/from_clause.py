@@ -151,12 +151,12 @@ def _names(left: FromItem, right: FromItem) -> FromItem:
 def _function_join(state: QueryState, left: FromItem, right: FromItem, conditions: Sequence[Scalar], *, is_outer: bool) -> Item | None:
     """Return the join of a function to the rows that its arguments refer to, or None for other joins.
 
-    It keeps the order of the function's rows.  The engine runs LATERAL joins as hash joins, which lose it.
+    It keeps the order of the function's rows.  DuckDB runs LATERAL joins as hash joins, which lose it.
     """
     conditions = [condition for condition in conditions if not (is_constant(condition) and constant_of(condition))]
     if right.tree is None or right.repetition is None or (is_outer and conditions):
         return None
-    names = {column.engine_name for relation in left.relations for column in relation.columns}
+    names = {column.duckdb_name for relation in left.relations for column in relation.columns}
     if names.isdisjoint(column_names([right.tree])):
         return None
     rows = state.derived(right.repetition(left, is_outer))
@@ -164,7 +164,7 @@ def _function_join(state: QueryState, left: FromItem, right: FromItem, condition
 
 
 def _operand(state: QueryState, item: FromItem) -> Item:
-    """Return an item as one operand of a join.  A nested join becomes a sub-query, which works because engine names are unique."""
+    """Return an item as one operand of a join.  A nested join becomes a sub-query, which works because DuckDB names are unique."""
     assert item.tree is not None, "an operand of a join has a tree"
     return state.derived(Select((), item.tree, item.joins, is_star=True)) if item.joins else item.tree
 
@@ -214,8 +214,8 @@ def _bind_table(state: QueryState, node: exp.Table, environment: Environment) ->
         allow_clauses(node, "this", "alias", "joins", "only")
         if not cte.has_rows:
             raise FeatureNotSupportedError(f'WITH query "{name}" does not have a RETURNING clause', position=position_of(node))
-        columns = tuple(msgspec.structs.replace(column, engine_name=state.engine_name()) for column in cte.columns)
-        tree = CteReference(cte.engine_name, state.query_name(), tuple([column.engine_name for column in columns]))
+        columns = tuple(msgspec.structs.replace(column, duckdb_name=state.duckdb_name()) for column in cte.columns)
+        tree = CteReference(cte.duckdb_name, state.query_name(), tuple([column.duckdb_name for column in columns]))
         relation = Relation(alias=alias.name if alias else name, columns=rename_columns(columns, alias, name), is_cte=True)
         return FromItem(tree=tree, relations=(relation,), visible=relation.columns, filterable=())
     reference = reference_of(node)
@@ -263,7 +263,7 @@ def with_hidden(columns: Sequence[RelationColumn], table: TableDescriptor) -> tu
 
 
 def base_source(state: QueryState, table: TableDescriptor, *, is_only: bool = False) -> BaseSource:
-    """Make a new use of a table, with engine names for all its columns.  is_only: without its partitions or children."""
+    """Make a new use of a table, with DuckDB names for all its columns.  is_only: without its partitions or children."""
     inherited = inheritance_tree(table, state.catalog) if table.child_generation and not is_only else None
     table = table if inherited is None else inherited.table
     if table.is_view or table.partition_key is not None or is_given(table) or is_virtual(table):
@@ -272,13 +272,13 @@ def base_source(state: QueryState, table: TableDescriptor, *, is_only: bool = Fa
     else:
         rows = rows_of(table)
         unnamed, has_ids = rows.memo(table_columns), rows.memo(has_indexed_ids)
-    positions = dict(zip(state.engine_names(len(unnamed)), itertools.count()))
-    columns = tuple([msgspec.structs.replace(each, engine_name=name) for each, name in zip(unnamed, positions)])
+    positions = dict(zip(state.duckdb_names(len(unnamed)), itertools.count()))
+    columns = tuple([msgspec.structs.replace(each, duckdb_name=name) for each, name in zip(unnamed, positions)])
     source = BaseSource(state.input_name(), table, positions)
     source.columns, source.access, source.is_in_policy = columns, state.row_access, bool(state.policy_tables)
     if inherited is not None:
         oid = columns[len(inherited.members[0].columns)]
-        source.tree, source.operands = inherited, [column_node(oid.engine_name, oid.type, nullable=False)]
+        source.tree, source.operands = inherited, [column_node(oid.duckdb_name, oid.type, nullable=False)]
         source.checks = None if state.is_definition else _bound_checks(state, inherited)
     elif not is_only and (tree := partition_tree(table, state.catalog)) is not None:
         source.tree, source.operands = tree, _bound_operands(state, tree, columns)
@@ -304,7 +304,7 @@ def _bound_checks(state: QueryState, tree: PartitionTree) -> dict[int, list[Scal
     """Return `BaseSource.checks`.  All sessions share them, so they leave out those that depend on a session or name users' objects."""
     known = tree.memo(_check_cache)
     for leaf in tree.leaves if len(known) < len(tree.leaves) else ():
-        columns = tuple([msgspec.structs.replace(each, engine_name=str(at)) for each, at in zip(table_columns(leaf), tree.places(leaf))])
+        columns = tuple([msgspec.structs.replace(each, duckdb_name=str(at)) for each, at in zip(table_columns(leaf), tree.places(leaf))])
         scope = QueryScope((Relation(alias=leaf.name, columns=columns),), columns)
         bound: list[Scalar] = []
         for text in [each.expression for each in leaf.checks if each.is_valid and not ids_in(each.expression)]:
@@ -342,7 +342,7 @@ def _in_sample(state: QueryState, sample: exp.Expr, source: BaseSource) -> Scala
         return compare(Comparator.LT, make_call("*", [make_call("random", [], None), constant(100.0, DOUBLE)], None), percent)
     seed = coerce(state.scalar(sample.args["seed"], QueryScope((), ()), Clause.FUNCTION), DOUBLE)
     key = [source.columns[at] for at in (source.tree or rows_of(source.table)).key_positions]
-    row_id: Scalar = call_by_key(ROW_ID, [column_node(each.engine_name, each.type, nullable=False) for each in key], TID, nullable=False)
+    row_id: Scalar = call_by_key(ROW_ID, [column_node(each.duckdb_name, each.type, nullable=False) for each in key], TID, nullable=False)
     if any(each.nullable for each in key):
         # The leaves have different keys.
         relation = source.with_tree(
@@ -381,7 +381,7 @@ def _named_relation(
     alias = node.args.get("alias")
     name = "" if isinstance(node.this, exp.Parameter) else node.name
     # An outer join reads the hidden key to tell whether a whole row is NULL.  That needs no right, and no view depends on it.
-    ids = {found.engine_name: column.column_id for found, column in zip(columns, table.columns) if not found.hidden}
+    ids = {found.duckdb_name: column.column_id for found, column in zip(columns, table.columns) if not found.hidden}
     _check_catalog_table(table, state.row_access)
     if reference is not None:
         columns, schema = as_referenced(columns, table, reference), reference.schema
@@ -452,7 +452,7 @@ def _with_alias(item: FromItem, node: exp.Expr) -> FromItem:
         return item
     if (notes := current_notes()) is not None:
         # The alias names columns by their places, so a stored query needs even those that it does not read.
-        notes.used.update([each.engine_name for each in item.visible if not each.hidden][: len(alias.columns)])
+        notes.used.update([each.duckdb_name for each in item.visible if not each.hidden][: len(alias.columns)])
     # Unlike the row of a table, that of a join in a stored query does not gain the columns that were added later.
     columns = [msgspec.structs.replace(each, row_name=None) if each.hidden else each for each in item.visible]
     relation = Relation(alias=alias.name, columns=rename_columns(columns, alias, alias.name))
@@ -472,8 +472,8 @@ def rename_columns(columns: Sequence[RelationColumn], alias: exp.TableAlias | No
         raise InvalidColumnReferenceError(
             f'table "{name}" has {len(shown)} columns available but {len(names)} columns specified', position=position_of(alias)
         )
-    renamed = {column.engine_name: msgspec.structs.replace(column, name=new) for column, new in zip(shown, names)}
-    return tuple([renamed.get(column.engine_name, column) for column in columns])
+    renamed = {column.duckdb_name: msgspec.structs.replace(column, name=new) for column, new in zip(shown, names)}
+    return tuple([renamed.get(column.duckdb_name, column) for column in columns])
 
 
 _SIDES = ("", "LEFT", "RIGHT", "FULL")
@@ -519,10 +519,10 @@ def _join(state: QueryState, before: FromItem, left: FromItem, join: exp.Join, e
 
 
 def _using_pair(pair: tuple[RelationColumn, RelationColumn], merged: RelationColumn, relations: Sequence[Relation], side: str) -> UsingPair:
-    aliases = {column.engine_name: (relation.alias,) for relation in relations if relation.alias for column in relation.columns}
-    left, right = [JoinedColumn((*aliases.get(each.engine_name, ()), each.name), each.engine_name, each.type) for each in pair]
-    is_kept = merged.engine_name in (left.engine_name, right.engine_name)
-    return UsingPair(left, right, "" if is_kept else merged.engine_name, side == "RIGHT")
+    aliases = {column.duckdb_name: (relation.alias,) for relation in relations if relation.alias for column in relation.columns}
+    left, right = [JoinedColumn((*aliases.get(each.duckdb_name, ()), each.name), each.duckdb_name, each.type) for each in pair]
+    is_kept = merged.duckdb_name in (left.duckdb_name, right.duckdb_name)
+    return UsingPair(left, right, "" if is_kept else merged.duckdb_name, side == "RIGHT")
 
 
 def _filterable(side: str, left: FromItem, right: FromItem) -> tuple[tuple[tuple[BaseSource, ...], ...], ...]:
@@ -541,7 +541,7 @@ def _filterable(side: str, left: FromItem, right: FromItem) -> tuple[tuple[tuple
 def push_down(conditions: Sequence[Scalar], sources: Sequence[BaseSource]) -> list[Scalar]:
     """Add each condition on the columns of a single source to that source's filters.  Return the other conditions.
 
-    Virtual tables take none, because the engine gets all their rows.
+    Virtual tables take none, because DuckDB gets all their rows.
     """
     kept = []
     for condition in conditions:
@@ -587,8 +587,8 @@ def _with_visible(
     """Set the visible columns of a join, those that `*` returns: the columns of USING once, then the others from left to right."""
     left_visible = _nullable(left.visible) if side in ("RIGHT", "FULL") else left.visible
     right_visible = _nullable(right.visible) if side in ("LEFT", "FULL") else right.visible
-    merged_names = {column.engine_name for pair in pairs for column in pair}
-    rest = tuple([column for column in (*left_visible, *right_visible) if column.engine_name not in merged_names])
+    merged_names = {column.duckdb_name for pair in pairs for column in pair}
+    rest = tuple([column for column in (*left_visible, *right_visible) if column.duckdb_name not in merged_names])
     if not pairs:
         return msgspec.structs.replace(item, visible=rest)
     merged = []
@@ -599,9 +599,9 @@ def _with_visible(
             merged.append(msgspec.structs.replace(kept, exposed=exposed))
             continue
         value = state.merge_using_columns(*pair, side)
-        column = RelationColumn(name=pair[0].name, engine_name=state.engine_name(), type=value.type, exposed=exposed)
+        column = RelationColumn(name=pair[0].name, duckdb_name=state.duckdb_name(), type=value.type, exposed=exposed)
         merged.append(column)
-        projections.append(Output(column.engine_name, value))
+        projections.append(Output(column.duckdb_name, value))
     if not projections:
         return msgspec.structs.replace(item, visible=(*merged, *rest))
     tree = state.derived(Select(tuple(projections), item.tree, item.joins, is_star=True))

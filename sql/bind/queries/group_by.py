@@ -186,7 +186,7 @@ class Grouper:
             current, is_nested = waiting.pop()
             if is_group_aggregate(current) and (not is_nested or current in self._representatives):
                 continue
-            if isinstance(current, ColumnRef) and current.name in self._scope.engine_names and current.name not in self._grouped:
+            if isinstance(current, ColumnRef) and current.name in self._scope.duckdb_names and current.name not in self._grouped:
                 self._add_dependent(current)
             waiting += [(part, is_nested) for part in current.operands]
             if isinstance(current, SubQuery):
@@ -204,14 +204,14 @@ class Grouper:
             position=node.position,
         )
 
-    def _display_name(self, engine_name: str) -> str:
+    def _display_name(self, duckdb_name: str) -> str:
         for relation in self._scope.relations:
             for found in relation.columns:
-                if found.engine_name == engine_name:
+                if found.duckdb_name == duckdb_name:
                     return f"{relation.alias}.{found.name}" if relation.alias else found.name
-        return next((found.name for found in self._scope.visible if found.engine_name == engine_name), engine_name)
+        return next((found.name for found in self._scope.visible if found.duckdb_name == duckdb_name), duckdb_name)
 
 
-def grouped_column(engine_name: str, node: Scalar) -> ColumnRef:
+def grouped_column(duckdb_name: str, node: Scalar) -> ColumnRef:
     """Make the column that replaces a grouped expression."""
-    return column(engine_name, node.type, nullable=node.is_nullable, position=node.position)
+    return column(duckdb_name, node.type, nullable=node.is_nullable, position=node.position)

@@ -112,7 +112,7 @@ class CellColumn:
         self._state, self._bind = state, bind
         self._texts, self._starts = cells.texts[index :: cells.width], cells.starts[index :: cells.width]
         self.table: dict[str, list[Datum]] = {}
-        """Its columns in the table of parameters, by engine name."""
+        """Its columns in the table of parameters, by DuckDB name."""
         self.bound: list[Scalar] = []
         """A bound cell of each group."""
         self.equal_cells: list[tuple[exp.Expr, Sequence[int]]] = []
@@ -141,7 +141,7 @@ class CellColumn:
         ready = self._column(0, type_)
         if not self._variants:
             return ready
-        name = self._state.engine_name()
+        name = self._state.duckdb_name()
         self.table[name] = self._variant_of_row
         variant = CellValue(name, type=INT, is_nullable=False)
         branches = [
@@ -255,7 +255,7 @@ class CellColumn:
 
     def _name(self, place: int) -> str:
         while len(self._names) <= place:
-            self._names.append(self._state.engine_name())
+            self._names.append(self._state.duckdb_name())
             self.table[self._names[-1]] = [None] * len(self._texts)
         return self._names[place]
 
@@ -423,7 +423,7 @@ def bind_cells(state: QueryState, cells: ValuesCells, scope: QueryScope) -> Boun
         if find(node, exp.Query, exp.Values):
             raise _ComplexCellError
         bound = state.scalar(node, scope, Clause.VALUES)
-        # The rows of the engine are evaluated before its query runs.
+        # The rows of DuckDB are evaluated before its query runs.
         is_computed = is_evaluable(bound) or any(is_effect(part) and is_volatile(part) for part in nodes_in(bound))
         if not is_computed or has_node(bound, ColumnRef, SubQuery) or has_collation([bound]) or bound.type.is_row:
             raise _ComplexCellError
@@ -441,7 +441,7 @@ def bind_cells(state: QueryState, cells: ValuesCells, scope: QueryScope) -> Boun
     columns = [
         RelationColumn(
             name=f"column{index + 1}",
-            engine_name=state.engine_name(),
+            duckdb_name=state.duckdb_name(),
             type=type_,
             exposed=exposed[index],
             nullable=each.is_nullable,
@@ -450,7 +450,7 @@ def bind_cells(state: QueryState, cells: ValuesCells, scope: QueryScope) -> Boun
         for index, (type_, each) in enumerate(zip(types, bound))
     ]
     name, row = state.query_name(), tuple([each.value(type_) for type_, each in zip(types, bound)])
-    values = ValuesList((row,), name, tuple([each.engine_name for each in columns]), tuple(types), parameter_table(bound, cells))
+    values = ValuesList((row,), name, tuple([each.duckdb_name for each in columns]), tuple(types), parameter_table(bound, cells))
     return BoundQuery(tree=Select(first=values, is_star=True), columns=tuple(columns))
 
 

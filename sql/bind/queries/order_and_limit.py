@@ -88,17 +88,17 @@ def _with_ties(state: QueryState, body: Select, query: exp.Expr) -> Select:
         raise InvalidLimitError("row count cannot be null in FETCH FIRST ... WITH TIES clause")
     if query.args.get("locks"):
         raise FeatureNotSupportedError("WITH TIES is not supported with a locking clause", hint="Lock the rows in an outer query.")
-    renamed = {name: column_for(state.engine_name(), value) for name, value in body.outputs}
+    renamed = {name: column_for(state.duckdb_name(), value) for name, value in body.outputs}
     inner = [Output(renamed[name].name, value) for name, value in body.outputs]
     written, order = with_sorted_values(body.order, lambda value: with_columns(value, renamed)), []
     for element in written:
         if not any(column_of(element.value) == name for name, _ in inner):
-            inner.append(Output(state.engine_name(), element.value))
+            inner.append(Output(state.duckdb_name(), element.value))
             element = element.of(column_for(*inner[-1]))
         order.append(element)
     keys = tuple([with_columns(key, renamed) for key in body.distinct_on])
     rows = replace(body, outputs=tuple(inner), distinct_on=keys, order=written if keys else (), limit=None, offset=None)
-    rank = Output(state.engine_name(), as_aggregate(make_call("rank", [], None)).with_over(Over(order=tuple(order))))
+    rank = Output(state.duckdb_name(), as_aggregate(make_call("rank", [], None)).with_over(Over(order=tuple(order))))
     ranked = Select((*[Output(name, column_for(name, value)) for name, value in inner], rank), state.derived(rows))
     place: Scalar = column_for(*rank)
     if body.offset is not None:

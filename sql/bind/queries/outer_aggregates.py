@@ -34,7 +34,7 @@ def move_outer_aggregates(bound: Scalar, scope: QueryScope, new_name: Callable[[
         if not is_group_aggregate(node):
             return node if isinstance(node, SubQuery) else None
         names = column_names([node])
-        owner = next((each for each in scope.outwards() if not names.isdisjoint({*each.engine_names, *each.aggregates})), scope)
+        owner = next((each for each in scope.outwards() if not names.isdisjoint({*each.duckdb_names, *each.aggregates})), scope)
         if not names.isdisjoint(owner.aggregates):
             raise GroupingError("aggregate function calls cannot be nested")
         if owner.clause_without_aggregates is not None:
@@ -54,7 +54,7 @@ def lift_above_groups(body: Select, scope: QueryScope, new_name: Callable[[], st
     def lifted(node: Scalar, is_nested: bool) -> Scalar | None:
         if not is_group_aggregate(node):
             return None
-        if is_nested and not is_key_aggregate(node, scope.engine_names):
+        if is_nested and not is_key_aggregate(node, scope.duckdb_names):
             return node
         outputs[name := new_name()] = node
         return column_for(name, node)

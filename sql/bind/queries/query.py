@@ -1,6 +1,6 @@
 """Binds whole queries: SELECT, VALUES, set operations and WITH.
 
-    parsed tree  ──▶  bound tree, in which each column has a unique engine name (c1, c2, …) and each base table is an input (t1, t2, …)
+    parsed tree  ──▶  bound tree, in which each column has a unique DuckDB name (c1, c2, …) and each base table is an input (t1, t2, …)
                       + the output columns (`BoundQuery`)
                       + the base tables that it reads (`BaseSource`)
 
@@ -133,7 +133,7 @@ def _bind_with_unknowns(state: QueryState, node: exp.Expr, environment: Environm
 
 
 def _with_ctes(query: Query, ctes: tuple[CommonTable, ...]) -> Query:
-    """Give a query its WITH.  That of a write goes to its source if possible, so that the engine can run both together."""
+    """Give a query its WITH.  That of a write goes to its source if possible, so that DuckDB can run both together."""
     if isinstance(query, Select) and isinstance(node := query.first, Modify) and isinstance(node.source, Query) and not node.source.ctes:
         above = {each.target for value in (*query.values, *node.values) for each in find_relations(value, CteReference)}
         if not any(cte.name in above or has_effects(cte) for cte in ctes):
@@ -201,10 +201,10 @@ def _plain(state: QueryState, bound: BoundQuery) -> tuple[Select, tuple[Relation
 
 
 def _wrap(state: QueryState, bound: BoundQuery) -> tuple[Select, tuple[RelationColumn, ...]]:
-    """Return `SELECT … FROM (query)`, and its columns, which have new engine names."""
-    columns = tuple([msgspec.structs.replace(found, engine_name=state.engine_name()) for found in bound.columns])
+    """Return `SELECT … FROM (query)`, and its columns, which have new DuckDB names."""
+    columns = tuple([msgspec.structs.replace(found, duckdb_name=state.duckdb_name()) for found in bound.columns])
     rows = state.derived(bound.tree)
-    return Select(outputs_for(columns, bound.values()) or filler(state.engine_name()), rows), columns
+    return Select(outputs_for(columns, bound.values()) or filler(state.duckdb_name()), rows), columns
 
 
 def _with_order_and_limit(state: QueryState, node: exp.Expr, bound: BoundQuery, environment: Environment) -> BoundQuery:
@@ -228,7 +228,7 @@ def _order_key(state: QueryState, raw: exp.Expr, columns: Sequence[RelationColum
         if not 1 <= number <= len(columns):
             raise InvalidColumnReferenceError(f"ORDER BY position {number} is not in select list", position=position_of(raw))
         found = columns[number - 1]
-        return column(found.engine_name, found.type, nullable=found.nullable)
+        return column(found.duckdb_name, found.type, nullable=found.nullable)
     if not isinstance(raw, exp.Column) and isinstance(query, exp.Values):
         return state.scalar(raw, scope, Clause.VALUES)
     if not isinstance(raw, exp.Column):
@@ -291,7 +291,7 @@ def _combined(state: QueryState, node: exp.SetOperation, left: BoundQuery, right
     left, right = cast_query(state, left, types), cast_query(state, right, types)
     if node.args.get("distinct") or not isinstance(node, exp.Union):
         for found in left.columns:
-            require_equality(column(found.engine_name, found.type, nullable=True))
+            require_equality(column(found.duckdb_name, found.type, nullable=True))
     is_spelled = isinstance(node, exp.Union) and node.args.get("distinct") and not all(type_.has_plain_equality for type_ in types)
     if not isinstance(node, exp.Union) and not all(type_.has_plain_equality for type_ in types):
         return _set_operation_by_keys(state, node, left, right)
@@ -312,7 +312,7 @@ def _with_duplicates(side: exp.Expr, bound: BoundQuery, types: Sequence[SqlType]
         return bound
     if not isinstance(tree, Select) or not isinstance(tree.first, Derived) or [found.type for found in bound.columns] != types:
         return bound
-    columns = [msgspec.structs.replace(found, engine_name=name) for found, name in zip(bound.columns, tree.first.query.columns)]
+    columns = [msgspec.structs.replace(found, duckdb_name=name) for found, name in zip(bound.columns, tree.first.query.columns)]
     return BoundQuery(tree=tree.first.query, columns=tuple(columns))
 
 
@@ -354,7 +354,7 @@ def _bind_values(state: QueryState, node: exp.Values, environment: Environment) 
             found = rows[0][index].type
         is_nullable = any(row[index].is_nullable for row in rows)
         columns.append(
-            RelationColumn(name=name, engine_name=state.engine_name(), type=found, exposed=exposed, nullable=is_nullable, ordinal=index)
+            RelationColumn(name=name, duckdb_name=state.duckdb_name(), type=found, exposed=exposed, nullable=is_nullable, ordinal=index)
         )
     return BoundQuery(tree=_values_tree(state, rows, columns), columns=tuple(columns))
 
@@ -362,7 +362,7 @@ def _bind_values(state: QueryState, node: exp.Values, environment: Environment) 
 def _values_tree(state: QueryState, rows: Sequence[Sequence[Scalar]], columns: Sequence[RelationColumn]) -> Select:
     if len(rows) == 1:
         return Select(outputs_for(columns, rows[0]))
-    names, types = tuple([found.engine_name for found in columns]), tuple(map(type_of, rows[0]))
+    names, types = tuple([found.duckdb_name for found in columns]), tuple(map(type_of, rows[0]))
     return Select(first=ValuesList(tuple(map(tuple, rows)), state.query_name(), names, types), is_star=True)
 
 
@@ -376,23 +376,23 @@ def _bind_with(state: QueryState, with_: exp.With, environment: Environment) -> 
         if name in own:
             raise DuplicateAliasError(f'WITH query name "{name}" specified more than once', position=position_of(node))
         own.add(name)
-        engine_name = state.query_name()
-        state.user_names[engine_name] = UserName("", name)
+        duckdb_name = state.query_name()
+        state.user_names[duckdb_name] = UserName("", name)
         if with_.args.get("recursive") and references(node.this, name):
             # The queries of a WITH around the UNION serve the start and all steps, so they move before the recursive one.
             inner = check_recursion(node, state.context).args.get("with_")
             before, inside = ([], environment) if inner is None else _bind_with(state, inner, environment)
             trees += before
-            bound, recursion = _bind_recursive(state, node, engine_name, inside)
+            bound, recursion = _bind_recursive(state, node, duckdb_name, inside)
         elif search_and_cycle_of(node):
             raise SqlSyntaxError("WITH query is not recursive", position=position_of(node))
         else:
             bound, recursion = bind_query(state, node.this, environment), None
         columns = _named_columns(node, bound.columns)
-        names = tuple([found.engine_name for found in columns])
-        trees.append(CommonTable(bound.tree, engine_name, names, node.args.get("materialized"), recursion))
+        names = tuple([found.duckdb_name for found in columns])
+        trees.append(CommonTable(bound.tree, duckdb_name, names, node.args.get("materialized"), recursion))
         has_rows = not isinstance(node.this, WRITES) or bool(node.this.args.get("returning"))
-        environment = environment.with_ctes({name: Cte(engine_name=engine_name, columns=columns, has_rows=has_rows)})
+        environment = environment.with_ctes({name: Cte(duckdb_name=duckdb_name, columns=columns, has_rows=has_rows)})
     return trees, environment
 
 
@@ -407,7 +407,7 @@ def _named_columns(node: exp.CTE, columns: Sequence[RelationColumn]) -> tuple[Re
     return tuple(msgspec.structs.replace(found, name=name) for found, name in zip(columns, names))
 
 
-def _bind_recursive(state: QueryState, node: exp.CTE, engine_name: str, environment: Environment) -> tuple[BoundQuery, Recursion]:
+def _bind_recursive(state: QueryState, node: exp.CTE, duckdb_name: str, environment: Environment) -> tuple[BoundQuery, Recursion]:
     """Bind `start UNION [ALL] step`.  The start determines the types of the columns, to which the step refers by the query's name."""
     query, name = check_recursion(node, state.context), node.args["alias"].name
     allow_clauses(query, "this", "expression", "distinct", "with_")
@@ -424,7 +424,7 @@ def _bind_recursive(state: QueryState, node: exp.CTE, engine_name: str, environm
         check_search_and_cycle(node, names)
         start, parsed_step = with_added_columns(state, node, start, names), with_carried_columns(node, query)
         columns = tuple([msgspec.structs.replace(found, is_system=at >= len(names)) for at, found in enumerate(start.columns)])
-    inside = environment.with_ctes({name: Cte(engine_name=engine_name, columns=columns)})
+    inside = environment.with_ctes({name: Cte(duckdb_name=duckdb_name, columns=columns)})
     step = bind_query(state, parsed_step, inside)
     if len(step.columns) != len(columns):
         raise SqlSyntaxError("each UNION query must have the same number of columns", position=position_of(query.expression))
@@ -447,7 +447,7 @@ def _bind_recursive(state: QueryState, node: exp.CTE, engine_name: str, environm
     is_distinct, keyed_type = bool(query.args.get("distinct")), None
     if is_distinct:
         start, step = _canonical(state, start), _canonical(state, step)
-        # The row executor compares keys, but the engine only datums.
+        # The row executor compares keys, but DuckDB only datums.
         spelled = [found.type for found in columns if not found.type.has_plain_equality]
         keyed_type = next((each for each in spelled if canonical_value(column("v", each, nullable=True)) is None), None)
     tree = Compound(SetOperator.UNION, start.tree, step.tree, is_distinct)
@@ -461,7 +461,7 @@ def _bind_recursive(state: QueryState, node: exp.CTE, engine_name: str, environm
 def _set_operation_by_keys(state: QueryState, node: exp.SetOperation, left: BoundQuery, right: BoundQuery) -> BoundQuery:
     """Return INTERSECT or EXCEPT of two queries whose columns have the same types.
 
-    Equal values can have different spellings, such as 1.5 and 1.50.  The engine's set operations compare datums, but its windows compare
+    Equal values can have different spellings, such as 1.5 and 1.50.  DuckDB's set operations compare datums, but its windows compare
     keys.  So windows number the equal rows on the left, and count those on the right:
 
         SELECT a FROM (SELECT a, side, row_number() OVER (PARTITION BY a, side) AS place, sum(side) OVER (PARTITION BY a) AS others
@@ -481,13 +481,13 @@ def _set_operation_by_keys(state: QueryState, node: exp.SetOperation, left: Boun
         conditions.append(compare(Comparator.EQ, place, constant(1, INT)))
     tree, outputs = _selected(state, values, numbered)
     pairs = zip(map(_merged_column, left.columns, right.columns), outputs)
-    columns = [msgspec.structs.replace(found, engine_name=output.name, nullable=True) for found, output in pairs]
+    columns = [msgspec.structs.replace(found, duckdb_name=output.name, nullable=True) for found, output in pairs]
     return BoundQuery(tree=replace(tree, where=conjunction(conditions), limit=barrier()), columns=tuple(columns))
 
 
 def _selected(state: QueryState, values: Sequence[Scalar], source: Query) -> tuple[Select, list[ColumnRef]]:
     """Return a SELECT of some values from a query, and the columns that refer to its outputs."""
-    names = [state.engine_name() for _ in values]
+    names = [state.duckdb_name() for _ in values]
     tree = Select(tuple(map(Output, names, values)), state.derived(source))
     return tree, [column(name, value.type, nullable=True) for name, value in zip(names, values)]
 

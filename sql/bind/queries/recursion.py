@@ -1,7 +1,7 @@
 """Checks the queries of WITH RECURSIVE, orders them by their references, and adds the columns of SEARCH and CYCLE.
 
 Each step of a recursion sees only the rows of the step before.  So the recursive term may read its own query once, and only where more
-rows there give more rows of the term.  Elsewhere the engine would return other rows than SQL defines, or never end.
+rows there give more rows of the term.  Elsewhere DuckDB would return other rows than SQL defines, or never end.
 
                                     in the start         in a step, from the row before
     SEARCH DEPTH FIRST BY a SET s   ARRAY[ROW(a)]        s || ROW(a)
@@ -209,7 +209,7 @@ def with_carried_columns(cte: exp.CTE, query: exp.Union) -> exp.Expr:
 
 def with_added_columns(state: QueryState, cte: exp.CTE, bound: BoundQuery, names: Sequence[str]) -> BoundQuery:
     """Compute the added columns of the start, or of a step from `with_carried_columns`.  names: of the query's own columns."""
-    given = [column(each.engine_name, each.type, nullable=True) for at, each in enumerate(bound.columns)]
+    given = [column(each.duckdb_name, each.type, nullable=True) for at, each in enumerate(bound.columns)]
     own, before = given[: len(names)], dict(zip(_added_names(cte), given[len(names) :]))
     values: list[Scalar] = list(own)
     for clause in search_and_cycle_of(cte):
@@ -225,7 +225,7 @@ def with_added_columns(state: QueryState, cte: exp.CTE, bound: BoundQuery, names
             values.append(_cycle_mark(state, clause, require_equality(row), last))
         values.append(make_call("ARRAY", [row], None) if last is None else make_call("array_append", [last, row], None))
     columns = [
-        RelationColumn(name=name, engine_name=state.engine_name(), type=value.type, ordinal=at)
+        RelationColumn(name=name, duckdb_name=state.duckdb_name(), type=value.type, ordinal=at)
         for at, (name, value) in enumerate(zip([*names, *_added_names(cte)], values))
     ]
     return state.selecting(columns, values, bound.tree)

@@ -39,7 +39,7 @@ def bind_locks(state: QueryState, select: exp.Select, body: Select, scope: Query
     if (state.is_definition or current_notes() is not None) and not state.is_body:
         raise FeatureNotSupportedError(f"{lock_words(locks[0])} is not supported in a stored query", position=position_of(select))
     for lock in locks:
-        names = {found.engine_name for of in lock.expressions for found in _relation(of, lock_words(lock), scope).columns}
+        names = {found.duckdb_name for of in lock.expressions for found in _relation(of, lock_words(lock), scope).columns}
         wait = {None: RowWait.WAIT, False: RowWait.SKIP, True: RowWait.NOWAIT}[lock.args.get("wait")]
         body = _Locking(state, lock_words(lock), wait, position_of(select)).lock(body, names if lock.expressions else None)
     return body
@@ -98,7 +98,7 @@ class _Locking:
         inner: list[RowLock] = []
         select = self._of_block(self._checked(query), None, inner, is_nullable=is_nullable)
         for lock in inner:
-            outputs = [Output(self._state.engine_name(), part) for part in lock.key]
+            outputs = [Output(self._state.duckdb_name(), part) for part in lock.key]
             select = select.with_more(outputs)
             locks.append(lock._replace(key=tuple([column_for(*output) for output in outputs])))
         return select
@@ -117,7 +117,7 @@ class _Locking:
         policies = [source.policy, self._state.row_policy(source, (UPDATE,))]
         source.policy = conjunction([policy for policy in policies if policy is not None])
         found = [source.columns[position] for position in (source.tree or rows_of(table)).key_positions]
-        key = (*source.operands, *[column(each.engine_name, each.type, nullable=each.nullable) for each in found])
+        key = (*source.operands, *[column(each.duckdb_name, each.type, nullable=each.nullable) for each in found])
         yield RowLock(table, source.input_name, key, self._wait, _STRENGTHS[self._words], source.tree)
 
     def _checked(self, body: Query) -> Select:

@@ -4,7 +4,7 @@
                                               visible    id x y id z            the columns of `*`; a USING column appears once
 
 Invariants:
-- Each column of each relation has an engine name that is unique in the statement.  So a bound column needs no qualifier, even in a
+- Each column of each relation has a DuckDB name that is unique in the statement.  So a bound column needs no qualifier, even in a
   sub-query that refers to an outer query.
 - Names are resolved from the innermost query outwards.
 """
@@ -54,7 +54,7 @@ class RelationColumn(msgspec.Struct, frozen=True, kw_only=True):
     """
 
     name: str
-    engine_name: str
+    duckdb_name: str
     type: SqlType
     nullable: bool = True
     ordinal: int = 0
@@ -89,7 +89,7 @@ class RelationColumn(msgspec.Struct, frozen=True, kw_only=True):
         """Return the column in the form that the scalar binder uses."""
         meant = MEANT_COLUMNS.get(self.origin)
         return ScopeColumn(
-            engine_name=self.engine_name, type=self.declared_type, nullable=self.nullable, meant_type=meant, exposed=self.exposed
+            duckdb_name=self.duckdb_name, type=self.declared_type, nullable=self.nullable, meant_type=meant, exposed=self.exposed
         )
 
 
@@ -108,11 +108,11 @@ def columns_of(table: TableDescriptor, columns: Sequence[RelationColumn]) -> tup
 
 
 def table_columns(table: TableDescriptor, *, is_in_c: bool = False) -> tuple[RelationColumn, ...]:
-    """Return the columns of a table as `columns_of` does, without engine names.  is_in_c: its texts have the collation "C"."""
+    """Return the columns of a table as `columns_of` does, without DuckDB names.  is_in_c: its texts have the collation "C"."""
     columns = [
         RelationColumn(
             name=each.name,
-            engine_name="",
+            duckdb_name="",
             type=each.type.with_collation(C_COLLATION) if is_in_c and not each.type.is_name else each.type,
             exposed=each.type.unkeyed if is_limited(each.type) else None,
             nullable=each.nullable,
@@ -127,7 +127,7 @@ def table_columns(table: TableDescriptor, *, is_in_c: bool = False) -> tuple[Rel
 
 def outputs_for(columns: Iterable[RelationColumn], values: Iterable[Scalar]) -> tuple[Output, ...]:
     """Return the outputs that give some columns their values."""
-    return tuple([Output(column.engine_name, value) for column, value in zip(columns, values)])
+    return tuple([Output(column.duckdb_name, value) for column, value in zip(columns, values)])
 
 
 class Relation(msgspec.Struct, frozen=True, kw_only=True):
@@ -207,12 +207,12 @@ def function_relation(alias: str, columns: Sequence[RelationColumn]) -> Relation
 class BaseSource:
     """One use of a base table in the query, which a leaf stage will read.
 
-    input_name: its name in the gateway's query.  positions: the index in `table.columns` of each engine name.  filters: conditions that
+    input_name: its name in the gateway's query.  positions: the index in `table.columns` of each DuckDB name.  filters: conditions that
     were pushed down to it.  The query does not contain them.  columns: those of the table.  access: the rights that it is read with.
     """
 
     virtual: Mapping[str, int] = {}
-    """The engine names that the statement has for the values of virtual columns, and the positions of these."""
+    """The DuckDB names that the statement has for the values of virtual columns, and the positions of these."""
 
     carried: frozenset[int] = frozenset()
     """Of the table that a write changes: positions of the columns that may have placeholders in place of large values."""
@@ -234,7 +234,7 @@ class BaseSource:
         self.names: Names | None = None
         """Finds the users' objects in its indexes, if they have any."""
         self.index_id: int | None = None
-        """The covering index that the optimiser has chosen for the engine's scan."""
+        """The covering index that the optimiser has chosen for DuckDB's scan."""
         self.tree: PartitionTree | None = None
         """The partitions whose rows it has."""
         self.operands: Sequence[Scalar] = ()
@@ -281,7 +281,7 @@ class BaseSource:
 class PushdownSource(BaseSource):
     """A base table inside a sub-query or view, to which conditions on the query's outputs can be pushed down.
 
-    inner: the table as the sub-query uses it; names: engine name of each output that is a column of it, and of that column.
+    inner: the table as the sub-query uses it; names: DuckDB name of each output that is a column of it, and of that column.
     allows: tells which conditions may be pushed down.
     """
 
@@ -301,7 +301,7 @@ class PushdownSource(BaseSource):
 
 
 class BoundQuery(msgspec.Struct, kw_only=True):
-    """A bound query and its output columns.  The tree names them by their engine names.
+    """A bound query and its output columns.  The tree names them by their DuckDB names.
 
     filterable: the tables to which conditions on the outputs can be pushed down.
     """
@@ -312,7 +312,7 @@ class BoundQuery(msgspec.Struct, kw_only=True):
 
     def values(self) -> list[Scalar]:
         """Make the nodes by which an outer query reads its columns."""
-        return [column(each.engine_name, each.type, nullable=each.nullable) for each in self.columns]
+        return [column(each.duckdb_name, each.type, nullable=each.nullable) for each in self.columns]
 
 
 class FromItem(msgspec.Struct, kw_only=True):
@@ -347,16 +347,16 @@ class QueryScope:
         self.ctes = ctes or {}
         """Common table expressions that its sub-queries can use (`state.Cte`)."""
         self.named: dict[str, RelationColumn] = {}
-        """The columns that names have resolved to so far, by engine name."""
+        """The columns that names have resolved to so far, by DuckDB name."""
         self.aggregates: dict[str, Scalar] = {}
-        """Aggregates of this query that stand in its sub-queries, by the engine name that replaces them there (`outer_aggregates`)."""
+        """Aggregates of this query that stand in its sub-queries, by the DuckDB name that replaces them there (`outer_aggregates`)."""
         self.clause_without_aggregates: str | None = "FROM"
         """The clause that is being bound, or None if it allows aggregates."""
 
     @cached_property
-    def engine_names(self) -> set[str]:
+    def duckdb_names(self) -> set[str]:
         """Those of all its columns."""
-        return {column.engine_name for columns in (self.visible, *[each.columns for each in self.relations]) for column in columns}
+        return {column.duckdb_name for columns in (self.visible, *[each.columns for each in self.relations]) for column in columns}
 
     def outwards(self) -> "Iterator[QueryScope]":
         """Yield this scope, and then those around it."""
@@ -378,7 +378,7 @@ class QueryScope:
         scope: QueryScope | None = self
         while scope is not None:
             if (found := scope._find(parts, position)) is not None:
-                scope.named[found.engine_name] = found
+                scope.named[found.duckdb_name] = found
                 return found
             scope = scope.parent
         for relation in (relation for scope in self.outwards() for relation in scope.relations):
@@ -390,7 +390,7 @@ class QueryScope:
         """Note the columns that a name or `*` stands for, if the query is going to be stored."""
         notes = current_notes()
         if notes is not None:
-            notes.used.update(column.engine_name for column in columns)
+            notes.used.update(column.duckdb_name for column in columns)
             if position is not None:
                 notes.columns[position] = [self._full_name(column) for column in columns]
 
@@ -399,12 +399,12 @@ class QueryScope:
         names: list[tuple[str, ...]] = []
         scope: QueryScope | None = self
         while scope is not None:
-            holders = [each for each in scope.relations if any(known.engine_name == column.engine_name for known in each.columns)]
+            holders = [each for each in scope.relations if any(known.duckdb_name == column.duckdb_name for known in each.columns)]
             names += [(holder.alias, column.name) for holder in holders if holder.alias]
             scope = scope.parent
         for parts in (*names, (column.name,)):
             with suppress(SqlError):
-                if self._look_up(parts, None).engine_name == column.engine_name:
+                if self._look_up(parts, None).duckdb_name == column.duckdb_name:
                     return parts
         return None
 

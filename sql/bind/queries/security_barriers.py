@@ -2,7 +2,7 @@
 
     t, with a policy that has sub-queries   ─▶   (SELECT * FROM (SELECT * FROM t WHERE policy LIMIT barrier) WHERE other filters of t)
 
-A barrier is a LIMIT that no query reaches.  The engine moves no condition below a LIMIT; the row executor's planner moves harmless ones.
+A barrier is a LIMIT that no query reaches.  DuckDB moves no condition below a LIMIT; the row executor's planner moves harmless ones.
 
 Not here: policies without sub-queries, which stay among their table's filters (`row_security.guarded`).
 """
@@ -16,7 +16,7 @@ from dsdb.sql.ir.scalars import Scalar, conjunction, conjuncts_of, constant, con
 from dsdb.sql.types.sql_type import BIGINT
 
 _ALL_ROWS = 2**61
-"""A LIMIT that no query reaches, and that the engine accepts."""
+"""A LIMIT that no query reaches, and that DuckDB accepts."""
 
 
 def barrier() -> Scalar:

@@ -3,7 +3,7 @@
     FROM ▸ WHERE ▸ GROUP BY ▸ HAVING ▸ SELECT list ▸ DISTINCT ▸ ORDER BY ▸ set-returning functions (`expansion`) ▸ LIMIT
 
 Invariants:
-- Each output column has a new engine name, by which DISTINCT ON and ORDER BY refer to it.
+- Each output column has a new DuckDB name, by which DISTINCT ON and ORDER BY refer to it.
 - Each conjunct of WHERE is used once: as a filter of one table, or in the query.
 
 Not here: set operations, VALUES, WITH (`query`).
@@ -112,7 +112,7 @@ def bind_select(state: QueryState, select: exp.Select, environment: Environment)
         if grouping.computed:
             body = Select(first=_with_keys(state, grouping, body))
         grouper = Grouper(
-            grouping, scope, [source for source in state.sources if (source.virtual or source.positions).keys() <= scope.engine_names]
+            grouping, scope, [source for source in state.sources if (source.virtual or source.positions).keys() <= scope.duckdb_names]
         )
         for found in items:
             found.bound = grouper.rewrite(found.bound)
@@ -124,7 +124,7 @@ def bind_select(state: QueryState, select: exp.Select, environment: Environment)
     body = _with_outputs(state, body, select, items, orders, distinct_on)
     has_sets = has_set_calls([*body.values, *sorted_values(orders), *distinct_on])
     if scope.aggregates or (is_grouped and (has_sets or _has_reduction(body) or _may_pass_spellings(body))):
-        body = lift_above_groups(body, scope, state.engine_name, state.query_name())
+        body = lift_above_groups(body, scope, state.duckdb_name, state.query_name())
     if has_sets:
         for lock in select.args.get("locks") or ():
             raise FeatureNotSupportedError(f"{lock_words(lock)} is not allowed with set-returning functions in the target list")
@@ -138,12 +138,12 @@ def bind_select(state: QueryState, select: exp.Select, environment: Environment)
 
 
 def _has_reduction(body: Select) -> bool:
-    """Tell whether a grouped query has a user's aggregate.  It runs above the grouping, so the engine can still group."""
+    """Tell whether a grouped query has a user's aggregate.  It runs above the grouping, so DuckDB can still group."""
     return any(map(reduction_of, own_nodes(*body.results)))
 
 
 def _may_pass_spellings(body: Select) -> bool:
-    """Tell whether a sub-query uses a key of GROUP BY for which the engine needs a further column (`dsdb.sql.duckdb.rewrites`)."""
+    """Tell whether a sub-query uses a key of GROUP BY for which DuckDB needs a further column (`dsdb.sql.duckdb.rewrites`)."""
     names = column_names([key for key in group_keys(body.group) if has_unseen_spellings(key.type)])
     return bool(names) and not names.isdisjoint(column_names(node for node in own_nodes(*body.results) if isinstance(node, SubQuery)))
 
@@ -153,7 +153,7 @@ def _pushdown_source(source: BaseSource, items: Sequence[_Item]) -> BaseSource:
     return PushdownSource(
         source,
         {
-            found.column.engine_name: found.bound.name
+            found.column.duckdb_name: found.bound.name
             for found in items
             if isinstance(found.bound, ColumnRef) and found.bound.name in source.positions
         },
@@ -171,7 +171,7 @@ def _with_keys(state: QueryState, grouping: Grouping, rows: Select) -> Item:
         for at, key in enumerate(grouping.keys):
             if key.representative is not None:
                 grouping.keys[at] = key._replace(representative=expansions.without_calls(key.representative))
-        rows = rows if rows.is_star else rows.with_more(filler(state.engine_name()))
+        rows = rows if rows.is_star else rows.with_more(filler(state.duckdb_name()))
         rows = Select(first=expansions.over(state.derived(rows)), is_star=True)
     return state.derived(rows.with_more(computed))
 
@@ -183,14 +183,14 @@ def bind_outputs(state: QueryState, nodes: Sequence[exp.Expr], scope: QueryScope
 
 def _items(state: QueryState, nodes: Sequence[exp.Expr], scope: QueryScope, clause: Clause) -> list[_Item]:
     items: list[_Item] = []
-    origins = {found.engine_name: found.origin for relation in scope.relations for found in relation.columns}
+    origins = {found.duckdb_name: found.origin for relation in scope.relations for found in relation.columns}
     for raw in [field for element in nodes for field in _fields(state, element, scope, clause)]:
         star = _star(raw)
         if star is not None:
             if not star and not scope.relations:
                 raise SqlSyntaxError("SELECT * with no tables specified is not valid", position=position_of(raw))
             for found in scope.expand_star(star, position_of(raw)):
-                node = column(found.engine_name, found.declared_type, nullable=found.nullable, position=position_of(raw))
+                node = column(found.duckdb_name, found.declared_type, nullable=found.nullable, position=position_of(raw))
                 items.append(_item(state, None, node.exposing(found.exposed), found.name, found.origin))
             continue
         bound = state.scalar(raw.this if isinstance(raw, exp.Alias) else raw, scope, clause)
@@ -202,7 +202,7 @@ def _items(state: QueryState, nodes: Sequence[exp.Expr], scope: QueryScope, clau
 def _item(state: QueryState, raw: exp.Expr | None, bound: Scalar, name: str, origin: Origin | None) -> _Item:
     output = RelationColumn(
         name=name,
-        engine_name=state.engine_name(),
+        duckdb_name=state.duckdb_name(),
         type=bound.declared_type,
         exposed=bound.exposed,
         nullable=bound.is_nullable,
@@ -275,7 +275,7 @@ def _using_key(element: exp.Expr, node: Scalar, items: Sequence[_Item]) -> Scala
 
 def _output(item: _Item) -> Scalar:
     found = item.column
-    return column(found.engine_name, found.type, nullable=found.nullable)
+    return column(found.duckdb_name, found.type, nullable=found.nullable)
 
 
 def _matched(node: Scalar, items: Sequence[_Item]) -> Scalar:
@@ -285,7 +285,7 @@ def _matched(node: Scalar, items: Sequence[_Item]) -> Scalar:
 
 
 def _is_output(node: Scalar, items: Sequence[_Item]) -> bool:
-    return isinstance(node, ColumnRef) and any(item.column.engine_name == node.name for item in items)
+    return isinstance(node, ColumnRef) and any(item.column.duckdb_name == node.name for item in items)
 
 
 def _distinct_on(
@@ -334,7 +334,7 @@ def _grouping(state: QueryState, select: exp.Select, scope: QueryScope, items: S
         if item is None and isinstance(raw, exp.Column) and len(raw.parts) == 1 and not scope.has(raw.name):
             item = _named_output(raw, items, Clause.GROUP_BY)
         if item is None and find(raw, exp.Query):
-            # Each binding of a sub-query gives it other engine names, so only the unbound expressions can be equal.
+            # Each binding of a sub-query gives it other DuckDB names, so only the unbound expressions can be equal.
             item = next((each for each in items if each.raw is not None and each.raw.unalias().unnest() == raw.unnest()), None)
         if item is not None and group_aggregates(item.bound):
             state.scalar(item.raw.this if isinstance(item.raw, exp.Alias) else item.raw or raw, scope, Clause.GROUP_BY)
@@ -361,10 +361,10 @@ def _add_key(state: QueryState, grouping: Grouping, bound: Scalar, *, is_compute
     else:
         spelled = bound
         if has_spellings and has_volatile(bound) and not has_set_calls([bound]):
-            spelled = grouped_column(name := state.engine_name(), bound)
+            spelled = grouped_column(name := state.duckdb_name(), bound)
             grouping.volatile.append(Output(name, bound))
         value = equality_key(spelled) if has_spellings else bound
-        grouped = grouped_column(state.engine_name(), value)
+        grouped = grouped_column(state.duckdb_name(), value)
         key = GroupKey(bound, grouped, _representative(spelled, grouped, grouping) if has_spellings else None)
         grouping.computed.append(Output(key.column.name, value))
     grouping.keys.append(key)
@@ -402,8 +402,8 @@ def _with_outputs(
         distinct_on = [_output(item) if has_volatile(item.bound) else item.bound for item in items]
     if distinct is not None and not items:
         raise SqlSyntaxError("SELECT DISTINCT must have at least one column", position=position_of(select))
-    outputs = tuple([Output(item.column.engine_name, item.bound) for item in items]) or filler(state.engine_name())
-    # A constant does not affect the order, and the engine would take a number for a column's position.
+    outputs = tuple([Output(item.column.duckdb_name, item.bound) for item in items]) or filler(state.duckdb_name())
+    # A constant does not affect the order, and DuckDB would take a number for a column's position.
     kept = tuple([order for order in orders or implied if not is_constant(order.value)])
     return replace(body, outputs=outputs, is_distinct=distinct is not None, distinct_on=tuple(distinct_on), order=kept)
 

@@ -1,7 +1,7 @@
 """State that all queries of a statement share while they are bound: the catalogue, unique names, and the base tables found so far.
 
 Invariants:
-- All engine names in a statement are different.
+- All DuckDB names in a statement are different.
 - A clause that is not supported is rejected, never ignored (`allow_clauses`).
 """
 
@@ -70,9 +70,9 @@ _WITH_WINDOWS = frozenset({Clause.SELECT, Clause.ORDER_BY})
 
 
 class Cte(msgspec.Struct, frozen=True, kw_only=True):
-    """A common table expression: its name in the engine's SQL, and its columns.  has_rows: false for a write without RETURNING."""
+    """A common table expression: its name in DuckDB's SQL, and its columns.  has_rows: false for a write without RETURNING."""
 
-    engine_name: str
+    duckdb_name: str
     columns: tuple[RelationColumn, ...]
     has_rows: bool = True
 
@@ -100,7 +100,7 @@ class Environment(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class NamedTable(msgspec.Struct, frozen=True):
-    """A table that the statement names, and the id of its column by engine name."""
+    """A table that the statement names, and the id of its column by DuckDB name."""
 
     table: TableDescriptor
     columns: Mapping[str, int]
@@ -127,7 +127,7 @@ class QueryState:
         self.names = Names(catalog, database_id, database, context.search_path)
         self.sources: list[BaseSource] = []
         self.user_names: dict[str, UserName] = {}
-        """By engine name, for EXPLAIN."""
+        """By DuckDB name, for EXPLAIN."""
         self.reads: list[NamedTable] = []
         """The tables and views that the statement names."""
         self.stored_reads: list[tuple[NamedTable, Access | None]] = []
@@ -163,13 +163,13 @@ class QueryState:
     def note_names(self, relation: Relation) -> None:
         """Record the user's names for the columns of a relation.  Those that an inner query has named keep their names."""
         for found in relation.columns:
-            self.user_names.setdefault(found.engine_name, UserName(relation.alias, found.name))
+            self.user_names.setdefault(found.duckdb_name, UserName(relation.alias, found.name))
 
-    def engine_name(self) -> str:
+    def duckdb_name(self) -> str:
         """Return a new name for a column."""
         return f"c{next(self._numbers)}"
 
-    def engine_names(self, count: int) -> list[str]:
+    def duckdb_names(self, count: int) -> list[str]:
         """Return new names for some columns."""
         return [f"c{number}" for number in itertools.islice(self._numbers, count)]
 
@@ -222,12 +222,12 @@ class QueryState:
         return found or self.names.table(parts, position=position_of(node))
 
     def with_virtual(self, source: BaseSource, columns: tuple[RelationColumn, ...]) -> tuple[tuple[RelationColumn, ...], dict[str, Scalar]]:
-        """Give the virtual ones among the columns of a table other engine names.  Also return the expression for each of these."""
+        """Give the virtual ones among the columns of a table other DuckDB names.  Also return the expression for each of these."""
         if self.is_definition or not (values := virtual_values(source.table, columns, self.context)):
             return columns, {}
-        names = {at: self.engine_name() for at in values}
+        names = {at: self.duckdb_name() for at in values}
         source.virtual = {name: at for at, name in names.items()}
-        renamed = [msgspec.structs.replace(each, engine_name=names.get(at, each.engine_name)) for at, each in enumerate(columns)]
+        renamed = [msgspec.structs.replace(each, duckdb_name=names.get(at, each.duckdb_name)) for at, each in enumerate(columns)]
         return tuple(renamed), {names[at]: value for at, value in values.items()}
 
     def extended(self, item: Item, values: Mapping[str, Scalar]) -> Item:
@@ -275,7 +275,7 @@ class QueryState:
         scope.clause_without_aggregates = None if allows_aggregates else clause
         try:
             bound = bind_scalar(expand_rows(expr, is_filter=clause in _FILTERS), scope, context, expected=expected)
-            return move_outer_aggregates(bound, scope, self.engine_name) if scope.parent is not None or scope.aggregates else bound
+            return move_outer_aggregates(bound, scope, self.duckdb_name) if scope.parent is not None or scope.aggregates else bound
         finally:
             scope.clause_without_aggregates = before
 

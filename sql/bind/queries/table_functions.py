@@ -230,7 +230,7 @@ def _user_function(resolved: ResolvedCall, node: exp.Expr, binder: _ArgumentBind
         return _Function("", [(names[0], bind_routine_call(resolved, binder, position_of(node)))], is_set=False)
     query = _inlined_query(binder.state, resolved) if is_alone else None
     if query is not None:
-        values: list[Scalar] = [column(each.engine_name, each.type, nullable=True) for each in query.columns]
+        values: list[Scalar] = [column(each.duckdb_name, each.type, nullable=True) for each in query.columns]
     else:
         value = call_node(resolved, binder.context, position_of(node), is_set=True)
         values = [value] if result.fields is None else [field_of(value, at) for at in range(len(names))]
@@ -274,7 +274,7 @@ def _columns(state: QueryState, values: Columns, names: Sequence[str], relation:
     names = [*names, *(own or relation for own, _ in values[len(names) :])]
     return tuple(
         [
-            RelationColumn(name=name, engine_name=state.engine_name(), type=value.type, exposed=value.exposed)
+            RelationColumn(name=name, duckdb_name=state.duckdb_name(), type=value.type, exposed=value.exposed)
             for name, (_, value) in zip(names, values)
         ]
     )
@@ -328,11 +328,11 @@ def _with_result_types(state: QueryState, bound: BoundQuery, resolved: ResolvedC
     values = [of_type(coerce(value, type_, CastContext.ASSIGNMENT), type_) for value, type_ in zip(values, form.types)]
     if fields is not None and not form.is_row:
         values = [field_of(values[0], at) for at in range(len(fields.names))]
-    outputs = {state.engine_name(): value for value in values}
+    outputs = {state.duckdb_name(): value for value in values}
     tree = Select(outputs_of(outputs), state.derived(bound.tree))
     passed = {name: value.name for name, value in outputs.items() if isinstance(value, ColumnRef)}
     filterable = [
         PushdownSource(table, {name: own for name, own in passed.items() if own in table.positions}) for table in bound.filterable
     ]
-    columns = [RelationColumn(name="", engine_name=name, type=value.type) for name, value in outputs.items()]
+    columns = [RelationColumn(name="", duckdb_name=name, type=value.type) for name, value in outputs.items()]
     return BoundQuery(tree=tree, columns=tuple(columns), filterable=tuple(filterable))

@@ -74,7 +74,7 @@ def _with_declared_times(state: QueryState, bound: BoundQuery, view: TableDescri
     types = [each.type if (found.type, each.type) == (TIMESTAMPTZ, TIMESTAMP) else found.type for found, each in pairs]
     if types == [found.type for found in bound.columns]:
         return bound
-    columns = [msgspec.structs.replace(found, engine_name=state.engine_name(), type=type_) for found, type_ in zip(bound.columns, types)]
+    columns = [msgspec.structs.replace(found, duckdb_name=state.duckdb_name(), type=type_) for found, type_ in zip(bound.columns, types)]
     return state.selecting(
         columns, [coerce(value, type_, CastContext.ASSIGNMENT) for value, type_ in zip(bound.values(), types)], bound.tree
     )
@@ -90,11 +90,11 @@ def _check_reader(state: QueryState, view: TableDescriptor, reader: Access) -> N
 
 def _behind_barrier(state: QueryState, bound: BoundQuery) -> BoundQuery:
     """Add a security barrier: only outer conditions that cannot raise an error are pushed down into the view."""
-    inner = {state.engine_name(): each for each in bound.columns}
+    inner = {state.duckdb_name(): each for each in bound.columns}
     tree = Select(tuple(map(Output, inner, bound.values())), state.derived(bound.tree), limit=barrier())
-    columns = [msgspec.structs.replace(each, engine_name=name) for name, each in inner.items()]
+    columns = [msgspec.structs.replace(each, duckdb_name=name) for name, each in inner.items()]
     filterable = [
-        PushdownSource(table, {name: each.engine_name for name, each in inner.items() if each.engine_name in table.positions}, is_harmless)
+        PushdownSource(table, {name: each.duckdb_name for name, each in inner.items() if each.duckdb_name in table.positions}, is_harmless)
         for table in bound.filterable
     ]
     return BoundQuery(tree=tree, columns=tuple(columns), filterable=tuple(filterable))

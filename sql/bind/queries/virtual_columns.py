@@ -52,12 +52,12 @@ def with_virtual_values(bound: Scalar, table: TableDescriptor, scope: QueryScope
     """Put expressions in place of the virtual columns in a scalar.  scope: each of its relations is a row of the table."""
     for relation in scope.relations:
         if values := virtual_values(table, relation.columns, context):
-            bound = with_columns(bound, {relation.columns[at].engine_name: value for at, value in values.items()})
+            bound = with_columns(bound, {relation.columns[at].duckdb_name: value for at, value in values.items()})
     return bound
 
 
 def named_columns(trees: Sequence[Tree], virtual: Set[str]) -> set[str]:
-    """Return the engine names that some trees use outside the expressions of some virtual columns."""
+    """Return the DuckDB names that some trees use outside the expressions of some virtual columns."""
 
     def uses(trees: Sequence[Tree]) -> Counter[str]:
         return Counter([node.name for tree in trees for node in nodes_in(tree) if isinstance(node, ColumnRef)])

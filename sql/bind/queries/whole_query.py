@@ -121,7 +121,7 @@ def query_state(catalog: CatalogSnapshot, database_id: int, context: BindContext
 
 
 def used_columns(state: QueryState, bound: BoundQuery | WholeQuery) -> set[str]:
-    """Return the engine names of the columns of tables that a query uses."""
+    """Return the DuckDB names of the columns of tables that a query uses."""
     return column_names([bound.tree, *[condition for source in state.sources for condition in source.filters]])
 
 

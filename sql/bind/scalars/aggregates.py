@@ -295,7 +295,7 @@ def _bind_frame(spec: exp.Expr, order: Sequence[SortKey], binder: Binder) -> Win
     """Bind a frame.  order: the window's bound ORDER BY.  Raises SqlError.
 
     An offset of ROWS and GROUPS is a BIGINT.  An offset of RANGE has the widest type of its key's family, and is never rounded to the key.
-    `dsdb.sql.duckdb.printer` widens the key for the engine.
+    `dsdb.sql.duckdb.printer` widens the key for DuckDB.
     """
     kind = spec.text("kind")
     if kind == "GROUPS" and not order:
@@ -343,7 +343,7 @@ def _range_offset(offset: Scalar, order: Sequence[SortKey]) -> Scalar:
 
 
 def _in_session_zone(end: FrameEnd, order: SortKey) -> FrameEnd:
-    """Give an end of RANGE the time that its days and months last from each row.  The engine would count them in UTC."""
+    """Give an end of RANGE the time that its days and months last from each row.  DuckDB would count them in UTC."""
     key, offset = order.value, end.offset
     if offset is None or key.type.name is not TypeName.TIMESTAMPTZ or session_zone() is None:
         return end
@@ -353,13 +353,13 @@ def _in_session_zone(end: FrameEnd, order: SortKey) -> FrameEnd:
     edge, zero = make_call("-" if is_earlier else "+", [key, offset], None), constant((0, 0, 0), INTERVAL)
     edge = make_call("least" if is_earlier else "greatest", [edge, key], None)  # '1 day -24 hours' may point the other way
     distance = make_call("-", [key, edge] if is_earlier else [edge, key], None)
-    # An invalid offset stays, so that the engine refuses it.
+    # An invalid offset stays, so that DuckDB refuses it.
     is_valid = connected(And, [make_call("isfinite", [key], None), compare(Comparator.GE, offset, zero)])
     return FrameEnd(end.side, case_of([(is_valid, distance)], offset, INTERVAL))
 
 
 def _checked_offset(offset: Scalar, side: str) -> Scalar:
-    """Return an offset, unless it is an invalid constant.  The engine checks the others."""
+    """Return an offset, unless it is an invalid constant.  DuckDB checks the others."""
     if not is_constant(offset):
         return offset
     value = constant_of(offset)

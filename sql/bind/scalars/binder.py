@@ -53,9 +53,9 @@ FORMAT_5_OPERATORS_MAX = 200
 
 
 class ScopeColumn(msgspec.Struct, frozen=True, kw_only=True):
-    """The column that a name refers to.  engine_name: unique in the statement."""
+    """The column that a name refers to.  duckdb_name: unique in the statement."""
 
-    engine_name: str
+    duckdb_name: str
     type: SqlType
     nullable: bool
     meant_type: SqlType | None = None
@@ -228,7 +228,7 @@ class Binder:
         if (annotation := annotation_of(node)) is not None:
             annotation.type = bound.type
             annotation.declared = bound.declared_type
-            annotation.engine_name = column_of(bound) or ""
+            annotation.duckdb_name = column_of(bound) or ""
         return bound
 
     def _needs_widening(self, bound: Scalar) -> bool:

@@ -247,7 +247,7 @@ def _bind_date_part(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -
     if is_constant(field):
         given = constant_of(field)
         return constant(None, DOUBLE) if given is None else _date_part(ascii_lower(str(given)), source, position)
-    # Each field has its own SQL for the engine, so the value of the argument chooses among all that the type has.
+    # Each field has its own SQL for DuckDB, so the value of the argument chooses among all that the type has.
     source, parts = coerce(source, TIMESTAMPTZ) if is_unknown(source) else source, {}
     for name in FIELD_NAMES:
         with suppress(FeatureNotSupportedError, InvalidParameterError):

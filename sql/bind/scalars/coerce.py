@@ -4,7 +4,7 @@ A parameter, a quoted literal and a NULL have the type UNKNOWN until their conte
 
 Invariants:
 - `coerce` returns a node of the target type.  If that is DECIMAL without precision, the node can be a DECIMAL of any precision.
-- Constants are converted during binding, exactly.  The engine never parses their text.
+- Constants are converted during binding, exactly.  DuckDB never parses their text.
 """
 
 from collections.abc import Callable, Iterator, Sequence

@@ -1,7 +1,7 @@
 """Rules that bind conditions: AND, OR, NOT, comparisons, IS, IN and BETWEEN.
 
 Invariants:
-- The evaluator and the engine compare the types of both operands of a comparison in the same way, without a further cast (`comparable`).
+- The evaluator and DuckDB compare the types of both operands of a comparison in the same way, without a further cast (`comparable`).
 - A column that is compared with a constant of a similar type gets no cast, so that the planner can derive key ranges.
 """
 

@@ -78,7 +78,7 @@ def checking_domains(binder: DomainBinder | None) -> Iterator[None]:
 def checked(node: Scalar, type_: SqlType) -> Scalar:
     """Convert a node from a base type to a type with domains, and check their constraints.  Raises FeatureNotSupportedError."""
     binder = _binder.get()
-    test = None if binder is None else bind_test(type_, binder, is_for_engine=True)
+    test = None if binder is None else bind_test(type_, binder, is_for_duckdb=True)
     if test is None:
         return msgspec.structs.replace(node.with_type(type_, nullable=node.is_nullable), is_checked=True)
     if not _is_awaited(test):
@@ -89,22 +89,22 @@ def checked(node: Scalar, type_: SqlType) -> Scalar:
     return case_of([(with_value(test, node), node)], constant(None, type_), type_)
 
 
-def bind_test(type_: SqlType, binder: DomainBinder, *, is_for_engine: bool = False) -> Scalar | None:
+def bind_test(type_: SqlType, binder: DomainBinder, *, is_for_duckdb: bool = False) -> Scalar | None:
     """Return the test of all domains in a type, for the column TESTED; None if they have no constraints.
 
-    is_for_engine: it becomes part of a query, which the engine may run.  Raises FeatureNotSupportedError.
+    is_for_duckdb: it becomes part of a query, which DuckDB may run.  Raises FeatureNotSupportedError.
     """
     value = column(TESTED, type_.base, nullable=True)
     if type_.domain is not None:
-        return conjunction(list(_rules(type_, value, binder, is_for_engine)))
+        return conjunction(list(_rules(type_, value, binder, is_for_duckdb)))
     if type_.element is not None:
-        test = bind_test(type_.element, binder, is_for_engine=is_for_engine)
-        if test is not None and is_for_engine and _is_awaited(test):
+        test = bind_test(type_.element, binder, is_for_duckdb=is_for_duckdb)
+        if test is not None and is_for_duckdb and _is_awaited(test):
             message = f"a cast to an array of {type_.element}, whose constraint calls a function of a user, is not supported"
             raise FeatureNotSupportedError(message, hint="Cast to the array of its base type.  Columns check their items.")
         return None if test is None else with_test(TESTED_ITEMS, value, binder.computed(test), type_)
     fields = () if type_.fields is None else type_.fields.types
-    tests = [(at, bind_test(field, binder, is_for_engine=is_for_engine)) for at, field in enumerate(fields) if field.has_domain]
+    tests = [(at, bind_test(field, binder, is_for_duckdb=is_for_duckdb)) for at, field in enumerate(fields) if field.has_domain]
     of_fields = conjunction([with_value(test, field_of(value, at)) for at, test in tests if test is not None])
     if of_fields is None:
         return None
@@ -117,7 +117,7 @@ def rules_for(type_: SqlType, value: Scalar) -> list[tuple[Scalar, Scalar]]:
     Raises FeatureNotSupportedError for domains within arrays and rows, whose tests can only raise errors.
     """
     binder = _binder.get()
-    test = None if binder is None or not type_.has_domain else bind_test(type_, binder, is_for_engine=True)
+    test = None if binder is None or not type_.has_domain else bind_test(type_, binder, is_for_duckdb=True)
     rules = conjuncts_of(None if test is None else with_value(test, value))
     if any(call_of(each) != RULE for each in rules):
         raise FeatureNotSupportedError(f"errors of the domains within {type_} cannot be caught")
@@ -135,7 +135,7 @@ def with_value(test: Scalar, value: Scalar) -> Scalar:
     return rewritten(test, replaced)
 
 
-def _rules(type_: SqlType, value: Scalar, binder: DomainBinder, is_for_engine: bool) -> Iterator[Scalar]:
+def _rules(type_: SqlType, value: Scalar, binder: DomainBinder, is_for_duckdb: bool) -> Iterator[Scalar]:
     """Yield the tests of a domain.  Errors name it, also for the constraints of its base domains."""
     domains = domains_of(type_, binder.catalog)
     schema = binder.catalog.schema_by_id(domains[0].schema_id)
@@ -146,7 +146,7 @@ def _rules(type_: SqlType, value: Scalar, binder: DomainBinder, is_for_engine: b
         arguments = [holds, *[constant(text, TEXT) for text in texts]]
         return call_by_key(RULE, arguments, BOOL, nullable=False)
 
-    if domains[-1].base.has_domain and (of_parts := bind_test(domains[-1].base, binder, is_for_engine=is_for_engine)) is not None:
+    if domains[-1].base.has_domain and (of_parts := bind_test(domains[-1].base, binder, is_for_duckdb=is_for_duckdb)) is not None:
         yield of_parts
     if any(domain.is_required for domain in domains):
         yield rule(negated(null_test(value)), "", f"domain {name} does not allow null values")

@@ -3,7 +3,7 @@
     json_build_object('id', t.id, 'name', t.name)
         ─▶  AS_JSON(concat('{', '"id"', ' : ', t.id::text, …, '}'))
 
-Each value becomes a piece of JSON text by its type, so rows and queries share the casts to text, and the engine concatenates.
+Each value becomes a piece of JSON text by its type, so rows and queries share the casts to text, and DuckDB concatenates.
 
 Invariants:
 - A piece is NULL iff its value is NULL of SQL.  Inside an object or array, it becomes null of JSON.
@@ -163,7 +163,7 @@ def distinct_aggregate(
 
 
 def aggregate_pieces(name: str, arguments: Sequence[exp.Expr], binder: Binder, key_place: int | None = 0) -> list[Scalar]:
-    """Return the arguments with which the engine builds the JSON of an aggregate: a piece and a separator."""
+    """Return the arguments with which DuckDB builds the JSON of an aggregate: a piece and a separator."""
     if "object" in name:
         if len(arguments) != 2:
             raise SqlSyntaxError(f"{name} takes a key and a value")

@@ -55,7 +55,7 @@ def _bind_column(node: exp.Expr, binder: Binder) -> Scalar:
         if (other := _other_than_column(node, parts, binder)) is None:
             raise
         return other
-    made = column(found.engine_name, found.type, nullable=found.nullable, position=position).exposing(found.exposed)
+    made = column(found.duckdb_name, found.type, nullable=found.nullable, position=position).exposing(found.exposed)
     return made if found.meant_type is None else msgspec.structs.replace(made, meant_type=found.meant_type)
 
 

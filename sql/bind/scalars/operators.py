@@ -163,7 +163,7 @@ def _pattern(node: exp.Expr, binder: Binder, escape: exp.Expr | None) -> Scalar:
     if escape is not None:
         operands.append(constant(escape.name, TEXT) if escape.is_string else coerce(binder.bind(escape), TEXT))
     if isinstance(node, exp.SimilarTo):
-        # A constant pattern lets the engine match without calls of Python.
+        # A constant pattern lets DuckDB match without calls of Python.
         known = [text for each in operands[1:] if is_constant(each) and isinstance(text := constant_of(each), str)]
         is_known = len(known) == len(operands) - 1
         operands[1:] = [constant(similar_pattern(*known), TEXT) if is_known else make_call("similar_to_escape", operands[1:], position)]

@@ -67,7 +67,7 @@ def whole_row(parts: tuple[str, ...], binder: Binder, position: int | None) -> S
         notes.rows[position] = found.aliases
 
     def bound(each: ScopeColumn) -> Scalar:
-        return column(each.engine_name, each.type, nullable=each.nullable, position=position).exposing(each.exposed)
+        return column(each.duckdb_name, each.type, nullable=each.nullable, position=position).exposing(each.exposed)
 
     items = list(map(bound, found.columns))
     if found.type is not None and found.type.fields is not None:
@@ -113,7 +113,7 @@ def _column_of_table(node: exp.Expr, binder: Binder) -> Scalar | None:
         return None
     with suppress(UndefinedColumnError):
         found = binder.scope.resolve((row.name, node.name), own_position(node) or position)
-        return column(found.engine_name, found.type, nullable=found.nullable, position=position).exposing(found.exposed)
+        return column(found.duckdb_name, found.type, nullable=found.nullable, position=position).exposing(found.exposed)
     return None
 
 

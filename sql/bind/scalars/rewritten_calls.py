@@ -78,7 +78,7 @@ def _bind_zone(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Sca
 def _bind_merge_action(node: exp.Expr, arguments: list[exp.Expr], binder: Binder) -> Scalar:
     with suppress(UndefinedColumnError, UndefinedTableError):
         if not arguments:
-            return column(binder.scope.resolve((MERGE_ACTION, MERGE_ACTION), None).engine_name, TEXT, nullable=False)
+            return column(binder.scope.resolve((MERGE_ACTION, MERGE_ACTION), None).duckdb_name, TEXT, nullable=False)
     raise SqlSyntaxError("MERGE_ACTION() can only be used in the RETURNING list of a MERGE command", position=position_of(node))
 
 

@@ -1,6 +1,6 @@
 """Binds scalar expressions: finds the column of each name, the overload of each call and the type of each node.
 
-    parsed tree ─▶ bind_scalar ─▶ bound tree ─▶ engine_sql (`dsdb.sql.duckdb.printer`)
+    parsed tree ─▶ bind_scalar ─▶ bound tree ─▶ duckdb_sql (`dsdb.sql.duckdb.printer`)
                                             └─▶ compile_scalar (`dsdb.sql.ir.evaluate`)
 
 Binding does not change the parsed tree.  now() and similar functions become extra parameters after the client's (STATEMENT_VALUES).  So a

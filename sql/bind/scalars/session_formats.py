@@ -7,7 +7,7 @@
     SET DateStyle = German
     CAST(day AS text)              ─▶  IN_FORMATS(day, 'UTC|hex|German, DMY|postgres')
 
-So neither the engine nor other nodes know sessions, and with the defaults nothing changes.  IN_FORMATS takes all types.  The common casts
+So neither DuckDB nor other nodes know sessions, and with the defaults nothing changes.  IN_FORMATS takes all types.  The common casts
 of TIMESTAMPTZ have faster functions of their own.
 
 Invariants:

@@ -53,7 +53,7 @@ def bind_system_column(name: str, row: TableRow, position: int | None) -> Scalar
     """Bind one of SYSTEM_COLUMNS.  Raises FeatureNotSupportedError."""
     if current_notes() is not None:
         raise FeatureNotSupportedError(f'system column "{name}" is not supported in a stored definition', position=position)
-    key = [column(each.engine_name, each.type, nullable=each.nullable, position=position) for each in row.key]
+    key = [column(each.duckdb_name, each.type, nullable=each.nullable, position=position) for each in row.key]
     if name == "ctid" and row.leaf_keys:
         return _row_id_in_leaf(row, position)
     if name == "tableoid" and row.is_parent:
@@ -73,7 +73,7 @@ def bind_system_column(name: str, row: TableRow, position: int | None) -> Scalar
     if name == "xmin":
         return make_call(f"{row.returned}_ROW_VERSION" if row.returned else "ROW_VERSION", [constant(row.table_id, BIGINT), *key], position)
     if name == "xmax" and row.action is not None:
-        is_new = comparison(Comparator.EQ, column(row.action.engine_name, TEXT, nullable=False), constant("INSERT", TEXT))
+        is_new = comparison(Comparator.EQ, column(row.action.duckdb_name, TEXT, nullable=False), constant("INSERT", TEXT))
         return case_of([(is_new, constant(0, BIGINT))], constant(1, BIGINT), BIGINT, nullable=False)
     where = " outside the RETURNING of an INSERT" if name == "xmax" else ""
     raise FeatureNotSupportedError(f'system column "{name}" is not supported{where}', position=position)
@@ -93,7 +93,7 @@ def _row_id_in_leaf(row: TableRow, position: int | None) -> Scalar:
     """Bind the ctid that a row has in its partition or child table.  As in PostgreSQL, those of different tables may be equal."""
     oid, branches = bind_system_column("tableoid", row, position), list[tuple[Scalar, Scalar]]()
     for parts, ids in row.leaf_keys:
-        key = [column(each.engine_name, each.type, nullable=True, position=position) for each in parts]
+        key = [column(each.duckdb_name, each.type, nullable=True, position=position) for each in parts]
         branches.append((in_list(oid, [constant(object_oid(each), OID) for each in ids]), call_by_key(ROW_ID, key, TID, nullable=True)))
     return case_of(branches[1:], branches[0][1], TID) if branches[1:] else branches[0][1]
 

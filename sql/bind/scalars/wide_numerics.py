@@ -26,12 +26,12 @@ def may_overflow(node: Scalar) -> bool:
         if node.overload.key == "avg(numeric)":
             return node.operands[0].type.precision is not None
         return node.type.precision == PRECISION_MAX and node.name in _GROWING and node.overload.arguments[0] == "numeric"
-    # The engine compares in a type that has the largest scale.
+    # DuckDB compares in a type that has the largest scale.
     return isinstance(node, Comparison | InList | Quantified) and lack_common_type(list(map(type_of, node.operands)))
 
 
 def is_of_variables(node: Scalar) -> bool:
-    """Tell whether an expression reads a routine's variables and no column, so that the engine would not make it faster."""
+    """Tell whether an expression reads a routine's variables and no column, so that DuckDB would not make it faster."""
     nodes = list(nodes_in(node))
     return any(isinstance(each, Parameter) and each.is_variable for each in nodes) and ColumnRef not in map(type, nodes)
 

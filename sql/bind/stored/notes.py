@@ -20,12 +20,12 @@ class JoinedColumn(NamedTuple):
     """One side of a column of USING.  parts: a dotted name that finds it."""
 
     parts: tuple[str, ...]
-    engine_name: str
+    duckdb_name: str
     type: SqlType
 
 
 class UsingPair(NamedTuple):
-    """A column of USING or NATURAL.  merged: its engine name; empty if it is one of the sides.  keeps_right: the join is a RIGHT JOIN."""
+    """A column of USING or NATURAL.  merged: its DuckDB name; empty if it is one of the sides.  keeps_right: the join is a RIGHT JOIN."""
 
     left: JoinedColumn
     right: JoinedColumn
@@ -59,7 +59,7 @@ class Annotation:
         self.type = type_
         self.declared = type_
         """The same with its domain or modifier."""
-        self.engine_name = ""
+        self.duckdb_name = ""
         """Of the column that the node names, if any."""
         self.using: Sequence[UsingPair] = ()
         """The columns of a join."""
@@ -79,7 +79,7 @@ class Notes:
         self.columns: dict[int, list[tuple[str, ...] | None]] = {}
         """The columns that a name or `*` stands for, each by a dotted name that finds only it; None if there is no such name."""
         self.used: set[str] = set()
-        """Engine names of all these columns."""
+        """DuckDB names of all these columns."""
         self.routines: dict[int, RoutineDescriptor] = {}
         """The user's function that a call means."""
         self.operators: dict[int, OperatorDescriptor] = {}

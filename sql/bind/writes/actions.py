@@ -94,7 +94,7 @@ class WriteBinder:
             self._versions = versions.columns([value for _, value in self.outputs])
 
     def used_names(self) -> set[str]:
-        """Return the engine names of the columns that RETURNING and the scalars so far use."""
+        """Return the DuckDB names of the columns that RETURNING and the scalars so far use."""
         return column_names([*self.scalars, *[value for _, value in self.outputs]]) | self._read_versions
 
     # ---- Values ----
@@ -205,7 +205,7 @@ class WriteBinder:
         if (command != INSERT or positions) and not self.table.is_view and self.target.rows.detachable:
             self.relation.source.carried = carried_columns(write, self._read_names(None if command == INSERT else source))
             write = msgspec.structs.replace(write, carried=self.relation.source.carried)
-        outputs = tuple([Output(column.engine_name, value) for column, value in self.outputs])
+        outputs = tuple([Output(column.duckdb_name, value) for column, value in self.outputs])
         modify = Modify(write, source, tuple(self.scalars), (*names, *others, *self._versions))
         modify, outputs = in_sequence_order(modify, outputs, self.binder.names)
         tree = Select(outputs, modify, is_star=not outputs)
@@ -214,7 +214,7 @@ class WriteBinder:
         return BoundQuery(tree=tree, columns=tuple([column for column, _ in self.outputs]))
 
     def _read_names(self, source: Query | ValuesList | None) -> set[str]:
-        """Return the engine names that any expression of the statement reads.  source: gives the old rows; None for an INSERT."""
+        """Return the DuckDB names that any expression of the statement reads.  source: gives the old rows; None for an INSERT."""
         own = self.relation.source
         trees: list[Tree] = [scalar for each in self.state.sources if each is not own for scalar in each.scalars()]
         trees += filter(None, (own.policy, *own.filters))
@@ -247,10 +247,10 @@ class RowVersions:
     def __init__(self, state: QueryState, relation: WrittenRelation, returning: exp.Expr) -> None:
         self._relation, self._returning = relation, returning
         self._names = {
-            word: {name: state.engine_name() for name in (*relation.source.positions, *relation.computed)} for word in ROW_VERSIONS
+            word: {name: state.duckdb_name() for name in (*relation.source.positions, *relation.computed)} for word in ROW_VERSIONS
         }
-        """For each row, its engine names by those of the written one."""
-        self._action = RelationColumn(name=MERGE_ACTION, engine_name=state.engine_name(), type=TEXT, nullable=False)
+        """For each row, its DuckDB names by those of the written one."""
+        self._action = RelationColumn(name=MERGE_ACTION, duckdb_name=state.duckdb_name(), type=TEXT, nullable=False)
 
     def scope(self, scope: QueryScope) -> QueryScope:
         """Add the names to a scope.  Raises DuplicateAliasError."""
@@ -269,8 +269,8 @@ class RowVersions:
         taken |= {node.parts[0].name for node in find_all(self._returning, exp.Column) if VARIABLE.is_on(node)}
         for word, names in self._names.items():
             if word in given or word not in taken:
-                own = [each for each in written.columns if each.engine_name in names]
-                columns = tuple([msgspec.structs.replace(each, engine_name=names[each.engine_name], nullable=True) for each in own])
+                own = [each for each in written.columns if each.duckdb_name in names]
+                columns = tuple([msgspec.structs.replace(each, duckdb_name=names[each.duckdb_name], nullable=True) for each in own])
                 yield msgspec.structs.replace(
                     written,
                     alias=given.get(word, word),
@@ -283,11 +283,11 @@ class RowVersions:
 
     def columns(self, outputs: Sequence[Scalar]) -> tuple[str, ...]:
         """Return the further columns of `Modify`; none if some outputs use none."""
-        names = (*[own[name] for own in self._names.values() for name in self._relation.source.positions], self._action.engine_name)
+        names = (*[own[name] for own in self._names.values() for name in self._relation.source.positions], self._action.duckdb_name)
         return () if column_names(outputs).isdisjoint(names) else names
 
     def read(self, outputs: Sequence[Scalar]) -> set[str]:
-        """Return the engine names of the written row whose old or new values some outputs use."""
+        """Return the DuckDB names of the written row whose old or new values some outputs use."""
         used = column_names(outputs)
         found = {name for own in self._names.values() for name, other in own.items() if other in used}
         if (notes := current_notes()) is not None:
@@ -296,9 +296,9 @@ class RowVersions:
 
     def expanded(self, output: Scalar) -> Scalar:
         """Return an output with expressions in place of the computed columns of views."""
-        values, action = dict[str, Scalar](), column(self._action.engine_name, TEXT, nullable=False)
+        values, action = dict[str, Scalar](), column(self._action.duckdb_name, TEXT, nullable=False)
         for word, names in self._names.items() if self._relation.computed else ():
-            row = {each.engine_name: column(names[each.engine_name], each.type, nullable=True) for each in self._relation.source.columns}
+            row = {each.duckdb_name: column(names[each.duckdb_name], each.type, nullable=True) for each in self._relation.source.columns}
             for name, value in self._relation.computed.items():
                 exists = compare(Comparator.NE, action, constant(_WITHOUT[word], TEXT))
                 values[names[name]] = case_of([(exists, with_columns(value, row))], constant(None, value.type), value.type)

@@ -11,7 +11,7 @@
     UPDATE, DELETE, MERGE    the old row (NULLs if there is none), other columns  the new or deleted row, the same other columns
 
 A `Write` refers to scalars by their numbers, so that all of them lie in the tree, where planning and rewriting find them.  The old and the
-new row have the same engine names.
+new row have the same DuckDB names.
 
 Invariants:
 - Every scalar that is stored has the type of its column.
@@ -111,7 +111,7 @@ class Write(msgspec.Struct, frozen=True, kw_only=True):
     writer: TableWriter
     rules: RowConstraints
     names: tuple[str, ...]
-    """The engine names of all columns of the table."""
+    """The DuckDB names of all columns of the table."""
     actions: tuple[Action, ...]
     is_returning: bool
     is_statement: bool

@@ -25,7 +25,7 @@ _ROW_USE = r"""(?ix) \b return [ \t]+ (?:new|old) \s* ; | ( \b (?:new|old) \b (?
 
 
 def carried_columns(write: Write, used: Set[str]) -> frozenset[int]:
-    """Return the positions of the carried columns.  used: the engine names in the statement's expressions."""
+    """Return the positions of the carried columns.  used: the DuckDB names in the statement's expressions."""
     rows, rules, conflict, deletes = write.target.rows, write.rules, write.conflict, write.deletes
     if write.table_rules or (write.partitions is not None and not write.partitions.tree.memo(_is_uniform)):
         return frozenset()
@@ -47,7 +47,7 @@ def carried_columns(write: Write, used: Set[str]) -> frozenset[int]:
     referring = {column_id for key in rows.table.foreign_keys for column_id in key.columns}
     left = rows.detachable - needed - placing
     carried = frozenset([at for at in left if write.names[at] not in used and rows.table.columns[at].column_id not in referring])
-    # The query engine may compute RETURNING, from whole rows.
+    # DuckDB may compute RETURNING, from whole rows.
     return rows.in_arrow(carried) if write.is_returning else carried
 
 

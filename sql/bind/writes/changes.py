@@ -96,7 +96,7 @@ def _conditions_of(write: WriteBinder, item: FromItem) -> list[Tree]:
 
 
 def _lift_queries(write: WriteBinder) -> list[Output]:
-    """Turn the sub-queries in SET into outputs of the source, where the engine can compute them for many rows at once."""
+    """Turn the sub-queries in SET into outputs of the source, where DuckDB can compute them for many rows at once."""
     outputs: list[Output] = []
 
     def lifted(node: Scalar) -> Scalar | None:
@@ -107,7 +107,7 @@ def _lift_queries(write: WriteBinder) -> list[Output]:
             return None
         if has_effects(node):
             return node
-        outputs.append(Output(write.state.engine_name(), node))
+        outputs.append(Output(write.state.duckdb_name(), node))
         return column_for(*outputs[-1])
 
     write.scalars = [rewritten(scalar, lifted) for scalar in write.scalars]
@@ -117,9 +117,9 @@ def _lift_queries(write: WriteBinder) -> list[Output]:
 def _source(write: WriteBinder, item: FromItem, conditions: Sequence[Scalar], more: Sequence[Output]) -> tuple[Select, Sequence[str]]:
     """Return the query of the old rows with the other columns that the write uses and some more outputs, and the names after the row."""
     own, used = write.relation.source, write.used_names() - write.relation.computed.keys()
-    known = {each.engine_name: each for each in (*item.visible, *[each for relation in item.relations for each in relation.columns])}
+    known = {each.duckdb_name: each for each in (*item.visible, *[each for relation in item.relations for each in relation.columns])}
     others = [each for name, each in known.items() if name in used and name not in own.positions]
-    columns = [column(each.engine_name, each.type, nullable=True) for each in (*own.columns, *others)]
+    columns = [column(each.duckdb_name, each.type, nullable=True) for each in (*own.columns, *others)]
     select = Select((*[Output(each.name, each) for each in columns], *more), item.tree, item.joins, where=conjunction(conditions))
     return select, select.columns[len(own.columns) :]
 
@@ -216,7 +216,7 @@ def _mark_source(state: QueryState, item: FromItem) -> ColumnRef:
     """Give the rows of MERGE's source a column that only the outer join makes NULL, and return it."""
     if not item.joins:
         raise FeatureNotSupportedError("WHEN NOT MATCHED BY SOURCE is not supported with a source that refers to the target")
-    join, name = item.joins[-1], state.engine_name()
+    join, name = item.joins[-1], state.duckdb_name()
     item.joins = (*item.joins[:-1], join._replace(item=state.derived(Select(filler(name), join.item, is_star=True))))
     return column(name, BOOL, nullable=True)
 
@@ -230,7 +230,7 @@ def _match_tests(write: WriteBinder, when: exp.Expr, marker: Scalar | None) -> l
 
     key = write.relation.source.columns[write.target.rows.key_positions[0]]
     has_source, has_target = not when.args.get("source"), bool(when.args.get("matched") or when.args.get("source"))
-    tests = [test(column(key.engine_name, key.type, nullable=True), is_present=has_target)]
+    tests = [test(column(key.duckdb_name, key.type, nullable=True), is_present=has_target)]
     return tests if marker is None else [*tests, test(marker, is_present=has_source)]
 
 
@@ -261,6 +261,6 @@ def current_row_conditions(write: WriteBinder, cursor: exp.Column) -> list[Scala
     for place, part in enumerate([source.columns[position] for position in rows_of(table).key_positions]):
         key = call_by_key(CURSOR_KEY, [*arguments, constant(place, BIGINT)], part.type.base, nullable=False)
         value = computed_parameter(msgspec.structs.replace(key, origin=object()), state.computed)
-        own = column(part.engine_name, part.type, nullable=False)
+        own = column(part.duckdb_name, part.type, nullable=False)
         conditions.append(comparison(Comparator.EQ, own, value))
     return conditions

@@ -40,9 +40,9 @@ def bind_conflict(write: WriteBinder, node: exp.Expr, outer: Environment) -> Con
         )
     if any(index.is_exclusive for index in conflict.arbiters):
         raise WrongObjectTypeError("ON CONFLICT DO UPDATE not supported with exclusion constraints")
-    names = {name: write.state.engine_name() for name in (*relation.source.positions, *relation.computed)}
-    proposed = {each.engine_name: column(names[each.engine_name], each.type, nullable=True) for each in relation.source.columns}
-    columns = tuple([msgspec.structs.replace(each, engine_name=names[each.engine_name]) for each in relation.relation.columns])
+    names = {name: write.state.duckdb_name() for name in (*relation.source.positions, *relation.computed)}
+    proposed = {each.duckdb_name: column(names[each.duckdb_name], each.type, nullable=True) for each in relation.source.columns}
+    columns = tuple([msgspec.structs.replace(each, duckdb_name=names[each.duckdb_name]) for each in relation.relation.columns])
     relations = (relation.relation, Relation(alias=EXCLUDED, columns=columns, row_type=relation.named))
     scope = QueryScope(relations, relation.relation.columns + columns, None, outer.ctes)
     action, where = write.update(node.expressions, scope), node.args.get("where")

@@ -156,7 +156,7 @@ class ColumnList:
 
 def _rows(write: WriteBinder, rows: Sequence[Sequence[Scalar]], positions: Sequence[int]) -> tuple[ValuesList, dict[int, Scalar]]:
     """Return bound VALUES for the columns at some positions, and its column for each of these."""
-    names, types = tuple([write.state.engine_name() for _ in positions]), tuple([write.table.columns[at].type for at in positions])
+    names, types = tuple([write.state.duckdb_name() for _ in positions]), tuple([write.table.columns[at].type for at in positions])
     columns: dict[int, Scalar] = {at: column(name, type_, nullable=True) for at, name, type_ in zip(positions, names, types)}
     return ValuesList(tuple(map(tuple, rows)), "inserted", names, types), columns
 

@@ -1,6 +1,6 @@
 """Binds the write to one leaf that a write to a partitioned table implies, when the first row is routed to it.
 
-The columns of the leaf have the engine names of the partitioned table's, so the statement's scalars serve its rows as they are.
+The columns of the leaf have the DuckDB names of the partitioned table's, so the statement's scalars serve its rows as they are.
 
 Invariants:
 - The leaf's constraints, indexes and row triggers apply.  Its rights, policies, defaults and statement triggers do not.

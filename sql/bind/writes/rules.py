@@ -65,7 +65,7 @@ def _bound(rule: RuleDescriptor, table: TableDescriptor, scope: QueryScope, bind
     def bind(text: str, column: ColumnDescriptor | None = None) -> Scalar:
         return bind_rule_expression(rule_tree(text, table, rule, binder.names), scope, column, binder)
 
-    columns = [ResultColumn(each.engine_name, each.type) for each in scope.visible]
+    columns = [ResultColumn(each.duckdb_name, each.type) for each in scope.visible]
     condition = None if rule.condition is None else bind(rule.condition)
     if rule.target is None:
         return BoundRule(rule, columns, condition)

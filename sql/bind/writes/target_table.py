@@ -1,6 +1,6 @@
 """The table that a statement writes: its columns for the binder, and its NOT NULL, CHECK and DEFAULT as compiled functions.
 
-    engine names   c1, c2, …   columns of the row, at positions 0 … n−1 in the input of compiled functions
+    DuckDB names   c1, c2, …   columns of the row, at positions 0 … n−1 in the input of compiled functions
 
 Invariants:
 - A row that has passed the code of `RowConstraints.emit` satisfies its domains, NOT NULL and CHECK.
@@ -93,14 +93,14 @@ class TableBinder(DomainBinder, Protocol):
         """Bind a stored expression of a table.  column: the one that gets its value."""
 
     def compile(self, bound: Scalar, columns: Mapping[str, int]) -> RowFunction:
-        """Compile a bound expression.  columns: position in the row by engine name."""
+        """Compile a bound expression.  columns: position in the row by DuckDB name."""
 
 
 class WriteTarget:
     """The table that a statement writes.
 
     relation, scope: its columns for the binder; stored_scope: for expressions in descriptors, which may name columns that are being added;
-    columns: position in a row by engine name.
+    columns: position in a row by DuckDB name.
     """
 
     def __init__(self, table: TableDescriptor, database: str, *, schema: str = PUBLIC_SCHEMA) -> None:
@@ -111,7 +111,7 @@ class WriteTarget:
         if True in [column.hidden for column in table.columns]:
             whole = _relation(table, (database, schema), unhide=True)
             self.stored_scope = QueryScope((whole,), whole.columns)
-        self.columns: Mapping[str, int] = {column.engine_name: column.ordinal for column in self.relation.columns}
+        self.columns: Mapping[str, int] = {column.duckdb_name: column.ordinal for column in self.relation.columns}
 
     @cached_property
     def rows(self) -> TableRows:
@@ -227,7 +227,7 @@ def _relation(table: TableDescriptor, qualifier: tuple[str, ...], *, unhide: boo
     columns = tuple(
         RelationColumn(
             name=column.name,
-            engine_name=f"c{position + 1}",
+            duckdb_name=f"c{position + 1}",
             type=column.type,
             nullable=column.nullable,
             ordinal=position,

@@ -34,7 +34,7 @@ class BoundTrigger(NamedTuple):
 
 
 class BoundTriggers(NamedTuple):
-    """The triggers of a write, in the order of their names.  columns: the engine names in their conditions."""
+    """The triggers of a write, in the order of their names.  columns: the DuckDB names in their conditions."""
 
     table: TableDescriptor
     schema: str
@@ -67,7 +67,7 @@ def bind_triggers(
         BoundTrigger(each, command, call_of_trigger(each, binder.catalog), _condition(table, each, scope, binder))
         for each, command in fired
     ]
-    return BoundTriggers(table, binder.names.schema_of(table), tuple([column.engine_name for column in scope.visible]), tuple(bound))
+    return BoundTriggers(table, binder.names.schema_of(table), tuple([column.duckdb_name for column in scope.visible]), tuple(bound))
 
 
 def _fires_on_update(trigger: TriggerDescriptor, table: TableDescriptor, updated: set[int]) -> bool:
@@ -85,7 +85,7 @@ def condition_scope(table: TableDescriptor) -> QueryScope:
         Relation(
             alias=row,
             row_type=table,
-            columns=tuple([msgspec.structs.replace(each, engine_name=f"{row}_{each.engine_name}") for each in columns]),
+            columns=tuple([msgspec.structs.replace(each, duckdb_name=f"{row}_{each.duckdb_name}") for each in columns]),
         )
         for row in (OLD, NEW)
     ]

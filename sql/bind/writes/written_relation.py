@@ -2,7 +2,7 @@
 
     UPDATE v SET x = 1 WHERE y > 0      v: SELECT a AS x, a + b AS y FROM t WHERE c      ─▶      UPDATE t SET a = 1 WHERE c AND a + b > 0
 
-A column of a view that is a column of its table has that column's engine name.  The others are replaced by their expressions.  A view
+A column of a view that is a column of its table has that column's DuckDB name.  The others are replaced by their expressions.  A view
 with an INSTEAD OF trigger for the command is not expanded: it takes the place of the table.
 
 Invariants:
@@ -73,7 +73,7 @@ class WrittenRelation:
         self._layers: list[_Layer] = []
         """From the table upwards."""
         self.computed: dict[str, Scalar] = {}
-        """The expressions of virtual columns and of the views' other columns, by engine name."""
+        """The expressions of virtual columns and of the views' other columns, by DuckDB name."""
         reference = reference_of(node)
         referenced = None if reference is None else state.catalog.table_by_id(reference.table_id)
         self.named = referenced or find_relation([part.name for part in node.parts], state.names, verb, position=self._position)
@@ -81,7 +81,7 @@ class WrittenRelation:
         if SHOWS_HIDDEN.is_on(node):
             columns = with_hidden(columns, self.named)
         if state.is_definition:
-            ids = {found.engine_name: each.column_id for found, each in zip(columns, self.named.columns)}
+            ids = {found.duckdb_name: each.column_id for found, each in zip(columns, self.named.columns)}
             state.named[self._position or 0] = NamedTable(self.named, ids)
         if reference is not None:
             columns, alias = as_referenced(columns, self.named, reference), alias or reference.name
@@ -131,10 +131,10 @@ class WrittenRelation:
         for (found, value), declared in zip(outputs, view.columns, strict=True):
             is_virtual = isinstance(value, ColumnRef) and value.name in self.source.virtual
             value = value if is_virtual else self.expanded(coerce(value, TEXT) if value.type == UNKNOWN else value)
-            name = value.name if isinstance(value, ColumnRef) else found.engine_name
+            name = value.name if isinstance(value, ColumnRef) else found.duckdb_name
             if name not in self.source.positions and not is_virtual:
                 self.computed[name] = value
-            own.append(msgspec.structs.replace(found, name=declared.name, engine_name=name, type=value.type))
+            own.append(msgspec.structs.replace(found, name=declared.name, duckdb_name=name, type=value.type))
         return tuple(own), condition
 
     def expanded(self, tree: Scalar) -> Scalar:
@@ -149,7 +149,7 @@ class WrittenRelation:
         return FromItem(tree=self.source.item(), relations=(self.relation,), visible=self.relation.columns, filterable=(self.source,))
 
     def _view_item(self) -> FromItem:
-        """Return the rows of a view with INSTEAD OF triggers, under the engine names that the write has for them."""
+        """Return the rows of a view with INSTEAD OF triggers, under the DuckDB names that the write has for them."""
         state = self._state
         outside, state.row_access = state.row_access, self.source.access
         bound = bind_view(state, self.table)
@@ -186,7 +186,7 @@ class WrittenRelation:
         """Return the positions in the table of columns that get values.  Raises FeatureNotSupportedError, SqlSyntaxError."""
         found: dict[int, None] = {}
         for each in columns:
-            name = each.engine_name
+            name = each.duckdb_name
             position = self.source.virtual[name] if name in self.source.virtual else self.source.positions.get(name)
             if position is None:
                 detail = "View columns that are not columns of their base relation are not updatable."
@@ -200,10 +200,10 @@ class WrittenRelation:
 
     def check(self, right: Right, positions: Collection[int] = ()) -> None:
         """Check a right on the relation, or on the columns at some positions of its table.  Raises InsufficientPrivilegeError."""
-        self._check(right, {self._layers[0].columns[position].engine_name for position in positions})
+        self._check(right, {self._layers[0].columns[position].duckdb_name for position in positions})
 
     def check_reads(self, names: Collection[str]) -> bool:
-        """Check the right to read the relation's columns among some engine names.  Return whether there are any."""
+        """Check the right to read the relation's columns among some DuckDB names.  Return whether there are any."""
         own = {name for name in names if name in self.source.positions or name in self.computed}
         if own:
             self._check(Right.SELECT, own)
@@ -212,13 +212,13 @@ class WrittenRelation:
     def _check(self, right: Right, names: set[str]) -> None:
         for table, access, columns, _ in reversed(self._layers):
             if access is not None and not access.may(table, right):
-                ids = [column.column_id for column, found in zip(table.columns, columns) if found.engine_name in names]
+                ids = [column.column_id for column, found in zip(table.columns, columns) if found.duckdb_name in names]
                 (access.check if table is self.named else access.check_reached)(table, right, ids)
             names = names | column_names(
                 [
-                    self.computed[each.engine_name]
+                    self.computed[each.duckdb_name]
                     for each in columns
-                    if each.engine_name in names & {*self.computed} - {*self.source.virtual}
+                    if each.duckdb_name in names & {*self.computed} - {*self.source.virtual}
                 ]
             )
 

@@ -1,7 +1,7 @@
 """The virtual tables of schema `system`, which show the state of the cluster.
 
     SELECT … FROM system.locks JOIN t ON …
-                  └ descriptor from this module ▸ rows collected before the engine runs (`pg_catalog.system_rows`)
+                  └ descriptor from this module ▸ rows collected before DuckDB runs (`pg_catalog.system_rows`)
 
 Invariants:
 - They are read-only, exist in every database, and are not stored in the catalogue.

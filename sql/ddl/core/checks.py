@@ -32,7 +32,7 @@ from dsdb.sql.catalog.roles import PUBLIC_ID, ROOT_ID, Grant, Right, RoleDescrip
 from dsdb.sql.catalog.stored.needed_ids import needed_ids, place_and_name
 from dsdb.sql.ddl.core.partition_rules import check_partition_change
 from dsdb.sql.errors import FeatureNotSupportedError, InsufficientPrivilegeError, UndefinedObjectError
-from dsdb.sql.session.context.execution import BlockNeededError
+from dsdb.sql.session.context.execution import TxnBlockNeededError
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.types.enum_labels import EnumLabels
 
@@ -53,7 +53,7 @@ def checked(edit: Callable[[CatalogEditor], Awaitable[T]], session: SessionState
     async def run(editor: CatalogEditor) -> T:
         result = await edit(editor)
         if editor.follow_ups and session.transaction is None:
-            raise BlockNeededError
+            raise TxnBlockNeededError
         check_changes(editor, session)
         catalog = editor.catalog
         editor.before_commit = lambda _: session.locks.deadline_under(catalog)

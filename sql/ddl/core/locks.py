@@ -1,7 +1,7 @@
 """The locks of schema changes, which make them serial with the writers of their tables, and with each other (rule 49).
 
                          before it runs, for the tables that it names     after its edit, for all that it has changed
-    postgres, in a block   lock, and run again if the catalogue is new      the same
+    postgres, after BEGIN  lock, and run again if the catalogue is new      the same
     postgres, by itself    the same, but later writers pass while it waits  the same; a job has the locks only between its work
     strict                 wait for running writes                          nothing
     at once (rule 55)      note the locks; the commit checks that nobody has a conflicting one
@@ -10,7 +10,8 @@ A table lock keeps out the writers that the change would fail, and no reader.  L
 
 Invariants:
 - A statement waits before it has any effect.
-- In a block, a change reads no row of a table before it has that table's lock, and holds the lock until all nodes use its commit.
+- In a transaction block, a change reads no row of a table before it has that table's lock, and holds the lock until all nodes use
+  its commit.
 
 Not here: what a commit checks without these locks (`catalog.compatibility`).
 """
@@ -38,13 +39,14 @@ from dsdb.sql.ddl.core.partition_rules import changes_partitions
 from dsdb.sql.errors import SerializationError
 from dsdb.sql.locks.lock_rows import Lock, SessionLock, TargetKind, name_lock, object_lock, sequence_lock, table_lock
 from dsdb.sql.ports.transactions import Isolation, StatementRetryError
-from dsdb.sql.session.context.execution import BlockNeededError, Execution
+from dsdb.sql.session.context.execution import Execution, TxnBlockNeededError
 from dsdb.sql.session.locks.tables import TableChangedError, check_same_tables, is_private, present_catalog, take_explicit
 from dsdb.sql.session.locks.waits import LockTimer, wait_for_claim
 
 T = TypeVar("T")
 PATIENCE_S = 0.1
-"""How long a change outside a block first keeps later writers waiting in a queue.  It doubles with each try, so the change gets through."""
+"""How long a change outside a transaction block first keeps later writers waiting in a queue.  It doubles with each try, so the
+change gets through."""
 RUNNING_WAIT_S = 10.0
 """How long a change in strict mode waits for running writes.  After that it goes on, and they start again."""
 
@@ -117,7 +119,7 @@ async def add_to_draft(editor: CatalogEditor, execution: Execution) -> None:
 
 
 class LocksNeededError(Exception):
-    """A change outside a block must take more locks, and try again."""
+    """A change outside a transaction block must take more locks, and try again."""
 
     def __init__(self, locks: Sequence[Lock]) -> None:
         super().__init__(f"{len(locks)} locks")
@@ -131,13 +133,16 @@ async def check_locked(changes: Changes, execution: Execution) -> None:
 
 
 async def commit_change(edit: Callable[[CatalogEditor], Awaitable[T]], execution: Execution, committed: Callable[[], None]) -> T:
-    """Outside a block: check the rights for an edit, lock what it changes, and publish it.  Raises as `CatalogLeases.change` does."""
+    """Outside a transaction block: check the rights for an edit, lock what it changes, and publish it.
+
+    Raises as `CatalogLeases.change` does.
+    """
     checked_edit = checked(edit, execution.session)
 
     async def locked_edit(editor: CatalogEditor) -> T:
         result = await checked_edit(editor)
         if changes_partitions(editor.changes) or has_temporary(editor.changes, editor.catalog):
-            raise BlockNeededError
+            raise TxnBlockNeededError
         await check_locked({**editor.missing_listings(), **editor.changes}, execution)
         return result
 
@@ -178,7 +183,7 @@ async def take(locks: Sequence[Lock], execution: Execution) -> None:
 
 async def _take_together(locks: Sequence[Lock], execution: Execution) -> None:
     on_tables = [lock for lock in locks if lock.target.kind is TargetKind.TABLE]
-    if execution.is_in_block and not execution.is_alone:
+    if execution.is_in_txn_block and not execution.is_alone:
         # Writers need not queue behind a change that waits for pg_dump.
         watched = [
             lock
@@ -219,7 +224,7 @@ def _takes_locks(execution: Execution) -> bool:
 async def _read_after_locks(execution: Execution) -> None:
     """Move the reads of a serializable transaction above the commits of the writers that it has waited for."""
     txn = execution.whole_txn
-    if execution.is_in_block and txn.isolation is Isolation.SERIALIZABLE and txn.read_ts is not None:
+    if execution.is_in_txn_block and txn.isolation is Isolation.SERIALIZABLE and txn.read_ts is not None:
         await txn.advance()
         execution.has_locked = True
 

@@ -5,7 +5,7 @@ Invariants:
   change at any node.
 - The transaction that takes a name checks that it is free.
 - A statement waits for the unfinished change of a table that it needs.  Outside a transaction block, DROP and TRUNCATE end that change
-  instead.  In a block they wait too, because the change would go on until COMMIT.
+  instead.  In a transaction block they wait too, because the change would go on until COMMIT.
 
 Not here: changes of one table that take several steps (`dsdb.sql.ddl.tables.table_change`).
 """
@@ -17,7 +17,7 @@ from typing import TypeAlias, TypeVar
 import msgspec
 import trio
 
-from dsdb.sql.bind.context.effects import is_refused_in_block
+from dsdb.sql.bind.context.effects import is_refused_in_txn_block
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.catalog.catalog_editor import CatalogEditor
 from dsdb.sql.catalog.compatibility import can_coexist
@@ -31,7 +31,7 @@ from dsdb.sql.ddl.core.locks import add_to_draft, commit_change
 from dsdb.sql.errors import LockNotAvailableError, SqlError
 from dsdb.sql.locks.lock_rows import table_lock
 from dsdb.sql.ports.transactions import DeadlineExceededError
-from dsdb.sql.session.context.execution import BlockNeededError, Execution
+from dsdb.sql.session.context.execution import Execution, TxnBlockNeededError
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.timeline import Blocker, waiting_for_lock
 
@@ -57,10 +57,10 @@ class DdlPlan:
 
     async def run(self, execution: Execution) -> Result:
         """Change the catalogue, or the open transaction's draft of it."""
-        if not execution.is_in_block and execution.catalog.temporary_schema_id is not None and not is_refused_in_block(self._tag):
+        if not execution.is_in_txn_block and execution.catalog.temporary_schema_id is not None and not is_refused_in_txn_block(self._tag):
             await self._check_is_shared(execution)
         edit = partial(self._edit, execution)
-        if execution.is_in_block:
+        if execution.is_in_txn_block:
             editor = draft_editor(execution)
             notices = await checked(edit, execution.session)(editor)
             busy = busy_table(editor)
@@ -73,31 +73,32 @@ class DdlPlan:
         return Result(self._tag, notices=notices)
 
     async def _check_is_shared(self, execution: Execution) -> None:
-        """Raise BlockNeededError if the statement may be about temporary objects, which only the draft of a transaction has.
+        """Raise TxnBlockNeededError if the statement may be about temporary objects, which only the draft of a transaction has.
 
-        DROP and TRUNCATE of other objects stay outside a block, because only there they end an unfinished change without waiting for it.
+        DROP and TRUNCATE of other objects stay outside a transaction block, because only there they end an unfinished change without
+        waiting for it.
         """
         if not self._tag.startswith(("DROP", "TRUNCATE")):
-            raise BlockNeededError
+            raise TxnBlockNeededError
         trial = draft_editor(execution)
         await self._edit(execution, trial)
         if has_temporary(trial.changes, execution.catalog):
-            raise BlockNeededError
+            raise TxnBlockNeededError
 
 
 def check_is_online(editor: CatalogEditor, execution: Execution) -> None:
-    """Raise BlockNeededError if other statements could not go on using a table that an editor changes, or another change is under way."""
-    for old, new in () if execution.is_in_block else editor.changes.values():
+    """Raise TxnBlockNeededError if other statements could no longer use an edited table, or another change is under way."""
+    for old, new in () if execution.is_in_txn_block else editor.changes.values():
         if isinstance(old, TableDescriptor) and isinstance(new, TableDescriptor):
             is_only_listed = msgspec.structs.replace(old, version=new.version, referenced_by=new.referenced_by) == new
             if not is_only_listed and (old.pending or not can_coexist(old, new)):
-                raise BlockNeededError
+                raise TxnBlockNeededError
 
 
-def need_block(execution: Execution) -> None:
-    """Raise BlockNeededError or NotAtOnceError unless a statement runs in a transaction that may take locks and any time."""
-    if not execution.is_in_block:
-        raise BlockNeededError
+def need_txn_block(execution: Execution) -> None:
+    """Raise TxnBlockNeededError or NotAtOnceError unless a statement runs in a transaction that may take locks and any time."""
+    if not execution.is_in_txn_block:
+        raise TxnBlockNeededError
     if execution.exclusion is not None:
         raise NotAtOnceError
 
@@ -167,7 +168,7 @@ def busy_table(editor: CatalogEditor) -> TableDescriptor | None:
 
 
 async def wait_idle(table: TableDescriptor, execution: Execution) -> None:
-    """Wait, within a block, until no other change of a table is unfinished.
+    """Wait, within a transaction block, until no other change of a table is unfinished.
 
     Raises LockNotAvailableError; DeadlineExceededError after a wait, because the transaction uses an older version of the table.
     """

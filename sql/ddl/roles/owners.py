@@ -24,7 +24,7 @@ from dsdb.sql.ddl.graph import ObjectGraph
 from dsdb.sql.ddl.tablespaces import Tablespace
 from dsdb.sql.errors import InsufficientPrivilegeError, ObjectInUseError
 from dsdb.sql.parse.rights.grants import OwnedStatement
-from dsdb.sql.session.context.execution import BlockNeededError, Execution
+from dsdb.sql.session.context.execution import Execution, TxnBlockNeededError
 from dsdb.sql.session.state.result import Notice
 
 
@@ -94,7 +94,7 @@ async def present_subscriptions(execution: Execution) -> list[Subscription]:
 
 
 async def reassign_subscriptions(role_ids: Collection[int], owner_id: int, execution: Execution) -> None:
-    """Give the subscriptions of some roles to another one.  Raises InsufficientPrivilegeError, BlockNeededError, PortError."""
+    """Give the subscriptions of some roles to another one.  Raises InsufficientPrivilegeError, TxnBlockNeededError, PortError."""
     owned = [each for each in await present_subscriptions(execution) if each.owner_id in role_ids and each.owner_id != owner_id]
     if not owned:
         return
@@ -103,7 +103,7 @@ async def reassign_subscriptions(role_ids: Collection[int], owner_id: int, execu
         message = f'permission denied to change owner of subscription "{owned[0].name}"'
         raise InsufficientPrivilegeError(message, hint="Only a superuser can own one, or give it away.")
     if transaction is None:
-        raise BlockNeededError
+        raise TxnBlockNeededError
     for each in await _locked(owned, execution):
         if each.owner_id in role_ids:
             # Without its node in the row, the run ends, and the next one has the new owner.

@@ -6,7 +6,7 @@ Actions run in PostgreSQL's order: first those that remove something, then types
 
     in steps (`dsdb.sql.catalog.transition`)    other statements go on; the default outside a block
     in one transaction                          in a block, and if steps would be wrong or could not be undone;
-                                                outside a block, a job runs it if it has work on rows (`online.statement_job`)
+                                                outside a transaction block, a job runs it if it has work on rows (`online.statement_job`)
 
 Not here: binding the definitions of columns and constraints (`dsdb.sql.bind.definitions`), and backfills (`online`).
 """
@@ -26,7 +26,7 @@ from dsdb.sql.catalog.compatibility import can_coexist
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.transition import Step, Work, WorkKind, has_work, next_step
 from dsdb.sql.ddl.core.objects import GraphOf
-from dsdb.sql.ddl.core.plan import need_block, wait_idle
+from dsdb.sql.ddl.core.plan import need_txn_block, wait_idle
 from dsdb.sql.ddl.tables.alteration import Alteration
 from dsdb.sql.ddl.tables.column_types import allow_nan, check_foreign_keys, set_type, with_new_columns
 from dsdb.sql.ddl.tables.columns import (
@@ -42,7 +42,7 @@ from dsdb.sql.ddl.tables.columns import (
 )
 from dsdb.sql.ddl.tables.constraints import add_constraints, add_index_constraint, alter_constraint, drop_constraint, validate_constraint
 from dsdb.sql.ddl.tables.dependents import keep_listed
-from dsdb.sql.ddl.tables.online.chunks import BlockChunks
+from dsdb.sql.ddl.tables.online.chunks import TxnBlockChunks
 from dsdb.sql.ddl.tables.online.table_work import TableWork
 from dsdb.sql.ddl.tables.online.violations import error_of_old_row
 from dsdb.sql.ddl.tables.parents import reaches_children, set_parent
@@ -98,7 +98,7 @@ from dsdb.sql.parse.schema.alter_actions import (
 )
 from dsdb.sql.parse.schema.alter_table import AlterStatement
 from dsdb.sql.parse.schema.constraints import Check, Constraint, Exclusion, ForeignKey, Unique
-from dsdb.sql.session.context.execution import BlockNeededError, Execution
+from dsdb.sql.session.context.execution import Execution, TxnBlockNeededError
 from dsdb.sql.session.state.result import Notice, Result
 
 
@@ -137,7 +137,7 @@ class AlterTablePlan:
             find_table(statement.name, binder.catalog, binder.session)
 
     async def run(self, execution: Execution) -> Result:
-        """Change the table.  Raises BlockNeededError outside a transaction block if the change needs one, and no job."""
+        """Change the table.  Raises TxnBlockNeededError outside a transaction block if the change needs one, and no job."""
         tag = f"ALTER {self._statement.kind}"
         plan = TableChangePlan(tag, partial(self._edit, execution), self._binder)
         try:
@@ -158,7 +158,7 @@ class AlterTablePlan:
             child = execution.catalog.table_by_id(table_id)
             assert child is not None, "it refers to the altered table"
             if await has_rows(child, execution):
-                await TableWork(child, binder, execution.services, BlockChunks(execution)).do(Work(WorkKind.VALIDATE_FOREIGN_KEY, name))
+                await TableWork(child, binder, execution.services, TxnBlockChunks(execution)).do(Work(WorkKind.VALIDATE_FOREIGN_KEY, name))
         return Result(tag, notices=tuple(alteration.notices))
 
     async def _edit(self, execution: Execution, editor: CatalogEditor) -> TableChange | tuple[Notice, ...]:
@@ -174,16 +174,18 @@ class AlterTablePlan:
             and editor.catalog.inheritors(table.table_id)
             and any(reaches_children(each, table) for each in statement.actions)
         ):
-            need_block(execution)  # its first child may be younger than this plan
+            need_txn_block(execution)  # its first child may be younger than this plan
         alteration = Alteration(table, editor, execution, self._binder.for_catalog(editor.catalog), self._graph_of)
         await self._apply(alteration)
         keep_listed(alteration)
         check_foreign_keys(alteration)
-        if not execution.is_in_block:
-            return change_outside_block(alteration)
-        if is_rewritten_in_block(alteration):
+        if not execution.is_in_txn_block:
+            return change_outside_txn_block(alteration)
+        if is_rewritten_in_txn_block(alteration):
             # Like an online change, one at once (rule 55) avoids a rewrite if it can, for changefeeds and reads of the past.
-            if execution.exclusion is not None and not needs_statement_job(change := change_outside_block(alteration), alteration.binder):
+            if execution.exclusion is not None and not needs_statement_job(
+                change := change_outside_txn_block(alteration), alteration.binder
+            ):
                 return change
             raise _RewriteError(alteration)
         return TableChange(table, alteration.table, tuple(alteration.notices), reduced=alteration.reduced)
@@ -302,22 +304,22 @@ async def _apply(action: AlterAction, alteration: Alteration) -> None:
             assert_never(action)
 
 
-def is_rewritten_in_block(alteration: Alteration) -> bool:
+def is_rewritten_in_txn_block(alteration: Alteration) -> bool:
     """Tell whether a transaction writes all rows again.  It does so to fill columns, too, because all rows belong to it anyway."""
     return alteration.is_rewritten or bool(alteration.converted) or any(column.is_filling for column in alteration.added.values())
 
 
-def change_outside_block(alteration: Alteration) -> TableChange:
-    """Return the change for a statement that commits by itself.  Raises BlockNeededError if it needs a transaction, and no job."""
+def change_outside_txn_block(alteration: Alteration) -> TableChange:
+    """Return the change for a statement that commits by itself.  Raises TxnBlockNeededError if it needs a transaction, and no job."""
     first, notices = alteration.first, tuple(alteration.notices)
     if not (alteration.is_rewritten or alteration.changes_access or _reuses_names(alteration) or _fills_with_other_default(alteration)):
         target = with_new_columns(alteration) if alteration.converted else alteration.table
         if target is not None and _has_right_steps(alteration, target):
             return TableChange(first, target, notices)
-    if is_rewritten_in_block(alteration) or has_work(alteration.reduced, alteration.table):
-        last = with_new_indexes(alteration.table) if is_rewritten_in_block(alteration) else alteration.table
+    if is_rewritten_in_txn_block(alteration) or has_work(alteration.reduced, alteration.table):
+        last = with_new_indexes(alteration.table) if is_rewritten_in_txn_block(alteration) else alteration.table
         return TableChange(first, msgspec.structs.replace(first, next_index_id=last.next_index_id), notices, altered=last)
-    raise BlockNeededError
+    raise TxnBlockNeededError
 
 
 def _reuses_names(alteration: Alteration) -> bool:

@@ -86,7 +86,7 @@ async def new_table(create: CreateTable, schema_id: int, editor: CatalogEditor, 
 
 
 class CreateTableAsPlan:
-    """A planned CREATE TABLE … AS.  It runs in the open transaction; outside one, the executor begins a block for it."""
+    """A planned CREATE TABLE … AS.  It runs in the open transaction; outside one, the executor begins a transaction block for it."""
 
     is_writing = True
     is_reading = True

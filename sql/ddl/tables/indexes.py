@@ -41,7 +41,7 @@ from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.schema.alter_actions import KeepAsItIs, Rename, SetIndexStatistics, SetParameters, SetTablespace
 from dsdb.sql.parse.schema.alter_table import AlterStatement
 from dsdb.sql.parse.schema.indexes import ClusterTableStatement, DropIndexStatement, ReindexAllStatement, ReindexStatement
-from dsdb.sql.session.context.execution import BlockNeededError, Execution
+from dsdb.sql.session.context.execution import Execution, TxnBlockNeededError
 from dsdb.sql.session.state.result import Notice, Result
 
 _NEW_SUFFIX = "_ccnew"
@@ -75,10 +75,10 @@ class DropIndexPlan:
         self._binder, self._graph_of = binder, graph_of
 
     async def run(self, execution: Execution) -> Result:
-        """Drop the indexes.  Raises BlockNeededError for several outside a transaction block, so that all are dropped or none."""
+        """Drop the indexes.  Raises TxnBlockNeededError for several outside a transaction block, so that all are dropped or none."""
         names = self._distinct_names(execution.catalog)
-        if len(names) > 1 and not execution.is_in_block:
-            raise BlockNeededError
+        if len(names) > 1 and not execution.is_in_txn_block:
+            raise TxnBlockNeededError
         notices: list[Notice] = []
         for name in names:
             notices += (await TableChangePlan("DROP INDEX", partial(self._edit, execution, name), self._binder).run(execution)).notices

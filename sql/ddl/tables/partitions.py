@@ -41,10 +41,10 @@ from dsdb.sql.ddl.core.locks import add_to_draft
 from dsdb.sql.ddl.core.new_objects import names_for_new, new_place
 from dsdb.sql.ddl.core.objects import GraphOf
 from dsdb.sql.ddl.core.partition_rules import note_partitions
-from dsdb.sql.ddl.core.plan import draft_editor, edit_draft, need_block
+from dsdb.sql.ddl.core.plan import draft_editor, edit_draft, need_txn_block
 from dsdb.sql.ddl.tables.create import new_table
 from dsdb.sql.ddl.tables.indexes import named_index
-from dsdb.sql.ddl.tables.online.chunks import BlockChunks
+from dsdb.sql.ddl.tables.online.chunks import TxnBlockChunks
 from dsdb.sql.ddl.tables.online.table_work import TableWork
 from dsdb.sql.ddl.tables.partition_changes import PartitionChanges
 from dsdb.sql.ddl.tables.table_change import has_rows
@@ -63,7 +63,7 @@ from dsdb.sql.errors import (
 from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.schema.alter_table import AlterPartitions
 from dsdb.sql.parse.schema.partitions import BoundClause
-from dsdb.sql.session.context.execution import BlockNeededError, Execution
+from dsdb.sql.session.context.execution import Execution, TxnBlockNeededError
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.table.partitions.levels import bound_of
 from dsdb.sql.table.table_rows import Row
@@ -83,8 +83,8 @@ class CreatePartitionPlan:
 
     async def run(self, execution: Execution) -> Result:
         """Create the table, and check that the default partition has none of its rows."""
-        if not execution.is_in_block:
-            raise BlockNeededError
+        if not execution.is_in_txn_block:
+            raise TxnBlockNeededError
         create, statement = self._create, self._create.partition
         assert statement is not None, "PARTITION OF"
         assert statement.bound is not None, "PARTITION OF"
@@ -146,7 +146,7 @@ async def _validate(table_id: int, binder: StatementBinder, execution: Execution
         if leaf.partition_key is None and await has_rows(leaf, execution):
             bounds = bind_bounds(WriteTarget(leaf, binder.database.name), binder)
             assert bounds is not None, leaf.name
-            work = TableWork(leaf, binder, execution.services, BlockChunks(execution))
+            work = TableWork(leaf, binder, execution.services, TxnBlockChunks(execution))
             await work.check_rows(partial(_check_row, bounds, leaf, message), sorted(bounds.positions))
     return True
 
@@ -170,9 +170,9 @@ class AlterPartitionsPlan:
         statement, binder = self._statement, self._binder.for_catalog(execution.catalog)
         if statement.if_exists and binder.names.relation(statement.name) is None and binder.names.index(statement.name) is None:
             return Result(statement.tag, notices=(Notice(f'relation "{statement.name[-1]}" does not exist, skipping'),))
-        if statement.detaching == "CONCURRENTLY" and execution.is_in_block and (execution.caller is not None or not execution.is_alone):
+        if statement.detaching == "CONCURRENTLY" and execution.is_in_txn_block and (execution.caller is not None or not execution.is_alone):
             raise ActiveTransactionError("ALTER TABLE ... DETACH CONCURRENTLY cannot run inside a transaction block")
-        need_block(execution)
+        need_txn_block(execution)
         if statement.is_index:
             await edit_draft(partial(_attach_index, statement, binder), execution)
             return Result(statement.tag)
@@ -236,7 +236,7 @@ class AlterPartitionsPlan:
         """Check a foreign key to the parent without the rows of a partition.  Raises ForeignKeyViolationError."""
         await execution.check_and_release_catalog()
         self.is_writing = True
-        work = TableWork(child, binder.for_catalog(execution.catalog), execution.services, BlockChunks(execution))
+        work = TableWork(child, binder.for_catalog(execution.catalog), execution.services, TxnBlockChunks(execution))
         try:
             if await has_rows(child, execution):
                 await work.do(Work(WorkKind.VALIDATE_FOREIGN_KEY, name))

@@ -2,7 +2,7 @@
 
     old rows ─▶ SELECT with the new values ─▶ NOT NULL, CHECK ─▶ rows and entries of new indexes      the old indexes become garbage
 
-It happens within one transaction, and its COMMIT bars the table (`catalog.leases`).  Outside a block, a job runs that
+It happens within one transaction, and its COMMIT bars the table (`catalog.leases`).  Outside a transaction block, a job runs that
 transaction (`online.statement_job`).
 
 Invariants:

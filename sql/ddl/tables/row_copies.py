@@ -23,7 +23,7 @@ from dsdb.sql.catalog.published_cuts import last_cut
 from dsdb.sql.catalog.published_tables import sent_as
 from dsdb.sql.catalog.row_layouts import known_layouts, layout_column
 from dsdb.sql.catalog.stored.collation_versions import without_versions
-from dsdb.sql.ddl.core.plan import need_block
+from dsdb.sql.ddl.core.plan import need_txn_block
 from dsdb.sql.ddl.tables.online.violations import error_of_old_row
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.plans.loads import Load
@@ -89,7 +89,7 @@ class _FieldRemoval:
         """The id of a row type, and the name of a field."""
 
     async def __call__(self, execution: Execution) -> None:
-        need_block(execution)
+        need_txn_block(execution)
         table = execution.catalog.table_by_id(self._old.table_id)
         if table is None or table.partition_key is not None:
             return
@@ -111,7 +111,7 @@ class _FieldRemoval:
         # Equal values stay equal, so foreign keys still hold.  Their parents may not have been copied yet.
         unchecked = _replace(table, checks=tuple([check for check in table.checks if check.is_valid]), foreign_keys=())
         load = Load(WriteTarget(unchecked, binder.database.name), binder, range(len(columns)), ())
-        with execution.services.engine.spool().part(schema := arrow_schema(columns)) as part:
+        with execution.services.duckdb.spool().part(schema := arrow_schema(columns)) as part:
             async for page in stored_pages(rows.span.start, lambda: execution.txn):
                 for piece in slices(range(len(page)), len(columns)):
                     found, arrays = [rows.decode(page[at][1]) for at in piece], []

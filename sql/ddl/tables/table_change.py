@@ -30,14 +30,14 @@ from dsdb.sql.ddl.core.checks import check_changes
 from dsdb.sql.ddl.core.locks import add_to_draft, check_locked, commit_change
 from dsdb.sql.ddl.core.partition_rules import check_partition_change
 from dsdb.sql.ddl.core.plan import BusyTableError, deadline_of, draft_editor, edit_idle, wait_for_change, wait_idle
-from dsdb.sql.ddl.tables.online.chunks import BlockChunks
+from dsdb.sql.ddl.tables.online.chunks import TxnBlockChunks
 from dsdb.sql.ddl.tables.online.online_change import OnlineChange, begin_change, begin_statement_job, is_cancelled
 from dsdb.sql.ddl.tables.online.statement_job import statement_of
 from dsdb.sql.ddl.tables.online.table_work import TableWork
 from dsdb.sql.ddl.tables.row_types import follow_table_change, is_row_type_used
 from dsdb.sql.errors import NotNullViolationError, UnknownOutcomeError
 from dsdb.sql.ports.transactions import SpanScan
-from dsdb.sql.session.context.execution import BlockNeededError, Execution
+from dsdb.sql.session.context.execution import Execution, TxnBlockNeededError
 from dsdb.sql.session.context.services import Services
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.table.table_rows import rows_of
@@ -45,14 +45,14 @@ from dsdb.sql.table.table_rows import rows_of
 SMALL_ROWS_MAX = 1_000
 """Rows of a table on which a change at once (rule 55) may work.  Their entries fit into one commit, for which the table's writers wait."""
 FEW_ROWS_MAX = 32
-"""Rows that a change in a block reads first.  If the table has no more, its work needs no scan of columns."""
+"""Rows that a change in a transaction block reads first.  If the table has no more, its work needs no scan of columns."""
 
 
 class TableChange(msgspec.Struct, frozen=True):
     """A change of one table.  old, new: its versions, the same if there is nothing to do; new has the version number of old.
 
-    reduced: the version at which a block begins its work, if not `old`: it lacks what is dropped, and has the new types.  altered: the
-    result, if a job is to run the statement in one transaction; `new` then only counts the indexes that it will create.
+    reduced: the version at which a transaction block begins its work, if not `old`: it lacks what is dropped, and has the new types.
+    altered: the result, if a job is to run the statement in one transaction; `new` then only counts the indexes that it will create.
     """
 
     old: TableDescriptor
@@ -82,18 +82,18 @@ class TableChangePlan:
 
     async def run(self, execution: Execution) -> Result:
         """Change the table."""
-        if execution.is_in_block:
-            return await self._run_in_block(execution)
+        if execution.is_in_txn_block:
+            return await self._run_in_txn_block(execution)
         if execution.catalog.temporary_schema_id is not None:
             editor = draft_editor(execution)
             found = await self._edit(editor)
             is_temporary = isinstance(found, TableChange) and found.old.schema_id == execution.catalog.temporary_schema_id
             if is_temporary or has_temporary(editor.changes, execution.catalog):
-                raise BlockNeededError
+                raise TxnBlockNeededError
         execution.release_catalog()
         return await self._run_online(execution)
 
-    async def _run_in_block(self, execution: Execution) -> Result:
+    async def _run_in_txn_block(self, execution: Execution) -> Result:
         editor = draft_editor(execution)
         try:
             change = await edit_idle(self._edit, editor)
@@ -117,7 +117,7 @@ class TableChangePlan:
             stored = await _first_rows(change.old, execution, FEW_ROWS_MAX + 1)
             is_whole = len(stored) <= FEW_ROWS_MAX and all(work.kind is not WorkKind.FILL_COLUMN for _, work in works)
             for table, work in works if stored else ():
-                await TableWork(table, binder, execution.services, BlockChunks(execution), stored=stored if is_whole else None).do(work)
+                await TableWork(table, binder, execution.services, TxnBlockChunks(execution), stored=stored if is_whole else None).do(work)
         return Result(self._tag, notices=change.notices)
 
     async def _run_online(self, execution: Execution) -> Result:
@@ -131,13 +131,13 @@ class TableChangePlan:
             found = None
             change = await edit_idle(self._edit, editor)
             if isinstance(change, TableChange) and is_row_type_used(change.old, change.new, editor.catalog):
-                raise BlockNeededError
+                raise TxnBlockNeededError
             if isinstance(change, TableChange) and (change.altered or change.new) != change.old:
                 check_partition_change(change.old, change.altered or change.new, editor)
                 await check_locked({**editor.changes, key_of(change.old): (change.old, change.altered or change.new)}, execution)
             if isinstance(change, TableChange) and needs_statement_job(change, self._binder.for_catalog(editor.catalog)):
                 if len(execution.parameters) > len(STATEMENT_VALUES):
-                    raise BlockNeededError  # another node could not run the statement
+                    raise TxnBlockNeededError  # another node could not run the statement
                 editor.clear()
                 notices, found = change.notices, begin_statement_job(editor, change.old, change.new, statement_of(execution), services)
             elif isinstance(change, TableChange):

@@ -20,7 +20,7 @@ from dsdb.sql.errors import FeatureNotSupportedError, WrongObjectTypeError
 from dsdb.sql.execute.writes.triggers import compile_triggers
 from dsdb.sql.parse.phrases import OnlyName
 from dsdb.sql.parse.schema.tables import TruncateStatement
-from dsdb.sql.session.context.execution import BlockNeededError, Execution
+from dsdb.sql.session.context.execution import Execution, TxnBlockNeededError
 from dsdb.sql.session.state.result import Notice, Result
 
 
@@ -33,7 +33,7 @@ class TruncatePlan(DdlPlan):
 
     async def run(self, execution: Execution) -> Result:
         """Fire the BEFORE triggers, empty the tables, and queue the AFTER triggers."""
-        if not execution.is_in_block:
+        if not execution.is_in_txn_block:
             return await super().run(execution)
         tables, notices = _tables(self._statement, execution.catalog, execution)
         triggers = [found for table in tables if (found := compile_triggers(bind_triggers(table, self._binder, (TRUNCATE,))))]
@@ -61,8 +61,8 @@ def plan_truncate(statement: TruncateStatement, binder: StatementBinder) -> DdlP
 
 async def _edit(statement: TruncateStatement, execution: Execution, editor: CatalogEditor) -> tuple[Notice, ...]:
     tables, notices = _tables(statement, editor.catalog, execution)
-    if not execution.is_in_block and any(TRUNCATE in trigger.commands for table in tables for trigger in table.triggers):
-        raise BlockNeededError
+    if not execution.is_in_txn_block and any(TRUNCATE in trigger.commands for table in tables for trigger in table.triggers):
+        raise TxnBlockNeededError
     for table in tables:
         editor.excused.add(("table", table.table_id))
         editor.replace_table(table, _emptied(table))

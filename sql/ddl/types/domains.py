@@ -31,7 +31,7 @@ from dsdb.sql.catalog.stored.texts import ids_in
 from dsdb.sql.ddl.core.new_objects import names_for_new
 from dsdb.sql.ddl.core.objects import AUTOMATIC, Address, CatalogObject, Dependency, Place, renew_types
 from dsdb.sql.ddl.core.plan import DdlPlan
-from dsdb.sql.ddl.tables.online.chunks import BlockChunks
+from dsdb.sql.ddl.tables.online.chunks import TxnBlockChunks
 from dsdb.sql.ddl.tables.online.table_work import TableWork
 from dsdb.sql.ddl.types.objects import MemberType
 from dsdb.sql.errors import (
@@ -46,7 +46,7 @@ from dsdb.sql.errors import (
 from dsdb.sql.ir.scalars import TESTED
 from dsdb.sql.parse.cursor import TableName
 from dsdb.sql.parse.schema.domains import AddCheck, ChangeCheck, DomainStatement, SetRequired
-from dsdb.sql.session.context.execution import BlockNeededError, Execution
+from dsdb.sql.session.context.execution import Execution, TxnBlockNeededError
 from dsdb.sql.session.state.result import Notice, Result
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.text.names import quoted_name
@@ -140,8 +140,8 @@ class DomainPlan(DdlPlan):
         """Change the catalogue, and check the stored values if the domain gets a valid constraint."""
         if self._statement.base is not None or not any(map(_may_validate, self._statement.actions)):
             return await super().run(execution)
-        if not execution.is_in_block:
-            raise BlockNeededError
+        if not execution.is_in_txn_block:
+            raise TxnBlockNeededError
         old = find_domain(self._statement.name, self._binder.for_catalog(execution.catalog).names)
         result = await super().run(execution)
         binder = self._binder.for_catalog(execution.catalog)
@@ -242,4 +242,4 @@ async def _validate(
                 )
                 raise concerning(error, table, column=table.columns[at].name)
 
-    await TableWork(table, binder, execution.services, BlockChunks(execution)).check_rows(check_row, positions)
+    await TableWork(table, binder, execution.services, TxnBlockChunks(execution)).check_rows(check_row, positions)

@@ -150,7 +150,7 @@ class AlterTypePlan(DdlPlan):
 
     async def run(self, execution: Execution) -> Result:
         """Change the type in one or two versions of the catalogue.  The draft of a transaction is published behind a barrier instead."""
-        if self._announce is not None and not execution.is_in_block and execution.catalog.temporary_schema_id is None:
+        if self._announce is not None and not execution.is_in_txn_block and execution.catalog.temporary_schema_id is None:
             await commit_change(partial(self._announce, execution), execution, execution.session.note_commit)
         return await super().run(execution)
 

@@ -8,7 +8,7 @@ Each run is a coroutine that stops at its next read.  When all have stopped, one
 nested loop or correlated sub-query into a batched lookup, whatever its plan is.  Calls of some functions are shared alike.
 
 Invariants:
-- Runs take turns only at their reads, or to wait for each other.  So whatever else they await, such as the engine, sees an ordinary task.
+- Runs take turns only at their reads, or to wait for each other.  So whatever else they await, such as DuckDB, sees an ordinary task.
 - Runs that share their reads have no effects, because their order is not that of their rows.
 """
 

@@ -40,7 +40,7 @@ from dsdb.sql.table.table_rows import Row
 from dsdb.storage.python_source import Source, tuple_of
 
 with deferrable_imports():
-    from dsdb.sql.duckdb.engine.python_vectors import call_for_rows
+    from dsdb.sql.duckdb.runtime.python_vectors import call_for_rows
 
 Awaited: TypeAlias = Callable[[Row, Run], Coroutine[Any, Any, Any]]
 """Returns the value of a scalar for a row."""
@@ -175,7 +175,7 @@ class AwaitingWriter(ScalarWriter):
 
 
 def _call_for_rows(function: VectorFunction, rows: Sequence[Row], run: Run) -> Awaitable[list[Any]]:
-    return call_for_rows(run.execution.services.engine.python, function, rows)
+    return call_for_rows(run.execution.services.duckdb.python, function, rows)
 
 
 async def _in_thread(evaluate: Evaluator, row: Row, run: Run) -> Any:

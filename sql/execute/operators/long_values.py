@@ -42,7 +42,7 @@ LongValuesTest: TypeAlias = Callable[[Sequence[Row], Sequence[Datum]], bool]
 def long_values_test(scalars: Sequence[Scalar], positions: Mapping[str, int]) -> LongValuesTest | None:
     """Compile the test for some scalars; None if they only call functions that are quick at any length."""
     calls = [node for node in own_nodes(*scalars) if isinstance(node, Call)]
-    # The engine lacks the functions that are written in Python, and calls them too.
+    # DuckDB lacks the functions that are written in Python, and calls them too.
     slow = [node for node in calls if node.overload.name in LENGTHENING or node.overload.calls_udf or finds_all_matches(node.overload.name)]
     patterns = [part for node in calls if takes_pattern(node.overload.name) for part in own_nodes(*node.arguments[1:2])]
     if any(isinstance(part, Constant) and _backtracks(part.value) for part in patterns):

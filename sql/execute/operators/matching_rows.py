@@ -45,7 +45,7 @@ async def lock_matching(
         if match is not None:
             matching = await match(matching)
         # Outside a block the transaction ends with the statement.
-        if len(matching) < len(keys) and execution.is_in_block:
+        if len(matching) < len(keys) and execution.is_in_txn_block:
             await txn.unlock([key for key in keys if key not in matching], mark)
         return matching
     finally:

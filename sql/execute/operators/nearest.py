@@ -123,7 +123,7 @@ class _NearestScan:
         """Return rows among which the nearest are, and their distances.  Many rows wait in a file."""
         assert scan.nearest is not None
         query, services, distances = Query(scan.nearest), run.execution.services, [np.zeros(0)]
-        with services.engine.spool().part(self._schema) as part:
+        with services.duckdb.spool().part(self._schema) as part:
             async with aclosing(services.runner.run(LeafStage(scan=scan), run.execution.txn)) as batches:  # type: ignore[type-var]
                 async for batch in batches:
                     if batch.num_rows:

@@ -11,7 +11,7 @@ from dsdb.sql.execute.operators.run import Consumer, Run
 from dsdb.sql.execute.operators.steps import Step
 from dsdb.sql.ir.evaluate import compile_row
 from dsdb.sql.ir.scalars import ColumnRef, column_of
-from dsdb.sql.plan.operators import Adaptive, EngineQuery, NextValues, Operator, Project
+from dsdb.sql.plan.operators import Adaptive, DuckdbQuery, NextValues, Operator, Project
 from dsdb.sql.session.commands.sequences import next_values
 from dsdb.sql.table.table_rows import Row
 
@@ -40,9 +40,9 @@ def write_next_values(numbered: NextValues, pipeline: Pipeline, flow: Flow) -> N
 
 
 def without_nextval(plan: Operator) -> Operator:
-    """Return the engine's query below a plan that only adds values of sequences to its rows; any other plan as it is."""
+    """Return DuckDB's query below a plan that only adds values of sequences to its rows; any other plan as it is."""
     if isinstance(plan, Project) and isinstance(plan.source, NextValues) and all(map(column_of, plan.values)):
-        return plan.source.source if isinstance(plan.source.source, Adaptive | EngineQuery) else plan
+        return plan.source.source if isinstance(plan.source.source, Adaptive | DuckdbQuery) else plan
     return plan
 
 

@@ -18,7 +18,7 @@ import pyarrow as pa
 
 from dsdb.sql.errors import ObjectNotInStateError
 from dsdb.sql.execute.operators.candidates import Candidates, CompiledCandidates
-from dsdb.sql.execute.operators.engine_runs import gathered
+from dsdb.sql.execute.operators.duckdb_runs import gathered
 from dsdb.sql.execute.operators.expressions import has_effects
 from dsdb.sql.execute.operators.next_values import numbering
 from dsdb.sql.execute.operators.pipeline import Compiler
@@ -28,7 +28,7 @@ from dsdb.sql.execute.operators.steps import Step, compile_counts, compile_step,
 from dsdb.sql.ir.properties import is_effect, is_volatile
 from dsdb.sql.ir.rewriting import nodes_in
 from dsdb.sql.ir.scalars import Scalar
-from dsdb.sql.plan.operators import Adaptive, EngineQuery, Filter, Limit, NextValues, Operator, Project, SkipLocked, Snapshot, subplans_in
+from dsdb.sql.plan.operators import Adaptive, DuckdbQuery, Filter, Limit, NextValues, Operator, Project, SkipLocked, Snapshot, subplans_in
 from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.rows.result_columns import rows_of_batch
 from dsdb.sql.session.context.execution import Execution
@@ -77,8 +77,8 @@ class CutPlan:
         """Rows that may take the steps together without changing the order of their effects."""
         self.candidates = CompiledCandidates(below, compile_) if isinstance(below, SkipLocked) else None
         self.lower = compile_(below if snapshot is None else msgspec.structs.replace(snapshot, source=below))
-        in_engine = below.in_engine if isinstance(below, Adaptive) else below if isinstance(below, EngineQuery) else None
-        self.columns = in_engine.results if in_engine is not None and len(in_engine.results) == len(below.columns) else ()
+        in_duckdb = below.in_duckdb if isinstance(below, Adaptive) else below if isinstance(below, DuckdbQuery) else None
+        self.columns = in_duckdb.results if in_duckdb is not None and len(in_duckdb.results) == len(below.columns) else ()
         """Of the lower part, if their types are known, so that its rows can wait in a file."""
 
 

@@ -109,7 +109,7 @@ class _LookupPlan:
         self._wanted: dict[int, WantedColumns] = {}
         """By the number of the step."""
         self._columns: dict[str, _Column] = {}
-        """By their engine names."""
+        """By their DuckDB names."""
 
     def lookups_for(self, parameters: Sequence[Datum]) -> Lookups | None:
         """Return the lookups of a run; None if there are none."""

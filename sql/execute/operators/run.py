@@ -32,7 +32,7 @@ READ_ROWS = "the rows that the statement reads need"
 
 
 class OverBudgetError(Exception):
-    """The row executor has done more work for a query than the engine would need."""
+    """The row executor has done more work for a query than DuckDB would need."""
 
 
 class Meter(msgspec.Struct, eq=False):

@@ -261,7 +261,7 @@ class ScanReader:
         return [key[len(self._rows.prefix) :] for key in self.keys_of_rows(entries, run)]
 
     async def located(self, run: Run) -> Sequence[Any]:
-        """Return the keys or spans, of any number and size.  Up to SPANS_MAX cost nothing: the engine would not read them faster."""
+        """Return the keys or spans, of any number and size.  Up to SPANS_MAX cost nothing: DuckDB would not read them faster."""
         access, merged = self.scan.access, self.scan.merged
         if access.has_array and (count := access.count_prefixes(run.values)) > SPANS_MAX:
             run.meter.spend(int(count * LOOKUP_COST))

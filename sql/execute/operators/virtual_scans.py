@@ -3,7 +3,7 @@
 from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.run import Consumer, Producer, Run, give
 from dsdb.sql.plan.operators import VirtualScan
-from dsdb.sql.plan.tree.engine_parts import ENGINE_VIRTUAL_ROW_COST
+from dsdb.sql.plan.tree.duckdb_parts import DUCKDB_VIRTUAL_ROW_COST
 from dsdb.sql.session.context.pg_catalog_port import PgCatalog
 
 SCAN_WORK = 20
@@ -20,7 +20,7 @@ def compile_virtual_scan(scan: VirtualScan, compile_: Compiler) -> Producer:
         seen = table.rows_seen
         rows = await (table.all(scan.wanted) if pairs is None else table.find(pairs, scan.wanted, is_repeated=scan.is_correlated))
         # The budget rests on assumed sizes, so it grows with the real ones.  Only a plan that reads rows again and again uses it up.
-        run.meter.left += (table.rows_seen - seen) * ENGINE_VIRTUAL_ROW_COST
+        run.meter.left += (table.rows_seen - seen) * DUCKDB_VIRTUAL_ROW_COST
         run.meter.pace.work += SCAN_WORK
         if run.meter.spend(len(rows) // 4):
             await run.pause()

@@ -2,9 +2,9 @@
 
     rows ▸ sort by PARTITION BY and ORDER BY ▸ for each partition and call: the arguments ▸ the frames ▸ a value for each row
 
-An aggregate folds each distinct frame anew.  That work is metered, so the engine takes over long partitions with moving frames.
+An aggregate folds each distinct frame anew.  That work is metered, so DuckDB takes over long partitions with moving frames.
 
-Not here: RANGE with an offset, which only the engine has.
+Not here: RANGE with an offset, which only DuckDB has.
 """
 
 from __future__ import annotations  # each plan makes closures, which would evaluate and keep theirs

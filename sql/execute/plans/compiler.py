@@ -4,7 +4,19 @@ from collections.abc import Callable
 from typing import Any
 
 from dsdb.large_imports import deferrable_imports
-from dsdb.sql.execute.operators import candidates, engine, groups, joins, locks, next_values, project_set, scans, sets, steps, windows
+from dsdb.sql.execute.operators import (
+    candidates,
+    duckdb_operators,
+    groups,
+    joins,
+    locks,
+    next_values,
+    project_set,
+    scans,
+    sets,
+    steps,
+    windows,
+)
 from dsdb.sql.execute.operators.pipeline import Compiler, Flow, Pipeline
 from dsdb.sql.execute.operators.run import Producer
 from dsdb.sql.execute.writes.mutate import write_mutate
@@ -34,11 +46,11 @@ WRITERS: dict[type[operators.Operator], Callable[[Any, Pipeline, Flow], None]] =
 PRODUCERS: dict[type[operators.Operator], Callable[[Any, Compiler], Producer]] = {
     operators.PartitionScan: compile_partition_scan,
     operators.VirtualScan: compile_virtual_scan,
-    operators.EngineQuery: engine.compile_engine_query,
-    operators.Adaptive: engine.compile_adaptive,
+    operators.DuckdbQuery: duckdb_operators.compile_duckdb_query,
+    operators.Adaptive: duckdb_operators.compile_adaptive,
     operators.CteScan: sets.compile_cte_scan,
     operators.Window: windows.compile_window,
-    operators.EngineStep: engine.compile_engine_step,
+    operators.DuckdbStep: duckdb_operators.compile_duckdb_step,
     operators.ReadPresent: scans.compile_read_present,
     operators.With: sets.compile_with,
     operators.LockRows: locks.compile_lock_rows,

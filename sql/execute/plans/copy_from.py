@@ -135,7 +135,7 @@ class CopyPlan(_CopyFrom):
         self._load = Load(target, binder, positions)
         if self._statement.where is not None:
             condition = bind_copy_filter(self._statement.where, target, binder)
-            columns = [ResultColumn(each.engine_name, each.type) for each in target.relation.columns]
+            columns = [ResultColumn(each.duckdb_name, each.type) for each in target.relation.columns]
             self._load.condition = ColumnValues([condition.bound], columns, [condition.compiled])
 
     async def _write(self, batches: Batches, execution: Execution) -> int:
@@ -155,7 +155,7 @@ class UpsertPlan(_CopyFrom):
         self._plan = WritePlan(binder.bind_writing(upsert_statement(self._statement.table, target, positions)))
 
     async def _write(self, batches: Batches, execution: Execution) -> int:
-        with execution.services.engine.spool().part(arrow_schema(self._columns)) as part:
+        with execution.services.duckdb.spool().part(arrow_schema(self._columns)) as part:
             async with aclosing(batches):
                 async for batch in batches:
                     await part.add(batch)

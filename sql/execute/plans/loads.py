@@ -24,7 +24,7 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.policies import INSERT
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.operators import bulk_limits
-from dsdb.sql.execute.operators.engine_runs import row_parts
+from dsdb.sql.execute.operators.duckdb_runs import row_parts
 from dsdb.sql.execute.operators.run import begin_run
 from dsdb.sql.execute.plans.compiler import compile_operator
 from dsdb.sql.execute.writes.bulk_changes import batches_of, is_large, open_changes

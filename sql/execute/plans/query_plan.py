@@ -23,8 +23,8 @@ from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.virtual.system_tables import is_virtual, shows_catalog
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.operators.batching import Lockstep
-from dsdb.sql.execute.operators.engine import Trials, engine_result
-from dsdb.sql.execute.operators.engine_runs import WRITTEN_SHARE, gathered, table_of
+from dsdb.sql.execute.operators.duckdb_operators import Trials, duckdb_result
+from dsdb.sql.execute.operators.duckdb_runs import WRITTEN_SHARE, gathered, table_of
 from dsdb.sql.execute.operators.expressions import compile_awaited, compile_single_value
 from dsdb.sql.execute.operators.next_values import with_nextval, without_nextval
 from dsdb.sql.execute.operators.on_demand import CutPlan, RowsOnDemand, cut_plan
@@ -35,7 +35,7 @@ from dsdb.sql.functions.sessions.effects import OF_SNAPSHOTS, SLEEP
 from dsdb.sql.functions.sessions.object_functions import FETCHING_FUNCTIONS
 from dsdb.sql.plan.access.spans import key_access
 from dsdb.sql.plan.assumptions import Assumptions
-from dsdb.sql.plan.operators import Adaptive, EngineQuery
+from dsdb.sql.plan.operators import Adaptive, DuckdbQuery
 from dsdb.sql.plan.tree.queries import plan_tree
 from dsdb.sql.plan.tree.scope import Executor, Options
 from dsdb.sql.ports.transactions import RowWait
@@ -53,7 +53,7 @@ from dsdb.storage.datum import Datum
 from dsdb.timeline import Purpose, spending
 
 with deferrable_imports():
-    from dsdb.sql.execute.engine_queries.select import batches_of
+    from dsdb.sql.execute.duckdb_queries.select import batches_of
 
 LIMITED_ROWS_MAX = 2
 """A routine that wants at most this many rows of a query gets a plan with a LIMIT."""
@@ -75,12 +75,12 @@ def awaited_tables(query: WholeQuery, growth: GrowthWatch) -> list[int]:
 def _tree_key(execution: Execution) -> _TreeKey:
     session = execution.session
     # A statement outside a block reads after it has got its catalogue, unless it reads the past.
-    uses_indexes = not (execution.is_in_block or session.reads_past) or execution.may_use_indexes()
+    uses_indexes = not (execution.is_in_txn_block or session.reads_past) or execution.may_use_indexes()
     return session.settings.of_trees, uses_indexes, session.reads_past, is_statement_heavy()
 
 
 class CompiledTree:
-    """The operators of a query, ready to run.  Its root is the engine's, or the row executor's, or tries the one before the other."""
+    """The operators of a query, ready to run.  Its root is DuckDB's, or the row executor's, or tries the one before the other."""
 
     def __init__(self, query: WholeQuery, options: Options) -> None:
         self.root, self.statistics, self.assumptions, self.names = plan_tree(query, options)
@@ -89,25 +89,25 @@ class CompiledTree:
         root = without_nextval(self.root)
         self.adds_nextval = root is not self.root
         self.trials = Trials(root, compile_operator) if isinstance(root, Adaptive) else None
-        self.in_engine = root.in_engine if isinstance(root, Adaptive) else root if isinstance(root, EngineQuery) else None
-        is_short = self.in_engine is None and (query.modify is not None or (root.estimate.is_single and not query.effects.writes))
+        self.in_duckdb = root.in_duckdb if isinstance(root, Adaptive) else root if isinstance(root, DuckdbQuery) else None
+        is_short = self.in_duckdb is None and (query.modify is not None or (root.estimate.is_single and not query.effects.writes))
         self.short = compile_operator.rows(root) if is_short else None
         """Returns a result that never needs to wait in a file: one row, or the rows of RETURNING, which its write holds anyway."""
-        self.by_rows = compile_operator(root) if self.in_engine is None and not is_short else None
-        if is_statement_heavy() and self.in_engine is not None and (self.trials is None or self.trials.engine_runs):
+        self.by_rows = compile_operator(root) if self.in_duckdb is None and not is_short else None
+        if is_statement_heavy() and self.in_duckdb is not None and (self.trials is None or self.trials.duckdb_runs):
             # This is a thread, and the first run will need the stages.  It meets their error again.
             with suppress(SqlError):
-                self.in_engine.stages()
+                self.in_duckdb.stages()
 
     @cached_property
     def rows(self) -> Callable[[Run], Coroutine[Any, Any, list[Row] | None]]:
-        """Returns all rows; None if the engine must run the query."""
+        """Returns all rows; None if DuckDB must run the query."""
 
-        async def in_engine(run: Run) -> None:
+        async def in_duckdb(run: Run) -> None:
             return None
 
-        if self.trials is not None or self.in_engine is not None:
-            return in_engine if self.trials is None else self.trials.rows
+        if self.trials is not None or self.in_duckdb is not None:
+            return in_duckdb if self.trials is None else self.trials.rows
         if (short := self.short) is None:
             return partial(collect, self.whole)
         return lambda run: short(run, ALL)
@@ -204,7 +204,7 @@ class QueryPlan:
         return (self.result if self._needs_values else self.run_tree)(execution, is_statement=True)
 
     async def result(self, execution: Execution, *, is_statement: bool = False) -> Result:
-        """Run it.  is_statement: nothing follows it, so a query in the engine, which may be long, need not delay schema changes."""
+        """Run it.  is_statement: nothing follows it, so a query in DuckDB, which may be long, need not delay schema changes."""
         if self._needs_values:
             await self.fetch_values(execution)
         return await self.run_tree(execution, is_statement=is_statement)
@@ -238,8 +238,8 @@ class QueryPlan:
             return self._of_table(found)
         if is_statement and self.is_reading:
             await execution.check_and_release_catalog()
-        assert tree.in_engine is not None, "one of the executors runs it"
-        result = await engine_result(tree.in_engine, run, execution, compile_operator)
+        assert tree.in_duckdb is not None, "one of the executors runs it"
+        result = await duckdb_result(tree.in_duckdb, run, execution, compile_operator)
         if self.query.effects.has_capped_numerics and result.row_count is None:
             # The statement cannot run again once its client has got rows.
             return self._of_table(await table_of(result, execution))
@@ -265,7 +265,7 @@ class QueryPlan:
     async def first_rows_of_each(self, execution: Execution, runs: Sequence[Sequence[Datum]]) -> list[list[Row] | None]:
         """Run a query without effects for several lists of parameters in lockstep, and return at least the first row of each run.
 
-        A run's result is None if the caller must run it alone, as when it needs the engine.
+        A run's result is None if the caller must run it alone, as when it needs DuckDB.
         """
         if self._needs_values or self._makes_long_values:
             return [None] * len(runs)
@@ -307,12 +307,12 @@ class QueryPlan:
 
     async def _result_with_nextval(self, tree: CompiledTree, run: Run) -> Result:
         """Run a query to its end, and then add the values of nextval() to all its rows."""
-        assert tree.in_engine is not None, "as `without_nextval` checks"
+        assert tree.in_duckdb is not None, "as `without_nextval` checks"
         rows = None if tree.trials is None else await tree.trials.rows(run)
         if rows is None:
-            result = await engine_result(tree.in_engine, run, run.execution, compile_operator)
+            result = await duckdb_result(tree.in_duckdb, run, run.execution, compile_operator)
         else:
-            result = Result("", columns=tree.in_engine.results, rows=rows)
+            result = Result("", columns=tree.in_duckdb.results, rows=rows)
         found = await with_nextval(tree.root, await table_of(result, run.execution), run)
         return self._of_table(pa.Table.from_arrays(found.columns, schema=arrow_schema(self.columns)))
 
@@ -337,7 +337,7 @@ class QueryPlan:
         return Result("SELECT", columns=self.columns, batches=batches_of(found), row_count=found.num_rows)
 
     def _of_rows(self, rows: list[Row]) -> Result:
-        # A query without columns has one for the engine.
+        # A query without columns has one for DuckDB.
         return Result(f"SELECT {len(rows)}", self.columns, rows if self.columns else [()] * len(rows), None, len(rows))
 
     async def table(self, execution: Execution) -> pa.Table:

@@ -49,7 +49,7 @@ def batches_of(rows: pa.Table) -> Iterator[pa.RecordBatch]:
     gathered: list[pa.RecordBatch] = []
     count = size = 0
     for batch in cut_all(rows.to_batches(), bulk_limits.GATHER_BYTES, bulk_limits.GATHER_ROWS):
-        # Joining holds the event loop, and gains nothing if even a full batch has too few rows for the query engine.
+        # Joining holds the event loop, and gains nothing if even a full batch has too few rows for DuckDB.
         is_wide = size >= bulk_limits.BLOCK_BYTES_MIN and size * bulk_limits.ROWS_ONE_BY_ONE_MAX > count * bulk_limits.GATHER_BYTES
         if count and (is_wide or count + batch.num_rows > bulk_limits.GATHER_ROWS or size + batch.nbytes > bulk_limits.GATHER_BYTES):
             yield gathered[0] if len(gathered) == 1 else pa.concat_batches(gathered)
@@ -77,7 +77,7 @@ async def open_changes(
                 execution.txn.block_writer(index.rows.layout),
                 partial(_write_singles, index, execution, reads_first),
                 execution.flush,
-                execution.services.engine.spill_directory,
+                execution.services.duckdb.spill_directory,
                 times_gathered=1 if index.is_primary else bulk_limits.ENTRIES_GATHERED,
                 is_unique=index.is_unique,
                 deletes=deletes or bool(index.moved_by(positions)),

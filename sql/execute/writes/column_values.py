@@ -1,10 +1,10 @@
 """Computes scalars for all rows of an Arrow batch.
 
     a column, perhaps with a cast that changes no value ─▶ its array          no column ─▶ evaluated once
-    pure, over many rows ─▶ one query in the engine                           others ─▶ row by row
+    pure, over many rows ─▶ one query in DuckDB                               others ─▶ row by row
 
 Invariants:
-- The values and the errors are those of the evaluator.  If the engine fails in any way, the evaluator computes the batch again.
+- The values and the errors are those of the evaluator.  If DuckDB fails in any way, the evaluator computes the batch again.
 - Volatile calls are made once for each row, in the order of the rows.
 """
 
@@ -17,7 +17,7 @@ import pyarrow as pa
 from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.row_layouts import layout_column
 from dsdb.sql.duckdb.large_values import large_values_as_tables
-from dsdb.sql.duckdb.printer import engine_output, render
+from dsdb.sql.duckdb.printer import duckdb_output, render
 from dsdb.sql.errors import SqlError
 from dsdb.sql.execute.operators import bulk_limits
 from dsdb.sql.execute.operators.pipeline import Compiler
@@ -41,9 +41,9 @@ from dsdb.storage.encoding.row_arrow import datums_to_arrow
 from dsdb.storage.errors import ValueRangeError
 
 with deferrable_imports():
-    from dsdb.sql.duckdb.engine import engine_errors
+    from dsdb.sql.duckdb.runtime import duckdb_errors
 
-ENGINE_BRANCHES_MAX = 200
+DUCKDB_BRANCHES_MAX = 200
 SLICE_BYTES = 512 << 10
 """Operands that are evaluated row by row without a pause."""
 
@@ -81,8 +81,8 @@ class ColumnValues:
             firsts = pa.repeat(0, batch.num_rows)
             found |= {at: value.take(firsts) for at, value in zip(self._fixed, await self._by_rows(self._fixed, batch[:1], run))}
         if batch.num_rows > bulk_limits.ROWS_ONE_BY_ONE_MAX and self._layouts and (pure := [at for at in self._pure if at not in found]):
-            with suppress(SqlError, engine_errors.EngineFaultError):
-                found |= zip(pure, await self._in_engine(pure, batch, run))
+            with suppress(SqlError, duckdb_errors.DuckdbFaultError):
+                found |= zip(pure, await self._in_duckdb(pure, batch, run))
         if others := [at for at in range(len(types)) if at not in found]:
             found |= zip(others, await self._by_rows(others, batch, run))
         return [found[at] if found[at].type == type_ else found[at].cast(type_) for at, type_ in enumerate(types)]
@@ -92,19 +92,19 @@ class ColumnValues:
         passed = [name for node in scalars for plan in subplans_in(node) for name in plan.arguments.columns]
         return sorted(column_names(scalars).union(passed).intersection(self._positions))
 
-    async def _in_engine(self, chosen: Sequence[int], batch: pa.RecordBatch, run: Run) -> list[pa.Array]:
+    async def _in_duckdb(self, chosen: Sequence[int], batch: pa.RecordBatch, run: Run) -> list[pa.Array]:
         scalars = [self._scalars[at] for at in chosen]
         # Counting the rows needs some column.
         names = self._operands(scalars) or list(self._positions)[:1]
         with large_values_as_tables() as large_values:
-            outputs = [engine_output(render(substitute_parameters(node, run.values)), node.type) for node in scalars]
+            outputs = [duckdb_output(render(substitute_parameters(node, run.values)), node.type) for node in scalars]
         listed = ", ".join([f"{output} AS value_{number}" for number, output in enumerate(outputs)])
         inputs = {"given": pa.table([batch.column(self._positions[name]) for name in names], names=names), **large_values}
         if large_values:
-            # The engine joins with these tables, and may change the order of the rows.
+            # DuckDB joins with these tables, and may change the order of the rows.
             inputs["given"] = inputs["given"].append_column("place", pa.array(range(batch.num_rows)))
         sql = f"SELECT {listed} FROM given{' ORDER BY place' if large_values else ''}"
-        return [column.combine_chunks() for column in (await run.execution.services.engine.run(sql, inputs, is_bounded=True)).columns]
+        return [column.combine_chunks() for column in (await run.execution.services.duckdb.run(sql, inputs, is_bounded=True)).columns]
 
     async def _by_rows(self, chosen: Sequence[int], batch: pa.RecordBatch, run: Run) -> list[pa.Array]:
         scalars = [self._scalars[at] for at in chosen]
@@ -143,10 +143,10 @@ def evaluating(functions: Sequence[RowFunction]) -> Step:
 
 
 def _is_pure(node: Scalar) -> bool:
-    """Tell whether the engine may compute a scalar, as often and in whatever order it likes.
+    """Tell whether DuckDB may compute a scalar, as often and in whatever order it likes.
 
     It would test all branches of a long CASE for each row, where the evaluator looks up the right one.
     """
-    if most_looked_up_branches(node) > ENGINE_BRANCHES_MAX:
+    if most_looked_up_branches(node) > DUCKDB_BRANCHES_MAX:
         return False
     return not any(is_effect(part) or is_volatile(part) or isinstance(part, PlannedQuery) for part in nodes_in(node))

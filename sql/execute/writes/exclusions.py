@@ -117,7 +117,7 @@ def _waits(execution: Execution) -> bool:
 
 def _reads_the_past(execution: Execution) -> bool:
     """Tell whether a search would miss the rows of a transaction that it has waited for.  Outside a block, the statement runs again."""
-    return not execution.is_weak and execution.is_in_block and execution.txn.read_ts is not None
+    return not execution.is_weak and execution.is_in_txn_block and execution.txn.read_ts is not None
 
 
 async def _lock_groups(rule: ExclusionRule, groups: Iterable[bytes], execution: Execution) -> None:

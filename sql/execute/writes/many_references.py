@@ -145,7 +145,7 @@ class RemovedJoin:
             return self._child, self._child.span
         first = search.order[0]
         sql = f"SELECT min(old_{first}), max(old_{first}) FROM removed"
-        bounds = await self._execution.services.engine.run(sql, {"removed": self._keys}, is_bounded=True)
+        bounds = await self._execution.services.duckdb.run(sql, {"removed": self._keys}, is_bounded=True)
         layout = rows_of(reference.parent).layout.columns[reference.parent_positions[first]]
         values = [array_to_datums(layout, bound.combine_chunks().cast(self._keys.column(first).type))[0] for bound in bounds.columns]
         if None in values:
@@ -175,17 +175,17 @@ class RemovedJoin:
         scan = index.scan(places, [f"c{at}" for at in read], spans=(span,), carried=carried)
         equal = " AND ".join([f"c{position} = old_{at}" for at, position in enumerate(reference.child_positions)])
         sql = f"SELECT {outputs} FROM child JOIN removed ON {equal}"
-        spool, parts, gathered = services.engine.spool(), list[pa.Table](), list[pa.RecordBatch]()
+        spool, parts, gathered = services.duckdb.spool(), list[pa.Table](), list[pa.RecordBatch]()
 
         async def join() -> None:
-            joined = await services.engine.run(sql, {"child": pa.Table.from_batches(gathered), "removed": keys}, is_bounded=True)
+            joined = await services.duckdb.run(sql, {"child": pa.Table.from_batches(gathered), "removed": keys}, is_bounded=True)
             gathered.clear()
             with spool.part(joined.schema) as part:
                 for rows in joined.to_batches():
                     await part.add(rows)
                 parts.append(part.table())
 
-        size = BufferSize(min(JOINED_BYTES, 2 * services.engine.long_bytes_max), times=2)
+        size = BufferSize(min(JOINED_BYTES, 2 * services.duckdb.long_bytes_max), times=2)
         async with aclosing(services.runner.run(LeafStage(scan=scan), self._execution.txn)) as batches:  # type: ignore[type-var]
             async for batch in batches:
                 gathered.append(batch)

@@ -27,9 +27,9 @@ import pyarrow as pa
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.scheduler import turn
-from dsdb.sql.duckdb.engine.spool import SpoolPart
+from dsdb.sql.duckdb.runtime.spool import SpoolPart
 from dsdb.sql.execute.operators import bulk_limits
-from dsdb.sql.execute.operators.engine_runs import WRITTEN_SHARE, row_parts
+from dsdb.sql.execute.operators.duckdb_runs import WRITTEN_SHARE, row_parts
 from dsdb.sql.execute.writes.bulk_changes import batches_of
 from dsdb.sql.execute.writes.key_groups import KeyGroups, KeySorter, Places, keys_in_pieces
 from dsdb.sql.execute.writes.source_rows import SEARCHES_MAX, lock_in_order
@@ -144,7 +144,7 @@ class ManyUpserts:
 
     async def write(self, found: pa.Table) -> None:
         """Write the rows of the source.  Raises MovedKeyError, SqlErrors, PortError."""
-        spool = self._execution.services.engine.spool(share=2 * WRITTEN_SHARE)
+        spool = self._execution.services.duckdb.spool(share=2 * WRITTEN_SHARE)
         with spool.part(self._schema) as part:
             for batch in batches_of(found):
                 await part.add(await self._conflict.propose.columns(None, batch, self._writing))
@@ -190,7 +190,7 @@ class ManyUpserts:
 
     async def _groups(self, proposed: pa.Table, arbiter: IndexEntries) -> AsyncGenerator[KeyGroups, None]:
         """Yield the proposed rows that can conflict, by their keys.  They have their numbers, and for DO UPDATE then all columns."""
-        with closing(KeySorter(self._execution.services.engine.spill_directory)) as sorter:
+        with closing(KeySorter(self._execution.services.duckdb.spill_directory)) as sorter:
             begin = 0
             for batch in batches_of(proposed):
                 places, keys = await _checked_keys(arbiter, batch)

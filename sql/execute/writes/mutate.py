@@ -33,7 +33,7 @@ from dsdb.sql.bind.writes.bound_write import MERGE, NOTHING
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.errors import CardinalityViolationError
 from dsdb.sql.execute.operators import bulk_limits
-from dsdb.sql.execute.operators.engine_runs import row_parts, table_of
+from dsdb.sql.execute.operators.duckdb_runs import row_parts, table_of
 from dsdb.sql.execute.operators.long_values import may_widen
 from dsdb.sql.execute.operators.pipeline import Batch, Compiler, Flow, Pipeline
 from dsdb.sql.execute.operators.run import ALL, Run, with_counted
@@ -313,7 +313,7 @@ class _Mutation:
         names = [f"key_{number}" for number in range(key.num_columns)]
         numbered = key.rename_columns(names).append_column("place", pa.array(np.arange(found.num_rows)))
         sql = f"SELECT min(place) FROM given GROUP BY {', '.join(names)}"
-        firsts = await writing.run.execution.services.engine.run(sql, {"given": numbered}, is_bounded=True)
+        firsts = await writing.run.execution.services.duckdb.run(sql, {"given": numbered}, is_bounded=True)
         if firsts.num_rows == found.num_rows:
             return None
         choices = np.full(found.num_rows, _NO_ACTION, np.int32)
@@ -324,7 +324,7 @@ class _Mutation:
         """Return the number of each row's action.  Raises CardinalityViolationError."""
         table, choices, begin = self._write.target.rows, np.full(found.num_rows, _NO_ACTION, np.int32), 0
         changing = [number for number, action in enumerate(self._actions) if action.command in (UPDATE, DELETE)]
-        with closing(KeySorter(writing.run.execution.services.engine.spill_directory)) as sorter:
+        with closing(KeySorter(writing.run.execution.services.duckdb.spill_directory)) as sorter:
             for batch in batches_of(found):
                 chosen, places, left = choices[begin : begin + batch.num_rows], np.arange(batch.num_rows), batch
                 for number, action in enumerate(self._actions):

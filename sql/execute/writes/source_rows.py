@@ -27,8 +27,8 @@ from dsdb.scheduler import turn
 from dsdb.sql.catalog.policies import INSERT
 from dsdb.sql.errors import NumericOutOfRangeError
 from dsdb.sql.execute.operators import bulk_limits
-from dsdb.sql.execute.operators.engine import Trials, engine_result
-from dsdb.sql.execute.operators.engine_runs import WRITTEN_SHARE, gathered, row_parts, table_of
+from dsdb.sql.execute.operators.duckdb_operators import Trials, duckdb_result
+from dsdb.sql.execute.operators.duckdb_runs import WRITTEN_SHARE, gathered, row_parts, table_of
 from dsdb.sql.execute.operators.locks import unrecorded_run
 from dsdb.sql.execute.operators.next_values import with_nextval, without_nextval
 from dsdb.sql.execute.operators.pipeline import Compiler
@@ -36,7 +36,7 @@ from dsdb.sql.execute.operators.run import ALL, Collected, Producer, Run
 from dsdb.sql.execute.operators.steps import Step
 from dsdb.sql.execute.writes.bulk_changes import is_large
 from dsdb.sql.execute.writes.key_groups import KeySorter
-from dsdb.sql.plan.operators import Adaptive, EngineQuery, Locking, Mutate
+from dsdb.sql.plan.operators import Adaptive, DuckdbQuery, Locking, Mutate
 from dsdb.sql.ports.transactions import LockStrength
 from dsdb.sql.resources.memory_budget import size_of_rows
 from dsdb.sql.resources.slices import SLICE_ROWS_MAX, pause, slices
@@ -81,11 +81,11 @@ class SourceRows:
         self._compile = compile_
         self.columns = tuple(map(ResultColumn, mutate.source.columns, mutate.source_types))
         self._trials = Trials(source, compile_) if isinstance(source, Adaptive) else None
-        self._in_engine = source.in_engine if isinstance(source, Adaptive) else source if isinstance(source, EngineQuery) else None
+        self._in_duckdb = source.in_duckdb if isinstance(source, Adaptive) else source if isinstance(source, DuckdbQuery) else None
         self._tuples = compile_.rows(source) if is_in_memory(mutate) else None
         self.stream = compile_(mutate.source) if mutate.is_streamed else None
         """Gives the rows as they come, if the write must take each before the source makes the next."""
-        self._by_rows = None if self._in_engine or self._tuples else compile_(source)
+        self._by_rows = None if self._in_duckdb or self._tuples else compile_(source)
 
     async def read(self, run: Run) -> Found:
         """Return all rows.  Raises SqlErrors, PortError."""
@@ -116,7 +116,7 @@ class SourceRows:
         return ScanFilters(self._mutate.tables, self._compile)
 
     async def _search(self, run: Run) -> Found:
-        if self._in_engine is None:
+        if self._in_duckdb is None:
             assert self._by_rows is not None, "one of the executors runs it"
             return await (_listed(self._by_rows, run) if self._mutate.is_listed else gathered(self._by_rows, run, self.columns))
         rows = None if self._trials is None else await self._trials.rows(run)
@@ -125,14 +125,14 @@ class SourceRows:
         try:
             execution = run.execution.with_parameters(run.values)
             if rows is None:
-                result = await engine_result(self._in_engine, run, execution, self._compile)
+                result = await duckdb_result(self._in_duckdb, run, execution, self._compile)
             else:
-                result = Result("", columns=self._in_engine.results, rows=rows)
+                result = Result("", columns=self._in_duckdb.results, rows=rows)
             found = await with_nextval(self._mutate.source, await table_of(result, execution, share=WRITTEN_SHARE), run)
         except NumericOutOfRangeError:
             if self._trials is None or self._mutate.write.command == INSERT:
                 raise
-            # A number has more digits than the engine supports.  The evaluator supports them all.
+            # A number has more digits than DuckDB supports.  The evaluator supports them all.
             return await gathered(self._trials.by_rows, run, self.columns)
         if len(found) > FOUND_ROWS_LOCKED_MAX or is_large(found):
             return found
@@ -186,13 +186,13 @@ async def _rows_besides(found: pa.Table, known: pa.Table, key_positions: Sequenc
     new, old = (rows.select(key_positions).rename_columns(names) for rows in (found, known))
     tables = {"new_rows": new.append_column("place", pa.array(np.arange(len(new)))), "old_rows": old}
     sql = f"SELECT place FROM new_rows ANTI JOIN old_rows USING ({', '.join(names)})"
-    places = (await execution.services.engine.run(sql, tables, is_bounded=True)).column(0).to_numpy()
+    places = (await execution.services.duckdb.run(sql, tables, is_bounded=True)).column(0).to_numpy()
     return await evaluate_in_thread(found.filter, np.isin(np.arange(len(found)), places)) if len(places) else found[:0]
 
 
 async def lock_in_order(parts: AsyncGenerator[list[bytes], None], strength: LockStrength, execution: Execution) -> None:
     """Lock many keys that a statement may write.  They come in any order, and are locked in key order, like those of other statements."""
-    with closing(KeySorter(execution.services.engine.spill_directory)) as sorter:
+    with closing(KeySorter(execution.services.duckdb.spill_directory)) as sorter:
         async with aclosing(parts):
             async for keys in parts:
                 await sorter.add(keys, ())
@@ -201,7 +201,7 @@ async def lock_in_order(parts: AsyncGenerator[list[bytes], None], strength: Lock
 
 def _is_locking(execution: Execution, rows: int) -> bool:
     """Tell whether a write locks its rows.  Many locks cost as much as the write, and only a weak transaction block cannot try first."""
-    if execution.attempt.is_retry or execution.attempt.is_replay or (execution.is_weak and execution.is_in_block):
+    if execution.attempt.is_retry or execution.attempt.is_replay or (execution.is_weak and execution.is_in_txn_block):
         return True
     return rows <= (bulk_limits.ROWS_ONE_BY_ONE_MAX if execution.is_weak else FOUND_ROWS_LOCKED_MAX)
 

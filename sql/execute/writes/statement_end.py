@@ -26,7 +26,7 @@ with deferrable_imports():
 PAUSE_EVENTS = 32
 """Other tasks run after this many events."""
 _TAG = "SET CONSTRAINTS"
-_NOT_IN_BLOCK = Notice("SET CONSTRAINTS can only be used in transaction blocks", NoActiveTransactionError.sqlstate, "WARNING")
+_NOT_IN_TXN_BLOCK = Notice("SET CONSTRAINTS can only be used in transaction blocks", NoActiveTransactionError.sqlstate, "WARNING")
 
 
 async def run_queue(execution: Execution) -> None:
@@ -80,7 +80,7 @@ class SetConstraintsPlan:
         """Set the constraints, and run those that are no longer deferred.  Raises their errors."""
         transaction, is_deferred = execution.session.transaction, self._statement.is_deferred
         if transaction is None:
-            return Result(_TAG, notices=(_NOT_IN_BLOCK,))
+            return Result(_TAG, notices=(_NOT_IN_TXN_BLOCK,))
         if self._statement.is_commit:
             await run_deferred(transaction.deferred, execution, is_commit=True)
             return Result(_TAG)

@@ -22,7 +22,7 @@ from dsdb.sql.catalog.descriptors import ColumnDescriptor, TableDescriptor
 from dsdb.sql.catalog.policies import DELETE, INSERT, UPDATE
 from dsdb.sql.catalog.stored.row_types import row_type_of
 from dsdb.sql.errors import DatatypeMismatchError, InvalidParameterError, NullNotAllowedError, TriggerProtocolError, UndefinedColumnError
-from dsdb.sql.execute.operators.engine_runs import table_of
+from dsdb.sql.execute.operators.duckdb_runs import table_of
 from dsdb.sql.execute.operators.expressions import compile_awaited
 from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.row_loops import positions_of

@@ -29,7 +29,7 @@ import pyarrow as pa
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.scheduler import turn
-from dsdb.sql.duckdb.engine.spool import Spool, SpoolPart
+from dsdb.sql.duckdb.runtime.spool import Spool, SpoolPart
 from dsdb.sql.errors import SqlError, TriggeredChangeError
 from dsdb.sql.execute.operators.pipeline import Compiler
 from dsdb.sql.execute.operators.run import Consumer, Producer, Run, with_counted
@@ -216,7 +216,7 @@ class Writing(msgspec.Struct, eq=False):
     async def _check_claims(self, known: Collection[IndexEntries]) -> Collection[bytes]:
         """Check that the claimed keys are free.  Return those that the commit must check.  The reads of the others are recorded."""
         execution, claimed, freed, writer = self.run.execution, self.claimed, self.freed, self.writer
-        txn, is_read = execution.txn, execution.is_in_block or self.reads_first or writer.hides_values
+        txn, is_read = execution.txn, execution.is_in_txn_block or self.reads_first or writer.hides_values
         unread: set[bytes] = set()
         read: list[bytes] = []
         for number, (key, (index, _, inserted)) in enumerate(claimed.items(), 1):
@@ -261,7 +261,7 @@ class Writing(msgspec.Struct, eq=False):
         """Let the column forms store batches.  deletes: they may delete rows."""
         if self.writer.table.partition_key is not None:
             with ExitStack() as stack:
-                spooled = self.spooled = Spooled(self.run.execution.services.engine.spool(), stack)
+                spooled = self.spooled = Spooled(self.run.execution.services.duckdb.spool(), stack)
                 yield
                 self.spooled = None
                 await spooled.finish(self)

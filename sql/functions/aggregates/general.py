@@ -1,4 +1,4 @@
-"""Aggregate and window functions: their types, their SQL for the engine, and their folds for the row executor.
+"""Aggregate and window functions: their types, their SQL for DuckDB, and their folds for the row executor.
 
 In the SQL `{d}` stands for DISTINCT, `{o}` for an ORDER BY inside the call, and `{c}` for FILTER and OVER after the call.
 
@@ -18,31 +18,31 @@ from dsdb.sql.functions.aggregates.ordered_sets import fold_percentile
 from dsdb.sql.functions.operators import divide_interval
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import FunctionKind, define
-from dsdb.sql.functions.sort_keys import engine_extreme
-from dsdb.sql.types.engine_operands import PrintedCall
+from dsdb.sql.functions.sort_keys import duckdb_extreme
+from dsdb.sql.types.duckdb_operands import PrintedCall
 from dsdb.sql.types.sql_type import BIGINT, INTERVAL
 from dsdb.storage.datum import INT64_MAX
 
 
-def _aggregate(signature: str, engine: object, **fields: object) -> None:
-    define(signature, engine=engine, kind=FunctionKind.AGGREGATE, strict=False, **fields)
+def _aggregate(signature: str, duckdb: object, **fields: object) -> None:
+    define(signature, duckdb=duckdb, kind=FunctionKind.AGGREGATE, strict=False, **fields)
 
 
-def _window(signature: str, engine: str, **fields: object) -> None:
-    define(signature, engine=engine, kind=FunctionKind.WINDOW, strict=False, **fields)
+def _window(signature: str, duckdb: str, **fields: object) -> None:
+    define(signature, duckdb=duckdb, kind=FunctionKind.WINDOW, strict=False, **fields)
 
 
 def _total(call: PrintedCall) -> str:
     """Print sum() of a DECIMAL(p, s).  `dsdb.sql.duckdb.printer` prints it and avg() for a plain DECIMAL."""
-    return decimals.engine_sum(call.distinct + call.operands[0], call.operands[0].type, call.clause)
+    return decimals.duckdb_sum(call.distinct + call.operands[0], call.operands[0].type, call.clause)
 
 
 def _average(call: PrintedCall) -> str:
-    return decimals.engine_quotient(call.printed("CAST(sum({d}{0}){c} AS VARCHAR)"), call.printed("count({d}{0}){c}"))
+    return decimals.duckdb_quotient(call.printed("CAST(sum({d}{0}){c} AS VARCHAR)"), call.printed("count({d}{0}){c}"))
 
 
 def _extreme(name: str, call: PrintedCall) -> str:
-    return engine_extreme(name, call.operands[0], call.operands[0].type, call.clause)
+    return duckdb_extreme(name, call.operands[0], call.operands[0].type, call.clause)
 
 
 _MONTHS = "(datepart('year', {0}) * 12 + datepart('month', {0}))"
@@ -54,7 +54,7 @@ _INTERVAL_SUM = (
     f"(to_months(CAST({_TOTALS[0]} AS INTEGER)) + to_days(CAST({_TOTALS[1]} AS INTEGER)) "
     f"+ to_microseconds(CASE WHEN abs({_TOTALS[2]}) > {INT64_MAX // 1_000} THEN {_TOO_LONG} ELSE {_TOTALS[2]} END))"
 )
-"""Arrow has the hours and less as 64 bits of nanoseconds, into which the engine would wrap larger values."""
+"""Arrow has the hours and less as 64 bits of nanoseconds, into which DuckDB would wrap larger values."""
 _INTERVAL_AVERAGE = define_udf("average of intervals", [BIGINT] * 4, INTERVAL, lambda *parts: divide_interval(parts[:3], parts[3]))
 
 
@@ -68,8 +68,8 @@ def _define_sums() -> None:
     _aggregate("sum(float4) -> float4", "CAST(sum({d}{0}){c} AS FLOAT)", fold=folds.total)
     _aggregate("sum(float8) -> float8", "sum({d}{0}){c}", fold=folds.total)
     _aggregate("sum(interval) -> interval", _INTERVAL_SUM, fold=folds.total)
-    engine = f"{_INTERVAL_AVERAGE}({', '.join(_TOTALS)}, count({{0}}){{c}})"
-    _aggregate("avg(interval) -> interval since=2", engine, fold=folds.average)
+    duckdb = f"{_INTERVAL_AVERAGE}({', '.join(_TOTALS)}, count({{0}}){{c}})"
+    _aggregate("avg(interval) -> interval since=2", duckdb, fold=folds.average)
     for code in ("int2", "int4", "int8", "numeric"):
         _aggregate(f"avg({code}) -> numeric", _average, result_rule=decimals.plain_type, fold=folds.average)
     for code in ("float4", "float8"):
@@ -78,8 +78,8 @@ def _define_sums() -> None:
         _aggregate(f"{name}(any) -> any", partial(_extreme, name), fold=folds.extreme(choose))
     _aggregate("grouping(each...) -> int4 since=2", "CAST(GROUPING({all}){c} AS INTEGER)", never_null=True)
     _aggregate("any_value(any) -> any", "any_value({0}){c}", fold=folds.plain(folds.of_values(operator.itemgetter(0))))
-    for name, engine, test in (("bool_and", "bool_and", all), ("every", "bool_and", all), ("bool_or", "bool_or", any)):
-        _aggregate(f"{name}(bool) -> bool", f"{engine}({{0}}){{c}}", fold=folds.plain(folds.of_values(test)))
+    for name, duckdb, test in (("bool_and", "bool_and", all), ("every", "bool_and", all), ("bool_or", "bool_or", any)):
+        _aggregate(f"{name}(bool) -> bool", f"{duckdb}({{0}}){{c}}", fold=folds.plain(folds.of_values(test)))
     for code in ("int2", "int4", "int8"):
         for name, operation in (("bit_and", operator.and_), ("bit_or", operator.or_), ("bit_xor", operator.xor)):
             _aggregate(f"{name}({code}) -> {code}", f"{name}({{d}}{{0}}){{c}}", fold=folds.reducing(operation))

@@ -1,6 +1,6 @@
-"""Prints mode, percentile_cont and percentile_disc for the engine, and folds single percentiles for the row executor.
+"""Prints mode, percentile_cont and percentile_disc for DuckDB, and folds single percentiles for the row executor.
 
-The engine's own functions order values as they are, and take a flat list of fractions without NULL.  So values that have a sort key are
+DuckDB's own functions order values as they are, and take a flat list of fractions without NULL.  So values that have a sort key are
 paired with it, and the results for other arrays of fractions are put into their places afterwards.  Python takes the fractions that
 are not constant, and interpolates intervals.
 """
@@ -11,15 +11,15 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from dsdb.sql.errors import NumericOutOfRangeError
-from dsdb.sql.functions.arrays.building import engine_collected
-from dsdb.sql.functions.arrays.engine import engine_items
+from dsdb.sql.functions.arrays.building import duckdb_collected
+from dsdb.sql.functions.arrays.duckdb_calls import duckdb_items
 from dsdb.sql.functions.operators import scale_interval
-from dsdb.sql.functions.rows.engine import engine_rule, strict_maker
-from dsdb.sql.types.engine_operands import PrintedCall, once, render_constant
+from dsdb.sql.functions.rows.duckdb_calls import duckdb_rule, strict_maker
+from dsdb.sql.types.duckdb_operands import PrintedCall, once, render_constant
 from dsdb.sql.types.sql_type import BIGINT, DOUBLE, INT, INTERVAL, SqlType, array_of
 from dsdb.storage.arrays import Array, map_items
 
-ENGINE_NAMES = {
+DUCKDB_NAMES = {
     **{name: name for name in ("mode", "percentile_cont", "percentile_disc")},
     "PERCENTILES_CONT": "percentile_cont",
     "PERCENTILES_DISC": "percentile_disc",
@@ -37,31 +37,31 @@ class OrderedValues(NamedTuple):
     clause: str
 
 
-def engine_ordered_set(name: str, fractions: str, ordered: OrderedValues) -> str:
+def duckdb_ordered_set(name: str, fractions: str, ordered: OrderedValues) -> str:
     """Print a call.  fractions: its printed argument, if it has one."""
     value, key, direction, type_, clause = ordered
-    if type_.plain == INTERVAL and ENGINE_NAMES[name] == "percentile_cont":
+    if type_.plain == INTERVAL and DUCKDB_NAMES[name] == "percentile_cont":
         return python_percentiles(name, fractions, ordered, array_of(INTERVAL) if name.isupper() else INTERVAL)
     if key == value:
-        return f"{ENGINE_NAMES[name]}({fractions}) WITHIN GROUP (ORDER BY {value} {direction}){clause}"
+        return f"{DUCKDB_NAMES[name]}({fractions}) WITHIN GROUP (ORDER BY {value} {direction}){clause}"
     if name == "mode":
         # Equal values count together, so the most frequent key decides, and the first value with that key is the result.
-        most = engine_ordered_set(name, fractions, ordered._replace(value=key))
+        most = duckdb_ordered_set(name, fractions, ordered._replace(value=key))
         group = f"struct_pack(most := {most}, pairs := list(struct_pack(k := {key}, v := {value})){clause})"
         return f"list_transform([{group}], lambda g: list_filter(g.pairs, lambda pair: pair.k = g.most)[1].v)[1]"
     pair = f"(CASE WHEN {value} IS NOT NULL THEN struct_pack(k := {key}, v := {value}) END)"
-    chosen = engine_ordered_set(name, fractions, ordered._replace(value=pair, key=pair))
-    return engine_collected(f"list_transform({chosen}, lambda pair: pair.v)", type_) if name.isupper() else f"struct_extract({chosen}, 'v')"
+    chosen = duckdb_ordered_set(name, fractions, ordered._replace(value=pair, key=pair))
+    return duckdb_collected(f"list_transform({chosen}, lambda pair: pair.v)", type_) if name.isupper() else f"struct_extract({chosen}, 'v')"
 
 
-def engine_percentiles(name: str, fractions: Array, ordered: OrderedValues, result: SqlType) -> str:
+def duckdb_percentiles(name: str, fractions: Array, ordered: OrderedValues, result: SqlType) -> str:
     """Print a call with a constant array of fractions.  The result has its shape and its NULLs."""
     present = tuple([fraction for fraction in fractions if fraction is not None])
-    found = engine_ordered_set(name, render_constant(present or (0.0,), array_of(DOUBLE)), ordered)
+    found = duckdb_ordered_set(name, render_constant(present or (0.0,), array_of(DOUBLE)), ordered)
     if present and present == fractions:
         return found
     places = render_constant(map_items(present.index, fractions), array_of(INT))
-    return _engine_picked(PrintedCall.of([found, places], [result, array_of(INT)], result))
+    return _duckdb_picked(PrintedCall.of([found, places], [result, array_of(INT)], result))
 
 
 def python_percentiles(name: str, fractions: str, ordered: OrderedValues, result: SqlType) -> str:
@@ -72,12 +72,12 @@ def python_percentiles(name: str, fractions: str, ordered: OrderedValues, result
     if type_.is_array:
         # Python takes no list of arrays, so it chooses among their places.
         places, result = f"range(1, count({value}){clause} + 1)", array_of(BIGINT) if name.isupper() else BIGINT
-        chosen = _engine_discrete(PrintedCall.of([fractions, places], [of_fractions, array_of(BIGINT)], result))
+        chosen = _duckdb_discrete(PrintedCall.of([fractions, places], [of_fractions, array_of(BIGINT)], result))
         if not name.isupper():
             return f"list_extract({values}, {chosen})"
-        picked = once(lambda arrays, at: f"list_transform({engine_items(at)}, lambda place: {arrays}[place])", values, chosen)
-        return engine_collected(picked, type_)
-    rule = _engine_discrete if ENGINE_NAMES[name] == "percentile_disc" else _engine_of_floats if type_.is_float else _engine_of_intervals
+        picked = once(lambda arrays, at: f"list_transform({duckdb_items(at)}, lambda place: {arrays}[place])", values, chosen)
+        return duckdb_collected(picked, type_)
+    rule = _duckdb_discrete if DUCKDB_NAMES[name] == "percentile_disc" else _duckdb_of_floats if type_.is_float else _duckdb_of_intervals
     return rule(PrintedCall.of([fractions, values], [of_fractions, array_of(type_.plain if type_.plain == INTERVAL else type_)], result))
 
 
@@ -102,7 +102,7 @@ def _discrete(values: list[Any], fraction: float) -> Any:
 
 
 def _interpolated(values: list[Any], fraction: float) -> Any:
-    """Interpolate floats or intervals.  The engine would convert the months of intervals."""
+    """Interpolate floats or intervals.  DuckDB would convert the months of intervals."""
     place, share = divmod(fraction * (len(values) - 1), 1)
     low, high = values[int(place)], values[int(place) + (share > 0)]
     if isinstance(low, float):
@@ -116,7 +116,7 @@ def fold_percentile(is_continuous: bool, rows: Sequence[Sequence[Any]]) -> Any:
     return _percentiles(_interpolated if is_continuous else _discrete, rows[0][0], tuple([value for _, value in rows])) if rows else None
 
 
-_engine_of_intervals = engine_rule("percentiles of intervals", strict_maker(lambda *_: partial(_percentiles, _interpolated)))
-_engine_of_floats = engine_rule("percentiles of floats", strict_maker(lambda *_: partial(_percentiles, _interpolated)))
-_engine_discrete = engine_rule("discrete percentiles", strict_maker(lambda *_: partial(_percentiles, _discrete)))
-_engine_picked = engine_rule("picked items", strict_maker(lambda *_: _picked))
+_duckdb_of_intervals = duckdb_rule("percentiles of intervals", strict_maker(lambda *_: partial(_percentiles, _interpolated)))
+_duckdb_of_floats = duckdb_rule("percentiles of floats", strict_maker(lambda *_: partial(_percentiles, _interpolated)))
+_duckdb_discrete = duckdb_rule("discrete percentiles", strict_maker(lambda *_: partial(_percentiles, _discrete)))
+_duckdb_picked = duckdb_rule("picked items", strict_maker(lambda *_: _picked))

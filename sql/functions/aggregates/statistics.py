@@ -1,13 +1,13 @@
 """Statistical aggregates: variances, standard deviations, correlation and regression.  All return double precision.
 
     var_samp(a BIGINT)    ─▶  "py spread"(count, sum and sum of squares as text, 'var_samp')      exact, then rounded once
-    var_samp(a DOUBLE)    ─▶  the engine's var_samp
+    var_samp(a DOUBLE)    ─▶  DuckDB's var_samp
 
 Invariants:
-- An infinite value or a NaN makes the result NaN.  The engine's own aggregates fail for these or ignore them, so they get 0 instead.
+- An infinite value or a NaN makes the result NaN.  DuckDB's own aggregates fail for these or ignore them, so they get 0 instead.
 - A result that needs a division by a variance of 0 is NULL.
 
-Not here: the fields of the SQL templates (`general`), merging the results of several nodes (`dsdb.sql.plan.engine.partial`).
+Not here: the fields of the SQL templates (`general`), merging the results of several nodes (`dsdb.sql.plan.duckdb_plans.partial`).
 """
 
 import math
@@ -21,11 +21,11 @@ from dsdb.sql.functions.decimals import precision_and_scale
 from dsdb.sql.functions.folds import of_values, plain
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import FunctionKind, define
-from dsdb.sql.types.engine_operands import PrintedCall
+from dsdb.sql.types.duckdb_operands import PrintedCall
 from dsdb.sql.types.sql_type import DOUBLE, TEXT, SqlType, TypeName
 
 SPREADS = {"stddev": "stddev_samp", "variance": "var_samp", **{name: name for name in ("stddev_samp", "stddev_pop", "var_samp", "var_pop")}}
-"""The aggregates that are computed from a variance, with their names in the engine."""
+"""The aggregates that are computed from a variance, with their names in DuckDB."""
 _UNITS_DIGITS_MAX = 18
 """Most digits of a DECIMAL whose values fit BIGINT when they are counted in units of their last digit."""
 
@@ -35,7 +35,7 @@ def is_exact_spread(type_: SqlType) -> bool:
     return type_.is_integer or (type_.name is TypeName.DECIMAL and (type_.precision or math.inf) <= _UNITS_DIGITS_MAX)
 
 
-def _engine_moments(call: PrintedCall) -> str:
+def _duckdb_moments(call: PrintedCall) -> str:
     """Print the scale, count, sum and sum of squares as one text.  The squares are summed by halves of 32 bits, so none overflows."""
     [value] = call.operands
     scale = precision_and_scale(value.type)[1] if value.type.name is TypeName.DECIMAL else 0
@@ -66,7 +66,7 @@ def _exact_spread(name: str, values: list[Any]) -> float | None:
 
 
 def _float_spread(name: str, values: list[float]) -> float | None:
-    """Compute as the engine does [Welford, 1962].  Raises NumericOutOfRangeError."""
+    """Compute as DuckDB does [Welford, 1962].  Raises NumericOutOfRangeError."""
     mean = squares = 0.0
     for count, value in enumerate(values, 1):
         before, mean = mean, mean + (value - mean) / count
@@ -79,7 +79,7 @@ def _float_spread(name: str, values: list[float]) -> float | None:
 _SPREAD = define_udf("spread", [TEXT, TEXT], DOUBLE, _spread)
 
 
-def engine_exact_spread(name: str, moments: str) -> str:
+def duckdb_exact_spread(name: str, moments: str) -> str:
     """Print one of SPREADS.  moments: SQL for the results of MOMENTS, joined without a separator."""
     return f"{_SPREAD}({moments}, '{name}')"
 
@@ -91,13 +91,13 @@ def _finite(value: str) -> str:
 def _define_spreads() -> None:
     fields = {"kind": FunctionKind.AGGREGATE, "strict": False}
     # Users cannot call the functions with names in upper case.  The binder chooses EXACT_… by `is_exact_spread`.
-    define("MOMENTS(each) -> text", engine=_engine_moments, **fields)
-    for name, engine in SPREADS.items():
-        of_floats = f"({engine}({{d}}{_finite('{0}')}){{c}} + sum({{0}} - {{0}}){{c}})"
-        define(f"{name}(float8) -> float8", engine=of_floats, fold=plain(of_values(partial(_float_spread, name))), **fields)
+    define("MOMENTS(each) -> text", duckdb=_duckdb_moments, **fields)
+    for name, duckdb in SPREADS.items():
+        of_floats = f"({duckdb}({{d}}{_finite('{0}')}){{c}} + sum({{0}} - {{0}}){{c}})"
+        define(f"{name}(float8) -> float8", duckdb=of_floats, fold=plain(of_values(partial(_float_spread, name))), **fields)
         define(
             f"EXACT_{name.upper()}(each) -> float8",
-            engine=lambda call, name=name: engine_exact_spread(name, _engine_moments(call)),
+            duckdb=lambda call, name=name: duckdb_exact_spread(name, _duckdb_moments(call)),
             fold=plain(of_values(partial(_exact_spread, name))),
             **fields,
         )
@@ -113,19 +113,19 @@ def _define_regressions() -> None:
         return f"({' + '.join([f'{name}({{d}}{y}, {x}){{c}}', *faults])})"
 
     sxx, syy = of("regr_sxx", bad_x), of("regr_syy", bad_y)
-    engines = {name: f"{name}({{d}}{{0}}, {{1}}){{c}}" for name in ("regr_avgx", "regr_avgy")}
-    engines |= {name: of(name, bad_x, bad_y) for name in ("covar_pop", "covar_samp", "regr_sxy")}
-    engines |= {"regr_sxx": sxx, "regr_syy": syy}
-    slope = f"{engines['regr_sxy']} / {sxx}"
-    engines |= {
+    templates = {name: f"{name}({{d}}{{0}}, {{1}}){{c}}" for name in ("regr_avgx", "regr_avgy")}
+    templates |= {name: of(name, bad_x, bad_y) for name in ("covar_pop", "covar_samp", "regr_sxy")}
+    templates |= {"regr_sxx": sxx, "regr_syy": syy}
+    slope = f"{templates['regr_sxy']} / {sxx}"
+    templates |= {
         "regr_slope": f"(CASE WHEN {sxx} <> 0 THEN {slope} END)",
-        "regr_intercept": f"(CASE WHEN {sxx} <> 0 THEN {engines['regr_avgy']} - {engines['regr_avgx']} * {slope} END)",
-        "corr": f"(CASE WHEN {sxx} <> 0 AND {syy} <> 0 THEN {engines['regr_sxy']} / sqrt({sxx} * {syy}) END)",
-        "regr_r2": f"(CASE WHEN {sxx} = 0 THEN NULL WHEN {syy} = 0 THEN 1 ELSE pow({engines['regr_sxy']}, 2) / ({sxx} * {syy}) END)",
+        "regr_intercept": f"(CASE WHEN {sxx} <> 0 THEN {templates['regr_avgy']} - {templates['regr_avgx']} * {slope} END)",
+        "corr": f"(CASE WHEN {sxx} <> 0 AND {syy} <> 0 THEN {templates['regr_sxy']} / sqrt({sxx} * {syy}) END)",
+        "regr_r2": f"(CASE WHEN {sxx} = 0 THEN NULL WHEN {syy} = 0 THEN 1 ELSE pow({templates['regr_sxy']}, 2) / ({sxx} * {syy}) END)",
     }
-    for name, engine in engines.items():
-        define(f"{name}(float8, float8) -> float8", engine=engine, **fields)
-    define("regr_count(float8, float8) -> int8", engine="CAST(regr_count({0}, {1}){c} AS BIGINT)", never_null=True, **fields)
+    for name, duckdb in templates.items():
+        define(f"{name}(float8, float8) -> float8", duckdb=duckdb, **fields)
+    define("regr_count(float8, float8) -> int8", duckdb="CAST(regr_count({0}, {1}){c} AS BIGINT)", never_null=True, **fields)
 
 
 _define_spreads()

@@ -6,15 +6,15 @@ from typing import Any
 
 from dsdb.sql.errors import ArraySubscriptError, FeatureNotSupportedError, InvalidDataError, NullNotAllowedError
 from dsdb.sql.functions import folds
-from dsdb.sql.functions.arrays.search import Types, engine_keys, item_key
+from dsdb.sql.functions.arrays.search import Types, duckdb_keys, item_key
 from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.functions.decimals import canonical
 from dsdb.sql.functions.memory_limits import check_items
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import Fold, FunctionKind, define
-from dsdb.sql.functions.rows.engine import engine_list_rule
+from dsdb.sql.functions.rows.duckdb_calls import duckdb_list_rule
 from dsdb.sql.types.array_format import check_shape
-from dsdb.sql.types.engine_operands import PrintedCall
+from dsdb.sql.types.duckdb_operands import PrintedCall
 from dsdb.sql.types.json_text import canonical_numbers
 from dsdb.sql.types.sql_type import JSONB, SqlType
 from dsdb.storage.arrays import Array, Numbers, ShapedArray, firsts_of, lengths_of, make_array, map_items, shaped_like
@@ -40,9 +40,9 @@ def _filled(item: Any, *shape: Array | None) -> Array:
     return make_array([item] * int(count), lengths, firsts)
 
 
-define("ARRAY(any...) -> anyarray", engine="[{all}]", evaluate=lambda *items: items, strict=False, never_null=True)
+define("ARRAY(any...) -> anyarray", duckdb="[{all}]", evaluate=lambda *items: items, strict=False, never_null=True)
 for _more in ("", ", int4[]"):
-    define(f"array_fill(any, int4[]{_more}) -> anyarray", engine="{python}", evaluate=_filled, strict=False, never_null=True, since=3)
+    define(f"array_fill(any, int4[]{_more}) -> anyarray", duckdb="{python}", evaluate=_filled, strict=False, never_null=True, since=3)
 
 
 # ---- Of arrays ----------------------------------------------------------------------------------------------------------------------
@@ -115,13 +115,13 @@ def _prepended(new: Any, array: Array | None) -> Array:
 
 
 _CONCAT = "(CASE WHEN {0} IS NOT NULL OR {1} IS NOT NULL THEN list_concat({0}, {1}) END)"
-define("ARRAY_OF_ARRAYS(anyarray...) -> anyarray", engine="{python}", evaluate=_written_out, strict=False, never_null=True)
+define("ARRAY_OF_ARRAYS(anyarray...) -> anyarray", duckdb="{python}", evaluate=_written_out, strict=False, never_null=True)
 for _name in ("array_cat", "||"):
-    define(f"{_name}(anyarray, anyarray) -> anyarray", engine=_CONCAT, evaluate=_joined, strict=False)
+    define(f"{_name}(anyarray, anyarray) -> anyarray", duckdb=_CONCAT, evaluate=_joined, strict=False)
 for _name in ("array_append", "||"):
-    define(f"{_name}(anyarray, any) -> anyarray", engine="list_concat({0}, [{1}])", evaluate=_appended, strict=False)
+    define(f"{_name}(anyarray, any) -> anyarray", duckdb="list_concat({0}, [{1}])", evaluate=_appended, strict=False)
 for _name in ("array_prepend", "||"):
-    define(f"{_name}(any, anyarray) -> anyarray", engine="list_concat([{0}], {1})", evaluate=_prepended, strict=False)
+    define(f"{_name}(any, anyarray) -> anyarray", duckdb="list_concat([{0}], {1})", evaluate=_prepended, strict=False)
 
 
 # ---- With other items ---------------------------------------------------------------------------------------------------------------
@@ -138,9 +138,9 @@ def _removed(types: Types, _: SqlType) -> Callable[..., Any]:
     return evaluate
 
 
-def _engine_removed(call: PrintedCall) -> str:
+def _duckdb_removed(call: PrintedCall) -> str:
     items, gone = call.operands
-    return f"list_filter({items}, lambda i: {engine_keys('i', call.types[1])} IS DISTINCT FROM {engine_keys(gone, call.types[1])})"
+    return f"list_filter({items}, lambda i: {duckdb_keys('i', call.types[1])} IS DISTINCT FROM {duckdb_keys(gone, call.types[1])})"
 
 
 def _replaced(types: Types, _: SqlType) -> Callable[..., Any]:
@@ -148,9 +148,9 @@ def _replaced(types: Types, _: SqlType) -> Callable[..., Any]:
     return lambda array, old, new: array and shaped_like(array, [new if key(item) == key(old) else item for item in array])
 
 
-def _engine_replaced(call: PrintedCall) -> str:
+def _duckdb_replaced(call: PrintedCall) -> str:
     items, old, new = call.operands
-    is_old = f"{engine_keys('i', call.types[1])} IS NOT DISTINCT FROM {engine_keys(old, call.types[1])}"
+    is_old = f"{duckdb_keys('i', call.types[1])} IS NOT DISTINCT FROM {duckdb_keys(old, call.types[1])}"
     return f"list_transform({items}, lambda i: CASE WHEN {is_old} THEN {new} ELSE i END)"
 
 
@@ -163,35 +163,35 @@ def _canonical(types: Types, _: SqlType) -> Callable[[Array], Array]:
     return lambda array: map_items(make, array)
 
 
-def _engine_canonical(call: PrintedCall) -> str:
+def _duckdb_canonical(call: PrintedCall) -> str:
     return f"list_transform({call.operands[0]}, lambda i: {'numeric_canonical' if _has_decimals(call.types[0]) else _CANONICAL_JSON}(i))"
 
 
 _CANONICAL_JSON = define_udf("canonical item", [JSONB], JSONB, canonical_numbers)
-define("array_remove(anyarray, any) -> anyarray", engine=_engine_removed, evaluate=_removed, typed=True, strict=False)
-define("array_replace(anyarray, any, any) -> anyarray", engine=_engine_replaced, evaluate=_replaced, typed=True, strict=False)
-define("CANONICAL(anyarray) -> anyarray", engine=_engine_canonical, evaluate=_canonical, typed=True)
+define("array_remove(anyarray, any) -> anyarray", duckdb=_duckdb_removed, evaluate=_removed, typed=True, strict=False)
+define("array_replace(anyarray, any, any) -> anyarray", duckdb=_duckdb_replaced, evaluate=_replaced, typed=True, strict=False)
+define("CANONICAL(anyarray) -> anyarray", duckdb=_duckdb_canonical, evaluate=_canonical, typed=True)
 
 
 # ---- Of rows ------------------------------------------------------------------------------------------------------------------------
 
-_engine_accumulated = engine_list_rule("accumulated", accumulated)
+_duckdb_accumulated = duckdb_list_rule("accumulated", accumulated)
 
 
-def engine_collected(values: str, type_: SqlType) -> str:
+def duckdb_collected(values: str, type_: SqlType) -> str:
     """Print the array of a list of values of a type, which may be arrays themselves."""
-    return _engine_accumulated(values, type_, type_) if type_.is_array else values
+    return _duckdb_accumulated(values, type_, type_) if type_.is_array else values
 
 
-def _engine_aggregate(call: PrintedCall) -> str:
-    return engine_collected(call.printed("list({d}{0}{o}){c}"), call.types[0])
+def _duckdb_aggregate(call: PrintedCall) -> str:
+    return duckdb_collected(call.printed("list({d}{0}{o}){c}"), call.types[0])
 
 
 def _aggregate(types: Types, _: SqlType) -> Fold:
     return (lambda rows: accumulated([row[0] for row in rows]) or None) if types[0].is_array else folds.items
 
 
-define("array_agg(any) -> anyarray", engine=_engine_aggregate, kind=FunctionKind.AGGREGATE, strict=False, fold=_aggregate)
+define("array_agg(any) -> anyarray", duckdb=_duckdb_aggregate, kind=FunctionKind.AGGREGATE, strict=False, fold=_aggregate)
 
 
 # ---- array_sort and array_reverse, which reorder the first dimension ----
@@ -223,6 +223,6 @@ def _sorting(types: Sequence[SqlType], _: SqlType) -> Callable[..., Array]:
     return sort
 
 
-define("array_reverse(anyarray) -> anyarray since=4", engine="{python}", evaluate=lambda array: of_parts(array, parts_of(array)[::-1]))
+define("array_reverse(anyarray) -> anyarray since=4", duckdb="{python}", evaluate=lambda array: of_parts(array, parts_of(array)[::-1]))
 for _count in range(3):
-    define(f"array_sort(anyarray{', bool' * _count}) -> anyarray since=4", engine="{python}", evaluate=_sorting, typed=True)
+    define(f"array_sort(anyarray{', bool' * _count}) -> anyarray since=4", duckdb="{python}", evaluate=_sorting, typed=True)

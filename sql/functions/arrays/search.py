@@ -10,11 +10,11 @@ from dsdb.sql.errors import ArraySubscriptError, FeatureNotSupportedError, NullN
 from dsdb.sql.functions.casts import comparison_key
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import OVERLOADS, define
-from dsdb.sql.functions.sort_keys import engine_item_keys, engine_sort_key
+from dsdb.sql.functions.sort_keys import duckdb_item_keys, duckdb_sort_key
 from dsdb.sql.functions.texts.collated_patterns import ilike_in
 from dsdb.sql.functions.texts.regex import matches
 from dsdb.sql.functions.texts.strings import like
-from dsdb.sql.types.engine_operands import PrintedCall
+from dsdb.sql.types.duckdb_operands import PrintedCall
 from dsdb.sql.types.sql_type import BOOL, TEXT, SqlType, array_of
 from dsdb.storage.arrays import Array, firsts_of, lengths_of
 
@@ -27,9 +27,9 @@ def item_key(type_: SqlType) -> Callable[[Any], Any]:
     return (lambda item: item) if key is None else lambda item: None if item is None else key(item)
 
 
-def engine_keys(text: str, type_: SqlType) -> str:
-    """Print a flat array, or an item, so that the engine compares items as SQL does."""
-    return engine_sort_key(text, type_) if type_.element is None else engine_item_keys(text, type_.element)
+def duckdb_keys(text: str, type_: SqlType) -> str:
+    """Print a flat array, or an item, so that DuckDB compares items as SQL does."""
+    return duckdb_sort_key(text, type_) if type_.element is None else duckdb_item_keys(text, type_.element)
 
 
 # ---- Search -------------------------------------------------------------------------------------------------------------------------
@@ -49,8 +49,8 @@ def _positions(types: Types, _: SqlType) -> Callable[..., Any]:
     return evaluate
 
 
-def _engine_positions(call: PrintedCall) -> str:
-    items, wanted = map(engine_keys, call.operands[:2], call.types)
+def _duckdb_positions(call: PrintedCall) -> str:
+    items, wanted = map(duckdb_keys, call.operands[:2], call.types)
     found = f"list_transform({items}, lambda i, n: CASE WHEN i IS NOT DISTINCT FROM {wanted} THEN CAST(n AS INTEGER) END)"
     return f"list_filter({found}, lambda n: n IS NOT NULL)"
 
@@ -66,16 +66,16 @@ def _position(types: Types, result: SqlType) -> Callable[..., Any]:
     return evaluate
 
 
-def _engine_position(call: PrintedCall) -> str:
-    found = _engine_positions(call)
+def _duckdb_position(call: PrintedCall) -> str:
+    found = _duckdb_positions(call)
     if len(call.operands) > 2:
         found = f"list_filter({found}, lambda n: n >= {call.operands[2]})"
     return f"list_extract({found}, 1)"
 
 
-define("array_position(anyarray, any) -> int4", engine=_engine_position, evaluate=_position, typed=True, strict=False)
-define("array_position(anyarray, any, int4) -> int4", engine=_engine_position, evaluate=_position, typed=True, strict=False)
-define("array_positions(anyarray, any) -> int4[]", engine=_engine_positions, evaluate=_positions, typed=True, strict=False)
+define("array_position(anyarray, any) -> int4", duckdb=_duckdb_position, evaluate=_position, typed=True, strict=False)
+define("array_position(anyarray, any, int4) -> int4", duckdb=_duckdb_position, evaluate=_position, typed=True, strict=False)
+define("array_positions(anyarray, any) -> int4[]", duckdb=_duckdb_positions, evaluate=_positions, typed=True, strict=False)
 
 
 def _bucket(types: Types, _: SqlType) -> Callable[[Any, Array], int]:
@@ -91,7 +91,7 @@ def _bucket(types: Types, _: SqlType) -> Callable[[Any, Array], int]:
     return evaluate
 
 
-define("width_bucket(any, anyarray) -> int4", engine="{python}", evaluate=_bucket, typed=True, since=3)
+define("width_bucket(any, anyarray) -> int4", duckdb="{python}", evaluate=_bucket, typed=True, since=3)
 
 
 def _contains(types: Types, _: SqlType) -> Callable[[Array, Array], bool]:
@@ -108,24 +108,24 @@ def _overlaps(types: Types, _: SqlType) -> Callable[[Array, Array], bool]:
     return lambda one, other: not {key(item) for item in one if item is not None}.isdisjoint([key(item) for item in other])
 
 
-def _engine_contains(call: PrintedCall) -> str:
-    whole, part = map(engine_keys, call.operands, call.types)
+def _duckdb_contains(call: PrintedCall) -> str:
+    whole, part = map(duckdb_keys, call.operands, call.types)
     return f"(CASE WHEN {whole} IS NOT NULL THEN list_has_all({whole}, {part}) AND list_count({part}) = len({part}) END)"
 
 
-def _engine_overlaps(call: PrintedCall) -> str:
-    one, other = map(engine_keys, call.operands, call.types)
+def _duckdb_overlaps(call: PrintedCall) -> str:
+    one, other = map(duckdb_keys, call.operands, call.types)
     return f"list_has_any({one}, {other})"
 
 
-define("@>(anyarray, anyarray) -> bool", engine=_engine_contains, evaluate=_contains, typed=True)
+define("@>(anyarray, anyarray) -> bool", duckdb=_duckdb_contains, evaluate=_contains, typed=True)
 define(
     "<@(anyarray, anyarray) -> bool",
-    engine=lambda call: _engine_contains(call._replace(operands=call.operands[::-1])),
+    duckdb=lambda call: _duckdb_contains(call._replace(operands=call.operands[::-1])),
     evaluate=lambda types, result: lambda part, whole: _contains(types, result)(whole, part),
     typed=True,
 )
-define("&&(anyarray, anyarray) -> bool", engine=_engine_overlaps, evaluate=_overlaps, typed=True)
+define("&&(anyarray, anyarray) -> bool", duckdb=_duckdb_overlaps, evaluate=_overlaps, typed=True)
 
 
 # ---- ANY and ALL --------------------------------------------------------------------------------------------------------------------
@@ -183,9 +183,9 @@ def _quantified(compare: Callable[[Any, Any], bool], *, is_all: bool) -> Callabl
     return make
 
 
-def _engine_quantified(symbol: str, is_all: bool, call: PrintedCall) -> str:
+def _duckdb_quantified(symbol: str, is_all: bool, call: PrintedCall) -> str:
     decisive, other = ("false", "true") if is_all else ("true", "false")
-    value, items = map(engine_keys, call.operands[:2], call.types)
+    value, items = map(duckdb_keys, call.operands[:2], call.types)
     found = f"list_transform({items}, lambda i: {value} {symbol} i)"
     if symbol == "=" and not is_all:
         is_decided, is_known = f"list_contains({items}, {value})", f"{value} IS NOT NULL AND list_count({items}) = len({items})"
@@ -198,7 +198,7 @@ for _symbol, _compare in _COMPARE.items():
     for _word in ("ANY", "ALL"):
         define(
             f"{_symbol}{_word}(any, anyarray) -> bool",
-            engine=partial(_engine_quantified, _symbol, _word == "ALL"),
+            duckdb=partial(_duckdb_quantified, _symbol, _word == "ALL"),
             evaluate=_quantified(_compare, is_all=_word == "ALL"),
             typed=True,
             strict=False,
@@ -212,12 +212,12 @@ def _ilike_items(is_all: bool, text: str | None, patterns: Array | None, locale:
 def _define_patterns() -> None:
     """Define LIKE ANY and alike."""
     for word in ("ANY", "ALL"):
-        define(f"ILIKE_IN_{word}(text, text[], text) -> bool", engine="{udf}", evaluate=partial(_ilike_items, word == "ALL"), strict=False)
+        define(f"ILIKE_IN_{word}(text, text[], text) -> bool", duckdb="{udf}", evaluate=partial(_ilike_items, word == "ALL"), strict=False)
     for symbol, match in {"~~": like(False), "~~*": like(True), "~": matches(False), "~*": matches(True)}.items():
         for word in ("ANY", "ALL"):
             evaluate = _quantified(match, is_all=word == "ALL")([TEXT], BOOL)
             udf = define_udf(f"{symbol}{word}(text,text[])", [TEXT, array_of(TEXT)], BOOL, evaluate, strict=False)
-            define(f"{symbol}{word}(any, anyarray) -> bool", engine=udf + "({0}, {1})", is_udf=True, evaluate=evaluate, strict=False)
+            define(f"{symbol}{word}(any, anyarray) -> bool", duckdb=udf + "({0}, {1})", is_udf=True, evaluate=evaluate, strict=False)
 
 
 _define_patterns()
@@ -243,4 +243,4 @@ def _of_operator(types: Sequence[SqlType], _: SqlType) -> Callable[..., bool | N
 
 
 # Its third argument is the key of a strict overload.  Users cannot call it, because function names are folded to lower case.
-define("QUANTIFIED(each, each, text, bool) -> bool", engine="{python}", evaluate=_of_operator, typed=True, strict=False)
+define("QUANTIFIED(each, each, text, bool) -> bool", duckdb="{python}", evaluate=_of_operator, typed=True, strict=False)

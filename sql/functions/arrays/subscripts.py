@@ -13,7 +13,7 @@ from dsdb.sql.errors import ArraySubscriptError, NullNotAllowedError
 from dsdb.sql.functions.memory_limits import RESULT_ITEMS_MAX, check_items
 from dsdb.sql.functions.registry import OVERLOADS, define
 from dsdb.sql.types.array_format import check_shape, text_of_bounds
-from dsdb.sql.types.engine_operands import PrintedCall
+from dsdb.sql.types.duckdb_operands import PrintedCall
 from dsdb.storage.arrays import Array, ShapedArray, firsts_of, lengths_of, make_array
 
 Bounds: TypeAlias = tuple[int, int]
@@ -36,14 +36,14 @@ def _of_dimension(measure: Callable[[int, int], int]) -> Callable[[Array, int], 
 
 _HAS_ITEMS = "(CASE WHEN {1} = 1 AND len({0}) > 0 THEN "
 _LENGTH = _HAS_ITEMS + "CAST(len({0}) AS INTEGER) END)"
-define("cardinality(anyarray) -> int4", engine="CAST(len({0}) AS INTEGER)", evaluate=len)
-define("array_length(anyarray, int4) -> int4", engine=_LENGTH, evaluate=_of_dimension(lambda first, last: last - first + 1))
-define("array_upper(anyarray, int4) -> int4", engine=_LENGTH, evaluate=_of_dimension(lambda _, last: last))
-define("array_lower(anyarray, int4) -> int4", engine=_HAS_ITEMS + "1 END)", evaluate=_of_dimension(lambda first, _: first))
-define("array_ndims(anyarray) -> int4", engine="(CASE WHEN len({0}) > 0 THEN 1 END)", evaluate=lambda array: len(lengths_of(array)) or None)
+define("cardinality(anyarray) -> int4", duckdb="CAST(len({0}) AS INTEGER)", evaluate=len)
+define("array_length(anyarray, int4) -> int4", duckdb=_LENGTH, evaluate=_of_dimension(lambda first, last: last - first + 1))
+define("array_upper(anyarray, int4) -> int4", duckdb=_LENGTH, evaluate=_of_dimension(lambda _, last: last))
+define("array_lower(anyarray, int4) -> int4", duckdb=_HAS_ITEMS + "1 END)", evaluate=_of_dimension(lambda first, _: first))
+define("array_ndims(anyarray) -> int4", duckdb="(CASE WHEN len({0}) > 0 THEN 1 END)", evaluate=lambda array: len(lengths_of(array)) or None)
 define(
     "array_dims(anyarray) -> text",
-    engine="(CASE WHEN len({0}) > 0 THEN '[1:' || len({0}) || ']' END)",
+    duckdb="(CASE WHEN len({0}) > 0 THEN '[1:' || len({0}) || ']' END)",
     evaluate=lambda array: text_of_bounds(array) or None,
 )
 
@@ -91,18 +91,18 @@ def _trimmed(array: Array, count: int) -> Array:
     return _slice(array, first, last - count)
 
 
-define("SUBSCRIPT(anyarray, int4) -> any", engine="(CASE WHEN {1} > 0 THEN list_extract({0}, {1}) END)", evaluate=item_at)
-define("SUBSCRIPTS(anyarray, int4...) -> any", engine="{python}", evaluate=item_at)
+define("SUBSCRIPT(anyarray, int4) -> any", duckdb="(CASE WHEN {1} > 0 THEN list_extract({0}, {1}) END)", evaluate=item_at)
+define("SUBSCRIPTS(anyarray, int4...) -> any", duckdb="{python}", evaluate=item_at)
 define(
     "SLICE(anyarray, int4, int4) -> anyarray",
-    engine="(CASE WHEN {1} IS NULL THEN NULL WHEN {2} < 1 OR {2} < {1} THEN list_slice({0}, 1, 0) "
+    duckdb="(CASE WHEN {1} IS NULL THEN NULL WHEN {2} < 1 OR {2} < {1} THEN list_slice({0}, 1, 0) "
     "ELSE list_slice({0}, greatest({1}, 1), {2}) END)",
     evaluate=_slice,
 )
-define("SLICES(anyarray, int4...) -> anyarray", engine="{python}", evaluate=_slice)
+define("SLICES(anyarray, int4...) -> anyarray", duckdb="{python}", evaluate=_slice)
 define(
     "trim_array(anyarray, int4) -> anyarray",
-    engine="(CASE WHEN {1} BETWEEN 0 AND len({0}) THEN list_slice({0}, 1, len({0}) - {1}) WHEN {1} IS NOT NULL AND {0} IS NOT NULL THEN "
+    duckdb="(CASE WHEN {1} BETWEEN 0 AND len({0}) THEN list_slice({0}, 1, len({0}) - {1}) WHEN {1} IS NOT NULL AND {0} IS NOT NULL THEN "
     "error('[2202E] number of elements to trim must be between 0 and ' || len({0})) END)",
     evaluate=_trimmed,
 )
@@ -172,7 +172,7 @@ def _extended(array: Array, assigned: Bounds, new: Sequence[Any]) -> Array:
     return make_array((*before, *[None] * (low - last - 1), *new, *[None] * (first - high - 1), *after), (length,), (min(low, first),))
 
 
-def _engine_with_slice(items: str, new: str, first: str, last: str, otherwise: str) -> str:
+def _duckdb_with_slice(items: str, new: str, first: str, last: str, otherwise: str) -> str:
     """Print an assignment that keeps an array flat.  otherwise: the SQL for all other cases, and for errors."""
     old = f"coalesce({items}, [])"
     stays_flat = f"{first} >= 1 AND (len({old}) > 0 OR {first} = 1) AND {last} BETWEEN {first} AND {RESULT_ITEMS_MAX}"
@@ -189,15 +189,15 @@ def _in_python(key: str, call: PrintedCall) -> str:
     return rule(call)
 
 
-def _engine_item_assignment(call: PrintedCall) -> str:
+def _duckdb_item_assignment(call: PrintedCall) -> str:
     (items, item, *subscripts), otherwise = call.operands, _in_python("WITH_ITEM(anyarray,any,int8...)", call)
-    return _engine_with_slice(items, f"[{item}]", subscripts[0], subscripts[0], otherwise) if len(subscripts) == 1 else otherwise
+    return _duckdb_with_slice(items, f"[{item}]", subscripts[0], subscripts[0], otherwise) if len(subscripts) == 1 else otherwise
 
 
-def _engine_slice_assignment(call: PrintedCall) -> str:
+def _duckdb_slice_assignment(call: PrintedCall) -> str:
     (items, new, *ends), otherwise = call.operands, _in_python("WITH_SLICE(anyarray,anyarray,int8...)", call)
-    return _engine_with_slice(items, new, ends[0], ends[1], otherwise) if len(ends) == 2 else otherwise
+    return _duckdb_with_slice(items, new, ends[0], ends[1], otherwise) if len(ends) == 2 else otherwise
 
 
-define("WITH_ITEM(anyarray, any, int8...) -> anyarray", engine=_engine_item_assignment, evaluate=with_item, strict=False)
-define("WITH_SLICE(anyarray, anyarray, int8...) -> anyarray", engine=_engine_slice_assignment, evaluate=with_slice, strict=False)
+define("WITH_ITEM(anyarray, any, int8...) -> anyarray", duckdb=_duckdb_item_assignment, evaluate=with_item, strict=False)
+define("WITH_SLICE(anyarray, anyarray, int8...) -> anyarray", duckdb=_duckdb_slice_assignment, evaluate=with_slice, strict=False)

@@ -9,7 +9,7 @@ from dsdb.sql.functions.memory_limits import check_items, check_length
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
 from dsdb.sql.functions.texts.regex import all_matches, regexp_match, regexp_split
-from dsdb.sql.types.engine_operands import PrintedCall
+from dsdb.sql.types.duckdb_operands import PrintedCall
 from dsdb.sql.types.sql_type import DEFINITIONS, TEXT, VECTORS, SqlType, TypeName, array_of
 from dsdb.sql.types.text_format import format_text, parse_text
 from dsdb.storage.arrays import Array
@@ -63,14 +63,14 @@ _TO_TEXT = {name: define_udf(f"{type_} to text", [type_], TEXT, partial(_format,
 _FROM_TEXT = {name: define_udf(f"text to {type_}", [TEXT], type_, partial(_parse, type_)) for name, type_ in _ARRAYS.items()}
 
 
-def engine_array_to_text(text: str, type_: SqlType) -> str:
+def duckdb_array_to_text(text: str, type_: SqlType) -> str:
     """Print the cast of an array to text."""
     if type_.name in VECTORS:
         return f"array_to_string({text}, ' ')"
     return f"{_TO_TEXT[_item(type_).name]}({_without_precision(text, type_)})"
 
 
-def engine_text_to_array(text: str, element: SqlType, *, is_vector: bool) -> str:
+def duckdb_text_to_array(text: str, element: SqlType, *, is_vector: bool) -> str:
     """Print the cast of a text to an array of a type without length or precision.  is_vector: it is written as `1 2`."""
     if is_vector:
         text = f"'{{' || regexp_replace(trim(regexp_replace({text}, '[[:space:]]+', ' ', 'g'), ' '), ' ', ',', 'g') || '}}'"
@@ -82,16 +82,16 @@ def _without_precision(text: str, type_: SqlType) -> str:
     return f"CAST({text} AS VARCHAR[])" if _item(type_).name is TypeName.DECIMAL else text
 
 
-def _engine_to_string(call: PrintedCall) -> str:
+def _duckdb_to_string(call: PrintedCall) -> str:
     items, separator, null = (*call.operands, "NULL")[:3]
     return f"{_TO_STRING[_item(call.types[0]).name]}({_without_precision(items, call.types[0])}, {separator}, {null})"
 
 
 for _signature in ("array_to_string(anyarray, text) -> text", "array_to_string(anyarray, text, text) -> text"):
-    define(_signature, engine=_engine_to_string, any_shape=None, evaluate=_to_string, typed=True, strict=False)
+    define(_signature, duckdb=_duckdb_to_string, any_shape=None, evaluate=_to_string, typed=True, strict=False)
 _SPLIT = define_udf("string_to_array(text,text,text)", [TEXT, TEXT, TEXT], array_of(TEXT), _split, strict=False)
-define("string_to_array(text, text) -> text[]", engine=_SPLIT + "({0}, {1}, NULL)", is_udf=True, evaluate=_split, strict=False)
-define("string_to_array(text, text, text) -> text[]", engine=_SPLIT + "({all})", is_udf=True, evaluate=_split, strict=False)
+define("string_to_array(text, text) -> text[]", duckdb=_SPLIT + "({0}, {1}, NULL)", is_udf=True, evaluate=_split, strict=False)
+define("string_to_array(text, text, text) -> text[]", duckdb=_SPLIT + "({all})", is_udf=True, evaluate=_split, strict=False)
 
 
 def _define_patterns_of_text() -> None:
@@ -99,7 +99,7 @@ def _define_patterns_of_text() -> None:
         for arguments in ([TEXT, TEXT], [TEXT, TEXT, TEXT]):
             shown = ", ".join(map(str, arguments))
             udf = define_udf(f"{name}({shown})", arguments, array_of(TEXT), evaluate)
-            define(f"{name}({shown}) -> text[]", engine=udf + "({all})", is_udf=True, evaluate=evaluate)
+            define(f"{name}({shown}) -> text[]", duckdb=udf + "({all})", is_udf=True, evaluate=evaluate)
 
 
 _define_patterns_of_text()
@@ -111,4 +111,4 @@ def matches_text(text: str, pattern: str, letters: str = "") -> str:
 
 
 for _arguments in ("text, text", "text, text, text"):
-    define(f"ALL_MATCHES({_arguments}) -> text", engine="{udf}", evaluate=matches_text)  # a JSON array of arrays
+    define(f"ALL_MATCHES({_arguments}) -> text", duckdb="{udf}", evaluate=matches_text)  # a JSON array of arrays

@@ -54,5 +54,5 @@ def _by_dictionary(dictionary: str, text: str) -> str:
     return unaccent(text)
 
 
-define("unaccent(text) -> text", engine="{udf}", evaluate=unaccent, since=3)
-define("unaccent(text, text) -> text", engine="{udf}", evaluate=_by_dictionary, since=3)
+define("unaccent(text) -> text", duckdb="{udf}", evaluate=unaccent, since=3)
+define("unaccent(text, text) -> text", duckdb="{udf}", evaluate=_by_dictionary, since=3)

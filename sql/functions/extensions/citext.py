@@ -55,17 +55,17 @@ def _define_all() -> None:
         ("ALL_MATCHES", "text", matches_text),
     ):
         for options in ("", ", text"):
-            define(f"{name}(citext, citext{options}) -> {result}", engine="{udf}", evaluate=_with_option(function, 2))
+            define(f"{name}(citext, citext{options}) -> {result}", duckdb="{udf}", evaluate=_with_option(function, 2))
     for options in ("", ", text"):
-        define(f"regexp_replace(citext, citext, text{options}) -> text", engine="{udf}", evaluate=_with_option(regexp_replace, 3))
+        define(f"regexp_replace(citext, citext, text{options}) -> text", duckdb="{udf}", evaluate=_with_option(regexp_replace, 3))
     define(
         "strpos(citext, citext) -> int4",
-        engine="CAST(strpos(lower({0}), lower({1})) AS INTEGER)",
+        duckdb="CAST(strpos(lower({0}), lower({1})) AS INTEGER)",
         evaluate=lambda text, part: lower(text).find(lower(part)) + 1,
     )
-    define("replace(citext, citext, citext) -> text", engine="{udf}", evaluate=_replace)
-    define("split_part(citext, citext, int4) -> text", engine="{udf}", evaluate=_split_part)
-    define("translate(citext, citext, text) -> text", engine="{udf}", evaluate=_translate)
+    define("replace(citext, citext, citext) -> text", duckdb="{udf}", evaluate=_replace)
+    define("split_part(citext, citext, int4) -> text", duckdb="{udf}", evaluate=_split_part)
+    define("translate(citext, citext, text) -> text", duckdb="{udf}", evaluate=_translate)
 
 
 _define_all()

@@ -40,7 +40,7 @@ def _random_bytes(count: int) -> bytes:
 
 
 for _type in ("text", "bytea"):
-    define(f"digest({_type}, text) -> bytea", engine="{udf}", evaluate=_digest, since=3)
-    define(f"hmac({_type}, {_type}, text) -> bytea", engine="{udf}", evaluate=_hmac, since=3)
+    define(f"digest({_type}, text) -> bytea", duckdb="{udf}", evaluate=_digest, since=3)
+    define(f"hmac({_type}, {_type}, text) -> bytea", duckdb="{udf}", evaluate=_hmac, since=3)
 _RANDOM = define_volatile_udf("gen_random_bytes", [INT], BYTEA, _random_bytes)
-define("gen_random_bytes(int4) -> bytea", engine=_RANDOM, is_udf=True, evaluate=_random_bytes, volatility=Volatility.VOLATILE, since=3)
+define("gen_random_bytes(int4) -> bytea", duckdb=_RANDOM, is_udf=True, evaluate=_random_bytes, volatility=Volatility.VOLATILE, since=3)

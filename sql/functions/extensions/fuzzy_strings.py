@@ -249,4 +249,4 @@ for _signature, _function in {
     "dmetaphone(text) -> text": lambda text: double_metaphone(text)[0],
     "dmetaphone_alt(text) -> text": lambda text: double_metaphone(text)[1],
 }.items():
-    define(_signature, engine="{udf}", evaluate=_function, since=4)
+    define(_signature, duckdb="{udf}", evaluate=_function, since=4)

@@ -73,7 +73,7 @@ def _compare(test: Callable[[bytes, bytes], bool], left: str, right: str) -> boo
 
 def _define(names: str, signature: str, function: Callable[..., Any], *, strict: bool = True) -> None:
     for name in names.split():
-        define(name + signature, engine="{udf}", evaluate=function, strict=strict)
+        define(name + signature, duckdb="{udf}", evaluate=function, strict=strict)
 
 
 _define("hstore tconvert", "(text, text) -> hstore", lambda key, item: None if key is None else hstore_of({key: item}), strict=False)

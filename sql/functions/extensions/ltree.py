@@ -1,4 +1,4 @@
-"""The operators and functions of the extension ltree.  The engine tests ancestors and counts levels itself."""
+"""The operators and functions of the extension ltree.  DuckDB tests ancestors and counts levels itself."""
 
 from collections.abc import Callable
 from functools import partial
@@ -101,15 +101,15 @@ def _joined(left: str, right: str) -> str:
 def _define_test(names: str, reversed_names: str, left: str, right: str, test: Callable[[Any, Any], bool]) -> None:
     """Define operators, and those that take their operands in the other order."""
     for name in names.split():
-        define(f"{name}({left}, {right}) -> bool", engine="{udf}", evaluate=test)
+        define(f"{name}({left}, {right}) -> bool", duckdb="{udf}", evaluate=test)
     for name in reversed_names.split():
-        define(f"{name}({right}, {left}) -> bool", engine="{udf}", evaluate=lambda one, other: test(other, one))
+        define(f"{name}({right}, {left}) -> bool", duckdb="{udf}", evaluate=lambda one, other: test(other, one))
 
 
 def _define_for_arrays(name: str, reversed_name: str, right: str, test: Test) -> None:
     """Define the operators that test whether an array has such a path, and the one that returns the first."""
     _define_test(name, reversed_name, "ltree[]", right, lambda paths, other: _first(test, paths, other) is not None)
-    define(f"?{name}(ltree[], {right}) -> ltree", engine="{udf}", evaluate=partial(_first, test))
+    define(f"?{name}(ltree[], {right}) -> ltree", duckdb="{udf}", evaluate=partial(_first, test))
 
 
 def _define_operators() -> None:
@@ -118,8 +118,8 @@ def _define_operators() -> None:
 
     # The empty path is above all others.  Comparing the other one with itself keeps its NULL.
     is_above = "(starts_with({1} || '.', {0} || '.') OR ({0} = '' AND {1} = {1}))"
-    define("@>(ltree, ltree) -> bool", engine=is_above, evaluate=_is_ancestor)
-    define("<@(ltree, ltree) -> bool", engine=is_above.format("{1}", "{0}"), evaluate=is_descendant)
+    define("@>(ltree, ltree) -> bool", duckdb=is_above, evaluate=_is_ancestor)
+    define("<@(ltree, ltree) -> bool", duckdb=is_above.format("{1}", "{0}"), evaluate=is_descendant)
     _define_test("~ ltq_regex", "~", "ltree", "lquery", _matches)
     _define_test("? lt_q_regex", "?", "ltree", "lquery[]", _matches_any)
     _define_test("@", "@", "ltree", "ltxtquery", _has_words)
@@ -129,20 +129,20 @@ def _define_operators() -> None:
     _define_for_arrays("~", "~", "lquery", _matches)
     _define_for_arrays("@", "@", "ltxtquery", _has_words)
     for operands in ("ltree, ltree", "ltree, text", "text, ltree"):
-        define(f"||({operands}) -> ltree", engine="{udf}", evaluate=_joined)
+        define(f"||({operands}) -> ltree", duckdb="{udf}", evaluate=_joined)
 
 
 def _define_functions() -> None:
     count = "CAST(length({0}) - length(replace({0}, '.', '')) + CAST({0} <> '' AS INTEGER) AS INTEGER)"
-    define("nlevel(ltree) -> int4", engine=count, evaluate=lambda path: len(labels_of(path)))
-    define("subltree(ltree, int4, int4) -> ltree", engine="{udf}", evaluate=_part)
+    define("nlevel(ltree) -> int4", duckdb=count, evaluate=lambda path: len(labels_of(path)))
+    define("subltree(ltree, int4, int4) -> ltree", duckdb="{udf}", evaluate=_part)
     for more in ("", ", int4"):
-        define(f"subpath(ltree, int4{more}) -> ltree", engine="{udf}", evaluate=_subpath)
-        define(f"index(ltree, ltree{more}) -> int4", engine="{udf}", evaluate=_index)
-    define("ltree2text(ltree) -> text", engine="{0}", evaluate=str)
-    define("text2ltree(text) -> ltree", engine="{udf}", evaluate=checked_path)
-    define("lca(ltree[]) -> ltree", engine="{udf}", evaluate=lambda paths: _common_ancestor(*_items(paths)))
-    define("lca(ltree, ltree...) -> ltree", engine="{python}", evaluate=_common_ancestor)
+        define(f"subpath(ltree, int4{more}) -> ltree", duckdb="{udf}", evaluate=_subpath)
+        define(f"index(ltree, ltree{more}) -> int4", duckdb="{udf}", evaluate=_index)
+    define("ltree2text(ltree) -> text", duckdb="{0}", evaluate=str)
+    define("text2ltree(text) -> ltree", duckdb="{udf}", evaluate=checked_path)
+    define("lca(ltree[]) -> ltree", duckdb="{udf}", evaluate=lambda paths: _common_ancestor(*_items(paths)))
+    define("lca(ltree, ltree...) -> ltree", duckdb="{python}", evaluate=_common_ancestor)
 
 
 _define_operators()

@@ -37,11 +37,11 @@ def _of_name_by_sha1(space: bytes, name: str) -> bytes:
 
 for _name, _value in _CONSTANTS.items():
     define(
-        f"uuid_{_name}() -> uuid", engine=f"CAST('{_value}' AS UUID)", evaluate=lambda value=_value: value.bytes, never_null=True, since=3
+        f"uuid_{_name}() -> uuid", duckdb=f"CAST('{_value}' AS UUID)", evaluate=lambda value=_value: value.bytes, never_null=True, since=3
     )
 _OF_TIME = define_volatile_udf("uuid of time", [], UUID, _of_time)
-for _name, _engine, _draw in (("v1", _OF_TIME, _of_time), ("v1mc", _OF_TIME, _of_time), ("v4", "uuid()", random_uuid)):
-    _fields = {"engine": _engine, "is_udf": _draw is _of_time, "evaluate": recorded(f"uuid_generate_{_name}", _draw)}
+for _name, _duckdb, _draw in (("v1", _OF_TIME, _of_time), ("v1mc", _OF_TIME, _of_time), ("v4", "uuid()", random_uuid)):
+    _fields = {"duckdb": _duckdb, "is_udf": _draw is _of_time, "evaluate": recorded(f"uuid_generate_{_name}", _draw)}
     define(f"uuid_generate_{_name}() -> uuid since=3", volatility=Volatility.VOLATILE, never_null=True, **_fields)
-define("uuid_generate_v3(uuid, text) -> uuid", engine="{udf}", evaluate=_of_name_by_md5, since=3)
-define("uuid_generate_v5(uuid, text) -> uuid", engine="{udf}", evaluate=_of_name_by_sha1, since=3)
+define("uuid_generate_v3(uuid, text) -> uuid", duckdb="{udf}", evaluate=_of_name_by_md5, since=3)
+define("uuid_generate_v5(uuid, text) -> uuid", duckdb="{udf}", evaluate=_of_name_by_sha1, since=3)

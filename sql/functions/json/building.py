@@ -13,10 +13,10 @@ from dsdb.sql.functions.casts import CAST_UDFS
 from dsdb.sql.functions.json import access
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import Fold, FoldMaker, FunctionKind, define, type_of_code
-from dsdb.sql.functions.sort_keys import engine_first_of_keys, engine_sort_key
+from dsdb.sql.functions.sort_keys import duckdb_first_of_keys, duckdb_sort_key
 from dsdb.sql.text.characters import is_digits
 from dsdb.sql.types.builtin.hstore import as_json
-from dsdb.sql.types.engine_operands import PrintedCall, literal_of, once
+from dsdb.sql.types.duckdb_operands import PrintedCall, literal_of, once
 from dsdb.sql.types.json_text import JSON_DEPTH_MAX, normalised, quoted, within_depth
 from dsdb.sql.types.sql_type import TEXT, SqlType, TypeName
 from dsdb.storage.arrays import Array, lengths_of, nested, shaped_like
@@ -28,8 +28,8 @@ _ZONE = re.compile(r"([+-][0-9]{2})$")
 _STRUCTURE = re.compile(r'"[^"\\]*(?:\\.[^"\\]*)*"|[][{},]')
 _QUOTED = define_udf("json string", [TEXT], TEXT, quoted)
 _WITHIN_DEPTH = define_udf("json within depth", [TEXT], TEXT, within_depth)
-_ENGINE_WITHIN_DEPTH = f"(CASE WHEN strlen({{0}}) > {2 * JSON_DEPTH_MAX} THEN {_WITHIN_DEPTH}({{0}}) ELSE {{0}} END)"
-_ENGINE_STRING = f"(CASE WHEN regexp_matches({{0}}, '[\\x00-\\x1F\"\\\\]') THEN {_QUOTED}({{0}}) ELSE '\"' || {{0}} || '\"' END)"
+_DUCKDB_WITHIN_DEPTH = f"(CASE WHEN strlen({{0}}) > {2 * JSON_DEPTH_MAX} THEN {_WITHIN_DEPTH}({{0}}) ELSE {{0}} END)"
+_DUCKDB_STRING = f"(CASE WHEN regexp_matches({{0}}, '[\\x00-\\x1F\"\\\\]') THEN {_QUOTED}({{0}}) ELSE '\"' || {{0}} || '\"' END)"
 
 
 def _number(text: str) -> str:
@@ -108,9 +108,9 @@ def distinct_pieces(call: PrintedCall) -> str:
     piece, separator, value, direction = call.operands
     words = literal_of(direction) or ""
     presence = f"'n': ({value}) IS NOT NULL, " if OTHER_NULLS in words else ""
-    found = f"list(DISTINCT {{{presence}'k': {engine_sort_key(value, value.type)}, 'v': {piece}}}){call.clause}"
+    found = f"list(DISTINCT {{{presence}'k': {duckdb_sort_key(value, value.type)}, 'v': {piece}}}){call.clause}"
     ordered = f"{'list_reverse_sort' if 'DESC' in words else 'list_sort'}({found})"
-    return f"array_to_string({engine_first_of_keys(ordered)}, {separator})"
+    return f"array_to_string({duckdb_first_of_keys(ordered)}, {separator})"
 
 
 def _distinct_aggregate(call: PrintedCall) -> str:
@@ -120,7 +120,7 @@ def _distinct_aggregate(call: PrintedCall) -> str:
 def _of_type(text: str, result: SqlType) -> str:
     """Print a JSON text as a value of the result's type."""
     return (
-        once(_ENGINE_WITHIN_DEPTH.format, text) if result.name is TypeName.JSON else f"{CAST_UDFS[TypeName.TEXT, TypeName.JSONB]}({text})"
+        once(_DUCKDB_WITHIN_DEPTH.format, text) if result.name is TypeName.JSON else f"{CAST_UDFS[TypeName.TEXT, TypeName.JSONB]}({text})"
     )
 
 
@@ -135,30 +135,30 @@ def _enclosing(pattern: str, join: Fold) -> FoldMaker:
 
 
 def _define_pieces() -> None:
-    define("JSON_STRING(text) -> text", engine=_ENGINE_STRING, calls_udf=True, evaluate=quoted)
-    engine = f"(CASE WHEN {{0}} IN {_NO_NUMBERS} THEN '\"' || {{0}} || '\"' ELSE {{0}} END)"
-    define("JSON_NUMBER(text) -> text", engine=engine, evaluate=_number)
-    define("JSON_TIME(text) -> text", engine="{udf}", evaluate=_time)
-    define("JSON_PAIRS(text) -> text", engine="{udf}", evaluate=as_json)
-    define("JSON_KEY(text, int4) -> text", engine="{udf}", evaluate=_key, strict=False, never_null=True)
-    define("AS_JSON(text) -> json", engine=lambda call: _of_type(call.operands[0], call.result), evaluate=within_depth)
-    define("JSON_ITEMS(text[], text) -> text", engine="{udf}", evaluate=_items)
-    define("JSON_LINES(text, bool) -> text", engine="{udf}", evaluate=_in_lines)
+    define("JSON_STRING(text) -> text", duckdb=_DUCKDB_STRING, calls_udf=True, evaluate=quoted)
+    duckdb = f"(CASE WHEN {{0}} IN {_NO_NUMBERS} THEN '\"' || {{0}} || '\"' ELSE {{0}} END)"
+    define("JSON_NUMBER(text) -> text", duckdb=duckdb, evaluate=_number)
+    define("JSON_TIME(text) -> text", duckdb="{udf}", evaluate=_time)
+    define("JSON_PAIRS(text) -> text", duckdb="{udf}", evaluate=as_json)
+    define("JSON_KEY(text, int4) -> text", duckdb="{udf}", evaluate=_key, strict=False, never_null=True)
+    define("AS_JSON(text) -> json", duckdb=lambda call: _of_type(call.operands[0], call.result), evaluate=within_depth)
+    define("JSON_ITEMS(text[], text) -> text", duckdb="{udf}", evaluate=_items)
+    define("JSON_LINES(text, bool) -> text", duckdb="{udf}", evaluate=_in_lines)
     for more in ("", ", text[]"):
-        define(f"json_object(text[]{more}) -> json", engine="{udf}", evaluate=_object)
-        define(f"jsonb_object(text[]{more}) -> jsonb", engine="{udf}", evaluate=lambda *arrays: normalised(_object(*arrays)))
+        define(f"json_object(text[]{more}) -> json", duckdb="{udf}", evaluate=_object)
+        define(f"jsonb_object(text[]{more}) -> jsonb", duckdb="{udf}", evaluate=lambda *arrays: normalised(_object(*arrays)))
     for code in ("json", "jsonb"):
-        define(f"JSON_STEP({code}, text) -> {code}", engine="{udf}", evaluate=access.step)
-        define(f"JSON_AS_TEXT({code}) -> text", engine="{udf}", evaluate=access.as_text)
+        define(f"JSON_STEP({code}, text) -> {code}", duckdb="{udf}", evaluate=access.step)
+        define(f"JSON_AS_TEXT({code}) -> text", duckdb="{udf}", evaluate=access.as_text)
 
 
 def _define_aggregates() -> None:
     of_items, of_members = _enclosing("[%s]", folds.joined), _enclosing("{ %s }", folds.of_values(", ".join))
     for code in ("json", "jsonb"):
         array, object_ = [_of_type(each, type_of_code(code)) for each in (_ARRAY_AGGREGATE, _OBJECT_AGGREGATE)]
-        define(f"{code}_agg(text, text) -> {code}", engine=array, fold=of_items, kind=FunctionKind.AGGREGATE, strict=False)
-        define(f"{code}_agg(text, text, each, text) -> {code}", engine=_distinct_aggregate, kind=FunctionKind.AGGREGATE, strict=False)
-        define(f"{code}_object_agg(text) -> {code}", engine=object_, fold=of_members, kind=FunctionKind.AGGREGATE, strict=False)
+        define(f"{code}_agg(text, text) -> {code}", duckdb=array, fold=of_items, kind=FunctionKind.AGGREGATE, strict=False)
+        define(f"{code}_agg(text, text, each, text) -> {code}", duckdb=_distinct_aggregate, kind=FunctionKind.AGGREGATE, strict=False)
+        define(f"{code}_object_agg(text) -> {code}", duckdb=object_, fold=of_members, kind=FunctionKind.AGGREGATE, strict=False)
 
 
 _define_pieces()

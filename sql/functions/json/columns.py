@@ -20,7 +20,7 @@ with deferrable_imports():
     import pyarrow.compute as pc
 
 PLAIN_KEY = re.compile(r"[^\"'\\*\x00-\x1f]{1,100}")
-"""Matches the keys that need no escapes, here and in the engine's paths."""
+"""Matches the keys that need no escapes, here and in DuckDB's paths."""
 ROWS_MIN = 16
 """Fewer rows are computed faster one by one."""
 BYTES_MAX = 16 << 20

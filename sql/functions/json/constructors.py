@@ -17,7 +17,7 @@ from dsdb.sql.functions.json.building import distinct_pieces
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import FunctionKind, define, type_of_code
 from dsdb.sql.text.characters import BLANKS
-from dsdb.sql.types.engine_operands import PrintedCall
+from dsdb.sql.types.duckdb_operands import PrintedCall
 from dsdb.sql.types.json_nesting import decoded
 from dsdb.sql.types.json_text import normalised, parse_json, within_depth
 from dsdb.sql.types.sql_type import TEXT
@@ -75,14 +75,14 @@ def _define_aggregate(name: str, code: str, enclose: Callable[[str], str]) -> No
         return finish("".join([row[0] for row in rows])) if rows else None
 
     udf = define_udf(name, [TEXT], type_of_code(code), finish)
-    engine = udf + "(string_agg({0}, ''{o}){c})"
-    define(f"{name}(text) -> {code} since=4", engine=engine, fold=folds.plain(fold), kind=FunctionKind.AGGREGATE, strict=False)
+    duckdb = udf + "(string_agg({0}, ''{o}){c})"
+    define(f"{name}(text) -> {code} since=4", duckdb=duckdb, fold=folds.plain(fold), kind=FunctionKind.AGGREGATE, strict=False)
 
     def of_distinct(call: PrintedCall) -> str:
         return f"{udf}({distinct_pieces(call)})"
 
     if "object" not in name:
-        define(f"{name}(text, text, each, text) -> {code} since=4", engine=of_distinct, kind=FunctionKind.AGGREGATE, strict=False)
+        define(f"{name}(text, text, each, text) -> {code} since=4", duckdb=of_distinct, kind=FunctionKind.AGGREGATE, strict=False)
 
 
 def _gathered_array(text: str) -> str:
@@ -94,9 +94,9 @@ def _gathered_object(is_unique: bool, text: str) -> str:
     return f"{{ {_members(text, is_unique)} }}"
 
 
-define("JSON_MEMBERS(text, bool) -> text since=4", engine="{udf}", evaluate=lambda *given: f"{{{_members(*given)}}}")
-define("JSON_UNIQUE(json) -> json since=4", engine="{udf}", evaluate=_with_unique_keys)
-define("JSON_TEST(text, text, bool) -> bool since=4", engine="{udf}", evaluate=_is_json)
+define("JSON_MEMBERS(text, bool) -> text since=4", duckdb="{udf}", evaluate=lambda *given: f"{{{_members(*given)}}}")
+define("JSON_UNIQUE(json) -> json since=4", duckdb="{udf}", evaluate=_with_unique_keys)
+define("JSON_TEST(text, text, bool) -> bool since=4", duckdb="{udf}", evaluate=_is_json)
 for _code in ("json", "jsonb"):
     _define_aggregate(f"{_code}_agg_strict", _code, _gathered_array)
     for _suffix in ("strict", "unique", "unique_strict"):

@@ -1,6 +1,6 @@
 """Registers the functions and operators of JSON and JSONB.
 
-The engine reads parts of JSONB itself, and tests for keys and containment (`dsdb.sql.duckdb.jsonb`).  Python reads the members of
+DuckDB reads parts of JSONB itself, and tests for keys and containment (`dsdb.sql.duckdb.jsonb`).  Python reads the members of
 JSON, whose objects may repeat a key, for many rows at once (`columns`).
 """
 
@@ -32,18 +32,18 @@ def _path_text(text: str, path: access.Path) -> str | None:
 
 
 def _define_access() -> None:
-    define("JSON_SUBSCRIPT(jsonb, text) -> jsonb", engine="{udf}", evaluate=access.step)
-    define("JSON_SUBSCRIPT(jsonb, int4) -> jsonb", engine="{udf}", evaluate=lambda text, at: access.step(text, str(at)))
+    define("JSON_SUBSCRIPT(jsonb, text) -> jsonb", duckdb="{udf}", evaluate=access.step)
+    define("JSON_SUBSCRIPT(jsonb, int4) -> jsonb", duckdb="{udf}", evaluate=lambda text, at: access.step(text, str(at)))
     for code in ("json", "jsonb"):
         element = access.jsonb_element if code == "jsonb" else access.element
-        define(f"->({code}, text) -> {code}", engine="{udf}", evaluate=access.member)
-        define(f"->({code}, int4) -> {code}", engine="{udf}", evaluate=element)
-        define(f"->>({code}, text) -> text", engine="{udf}", evaluate=_member_text)
-        define(f"->>({code}, int4) -> text", engine="{udf}", evaluate=partial(_element_text, element))
-        define(f"#>({code}, text[]) -> {code}", engine="{udf}", evaluate=access.at_path)
-        define(f"#>>({code}, text[]) -> text", engine="{udf}", evaluate=_path_text)
-        define(f"{code}_typeof({code}) -> text", engine="{udf}", evaluate=lambda text: json_typeof(value_of(text)))
-    define("CANONICAL(jsonb) -> jsonb", engine="{udf}", evaluate=canonical_numbers)
+        define(f"->({code}, text) -> {code}", duckdb="{udf}", evaluate=access.member)
+        define(f"->({code}, int4) -> {code}", duckdb="{udf}", evaluate=element)
+        define(f"->>({code}, text) -> text", duckdb="{udf}", evaluate=_member_text)
+        define(f"->>({code}, int4) -> text", duckdb="{udf}", evaluate=partial(_element_text, element))
+        define(f"#>({code}, text[]) -> {code}", duckdb="{udf}", evaluate=access.at_path)
+        define(f"#>>({code}, text[]) -> text", duckdb="{udf}", evaluate=_path_text)
+        define(f"{code}_typeof({code}) -> text", duckdb="{udf}", evaluate=lambda text: json_typeof(value_of(text)))
+    define("CANONICAL(jsonb) -> jsonb", duckdb="{udf}", evaluate=canonical_numbers)
 
 
 def _length(text: str) -> int:
@@ -54,35 +54,35 @@ def _length(text: str) -> int:
 
 
 def _define_editing() -> None:
-    define("@>(jsonb, jsonb) -> bool", engine="{udf}", evaluate=editing.contains)
-    define("<@(jsonb, jsonb) -> bool", engine="{udf}", evaluate=lambda part, whole: editing.contains(whole, part))
+    define("@>(jsonb, jsonb) -> bool", duckdb="{udf}", evaluate=editing.contains)
+    define("<@(jsonb, jsonb) -> bool", duckdb="{udf}", evaluate=lambda part, whole: editing.contains(whole, part))
     for name in ("?", "jsonb_exists"):
-        define(f"{name}(jsonb, text) -> bool", engine="{udf}", evaluate=editing.has_key)
+        define(f"{name}(jsonb, text) -> bool", duckdb="{udf}", evaluate=editing.has_key)
     for name in ("?|", "jsonb_exists_any"):
-        define(f"{name}(jsonb, text[]) -> bool", engine="{udf}", evaluate=editing.has_any_key)
+        define(f"{name}(jsonb, text[]) -> bool", duckdb="{udf}", evaluate=editing.has_any_key)
     for name in ("?&", "jsonb_exists_all"):
-        define(f"{name}(jsonb, text[]) -> bool", engine="{udf}", evaluate=editing.has_all_keys)
-    define("||(jsonb, jsonb) -> jsonb", engine="{udf}", evaluate=editing.joined)
-    define("-(jsonb, text) -> jsonb", engine="{udf}", evaluate=editing.without_key)
-    define("-(jsonb, int4) -> jsonb", engine="{udf}", evaluate=editing.without_element)
-    define("-(jsonb, text[]) -> jsonb", engine="{udf}", evaluate=editing.without_keys)
-    define("#-(jsonb, text[]) -> jsonb", engine="{udf}", evaluate=editing.without_path)
+        define(f"{name}(jsonb, text[]) -> bool", duckdb="{udf}", evaluate=editing.has_all_keys)
+    define("||(jsonb, jsonb) -> jsonb", duckdb="{udf}", evaluate=editing.joined)
+    define("-(jsonb, text) -> jsonb", duckdb="{udf}", evaluate=editing.without_key)
+    define("-(jsonb, int4) -> jsonb", duckdb="{udf}", evaluate=editing.without_element)
+    define("-(jsonb, text[]) -> jsonb", duckdb="{udf}", evaluate=editing.without_keys)
+    define("#-(jsonb, text[]) -> jsonb", duckdb="{udf}", evaluate=editing.without_path)
     for called, change in (("jsonb_set", editing.set_at), ("jsonb_insert", editing.insert_at)):
-        define(f"{called}(jsonb, text[], jsonb) -> jsonb", engine="{udf}", evaluate=change)
-        define(f"{called}(jsonb, text[], jsonb, bool) -> jsonb", engine="{udf}", evaluate=change)
+        define(f"{called}(jsonb, text[], jsonb) -> jsonb", duckdb="{udf}", evaluate=change)
+        define(f"{called}(jsonb, text[], jsonb, bool) -> jsonb", duckdb="{udf}", evaluate=change)
     for more in ("", ", bool", ", bool, text"):
-        define(f"jsonb_set_lax(jsonb, text[], jsonb{more}) -> jsonb", engine="{udf}", evaluate=editing.set_at_lax, strict=False)
+        define(f"jsonb_set_lax(jsonb, text[], jsonb{more}) -> jsonb", duckdb="{udf}", evaluate=editing.set_at_lax, strict=False)
     for first in ("text", "int4"):
-        define(f"WITH_MEMBER(jsonb, {first}, text[], jsonb) -> jsonb", engine="{udf}", evaluate=editing.with_member, strict=False)
-    define("jsonb_strip_nulls(jsonb) -> jsonb", engine="{udf}", evaluate=lambda text: jsonb_text(editing.without_nulls(value_of(text))))
-    define("json_strip_nulls(json) -> json", engine="{udf}", evaluate=access.strip_nulls)
-    define("json_strip_nulls(json, bool) -> json since=4", engine="{udf}", evaluate=access.strip_nulls)
+        define(f"WITH_MEMBER(jsonb, {first}, text[], jsonb) -> jsonb", duckdb="{udf}", evaluate=editing.with_member, strict=False)
+    define("jsonb_strip_nulls(jsonb) -> jsonb", duckdb="{udf}", evaluate=lambda text: jsonb_text(editing.without_nulls(value_of(text))))
+    define("json_strip_nulls(json) -> json", duckdb="{udf}", evaluate=access.strip_nulls)
+    define("json_strip_nulls(json, bool) -> json since=4", duckdb="{udf}", evaluate=access.strip_nulls)
     define(
-        "jsonb_strip_nulls(jsonb, bool) -> jsonb since=4", engine="{udf}", evaluate=lambda *given: normalised(access.strip_nulls(*given))
+        "jsonb_strip_nulls(jsonb, bool) -> jsonb since=4", duckdb="{udf}", evaluate=lambda *given: normalised(access.strip_nulls(*given))
     )
-    define("jsonb_pretty(jsonb) -> text", engine="{udf}", evaluate=lambda text: editing.pretty(value_of(text)))
+    define("jsonb_pretty(jsonb) -> text", duckdb="{udf}", evaluate=lambda text: editing.pretty(value_of(text)))
     for code in ("json", "jsonb"):
-        define(f"{code}_array_length({code}) -> int4", engine="{udf}", evaluate=_length)
+        define(f"{code}_array_length({code}) -> int4", duckdb="{udf}", evaluate=_length)
 
 
 _define_access()

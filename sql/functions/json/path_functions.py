@@ -47,7 +47,7 @@ def _matches(text: str, path: str, variables: str = "{}", is_silent: bool = Fals
 
 
 def _query(*arguments: Any, zone: TimeZone | None = None) -> str:
-    """Return the values as a JSON array of their texts, for the engine to unnest."""
+    """Return the values as a JSON array of their texts, for DuckDB to unnest."""
     return msgspec.json.encode([jsonb_text(value) for value in _found(*arguments, zone=zone)]).decode()
 
 
@@ -75,11 +75,11 @@ def _define() -> None:
     )
     for name, result, evaluate in functions:
         for more in ("", ", jsonb", ", jsonb, bool"):
-            define(f"{name}(jsonb, text{more}) -> {result}", engine="{udf}", evaluate=evaluate)
+            define(f"{name}(jsonb, text{more}) -> {result}", duckdb="{udf}", evaluate=evaluate)
             zoned = f"{name}{'_TZ' if name.isupper() else '_tz'}(jsonb, text{more}) -> {result} since=4"
-            define(zoned, engine="{udf}", evaluate=partial(_in_zone, evaluate), setting="timezone", volatility=Volatility.STABLE)
-    define("@?(jsonb, text) -> bool", engine="{udf}", evaluate=lambda text, path: _exists(text, path, "{}", True))
-    define("@@(jsonb, text) -> bool", engine="{udf}", evaluate=lambda text, path: _matches(text, path, "{}", True))
+            define(zoned, duckdb="{udf}", evaluate=partial(_in_zone, evaluate), setting="timezone", volatility=Volatility.STABLE)
+    define("@?(jsonb, text) -> bool", duckdb="{udf}", evaluate=lambda text, path: _exists(text, path, "{}", True))
+    define("@@(jsonb, text) -> bool", duckdb="{udf}", evaluate=lambda text, path: _matches(text, path, "{}", True))
 
 
 _define()

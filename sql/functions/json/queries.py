@@ -238,7 +238,7 @@ def _table_text(table: _Rows, document: Any, path: str, run: Run, given: Sequenc
 
 define(
     "JSON_FOUND(jsonb, text, text, text) -> text since=4",
-    engine="{udf}",
+    duckdb="{udf}",
     evaluate=_evaluating(lambda rows, *rest: rows.columns[0].text(*rest)),
 )
-define("JSON_ROWS(jsonb, text, text, text) -> text since=4", engine="{udf}", evaluate=_evaluating(_table_text))
+define("JSON_ROWS(jsonb, text, text, text) -> text since=4", duckdb="{udf}", evaluate=_evaluating(_table_text))

@@ -54,11 +54,11 @@ def _same(text: str) -> str:
 
 def _define() -> None:
     for code in ("json", "jsonb"):
-        define(f"ELEMENTS({code}) -> text", engine="{udf}", evaluate=partial(_elements, _same))
-        define(f"ELEMENT_TEXTS({code}) -> text", engine="{udf}", evaluate=partial(_elements, as_text))
-        define(f"MEMBERS({code}) -> text", engine="{udf}", evaluate=partial(_members, _same, f"{code}_each"))
-        define(f"MEMBER_TEXTS({code}) -> text", engine="{udf}", evaluate=partial(_members, as_text, f"{code}_each_text"))
-        define(f"KEYS({code}) -> text", engine="{udf}", evaluate=partial(_keys, f"{code}_object_keys"))
+        define(f"ELEMENTS({code}) -> text", duckdb="{udf}", evaluate=partial(_elements, _same))
+        define(f"ELEMENT_TEXTS({code}) -> text", duckdb="{udf}", evaluate=partial(_elements, as_text))
+        define(f"MEMBERS({code}) -> text", duckdb="{udf}", evaluate=partial(_members, _same, f"{code}_each"))
+        define(f"MEMBER_TEXTS({code}) -> text", duckdb="{udf}", evaluate=partial(_members, as_text, f"{code}_each_text"))
+        define(f"KEYS({code}) -> text", duckdb="{udf}", evaluate=partial(_keys, f"{code}_object_keys"))
 
 
 _define()

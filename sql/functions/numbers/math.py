@@ -19,28 +19,28 @@ from dsdb.sql.functions.operators import checked_float, checked_integer, integer
 from dsdb.sql.functions.registry import NOT_CONSTANT, define
 from dsdb.sql.functions.short_decimals import by_rounding, by_template
 from dsdb.sql.types.builtin.numeric import DIGITS_MAX, EXACT
-from dsdb.sql.types.engine_operands import PrintedCall
+from dsdb.sql.types.duckdb_operands import PrintedCall
 from dsdb.sql.types.sql_type import NUMERIC, SqlType
 
 
 def _define_integers() -> None:
     for code in ("int2", "int4", "int8"):
-        define(f"abs({code}) -> {code}", engine="abs({0})", evaluate=checked_integer(code, abs))
+        define(f"abs({code}) -> {code}", duckdb="abs({0})", evaluate=checked_integer(code, abs))
     for code, name in (("int4", "INTEGER"), ("int8", "BIGINT")):
-        define(f"gcd({code}, {code}) -> {code}", engine=f"CAST(gcd({{0}}, {{1}}) AS {name})", evaluate=checked_integer(code, math.gcd))
-        define(f"lcm({code}, {code}) -> {code}", engine=f"CAST(lcm({{0}}, {{1}}) AS {name})", evaluate=checked_integer(code, math.lcm))
-        define(f"div({code}, {code}) -> {code}", engine="({0} // {1})", evaluate=checked_integer(code, _quotient))
+        define(f"gcd({code}, {code}) -> {code}", duckdb=f"CAST(gcd({{0}}, {{1}}) AS {name})", evaluate=checked_integer(code, math.gcd))
+        define(f"lcm({code}, {code}) -> {code}", duckdb=f"CAST(lcm({{0}}, {{1}}) AS {name})", evaluate=checked_integer(code, math.lcm))
+        define(f"div({code}, {code}) -> {code}", duckdb="({0} // {1})", evaluate=checked_integer(code, _quotient))
     for name, function in (("gcd", math.gcd), ("lcm", math.lcm)):
         define(
             f"{name}(numeric, numeric) -> numeric", evaluate=partial(decimals.of_units, function), result_rule=decimals.plain_type, since=3
         )
     define("factorial(int8) -> numeric", evaluate=_factorial, result_rule=lambda types, values: NUMERIC)
-    define("bit_count(int8) -> int8", engine="{udf}", evaluate=lambda value: (value & (2**64 - 1)).bit_count())
+    define("bit_count(int8) -> int8", duckdb="{udf}", evaluate=lambda value: (value & (2**64 - 1)).bit_count())
     define(
-        "to_hex(int4) -> text", engine="lower(to_hex(CAST({0} AS BIGINT) & 4294967295))", evaluate=lambda value: f"{value & 0xFFFFFFFF:x}"
+        "to_hex(int4) -> text", duckdb="lower(to_hex(CAST({0} AS BIGINT) & 4294967295))", evaluate=lambda value: f"{value & 0xFFFFFFFF:x}"
     )
-    define("to_hex(int8) -> text", engine="lower(to_hex({0}))", evaluate=lambda value: f"{value & (2**64 - 1):x}")
-    define("width_bucket(float8, float8, float8, int4) -> int4", engine="{udf}", evaluate=_width_bucket)
+    define("to_hex(int8) -> text", duckdb="lower(to_hex({0}))", evaluate=lambda value: f"{value & (2**64 - 1):x}")
+    define("width_bucket(float8, float8, float8, int4) -> int4", duckdb="{udf}", evaluate=_width_bucket)
 
 
 def _quotient(left: int, right: int) -> int:
@@ -108,10 +108,10 @@ def _round_to(mode: str) -> Callable[[Decimal, int], Decimal]:
     return evaluate
 
 
-def _engine_round(function: str, call: PrintedCall) -> str:
+def _duckdb_round(function: str, call: PrintedCall) -> str:
     # Rounding to more digits than the argument has changes nothing.  The cast adds the zeros.
     digits = f"least({call.operands[1]}, {decimals.precision_and_scale(call.types[0])[1]})"
-    return f"CAST({function}({call.operands[0]}, {digits}) AS {decimals.engine_name(call.result)})"
+    return f"CAST({function}({call.operands[0]}, {digits}) AS {decimals.duckdb_name(call.result)})"
 
 
 def _sign(value: Any) -> Any:
@@ -121,12 +121,12 @@ def _sign(value: Any) -> Any:
 def _define_decimals() -> None:
     define(
         "abs(numeric) -> numeric",
-        engine="abs({0})",
+        duckdb="abs({0})",
         evaluate=Decimal.copy_abs,
         result_rule=decimals.same_type,
         short_rule=by_template("short_abs({})"),
     )
-    for name, mode, engine in (
+    for name, mode, duckdb in (
         ("ceil", ROUND_CEILING, "ceil"),
         ("ceiling", ROUND_CEILING, "ceil"),
         ("floor", ROUND_FLOOR, "floor"),
@@ -135,16 +135,16 @@ def _define_decimals() -> None:
     ):
         define(
             f"{name}(numeric) -> numeric",
-            engine=partial(_engine_integral, engine),
+            duckdb=partial(_duckdb_integral, duckdb),
             evaluate=_rounder(mode),
             result_rule=decimals.integral_type,
-            short_rule=by_rounding(engine),
+            short_rule=by_rounding(duckdb),
             on_columns=partial(decimal_columns.rounded, mode),
         )
     for name, mode in (("round", ROUND_HALF_UP), ("trunc", ROUND_DOWN)):
         define(
             f"{name}(numeric, int4) -> numeric",
-            engine=partial(_engine_round, name),
+            duckdb=partial(_duckdb_round, name),
             evaluate=decimals.arithmetic(_round_to(mode)),
             typed=True,
             result_rule=_scale_rule,
@@ -153,7 +153,7 @@ def _define_decimals() -> None:
         )
     define(
         "sign(numeric) -> numeric",
-        engine="CAST(sign({0}) AS DECIMAL(1,0))",
+        duckdb="CAST(sign({0}) AS DECIMAL(1,0))",
         evaluate=lambda value: Decimal(_sign(value)),
         result_rule=lambda types, values: NUMERIC if types[0] == NUMERIC else decimals.decimal_of(1, 0),
         short_rule=by_template("(CAST(sign({} >> 4) AS BIGINT) * 16)"),
@@ -193,11 +193,11 @@ def _whole_quotient(left: Decimal, right: Decimal) -> Decimal:
     return decimals.check_digits(_plain(EXACT.divide_int(left, right)))
 
 
-def _engine_integral(function: str, call: PrintedCall) -> str:
+def _duckdb_integral(function: str, call: PrintedCall) -> str:
     precision, scale = decimals.precision_and_scale(call.types[0])
     # Add a digit before the point, because 9.5 of DECIMAL(2,1) is rounded up to 10.
     wide = min(precision + 1, decimals.PRECISION_MAX)
-    return f"CAST({function}(CAST({call.operands[0]} AS DECIMAL({wide},{scale}))) AS {decimals.engine_name(call.result)})"
+    return f"CAST({function}(CAST({call.operands[0]} AS DECIMAL({wide},{scale}))) AS {decimals.duckdb_name(call.result)})"
 
 
 def _domain(function: Callable[..., float], message: str, error_class: type[SqlError] = NumericOutOfRangeError) -> Callable[..., float]:
@@ -244,12 +244,12 @@ def _round_half_even(value: float) -> float:
     return float(round(value)) if math.isfinite(value) else value
 
 
-_ENGINE_POWER = (
+_DUCKDB_POWER = (
     "(CASE WHEN {0} < 0 AND {1} <> floor({1}) "
     "THEN error('[2201F] a negative number raised to a non-integer power yields a complex result') "
     "WHEN {0} = 0 AND {1} < 0 THEN error('[2201F] zero raised to a negative power is undefined') ELSE pow({0}, {1}) END)"
 )
-_ENGINE_ACOSH = "(CASE WHEN {0} < 1 THEN error('[22003] input is out of range') ELSE acosh({0}) END)"
+_DUCKDB_ACOSH = "(CASE WHEN {0} < 1 THEN error('[22003] input is out of range') ELSE acosh({0}) END)"
 
 
 def _atanh(value: float) -> float:
@@ -274,8 +274,8 @@ def _integral(function: Callable[[float], int]) -> Callable[[float], float]:
 
 def _define_floats() -> None:
     for code in ("float4", "float8"):
-        define(f"abs({code}) -> {code}", engine="abs({0})", evaluate=abs)
-    for name, engine, function in (
+        define(f"abs({code}) -> {code}", duckdb="abs({0})", evaluate=abs)
+    for name, duckdb, function in (
         ("ceil", "ceil({0})", _integral(math.ceil)),
         ("ceiling", "ceil({0})", _integral(math.ceil)),
         ("floor", "floor({0})", _integral(math.floor)),
@@ -305,14 +305,14 @@ def _define_floats() -> None:
         ("cosh", "cosh({0})", _or_infinity(math.cosh)),
         ("tanh", "tanh({0})", math.tanh),
         ("asinh", "asinh({0})", math.asinh),
-        ("acosh", _ENGINE_ACOSH, _domain(math.acosh, "input is out of range")),
+        ("acosh", _DUCKDB_ACOSH, _domain(math.acosh, "input is out of range")),
         ("atanh", "atanh({0})", _domain(_atanh, "input is out of range")),
     ):
-        define(f"{name}(float8) -> float8", engine=engine, evaluate=function)
+        define(f"{name}(float8) -> float8", duckdb=duckdb, evaluate=function)
     for name in ("power", "pow", "^"):
-        define(f"{name}(float8, float8) -> float8", engine=_ENGINE_POWER, evaluate=checked_float(_power))
-    define("atan2(float8, float8) -> float8", engine="atan2({0}, {1})", evaluate=math.atan2)
-    define("log(float8, float8) -> float8", engine="{udf}", evaluate=_log_of)
+        define(f"{name}(float8, float8) -> float8", duckdb=_DUCKDB_POWER, evaluate=checked_float(_power))
+    define("atan2(float8, float8) -> float8", duckdb="atan2({0}, {1})", evaluate=math.atan2)
+    define("log(float8, float8) -> float8", duckdb="{udf}", evaluate=_log_of)
 
 
 _define_integers()

@@ -8,7 +8,7 @@ from dsdb.sql.errors import DivisionByZeroError
 from dsdb.sql.functions import folds
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import FunctionKind, define
-from dsdb.sql.types.builtin.money import ENGINE_CENTS, MONEY, cents_of, money_of
+from dsdb.sql.types.builtin.money import DUCKDB_CENTS, MONEY, cents_of, money_of
 from dsdb.sql.types.sql_type import BIGINT
 
 _SMALL = (
@@ -47,7 +47,7 @@ def _define(signature: str, function: Callable[..., Any]) -> None:
         result = function(*[cents_of(value) if isinstance(value, str) else value for value in values])
         return money_of(result) if signature.endswith("money") else result
 
-    define(signature, engine="{udf}", evaluate=evaluate)
+    define(signature, duckdb="{udf}", evaluate=evaluate)
 
 
 for _name, _function in (("+", operator.add), ("-", operator.sub), ("cashlarger", max), ("cashsmaller", min)):
@@ -59,6 +59,6 @@ for _code in ("int2", "int4", "int8", "float4", "float8"):
 _define("/(money, money) -> float8", lambda cents, divisor: _divided(cents, float(divisor)))
 _define("cash_words(money) -> text", _words)
 
-ENGINE_SUM = f"{define_udf('money of cents', [BIGINT], MONEY, money_of)}(CAST(sum({{d}}{ENGINE_CENTS}){{c}} AS BIGINT))"
+DUCKDB_SUM = f"{define_udf('money of cents', [BIGINT], MONEY, money_of)}(CAST(sum({{d}}{DUCKDB_CENTS}){{c}} AS BIGINT))"
 _total = folds.of_values(lambda values: money_of(sum(map(cents_of, values))))
-define("sum(money) -> money", engine=ENGINE_SUM, kind=FunctionKind.AGGREGATE, strict=False, fold=folds.plain(_total))
+define("sum(money) -> money", duckdb=DUCKDB_SUM, kind=FunctionKind.AGGREGATE, strict=False, fold=folds.plain(_total))

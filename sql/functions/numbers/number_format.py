@@ -313,11 +313,11 @@ def _number_from_text(text: str, pattern: str) -> Decimal | None:
 def _define_all() -> None:
     define("to_char(numeric, text) -> text", evaluate=_number_to_char, since=2)
     for code, digits in (("float8", 15), ("float4", 6)):
-        define(f"to_char({code}, text) -> text", engine="{udf}", evaluate=_float_to_char(digits), since=2)
+        define(f"to_char({code}, text) -> text", duckdb="{udf}", evaluate=_float_to_char(digits), since=2)
     for code in ("int4", "int8"):
         define(
             f"to_char({code}, text) -> text",
-            engine="{udf}",
+            duckdb="{udf}",
             evaluate=lambda value, pattern: _number_to_char(Decimal(value), pattern),
             since=2,
         )

@@ -46,11 +46,11 @@ def _in_range(function: Callable[[float], float], value: float) -> float:
 
 for _name, _form in (("to_bin", "b"), ("to_oct", "o")):
     for _code, _bits in (("int4", 32), ("int8", 64)):
-        define(f"{_name}({_code}) -> text since=4", engine="{udf}", evaluate=partial(_digits, _form, _bits))
+        define(f"{_name}({_code}) -> text since=4", duckdb="{udf}", evaluate=partial(_digits, _form, _bits))
 for _name, _checksum in (("crc32", zlib.crc32), ("crc32c", _crc32c)):
-    define(f"{_name}(bytea) -> int8 since=4", engine="{udf}", evaluate=_checksum)
+    define(f"{_name}(bytea) -> int8 since=4", duckdb="{udf}", evaluate=_checksum)
 for _function in (math.erf, math.erfc, math.gamma, math.lgamma):
-    define(f"{_function.__name__}(float8) -> float8 since=4", engine="{udf}", evaluate=partial(_in_range, _function))
+    define(f"{_function.__name__}(float8) -> float8 since=4", duckdb="{udf}", evaluate=partial(_in_range, _function))
 
 
 # ---- Angles in degrees ----
@@ -125,8 +125,8 @@ def _define_all() -> None:
         ("acosd", _arc_cosine),
         ("atand", lambda value: math.atan(value) / math.atan(1) * 45),
     ):
-        define(f"{name}(float8) -> float8 since=4", engine="{udf}", evaluate=function)
-    define("atan2d(float8, float8) -> float8 since=4", engine="{udf}", evaluate=lambda y, x: math.atan2(y, x) / math.atan(1) * 45)
+        define(f"{name}(float8) -> float8 since=4", duckdb="{udf}", evaluate=function)
+    define("atan2d(float8, float8) -> float8 since=4", duckdb="{udf}", evaluate=lambda y, x: math.atan2(y, x) / math.atan(1) * 45)
 
 
 _define_all()

@@ -1,6 +1,6 @@
 """The overloads of ranges and multiranges.  Each is written once, as a function of spans (`dsdb.sql.types.ranges.spans`).
 
-The engine has fast paths for conditions on ranges of integers and times, which are many times faster than a call of Python:
+DuckDB has fast paths for conditions on ranges of integers and times, which are many times faster than a call of Python:
 
     r && '[3,7)'   ─▶  coalesce(low(r) < high('[3,7)') AND low('[3,7)') < high(r), <the call of Python>)
 
@@ -18,16 +18,16 @@ from dsdb.sql.errors import InvalidDataError, NullNotAllowedError, SqlSyntaxErro
 from dsdb.sql.functions.folds import of_values
 from dsdb.sql.functions.ranges.signatures import MULTIRANGE, RANGE, SUBTYPE
 from dsdb.sql.functions.registry import Fold, FunctionKind, define
-from dsdb.sql.functions.rows.engine import engine_rule, strict_maker
+from dsdb.sql.functions.rows.duckdb_calls import duckdb_rule, strict_maker
 from dsdb.sql.types.builtin.ranges import family_of, forms_of
-from dsdb.sql.types.engine_operands import EngineRule, Operand, PrintedCall, once
+from dsdb.sql.types.duckdb_operands import DuckdbRule, Operand, PrintedCall, once
 from dsdb.sql.types.ranges import spans
 from dsdb.sql.types.ranges.spans import Spans
 from dsdb.sql.types.ranges.values import BRACKETS, EMPTY
 from dsdb.sql.types.sql_type import SqlType, array_of
 from dsdb.storage.datum import Kind
 
-# ---- Fast paths in the engine ----
+# ---- Fast paths in DuckDB ----
 
 _INFINITE = 2**80
 _NUMBERS = {Kind.INT: "{}", Kind.DATE: "({} - DATE '1970-01-01')", Kind.TIMESTAMP: "epoch_us({})"}
@@ -44,7 +44,7 @@ _CONDITIONS = {
 _SIDES = {"lower": 0, "upper": 1}
 
 
-def with_fast_path(name: str, python: EngineRule) -> EngineRule:
+def with_fast_path(name: str, python: DuckdbRule) -> DuckdbRule:
     """Return the rule of an overload.  python: prints the call of its Python function."""
 
     def rule(call: PrintedCall) -> str:
@@ -57,7 +57,7 @@ def with_fast_path(name: str, python: EngineRule) -> EngineRule:
             return f"({call.operands[0]} = '{EMPTY}')"
 
         def printed(*names: str) -> str:
-            # Constants stay in their places, where the engine computes their cuts only once.
+            # Constants stay in their places, where DuckDB computes their cuts only once.
             left = iter(names)
             named = call.with_texts([next(left) if each.value is None else each for each in call.operands])
             return _fast_path(name, named.operands, subtype, python(named))
@@ -70,7 +70,7 @@ def with_fast_path(name: str, python: EngineRule) -> EngineRule:
 def _fast_path(name: str, arguments: Sequence[Operand], subtype: SqlType, called: str) -> str:
     if name in _SIDES:
         bound = f"TRY_CAST({_bound(arguments[0], _SIDES[name])} AS {_stored(subtype)})"
-        value = f"CAST({bound} AS {subtype.definition.engine_type(subtype)})"
+        value = f"CAST({bound} AS {subtype.definition.duckdb_type(subtype)})"
         return f"(CASE WHEN contains({arguments[0]}, 'BC') THEN {called} ELSE {value} END)"
     cuts = {f"{end}{at}": _cut(each, subtype, side) for at, each in enumerate(arguments) for side, end in enumerate(("low", "high"))}
     is_present = " AND ".join([f"{each} IS NOT NULL" for each in arguments])
@@ -81,8 +81,8 @@ def _fast_path(name: str, arguments: Sequence[Operand], subtype: SqlType, called
 
 
 def _stored(subtype: SqlType) -> str:
-    """Return the engine's type that reads a bound.  The text of a TIMESTAMPTZ is in UTC."""
-    return "TIMESTAMP" if subtype.definition.is_utc else subtype.definition.engine_type(subtype)
+    """Return DuckDB's type that reads a bound.  The text of a TIMESTAMPTZ is in UTC."""
+    return "TIMESTAMP" if subtype.definition.is_utc else subtype.definition.duckdb_type(subtype)
 
 
 def _bound(text: str, side: int) -> str:
@@ -127,7 +127,7 @@ def _define(name: str, codes: Sequence[str], result: str, function: Callable[...
         return lambda *values: text(compute(*values))
 
     signature = f"{name}({', '.join(codes)}) -> {result}"
-    define(signature, engine=with_fast_path(name, engine_rule(signature, strict_maker(make))), evaluate=make, typed=True)
+    define(signature, duckdb=with_fast_path(name, duckdb_rule(signature, strict_maker(make))), evaluate=make, typed=True)
 
 
 def _swapped(test: Callable[[Spans, Spans], bool]) -> Callable[[Spans, Spans], bool]:
@@ -233,19 +233,19 @@ def _define_aggregate(name: str, code: str, result: str, combine: Callable[[list
         folded = fold(types, returned)
         return lambda values: folded([(value,) for value in values or ()])
 
-    rule = engine_rule(f"{name}({code})", of_list)
+    rule = duckdb_rule(f"{name}({code})", of_list)
 
-    def engine(call: PrintedCall) -> str:
+    def duckdb(call: PrintedCall) -> str:
         return rule(PrintedCall.of([call.printed("list_distinct(list({0}){c})")], [array_of(call.types[0])], call.result))
 
-    define(f"{name}({code}) -> {result}", kind=FunctionKind.AGGREGATE, strict=False, engine=engine, fold=fold)
+    define(f"{name}({code}) -> {result}", kind=FunctionKind.AGGREGATE, strict=False, duckdb=duckdb, fold=fold)
 
 
 _define_operators()
 _define_functions()
-define("RANGE_OF(each, each, text) -> any", engine="{python}", evaluate=_range_maker, typed=True, strict=False)
-define("MULTIRANGE_OF(each) -> any", engine="{python}", evaluate=_multirange_maker, typed=True)
-define("RANGES_OF(each) -> any", engine="{python}", evaluate=_ranges_maker, typed=True)
+define("RANGE_OF(each, each, text) -> any", duckdb="{python}", evaluate=_range_maker, typed=True, strict=False)
+define("MULTIRANGE_OF(each) -> any", duckdb="{python}", evaluate=_multirange_maker, typed=True)
+define("RANGES_OF(each) -> any", duckdb="{python}", evaluate=_ranges_maker, typed=True)
 for _code in _WORDS:
     _define_aggregate("range_agg", _code, MULTIRANGE, lambda values: spans.merged(itertools.chain(*values)))
     _define_aggregate("range_intersect_agg", _code, _code, functools.partial(functools.reduce, spans.intersection))

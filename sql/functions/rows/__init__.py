@@ -1,1 +1,1 @@
-"""Functions of rows as values.  Start with `general`; `engine` says how the engine calls them."""
+"""Functions of rows as values.  Start with `general`; `duckdb` says how DuckDB calls them."""

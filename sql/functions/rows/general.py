@@ -1,4 +1,4 @@
-"""Makes rows, takes their fields, and gives the engine their casts and keys.
+"""Makes rows, takes their fields, and gives DuckDB their casts and keys.
 
 Users cannot call these functions, because function names are folded to lower case.  The binder sets the types of their results.
 """
@@ -11,7 +11,7 @@ from typing import Any
 from dsdb.sql.functions.casts import cast_function, comparison_key
 from dsdb.sql.functions.decimals import canonical
 from dsdb.sql.functions.registry import Volatility, define
-from dsdb.sql.functions.rows.engine import Maker, engine_rule, strict_maker
+from dsdb.sql.functions.rows.duckdb_calls import Maker, duckdb_rule, strict_maker
 from dsdb.sql.types.builtin.numeric import NanError, with_nan
 from dsdb.sql.types.json_text import canonical_numbers
 from dsdb.sql.types.record_format import row_function
@@ -24,8 +24,8 @@ from dsdb.storage.keys import escape
 
 def define_of_rows(signature: str, make: Maker, *, strict: bool = True) -> None:
     """Register an overload that takes or returns rows.  make: returns its function for (argument types, result type)."""
-    rule = engine_rule(signature.partition("(")[0], strict_maker(make) if strict else make)
-    define(signature, engine=rule, evaluate=make, any_shape=None, typed=True, strict=strict)
+    rule = duckdb_rule(signature.partition("(")[0], strict_maker(make) if strict else make)
+    define(signature, duckdb=rule, evaluate=make, any_shape=None, typed=True, strict=strict)
 
 
 def _fitted(types: Sequence[SqlType], _: SqlType) -> Callable[[Any, int], Any]:
@@ -50,7 +50,7 @@ def _not_nan(value: Any, table_id: int, column: str) -> Any:
 
 
 define_of_rows("FITTED(each, int4) -> any", _fitted)
-define("NOT_NAN(each, int8, text) -> any since=5", engine="{python}", evaluate=_not_nan, any_shape=None, volatility=Volatility.STABLE)
+define("NOT_NAN(each, int8, text) -> any since=5", duckdb="{python}", evaluate=_not_nan, any_shape=None, volatility=Volatility.STABLE)
 
 
 def _is_null(types: Sequence[SqlType], _: SqlType) -> Callable[[Any, bool], bool]:
@@ -122,7 +122,7 @@ define_of_rows("ROW_WITH_FIELD(each, int4[], each) -> any", lambda types, _: par
 define_of_rows("ROW_IS_NULL(each, bool) -> bool", _is_null, strict=False)
 define_of_rows("ROW_CANONICAL(each) -> any", lambda types, _: _canonical(types[0]) or (lambda value: value))
 define_of_rows("ROW_IMAGE(each) -> bytea", _image)
-engine_row_key = engine_rule("ROW_KEY", strict_maker(ordered_bytes))
-"""Prints the BLOB by which the engine compares a row."""
-ENGINE_ROW_CASTS = {explicit: engine_rule("ROW_CAST" if explicit else "ROW_ASSIGN", _cast(explicit=explicit)) for explicit in (True, False)}
+duckdb_row_key = duckdb_rule("ROW_KEY", strict_maker(ordered_bytes))
+"""Prints the BLOB by which DuckDB compares a row."""
+DUCKDB_ROW_CASTS = {explicit: duckdb_rule("ROW_CAST" if explicit else "ROW_ASSIGN", _cast(explicit=explicit)) for explicit in (True, False)}
 """Print a cast from or to rows, by whether it is explicit."""

@@ -33,14 +33,14 @@ _TYPE_NUMBERS = {kind: str(number) for number, kind in enumerate(TOKEN_TYPES, st
 CONFIGURATION_CALL = "CONFIGURATION"
 DICTIONARY_CALL = "DICTIONARY"
 define_with_default = partial(
-    define, engine="{udf}", setting=DEFAULT_CONFIGURATION, setting_reader="CONFIGURATION_SETTING", volatility=Volatility.STABLE
+    define, duckdb="{udf}", setting=DEFAULT_CONFIGURATION, setting_reader="CONFIGURATION_SETTING", volatility=Volatility.STABLE
 )
 """Defines a function whose `evaluate` takes the session's configuration as a last argument."""
 
 
 def define_configured(name: str, arguments: str, result: str, evaluate: Callable[..., Any]) -> None:
     """Define a function with a configuration as its first argument, and without one, where it reads the session's setting."""
-    define(f"{name}(regconfig, {arguments}) -> {result}", engine="{udf}", evaluate=evaluate)
+    define(f"{name}(regconfig, {arguments}) -> {result}", duckdb="{udf}", evaluate=evaluate)
     define_with_default(f"{name}({arguments}) -> {result}", evaluate=lambda *values: evaluate(values[-1], *values[:-1]))
 
 
@@ -179,10 +179,10 @@ for _code in ("json", "jsonb"):
 for _name, _read in _QUERY_READERS.items():
     define_configured(_name, "text", "tsquery", lru_cache(CACHED_QUERIES_MAX)(_read))
 define_with_default("get_current_ts_config() -> regconfig", evaluate=_built_in)
-define(f"{CONFIGURATION_CALL}(text, text) -> regconfig", engine="{udf}", evaluate=_configuration)
-define(f"{DICTIONARY_CALL}(text, text) -> text", engine="{udf}", evaluate=_own_value, since=5)
-define("ts_lexize(text, text) -> text[]", engine="{udf}", evaluate=_lexize, since=3)
+define(f"{CONFIGURATION_CALL}(text, text) -> regconfig", duckdb="{udf}", evaluate=_configuration)
+define(f"{DICTIONARY_CALL}(text, text) -> text", duckdb="{udf}", evaluate=_own_value, since=5)
+define("ts_lexize(text, text) -> text[]", duckdb="{udf}", evaluate=_lexize, since=3)
 for _code in ("text", "oid"):
-    define(f"TS_TOKEN_TYPE({_code}) -> text", engine="{udf}", evaluate=_packed(_type_rows))
-    define(f"TS_PARSE({_code}, text) -> text", engine="{udf}", evaluate=_packed(_token_rows))
+    define(f"TS_TOKEN_TYPE({_code}) -> text", duckdb="{udf}", evaluate=_packed(_type_rows))
+    define(f"TS_PARSE({_code}, text) -> text", duckdb="{udf}", evaluate=_packed(_token_rows))
 define_configured("TS_DEBUG", "text", "text", _packed(_debug_rows))

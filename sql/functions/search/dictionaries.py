@@ -84,7 +84,7 @@ def lexeme_of(dictionaries: Sequence[str], token: str) -> str | None:
 
 @lru_cache(CACHED_WORDS_MAX)
 def _stem(language: str, word: str) -> str:
-    # A stemmer has state, and the engine calls from several threads, so each word gets its own.
+    # A stemmer has state, and DuckDB calls from several threads, so each word gets its own.
     stem: str = _stemmer(language)().stemWord(word)
     return stem or word
 

@@ -151,4 +151,4 @@ _FUNCTIONS: dict[str, Callable[..., Any]] = {
     "querytree(tsquery) -> text": lambda value: value and (query_text(_indexable(query_of(value))) or "T"),
 }
 for _signature, _evaluate in _FUNCTIONS.items():
-    define(_signature, engine="{udf}", evaluate=_evaluate)
+    define(_signature, duckdb="{udf}", evaluate=_evaluate)

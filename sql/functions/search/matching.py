@@ -180,10 +180,10 @@ def _text_matches(text: str, query: str, configuration: str) -> bool:
 
 
 for _name in ("@@", "@@@"):
-    define(f"{_name}(tsvector, tsquery) -> bool", engine="{udf}", evaluate=_matches, on_columns=_match_columns)
+    define(f"{_name}(tsvector, tsquery) -> bool", duckdb="{udf}", evaluate=_matches, on_columns=_match_columns)
     define(
         f"{_name}(tsquery, tsvector) -> bool",
-        engine="{udf}",
+        duckdb="{udf}",
         evaluate=lambda query, document: _matches(document, query),
         on_columns=lambda queries, documents: _match_columns(documents, queries),
     )

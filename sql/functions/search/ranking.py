@@ -172,5 +172,5 @@ def _with_weights(rank: Callable[..., float]) -> Callable[..., float]:
 
 
 for (_name, _function), _more in product((("ts_rank", _rank), ("ts_rank_cd", _cover_density)), ("", ", int4")):
-    define(f"{_name}(tsvector, tsquery{_more}) -> float4", engine="{udf}", evaluate=partial(_function, _DEFAULT_WEIGHTS))
-    define(f"{_name}(float4[], tsvector, tsquery{_more}) -> float4", engine="{udf}", evaluate=_with_weights(_function))
+    define(f"{_name}(tsvector, tsquery{_more}) -> float4", duckdb="{udf}", evaluate=partial(_function, _DEFAULT_WEIGHTS))
+    define(f"{_name}(float4[], tsvector, tsquery{_more}) -> float4", duckdb="{udf}", evaluate=_with_weights(_function))

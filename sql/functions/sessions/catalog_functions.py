@@ -2,7 +2,7 @@
 
     pg_get_indexdef(i.indexrelid)  ─▶  evaluate(indexrelid, number of the session)  ─▶  the session's `CatalogReader`
 
-Each call has the session's number as a further, last argument (`ir.scalars.session_number`), because the engine calls from its own threads.
+Each call has the session's number as a further, last argument (`ir.scalars.session_number`), because DuckDB calls from its own threads.
 
 Invariants:
 - Only the connected node knows the session: on another node such a call is an error.
@@ -18,7 +18,7 @@ from weakref import WeakValueDictionary
 
 from dsdb.sql.errors import FeatureNotSupportedError
 from dsdb.sql.functions.registry import Volatility, define
-from dsdb.sql.functions.rows.engine import Maker, engine_rule, strict_maker
+from dsdb.sql.functions.rows.duckdb_calls import Maker, duckdb_rule, strict_maker
 from dsdb.sql.types.named_objects import object_conversion
 from dsdb.sql.types.sql_type import Conversion, SqlType
 
@@ -188,16 +188,16 @@ def define_reading(signature: str) -> None:
     """Register a function that the session's reader answers."""
     name = signature.partition("(")[0]
     is_strict = name != "format_type"
-    define(signature, engine="{udf}", evaluate=_function(name), strict=is_strict, volatility=Volatility.STABLE, reads_catalog=True, since=2)
+    define(signature, duckdb="{udf}", evaluate=_function(name), strict=is_strict, volatility=Volatility.STABLE, reads_catalog=True, since=2)
 
 
 for _signature in _signatures():
     define_reading(_signature)
 for _name in ("OBJECT_NAME", "OBJECT_ID"):
     _make = _of_objects(_name)
-    _rule = engine_rule(f"{_name}S", strict_maker(_make))
+    _rule = duckdb_rule(f"{_name}S", strict_maker(_make))
     define(
-        f"{_name}S(each) -> any", engine=_rule, evaluate=_make, any_shape=None, typed=True, volatility=Volatility.STABLE, reads_catalog=True
+        f"{_name}S(each) -> any", duckdb=_rule, evaluate=_make, any_shape=None, typed=True, volatility=Volatility.STABLE, reads_catalog=True
     )
 
 
@@ -211,7 +211,7 @@ def _of_partitions(types: Sequence[SqlType], result: SqlType) -> Callable[..., A
 
 define(
     f"{PARTITION_OID} -> oid since=4",
-    engine=engine_rule(PARTITION_OID, _of_partitions),
+    duckdb=duckdb_rule(PARTITION_OID, _of_partitions),
     evaluate=_of_partitions,
     typed=True,
     strict=False,

@@ -1,4 +1,4 @@
-"""Functions that have effects, such as nextval() and those of large objects.  The row executor awaits them; the engine never sees them.
+"""Functions that have effects, such as nextval() and those of large objects.  The row executor awaits them; DuckDB never sees them.
 
 A sequence is given by its oid or by its name.
 

@@ -7,4 +7,4 @@ for _kind, _cleared in (("relation", "text, text"), ("attribute", "text, text, t
         (f"pg_restore_{_kind}_stats(each...) -> bool", "TRUE", True),
         (f"pg_clear_{_kind}_stats({_cleared}) -> void", "''", ""),
     ):
-        define(_signature, engine=_sql, evaluate=lambda *_, result=_result: result, strict=False, volatility=Volatility.STABLE, since=6)
+        define(_signature, duckdb=_sql, evaluate=lambda *_, result=_result: result, strict=False, volatility=Volatility.STABLE, since=6)

@@ -39,14 +39,14 @@ def _age(transaction_id: int) -> int:
 
 
 for _name in ("age", "mxid_age"):
-    define(f"{_name}(int8) -> int4", engine="{udf}", evaluate=_age, volatility=Volatility.STABLE, since=4)
+    define(f"{_name}(int8) -> int4", duckdb="{udf}", evaluate=_age, volatility=Volatility.STABLE, since=4)
 for _name in ("-", "pg_wal_lsn_diff"):
-    define(f"{_name}(pg_lsn, pg_lsn) -> numeric", engine="{python}", evaluate=_difference)
-define("pg_lsn(numeric) -> pg_lsn", engine="{python}", evaluate=_position)
-define("pg_lsn(text) -> pg_lsn", engine="{udf}", evaluate=lambda text: lsn_text(lsn_number(text)))
-define("+(pg_lsn, numeric) -> pg_lsn", engine="{python}", evaluate=_sum)
-define("+(numeric, pg_lsn) -> pg_lsn", engine="{python}", evaluate=lambda distance, position: _sum(position, distance))
-define("-(pg_lsn, numeric) -> pg_lsn", engine="{python}", evaluate=lambda position, distance: _sum(position, distance.copy_negate()))
+    define(f"{_name}(pg_lsn, pg_lsn) -> numeric", duckdb="{python}", evaluate=_difference)
+define("pg_lsn(numeric) -> pg_lsn", duckdb="{python}", evaluate=_position)
+define("pg_lsn(text) -> pg_lsn", duckdb="{udf}", evaluate=lambda text: lsn_text(lsn_number(text)))
+define("+(pg_lsn, numeric) -> pg_lsn", duckdb="{python}", evaluate=_sum)
+define("+(numeric, pg_lsn) -> pg_lsn", duckdb="{python}", evaluate=lambda distance, position: _sum(position, distance))
+define("-(pg_lsn, numeric) -> pg_lsn", duckdb="{python}", evaluate=lambda position, distance: _sum(position, distance.copy_negate()))
 
 
 def _open_ids(text: str, form: Callable[[int], int | str]) -> tuple[int | str, ...]:
@@ -55,11 +55,11 @@ def _open_ids(text: str, form: Callable[[int], int | str]) -> tuple[int | str, .
 
 for _prefix, _id, _form in (("pg", "xid8", str), ("txid", "int8", int)):
     _type = f"{_prefix}_snapshot"
-    define(f"{_type}_xmin({_type}) -> {_id}", engine="{python}", evaluate=lambda text, form=_form: form(snapshot_of(text).xmin))
-    define(f"{_type}_xmax({_type}) -> {_id}", engine="{python}", evaluate=lambda text, form=_form: form(snapshot_of(text).xmax))
-    define(f"{_type.upper()}_OPEN({_type}) -> {_id}[]", engine="{python}", evaluate=lambda text, form=_form: _open_ids(text, form))
+    define(f"{_type}_xmin({_type}) -> {_id}", duckdb="{python}", evaluate=lambda text, form=_form: form(snapshot_of(text).xmin))
+    define(f"{_type}_xmax({_type}) -> {_id}", duckdb="{python}", evaluate=lambda text, form=_form: form(snapshot_of(text).xmax))
+    define(f"{_type.upper()}_OPEN({_type}) -> {_id}[]", duckdb="{python}", evaluate=lambda text, form=_form: _open_ids(text, form))
     define(
         f"{_prefix}_visible_in_snapshot({_id}, {_type}) -> bool",
-        engine="{python}",
+        duckdb="{python}",
         evaluate=lambda number, text: snapshot_of(text).sees(int(number)),
     )

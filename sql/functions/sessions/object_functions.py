@@ -63,7 +63,7 @@ for _signature in _SIGNATURES.strip().splitlines():
 # dsdb compresses blocks, and no single value.
 define(
     "pg_column_compression(each) -> text since=4",
-    engine="(CASE WHEN {0} IS NULL THEN NULL::VARCHAR END)",
+    duckdb="(CASE WHEN {0} IS NULL THEN NULL::VARCHAR END)",
     evaluate=lambda _: None,
     strict=False,
 )

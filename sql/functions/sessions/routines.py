@@ -25,7 +25,7 @@ for _letter, _volatility in VOLATILITIES.items():
 
 define("VECTOR_ROUTINE(each...) -> each", strict=False)
 VECTOR_KEY = "VECTOR_ROUTINE(each...)"
-"""For functions of plpyarrow, which the engine can call too (`dsdb.sql.ir.scalars.Call.vector_function`)."""
+"""For functions of plpyarrow, which DuckDB can call too (`dsdb.sql.ir.scalars.Call.vector_function`)."""
 
 
 def reduction_key(volatility: str, *, is_aggregate: bool) -> str:

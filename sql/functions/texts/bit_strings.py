@@ -68,37 +68,37 @@ def _with_bit(bits: str, place: int, bit: int) -> str:
 def _define_operators() -> None:
     for name, word, combine in (("&", "AND", operator.and_), ("|", "OR", operator.or_), ("#", "XOR", operator.xor)):
         evaluate = _bitwise(word, combine)
-        define(f"{name}(bit, bit) -> bit", engine="{udf}", evaluate=evaluate)
+        define(f"{name}(bit, bit) -> bit", duckdb="{udf}", evaluate=evaluate)
         combined = define_udf(f"bits {word}", [TEXT], BIT, lambda joined, evaluate=evaluate: reduce(evaluate, joined.split(",")))
-        # The engine's own aggregates take its type BIT, which has no empty value.
+        # DuckDB's own aggregates take its type BIT, which has no empty value.
         define(
             f"bit_{word.lower()}(bit) -> bit",
-            engine=f"{combined}(string_agg({{d}}{{0}}, ','){{c}})",
+            duckdb=f"{combined}(string_agg({{d}}{{0}}, ','){{c}})",
             kind=FunctionKind.AGGREGATE,
             strict=False,
         )
-    define("~(bit) -> bit", engine="translate({0}, '01', '10')", evaluate=_inverted)
-    define("<<(bit, int4) -> bit", engine="{udf}", evaluate=_shifted)
-    define(">>(bit, int4) -> bit", engine="{udf}", evaluate=lambda bits, count: _shifted(bits, -count))
-    define("||(varbit, varbit) -> varbit", engine="({0} || {1})", evaluate=operator.add)
+    define("~(bit) -> bit", duckdb="translate({0}, '01', '10')", evaluate=_inverted)
+    define("<<(bit, int4) -> bit", duckdb="{udf}", evaluate=_shifted)
+    define(">>(bit, int4) -> bit", duckdb="{udf}", evaluate=lambda bits, count: _shifted(bits, -count))
+    define("||(varbit, varbit) -> varbit", duckdb="({0} || {1})", evaluate=operator.add)
 
 
 def _define_functions() -> None:
     for name in ("length", "bit_length"):
-        define(f"{name}(bit) -> int4", engine="CAST(length({0}) AS INTEGER)", evaluate=len)
-    define("octet_length(bit) -> int4", engine="CAST((length({0}) + 7) // 8 AS INTEGER)", evaluate=lambda bits: (len(bits) + 7) // 8)
-    define("bit_count(bit) -> int8", engine="length(replace({0}, '0', ''))", evaluate=lambda bits: bits.count("1"))
+        define(f"{name}(bit) -> int4", duckdb="CAST(length({0}) AS INTEGER)", evaluate=len)
+    define("octet_length(bit) -> int4", duckdb="CAST((length({0}) + 7) // 8 AS INTEGER)", evaluate=lambda bits: (len(bits) + 7) // 8)
+    define("bit_count(bit) -> int8", duckdb="length(replace({0}, '0', ''))", evaluate=lambda bits: bits.count("1"))
     define(
         "position(bit, bit) -> int4",
-        engine="CAST(strpos({0}, {1}) * CAST({0} <> '' AS INTEGER) AS INTEGER)",
+        duckdb="CAST(strpos({0}, {1}) * CAST({0} <> '' AS INTEGER) AS INTEGER)",
         evaluate=lambda bits, part: bits.find(part) + 1 if bits else 0,
     )
-    define("get_bit(bit, int4) -> int4", engine="{udf}", evaluate=_bit_at)
-    define("set_bit(bit, int4, int4) -> bit", engine="{udf}", evaluate=_with_bit)
-    define("substring(bit, int4) -> bit", engine="{udf}", evaluate=_part)
-    define("substring(bit, int4, int4) -> bit", engine="{udf}", evaluate=_part)
-    define("overlay(bit, bit, int4) -> bit", engine="{udf}", evaluate=_overlaid)
-    define("overlay(bit, bit, int4, int4) -> bit", engine="{udf}", evaluate=_overlaid)
+    define("get_bit(bit, int4) -> int4", duckdb="{udf}", evaluate=_bit_at)
+    define("set_bit(bit, int4, int4) -> bit", duckdb="{udf}", evaluate=_with_bit)
+    define("substring(bit, int4) -> bit", duckdb="{udf}", evaluate=_part)
+    define("substring(bit, int4, int4) -> bit", duckdb="{udf}", evaluate=_part)
+    define("overlay(bit, bit, int4) -> bit", duckdb="{udf}", evaluate=_overlaid)
+    define("overlay(bit, bit, int4, int4) -> bit", duckdb="{udf}", evaluate=_overlaid)
 
 
 _define_operators()

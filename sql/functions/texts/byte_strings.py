@@ -97,8 +97,8 @@ def _define_all() -> None:
         ("convert(bytea, text, text) -> bytea", lambda data, source, target: _to_encoding(_from_encoding(data, source), target)),
         ("length(bytea, text) -> int4", lambda data, encoding: len(_from_encoding(data, encoding))),
     ):
-        define(signature, engine="{udf}", evaluate=function, since=3)
-    define("reverse(bytea) -> bytea", engine="{udf}", evaluate=lambda data: data[::-1], since=4)
+        define(signature, duckdb="{udf}", evaluate=function, since=3)
+    define("reverse(bytea) -> bytea", duckdb="{udf}", evaluate=lambda data: data[::-1], since=4)
 
 
 _define_all()

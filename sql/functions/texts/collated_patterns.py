@@ -14,7 +14,7 @@ from dsdb.sql.functions.texts.strings import like
 from dsdb.sql.text.pattern_letters import ASCII, with_letters
 from dsdb.sql.text.unicode import lower
 from dsdb.sql.types.collation import CODE_POINTS, in_case, is_turkic
-from dsdb.sql.types.engine_operands import PrintedCall, constant_operand, literal_of, once
+from dsdb.sql.types.duckdb_operands import PrintedCall, constant_operand, literal_of, once
 from dsdb.sql.types.sql_type import BOOL, TEXT
 from dsdb.storage.arrays import Array
 
@@ -34,8 +34,8 @@ def ilike_in(text: str, pattern: str, locale: str) -> bool:
     return _like(_lower_in(text, locale), _lower_in(pattern, locale))
 
 
-def _engine_ilike(call: PrintedCall) -> str:
-    """Print ILIKE in a locale.  The engine's own is right for texts of ASCII, unless the locale is Turkic."""
+def _duckdb_ilike(call: PrintedCall) -> str:
+    """Print ILIKE in a locale.  DuckDB's own is right for texts of ASCII, unless the locale is Turkic."""
     locale = literal_of(call.operands[2])
     if locale is None or is_turkic(locale):
         return f"{_ILIKE_UDF}({call.listed})"
@@ -49,8 +49,8 @@ def _engine_ilike(call: PrintedCall) -> str:
     return once(printed, *call.operands[:2])
 
 
-def _engine_with_letters(call: PrintedCall) -> str:
-    """Print a constant pattern as a literal, which lets the engine match it by itself."""
+def _duckdb_with_letters(call: PrintedCall) -> str:
+    """Print a constant pattern as a literal, which lets DuckDB match it by itself."""
     pattern, letters = map(literal_of, call.operands)
     return (
         f"{_LETTERS_UDF}({call.listed})" if pattern is None or letters is None else constant_operand(with_letters(pattern, letters), TEXT)
@@ -63,9 +63,9 @@ def _all_with_letters(patterns: Array, letters: str) -> tuple[str | None, ...]:
 
 _ILIKE_UDF = define_udf("ILIKE_IN(text,text,text)", [TEXT] * 3, BOOL, ilike_in)
 _LETTERS_UDF = define_udf("WITH_LETTERS(text,text)", [TEXT] * 2, TEXT, with_letters)
-define("ILIKE_IN(text, text, text) -> bool", engine=_engine_ilike, evaluate=ilike_in)
-define("WITH_LETTERS(text, text) -> text", engine=_engine_with_letters, evaluate=with_letters)
-define("ALL_WITH_LETTERS(text[], text) -> text[]", engine="{udf}", evaluate=_all_with_letters)
+define("ILIKE_IN(text, text, text) -> bool", duckdb=_duckdb_ilike, evaluate=ilike_in)
+define("WITH_LETTERS(text, text) -> text", duckdb=_duckdb_with_letters, evaluate=with_letters)
+define("ALL_WITH_LETTERS(text[], text) -> text[]", duckdb="{udf}", evaluate=_all_with_letters)
 
 
 def _compared(compare: Callable[[str, str], bool], key: Callable[[str], str], left: str, right: str) -> bool:
@@ -75,4 +75,4 @@ def _compared(compare: Callable[[str, str], bool], key: Callable[[str], str], le
 # Only ANY and ALL evaluate these.  Otherwise they are bound as comparisons (`dsdb.sql.bind.scalars.pattern_order`).
 for _symbol, _compare in (("~<~", operator.lt), ("~<=~", operator.le), ("~>~", operator.gt), ("~>=~", operator.ge)):
     for _type, _key in (("text", str), ("bpchar", operator.methodcaller("rstrip", " ")), ("citext", lower)):
-        define(f"{_symbol}({_type}, {_type}) -> bool", engine="{udf}", evaluate=partial(_compared, _compare, _key), since=5)
+        define(f"{_symbol}({_type}, {_type}) -> bool", duckdb="{udf}", evaluate=partial(_compared, _compare, _key), since=5)

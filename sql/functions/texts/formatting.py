@@ -15,7 +15,7 @@ from dsdb.sql.functions.texts.strings import quote_literal
 from dsdb.sql.text.characters import ascii_lower, capped_int, or_non_ascii
 from dsdb.sql.text.names import quoted_name
 from dsdb.sql.types.builtin.numeric import EXACT
-from dsdb.sql.types.engine_operands import PrintedCall
+from dsdb.sql.types.duckdb_operands import PrintedCall
 from dsdb.sql.types.sql_type import TEXT
 
 _SPECIFIER = deferrable_pattern(r"(?:(\d+)\$)?(-*)(?:(\d+)|(\*)(?:(\d+)\$)?)?(.?)", re.DOTALL | re.ASCII)
@@ -104,12 +104,12 @@ def _decoded(text: str) -> list[str | None]:
     return values
 
 
-_ENGINE_FORMAT = define_udf("format(text,text)", [TEXT, TEXT], TEXT, lambda template, values: _format(template, *_decoded(values)))
+_DUCKDB_FORMAT = define_udf("format(text,text)", [TEXT, TEXT], TEXT, lambda template, values: _format(template, *_decoded(values)))
 
 
-def _engine_format(call: PrintedCall) -> str:
-    # The engine calls Python functions with a fixed number of arguments, so all values are in one text.
-    return f"{_ENGINE_FORMAT}({call.operands[0]}, concat('', {', '.join(map(_encoded, call.operands[1:])) or chr(39) * 2}))"
+def _duckdb_format(call: PrintedCall) -> str:
+    # DuckDB calls Python functions with a fixed number of arguments, so all values are in one text.
+    return f"{_DUCKDB_FORMAT}({call.operands[0]}, concat('', {', '.join(map(_encoded, call.operands[1:])) or chr(39) * 2}))"
 
 
 _NAME = deferrable_pattern(rf'\s*(?:"((?:[^"]|"")*)"|({or_non_ascii("A-Za-z_")}{or_non_ascii("A-Za-z0-9_$")}*))\s*', re.ASCII)
@@ -165,20 +165,20 @@ def _size_in_bytes(text: str) -> int:
     return int(size)
 
 
-define("format(text) -> text", engine=_engine_format, evaluate=_format, since=2)
-define("format(text, text...) -> text", engine=_engine_format, evaluate=_format, strict=False, since=2)
-define("FORMAT_ITEMS(text, text[]) -> text", engine="{udf}", evaluate=lambda text, items: _format(text, *(items or ())), strict=False)
-define("quote_ident(text) -> text", engine="{udf}", evaluate=quoted_name, since=2)
-define("parse_ident(text) -> text[]", engine="{udf}", evaluate=_parsed_name)
-define("parse_ident(text, bool) -> text[]", engine="{udf}", evaluate=_parsed_name)
+define("format(text) -> text", duckdb=_duckdb_format, evaluate=_format, since=2)
+define("format(text, text...) -> text", duckdb=_duckdb_format, evaluate=_format, strict=False, since=2)
+define("FORMAT_ITEMS(text, text[]) -> text", duckdb="{udf}", evaluate=lambda text, items: _format(text, *(items or ())), strict=False)
+define("quote_ident(text) -> text", duckdb="{udf}", evaluate=quoted_name, since=2)
+define("parse_ident(text) -> text[]", duckdb="{udf}", evaluate=_parsed_name)
+define("parse_ident(text, bool) -> text[]", duckdb="{udf}", evaluate=_parsed_name)
 define(
     "quote_nullable(text) -> text",
-    engine="{udf}",
+    duckdb="{udf}",
     evaluate=lambda text: "NULL" if text is None else quote_literal(text),
     strict=False,
     never_null=True,
     since=2,
 )
-define("pg_size_pretty(int8) -> text", engine="{udf}", evaluate=_pretty_size, since=2)
+define("pg_size_pretty(int8) -> text", duckdb="{udf}", evaluate=_pretty_size, since=2)
 define("pg_size_pretty(numeric) -> text", evaluate=_pretty_decimal_size, since=4)
-define("pg_size_bytes(text) -> int8", engine="{udf}", evaluate=_size_in_bytes, since=4)
+define("pg_size_bytes(text) -> int8", duckdb="{udf}", evaluate=_size_in_bytes, since=4)

@@ -43,5 +43,5 @@ def _signed(number: int, bits: int) -> int:
     return (number + (1 << bits - 1)) % (1 << bits) - (1 << bits - 1)
 
 
-define("hashtext(text) -> int4", engine="{udf}", evaluate=lambda text: _signed(_hash(text.encode(), 0), 32), since=3)
-define("hashtextextended(text, int8) -> int8", engine="{udf}", evaluate=lambda text, seed: _signed(_hash(text.encode(), seed), 64), since=3)
+define("hashtext(text) -> int4", duckdb="{udf}", evaluate=lambda text: _signed(_hash(text.encode(), 0), 32), since=3)
+define("hashtextextended(text, int8) -> int8", duckdb="{udf}", evaluate=lambda text, seed: _signed(_hash(text.encode(), seed), 64), since=3)

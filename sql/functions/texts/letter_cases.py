@@ -11,13 +11,13 @@ from dsdb.sql.functions.registry import define
 from dsdb.sql.text.characters import ascii_upper
 from dsdb.sql.text.unicode import casefold, initcap, normalize
 from dsdb.sql.types.collation import in_case, is_turkic
-from dsdb.sql.types.engine_operands import once
+from dsdb.sql.types.duckdb_operands import once
 
 IN_LOCALE = {"lower": "LOWER_IN", "upper": "UPPER_IN", "initcap": "INITCAP_IN", "casefold": "CASEFOLD_IN"}
 """The names of the functions that also take the locale.  Users cannot call them, because function names are folded to lower case."""
 
 for _name, _method in (("lower", "toLower"), ("upper", "toUpper"), ("initcap", "toTitle")):
-    define(f"{IN_LOCALE[_name]}(text, text) -> text", engine="{udf}", evaluate=partial(in_case, _method))
+    define(f"{IN_LOCALE[_name]}(text, text) -> text", duckdb="{udf}", evaluate=partial(in_case, _method))
 
 _TURKIC = str.maketrans({"I": "\u0131", "\u0130": "i"})
 
@@ -26,7 +26,7 @@ def _folded(text: str, locale: str) -> str:
     return casefold(text.translate(_TURKIC) if is_turkic(locale) else text)
 
 
-define("CASEFOLD_IN(text, text) -> text", engine="{udf}", evaluate=_folded)
+define("CASEFOLD_IN(text, text) -> text", duckdb="{udf}", evaluate=_folded)
 
 IN_ASCII = {"lower": "LOWER_ASCII", "upper": "UPPER_ASCII", "initcap": "INITCAP_ASCII", "casefold": "LOWER_ASCII"}
 """The names of those that change only the letters of ASCII."""
@@ -34,18 +34,18 @@ IN_ASCII = {"lower": "LOWER_ASCII", "upper": "UPPER_ASCII", "initcap": "INITCAP_
 
 def _define_in_ascii(name: str, old: str, new: str) -> None:
     table = str.maketrans(old, new)
-    # The engine's own function is far faster than its translate(), and gives the same for texts of ASCII.
+    # DuckDB's own function is far faster than its translate(), and gives the same for texts of ASCII.
     template = f"CASE WHEN strlen({{0}}) = length({{0}}) THEN {name}({{0}}) ELSE translate({{0}}, '{old}', '{new}') END"
     define(
         f"{IN_ASCII[name]}(text) -> text",
-        engine=lambda call: once(template.format, *call.operands),
+        duckdb=lambda call: once(template.format, *call.operands),
         evaluate=lambda text: text.translate(table),
     )
 
 
 _define_in_ascii("lower", string.ascii_uppercase, string.ascii_lowercase)
 _define_in_ascii("upper", string.ascii_lowercase, string.ascii_uppercase)
-define("INITCAP_ASCII(text) -> text", engine="{udf}", evaluate=partial(re.compile("[A-Za-z0-9]+").sub, lambda word: initcap(word[0])))
+define("INITCAP_ASCII(text) -> text", duckdb="{udf}", evaluate=partial(re.compile("[A-Za-z0-9]+").sub, lambda word: initcap(word[0])))
 
 
 # ---- Normal forms and escapes ----
@@ -78,6 +78,6 @@ def _unistr(text: str) -> str:
 
 
 for _arguments in ("text", "text, text"):
-    define(f"normalize({_arguments}) -> text", engine="{udf}", evaluate=_normalize, since=3)
-    define(f"is_normalized({_arguments}) -> bool", engine="{udf}", evaluate=lambda text, *form: _normalize(text, *form) == text, since=3)
-define("unistr(text) -> text", engine="{udf}", evaluate=_unistr, since=3)
+    define(f"normalize({_arguments}) -> text", duckdb="{udf}", evaluate=_normalize, since=3)
+    define(f"is_normalized({_arguments}) -> bool", duckdb="{udf}", evaluate=lambda text, *form: _normalize(text, *form) == text, since=3)
+define("unistr(text) -> text", duckdb="{udf}", evaluate=_unistr, since=3)

@@ -78,7 +78,7 @@ def _define_all() -> None:
         ("regexp_replace", "text, text, text, int4", ("int4", "text"), "text", _replace),
     ):
         for count in range(len(optional) + 1):
-            define(f"{name}({', '.join([required, *optional[:count]])}) -> {result}", engine="{udf}", evaluate=function, since=3)
+            define(f"{name}({', '.join([required, *optional[:count]])}) -> {result}", duckdb="{udf}", evaluate=function, since=3)
 
 
 _define_all()

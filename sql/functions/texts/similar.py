@@ -82,6 +82,6 @@ def _similar_escape(pattern: str | None, escape: str | None) -> str | None:
 
 # PostgreSQL prints SIMILAR TO with the first function, and before version 13 with the second.
 for _more in ("", ", text"):
-    define(f"similar_to_escape(text{_more}) -> text", engine="{udf}", evaluate=similar_pattern, since=3)
-define("similar_escape(text, text) -> text", engine="{udf}", evaluate=_similar_escape, strict=False, since=6)
-define("SUBSTRING_SIMILAR(text, text, text) -> text", engine="{udf}", evaluate=_substring)
+    define(f"similar_to_escape(text{_more}) -> text", duckdb="{udf}", evaluate=similar_pattern, since=3)
+define("similar_escape(text, text) -> text", duckdb="{udf}", evaluate=_similar_escape, strict=False, since=6)
+define("SUBSTRING_SIMILAR(text, text, text) -> text", duckdb="{udf}", evaluate=_substring)

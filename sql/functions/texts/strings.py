@@ -23,7 +23,7 @@ from dsdb.sql.functions.texts.regex import matches, regexp_like, regexp_replace,
 from dsdb.sql.text.characters import split_at_blanks
 from dsdb.sql.text.names import quoted_text
 from dsdb.sql.text.unicode import initcap, lower, upper
-from dsdb.sql.types.engine_operands import PrintedCall, literal_of
+from dsdb.sql.types.duckdb_operands import PrintedCall, literal_of
 from dsdb.sql.types.sql_type import BOOL, BYTEA, TEXT
 from dsdb.sql.types.text_format import parse_text
 
@@ -62,8 +62,8 @@ def _like_escape(pattern: str, escape: str) -> str:
     return re.sub(special, lambda found: "\\" + (found[1] if found.lastindex else "\\"), pattern, flags=re.DOTALL)
 
 
-def _engine_like(operator: str, call: PrintedCall) -> str:
-    """Print LIKE or ILIKE.  Only without ESCAPE does the engine search for the parts of a constant pattern, which is much faster."""
+def _duckdb_like(operator: str, call: PrintedCall) -> str:
+    """Print LIKE or ILIKE.  Only without ESCAPE does DuckDB search for the parts of a constant pattern, which is much faster."""
     text, pattern = call.operands
     escape = "" if (known := literal_of(pattern)) is not None and "\\" not in known else " ESCAPE '\\'"
     return f"({text} {operator} {pattern}{escape})"
@@ -208,113 +208,113 @@ _REPLACE = f"(CASE WHEN {{1}} = '' OR {_GROWS} THEN {{udf}} ELSE replace({{0}}, 
 
 def _define_measures() -> None:
     for name in ("length", "char_length", "character_length"):
-        define(f"{name}(text) -> int4", engine="CAST(length({0}) AS INTEGER)", evaluate=len)
-    define("length(bytea) -> int4", engine="CAST(octet_length({0}) AS INTEGER)", evaluate=len)
-    define("WITH_BLANKS(bpchar) -> text", engine="{0}", evaluate=lambda text: text)
+        define(f"{name}(text) -> int4", duckdb="CAST(length({0}) AS INTEGER)", evaluate=len)
+    define("length(bytea) -> int4", duckdb="CAST(octet_length({0}) AS INTEGER)", evaluate=len)
+    define("WITH_BLANKS(bpchar) -> text", duckdb="{0}", evaluate=lambda text: text)
     for code in ("text", "bpchar"):
-        define(f"octet_length({code}) -> int4", engine="CAST(strlen({0}) AS INTEGER)", evaluate=lambda text: len(text.encode()))
-    define("octet_length(bytea) -> int4", engine="CAST(octet_length({0}) AS INTEGER)", evaluate=len)
-    define("bit_length(text) -> int4", engine="CAST(bit_length({0}) AS INTEGER)", evaluate=lambda text: len(text.encode()) * 8)
+        define(f"octet_length({code}) -> int4", duckdb="CAST(strlen({0}) AS INTEGER)", evaluate=lambda text: len(text.encode()))
+    define("octet_length(bytea) -> int4", duckdb="CAST(octet_length({0}) AS INTEGER)", evaluate=len)
+    define("bit_length(text) -> int4", duckdb="CAST(bit_length({0}) AS INTEGER)", evaluate=lambda text: len(text.encode()) * 8)
     define(
-        "ascii(text) -> int4", engine="(CASE WHEN {0} = '' THEN 0 ELSE unicode({0}) END)", evaluate=lambda text: ord(text[0]) if text else 0
+        "ascii(text) -> int4", duckdb="(CASE WHEN {0} = '' THEN 0 ELSE unicode({0}) END)", evaluate=lambda text: ord(text[0]) if text else 0
     )
-    define("chr(int4) -> text", engine="(CASE WHEN {0} BETWEEN 1 AND 55295 THEN chr({0}) ELSE {udf} END)", evaluate=_chr)
+    define("chr(int4) -> text", duckdb="(CASE WHEN {0} BETWEEN 1 AND 55295 THEN chr({0}) ELSE {udf} END)", evaluate=_chr)
     for name in ("strpos", "position"):
-        define(f"{name}(text, text) -> int4", engine="CAST(strpos({0}, {1}) AS INTEGER)", evaluate=lambda text, part: text.find(part) + 1)
-    define("starts_with(text, text) -> bool", engine="starts_with({0}, {1})", evaluate=str.startswith)
-    define("^@(text, text) -> bool", engine="starts_with({0}, {1})", evaluate=str.startswith)
+        define(f"{name}(text, text) -> int4", duckdb="CAST(strpos({0}, {1}) AS INTEGER)", evaluate=lambda text, part: text.find(part) + 1)
+    define("starts_with(text, text) -> bool", duckdb="starts_with({0}, {1})", evaluate=str.startswith)
+    define("^@(text, text) -> bool", duckdb="starts_with({0}, {1})", evaluate=str.startswith)
 
 
 def _define_changes() -> None:
-    define("lower(text) -> text", engine="lower({0})", evaluate=lower)
-    define("upper(text) -> text", engine="(CASE WHEN contains({0}, 'ß') THEN {udf} ELSE upper({0}) END)", evaluate=upper)
-    define("casefold(text) -> text since=4", engine="lower({0})", evaluate=lower)
-    define("initcap(text) -> text", engine="{udf}", evaluate=initcap)
-    # The engine keeps what looks like one character together: a letter and its accent, a flag.
+    define("lower(text) -> text", duckdb="lower({0})", evaluate=lower)
+    define("upper(text) -> text", duckdb="(CASE WHEN contains({0}, 'ß') THEN {udf} ELSE upper({0}) END)", evaluate=upper)
+    define("casefold(text) -> text since=4", duckdb="lower({0})", evaluate=lower)
+    define("initcap(text) -> text", duckdb="{udf}", evaluate=initcap)
+    # DuckDB keeps what looks like one character together: a letter and its accent, a flag.
     define(
         "reverse(text) -> text",
-        engine="(CASE WHEN strlen({0}) = length({0}) THEN reverse({0}) ELSE {udf} END)",
+        duckdb="(CASE WHEN strlen({0}) = length({0}) THEN reverse({0}) ELSE {udf} END)",
         evaluate=lambda text: text[::-1],
     )
-    define("replace(text, text, text) -> text", engine=_REPLACE, evaluate=_replace)
-    define("translate(text, text, text) -> text", engine="translate({0}, {1}, {2})", evaluate=_translate)
-    define("repeat(text, int4) -> text", engine=_REPEAT, evaluate=_repeat)
-    for name, engine, strip in (("btrim", "trim", str.strip), ("ltrim", "ltrim", str.lstrip), ("rtrim", "rtrim", str.rstrip)):
-        define(f"{name}(text) -> text", engine=f"{engine}({{0}}, ' ')", evaluate=lambda text, strip=strip: strip(text, " "))
+    define("replace(text, text, text) -> text", duckdb=_REPLACE, evaluate=_replace)
+    define("translate(text, text, text) -> text", duckdb="translate({0}, {1}, {2})", evaluate=_translate)
+    define("repeat(text, int4) -> text", duckdb=_REPEAT, evaluate=_repeat)
+    for name, duckdb, strip in (("btrim", "trim", str.strip), ("ltrim", "ltrim", str.lstrip), ("rtrim", "rtrim", str.rstrip)):
+        define(f"{name}(text) -> text", duckdb=f"{duckdb}({{0}}, ' ')", evaluate=lambda text, strip=strip: strip(text, " "))
         define(
             f"{name}(text, text) -> text",
-            engine=f"(CASE WHEN {{1}} = '' THEN {{0}} ELSE {engine}({{0}}, {{1}}) END)",
+            duckdb=f"(CASE WHEN {{1}} = '' THEN {{0}} ELSE {duckdb}({{0}}, {{1}}) END)",
             evaluate=lambda text, chars, strip=strip: strip(text, chars) if chars else text,
         )
-    define("trim(text) -> text", engine="trim({0}, ' ')", evaluate=lambda text: text.strip(" "))
+    define("trim(text) -> text", duckdb="trim({0}, ' ')", evaluate=lambda text: text.strip(" "))
     for name, left in (("lpad", True), ("rpad", False)):
         is_short, short = f"{{1}} BETWEEN 0 AND {INLINE_CHARS_MAX}", f"least({{1}}, {INLINE_CHARS_MAX})"
         define(
             f"{name}(text, int4) -> text",
-            engine=f"(CASE WHEN {is_short} THEN {name}({{0}}, {short}, ' ') ELSE {{udf}} END)",
+            duckdb=f"(CASE WHEN {is_short} THEN {name}({{0}}, {short}, ' ') ELSE {{udf}} END)",
             evaluate=lambda text, length, left=left: _pad(text, length, " ", left=left),
         )
         define(
             f"{name}(text, int4, text) -> text",
-            engine=f"(CASE WHEN {is_short} AND {{2}} <> '' THEN {name}({{0}}, {short}, {{2}}) ELSE {{udf}} END)",
+            duckdb=f"(CASE WHEN {is_short} AND {{2}} <> '' THEN {name}({{0}}, {short}, {{2}}) ELSE {{udf}} END)",
             evaluate=lambda text, length, fill, left=left: _pad(text, length, fill, left=left),
         )
 
 
 def _define_parts() -> None:
-    define("left(text, int4) -> text", engine="left({0}, {1})", evaluate=lambda text, count: text[:count])
+    define("left(text, int4) -> text", duckdb="left({0}, {1})", evaluate=lambda text, count: text[:count])
     define(
         "right(text, int4) -> text",
-        engine="right({0}, {1})",
+        duckdb="right({0}, {1})",
         evaluate=lambda text, count: text[-count:] if count > 0 else text[min(-count, len(text)) :] if count else "",
     )
     for name in ("substring", "substr"):
-        define(f"{name}(text, int4) -> text", engine="substr({0}, greatest({1}, {1} * 0 + 1))", evaluate=_substring)
+        define(f"{name}(text, int4) -> text", duckdb="substr({0}, greatest({1}, {1} * 0 + 1))", evaluate=_substring)
         define(
             f"{name}(text, int4, int4) -> text",
-            engine="(CASE WHEN {1} > 0 AND {2} >= 0 THEN substr({0}, {1}, {2}) ELSE {udf} END)",
+            duckdb="(CASE WHEN {1} > 0 AND {2} >= 0 THEN substr({0}, {1}, {2}) ELSE {udf} END)",
             evaluate=_substring,
         )
-        define(f"{name}(bytea, int4) -> bytea", engine="{udf}", evaluate=_substring)
-        define(f"{name}(bytea, int4, int4) -> bytea", engine="{udf}", evaluate=_substring)
-    define("substring(text, text) -> text", engine="{udf}", evaluate=regexp_substring)
+        define(f"{name}(bytea, int4) -> bytea", duckdb="{udf}", evaluate=_substring)
+        define(f"{name}(bytea, int4, int4) -> bytea", duckdb="{udf}", evaluate=_substring)
+    define("substring(text, text) -> text", duckdb="{udf}", evaluate=regexp_substring)
     define(
         "split_part(text, text, int4) -> text",
-        engine="(CASE WHEN {1} <> '' AND {2} <> 0 THEN split_part({0}, {1}, {2}) ELSE {udf} END)",
+        duckdb="(CASE WHEN {1} <> '' AND {2} <> 0 THEN split_part({0}, {1}, {2}) ELSE {udf} END)",
         evaluate=_split_part,
     )
-    define("overlay(text, text, int4) -> text", engine="{udf}", evaluate=_overlay)
-    define("overlay(text, text, int4, int4) -> text", engine="{udf}", evaluate=_overlay)
+    define("overlay(text, text, int4) -> text", duckdb="{udf}", evaluate=_overlay)
+    define("overlay(text, text, int4, int4) -> text", duckdb="{udf}", evaluate=_overlay)
 
 
 def _define_joins() -> None:
-    define("concat(text...) -> text", engine="concat({all})", evaluate=_concat, strict=False, never_null=True)
-    define("concat_ws(text, text...) -> text", engine="concat_ws({all})", evaluate=_concat_ws, strict=False)
+    define("concat(text...) -> text", duckdb="concat({all})", evaluate=_concat, strict=False, never_null=True)
+    define("concat_ws(text, text...) -> text", duckdb="concat_ws({all})", evaluate=_concat_ws, strict=False)
 
 
 def _define_patterns() -> None:
-    for name, engine, ignore in (("~~", "LIKE", False), ("~~*", "ILIKE", True)):
-        define(f"{name}(text, text) -> bool", engine=functools.partial(_engine_like, engine), evaluate=like(ignore))
-        define(f"{name}(text, text, text) -> bool", engine=f"({{0}} {engine} {{1}} ESCAPE {{2}})", evaluate=like(ignore))
-    define("like(text, text) -> bool", engine=functools.partial(_engine_like, "LIKE"), evaluate=like(False), since=4)
+    for name, duckdb, ignore in (("~~", "LIKE", False), ("~~*", "ILIKE", True)):
+        define(f"{name}(text, text) -> bool", duckdb=functools.partial(_duckdb_like, duckdb), evaluate=like(ignore))
+        define(f"{name}(text, text, text) -> bool", duckdb=f"({{0}} {duckdb} {{1}} ESCAPE {{2}})", evaluate=like(ignore))
+    define("like(text, text) -> bool", duckdb=functools.partial(_duckdb_like, "LIKE"), evaluate=like(False), since=4)
     define(
         "~~(bytea, bytea) -> bool",
-        engine="{udf}",
+        duckdb="{udf}",
         evaluate=lambda *given: like(False)(*[data.decode("latin-1") for data in given]),
         since=3,
     )
     # PostgreSQL prints ESCAPE with this function.
-    define("like_escape(text, text) -> text", engine="{udf}", evaluate=_like_escape, since=3)
-    define("~(text, text) -> bool", engine=_engine_matches, evaluate=matches(ignores_case=False))
-    define("~*(text, text) -> bool", engine=_engine_matches_any_case, evaluate=matches(ignores_case=True))
-    define("regexp_like(text, text) -> bool", engine=_engine_matches, evaluate=regexp_like)
-    define("regexp_like(text, text, text) -> bool", engine="{udf}", evaluate=regexp_like, since=2)
-    define("regexp_replace(text, text, text) -> text", engine=_engine_replace, evaluate=regexp_replace)
-    define("regexp_replace(text, text, text, text) -> text", engine=_engine_replace, evaluate=regexp_replace)
+    define("like_escape(text, text) -> text", duckdb="{udf}", evaluate=_like_escape, since=3)
+    define("~(text, text) -> bool", duckdb=_duckdb_matches, evaluate=matches(ignores_case=False))
+    define("~*(text, text) -> bool", duckdb=_duckdb_matches_any_case, evaluate=matches(ignores_case=True))
+    define("regexp_like(text, text) -> bool", duckdb=_duckdb_matches, evaluate=regexp_like)
+    define("regexp_like(text, text, text) -> bool", duckdb="{udf}", evaluate=regexp_like, since=2)
+    define("regexp_replace(text, text, text) -> text", duckdb=_duckdb_replace, evaluate=regexp_replace)
+    define("regexp_replace(text, text, text, text) -> text", duckdb=_duckdb_replace, evaluate=regexp_replace)
 
 
-def _engine_pattern(udf: str, options: Options, call: PrintedCall) -> str:
-    """Print a match.  A constant pattern for RE2 is translated now and matched by the engine; others use the Python UDF `udf`."""
+def _duckdb_pattern(udf: str, options: Options, call: PrintedCall) -> str:
+    """Print a match.  A constant pattern for RE2 is translated now and matched by DuckDB; others use the Python UDF `udf`."""
     text, pattern = call.operands
     known = literal_of(pattern)
     if known is None or not (translated := translate(known, options)).is_for_re2:
@@ -322,7 +322,7 @@ def _engine_pattern(udf: str, options: Options, call: PrintedCall) -> str:
     return f"regexp_matches({text}, {quoted_text(translated.text)})"
 
 
-def _engine_replace(call: PrintedCall) -> str:
+def _duckdb_replace(call: PrintedCall) -> str:
     pattern, replacement, letters = [*map(literal_of, call.operands), ""][1:4]
     if pattern is not None and replacement is not None and letters is not None and "\\" not in replacement:
         options = read_options(letters)
@@ -333,19 +333,19 @@ def _engine_replace(call: PrintedCall) -> str:
 
 
 _REPLACE_UDFS = tuple(define_udf(f"regexp_replace({','.join(['text'] * count)})", [TEXT] * count, TEXT, regexp_replace) for count in (3, 4))
-_engine_matches = partial(_engine_pattern, define_udf("~(text,text)", [TEXT, TEXT], BOOL, matches(ignores_case=False)), Options())
-_engine_matches_any_case = partial(
-    _engine_pattern, define_udf("~*(text,text)", [TEXT, TEXT], BOOL, matches(ignores_case=True)), Options(ignores_case=True)
+_duckdb_matches = partial(_duckdb_pattern, define_udf("~(text,text)", [TEXT, TEXT], BOOL, matches(ignores_case=False)), Options())
+_duckdb_matches_any_case = partial(
+    _duckdb_pattern, define_udf("~*(text,text)", [TEXT, TEXT], BOOL, matches(ignores_case=True)), Options(ignores_case=True)
 )
 
 
 def _define_digests() -> None:
-    define("md5(text) -> text", engine="md5({0})", evaluate=lambda text: hashlib.md5(text.encode(), usedforsecurity=False).hexdigest())
-    define("md5(bytea) -> text", engine="md5({0})", evaluate=lambda data: hashlib.md5(data, usedforsecurity=False).hexdigest())
-    define("sha256(bytea) -> bytea", engine="unhex(sha256({0}))", evaluate=lambda data: hashlib.sha256(data).digest())
-    define("encode(bytea, text) -> text", engine="(CASE WHEN {1} = 'hex' THEN lower(hex({0})) ELSE {udf} END)", evaluate=_encode)
-    define("decode(text, text) -> bytea", engine="{udf}", evaluate=_decode)
-    define("quote_literal(text) -> text", engine="{udf}", evaluate=quote_literal)
+    define("md5(text) -> text", duckdb="md5({0})", evaluate=lambda text: hashlib.md5(text.encode(), usedforsecurity=False).hexdigest())
+    define("md5(bytea) -> text", duckdb="md5({0})", evaluate=lambda data: hashlib.md5(data, usedforsecurity=False).hexdigest())
+    define("sha256(bytea) -> bytea", duckdb="unhex(sha256({0}))", evaluate=lambda data: hashlib.sha256(data).digest())
+    define("encode(bytea, text) -> text", duckdb="(CASE WHEN {1} = 'hex' THEN lower(hex({0})) ELSE {udf} END)", evaluate=_encode)
+    define("decode(text, text) -> bytea", duckdb="{udf}", evaluate=_decode)
+    define("quote_literal(text) -> text", duckdb="{udf}", evaluate=quote_literal)
 
 
 _define_measures()

@@ -66,7 +66,7 @@ def _best_beginning(
 
 
 def _define(signature: str, evaluate: Callable[..., object], **fields: object) -> None:
-    define(signature, engine="{udf}", evaluate=evaluate, since=3, **fields)
+    define(signature, duckdb="{udf}", evaluate=evaluate, since=3, **fields)
 
 
 def _define_operators(function: Callable[[str, str], float], setting: str, test: tuple[str, str], distance: tuple[str, str]) -> None:

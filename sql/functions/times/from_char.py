@@ -369,7 +369,7 @@ def _to_timestamp(text: str, template: str, zone: str = "UTC") -> object:
     return round_seconds(moment, SqlType(TypeName.TIMESTAMPTZ, None, reading.second_digits()))
 
 
-define("to_date(text, text) -> date", engine="{udf}", evaluate=_to_date, since=2)
-define("to_timestamp(text, text) -> timestamptz", engine="{udf}", evaluate=_to_timestamp, since=2)
+define("to_date(text, text) -> date", duckdb="{udf}", evaluate=_to_date, since=2)
+define("to_timestamp(text, text) -> timestamptz", duckdb="{udf}", evaluate=_to_timestamp, since=2)
 # The same in the session's time zone.  Users cannot call a function with a name in upper case.
-define("TIMESTAMP_IN_ZONE(text, text, text) -> timestamptz", engine="{udf}", evaluate=_to_timestamp)
+define("TIMESTAMP_IN_ZONE(text, text, text) -> timestamptz", duckdb="{udf}", evaluate=_to_timestamp)

@@ -14,13 +14,13 @@ from functools import partial
 from typing import Any
 
 from dsdb.sql.errors import DatetimeOverflowError, FeatureNotSupportedError, InvalidParameterError
-from dsdb.sql.functions.decimals import decimal_of, engine_name, quotient, unit_of
+from dsdb.sql.functions.decimals import decimal_of, duckdb_name, quotient, unit_of
 from dsdb.sql.functions.infinite_times import FINITE_ONLY, INFINITIES, with_infinities
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import TYPE_CODES, define
 from dsdb.sql.text.characters import ascii_lower, split_at_blanks
 from dsdb.sql.types.builtin.numeric import EXACT
-from dsdb.sql.types.engine_operands import PrintedCall, literal_of, once
+from dsdb.sql.types.duckdb_operands import PrintedCall, literal_of, once
 from dsdb.sql.types.sql_type import DOUBLE, NUMERIC, TEXT, TIMESTAMP, TIMESTAMPTZ, SqlType, TypeName
 from dsdb.sql.types.times.calendar import (
     HOUR_MICROSECONDS,
@@ -189,7 +189,7 @@ def _known_field(name: str, fields: str, type_name: str) -> str:
     raise _unknown_field(name, type_name)
 
 
-define("KNOWN_FIELD(text, text, text) -> text since=4", engine="{udf}", evaluate=_known_field)
+define("KNOWN_FIELD(text, text, text) -> text since=4", duckdb="{udf}", evaluate=_known_field)
 
 
 def check_field(name: object, type_: SqlType, fields: frozenset[str] | None = None) -> str:
@@ -246,19 +246,19 @@ def _field_function(function: Callable[[str, Any], Decimal], types: Sequence[Sql
     return evaluate
 
 
-def _engine_span(value: str) -> str:
+def _duckdb_span(value: str) -> str:
     """Print the length of an interval in microseconds, with years of 365.25 days and months of 30 days."""
     units = (("year", 31_557_600), ("month", 2_592_000), ("day", 86_400), ("hour", 3_600), ("minute", 60))
     terms = [f"CAST(datepart('{unit}', {value}) AS HUGEINT) * {seconds * SECOND_MICROSECONDS}" for unit, seconds in units]
     return f"({' + '.join(terms)} + datepart('microseconds', {value}))"
 
 
-def _engine_extract(call: PrintedCall) -> str:
+def _duckdb_extract(call: PrintedCall) -> str:
     field, moment = call.operands
-    return once(partial(_engine_field, field_named(literal_of(field) or ""), moment.type.name, call.result), moment)
+    return once(partial(_duckdb_field, field_named(literal_of(field) or ""), moment.type.name, call.result), moment)
 
 
-def _engine_field(field: str, name: TypeName, result: SqlType, moment: str) -> str:
+def _duckdb_field(field: str, name: TypeName, result: SqlType, moment: str) -> str:
     value = moment
     if name is TypeName.TIMESTAMPTZ:
         value = f"utc_timestamp({value})"
@@ -266,12 +266,12 @@ def _engine_field(field: str, name: TypeName, result: SqlType, moment: str) -> s
         value = f"CAST({value} AS TIMESTAMP)"
     if field == "julian":
         return (
-            f"""CAST("py plain extract(text,timestamp)"('julian', CAST({value} AS TIMESTAMP)) AS {result.definition.engine_type(result)})"""
+            f"""CAST("py plain extract(text,timestamp)"('julian', CAST({value} AS TIMESTAMP)) AS {result.definition.duckdb_type(result)})"""
         )
     if field == "epoch":
         if name is TypeName.DATE:
             value = f"CAST({value} AS TIMESTAMP)"
-        micros, digits = _engine_span(value) if name is TypeName.INTERVAL else f"epoch_us({value})", 6
+        micros, digits = _duckdb_span(value) if name is TypeName.INTERVAL else f"epoch_us({value})", 6
     elif field in ("second", "milliseconds", "microseconds"):
         micros, digits = f"datepart('microseconds', {value})", {"second": 6, "milliseconds": 3, "microseconds": 0}[field]
     elif field == "decade" and name is not TypeName.INTERVAL:
@@ -284,7 +284,7 @@ def _engine_field(field: str, name: TypeName, result: SqlType, moment: str) -> s
     exact = f"CAST({micros} AS DECIMAL({24 if name is TypeName.INTERVAL else 19},0))"
     if digits:
         exact = f"({exact} * CAST('0.{'1'.rjust(digits, '0')}' AS DECIMAL({digits},{digits})))"
-    finite = f"CAST({exact} AS {'DOUBLE' if result == DOUBLE else engine_name(result)})"
+    finite = f"CAST({exact} AS {'DOUBLE' if result == DOUBLE else duckdb_name(result)})"
     if field not in _GROWING or name in (TypeName.TIME, TypeName.INTERVAL):
         return finite
     infinite = f"CAST(CAST({moment} AS VARCHAR) AS DOUBLE)" if result == DOUBLE else f"error('[0A000] {_NO_INFINITY}')"
@@ -304,7 +304,7 @@ def _define_fields() -> None:
             (f"date_part(text, {code}) -> float8", _part_type, _extract_date_part if code == "date" else function),
         ):
             evaluate = partial(_field_function, finite)
-            define(signature, engine=_engine_extract, evaluate=evaluate, typed=True, takes_infinity=True, result_rule=rule)
+            define(signature, duckdb=_duckdb_extract, evaluate=evaluate, typed=True, takes_infinity=True, result_rule=rule)
 
 
 TRUNCATIONS = {"microseconds": 1, "milliseconds": 1_000, "second": SECOND_MICROSECONDS, "minute": MINUTE_MICROSECONDS}
@@ -356,7 +356,7 @@ _TRUNCATED = {
 }
 
 
-def _engine_truncate(call: PrintedCall) -> str:
+def _duckdb_truncate(call: PrintedCall) -> str:
     field = field_named(literal_of(call.operands[0]) or "")
     if field not in (*TRUNCATIONS, "week", "month", "quarter", "year"):
         return f"{_TRUNCATED[call.result.name]}({call.operands[0]}, {call.operands[1]})"
@@ -425,7 +425,7 @@ def _to_timestamp(seconds: float) -> int:
     return check_timestamp(round((seconds - _YEAR_2000_S) * SECOND_MICROSECONDS) + _YEAR_2000_S * SECOND_MICROSECONDS)
 
 
-_ENGINE_TO_TIMESTAMP = (
+_DUCKDB_TO_TIMESTAMP = (
     f"(CASE WHEN {{0}} BETWEEN 0 AND 1e11 THEN make_timestamptz(CAST(round_even(({{0}} - {_YEAR_2000_S}) * 1000000, 0) AS BIGINT) "
     f"+ {_YEAR_2000_S * SECOND_MICROSECONDS}) WHEN {{0}} IS NOT NULL THEN {{udf}} END)"
 )
@@ -477,18 +477,18 @@ def _is_finite(infinity: int | None, value: int | Interval) -> bool:
 
 
 def _define_makers() -> None:
-    define("make_date(int4, int4, int4) -> date", engine="{udf}", evaluate=_make_date)
-    define("make_time(int4, int4, float8) -> time", engine="{udf}", evaluate=_make_time)
-    define("make_timestamp(int4, int4, int4, int4, int4, float8) -> timestamp", engine="{udf}", evaluate=make_timestamp)
-    define("make_interval(int4, int4, int4, int4, int4, int4, float8) -> interval", engine="{udf}", evaluate=_make_interval)
-    define("to_timestamp(float8) -> timestamptz", engine=_ENGINE_TO_TIMESTAMP, evaluate=_to_timestamp)
+    define("make_date(int4, int4, int4) -> date", duckdb="{udf}", evaluate=_make_date)
+    define("make_time(int4, int4, float8) -> time", duckdb="{udf}", evaluate=_make_time)
+    define("make_timestamp(int4, int4, int4, int4, int4, float8) -> timestamp", duckdb="{udf}", evaluate=make_timestamp)
+    define("make_interval(int4, int4, int4, int4, int4, int4, float8) -> interval", duckdb="{udf}", evaluate=_make_interval)
+    define("to_timestamp(float8) -> timestamptz", duckdb=_DUCKDB_TO_TIMESTAMP, evaluate=_to_timestamp)
     for code in ("date", "timestamp", "timestamptz", "interval"):
         infinity = INFINITIES.get(code)
-        engine = "({0} IS NOT NULL OR NULL)" if infinity is None else "isfinite({0})"
-        define(f"isfinite({code}) -> bool", engine=engine, evaluate=partial(_is_finite, infinity), takes_infinity=True, since=2)
-    define("justify_hours(interval) -> interval", engine="{udf}", evaluate=_justify_hours)
-    define("justify_days(interval) -> interval", engine="{udf}", evaluate=_justify_days)
-    define("justify_interval(interval) -> interval", engine="{udf}", evaluate=_justify_interval)
+        duckdb = "({0} IS NOT NULL OR NULL)" if infinity is None else "isfinite({0})"
+        define(f"isfinite({code}) -> bool", duckdb=duckdb, evaluate=partial(_is_finite, infinity), takes_infinity=True, since=2)
+    define("justify_hours(interval) -> interval", duckdb="{udf}", evaluate=_justify_hours)
+    define("justify_days(interval) -> interval", duckdb="{udf}", evaluate=_justify_days)
+    define("justify_interval(interval) -> interval", duckdb="{udf}", evaluate=_justify_interval)
 
 
 def _bin(stride: Interval, moment: int, origin: int) -> int:
@@ -506,28 +506,28 @@ def _bin(stride: Interval, moment: int, origin: int) -> int:
 
 def _define_changes() -> None:
     for code in ("timestamptz", "timestamp"):
-        define(f"date_bin(interval, {code}, {code}) -> {code}", engine="{udf}", evaluate=_bin, since=2)
+        define(f"date_bin(interval, {code}, {code}) -> {code}", duckdb="{udf}", evaluate=_bin, since=2)
     for code in ("time", "timestamp", "timestamptz", "interval"):
         # The cast to a type such as TIMESTAMP(3).  Users cannot call a function with a name in upper case.
         define(
             f"ROUND_SECONDS({code}, int4) -> {code}",
-            engine="{udf}",
+            duckdb="{udf}",
             evaluate=lambda value, digits, name=TYPE_CODES[code]: round_seconds(value, SqlType(name, None, digits)),
         )
     for code in ("timestamptz", "timestamp"):
-        define(f"date_trunc(text, {code}) -> {code}", engine=_engine_truncate, evaluate=truncate)
-        define(f"age({code}, {code}) -> interval", engine=_ENGINE_AGE, evaluate=age)
-    define("date_trunc(text, interval) -> interval", engine="{udf}", evaluate=_truncate_interval, since=3)
+        define(f"date_trunc(text, {code}) -> {code}", duckdb=_duckdb_truncate, evaluate=truncate)
+        define(f"age({code}, {code}) -> interval", duckdb=_DUCKDB_AGE, evaluate=age)
+    define("date_trunc(text, interval) -> interval", duckdb="{udf}", evaluate=_truncate_interval, since=3)
 
 
-_ENGINE_AGE = f"{FINITE_ONLY}age(CAST({{0}} AS TIMESTAMP), CAST({{1}} AS TIMESTAMP)) END)"
+_DUCKDB_AGE = f"{FINITE_ONLY}age(CAST({{0}} AS TIMESTAMP), CAST({{1}} AS TIMESTAMP)) END)"
 
 _OVERLAPS = """(CASE WHEN {s1} > {s2} THEN {s1} < {e2} OR {e1} < {e2} WHEN {s1} < {s2} THEN {s2} < {e1} OR {e2} < {e1}
     WHEN {e1} IS NOT NULL AND {e2} IS NOT NULL THEN TRUE END)"""
 
 
-def _engine_overlaps(call: PrintedCall) -> str:
-    # A period without one of its ends starts at the other, as in PostgreSQL.  The engine's least() ignores NULLs.
+def _duckdb_overlaps(call: PrintedCall) -> str:
+    # A period without one of its ends starts at the other, as in PostgreSQL.  DuckDB's least() ignores NULLs.
     bounds: dict[str, str] = {}
     for place, (one, other) in enumerate((call.operands[:2], call.operands[2:]), start=1):
         bounds |= {
@@ -557,7 +557,7 @@ def _period(one: int | None, other: int | None) -> tuple[int | None, int | None]
 for _code in ("time", "timestamp", "timestamptz"):
     define(
         f"OVERLAPS({_code}, {_code}, {_code}, {_code}) -> bool",
-        engine=_engine_overlaps,
+        duckdb=_duckdb_overlaps,
         evaluate=overlaps,
         strict=False,
         takes_infinity=True,

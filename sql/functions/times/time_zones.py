@@ -1,7 +1,7 @@
 """Functions that take a time zone: AT TIME ZONE, date_trunc with a zone, and those to which the binder passes the session's zone.
 
 Users cannot call the functions with names in upper case.  They exist because `CAST(moment AS text)`, for instance, depends on the session,
-while the engine and the evaluator know no session.
+while DuckDB and the evaluator know no session.
 """
 
 from collections.abc import Callable, Mapping
@@ -15,7 +15,7 @@ from dsdb.sql.functions.times import zone_columns
 from dsdb.sql.functions.times.general import make_timestamp, truncate
 from dsdb.sql.functions.times.to_char import ShownZone, to_char
 from dsdb.sql.text.characters import is_digits
-from dsdb.sql.types.engine_operands import PrintedCall, literal_of
+from dsdb.sql.types.duckdb_operands import PrintedCall, literal_of
 from dsdb.sql.types.sql_type import TEXT, TIMESTAMP, TIMESTAMPTZ, TypeName
 from dsdb.sql.types.styles.date_styles import iso_in_zone
 from dsdb.sql.types.times.calendar import HOUR_MICROSECONDS, SECOND_MICROSECONDS, add_interval, check_timestamp
@@ -53,7 +53,7 @@ _UDFS = {
 }
 
 
-def _engine_zone(call: PrintedCall) -> str:
+def _duckdb_zone(call: PrintedCall) -> str:
     if (literal_of(call.operands[0]) or "").lower() in ("utc", "gmt"):
         return f"{'utc_moment' if call.result.name is TypeName.TIMESTAMPTZ else 'utc_timestamp'}({call.operands[1]})"
     return f"{_UDFS[call.result.name]}({call.operands[0]}, {call.operands[1]})"
@@ -142,44 +142,44 @@ def _zone_or_offset(name: str) -> TimeZone:
 
 
 def _define_all() -> None:
-    define("timezone(text, timestamp) -> timestamptz", engine=_engine_zone, evaluate=_to_utc, on_columns=zone_columns.to_utc)
-    define("timezone(text, timestamptz) -> timestamp", engine=_engine_zone, evaluate=_to_local, on_columns=zone_columns.to_local)
+    define("timezone(text, timestamp) -> timestamptz", duckdb=_duckdb_zone, evaluate=_to_utc, on_columns=zone_columns.to_utc)
+    define("timezone(text, timestamptz) -> timestamp", duckdb=_duckdb_zone, evaluate=_to_local, on_columns=zone_columns.to_local)
     define(
         "timezone(interval, timestamp) -> timestamptz",
-        engine="{udf}",
+        duckdb="{udf}",
         evaluate=lambda zone, local: check_timestamp(local - interval_offset(zone)),
         since=2,
     )
     define(
         "timezone(interval, timestamptz) -> timestamp",
-        engine="{udf}",
+        duckdb="{udf}",
         evaluate=lambda zone, moment: check_timestamp(moment + interval_offset(zone)),
         since=2,
     )
     define(
         "make_timestamptz(int4, int4, int4, int4, int4, float8, text) -> timestamptz",
-        engine="{udf}",
+        duckdb="{udf}",
         evaluate=lambda *parts: _zone_or_offset(parts[-1]).to_utc(make_timestamp(*parts[:-1])),
         since=2,
     )
-    define("make_timestamptz(int4, int4, int4, int4, int4, float8) -> timestamptz", engine="{udf}", evaluate=make_timestamp, since=2)
-    define("CHAR_IN_ZONE(text, timestamptz, text) -> text", engine="{udf}", evaluate=_char_in_zone)
+    define("make_timestamptz(int4, int4, int4, int4, int4, float8) -> timestamptz", duckdb="{udf}", evaluate=make_timestamp, since=2)
+    define("CHAR_IN_ZONE(text, timestamptz, text) -> text", duckdb="{udf}", evaluate=_char_in_zone)
     define(
         "date_trunc(text, timestamptz, text) -> timestamptz",
-        engine="{udf}",
+        duckdb="{udf}",
         evaluate=truncate_in,
         on_columns=zone_columns.truncated,
         since=2,
     )
-    define("ADD_IN_ZONE(text, timestamptz, interval) -> timestamptz", engine="{udf}", evaluate=add_in_zone, on_columns=zone_columns.added)
+    define("ADD_IN_ZONE(text, timestamptz, interval) -> timestamptz", duckdb="{udf}", evaluate=add_in_zone, on_columns=zone_columns.added)
     for name, sign in (("date_add", 1), ("date_subtract", -1)):
         for zone in ("", ", text"):
-            define(f"{name}(timestamptz, interval{zone}) -> timestamptz since=4", engine="{udf}", evaluate=partial(_shifted, sign))
-    define("ZONE_FIELD(text, text, timestamptz) -> int4", engine="{udf}", evaluate=_zone_field)
-    define("TEXT_IN_ZONE(text, timestamptz) -> text", engine="{udf}", evaluate=text_in_zone, takes_infinity=True)
-    define("MOMENT_IN_ZONE(text, text) -> timestamptz", engine="{udf}", evaluate=moment_in_zone)
+            define(f"{name}(timestamptz, interval{zone}) -> timestamptz since=4", duckdb="{udf}", evaluate=partial(_shifted, sign))
+    define("ZONE_FIELD(text, text, timestamptz) -> int4", duckdb="{udf}", evaluate=_zone_field)
+    define("TEXT_IN_ZONE(text, timestamptz) -> text", duckdb="{udf}", evaluate=text_in_zone, takes_infinity=True)
+    define("MOMENT_IN_ZONE(text, text) -> timestamptz", duckdb="{udf}", evaluate=moment_in_zone)
     for (source, target), cast in ZONE_CASTS.items():
-        define(f"ITEMS_IN_ZONE_AS_{target.upper()}(text, {source}[]) -> {target}[]", engine="{udf}", evaluate=partial(cast_items, cast))
+        define(f"ITEMS_IN_ZONE_AS_{target.upper()}(text, {source}[]) -> {target}[]", duckdb="{udf}", evaluate=partial(cast_items, cast))
 
 
 _define_all()

@@ -4,13 +4,13 @@ from collections.abc import Callable, Sequence
 from decimal import Decimal
 from typing import Any
 
-from dsdb.sql.functions.decimals import decimal_of, engine_name, unit_of
+from dsdb.sql.functions.decimals import decimal_of, duckdb_name, unit_of
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import Volatility, define
 from dsdb.sql.functions.times.general import CLOCK_FIELDS, FRACTIONS, check_field, clock_field, field_named, overlaps
 from dsdb.sql.functions.times.time_zones import ZONE_FIELDS, interval_offset, offset_field
 from dsdb.sql.types.builtin.timetz import TIMETZ, present_offset, time_and_offset, time_key, zoned_time
-from dsdb.sql.types.engine_operands import PrintedCall
+from dsdb.sql.types.duckdb_operands import PrintedCall
 from dsdb.sql.types.sql_type import DOUBLE, NUMERIC, TEXT, SqlType
 from dsdb.sql.types.times.calendar import check_timestamp
 from dsdb.sql.types.times.time_zone import time_zone
@@ -54,12 +54,12 @@ def _part_type(types: Sequence[SqlType], values: Sequence[Any]) -> SqlType:
 _EXTRACT = define_udf("extract(text,timetz)", [TEXT, TIMETZ], NUMERIC, _extract)
 
 
-def _engine_extract(call: PrintedCall) -> str:
-    return f"CAST({_EXTRACT}({call.listed}) AS {engine_name(call.result)})"
+def _duckdb_extract(call: PrintedCall) -> str:
+    return f"CAST({_EXTRACT}({call.listed}) AS {duckdb_name(call.result)})"
 
 
 def _define(signature: str, evaluate: Callable[..., Any], **fields: Any) -> None:
-    define(signature, engine="{udf}", evaluate=evaluate, **fields)
+    define(signature, duckdb="{udf}", evaluate=evaluate, **fields)
 
 
 _define("+(timetz, interval) -> timetz", lambda value, span: _later(value, span[2]))
@@ -72,7 +72,7 @@ _define(
 )
 _define("timezone(interval, timetz) -> timetz", lambda zone, value: _at_offset(interval_offset(zone), value))
 _define("date_part(text, timetz) -> float8", lambda name, value: float(_extract(name, value)), result_rule=_part_type)
-define("extract(text, timetz) -> numeric", engine=_engine_extract, evaluate=_extract, result_rule=_extract_type)
+define("extract(text, timetz) -> numeric", duckdb=_duckdb_extract, evaluate=_extract, result_rule=_extract_type)
 _define(
     "OVERLAPS(timetz, timetz, timetz, timetz) -> bool",
     lambda *ends: overlaps(*[None if end is None else int.from_bytes(time_key(end)) for end in ends]),

@@ -3,8 +3,8 @@
     'FMMonth DD, YYYY'  ─▶  Month without padding │ ' ' │ DD │ ', ' │ YYYY
 
 A format consists of Postgres's template patterns ("words" here), and other text, which is copied, as is text in double quotes.  Each word
-has an implementation as engine SQL over a TIMESTAMP {0}, and one in Python over (days since 1970-01-01, microseconds of the day).
-The engine calls Python for formats that are not constant or have rare words.
+has an implementation as DuckDB SQL over a TIMESTAMP {0}, and one in Python over (days since 1970-01-01, microseconds of the day).
+DuckDB calls Python for formats that are not constant or have rare words.
 """
 
 import math
@@ -18,7 +18,7 @@ from dsdb.sql.errors import InvalidDatetimeError
 from dsdb.sql.functions.python_udfs import define_udf
 from dsdb.sql.functions.registry import define
 from dsdb.sql.text.names import quoted_text
-from dsdb.sql.types.engine_operands import PrintedCall, literal_of, once
+from dsdb.sql.types.duckdb_operands import PrintedCall, literal_of, once
 from dsdb.sql.types.sql_type import TEXT, TIMESTAMP, TIMESTAMPTZ
 from dsdb.sql.types.times.calendar import (
     HOUR_MICROSECONDS,
@@ -42,7 +42,7 @@ class _Number(NamedTuple):
     """A word that prints a number, with leading zeros up to `width` digits."""
 
     width: int
-    engine: str
+    duckdb: str
     value: Callable[[int, int], int]
 
 
@@ -90,7 +90,7 @@ _NUMBERS = {
 def _some_digits(number: _Number, count: int, dropped: int = 0) -> _Number:
     """Return the word for `count` digits of a number, without its last `dropped` ones."""
     unit, end = 10**dropped, 10**count
-    return _Number(count, f"({number.engine}) // {unit} % {end}", lambda days, clock: number.value(days, clock) // unit % end)
+    return _Number(count, f"({number.duckdb}) // {unit} % {end}", lambda days, clock: number.value(days, clock) // unit % end)
 
 
 _NUMBERS |= {"HH": _NUMBERS["HH12"], "SSSSS": _NUMBERS["SSSS"]}
@@ -104,37 +104,37 @@ _FRACTIONS = ("MS", "US", *(f"FF{count}" for count in range(1, 7)))
 class _Name(NamedTuple):
     """A word that prints a name: its first `letters` letters, or all of it, padded, if that is None."""
 
-    engine: str
+    duckdb: str
     value: Callable[[int, int], str]
     letters: int | None
     case: Callable[[str], str]
-    engine_case: str
+    duckdb_case: str
 
 
-def _either(first: str, second: str, engine: str, is_first: Callable[[int, int], bool]) -> _Name:
-    """Return a word that prints one of two names.  engine: the condition for the first one."""
-    text = f"CASE WHEN {engine} THEN '{first}' ELSE '{second}' END"
+def _either(first: str, second: str, duckdb: str, is_first: Callable[[int, int], bool]) -> _Name:
+    """Return a word that prints one of two names.  duckdb: the condition for the first one."""
+    text = f"CASE WHEN {duckdb} THEN '{first}' ELSE '{second}' END"
     return _Name(text, lambda days, clock: first if is_first(days, clock) else second, len(first), str, "{0}")
 
 
 def _names() -> dict[str, _Name]:
     found = {}
-    for word, engine, value, letters in (
+    for word, duckdb, value, letters in (
         ("Month", "monthname({0})", lambda days, _: _MONTHS[civil_from_days(days)[1] - 1], None),
         ("Mon", "monthname({0})", lambda days, _: _MONTHS[civil_from_days(days)[1] - 1], 3),
         ("Day", "dayname({0})", lambda days, _: _DAYS[(days + 4) % 7], None),
         ("Dy", "dayname({0})", lambda days, _: _DAYS[(days + 4) % 7], 3),
     ):
-        found[word] = _Name(engine, value, letters, str, "{0}")
-        found[word.upper()] = _Name(engine, value, letters, str.upper, "upper({0})")
-        found[word.lower()] = _Name(engine, value, letters, str.lower, "lower({0})")
-    for names, engine, is_first in (
+        found[word] = _Name(duckdb, value, letters, str, "{0}")
+        found[word.upper()] = _Name(duckdb, value, letters, str.upper, "upper({0})")
+        found[word.lower()] = _Name(duckdb, value, letters, str.lower, "lower({0})")
+    for names, duckdb, is_first in (
         (("AM", "PM"), "hour({0}) < 12", lambda _, clock: clock < DAY_MICROSECONDS // 2),
         (("BC", "AD"), "year({0}) <= 0", lambda days, _: civil_from_days(days)[0] <= 0),
     ):
         for pair in (names, tuple(f"{name[0]}.{name[1]}." for name in names)):
             for first, second in (pair, map(str.lower, pair)):
-                found[first] = found[second] = _either(first, second, engine, is_first)
+                found[first] = found[second] = _either(first, second, duckdb, is_first)
     return found
 
 
@@ -179,7 +179,7 @@ _ROMAN_MONTHS = ("I", "II", "III", "IV", "V", "VI", "VII", "VIII", "IX", "X", "X
 
 
 class _Rare(NamedTuple):
-    """A word without engine SQL.  value: its text for (year, month, whether it is padded), where the month of an interval may be 0."""
+    """A word without DuckDB SQL.  value: its text for (year, month, whether it is padded), where the month of an interval may be 0."""
 
     value: Callable[[int, int, bool], str]
     is_number: bool = True
@@ -328,22 +328,22 @@ _UDFS = {
 }
 
 
-def _engine(call: PrintedCall) -> str:
+def _duckdb(call: PrintedCall) -> str:
     value, pattern = call.operands
     zone = _IN_UTC if call.types[0].definition.is_utc else _NO_ZONE
     pieces = None if (literal := literal_of(pattern)) is None else _pieces(literal)
     if pieces is None or any(isinstance(piece.word, _Rare) or piece.suffix for piece in pieces):
         return f"{_UDFS[zone]}({value}, {pattern})"
-    return once(partial(_engine_pieces, pieces, zone), f"utc_timestamp({value})" if call.types[0].definition.is_utc else value)
+    return once(partial(_duckdb_pieces, pieces, zone), f"utc_timestamp({value})" if call.types[0].definition.is_utc else value)
 
 
 _DIRECTIVES = {"YYYY": "%Y", "YY": "%y", "MM": "%m", "DD": "%d", "DDD": "%j", "IW": "%V", "US": "%f", "MS": "%g"}
 _DIRECTIVES |= {"HH24": "%H", "HH12": "%I", "HH": "%I", "MI": "%M", "SS": "%S"}
-"""The padded words that the engine's strftime prints in the years 1000 to 9999, several times as fast as `format`."""
+"""The padded words that DuckDB's strftime prints in the years 1000 to 9999, several times as fast as `format`."""
 
 
-def _engine_pieces(pieces: Sequence[_Piece], zone: ShownZone, value: str) -> str:
-    any_year = f"WHEN isfinite({value}) THEN {_engine_words(pieces, zone, value)}"
+def _duckdb_pieces(pieces: Sequence[_Piece], zone: ShownZone, value: str) -> str:
+    any_year = f"WHEN isfinite({value}) THEN {_duckdb_words(pieces, zone, value)}"
     if not any(piece.word for piece in pieces) or any(
         piece.word and not (piece.is_filled and piece.text in _DIRECTIVES) for piece in pieces
     ):
@@ -352,23 +352,23 @@ def _engine_pieces(pieces: Sequence[_Piece], zone: ShownZone, value: str) -> str
     return f"CASE WHEN {value} BETWEEN '1000-01-01' AND '9999-12-31' THEN strftime({value}, {directives}) {any_year} END"
 
 
-def _engine_words(pieces: Sequence[_Piece], zone: ShownZone, value: str) -> str:
+def _duckdb_words(pieces: Sequence[_Piece], zone: ShownZone, value: str) -> str:
     shown = ["''"]
     for text, word, is_filled, _ in pieces:
         if isinstance(word, _Number):
-            number = f"CAST({word.engine.format(value)} AS BIGINT)"
+            number = f"CAST({word.duckdb.format(value)} AS BIGINT)"
             shown.append(f"format('{{:0{word.width}d}}', {number})" if is_filled else f"CAST({number} AS VARCHAR)")
         elif isinstance(word, _Zone):
             shown.append(f"'{word.value(zone)}'")
         elif isinstance(word, _Name):
-            name = word.engine.format(value)
-            name = word.engine_case.format(name if word.letters is None else f"left({name}, {word.letters})")
+            name = word.duckdb.format(value)
+            name = word.duckdb_case.format(name if word.letters is None else f"left({name}, {word.letters})")
             shown.append(f"rpad({name}, {_NAME_WIDTH}, ' ')" if is_filled and word.letters is None else name)
         else:
             shown.append(quoted_text(text))
     return " || ".join(shown)
 
 
-define("to_char(timestamp, text) -> text", engine=_engine, evaluate=to_char)
-define("to_char(timestamptz, text) -> text", engine=_engine, evaluate=lambda value, pattern: to_char(value, pattern, _IN_UTC))
-define("to_char(interval, text) -> text", engine="{udf}", evaluate=_interval_to_char, since=2)
+define("to_char(timestamp, text) -> text", duckdb=_duckdb, evaluate=to_char)
+define("to_char(timestamptz, text) -> text", duckdb=_duckdb, evaluate=lambda value, pattern: to_char(value, pattern, _IN_UTC))
+define("to_char(interval, text) -> text", duckdb="{udf}", evaluate=_interval_to_char, since=2)

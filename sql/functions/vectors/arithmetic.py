@@ -1,4 +1,4 @@
-"""Functions that measure, combine and cut vectors, their aggregates, and the engine's functions for their casts."""
+"""Functions that measure, combine and cut vectors, their aggregates, and DuckDB's functions for their casts."""
 
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -99,7 +99,7 @@ def _all_fit(own: VectorType, values: pa.Array, dimensions: pa.Array) -> pa.Arra
 
 
 def _define_casts(own: VectorType) -> None:
-    """Define the functions that the type's casts call in the engine."""
+    """Define the functions that the type's casts call in DuckDB."""
     name, type_ = own.sql_name, SqlType(own.name)
     define_udf(f"FITTED({name},int4)", [type_, INT], type_, own.fitted, on_columns=partial(_all_fit, own))
     define_udf(f"FROM_ARRAY_{name}(float8[])", [array_of(DOUBLE)], type_, own.of_array, on_columns=partial(from_lists, type_=type_))
@@ -111,7 +111,7 @@ def _define_functions(own: VectorType) -> None:
     name = own.sql_name
 
     def function(signature: str, evaluate: Callable[..., Any]) -> None:
-        define(signature.format(name), engine="{udf}", evaluate=partial(evaluate, own))
+        define(signature.format(name), duckdb="{udf}", evaluate=partial(evaluate, own))
 
     for symbol, word, operation in (("+", "add", np.add), ("-", "sub", np.subtract), ("*", "mul", np.multiply)):
         for called in (symbol, f"{name}_{word}"):
@@ -124,12 +124,12 @@ def _define_functions(own: VectorType) -> None:
     function("subvector({0}, int4, int4) -> {0}", _subvector)
     function("binary_quantize({0}) -> bit", _signs)
     dimensions = f"CAST(octet_length({{0}}) // {own.item_bytes} AS INTEGER)"
-    define(f"vector_dims({name}) -> int4", engine=dimensions, evaluate=lambda value: len(value) // own.item_bytes)
+    define(f"vector_dims({name}) -> int4", duckdb=dimensions, evaluate=lambda value: len(value) // own.item_bytes)
     for aggregate in ("sum", "avg"):
         fold = partial(_aggregated, aggregate, own)
         udf = define_udf(f"{aggregate} of {name}[]", [array_of(SqlType(own.name))], SqlType(own.name), fold)
-        engine, maker = f"{udf}(list({{d}}{{0}}){{c}})", folds.plain(folds.of_values(fold))
-        define(f"{aggregate}({name}) -> {name}", engine=engine, kind=FunctionKind.AGGREGATE, strict=False, fold=maker)
+        duckdb, maker = f"{udf}(list({{d}}{{0}}){{c}})", folds.plain(folds.of_values(fold))
+        define(f"{aggregate}({name}) -> {name}", duckdb=duckdb, kind=FunctionKind.AGGREGATE, strict=False, fold=maker)
 
 
 for _own in VECTOR_TYPES:

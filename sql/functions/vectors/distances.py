@@ -113,7 +113,7 @@ for _own in VECTOR_TYPES:
     for _name, _kernel in {**DISTANCES, **_FUNCTIONS}.items():
         define(
             f"{_name.format(_own.sql_name)}({_own.sql_name}, {_own.sql_name}) -> float8",
-            engine="{udf}",
+            duckdb="{udf}",
             evaluate=_of_pair(_kernel, _own),
             on_columns=partial(_of_columns, _kernel, _own),
         )
@@ -139,4 +139,4 @@ def _jaccard(one: str, other: str) -> float:
 
 
 for _name, _distance in (("<~>", _hamming), ("hamming_distance", _hamming), ("<%>", _jaccard), ("jaccard_distance", _jaccard)):
-    define(f"{_name}(bit, bit) -> float8", engine="{udf}", evaluate=_distance, since=3)
+    define(f"{_name}(bit, bit) -> float8", duckdb="{udf}", evaluate=_distance, since=3)

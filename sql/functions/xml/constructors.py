@@ -124,7 +124,7 @@ def _document_text(value: str) -> str:
 
 
 def _define(signature: str, function: Callable[..., Any], **fields: Any) -> None:
-    define(signature, engine="{udf}", evaluate=function, since=5, **fields)
+    define(signature, duckdb="{udf}", evaluate=function, since=5, **fields)
 
 
 define_formatted("XML_CONTENT_OF", partial(_value_writer, escapes=True))
@@ -149,7 +149,7 @@ _define("xml_is_well_formed_document(text) -> bool", _is_well_formed)
 _define("xml_is_well_formed_content(text) -> bool", lambda text: _is_well_formed(text, "content"))
 define(
     "xmlagg(xml) -> xml",
-    engine='"py XML_CONCAT(xml[])"(list_filter(list({0}{o}){c}, lambda item: item IS NOT NULL))',
+    duckdb='"py XML_CONCAT(xml[])"(list_filter(list({0}{o}){c}, lambda item: item IS NOT NULL))',
     kind=FunctionKind.AGGREGATE,
     strict=False,
     fold=folds.plain(folds.of_values(_concatenated)),

@@ -210,8 +210,8 @@ def _required(value: Any, column: str) -> Any:
 
 
 for _more in ("", ", text[]"):
-    define(f"xpath(text, xml{_more}) -> xml[]", engine="{udf}", evaluate=_xpath, may_be_slow=True)
-    define(f"xpath_exists(text, xml{_more}) -> bool", engine="{udf}", evaluate=_exists, may_be_slow=True)
-define("xmlexists(text, xml) -> bool", engine="{udf}", evaluate=_exists, may_be_slow=True)
-define("XML_ROWS(text, xml, text[], text[], text) -> text", engine="{udf}", evaluate=_table_rows, strict=False, may_be_slow=True)
-define("XML_REQUIRED(any, text) -> any since=5", engine="{python}", evaluate=_required, strict=False)
+    define(f"xpath(text, xml{_more}) -> xml[]", duckdb="{udf}", evaluate=_xpath, may_be_slow=True)
+    define(f"xpath_exists(text, xml{_more}) -> bool", duckdb="{udf}", evaluate=_exists, may_be_slow=True)
+define("xmlexists(text, xml) -> bool", duckdb="{udf}", evaluate=_exists, may_be_slow=True)
+define("XML_ROWS(text, xml, text[], text[], text) -> text", duckdb="{udf}", evaluate=_table_rows, strict=False, may_be_slow=True)
+define("XML_REQUIRED(any, text) -> any since=5", duckdb="{python}", evaluate=_required, strict=False)

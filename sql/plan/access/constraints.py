@@ -116,7 +116,7 @@ def may_constrain(condition: Scalar) -> bool:
 class ConstraintReader:
     """Reads the conditions on one use of a table.  Its paths and estimates share this object, so that each condition is read once.
 
-    columns: the position in `table.columns` of each engine name that is a column of the table.
+    columns: the position in `table.columns` of each DuckDB name that is a column of the table.
     """
 
     def __init__(self, table: TableDescriptor, columns: Mapping[str, int]) -> None:

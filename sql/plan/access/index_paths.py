@@ -71,12 +71,12 @@ class IndexPath(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def columns(self) -> Mapping[str, int]:
-        """The position in an entry by engine name, of the columns that entries have."""
+        """The position in an entry by DuckDB name, of the columns that entries have."""
         return self.constraints.columns
 
     @property
     def inputs(self) -> Mapping[str, ColumnDescriptor]:
-        """The table's columns by engine name."""
+        """The table's columns by DuckDB name."""
         return {name: self.of_rows.table.columns[position] for name, position in self.of_rows.columns.items()}
 
     @property
@@ -161,7 +161,7 @@ class _Definition(msgspec.Struct, frozen=True):
     places: Mapping[int, int] = {}
     """The position in an entry of each column that entries have."""
     computed: Mapping[str, int] = {}
-    """The same of its expressions, by their engine names."""
+    """The same of its expressions, by their DuckDB names."""
     row_key: tuple[int, ...] = ()
     is_plain: bool = False
     """Whether entries have only columns of the table, in their types."""
@@ -234,12 +234,12 @@ def _for_query(
     keys, predicate = definition.bound
     if not keys and not predicate:
         return definition.bound
-    engine_names = dict(zip(map(str, positions.values()), positions))
-    implied = [with_names(part, engine_names) for part in predicate]
+    duckdb_names = dict(zip(map(str, positions.values()), positions))
+    implied = [with_names(part, duckdb_names) for part in predicate]
     unproved = [part for part in implied if not follows(part, conjuncts)]
     if unproved and not (assumptions and follow_now(unproved, conjuncts, assumptions)):
         return None
-    return BoundIndex([with_names(key, engine_names) for key in keys], implied)
+    return BoundIndex([with_names(key, duckdb_names) for key in keys], implied)
 
 
 def follow_now(predicate: Sequence[Scalar], conjuncts: Sequence[Scalar], assumptions: Assumptions) -> bool:
@@ -310,9 +310,9 @@ def _name(expression: IndexExpression) -> str:
 
 
 def _scope(table: TableDescriptor) -> QueryScope:
-    """Return the table's columns, with their positions as engine names."""
+    """Return the table's columns, with their positions as DuckDB names."""
     columns = tuple(
-        RelationColumn(name=each.name, engine_name=str(position), type=each.type, nullable=each.nullable, ordinal=position)
+        RelationColumn(name=each.name, duckdb_name=str(position), type=each.type, nullable=each.nullable, ordinal=position)
         for position, each in enumerate(table.columns)
     )
     return QueryScope((Relation(alias=table.name, columns=columns),), columns)

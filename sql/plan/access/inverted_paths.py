@@ -46,8 +46,8 @@ class InvertedPath(msgspec.Struct, frozen=True, kw_only=True):
     need: Finder
 
     @property
-    def is_slow_in_engine(self) -> bool:
-        """Whether the engine calls Python for each row to test the conditions."""
+    def is_slow_in_duckdb(self) -> bool:
+        """Whether DuckDB calls Python for each row to test the conditions."""
         return any(node.overload.is_udf for each in self.conditions for node in find_nodes(each, Call))
 
 

@@ -27,7 +27,7 @@ class KeyOrder(NamedTuple):
 def key_order(order: Sequence[SortKey], positions: Mapping[str, int], access: KeyAccess) -> KeyOrder | None:
     """Return how spans give an ORDER BY of one table; None if they do not.
 
-    order: its elements, without names of outputs; positions: of the table's columns, by engine name.
+    order: its elements, without names of outputs; positions: of the table's columns, by DuckDB name.
     """
     if has_other_version(access.table.primary) or access.is_point:
         return None
@@ -40,7 +40,7 @@ def key_order(order: Sequence[SortKey], positions: Mapping[str, int], access: Ke
 
 
 def key_direction(order: Sequence[SortKey], positions: Mapping[str, int], access: KeyAccess) -> bool | None:
-    """Return whether an ORDER BY wants the highest key of a single span first; None if the engine cannot take its order from the keys."""
+    """Return whether an ORDER BY wants the highest key of a single span first; None if DuckDB cannot take its order from the keys."""
     is_plain = not access.branches and all(map(is_one_value, access.equal))
     found = key_order(order, positions, access) if is_plain and all(each.value.type.definition.is_key_order for each in order) else None
     return None if found is None else found.is_backwards

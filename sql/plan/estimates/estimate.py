@@ -1,4 +1,4 @@
-"""Estimates how many rows a leaf of the engine reads and gives.  Without statistics, a table has as many rows as were last read of it.
+"""Estimates how many rows a leaf of DuckDB reads and gives.  Without statistics, a table has as many rows as were last read of it.
 
 Not here: the shares of conditions (`selectivity`).
 """
@@ -16,7 +16,7 @@ from dsdb.sql.ir.rewriting import column_names
 from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.plan.access.constraints import ConstraintReader
 from dsdb.sql.plan.assumptions import Assumptions
-from dsdb.sql.plan.engine.select import LeafPlan
+from dsdb.sql.plan.duckdb_plans.select import LeafPlan
 from dsdb.sql.plan.estimates.index_statistics import index_statistics
 from dsdb.sql.plan.estimates.sampled import UnclearError, constant_value
 from dsdb.sql.plan.estimates.selectivity import Selectivity, distinct_left
@@ -69,7 +69,7 @@ class LeafEstimate:
         return sum(WIDTH_DEFAULT if column is None else column.width_bytes for column in known)
 
     def distinct(self, name: str) -> float | None:
-        """Return how many distinct values a column, by its engine name, has among the rows that pass; None if unknown."""
+        """Return how many distinct values a column, by its DuckDB name, has among the rows that pass; None if unknown."""
         total = self.distinct_total(name)
         return None if total is None else distinct_left(total, self.rows, self._total)
 
@@ -78,7 +78,7 @@ class LeafEstimate:
         return self._selectivity.distinct(self._leaf.table.columns[self._names[name]].column_id) if name in self._names else None
 
     def sampled(self, name: str) -> pa.Array | None:
-        """Return sampled values of a column, by its engine name, of rows that pass as far as the sample can tell; None without a sample."""
+        """Return sampled values of a column, by its DuckDB name, of rows that pass as far as the sample can tell; None without a sample."""
         return self._selectivity.sampled(name, self._conditions)
 
     def _known(self, position: int | None) -> ColumnStatistics | None:

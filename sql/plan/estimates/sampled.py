@@ -53,7 +53,7 @@ class UnclearError(Exception):
 
 
 class SampledRows:
-    """A sample.  arrays: its columns by their `field_name`.  positions: of the table's columns, by the engine names of one use."""
+    """A sample.  arrays: its columns by their `field_name`.  positions: of the table's columns, by the DuckDB names of one use."""
 
     def __init__(
         self, arrays: Mapping[str, pa.Array], table: TableDescriptor, positions: Mapping[str, int], parameters: Sequence[Datum]

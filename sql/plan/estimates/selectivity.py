@@ -72,7 +72,7 @@ _TESTED_NODES_MAX = 200
 StatisticsOf: TypeAlias = Callable[[TableDescriptor], TableStatistics | None]
 """Gives the statistics of a table, from memory."""
 DistinctOf: TypeAlias = Callable[[str], float | None]
-"""Gives the number of distinct values of a column of the statement, by its engine name."""
+"""Gives the number of distinct values of a column of the statement, by its DuckDB name."""
 
 
 class _Tested(msgspec.Struct, frozen=True):

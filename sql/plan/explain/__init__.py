@@ -1,4 +1,4 @@
 """What EXPLAIN prints.
 
-operators ─▶ nodes in PostgreSQL's words (`nodes`, with `scalars`; the engine's node has `stages`) ─▶ text or JSON (`formats`)
+operators ─▶ nodes in PostgreSQL's words (`nodes`, with `scalars`; DuckDB's node has `stages`) ─▶ text or JSON (`formats`)
 """

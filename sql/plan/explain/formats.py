@@ -43,7 +43,7 @@ class Node(msgspec.Struct, kw_only=True):
     """A line of a plan, with those below it.
 
     facts: the parts of the title, by their keys in JSON.  details: each on a line of its own.  counts: None without ANALYZE.
-    heading: of a plan that its parent runs on demand, such as "SubPlan 1".  stages: of the engine's node.
+    heading: of a plan that its parent runs on demand, such as "SubPlan 1".  stages: of DuckDB's node.
     """
 
     title: str

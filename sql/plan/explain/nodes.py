@@ -38,7 +38,7 @@ _TAKING_FILTERS = ("Scan", "Join", "Loop", "Aggregate", "Result")
 class Facts(NamedTuple):
     """What is known about a plan besides its operators.
 
-    names: by engine name.  stages: of the engine's operators.  counts: None unless it has run.  node_id: of the gateway.
+    names: by DuckDB name.  stages: of DuckDB's operators.  counts: None unless it has run.  node_id: of the gateway.
     """
 
     names: Mapping[str, UserName]
@@ -197,7 +197,7 @@ class Describer:
             node.details["Index Cond"] = self._printer(node, parameters, own).text(scan.lookup.condition)
         return node
 
-    def _engine_query(self, query: ops.EngineQuery, parameters: Parameters) -> Node:
+    def _duckdb_query(self, query: ops.DuckdbQuery, parameters: Parameters) -> Node:
         node = Node(title="Custom Scan (Engine)", facts={"Node Type": "Custom Scan", "Custom Plan Provider": "Engine"})
         node.stages = self._facts.stages.get(query, ())
         if not node.stages and (tables := [quoted_name(leaf.table_name) for leaf in query.stages().leaves]):
@@ -208,17 +208,17 @@ class Describer:
         return node
 
     def _adaptive(self, adaptive: ops.Adaptive, parameters: Parameters) -> Node:
-        tried, in_engine = self._counts(adaptive.by_rows), self._counts(adaptive.in_engine)
+        tried, in_duckdb = self._counts(adaptive.by_rows), self._counts(adaptive.in_duckdb)
         limit = f"beyond a cost of {adaptive.budget}" if self._has_costs else "if they are many"
-        if tried is None or in_engine is None or not (tried.loops or in_engine.loops):
+        if tried is None or in_duckdb is None or not (tried.loops or in_duckdb.loops):
             is_by_rows = not adaptive.is_unlikely
         else:
-            is_by_rows = not in_engine.loops
+            is_by_rows = not in_duckdb.loops
         if is_by_rows:
             node = self.node(adaptive.by_rows, parameters)
             node.details["Executor"] = f"rows on the gateway, or the engine {limit}"
             return node
-        node = self.node(adaptive.in_engine, parameters)
+        node = self.node(adaptive.in_duckdb, parameters)
         node.details["Executor"] = "the engine at first; later runs also try rows"
         if tried is not None and tried.loops:
             node.details["Executor"] = "the engine, after the rows were given up"
@@ -284,7 +284,7 @@ class Describer:
         printer.name_subplans(window.calls)
         return self._with_keys(self._with_keys(node, "Partition Key", window.partition, parameters), "Sort Key", window.order, parameters)
 
-    def _engine_step(self, step: ops.EngineStep, parameters: Parameters) -> Node:
+    def _duckdb_step(self, step: ops.DuckdbStep, parameters: Parameters) -> Node:
         facts = {"Node Type": "Custom Scan", "Custom Plan Provider": "Engine"}
         return self._above("Custom Scan (Engine)", [step.source], parameters, facts)
 
@@ -397,7 +397,7 @@ _DESCRIPTIONS: dict[type[ops.Operator], Callable[[Describer, Any, Parameters], N
     ops.Scan: Describer._scan,
     ops.PartitionScan: Describer._partition_scan,
     ops.VirtualScan: Describer._virtual_scan,
-    ops.EngineQuery: Describer._engine_query,
+    ops.DuckdbQuery: Describer._duckdb_query,
     ops.Adaptive: Describer._adaptive,
     ops.CteScan: Describer._cte_scan,
     ops.Filter: Describer._filter,
@@ -406,7 +406,7 @@ _DESCRIPTIONS: dict[type[ops.Operator], Callable[[Describer, Any, Parameters], N
     ops.NextValues: Describer._next_values,
     ops.Aggregate: Describer._aggregate,
     ops.Window: Describer._window,
-    ops.EngineStep: Describer._engine_step,
+    ops.DuckdbStep: Describer._duckdb_step,
     ops.Sort: Describer._sort,
     ops.Distinct: Describer._distinct,
     ops.With: Describer._with,

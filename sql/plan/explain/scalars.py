@@ -20,8 +20,8 @@ from dsdb.sql.ir.scalars import (
     Comparator,
     Comparison,
     Constant,
-    EngineSpelling,
-    EngineText,
+    DuckdbSpelling,
+    DuckdbText,
     InList,
     IsNull,
     Let,
@@ -51,7 +51,7 @@ Parameters: TypeAlias = Sequence[Datum]
 
 
 class ScalarPrinter:
-    """Prints the scalars of one node.  columns: the text of each, by engine name.  name_subplan: adds a sub-query to the plan."""
+    """Prints the scalars of one node.  columns: the text of each, by DuckDB name.  name_subplan: adds a sub-query to the plan."""
 
     def __init__(self, columns: Mapping[str, str], parameters: Parameters, name_subplan: Callable[[Subplan], str]) -> None:
         self._columns = columns
@@ -139,7 +139,7 @@ class ScalarPrinter:
 
     def _operation(self, node: Scalar) -> str:
         match node:
-            case Cast() | EngineSpelling():
+            case Cast() | DuckdbSpelling():
                 source, target, text = node.operands[0].type, node.type, self.text(node.operands[0])
                 is_silent = (source.is_integer and target.is_integer) or (source.is_text and target.is_text and target.length is None)
                 return text if is_silent else f"({text})::{target}"
@@ -148,7 +148,7 @@ class ScalarPrinter:
             case Case():
                 branches = [f"WHEN {self.text(condition)} THEN {self.text(value)}" for condition, value in node.branches]
                 return f"CASE {' '.join(branches)} ELSE {self.text(node.default)} END"
-        return node.text if isinstance(node, EngineText) else f"{type(node).__name__}({self._listed(node.operands)})"
+        return node.text if isinstance(node, DuckdbText) else f"{type(node).__name__}({self._listed(node.operands)})"
 
     def _parameter(self, node: Parameter) -> str:
         name, number = node.outer_column, node.number

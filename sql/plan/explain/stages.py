@@ -1,13 +1,13 @@
-"""Describes a query in the engine: the strategy that the planner chose, stage by stage, with the SQL, the nodes and the keys of each.
+"""Describes a query in DuckDB: the strategy that the planner chose, stage by stage, with the SQL, the nodes and the keys of each.
 
 gateway
   SELECT c2 AS c5, CAST(coalesce(sum(p1), 0) AS BIGINT) AS c6 FROM t1 GROUP BY c2
-  actual: 12 rows in 3.1 ms, 2.0 ms of them in the engine; 24 rows, 384 bytes gathered
+  actual: 12 rows in 3.1 ms, 2.0 ms of them in DuckDB; 24 rows, 384 bytes gathered
 t1: leaf over users on node 1 (2 ranges), node 3 (1 range)
   keys: id from 5
   SELECT c2, count(*) AS p1 FROM (SELECT * FROM input WHERE (c3 > 7)) AS t1 GROUP BY c2
   estimated: 9000 rows read, 12 given
-  node 1: read 9000 rows, gave 12, in 1.5 ms, 1.0 ms of them in the engine; blocks: 1 read, 3 pruned; moved 0 bytes
+  node 1: read 9000 rows, gave 12, in 1.5 ms, 1.0 ms of them in DuckDB; blocks: 1 read, 3 pruned; moved 0 bytes
 
 Only EXPLAIN ANALYZE has the lines with counts of what happened.
 """
@@ -31,10 +31,10 @@ from dsdb.sql.errors import UndefinedObjectError
 from dsdb.sql.ir.rewriting import column_names
 from dsdb.sql.ir.scalars import Scalar
 from dsdb.sql.plan.access.index_paths import IndexPath
-from dsdb.sql.plan.engine.join_keys import KeyEdge
-from dsdb.sql.plan.engine.partial import Partitioning
-from dsdb.sql.plan.engine.partition_groups import PartitionGroup
-from dsdb.sql.plan.engine.select import LeafPlan, SelectPlan
+from dsdb.sql.plan.duckdb_plans.join_keys import KeyEdge
+from dsdb.sql.plan.duckdb_plans.partial import Partitioning
+from dsdb.sql.plan.duckdb_plans.partition_groups import PartitionGroup
+from dsdb.sql.plan.duckdb_plans.select import LeafPlan, SelectPlan
 from dsdb.sql.plan.estimates.estimate import estimate_leaf, nothing_known
 from dsdb.sql.plan.estimates.selectivity import StatisticsOf
 from dsdb.sql.plan.explain.report import QueryReport
@@ -54,7 +54,7 @@ SPANS_SHOWN = 3
 
 
 class StageLines(msgspec.Struct, kw_only=True):
-    """A stage, for both formats.  nodes: id and number of ranges of each node that runs it; columns: engine name → column of the table."""
+    """A stage, for both formats.  nodes: id and number of ranges of each node that runs it; columns: DuckDB name → column of the table."""
 
     name: str
     kind: str
@@ -249,9 +249,9 @@ def _stage_counts(stage: StageLines, report: StageReport) -> None:
     """Add what the fragments of a stage did."""
     stage.counts = dict(sorted(report.nodes.items()))
     for node_id, counts in stage.counts.items():
-        engine = f", {_milliseconds(counts.engine_s)} of them in the engine" if counts.engine_s else ""
+        duckdb = f", {_milliseconds(counts.engine_s)} of them in the engine" if counts.engine_s else ""
         blocks = f"; blocks: {counts.blocks_read} read, {counts.blocks_pruned} pruned" if counts.blocks_read or counts.blocks_pruned else ""
-        done = f"read {counted(counts.rows_read, 'row')}, gave {counts.rows_given}, in {_milliseconds(counts.seconds)}{engine}"
+        done = f"read {counted(counts.rows_read, 'row')}, gave {counts.rows_given}, in {_milliseconds(counts.seconds)}{duckdb}"
         stage.actual.append(f"node {node_id}: {done}{blocks}; moved {counted(counts.moved_bytes, 'byte')}")
     if stage.is_filtered_later:
         stage.actual.append("the rows given were counted before the conditions, and estimated after them")
@@ -263,15 +263,15 @@ def _stage_counts(stage: StageLines, report: StageReport) -> None:
 
 def _gateway_counts(stage: StageLines, rows: int, seconds: float, report: QueryReport) -> None:
     """Add what the gateway did."""
-    engine = f", {_milliseconds(report.engine_s)} of them in the engine" if report.engine_s else ""
+    duckdb = f", {_milliseconds(report.engine_s)} of them in the engine" if report.engine_s else ""
     gathered = f"; {counted(sum(report.gathered_rows.values()), 'row')}, {counted(report.gathered_bytes, 'byte')} gathered"
     in_files = f", {report.bytes_in_files} of them in files as they did not fit into memory" if report.bytes_in_files else ""
-    done = f"{counted(rows, 'row')} in {_milliseconds(seconds)}{engine}"
+    done = f"{counted(rows, 'row')} in {_milliseconds(seconds)}{duckdb}"
     stage.actual.append(f"actual: {done}{gathered if stage.kind == 'query' else ''}{in_files}")
 
 
 def text_lines(stages: Sequence[StageLines]) -> list[str]:
-    """Return the lines below the engine's node."""
+    """Return the lines below DuckDB's node."""
     lines: list[str] = []
     for stage in stages:
         match stage.kind:

@@ -54,11 +54,11 @@ class Context:
         return {cte.name for cte in find_relations(self._tree, CommonTable) if cte.recursion}
 
     def new_name(self, word: str) -> str:
-        """Return an engine name for something that a rule adds."""
+        """Return a DuckDB name for something that a rule adds."""
         return f"{word}{next(self._numbers)}"
 
     def renamed(self, old: Iterable[str]) -> dict[str, str]:
-        """Return a new engine name for each of some.  All that is known about the old name holds for the new one."""
+        """Return a new DuckDB name for each of some.  All that is known about the old name holds for the new one."""
         suffix = self.new_name("copy")
         names = {name: name + suffix for name in old}
         self.types.update({new: self.types[name] for name, new in names.items() if name in self.types})

@@ -1,4 +1,4 @@
-"""Copies a query under new engine names, so that a rule can use it a second time, with other conditions."""
+"""Copies a query under new DuckDB names, so that a rule can use it a second time, with other conditions."""
 
 from dataclasses import replace
 
@@ -62,7 +62,7 @@ def copied(query: Query, context: Context) -> Query:
     for table in dict.fromkeys(node.name for node in nodes if isinstance(node, TableInput)):
         source = context.sources[table].copy()
         source.input_name, source.positions = names[table], {names[name]: at for name, at in source.positions.items()}
-        source.columns = tuple([msgspec.structs.replace(each, engine_name=names[each.engine_name]) for each in source.columns])
+        source.columns = tuple([msgspec.structs.replace(each, duckdb_name=names[each.duckdb_name]) for each in source.columns])
         source.filters, source.policy = list(map(scalar, source.filters)), source.policy and scalar(source.policy)
         source.operands = list(map(scalar, source.operands))
         context.sources[source.input_name] = source

@@ -31,7 +31,7 @@ def defer_outputs(node: Relational, context: Context) -> Relational:
     kept = _unguarded_columns(conditions[:1] or node.scalars()) | column_names(group_keys(node.group))
     wanted = {name: each for name, each in columns_in(node.scalars()).items() if name not in kept}
     select, values = _definitions(node, wanted, context, LEVELS_MAX)
-    # The engine takes no constant as a sort key.
+    # DuckDB takes no constant as a sort key.
     keys = column_names([*sorted_values(node.order), *node.distinct_on])
     values = {name: value for name, value in values.items() if name not in keys or column_names([value])}
     return with_own_scalars(select, lambda scalar: with_columns(scalar, values)) if values else node

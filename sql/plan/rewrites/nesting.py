@@ -70,7 +70,7 @@ def inline_common_tables(node: Relational, context: Context) -> Relational:
                 too_large.add(cte.name)
             elif count == 1 or may_copy(query, context):
                 inlined[cte.name] = query
-    # The engine would inline them itself, and draw for each use of one that is NOT MATERIALIZED.
+    # DuckDB would inline them itself, and draw for each use of one that is NOT MATERIALIZED.
     apart = context.materialised | too_large
     kept = tuple([_materialised(cte) if cte.name in apart else cte for cte in node.ctes if cte.name not in inlined])
     return node if kept == node.ctes else transformed(replace(node, ctes=kept), expanded)
@@ -165,6 +165,6 @@ def _may_substitute(select: Select, inner: Select, values: Iterable[Scalar]) -> 
     """Tell whether a SELECT should compute the outputs of an item itself.  Only a LATERAL one gains by that, for it cannot begin a join."""
     if select.group or select.locks or set(select.item_columns).isdisjoint(column_names([inner]).difference(inner.columns)):
         return False
-    # In a sub-query, an aggregate belongs to the query whose columns it names.  The engine takes no constant as a sort key.
+    # In a sub-query, an aggregate belongs to the query whose columns it names.  DuckDB takes no constant as a sort key.
     is_nested = not set(inner.columns).isdisjoint(column_names(select.sub_queries))
     return not is_nested and all(not has_query(value) and not set(inner.item_columns).isdisjoint(column_names([value])) for value in values)

@@ -13,9 +13,9 @@ import msgspec
 import pyarrow as pa
 
 from dsdb.large_imports import deferrable_imports
-from dsdb.sql.plan.engine.join_keys import KeyEdge
-from dsdb.sql.plan.engine.partial import Partitioning
-from dsdb.sql.plan.engine.select import LeafPlan, SelectPlan
+from dsdb.sql.plan.duckdb_plans.join_keys import KeyEdge
+from dsdb.sql.plan.duckdb_plans.partial import Partitioning
+from dsdb.sql.plan.duckdb_plans.select import LeafPlan, SelectPlan
 from dsdb.sql.plan.estimates.estimate import LeafEstimate, estimate_leaf
 from dsdb.sql.plan.estimates.selectivity import StatisticsOf
 from dsdb.sql.ports.stages import PartitionOrder
@@ -37,7 +37,7 @@ EXCHANGED_BYTES_MIN = 64 << 20
 PARTITION_VALUES_MIN = 100
 """A column with fewer different values does not spread rows well."""
 WIDE_BYTES = 1 << 10
-"""Rows of this size are not repartitioned, because only the gateway keeps values of this size out of the engine (`passed_columns`)."""
+"""Rows of this size are not repartitioned, because only the gateway keeps values of this size out of DuckDB (`passed_columns`)."""
 EXCHANGE_MACHINES_MIN = 2
 """On one machine the same processors would do the same work, and the repartition besides."""
 

@@ -1,8 +1,8 @@
-"""Takes calls of a column and constants out of the engine's query, if their function computes whole columns (`Overload.on_columns`).
+"""Takes calls of a column and constants out of DuckDB's query, if their function computes whole columns (`Overload.on_columns`).
 
     SELECT c1 FROM input ORDER BY c4 <-> $1 LIMIT 5
 
-        scan      c1, c4, and c4_1 = c4 <-> $1                    (`dsdb.sql.duckdb.engine.column_calls`)
+        scan      c1, c4, and c4_1 = c4 <-> $1                    (`dsdb.sql.duckdb.runtime.column_calls`)
         query     SELECT c1 FROM input ORDER BY c4_1 LIMIT 5
 
 Unless the constants are vectors of the column's declared dimensions, the call may fail for rows that the query does not need.  The scan
@@ -24,8 +24,8 @@ from dsdb.sql.ir.evaluate import compile_scalar, is_fixed
 from dsdb.sql.ir.relational import Output, Query, Select, group_keys
 from dsdb.sql.ir.rewriting import column_names, find_relations, rewritten, with_scalars_rewritten
 from dsdb.sql.ir.scalars import And, Call, ColumnRef, Scalar, case_of, column, connected, negated, null_test, with_sorted_values
-from dsdb.sql.plan.engine.partial import LeafTail
-from dsdb.sql.plan.engine.select import LeafPlan, SelectPlan
+from dsdb.sql.plan.duckdb_plans.partial import LeafTail
+from dsdb.sql.plan.duckdb_plans.select import LeafPlan, SelectPlan
 from dsdb.sql.plan.estimates.estimate import estimate_leaf
 from dsdb.sql.plan.estimates.selectivity import StatisticsOf
 from dsdb.sql.ports.stages import ColumnCall
@@ -33,7 +33,7 @@ from dsdb.sql.types.sql_type import SqlType, TypeName
 from dsdb.storage.datum import Datum
 
 PASSING_SHARE_MIN = 1 / 8
-"""If the conditions of a leaf leave fewer of its rows, the engine computes the calls for these faster than the scan does for all."""
+"""If the conditions of a leaf leave fewer of its rows, DuckDB computes the calls for these faster than the scan does for all."""
 
 
 def hoist_in_leaf(leaf: LeafPlan, parameters: Sequence[Datum], statistics_of: StatisticsOf) -> tuple[LeafPlan, tuple[ColumnCall, ...]]:
@@ -82,7 +82,7 @@ def _taken_types() -> frozenset[TypeName | None]:
 
 
 def _can_be_hoisted(overload: Overload) -> bool:
-    # The engine computes most plain DECIMALs itself, and calls Python only for the rest.
+    # DuckDB computes most plain DECIMALs itself, and calls Python only for the rest.
     return overload.on_columns is not None and overload.strict and overload.plain_function is None
 
 

@@ -2,7 +2,7 @@
 
     keys 3, 260, …  ─ low bits ─▶  flags  0 0 0 1 1 0 …  ◀─ low bits ─  the column of the other table
 
-A flag costs about a fifth of a look-up in the engine's hash table.
+A flag costs about a fifth of a look-up in DuckDB's hash table.
 
 Invariants:
 - A row with one of the keys always passes.  Others may pass too, so the query must still join.
@@ -29,7 +29,7 @@ STEP_ROWS = 1 << 18
 COPIED_SHARE_MAX = 0.02
 """Up to this share of the rows, copying them costs less than testing all rows with the next filter."""
 BATCH_ROWS = 16_384
-"""Rows of a batch of a filtered table.  Small batches slow the engine down, and its threads cannot share one."""
+"""Rows of a batch of a filtered table.  Small batches slow DuckDB down, and its threads cannot share one."""
 
 Flags: TypeAlias = npt.NDArray[np.bool_]
 

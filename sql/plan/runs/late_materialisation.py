@@ -12,7 +12,7 @@ from collections.abc import Sequence
 import msgspec
 
 from dsdb.sql.ir.rewriting import column_names
-from dsdb.sql.plan.engine.select import LeafPlan
+from dsdb.sql.plan.duckdb_plans.select import LeafPlan
 from dsdb.sql.plan.estimates.estimate import estimate_leaf
 from dsdb.sql.plan.estimates.selectivity import StatisticsOf
 from dsdb.sql.plan.runs.stages import leaf_stage

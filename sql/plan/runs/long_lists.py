@@ -13,7 +13,7 @@ import msgspec
 
 from dsdb.sql.ir.rewriting import column_names
 from dsdb.sql.plan.access.constraints import Items, values_for
-from dsdb.sql.plan.engine.select import LeafPlan, SelectPlan
+from dsdb.sql.plan.duckdb_plans.select import LeafPlan, SelectPlan
 from dsdb.sql.plan.estimates.selectivity import StatisticsOf
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.types.sql_type import TypeName

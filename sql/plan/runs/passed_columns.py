@@ -10,7 +10,7 @@ Invariants:
 - All values of a passed column come from the query's inputs, and no expression reads one under a later name.
 - The changed plan serves only to print the query of one run.
 
-Not here: the numbers, and why the engine needs them (`dsdb.sql.execute.engine_queries.numbered_values`).
+Not here: the numbers, and why DuckDB needs them (`dsdb.sql.execute.duckdb_queries.numbered_values`).
 """
 
 from collections import defaultdict
@@ -20,7 +20,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from dsdb.sql.functions.sort_keys import engine_sort_key
+from dsdb.sql.functions.sort_keys import duckdb_sort_key
 from dsdb.sql.ir.properties import has_set_calls, has_volatile, is_null_with
 from dsdb.sql.ir.relational import (
     Block,
@@ -56,7 +56,7 @@ from dsdb.sql.ir.scalars import (
     SortKey,
     column,
 )
-from dsdb.sql.plan.engine.select import SelectPlan
+from dsdb.sql.plan.duckdb_plans.select import SelectPlan
 from dsdb.storage.datum import Kind
 
 _EARLY_NODES = frozenset({Call, Case, Cast, Coalesce, ColumnRef, Comparison, Constant, IsNull, Parameter})
@@ -158,7 +158,7 @@ def _passed(value: Scalar) -> str | None:
 
 
 def _is_plain(key: SortKey) -> bool:
-    return isinstance(key.value, ColumnRef) and engine_sort_key(key.value.name, key.value.type) == key.value.name
+    return isinstance(key.value, ColumnRef) and duckdb_sort_key(key.value.name, key.value.type) == key.value.name
 
 
 def _columns(elements: Iterable[GroupElement]) -> list[str]:

@@ -16,8 +16,8 @@ from collections.abc import Mapping, Sequence
 import pyarrow as pa
 
 from dsdb.large_imports import deferrable_imports
-from dsdb.sql.plan.engine.join_keys import KeyEdge
-from dsdb.sql.plan.engine.select import SelectPlan
+from dsdb.sql.plan.duckdb_plans.join_keys import KeyEdge
+from dsdb.sql.plan.duckdb_plans.select import SelectPlan
 from dsdb.sql.plan.estimates.estimate import LeafEstimate, estimate_leaf, matching_share
 from dsdb.sql.plan.estimates.selectivity import StatisticsOf
 from dsdb.sql.ports.stages import LeafStage

@@ -1,10 +1,10 @@
-"""Prints leaf stages and the gateway's query in the engine's SQL, with the parameters' values in them.
+"""Prints leaf stages and the gateway's query in DuckDB's SQL, with the parameters' values in them.
 
     SELECT c1, c2 FROM input WHERE c1 > 5
 
 Invariants:
-- A leaf's rows have the engine's types, except that a streaming plan gives bare columns in their stored types.
-- LIMIT and OFFSET reach the engine as numbers ≥ 0, or not at all.
+- A leaf's rows have DuckDB's types, except that a streaming plan gives bare columns in their stored types.
+- LIMIT and OFFSET reach DuckDB as numbers ≥ 0, or not at all.
 - A LIMIT is pushed down to a leaf only if each of the leaf's rows is a row of the result.
 """
 
@@ -16,15 +16,15 @@ import msgspec
 import pyarrow as pa
 
 from dsdb.sql.duckdb.large_values import large_values_as_tables
-from dsdb.sql.duckdb.printer import ENGINE, engine_output, engine_sql, with_shared_summands
+from dsdb.sql.duckdb.printer import DUCKDB, duckdb_output, duckdb_sql, with_shared_summands
 from dsdb.sql.errors import InvalidLimitError, InvalidOffsetError
 from dsdb.sql.functions import decimals
 from dsdb.sql.ir.evaluate import compile_scalar
-from dsdb.sql.ir.relational import EngineRows, Output, Query, Relational, Select, TableInput
+from dsdb.sql.ir.relational import DuckdbRows, Output, Query, Relational, Select, TableInput
 from dsdb.sql.ir.rewriting import Tree, has_query, nodes_in, substitute_parameters, transformed, with_parameters
-from dsdb.sql.ir.scalars import ChosenParameter, ColumnRef, Constant, Parameter, Scalar, conjunction, engine_text, with_sorted_values
-from dsdb.sql.plan.engine.partial import LeafTail, PartialQuery
-from dsdb.sql.plan.engine.select import LeafPlan, SelectPlan
+from dsdb.sql.ir.scalars import ChosenParameter, ColumnRef, Constant, Parameter, Scalar, conjunction, duckdb_text, with_sorted_values
+from dsdb.sql.plan.duckdb_plans.partial import LeafTail, PartialQuery
+from dsdb.sql.plan.duckdb_plans.select import LeafPlan, SelectPlan
 from dsdb.sql.plan.estimates.selectivity import StatisticsOf
 from dsdb.sql.plan.runs.hoisted_calls import hoist_in_leaf
 from dsdb.sql.ports.stages import ExchangeStage, LeafStage, PartitionedLeaf, SideTable, TableScan
@@ -54,7 +54,7 @@ def leaf_stage(
 ) -> LeafStage:
     """Return the stage of a leaf for these parameters.
 
-    limit: rows of its result that suffice; keys: for a semi-join, the values that columns must have, by engine name; beside: rows of the
+    limit: rows of its result that suffice; keys: for a semi-join, the values that columns must have, by DuckDB name; beside: rows of the
     leaves that it joins; ordered: the rows must come in key order; statistics_of: if given, the scan may compute calls of the query
     (`hoisted_calls`).
 
@@ -135,7 +135,7 @@ def _needs_query(leaf: LeafPlan) -> bool:
 def _leaf_sql(leaf: LeafPlan, parameters: Sequence[Datum], scan: str, more: Sequence[str] = ()) -> str:
     """Print the query of a leaf.  scan: its FROM.  more: further conditions on the rows of that."""
     where = conjunction(leaf.filters)
-    conditions = more if where is None else [ENGINE.condition(substitute_parameters(where, parameters)), *more]
+    conditions = more if where is None else [DUCKDB.condition(substitute_parameters(where, parameters)), *more]
     rows = f"{scan} WHERE {' AND '.join(conditions)}" if conditions else scan
     if leaf.partial is not None:
         return _partial_sql(leaf.partial, parameters, {leaf.input_name: f"SELECT * FROM {rows}"})
@@ -187,10 +187,10 @@ def _partial_sql(partial: PartialQuery, parameters: Sequence[Datum], inputs: Map
 def _tail_sql(tail: LeafTail | None, parameters: Sequence[Datum]) -> str:
     """Print the last clauses of a leaf's query, which drop rows."""
     if tail is not None and tail.first is not None:
-        return f" QUALIFY {ENGINE.condition(substitute_parameters(tail.first, parameters))}"
+        return f" QUALIFY {DUCKDB.condition(substitute_parameters(tail.first, parameters))}"
     if tail is None or (limit := row_count(tail.limit, parameters, "LIMIT")) is None:
         return ""
-    order = ENGINE.order(with_sorted_values(tail.order, lambda value: substitute_parameters(value, parameters)))
+    order = DUCKDB.order(with_sorted_values(tail.order, lambda value: substitute_parameters(value, parameters)))
     return f"{order and f' ORDER BY {order}'} LIMIT {limit + (row_count(tail.offset, parameters, 'OFFSET') or 0)}"
 
 
@@ -242,26 +242,26 @@ def _query_sql(query: Query, parameters: Sequence[Datum], inputs: Mapping[str, s
 
     def counted(count: Scalar | None, clause: str) -> Scalar | None:
         if has_query(count):
-            return count  # the engine computes it, and refuses a negative count itself
+            return count  # DuckDB computes it, and refuses a negative count itself
         number = row_count(count, parameters, clause)
-        return None if number is None else engine_text(str(number), BIGINT)
+        return None if number is None else duckdb_text(str(number), BIGINT)
 
     def completed(node: Relational) -> Relational:
         if isinstance(node, TableInput) and node.name in inputs:
-            return EngineRows(inputs[node.name], node.name, node.columns)
+            return DuckdbRows(inputs[node.name], node.name, node.columns)
         if isinstance(node, Select) and node.counts:
             return replace(node, limit=counted(node.limit, "LIMIT"), offset=counted(node.offset, "OFFSET"))
         return node
 
     query = transformed(with_parameters(transformed(query, completed), parameters), with_shared_summands)
     if isinstance(query, Select) and not query.is_star:
-        values = [value if at in encoded else engine_text(_typed(value), value.type) for at, value in enumerate(query.values)]
+        values = [value if at in encoded else duckdb_text(_typed(value), value.type) for at, value in enumerate(query.values)]
         query = replace(query, outputs=tuple(map(Output, query.columns, values)))
-    return ENGINE.query(query)
+    return DUCKDB.query(query)
 
 
 def _typed(value: Scalar) -> str:
-    return engine_output(engine_sql(value), value.type)
+    return duckdb_output(duckdb_sql(value), value.type)
 
 
 def row_count(node: Scalar | None, parameters: Sequence[Datum], clause: str) -> int | None:

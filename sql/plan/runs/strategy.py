@@ -1,7 +1,7 @@
 """Decides how a query runs.  Execution obeys the strategy, and EXPLAIN prints it; neither decides anything again.
 
     StreamLeaf     the query asks one table for its rows: the batches of the only leaf are the result
-    RunLocally     this node has a replica of every row: it scans the tables, and its engine runs the whole query
+    RunLocally     this node has a replica of every row: it scans the tables, and DuckDB runs the whole query
     GatherLeaves   leaves run on the nodes that lead their ranges; the gateway's query runs over what they give
 
 Of a query that is gathered, the first that fits:
@@ -22,8 +22,8 @@ from typing import TypeAlias
 
 import msgspec
 
-from dsdb.sql.plan.engine.join_keys import KeyEdge
-from dsdb.sql.plan.engine.select import SelectPlan
+from dsdb.sql.plan.duckdb_plans.join_keys import KeyEdge
+from dsdb.sql.plan.duckdb_plans.select import SelectPlan
 from dsdb.sql.plan.estimates.selectivity import StatisticsOf
 from dsdb.sql.plan.runs.distributed_joins import plan_distributed
 from dsdb.sql.plan.runs.hoisted_calls import hoist_in_query

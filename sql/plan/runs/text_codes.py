@@ -1,4 +1,4 @@
-"""Gives the engine numbers in place of texts that a query groups by.  Groups by several texts are three times as fast so.
+"""Gives DuckDB numbers in place of texts that a query groups by.  Groups by several texts are three times as fast so.
 
     returnflag  'A' 'R' 'N' …   ─▶   0 2 1 …   ─▶ GROUP BY, ORDER BY ─▶   0 1 2   ─▶   'A' 'N' 'R'
 
@@ -18,7 +18,7 @@ import pyarrow as pa
 from dsdb.sql.ir.relational import GroupElement, Select
 from dsdb.sql.ir.rewriting import column_names, nodes_in
 from dsdb.sql.ir.scalars import ColumnRef, sorted_values
-from dsdb.sql.plan.engine.select import LeafPlan, SelectPlan
+from dsdb.sql.plan.duckdb_plans.select import LeafPlan, SelectPlan
 from dsdb.sql.plan.runs.stages import scan_name
 from dsdb.sql.types.sql_type import TypeName
 
@@ -116,7 +116,7 @@ def _numbers(column: pa.ChunkedArray) -> tuple[pa.ChunkedArray, pa.Array] | None
     texts = {text for each in distinct for text in each}
     if None in texts or len(texts) > TEXTS_MAX:
         return None
-    # Sorting by code points is sorting by UTF-8 bytes, as the engine does.
+    # Sorting by code points is sorting by UTF-8 bytes, as DuckDB does.
     places = {text: place for place, text in enumerate(sorted(texts))}
     mappings = {each: pa.array([places[text] for text in each], pa.uint8()) for each in distinct}
     chunks, in_order = [], tuple(places)

@@ -43,9 +43,9 @@ from dsdb.sql.ir.scalars import (
     with_sorted_values,
 )
 from dsdb.sql.plan.access.nearest_paths import as_approximate
-from dsdb.sql.plan.operators import EngineWork, JoinKind, Operator, Scan, walk_plan
+from dsdb.sql.plan.operators import DuckdbWork, JoinKind, Operator, Scan, walk_plan
 from dsdb.sql.plan.rewrites.filters import condition_below
-from dsdb.sql.plan.tree.engine_parts import cheaper_executor
+from dsdb.sql.plan.tree.duckdb_parts import cheaper_executor
 from dsdb.sql.plan.tree.joins import From, nested_loop, plan_from
 from dsdb.sql.plan.tree.results import finished, limited, rows_of
 from dsdb.sql.plan.tree.scalars import appended, filtered, projected
@@ -59,11 +59,11 @@ with deferrable_imports():
 LATE_FETCH_COST_MIN = 400.0
 """The planner does not try to spare a cheaper plan its lookups."""
 LATE_FETCH_CELLS_RATIO = 5
-"""The engine finds only the keys of the first rows if whole rows are so many times as wide."""
+"""DuckDB finds only the keys of the first rows if whole rows are so many times as wide."""
 
 
 def plan_block(select: Select, scope: Scope, request: Request) -> Operator:
-    """Plan a SELECT without WITH and locks.  Raises EngineOnlyError, NoOrderError."""
+    """Plan a SELECT without WITH and locks.  Raises DuckdbOnlyError, NoOrderError."""
     below = [condition_below(select, each) for each in request.conditions]
     kept = [each for each, pushed in zip(request.conditions, below) if pushed is None]
     rest = Request((*conjuncts_of(select.where), *[each for each in below if each is not None]), rows=request.rows)
@@ -173,7 +173,7 @@ def _ordered(select: Select, from_: From, scope: Scope, request: Request, comple
 def _fetching_late(select: Select, scope: Scope, request: Request, whole: Operator) -> list[Operator]:
     """Plan a SELECT of one table that finds the keys of its first rows, and then fetches only these.  whole: its plan in one step.
 
-    An index may have all that the first step takes.  Otherwise that step reads fewer columns, in the engine if its rows are many.
+    An index may have all that the first step takes.  Otherwise that step reads fewer columns, in DuckDB if its rows are many.
     """
     item, planning = select.first, scope.planning
     if not scope.is_trial or select.joins or not isinstance(item, TableInput):
@@ -193,17 +193,17 @@ def _fetching_late(select: Select, scope: Scope, request: Request, whole: Operat
     )
     inner, arguments = scope.with_arguments(first.columns)
     pinned = tuple([comparison(Comparator.EQ, part, value) for part, value in zip(key, found)])
-    fetch, cells = inner.plan(item, Request(pinned)), _engine_cells(whole)
-    if isinstance(fetch, Scan) and cells > LATE_FETCH_CELLS_RATIO * _engine_cells(first):
-        # If the engine took the whole query over, it would read all columns.
-        fetch = msgspec.structs.replace(fetch, in_engine=EngineWork(cells, 0.0))
+    fetch, cells = inner.plan(item, Request(pinned)), _duckdb_cells(whole)
+    if isinstance(fetch, Scan) and cells > LATE_FETCH_CELLS_RATIO * _duckdb_cells(first):
+        # If DuckDB took the whole query over, it would read all columns.
+        fetch = msgspec.structs.replace(fetch, in_duckdb=DuckdbWork(cells, 0.0))
         first = cheaper_executor(replace(keys, where=conjunction(request.conditions)), first, scope, WHOLE)
     rows = nested_loop(first, fetch, arguments, JoinKind.INNER)
     return [projected(msgspec.structs.replace(rows, estimate=rows.estimate._replace(rows=first.estimate.rows)), select.outputs, scope)]
 
 
-def _engine_cells(plan: Operator) -> float:
-    return max([each.in_engine.cells for each in walk_plan(plan) if isinstance(each, Scan)], default=0.0)
+def _duckdb_cells(plan: Operator) -> float:
+    return max([each.in_duckdb.cells for each in walk_plan(plan) if isinstance(each, Scan)], default=0.0)
 
 
 def _is_own_aggregate(node: Scalar, is_nested: bool, own: set[str]) -> bool:

@@ -1,6 +1,6 @@
 """Plans an expansion (`dsdb.sql.bind.queries.expansion`) for the row executor.
 
-A run sees how many values they give before it makes any, and leaves many to the engine.
+A run sees how many values they give before it makes any, and leaves many to DuckDB.
 """
 
 from dsdb.sql.ir.properties import has_volatile
@@ -17,7 +17,7 @@ VALUES_EXPECTED = 10
 
 
 def plan_expansion(expansion: Expansion, scope: Scope, request: Request) -> Operator:
-    """Plan an expansion.  Conditions and an order that do not concern its calls go to its FROM.  Raises EngineOnlyError, NoOrderError."""
+    """Plan an expansion.  Conditions and an order that do not concern its calls go to its FROM.  Raises DuckdbOnlyError, NoOrderError."""
     calls = dict(expansion.outputs)
     if not column_names(sorted_values(request.order)).isdisjoint(calls):
         raise NoOrderError

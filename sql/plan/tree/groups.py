@@ -1,7 +1,7 @@
 """Plans aggregates and window functions over the rows of a plan.
 
-The row executor lacks regressions, some ordered-set aggregates, and RANGE with an offset.  Usually the engine then runs the whole query.
-If the rows come from a write or from calls with effects, it gets these rows, and runs only this step (`EngineStep`).
+The row executor lacks regressions, some ordered-set aggregates, and RANGE with an offset.  Usually DuckDB then runs the whole query.
+If the rows come from a write or from calls with effects, it gets these rows, and runs only this step (`DuckdbStep`).
 """
 
 from collections.abc import Mapping, Sequence
@@ -16,7 +16,7 @@ from dsdb.sql.ir.relational import GroupElement, group_keys
 from dsdb.sql.ir.rewriting import column_names, columns_in
 from dsdb.sql.ir.scalars import AggregateCall, Over, Scalar, SortKey, WindowFrame, column_of, sorted_values
 from dsdb.sql.plan.operators import Aggregate, Operator, Window
-from dsdb.sql.plan.tree.engine_parts import engine_step
+from dsdb.sql.plan.tree.duckdb_parts import duckdb_step
 from dsdb.sql.plan.tree.results import blocking
 from dsdb.sql.plan.tree.scalars import is_immediate, plan_scalar, with_scalars
 from dsdb.sql.plan.tree.scope import NoOrderError, Order, Scope
@@ -26,7 +26,7 @@ from dsdb.sql.types.sql_type import BOOL
 def aggregated(
     source: Operator, group: tuple[GroupElement, ...], aggregates: Mapping[str, AggregateCall], scope: Scope, given: Sequence[SortKey]
 ) -> Operator:
-    """Plan the keys of a GROUP BY, and aggregates by the names of their columns.  Raises EngineOnlyError, NoOrderError.
+    """Plan the keys of a GROUP BY, and aggregates by the names of their columns.  Raises DuckdbOnlyError, NoOrderError.
 
     given: the order of the rows, by some keys.  The groups have it too.
     """
@@ -37,7 +37,7 @@ def aggregated(
     if is_repeated or not all(_is_by_rows(call, scope) for call in aggregates.values()):
         if given:
             raise NoOrderError
-        return engine_step(source, {**keys, **aggregates}, scope, group)
+        return duckdb_step(source, {**keys, **aggregates}, scope, group)
     calls = tuple([_planned(call, source.columns, scope) for call in aggregates.values()])
     estimate = blocking(with_scalars(source.estimate, calls), given, scope)
     rows = sum(scope.planning.groups([keys[name] for name in sorted(each)], estimate.rows) if each else 1.0 for each in sets)
@@ -55,7 +55,7 @@ def aggregated(
 def windowed(source: Operator, windows: Mapping[str, AggregateCall], scope: Scope, given: Sequence[SortKey]) -> tuple[Operator, Order]:
     """Add the values of calls with OVER to the rows of a plan, by the names of their columns.  Also return the order that the rows keep.
 
-    given: their order before, by the first keys of the first window.  Raises EngineOnlyError.
+    given: their order before, by the first keys of the first window.  Raises DuckdbOnlyError.
     """
     left, order = dict(windows), list(given)
     if not all(_is_by_rows(node, scope) and _suits_rows(node, scope) for node in windows.values()):
@@ -64,7 +64,7 @@ def windowed(source: Operator, windows: Mapping[str, AggregateCall], scope: Scop
         }
         # Only the row executor has users' aggregates.
         left = {name: node for name, node in windows.items() if node.reduction is not None}
-        source = engine_step(source, used | {name: node for name, node in windows.items() if name not in left}, scope)
+        source = duckdb_step(source, used | {name: node for name, node in windows.items() if name not in left}, scope)
         given = order = []
     while left:
         first = next(iter(left.values()))

@@ -42,10 +42,10 @@ from dsdb.sql.ir.scalars import (
 from dsdb.sql.plan.estimates.selectivity import OTHER_SHARE
 from dsdb.sql.plan.operators import Arguments, Estimate, HashJoin, JoinKind, MergeJoin, NestedLoop, Operator, Scan, Values
 from dsdb.sql.plan.rewrites.filters import rejects_nulls
-from dsdb.sql.plan.tree.engine_parts import cheaper_executor
+from dsdb.sql.plan.tree.duckdb_parts import cheaper_executor
 from dsdb.sql.plan.tree.scalars import RUN_COST, filtered, is_correlated, plan_scalar, with_scalars
 from dsdb.sql.plan.tree.scans import key_columns
-from dsdb.sql.plan.tree.scope import ALL_ROWS, WHOLE, EngineOnlyError, NoOrderError, Order, Request, Scope
+from dsdb.sql.plan.tree.scope import ALL_ROWS, WHOLE, DuckdbOnlyError, NoOrderError, Order, Request, Scope
 from dsdb.sql.types.sql_type import BOOL
 
 with deferrable_imports():
@@ -58,7 +58,7 @@ LEFT_JOINS_SEARCHED_MAX = 5
 MERGED_ROWS_MIN = 100
 """A merge join is not tried if fewer rows are wanted of its source."""
 ITEMS_PLANNED_MAX = 400
-"""Plans for items that the planner makes for a statement, before it leaves the query to the engine."""
+"""Plans for items that the planner makes for a statement, before it leaves the query to DuckDB."""
 _ONE_ROW = Values(columns=(), estimate=Estimate(1.0, 0.0, is_single=True), rows=((),))
 
 
@@ -98,7 +98,7 @@ class _Joined(NamedTuple):
 
 
 def plan_from(block: Block, scope: Scope, request: Request) -> Operator:
-    """Plan the rows of a SELECT's FROM that satisfy a request, which has those of WHERE.  Raises EngineOnlyError, NoOrderError."""
+    """Plan the rows of a SELECT's FROM that satisfy a request, which has those of WHERE.  Raises DuckdbOnlyError, NoOrderError."""
     return From(block, scope, request.conditions).plan(request)
 
 
@@ -121,7 +121,7 @@ class From:
         self._search = _JoinSearch(operands, joined, scope) if len(operands) > 1 else None
 
     def plan(self, request: Request) -> Operator:
-        """Plan the rows in the order of a request.  Raises EngineOnlyError, NoOrderError."""
+        """Plan the rows in the order of a request.  Raises DuckdbOnlyError, NoOrderError."""
         if self._search is not None:
             plan = self._search.best(request)
         else:
@@ -191,7 +191,7 @@ class _JoinSearch:
         return _Item(node, names, needs, kind, conditions, may_repeat, self._scope.has_effects(node), follows)
 
     def best(self, request: Request) -> Operator:
-        """Return the cheapest plan that the search finds.  Raises EngineOnlyError, NoOrderError."""
+        """Return the cheapest plan that the search finds.  Raises DuckdbOnlyError, NoOrderError."""
         self._share, self._order = 1.0, ()
         nothing = _Joined(None, frozenset(), tuple(range(len(self._items))), self._conditions)
         if self._items[1].kind is JoinKind.FULL:
@@ -313,7 +313,7 @@ class _JoinSearch:
         if key not in self._plans:
             scope.planning.items_planned += 1
             if scope.is_trial and scope.planning.items_planned > ITEMS_PLANNED_MAX:
-                raise EngineOnlyError("a join of so many tables")
+                raise DuckdbOnlyError("a join of so many tables")
             node, request = self._items[at].node, ordered._replace(conditions=_nodes(conditions))
             may_sort = request.rows < ALL_ROWS and all(column_of(each.value) for each in request.order)
             if scope.is_trial and isinstance(node, TableInput) and (may_sort or has_query(*request.conditions)):

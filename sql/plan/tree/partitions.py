@@ -19,7 +19,7 @@ from dsdb.sql.ir.rewriting import column_names, with_columns
 from dsdb.sql.ir.scalars import Comparator, Scalar, SortKey, column, column_of, comparator_of, comparison, sorted_values
 from dsdb.sql.plan.access.pruning import Pruning
 from dsdb.sql.plan.assumptions import Assumptions
-from dsdb.sql.plan.engine.partition_groups import leaf_source, storage_of
+from dsdb.sql.plan.duckdb_plans.partition_groups import leaf_source, storage_of
 from dsdb.sql.plan.estimates.selectivity import ALIKE_RATIO, StatisticsOf
 from dsdb.sql.plan.operators import Estimate, Operator, PartitionScan, Project, Scan, Sort, Values
 from dsdb.sql.plan.tree.results import blocking
@@ -42,7 +42,7 @@ UNKNOWN_SHARE = 0.3
 
 
 def plan_partitions(source: BaseSource, scope: Scope, request: Request) -> Operator:
-    """Plan the rows of a partitioned table that satisfy its filters and a request.  Raises EngineOnlyError, NoOrderError."""
+    """Plan the rows of a partitioned table that satisfy its filters and a request.  Raises DuckdbOnlyError, NoOrderError."""
     conditions, planning = source.conditions(request.conditions), scope.planning
     immediate, awaited = [each for each in conditions if is_immediate(each)], [each for each in conditions if not is_immediate(each)]
     pruning = Pruning(source, [plan_scalar(each, source.positions, scope) for each in immediate])

@@ -1,6 +1,6 @@
 """Plans any query, and any item of FROM, and chooses its executor.
 
-The engine gets the largest parts of a statement that have no effects and need no rows from outside.  For most statements that is all of
+DuckDB gets the largest parts of a statement that have no effects and need no rows from outside.  For most statements that is all of
 it.  If the row executor can run such a part too, both plans stand below an `Adaptive`.  The row executor runs whatever is above.
 """
 
@@ -21,7 +21,7 @@ from dsdb.sql.ir.relational import (
     Compound,
     CteReference,
     Derived,
-    EngineRows,
+    DuckdbRows,
     Expansion,
     Item,
     Modify,
@@ -36,7 +36,7 @@ from dsdb.sql.ir.scalars import Cast, CellValue, ColumnRef, Constant, Parameter,
 from dsdb.sql.plan.assumptions import Assumptions
 from dsdb.sql.plan.operators import (
     CteScan,
-    EngineQuery,
+    DuckdbQuery,
     Estimate,
     Operator,
     ReadPresent,
@@ -50,12 +50,12 @@ from dsdb.sql.plan.operators import (
 from dsdb.sql.plan.rewrites.filters import may_filter_sides
 from dsdb.sql.plan.rewrites.rules import rewrite
 from dsdb.sql.plan.tree.blocks import plan_block
+from dsdb.sql.plan.tree.duckdb_parts import UNKNOWN, adaptive, as_in_duckdb, as_query, duckdb_query
 from dsdb.sql.plan.tree.effects import plan_calls_last, plan_locking
-from dsdb.sql.plan.tree.engine_parts import UNKNOWN, adaptive, as_in_engine, as_query, engine_query
 from dsdb.sql.plan.tree.results import distinct
 from dsdb.sql.plan.tree.scalars import appended, filtered, plan_scalar, projected, with_scalars
 from dsdb.sql.plan.tree.scans import may_match_index, plan_scan
-from dsdb.sql.plan.tree.scope import ALL_ROWS, WHOLE, EngineOnlyError, Executor, NoOrderError, Options, Planning, Request, Scope, WithQuery
+from dsdb.sql.plan.tree.scope import ALL_ROWS, WHOLE, DuckdbOnlyError, Executor, NoOrderError, Options, Planning, Request, Scope, WithQuery
 from dsdb.sql.plan.tree.writes import plan_write, with_snapshot
 from dsdb.sql.rows.result_columns import ResultColumn
 from dsdb.sql.statistics.table import TableStatistics
@@ -91,42 +91,42 @@ def plan_tree(query: WholeQuery, options: Options) -> Tree:
 
 
 def plan_query(node: Query | Item, scope: Scope, request: Request, columns: tuple[ResultColumn, ...] | None = None) -> Operator:
-    """Plan a query or an item of FROM.  columns: of the result, if it is the whole statement.  Raises EngineOnlyError, NoOrderError."""
+    """Plan a query or an item of FROM.  columns: of the result, if it is the whole statement.  Raises DuckdbOnlyError, NoOrderError."""
     if scope.reads_past and set(scope.read_present(node)) == {True}:
         source = msgspec.structs.replace(scope, reads_past=False).plan(node, request)
         return ReadPresent(columns=source.columns, estimate=source.estimate, source=source)
-    if scope.is_trial or not scope.suits_engine(node):
+    if scope.is_trial or not scope.suits_duckdb(node):
         return _by_rows(node, scope, request)
     if scope.outer and scope.planning.options.executor is Executor.ENGINE and scope.has_volatile(node):
-        # It runs for each outer row, and the engine takes milliseconds for a run.
+        # It runs for each outer row, and DuckDB takes milliseconds for a run.
         scope = scope.with_any_executor()
-    kept = [condition for condition in request.conditions if not scope.suits_engine(condition)]
+    kept = [condition for condition in request.conditions if not scope.suits_duckdb(condition)]
     if isinstance(node, TableInput) and any(may_match_index(condition, scope) for condition in kept):
         plan = _by_rows(node, scope, request)
         if any(isinstance(each, Scan) and each.index is not None and each.index.awaits for each in walk_plan(plan)):
             return plan
-    request = request._replace(conditions=tuple(filter(scope.suits_engine, request.conditions)))
+    request = request._replace(conditions=tuple(filter(scope.suits_duckdb, request.conditions)))
     query = as_query(node, scope, request)
 
     def with_its_columns(plan: Operator) -> Operator:
-        return as_in_engine(plan, node, query, scope)
+        return as_in_duckdb(plan, node, query, scope)
 
-    def in_engine(estimate: Estimate, by_rows: Callable[[], Operator]) -> EngineQuery:
-        return msgspec.structs.replace(engine_query(query, scope, estimate, columns), by_rows=by_rows, is_guarded=has_guarded_query(query))
+    def in_duckdb(estimate: Estimate, by_rows: Callable[[], Operator]) -> DuckdbQuery:
+        return msgspec.structs.replace(duckdb_query(query, scope, estimate, columns), by_rows=by_rows, is_guarded=has_guarded_query(query))
 
     try:
         trial = _by_rows(node, msgspec.structs.replace(scope, is_trial=True), request)
-    except EngineOnlyError:
+    except DuckdbOnlyError:
         if request.order:
             raise NoOrderError from None
-        return filtered(in_engine(UNKNOWN, lambda: with_its_columns(_by_rows(node, scope.with_any_executor(), request))), kept, scope)
+        return filtered(in_duckdb(UNKNOWN, lambda: with_its_columns(_by_rows(node, scope.with_any_executor(), request))), kept, scope)
     by_rows = trial if scope.planning.options.executor is Executor.ROWS else with_its_columns(trial)
-    return filtered(adaptive(by_rows, partial(in_engine, trial.estimate, lambda: by_rows), scope), kept, scope)
+    return filtered(adaptive(by_rows, partial(in_duckdb, trial.estimate, lambda: by_rows), scope), kept, scope)
 
 
 def _by_rows(node: Query | Item, scope: Scope, request: Request) -> Operator:
     """Plan the outermost step of a query for the row executor."""
-    assert not isinstance(node, EngineRows), "only stages have it"
+    assert not isinstance(node, DuckdbRows), "only stages have it"
     match node:
         case Derived():
             return _by_rows(node.query, scope, request)
@@ -190,7 +190,7 @@ def _plan_effects(select: Select, scope: Scope, request: Request) -> Operator | 
 
 def _plan_set_operation(node: Compound, scope: Scope, request: Request) -> Operator:
     names, is_union = node.columns, node.operator is SetOperator.UNION
-    # Only in a trial can both sides take a request: the engine's operator takes one for items of FROM alone.
+    # Only in a trial can both sides take a request: DuckDB's operator takes one for items of FROM alone.
     if request.order and not (scope.is_trial and is_union and all(column_of(each.value) for each in request.order)):
         raise NoOrderError
     below = [each for each in request.conditions if scope.is_trial and may_filter_sides(node, each)]

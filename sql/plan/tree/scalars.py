@@ -29,7 +29,7 @@ from dsdb.sql.ir.scalars import (
 )
 from dsdb.sql.plan.estimates.selectivity import guessed_share
 from dsdb.sql.plan.operators import Append, Estimate, Filter, NextValues, Operator, PlannedQuery, Project, Scan, Subplan
-from dsdb.sql.plan.tree.scope import ALL_ROWS, EngineOnlyError, Order, Request, Scope
+from dsdb.sql.plan.tree.scope import ALL_ROWS, DuckdbOnlyError, Order, Request, Scope
 from dsdb.sql.types.sql_type import BIGINT
 
 RUN_COST = 3.0
@@ -39,24 +39,24 @@ _LAZY = (Case, Coalesce, And, Or, SubQuery)
 
 
 def plan_scalar(node: Scalar, columns: Collection[str], scope: Scope) -> Scalar:
-    """Plan a bound scalar over rows with some columns.  Raises EngineOnlyError."""
+    """Plan a bound scalar over rows with some columns.  Raises DuckdbOnlyError."""
 
     def replace(part: Scalar) -> Scalar | None:
         if is_constant(part):
             return part
         if isinstance(part, ColumnRef) and part.name not in columns:
             if part.name not in scope.outer:
-                raise EngineOnlyError("this use of a grouped column")
+                raise DuckdbOnlyError("this use of a grouped column")
             return Parameter(scope.outer[part.name], type=part.type, outer_column=part.name)
         if isinstance(part, Call) and part.overload.kind is not FunctionKind.SCALAR:
-            raise EngineOnlyError(f"{part.name}()")
+            raise DuckdbOnlyError(f"{part.name}()")
         return _of_subquery(part, columns, scope) if isinstance(part, SubQuery | Quantified) else None
 
     return rewritten(node, replace)
 
 
 def plan_order(order: Sequence[SortKey], columns: Collection[str], scope: Scope) -> Order:
-    """Plan the values of an ORDER BY.  Raises EngineOnlyError."""
+    """Plan the values of an ORDER BY.  Raises DuckdbOnlyError."""
     return with_sorted_values(order, lambda value: plan_scalar(value, columns, scope)) if order else ()
 
 

@@ -5,7 +5,7 @@
     a union of scans     a = 1 OR b = 2     ─▶   the rows with a = 1, then those with b = 2 for which a = 1 is not true
     two scans in turn    ORDER BY a NULLS FIRST   ─▶   the rows with NULL, then the others
 
-If a run finds far more rows than expected, the engine takes over (`operators.Adaptive`).
+If a run finds far more rows than expected, DuckDB takes over (`operators.Adaptive`).
 """
 
 import itertools
@@ -46,10 +46,10 @@ from dsdb.sql.plan.access.inverted_paths import InvertedPath, inverted_path
 from dsdb.sql.plan.access.nearest_paths import nearest_order
 from dsdb.sql.plan.access.spans import KeyAccess, primary_access, skipping_access
 from dsdb.sql.plan.estimates.selectivity import ALIKE_RATIO, ROWS_DEFAULT, Selectivity
-from dsdb.sql.plan.operators import EngineWork, Estimate, IntersectedIndex, Operator, Scan, Values
+from dsdb.sql.plan.operators import DuckdbWork, Estimate, IntersectedIndex, Operator, Scan, Values
 from dsdb.sql.plan.rewrites.conditions import with_new_parts
 from dsdb.sql.plan.tree.scalars import appended, filtered, is_correlated, is_immediate, plan_scalar, projected
-from dsdb.sql.plan.tree.scope import WHOLE, EngineOnlyError, NoOrderError, OwnRead, Request, Scope
+from dsdb.sql.plan.tree.scope import WHOLE, DuckdbOnlyError, NoOrderError, OwnRead, Request, Scope
 from dsdb.sql.table.table_rows import rows_of
 from dsdb.sql.types.sql_type import BOOL, UUID
 
@@ -64,9 +64,9 @@ COLUMN_COST = 0.06
 BYTES_OF_ROW = 256
 BYTES_OF_CELL = 16
 """The other costs are those of narrow rows.  Each further column adds to them.  So many bytes of longer values cost as much as a row,
-or as a value in the engine."""
+or as a value in DuckDB."""
 TESTED_UUID_CELLS = 2
-"""The engine takes as long for a condition on a UUID as for one on a long text, which is so many cells more than for a number."""
+"""DuckDB takes as long for a condition on a UUID as for one on a long text, which is so many cells more than for a number."""
 SPAN_COST = 8.0
 """Cost of beginning to scan a span."""
 SKIP_COST = 100.0
@@ -92,14 +92,14 @@ INNER_INTERSECTED_ENTRIES_MAX = 2_048
 """A run holds some 70 bytes for each.  An inner plan has many runs at a time."""
 FEW_SPANS = 16
 """A list of up to so many values is cheap for either executor, whatever the statistics say."""
-ENGINE_SPAN_ROWS = 5_000
-"""Each further span costs the engine as much as scanning so many rows: up to 0.4 ms."""
+DUCKDB_SPAN_ROWS = 5_000
+"""Each further span costs DuckDB as much as scanning so many rows: up to 0.4 ms."""
 
 
 def plan_scan(source: BaseSource, scope: Scope, request: Request) -> Operator:
-    """Plan the rows of a table that satisfy its filters and a request.  Raises EngineOnlyError, NoOrderError."""
+    """Plan the rows of a table that satisfy its filters and a request.  Raises DuckdbOnlyError, NoOrderError."""
     if not source.is_stored and not is_virtual(source.table):
-        raise EngineOnlyError(f'reading "{source.table.name}"')
+        raise DuckdbOnlyError(f'reading "{source.table.name}"')
     conditions = source.conditions(request.conditions)
     if any(isinstance(each, Constant) and each.value is not True for each in conditions):
         return Values(columns=tuple(source.positions), estimate=Estimate(0.0, 0.0, is_single=True), rows=())
@@ -115,7 +115,7 @@ def plan_scan(source: BaseSource, scope: Scope, request: Request) -> Operator:
     reads = _TableReads(source, scope, request, awaited)
     plan = reads.cheapest(immediate)
     if not (request.conditions or request.order or request.columns or awaited) and all(_is_own(each, source) for each in conditions):
-        scope.planning.own_reads.setdefault(source.input_name, OwnRead(plan, reads.in_engine))
+        scope.planning.own_reads.setdefault(source.input_name, OwnRead(plan, reads.in_duckdb))
     return filtered(plan, awaited, scope)
 
 
@@ -125,7 +125,7 @@ def own_read(source: BaseSource, scope: Scope) -> OwnRead:
     if source.input_name not in known:
         reads = _TableReads(source, scope, WHOLE, ())
         plan = reads.cheapest([plan_scalar(each, source.positions, scope) for each in source.conditions() if _is_own(each, source)])
-        known[source.input_name] = OwnRead(plan, reads.in_engine)
+        known[source.input_name] = OwnRead(plan, reads.in_duckdb)
     return known[source.input_name]
 
 
@@ -162,8 +162,8 @@ class _TableReads:
         used = scope.planning.used if request.columns is None else request.columns
         self._needed = {name for name in source.positions if name in used} | column_names(awaited).intersection(source.positions)
         self._constraints = scope.planning.constraints(source)
-        self.in_engine = EngineWork(0.0, 0.0)
-        """The engine's scan in place of the cheapest plan."""
+        self.in_duckdb = DuckdbWork(0.0, 0.0)
+        """DuckDB's scan in place of the cheapest plan."""
         self._long_bytes = 0.0
         """The mean size of the long values that are needed of a row.  Reads by key leave it at 0, as they use no statistics."""
         self._width_cost = max(len(self._needed) - NARROW_COLUMNS, 0) * COLUMN_COST
@@ -185,7 +185,7 @@ class _TableReads:
             )
             self._width_cost += self._long_bytes / BYTES_OF_ROW
         scans, rows = self._scans(conditions, order, access)
-        self.in_engine = scans[0].in_engine if scans else self.in_engine
+        self.in_duckdb = scans[0].in_duckdb if scans else self.in_duckdb
         plans: list[Operator] = [*scans]
         if Or in map(type, conditions) and (not scans or min(map(self._rank, scans))[0] > UNION_COST_MIN):
             plans += self._unions(conditions, rows)
@@ -208,7 +208,7 @@ class _TableReads:
         selectivity = self._selectivity if is_estimated else self._scope.planning.selectivity(self._source, is_blind=True)
         path = self._path(access, None, selectivity)
         rows = path.read * selectivity.share(access.residual)
-        return self._scan(path, None, rows if is_inner else max(rows, 1.0), EngineWork(0.0, 0.0))
+        return self._scan(path, None, rows if is_inner else max(rows, 1.0), DuckdbWork(0.0, 0.0))
 
     # ---- Single scans ----
 
@@ -229,7 +229,7 @@ class _TableReads:
         if is_inner or rows > 1:
             rows = min(rows, self._selectivity.rows * self._selectivity.share(conditions))
         rows = rows if is_inner else max(rows, 1.0)
-        work, scans = self._engine_work(paths, conditions), []
+        work, scans = self._duckdb_work(paths, conditions), []
         for path in paths:
             if order and not path.access.is_single:
                 if (found := _order_of(path, order, positions)) is not None:
@@ -268,11 +268,11 @@ class _TableReads:
         held = None if path.index is None else path.index.columns.keys()
         return held is not None and self._needed <= held and column_names(path.access.residual) <= held
 
-    def _engine_work(self, paths: Sequence[_Path], conditions: Sequence[Scalar]) -> EngineWork:
-        """The engine scans the table or a covering index once.  It compares each outer row with all rows that equalities leave."""
+    def _duckdb_work(self, paths: Sequence[_Path], conditions: Sequence[Scalar]) -> DuckdbWork:
+        """DuckDB scans the table or a covering index once.  It compares each outer row with all rows that equalities leave."""
         usable = [path for path in paths if path.index is None or (self._is_covering(path) and path.index.is_narrowed)]
         usable = [path for path in usable if not path.skips and not any(map(is_correlated, path.access.taken))]
-        total, best = self._selectivity.rows, min(usable, key=_engine_rank, default=None)
+        total, best = self._selectivity.rows, min(usable, key=_duckdb_rank, default=None)
         read, index = (total, None) if best is None else (min(total, best.read), best.index)
         pairs = 0.0
         if any(map(is_correlated, conditions)):
@@ -283,9 +283,9 @@ class _TableReads:
         cells = max(len(self._needed | tested), 1) + self._long_bytes / BYTES_OF_CELL
         for name in positions.keys() & tested:
             cells += TESTED_UUID_CELLS * (self._source.table.columns[positions[name]].type == UUID)
-        return EngineWork(read * cells, pairs, None if index is None else index.index.index_id)
+        return DuckdbWork(read * cells, pairs, None if index is None else index.index.index_id)
 
-    def _scan(self, path: _Path, order: KeyOrder | None, rows: float, work: EngineWork) -> Scan:
+    def _scan(self, path: _Path, order: KeyOrder | None, rows: float, work: DuckdbWork) -> Scan:
         source, access, index, is_covering = self._source, path.access, path.index, self._is_covering(path)
         conditions = access.residual if index is None or is_covering else index.row_conditions
         positions = index.columns if index is not None and is_covering else source.positions
@@ -323,7 +323,7 @@ class _TableReads:
             is_ordered=order is not None,
             is_backwards=order is not None and order.is_backwards,
             merged=0 if order is None else order.merged,
-            in_engine=work,
+            in_duckdb=work,
             carried=frozenset() if is_covering else source.carried,
         )
 
@@ -372,7 +372,7 @@ class _TableReads:
             return []
         path = self._path(access, None, self._selectivity)
         rows = max(min(self._selectivity.rows * self._selectivity.share(conditions), path.read), 1.0)
-        scan = self._scan(path, None, rows, self._engine_work([path], conditions))
+        scan = self._scan(path, None, rows, self._duckdb_work([path], conditions))
         search = NEAREST_COST + (scan.estimate.cost - scan.estimate.startup) / NEAREST_ROWS
         return [msgspec.structs.replace(scan, nearest=order, estimate=Estimate(rows, search + rows / scan.share, search))]
 
@@ -431,13 +431,13 @@ class _TableReads:
 
 
 def key_columns(source: BaseSource) -> tuple[str, ...]:
-    """Return the engine names of a table's primary key."""
+    """Return the DuckDB names of a table's primary key."""
     names = {position: name for name, position in source.positions.items()}
     return tuple([names[position] for position in rows_of(source.table).key_positions])
 
 
-def _engine_rank(path: _Path) -> tuple[float, bool]:
-    return path.read + max(path.spans - FEW_SPANS, 0) * ENGINE_SPAN_ROWS, path.index is None
+def _duckdb_rank(path: _Path) -> tuple[float, bool]:
+    return path.read + max(path.spans - FEW_SPANS, 0) * DUCKDB_SPAN_ROWS, path.index is None
 
 
 def _order_of(path: _Path, order: Sequence[SortKey], positions: dict[str, int]) -> KeyOrder | None:

@@ -3,7 +3,7 @@
     parameters of a run:   the statement's │ arguments of the outer plans, outermost first │ statement values
 
 Invariants:
-- Engine names are unique in a statement.  So a query refers to an outer one exactly if it names one of its columns.
+- DuckDB names are unique in a statement.  So a query refers to an outer one exactly if it names one of its columns.
 """
 
 import copy
@@ -28,9 +28,9 @@ from dsdb.sql.ir.scalars import Call, ColumnRef, Constant, Parameter, Scalar, So
 from dsdb.sql.plan.access.constraints import ConstraintReader
 from dsdb.sql.plan.access.index_paths import IndexPath
 from dsdb.sql.plan.assumptions import Assumptions
-from dsdb.sql.plan.engine.partition_groups import GROUPS_MAX, groups_of
+from dsdb.sql.plan.duckdb_plans.partition_groups import GROUPS_MAX, groups_of
 from dsdb.sql.plan.estimates.selectivity import Selectivity, StatisticsOf, distinct_left
-from dsdb.sql.plan.operators import Arguments, EngineWork, Operator
+from dsdb.sql.plan.operators import Arguments, DuckdbWork, Operator
 from dsdb.sql.ports.transactions import RowWait
 from dsdb.sql.statistics.table import TableStatistics
 from dsdb.sql.types.sql_type import SqlType
@@ -55,8 +55,8 @@ class Executor(enum.Enum):
     ENGINE = "engine"
 
 
-class EngineOnlyError(FeatureNotSupportedError):
-    """The row executor cannot run a part of a query.  Users see it only if the engine cannot run that part either."""
+class DuckdbOnlyError(FeatureNotSupportedError):
+    """The row executor cannot run a part of a query.  Users see it only if DuckDB cannot run that part either."""
 
     def __init__(self, what: str) -> None:
         super().__init__(
@@ -100,10 +100,10 @@ WHOLE = Request()
 
 
 class OwnRead(NamedTuple):
-    """The cheapest plan for a table's own conditions, and the engine's scan in its place."""
+    """The cheapest plan for a table's own conditions, and DuckDB's scan in its place."""
 
     plan: Operator
-    in_engine: EngineWork
+    in_duckdb: DuckdbWork
 
 
 class NoOrderError(Exception):
@@ -197,7 +197,7 @@ class Planning:
             self.only_numbers = False
 
     def finish(self) -> None:
-        """Drop what only the search needed.  The plan keeps this object, for the stages of the engine."""
+        """Drop what only the search needed.  The plan keeps this object, for the stages of DuckDB."""
         self.assumptions.finish()
         self._constraints.clear()
         self._selectivities.clear()
@@ -298,7 +298,7 @@ class Scope(msgspec.Struct, frozen=True, kw_only=True):
     """The place of a query in its statement.
 
     count: the number of parameters before the statement values.  outer: the parameter's number for each column of outer plans.
-    ctes: the queries of WITH around it, by engine name.  is_trial: an `Adaptive` is above, so the engine takes all of it or nothing.
+    ctes: the queries of WITH around it, by DuckDB name.  is_trial: an `Adaptive` is above, so DuckDB takes all of it or nothing.
     reads_past: its tables are read as of an earlier time.
     """
 
@@ -310,7 +310,7 @@ class Scope(msgspec.Struct, frozen=True, kw_only=True):
     reads_past: bool = False
 
     def plan(self, query: Query | Item, request: Request = WHOLE) -> Operator:
-        """Plan a query here.  Raises EngineOnlyError, NoOrderError."""
+        """Plan a query here.  Raises DuckdbOnlyError, NoOrderError."""
         return self.planning.plan_query(query, self, request)
 
     def with_arguments(self, names: Iterable[str]) -> "tuple[Scope, Arguments]":
@@ -342,8 +342,8 @@ class Scope(msgspec.Struct, frozen=True, kw_only=True):
         sources = [self.planning.sources[table.name] for table in find_relations(node, TableInput)]
         return has_volatile(node) or any(has_volatile(each) for source in sources for each in source.filters)
 
-    def suits_engine(self, node: Tree) -> bool:
-        """Tell whether the engine supports a tree, and one run of stages can give it all its inputs."""
+    def suits_duckdb(self, node: Tree) -> bool:
+        """Tell whether DuckDB supports a tree, and one run of stages can give it all its inputs."""
         sources = [self.planning.sources[table.name] for table in find_relations(node, TableInput)] if self.planning.has_trees else []
         if sources and any(len(groups_of(source, self.planning.used)) > GROUPS_MAX for source in sources):
             return False

@@ -26,10 +26,10 @@ with deferrable_imports():
 
 
 def plan_write(node: Modify, source: Operator, scope: Scope) -> Operator:
-    """Plan a write.  Raises EngineOnlyError, InvalidColumnReferenceError."""
+    """Plan a write.  Raises DuckdbOnlyError, InvalidColumnReferenceError."""
     write, locking = _with_arbiters(write_of(node), scope), Locking.NONE
     if write.command != INSERT and not write.table.is_view:
-        # A sub-query in the engine's place may cost much.  Any other plan of whole keys is best run by rows.
+        # A sub-query in DuckDB's place may cost much.  Any other plan of whole keys is best run by rows.
         by_rows = source.by_rows if isinstance(source, Adaptive) and not any(map(_has_inner_query, relations_in(node.source))) else source
         strength = LockStrength.UPDATE if write.deletes else LockStrength.NO_KEY_UPDATE
         keyed = None if write.may_repeat_rows else locking_scan(by_rows, RowWait.WAIT, strength, is_for_write=True)

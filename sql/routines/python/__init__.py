@@ -2,5 +2,5 @@
 
 plpython3u   language ─▶ conversation ─ values ─┐
                                                 ├─▶ pool ─▶ the port `Workers` ─▶ `dsdb.worker`
-plpyarrow    the engine, or a batch ─▶ vectors ─┘
+plpyarrow    DuckDB, or a batch ─▶ vectors ─────┘
 """

@@ -20,7 +20,7 @@ import trio
 from dsdb.sql.bind.statements.nested import NestedStatement
 from dsdb.sql.catalog.code.named_types import without_domains
 from dsdb.sql.catalog.object_ids import type_oid
-from dsdb.sql.duckdb.engine.python_pool import ERROR_FIELDS, Worker, WorkerPool, error_of, read_message
+from dsdb.sql.duckdb.runtime.python_pool import ERROR_FIELDS, Worker, WorkerPool, error_of, read_message
 from dsdb.sql.errors import ProgramLimitError, SqlError, SqlSyntaxError, UndefinedParameterError, is_catchable
 from dsdb.sql.execute.operators.run import ALL
 from dsdb.sql.parse.parser import parse_type

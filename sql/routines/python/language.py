@@ -10,7 +10,7 @@ from typing import Any
 from dsdb.sql.catalog.code.named_types import without_domains
 from dsdb.sql.catalog.code.routines import RoutineCall, RoutineDescriptor
 from dsdb.sql.catalog.object_ids import object_oid
-from dsdb.sql.duckdb.engine.python_vectors import call_for_rows
+from dsdb.sql.duckdb.runtime.python_vectors import call_for_rows
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.functions.python_sources import digest_of, source_of, vector_function
 from dsdb.sql.python.messages import Call, Check
@@ -18,7 +18,7 @@ from dsdb.sql.resources.memory_budget import HeldRows
 from dsdb.sql.routines.frame import Frame
 from dsdb.sql.routines.python.conversation import call_in_worker, check_in_worker
 from dsdb.sql.routines.python.values import from_python, shape_of, to_python
-from dsdb.sql.session.context.execution import BlockNeededError, Execution
+from dsdb.sql.session.context.execution import Execution, TxnBlockNeededError
 from dsdb.sql.session.state.trigger_queue import TriggerEvent
 from dsdb.sql.table.table_rows import Row
 from dsdb.sql.types.sql_type import RECORD, TRIGGER, VOID, SqlType
@@ -48,7 +48,7 @@ class VectorBody:
 
     async def run(self, frame: Frame, arguments: Sequence[Datum]) -> Any:
         """Return its value."""
-        return (await call_for_rows(frame.execution.services.engine.python, self._function, [tuple(arguments)]))[0]
+        return (await call_for_rows(frame.execution.services.duckdb.python, self._function, [tuple(arguments)]))[0]
 
 
 class PythonBody:
@@ -69,7 +69,7 @@ class PythonBody:
         if frame.is_volatile and session.transaction is not None:
             session.transaction.journal.close()
         elif frame.is_volatile and not session.reads_past:
-            raise BlockNeededError
+            raise TxnBlockNeededError
         # It may wait, or commit by another session, so results that were computed ahead are no longer valid (rule 47).
         frame.nesting.steps += frame.is_volatile
         formats = session.settings.formats

@@ -12,7 +12,7 @@ Invariants:
 from collections.abc import Sequence
 
 from dsdb.sql.catalog.code.routines import UNTRUSTED_LANGUAGES, RoutineDescriptor
-from dsdb.sql.duckdb.engine.python_pool import CREATE_AGAIN
+from dsdb.sql.duckdb.runtime.python_pool import CREATE_AGAIN
 from dsdb.sql.errors import DiskFullError, InsufficientPrivilegeError, InsufficientResourcesError
 from dsdb.sql.functions.python_sources import digest_of
 from dsdb.sql.session.context.execution import Execution

@@ -50,7 +50,7 @@ class SetPlan:
         """Change the setting."""
         statement, session = self._statement, execution.session
         name, value = statement.name, session.setting(statement.name) if statement.is_current else statement.value
-        if statement.is_local and not execution.is_in_block:
+        if statement.is_local and not execution.is_in_txn_block:
             return Result("SET", notices=(_LOCAL_OUTSIDE,))
         if name == "all" and value is None:
             session.reset_settings()

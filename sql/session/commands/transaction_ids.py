@@ -12,7 +12,7 @@ from dsdb.sql.types.builtin.transaction_ids import Snapshot
 
 
 def current_id(execution: Execution) -> int:
-    """Return the id of a session's transaction, or of its statement outside a block."""
+    """Return the id of a session's transaction, or of its statement outside a transaction block."""
     session, services = execution.session, execution.services
     return services.cluster.transaction_ids.assign(session.transaction or session, session.open_ids, services.latest_issued())
 

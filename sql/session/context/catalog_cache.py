@@ -18,7 +18,7 @@ class CatalogCache(SizedCache[Any]):
     def __init__(self, *, bytes_max: int = BYTES_MAX, entries_max: int = PARTS_MAX) -> None:
         super().__init__(bytes_max=bytes_max, entries_max=entries_max)
         self.changing = threading.Lock()
-        """Functions that the engine calls in its threads may make parts too."""
+        """Functions that DuckDB calls in its threads may make parts too."""
         self._databases: set[int] = set()
         """Ids of the databases that may have entries."""
 

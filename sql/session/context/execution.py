@@ -50,7 +50,7 @@ REPLAY_WAIT_S = 5.0
 """Longest wait of a replay for a lock.  The client has not asked for it, and may itself be what the holder waits for."""
 
 
-class BlockNeededError(Exception):
+class TxnBlockNeededError(Exception):
     """The statement must run in a transaction block, because it changes the catalogue and many rows, or its functions write."""
 
 
@@ -63,10 +63,10 @@ class Execution(msgspec.Struct, eq=False):
     catalog: Catalog
     """The version of the catalogue that the attempt began with, plus `draft`."""
     txn: Transaction
-    is_in_block: bool = False
+    is_in_txn_block: bool = False
     """Whether the transaction goes on after the statement."""
     is_alone: bool = False
-    """Whether a block was begun for this statement alone."""
+    """Whether a transaction block was begun for this statement alone."""
     holds_catalog: bool = True
     """Whether it still holds the attempt's version of the catalogue, which delays schema changes.  A nested statement never does."""
     draft: CatalogDraft | None = None
@@ -231,7 +231,7 @@ class Execution(msgspec.Struct, eq=False):
         A serializable transaction locks no rows that it has read before: if they have changed since, it fails anyway.  A replay does
         lock them, so that the next one reads them under the lock.
         """
-        if self.is_in_block and self.needs_no_lock(keys, deletes=deletes):
+        if self.is_in_txn_block and self.needs_no_lock(keys, deletes=deletes):
             return await self.txn.get(keys, wanted)
         return [value for _, value in await self.lock(keys, strength=self.write_strength(deletes=deletes), wanted=wanted)]
 
@@ -286,7 +286,7 @@ class Execution(msgspec.Struct, eq=False):
 
     async def check_lease(self) -> None:
         """Raise DeadlineExceededError if the transaction reads after the end of the catalogue's lease."""
-        if self.txn.is_speculative and self.is_in_block and self.services.catalogs.is_trusted(self.attempt.leased):
+        if self.txn.is_speculative and self.is_in_txn_block and self.services.catalogs.is_trusted(self.attempt.leased):
             return
         if await self.txn.read_timestamp() > self.attempt.leased.lease_expiration:
             raise DeadlineExceededError("the statement reads after the end of the catalogue's lease")

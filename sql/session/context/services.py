@@ -14,8 +14,8 @@ import trio
 from dsdb.sql.bind.context.synchronous_calls import CallCompiler
 from dsdb.sql.catalog.leases import CatalogLeases
 from dsdb.sql.catalog.temporary import LiveSchemas
-from dsdb.sql.duckdb.engine.python_pool import WorkerPool
-from dsdb.sql.duckdb.engine.query_engine import QueryEngine
+from dsdb.sql.duckdb.runtime.python_pool import WorkerPool
+from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner
 from dsdb.sql.locks.keeper import LockKeeper
 from dsdb.sql.locks.watches import Watches
 from dsdb.sql.parse.parser import ParsedStatement
@@ -63,7 +63,7 @@ class Services:
     catalogs: CatalogLeases
     begin: TransactionStart
     runner: StageRunner
-    engine: QueryEngine
+    duckdb: DuckdbRunner
     cluster: ClusterView
     steering: ClusterSteering
     statistics: StatisticsSource
@@ -122,14 +122,14 @@ class Services:
     @cached_property
     def python(self) -> WorkerPool:
         """The workers for plpython3u, which the owner closes.  They wait for queries, so those for plpyarrow are others."""
-        return WorkerPool(self.engine.python.port, self.catalogs.node_id)
+        return WorkerPool(self.duckdb.python.port, self.catalogs.node_id)
 
     def end_ids(self, session: SessionState) -> None:
-        """Note that the transactions of a session that have asked for an id have ended, except its open block."""
+        """Note that the transactions of a session that have asked for an id have ended, except its open transaction block."""
         self.cluster.transaction_ids.end(session.open_ids, session.transaction, self.latest_issued())
 
     def holdable(self, batches: AsyncIterator[pa.RecordBatch], columns: Sequence[ResultColumn]) -> HoldableBatches:
         """Return the batches of a result, which can be held while its transaction runs other statements."""
         if isinstance(batches, HoldableBatches):
             return batches
-        return HoldableBatches(batches, arrow_schema(columns), partial(self.engine.spool, share=HELD_SHARE))
+        return HoldableBatches(batches, arrow_schema(columns), partial(self.duckdb.spool, share=HELD_SHARE))

@@ -66,7 +66,7 @@ class LockPlan:
 
     async def run(self, execution: Execution) -> Result:
         """Lock the tables, in the order of the statement."""
-        if not execution.is_in_block:
+        if not execution.is_in_txn_block:
             raise NoActiveTransactionError("LOCK TABLE can only be used in transaction blocks")
         catalogs, is_first = execution.services.catalogs, execution.holds_catalog
         if is_first and catalogs.is_old:

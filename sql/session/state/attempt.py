@@ -123,9 +123,9 @@ class Attempt(Pace, eq=False):
     calls: CallRecord | None = None
     """Records the calls with effects, and answers those that an earlier attempt has made."""
     is_retry: bool = False
-    """Whether an earlier attempt, outside a block, has met a conflict."""
+    """Whether an earlier attempt, outside a transaction block, has met a conflict."""
     began: float = 0.0
-    """When it began, outside a block, by `Services.clock`."""
+    """When it began, outside a transaction block, by `Services.clock`."""
     may_wait: bool = True
     """Whether it waits for rows that others have locked, or fails."""
     own_sequences: OwnSequences | None = None
@@ -133,7 +133,7 @@ class Attempt(Pace, eq=False):
     is_replay: bool = False
     """Whether the client has had the result of this statement from an earlier attempt."""
     step: JournalStatement | None = None
-    """Its entry for the transaction's journal; None outside a block."""
+    """Its entry for the transaction's journal; None outside a transaction block."""
     exits: ExitStack | None = None
     """The contexts that it has entered, if any, and leaves at its end."""
     notices: list[Notice] = []
@@ -151,7 +151,7 @@ class Attempt(Pace, eq=False):
     grace_until: float | None = None
     """Until when it may keep a version that is no longer the newest."""
     is_committing: bool = False
-    """Outside a block: whether its commit may be under way."""
+    """Outside a transaction block: whether its commit may be under way."""
     is_latched: bool = False
     """Whether it has read all its rows without a timestamp, under a valid lease."""
     may_speculate: bool = True
@@ -161,7 +161,7 @@ class Attempt(Pace, eq=False):
     pauses: int = 0
     """… and its pauses since."""
     speculation: SpeculationRecord | None = None
-    """That of its plan, if it has found that it needs a block, which may be speculative."""
+    """That of its plan, if it has found that it needs a transaction block, which may be speculative."""
 
     def admit(self, effect: Effect) -> None:
         """End speculation unless it allows an effect (rule 65).  Raises SpeculationError if the statement must run again for that."""

@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator, Callable
 
 import pyarrow as pa
 
-from dsdb.sql.duckdb.engine.spool import Spool
+from dsdb.sql.duckdb.runtime.spool import Spool
 from dsdb.sql.errors import ObjectNotInStateError, SqlError
 from dsdb.sql.session.state.journal import StreamRecorder
 

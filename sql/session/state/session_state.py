@@ -81,7 +81,7 @@ class SessionState:
     has_python_state = False
     """Whether its Python functions have left something in SD or GD."""
     transaction_id: int | None = None
-    """Value of txid_current() in the running statement outside a block; None until it asks."""
+    """Value of txid_current() in the running statement outside a transaction block; None until it asks."""
     id_snapshot: tuple[int, str] | None = None
     """The last result of pg_current_snapshot(), after its timestamp."""
 
@@ -110,7 +110,7 @@ class SessionState:
         self.memory_limits: Mapping[str, int] = {}
         """The most that the memory settings may be, in kB."""
         self.caller = Caller()
-        """Lets the engine's functions read the catalogue for this session."""
+        """Lets DuckDB's functions read the catalogue for this session."""
         self.now = self.statement_began = 0
         """The values of now() and statement_timestamp() in the running statement, also for literals such as 'today' in what it stores."""
         self.reads_past = False
@@ -124,7 +124,7 @@ class SessionState:
         """Each change replaces the whole mapping, so a transaction can keep the earlier one without a copy."""
         self.transaction: OpenTransaction | None = None
         self.statement_txn: Transaction | None = None
-        """Transaction of the running statement outside a block, for system.transactions."""
+        """Transaction of the running statement outside a transaction block, for system.transactions."""
         self.query_text: str | None = None
         """The text that the client has sent for the running statement, for current_query()."""
         self.inputs: StatementInputs = NO_INPUTS
@@ -132,7 +132,7 @@ class SessionState:
         self.next_runs: Sequence[tuple[Datum, ...]] = ()
         """Further values for the parameters of the running statement, of the same types.  It may also run for the first ones."""
         self.commits_runs_together = False
-        """Whether those runs may share a transaction outside a block.  The executor resets it if that has failed."""
+        """Whether those runs may share a transaction outside a transaction block.  The executor resets it if that has failed."""
         self.read_only = False
         """Whether new transactions are READ ONLY."""
         self.sequence_values: dict[int, int] = {}

@@ -27,7 +27,7 @@ from dsdb.sql.execute.operators.expressions import compile_single_value
 from dsdb.sql.execute.operators.run import ALL, Meter, Producer, Run, collect
 from dsdb.sql.execute.plans.compiler import compile_operator
 from dsdb.sql.ir.scalars import Compute
-from dsdb.sql.plan.operators import EngineQuery, EngineStep, Snapshot, walk_plan
+from dsdb.sql.plan.operators import DuckdbQuery, DuckdbStep, Snapshot, walk_plan
 from dsdb.sql.plan.tree.queries import plan_tree
 from dsdb.sql.plan.tree.scope import Executor, Options
 from dsdb.sql.ports.transactions import Reader
@@ -107,7 +107,7 @@ class _Function:
                 raise _cannot_wait(self.call.routine)
             root = plan_tree(query, Options(Executor.ROWS, False, False, lambda _: None, None)).root
             root = root.source if isinstance(root, Snapshot) else root
-            if any(isinstance(each, EngineQuery | EngineStep) for each in walk_plan(root)):
+            if any(isinstance(each, DuckdbQuery | DuckdbStep) for each in walk_plan(root)):
                 raise _cannot_wait(self.call.routine)
             compute, type_ = compile_single_value(query), query.columns[0].exposed_type.base if query.columns else UNKNOWN
             scalar = CachedScalar(key, type_, None if compute is None else query.only_value, compute, _values)

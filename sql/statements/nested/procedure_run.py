@@ -32,9 +32,9 @@ from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.session.state.speculation import Effect
 from dsdb.sql.statements.attempt import Scope, run_attempt
 from dsdb.sql.statements.planning import StatementPlanner
-from dsdb.sql.statements.speculation import speculate_in_block
+from dsdb.sql.statements.speculation import speculate_in_txn_block
 from dsdb.sql.statements.transactions.block_catalog import newest_catalog, note_use
-from dsdb.sql.statements.transactions.conflict_errors import error_of_block
+from dsdb.sql.statements.transactions.conflict_errors import error_of_txn_block
 from dsdb.sql.statements.transactions.numeric_reruns import turned_on
 from dsdb.sql.statements.transactions.replay import PAUSE_SECONDS
 from dsdb.sql.statements.transactions.session_transaction import ALONE_ATTEMPTS_MAX, SessionTransactions
@@ -114,7 +114,7 @@ class ProcedureRun:
             transaction = session.transaction or transaction
             transaction.fail()
             catalog = transaction.shown_catalog or await newest_catalog(services.catalogs)
-            failure = await error_of_block(error, session.settings, transaction, catalog, services)
+            failure = await error_of_txn_block(error, session.settings, transaction, catalog, services)
             if isinstance(error, BarredTableError) and not self._has_committed:
                 await services.catalogs.wait_unbarred(error.table_id)
             raise failure from error
@@ -145,7 +145,7 @@ class ProcedureRun:
         transaction = self._transactions.begin(self._session, is_implicit=False)
         transaction.journal.close()
         if record is not None:
-            speculate_in_block(self._session, transaction, self._services, record)
+            speculate_in_txn_block(self._session, transaction, self._services, record)
         if chained is not None:
             transaction.level, transaction.read_only = chained.level, chained.read_only
         transaction.calls = self._calls

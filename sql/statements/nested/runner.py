@@ -19,13 +19,13 @@ from typing import Any
 import pyarrow as pa
 
 from dsdb.large_imports import deferrable_imports
-from dsdb.sql.bind.context.effects import ROW_STATEMENTS, catalog_change, check_read_only, is_refused_in_block, may_use_rows
+from dsdb.sql.bind.context.effects import ROW_STATEMENTS, catalog_change, check_read_only, is_refused_in_txn_block, may_use_rows
 from dsdb.sql.bind.statements.nested import CachedScalar, NestedStatement, nested_statements
 from dsdb.sql.catalog.catalog import Catalog
 from dsdb.sql.cursors.lazy_rows import open_with_effects
 from dsdb.sql.errors import ActiveTransactionError, FeatureNotSupportedError, ReadOnlyTransactionError, SqlError, TableInUseError
-from dsdb.sql.execute.engine_queries.select import batches_of
-from dsdb.sql.execute.operators.engine_runs import row_parts, table_of
+from dsdb.sql.execute.duckdb_queries.select import batches_of
+from dsdb.sql.execute.operators.duckdb_runs import row_parts, table_of
 from dsdb.sql.execute.operators.run import ALL
 from dsdb.sql.execute.plans.query_plan import QueryPlan
 from dsdb.sql.functions.formats import enter_formats, leave_formats
@@ -46,7 +46,7 @@ from dsdb.sql.routines.subtransactions import InnerSavepoint
 from dsdb.sql.session.commands.notifications import ChannelPlan
 from dsdb.sql.session.context.catalog_moves import check_found
 from dsdb.sql.session.context.epochs import begin_epoch
-from dsdb.sql.session.context.execution import BlockNeededError, Execution, Plan
+from dsdb.sql.session.context.execution import Execution, Plan, TxnBlockNeededError
 from dsdb.sql.session.context.port_failures import finish_error, to_sql_error
 from dsdb.sql.session.locks.tables import TableChangedError, check_same_tables
 from dsdb.sql.session.state.attempt import PAUSE_COST, Nesting, OutOfStepError
@@ -222,7 +222,7 @@ class NestedFrame(Frame, kw_only=True):
             cached = planner.known_plan(session, statement, parameters, root.catalog)
             if cached is None or not cached.is_plain_read:
                 _check_allowed(statement, self)
-            if not nesting.has_left_catalog and (root.is_in_block or not commits_with_catalog(root)):
+            if not nesting.has_left_catalog and (root.is_in_txn_block or not commits_with_catalog(root)):
                 await leave_catalog(root, nesting)
             cached = cached or await planner.plan_in_thread(session, statement, parameters, root.catalog)
             if nesting.reader is not None and (not cached.is_plain_read or nesting.steps > nesting.steps_max):
@@ -259,20 +259,20 @@ class NestedFrame(Frame, kw_only=True):
         """Under READ COMMITTED: run a statement at a new snapshot, and again if a row or one of its tables changes under it."""
         caller, nesting = self.execution, self.nesting
         root, session, catalogs = caller.root, caller.session, caller.services.catalogs
-        if not root.is_in_block and cached.tables and not session.reads_past:
-            # Only a block checks its catalogue again after reads at later timestamps.
-            raise BlockNeededError
+        if not root.is_in_txn_block and cached.tables and not session.reads_past:
+            # Only a transaction block checks its catalogue again after reads at later timestamps.
+            raise TxnBlockNeededError
         nesting.has_newer_reads, notices, runs = True, len(root.attempt.notices), 0
         locks, tables = session.locks.changes, len(session.locks.of_transaction)
         while True:
             runs, savepoint = runs + 1, None if cached.is_plain_read else InnerSavepoint(caller)
             try:
-                if cached.tables and root.is_in_block and not catalogs.is_current(root.attempt.held):
+                if cached.tables and root.is_in_txn_block and not catalogs.is_current(root.attempt.held):
                     await check_same_tables(cached.tables, root)
                 # Calls in lockstep have their snapshot already.
                 with txn.nested_statement() if nesting.reader is None else _NO_CONTEXT:
                     found = await _run_once(statement, cached, parameters, self, run, txn)
-                if cached.tables and root.is_in_block and (catalogs.is_old or not catalogs.is_current(root.attempt.held)):
+                if cached.tables and root.is_in_txn_block and (catalogs.is_old or not catalogs.is_current(root.attempt.held)):
                     await check_same_tables(cached.tables, root)
                 return found
             except (StatementRetryError, TableChangedError) as error:
@@ -310,7 +310,7 @@ def _check_allowed(statement: ParsedStatement, frame: Frame) -> None:
         check_unrestricted(statement)
     if statement.as_of is not None:
         raise FeatureNotSupportedError("AS OF SYSTEM TIME is not supported in a function", hint="Give it to the calling statement.")
-    if change is not None and is_refused_in_block(change):
+    if change is not None and is_refused_in_txn_block(change):
         raise ActiveTransactionError(f"{change} cannot be executed from a function")
     if session.reads_past or (session.read_only if session.transaction is None else session.transaction.read_only):
         check_read_only(statement, session)
@@ -332,7 +332,7 @@ def _check_only_reads(statement: ParsedStatement, plan: Plan) -> None:
 
 
 async def _prepare_transaction(statement: ParsedStatement, plan: Plan, root: Execution, nesting: Nesting) -> None:
-    """Make the transaction ready for a statement.  Raises BlockNeededError if there must be a block, and there is none."""
+    """Make the transaction ready for a statement.  Raises TxnBlockNeededError if there must be a transaction block, and there is none."""
     session, transaction = root.session, root.session.transaction
     if session.reads_past and plan.is_writing:
         raise ReadOnlyTransactionError("cannot change rows in a statement AS OF SYSTEM TIME")
@@ -340,7 +340,7 @@ async def _prepare_transaction(statement: ParsedStatement, plan: Plan, root: Exe
     if transaction is None:
         is_query = type(plan) is QueryPlan and not plan.is_locking and (nesting.has_left_catalog or not plan.has_effects)
         if not session.reads_past and (not is_query or reads_after_locks):
-            raise BlockNeededError
+            raise TxnBlockNeededError
         if not is_query:
             raise FeatureNotSupportedError("a function can only run queries in a statement AS OF SYSTEM TIME")
         return
@@ -365,7 +365,7 @@ async def _run_once(
     caller, nesting, plan = frame.execution, frame.nesting, cached.plan
     root, session = caller.root, caller.session
     before, locks = root.catalog, session.locks
-    execution = Execution(root.services, session, root.attempt, before, txn, caller.is_in_block, False, False, root.draft, root, caller)
+    execution = Execution(root.services, session, root.attempt, before, txn, caller.is_in_txn_block, False, False, root.draft, root, caller)
     execution.text, execution.tables, execution.plan, execution.reader = statement.text, cached.tables, plan, nesting.reader
     execution.parameters = cached.values(parameters, statement_values(session))
     mark_statement(cached.is_long or (cached.may_be_heavy and are_heavy([*map(value_of_parameter, parameters)])))

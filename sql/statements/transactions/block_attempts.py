@@ -55,7 +55,7 @@ _OLD_CATALOG_HINT = (
 )
 
 
-class BlockAttempts:
+class TxnBlockAttempts:
     """Runs attempts at the statements in the transaction blocks of a node."""
 
     def __init__(self, services: StatementServices, planner: StatementPlanner) -> None:

@@ -20,7 +20,7 @@ with deferrable_imports():
 MODE_HINT = f"{RETRY_HINT} With isolation_mode = 'postgres', transactions wait for each other instead, as in READ COMMITTED."
 
 
-async def error_of_block(
+async def error_of_txn_block(
     error: PortError | CorruptionError | BarredTableError,
     settings: Settings,
     transaction: OpenTransaction,

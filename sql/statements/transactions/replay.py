@@ -54,7 +54,7 @@ from dsdb.sql.session.state.open_transaction import OpenTransaction
 from dsdb.sql.session.state.result import Notice, Parameter, Result, as_batches
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.session.state.trigger_queue import DeferredQueue
-from dsdb.sql.statements.transactions.block_attempts import BlockAttempts
+from dsdb.sql.statements.transactions.block_attempts import TxnBlockAttempts
 from dsdb.sql.statements.transactions.recording import shown_result
 from dsdb.sql.table.table_rows import Row
 from dsdb.storage.errors import CorruptionError
@@ -75,7 +75,7 @@ CONFLICTS = (TransactionRetryError, DeadlineExceededError, BarredTableError, Out
 class Replayer:
     """Replays the transactions of a node's sessions."""
 
-    def __init__(self, services: Services, attempts: BlockAttempts) -> None:
+    def __init__(self, services: Services, attempts: TxnBlockAttempts) -> None:
         self._services = services
         self._attempt = attempts.attempt
 

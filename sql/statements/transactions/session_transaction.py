@@ -23,7 +23,7 @@ from functools import partial
 import trio
 
 from dsdb.large_imports import deferrable_imports
-from dsdb.sql.bind.context.effects import catalog_change, check_read_only, is_always_serializable, is_refused_in_block
+from dsdb.sql.bind.context.effects import catalog_change, check_read_only, is_always_serializable, is_refused_in_txn_block
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.catalog.draft import OutdatedTableError, check_used
 from dsdb.sql.errors import (
@@ -57,8 +57,8 @@ from dsdb.sql.session.state.open_transaction import OpenTransaction, Transaction
 from dsdb.sql.session.state.result import Notice, Parameter, Result
 from dsdb.sql.session.state.session_state import SessionState, is_plain_setting
 from dsdb.sql.statements.planning import StatementPlanner
-from dsdb.sql.statements.speculation import speculate_in_block
-from dsdb.sql.statements.transactions.block_attempts import BlockAttempts
+from dsdb.sql.statements.speculation import speculate_in_txn_block
+from dsdb.sql.statements.transactions.block_attempts import TxnBlockAttempts
 from dsdb.sql.statements.transactions.block_catalog import check_catalog_after_locks, client_error, newest_catalog
 from dsdb.sql.statements.transactions.draft_commit import commit_with_draft
 from dsdb.sql.statements.transactions.recording import record_failure
@@ -72,20 +72,20 @@ from dsdb.timeline import BEGINS, COMMIT, ENDS, TIMELINE, Purpose, spending
 with deferrable_imports():
     from dsdb.sql.history.as_of import past_timestamp
     from dsdb.sql.session.commands.exported_snapshots import import_snapshot
-    from dsdb.sql.statements.transactions.conflict_errors import error_of_block
+    from dsdb.sql.statements.transactions.conflict_errors import error_of_txn_block
     from dsdb.sql.statements.transactions.notifications import changing_channels, notify_alone
     from dsdb.sql.statements.transactions.numeric_reruns import rerun_widened
     from dsdb.sql.statements.transactions.schema_barriers import barring_tables
 
-_AS_OF_IN_BLOCK = "AS OF SYSTEM TIME is not supported for one statement of a transaction"
+_AS_OF_IN_TXN_BLOCK = "AS OF SYSTEM TIME is not supported for one statement of a transaction"
 ALONE_ATTEMPTS_MAX = 20
-"""Transactions of a statement that needs a block of its own; then the client gets 40001."""
+"""Transactions of a statement that needs a transaction block of its own; then the client gets 40001."""
 
 _CHECK_CONSTRAINTS = ParsedStatement(text="COMMIT", tree=SetConstraints(names=(), is_deferred=False, is_commit=True))
 _FAILED = TransactionStatus.FAILED
 _IN_PROGRESS = Notice("there is already a transaction in progress", ActiveTransactionError.sqlstate, "WARNING")
 _NOT_IN_PROGRESS = Notice("there is no transaction in progress", NoActiveTransactionError.sqlstate, "WARNING")
-_NOT_IN_BLOCK = Notice("SET TRANSACTION can only be used in transaction blocks", NoActiveTransactionError.sqlstate, "WARNING")
+_NOT_IN_TXN_BLOCK = Notice("SET TRANSACTION can only be used in transaction blocks", NoActiveTransactionError.sqlstate, "WARNING")
 
 
 class SessionTransactions:
@@ -93,7 +93,7 @@ class SessionTransactions:
 
     def __init__(self, services: StatementServices, planner: StatementPlanner) -> None:
         self._services = services
-        self.attempts = BlockAttempts(services, planner)
+        self.attempts = TxnBlockAttempts(services, planner)
         self._replayer = Replayer(services, self.attempts)
         self.speculation_records: dict[str, SpeculationRecord] = {}
         """By the name of a procedure, because calls with other literals have other plans."""
@@ -104,7 +104,7 @@ class SessionTransactions:
         Raises SqlErrors.  After an error or a cancellation, a transaction that is still open has failed.
         """
         transaction, change = session.transaction, catalog_change(statement)
-        commits_itself = change is not None and is_refused_in_block(change)
+        commits_itself = change is not None and is_refused_in_txn_block(change)
         if transaction is None:
             # Some schema changes commit by themselves, and a statement AS OF SYSTEM TIME is a transaction of its own.
             if begin is Begin.IMPLICIT and (statement.as_of is not None or commits_itself):
@@ -119,7 +119,7 @@ class SessionTransactions:
                 return None
             return await self.run_within(session, statement, parameters)
         except BaseException as error:
-            fail_block(session, transaction, error)
+            fail_txn_block(session, transaction, error)
             raise
 
     async def run_alone(
@@ -135,7 +135,8 @@ class SessionTransactions:
         """Run a statement that both changes the catalogue and writes rows in a transaction of its own.  Raises SqlErrors.
 
         If others disturb it, the next attempt first bars the tables that it changes, so that it cannot fail again and again.
-        calls: of an attempt outside a block, whose values of sequences it uses.  speculation: the first attempt may be speculative.
+        calls: of an attempt outside a transaction block, whose values of sequences it uses.
+        speculation: the first attempt may be speculative.
         """
         closed: Sequence[TableDescriptor] = ()
         calls, before = calls or CallRecord(), (session.settings, session.sequence_values.copy(), session.last_sequence)
@@ -143,7 +144,7 @@ class SessionTransactions:
             transaction = self.begin(session, is_implicit=False)
             transaction.is_alone, transaction.job, transaction.calls = True, job, calls
             if speculation is not None and attempt == 1:
-                speculate_in_block(session, transaction, self._services, speculation)
+                speculate_in_txn_block(session, transaction, self._services, speculation)
             # The barrier belongs to this transaction, so the statement must not be repeated in another one.
             if closed:
                 transaction.journal.close()
@@ -214,7 +215,7 @@ class SessionTransactions:
         if transaction.status is _FAILED:
             raise failed_transaction()
         if statement.as_of is not None:
-            raise FeatureNotSupportedError(_AS_OF_IN_BLOCK, hint="Give it to BEGIN, or commit first.")
+            raise FeatureNotSupportedError(_AS_OF_IN_TXN_BLOCK, hint="Give it to BEGIN, or commit first.")
         if transaction.read_only:
             check_read_only(statement, session)
         if cursors.by_name or cursors.results:
@@ -257,7 +258,7 @@ class SessionTransactions:
                 transaction.fail()
                 if isinstance(error, OutdatedTableError):
                     raise
-                raise await error_of_block(error, session.settings, transaction, catalog, self._services) from error
+                raise await error_of_txn_block(error, session.settings, transaction, catalog, self._services) from error
             except SqlError as error:
                 # Flushed writes, and moves of an older cursor, cannot be undone.  A COPY that can run again has written nothing.
                 has_moved = cursors.lookups != lookups and any(each.number <= step.cursors for each in cursors.by_name.values())
@@ -289,7 +290,7 @@ class SessionTransactions:
                 await session.transaction.txn.wait_unlocked()
             return result
         except BaseException as error:
-            fail_block(session, transaction or session.transaction, error)
+            fail_txn_block(session, transaction or session.transaction, error)
             raise
 
     async def _control(self, session: SessionState, statement: TransactionStatement, begin: Begin) -> Result:
@@ -322,7 +323,7 @@ class SessionTransactions:
                 return Result("SET")
             case Verb.SET_TRANSACTION:
                 if transaction is None and not begin:
-                    return Result("SET", notices=(_NOT_IN_BLOCK,))
+                    return Result("SET", notices=(_NOT_IN_TXN_BLOCK,))
                 await self._set_modes(session, transaction or self.begin(session, is_implicit=begin is Begin.IMPLICIT), statement)
                 return Result("SET")
         if transaction is None:
@@ -487,7 +488,7 @@ class SessionTransactions:
             raise error
         catalog = transaction.shown_catalog
         assert catalog is not None
-        raise await error_of_block(error, settings, transaction, catalog, self._services) from error
+        raise await error_of_txn_block(error, settings, transaction, catalog, self._services) from error
 
     async def _commit_writes(self, session: SessionState, transaction: OpenTransaction) -> Timestamp:
         catalogs = self._services.catalogs
@@ -520,7 +521,7 @@ class SessionTransactions:
                 await transaction.txn.confirm_locks()
 
 
-def fail_block(session: SessionState, transaction: OpenTransaction | None, error: BaseException) -> None:
+def fail_txn_block(session: SessionState, transaction: OpenTransaction | None, error: BaseException) -> None:
     """Fail a transaction, if it is still open, after the error of a client's statement.  Raises DeadlockDetectedError in its place."""
     if isinstance(error, SerializationError) and transaction is not None:
         session.retry_start_ts = transaction.txn.start_ts

@@ -1,4 +1,4 @@
-"""Commits the transaction of a statement outside a block, within the lease of its catalogue."""
+"""Commits the transaction of a statement outside a transaction block, within the lease of its catalogue."""
 
 from collections.abc import Awaitable
 

@@ -9,14 +9,14 @@ from typing import Any
 from dsdb.sql.text.characters import split_at_blanks
 from dsdb.sql.types.array_format import items_of_text, text_of_items
 from dsdb.sql.types.builtin.vectors import vector_type
-from dsdb.sql.types.engine_operands import render_constant
+from dsdb.sql.types.duckdb_operands import render_constant
 from dsdb.sql.types.sql_type import INT2VECTOR, OIDVECTOR, Conversion, SqlType, TypeDefinition, TypeName, define_types
 from dsdb.sql.types.styles.formats import Formats
 from dsdb.storage.arrays import ShapedArray, from_wire, map_items, nested, shape_key
 from dsdb.storage.datum import Datum, Kind
 from dsdb.storage.encoding.array_header import listed
 
-_ENGINE_FILLERS = {
+_DUCKDB_FILLERS = {
     Kind.TEXT: "''",
     Kind.DATE: "'epoch'",
     Kind.TIME: "'00:00'",
@@ -25,7 +25,7 @@ _ENGINE_FILLERS = {
     Kind.UUID: f"'{'0' * 32}'",
     **dict.fromkeys((Kind.BYTES, Kind.ROW), "unhex('90')"),
 }
-"""The fillers of headers (`array_header.FILLERS`) in the engine's SQL, where they are not 0."""
+"""The fillers of headers (`array_header.FILLERS`) in DuckDB's SQL, where they are not 0."""
 
 
 class _Array(TypeDefinition):
@@ -70,15 +70,15 @@ class _Array(TypeDefinition):
 
         return loaded
 
-    def engine_type(self, type_: SqlType) -> str:
-        return f"{_item(type_).definition.engine_type(_item(type_))}[]"
+    def duckdb_type(self, type_: SqlType) -> str:
+        return f"{_item(type_).definition.duckdb_type(_item(type_))}[]"
 
-    def engine_constant(self, value: Any, type_: SqlType) -> str:
+    def duckdb_constant(self, value: Any, type_: SqlType) -> str:
         item = _item(type_)
         places = listed(value, True)
-        filler = f"CAST({_ENGINE_FILLERS.get(item.kind, 0)} AS {item.definition.engine_type(item)})"
+        filler = f"CAST({_DUCKDB_FILLERS.get(item.kind, 0)} AS {item.definition.duckdb_type(item)})"
         header = [filler if place else "NULL" for place in places[: len(places) - len(value)]]
-        return f"CAST([{', '.join([*header, *[render_constant(each, item) for each in value]])}] AS {self.engine_type(type_)})"
+        return f"CAST([{', '.join([*header, *[render_constant(each, item) for each in value]])}] AS {self.duckdb_type(type_)})"
 
 
 class _Vector(_Array):

@@ -19,7 +19,7 @@ def on_or_off(text: str) -> str | None:
 
 class _Boolean(TypeDefinition):
     kind = Kind.BOOL
-    engine = "BOOLEAN"
+    duckdb = "BOOLEAN"
 
     def parse(self, text: str, type_: SqlType) -> bool:
         value = BOOLEANS.get(text.strip(BLANKS).lower())
@@ -39,10 +39,10 @@ class _Boolean(TypeDefinition):
     def receiver(self, type_: SqlType) -> Callable[[bytes], Datum]:
         return _decode_bool
 
-    def engine_constant(self, value: Any, type_: SqlType) -> str:
+    def duckdb_constant(self, value: Any, type_: SqlType) -> str:
         return "TRUE" if value else "FALSE"
 
-    def engine_from_text(self, text: str, type_: SqlType, udf: str) -> str:
+    def duckdb_from_text(self, text: str, type_: SqlType, udf: str) -> str:
         return f"(CASE WHEN {text} IN ('t', 'f', 'true', 'false') THEN {text} IN ('t', 'true') WHEN {text} IS NOT NULL THEN {udf} END)"
 
 

@@ -12,7 +12,7 @@ from dsdb.storage.datum import Datum, Kind
 
 class _Bytes(TypeDefinition):
     kind = Kind.BYTES
-    engine = "BLOB"
+    duckdb = "BLOB"
 
     def parse(self, text: str, type_: SqlType) -> bytes:
         if text.startswith("\\x"):
@@ -50,10 +50,10 @@ class _Bytes(TypeDefinition):
     def receiver(self, type_: SqlType) -> Callable[[bytes], Datum]:
         return bytes
 
-    def engine_constant(self, value: Any, type_: SqlType) -> str:
+    def duckdb_constant(self, value: Any, type_: SqlType) -> str:
         return f"unhex('{value.hex()}')"
 
-    def engine_to_text(self, text: str, type_: SqlType, udf: str) -> str:
+    def duckdb_to_text(self, text: str, type_: SqlType, udf: str) -> str:
         return f"('\\x' || lower(hex({text})))"
 
 

@@ -20,8 +20,8 @@ class _Citext(Text):
         key = super().key_bytes(type_) or str.encode
         return lambda text: key(lower(text))
 
-    def engine_key(self, text: str, type_: SqlType) -> str:
-        return super().engine_key(f"lower({text})", type_) or f"encode(lower({text}))"
+    def duckdb_key(self, text: str, type_: SqlType) -> str:
+        return super().duckdb_key(f"lower({text})", type_) or f"encode(lower({text}))"
 
 
 def _as_text(source: SqlType, _: SqlType) -> Conversion:

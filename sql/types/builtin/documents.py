@@ -13,8 +13,8 @@ from dsdb.sql.errors import InvalidParameterError
 from dsdb.sql.text.names import quoted_text
 from dsdb.sql.types.builtin.integers import NUMBERS
 from dsdb.sql.types.collation import collation_key
+from dsdb.sql.types.duckdb_operands import once, value_of_operand
 from dsdb.sql.types.encodings import decode_value
-from dsdb.sql.types.engine_operands import once, value_of_operand
 from dsdb.sql.types.json_nesting import decoded
 from dsdb.sql.types.json_text import json_typeof, normalised, parse_json, sort_key, value_of
 from dsdb.sql.types.sql_type import (
@@ -35,7 +35,7 @@ _JSONB_VERSION = b"\x01"
 """First byte of a JSONB, before its text."""
 
 
-_ENGINE_KEY = """CASE WHEN starts_with({0}, '"') AND NOT contains({0}, '\\')
+_DUCKDB_KEY = """CASE WHEN starts_with({0}, '"') AND NOT contains({0}, '\\')
         THEN encode(concat('2', substr({0}, 2, length({0}) - 2), chr(0)))
     WHEN ascii({0}) BETWEEN ascii('-') AND ascii('9') AND strlen({0}) < 100 THEN encode(jsonb_number_key({0}))
     WHEN {0} = 'null' THEN encode('1') WHEN {0} = 'false' THEN encode('4') WHEN {0} = 'true' THEN encode('5')
@@ -68,10 +68,10 @@ class _Jsonb(_Json):
     def key_bytes(self, type_: SqlType) -> Callable[[Any], bytes]:
         return sort_key if type_.collation is None else partial(collated_key, type_.collation.locale)
 
-    def engine_key(self, text: str, type_: SqlType) -> str | None:
+    def duckdb_key(self, text: str, type_: SqlType) -> str | None:
         if type_.collation is not None:
             return f'"py collated jsonb key"({quoted_text(type_.collation.locale)}, {text})'
-        return None if value_of_operand(text) is not None else once(_ENGINE_KEY.format, text)
+        return None if value_of_operand(text) is not None else once(_DUCKDB_KEY.format, text)
 
 
 def collated_key(locale: str, document: str) -> bytes:
@@ -111,10 +111,10 @@ _USUAL_SCALARS = {
         for name in (TypeName.SMALLINT, TypeName.INT, TypeName.BIGINT)
     },
 }
-"""The engine's SQL of these casts.  It gives NULL for the values that it leaves to Python."""
+"""DuckDB's SQL of these casts.  It gives NULL for the values that it leaves to Python."""
 
 
-def _engine_scalar(target: TypeName) -> str:
+def _duckdb_scalar(target: TypeName) -> str:
     usual = _USUAL_SCALARS.get(target)
     return "{udf}" if usual is None else f"coalesce({usual}, CASE WHEN {{0}} IS NOT NULL THEN {{udf}} END)"
 
@@ -125,6 +125,6 @@ define_types(
 )
 define_casts(
     Cast(TypeName.JSON, TypeName.JSONB, CastContext.ASSIGNMENT, lambda _, __: normalised, '"py text to jsonb"({0})'),
-    Cast(TypeName.JSONB, TypeName.JSON, CastContext.ASSIGNMENT, engine="{0}"),
-    *[Cast(TypeName.JSONB, name, CastContext.EXPLICIT, _to_scalar, _engine_scalar(name)) for name in (TypeName.BOOL, *NUMBERS)],
+    Cast(TypeName.JSONB, TypeName.JSON, CastContext.ASSIGNMENT, duckdb="{0}"),
+    *[Cast(TypeName.JSONB, name, CastContext.EXPLICIT, _to_scalar, _duckdb_scalar(name)) for name in (TypeName.BOOL, *NUMBERS)],
 )

@@ -14,7 +14,7 @@ from dsdb.storage.datum import Kind
 
 class _Enum(TypeDefinition):
     kind = Kind.INT
-    engine = "BIGINT"
+    duckdb = "BIGINT"
     is_generic = True
 
     def describe(self, type_: SqlType) -> str:
@@ -29,16 +29,16 @@ class _Enum(TypeDefinition):
     def loader(self, type_: SqlType) -> Conversion | None:
         return _labels(type_).label
 
-    def engine_constant(self, value: Any, type_: SqlType) -> str:
+    def duckdb_constant(self, value: Any, type_: SqlType) -> str:
         return f"CAST({value!r} AS BIGINT)"
 
-    def engine_from_text(self, text: str, type_: SqlType, udf: str) -> str:
+    def duckdb_from_text(self, text: str, type_: SqlType, udf: str) -> str:
         labels = _labels(type_)
         numbers = " ".join([f"WHEN {quoted_text(label)} THEN {labels.number(label)}" for label in labels.labels])
         problem = quoted_text(f'[22P02] invalid input value for enum {labels}: "')
         return f"CAST((CASE {text} {numbers} ELSE error({problem} || {text} || '\"') END) AS BIGINT)"
 
-    def engine_to_text(self, text: str, type_: SqlType, udf: str) -> str:
+    def duckdb_to_text(self, text: str, type_: SqlType, udf: str) -> str:
         branches = " ".join([f"WHEN {known} THEN {quoted_text(label)}" for known, label in _labels(type_).values])
         return f"(CASE {text} {branches} END)"
 

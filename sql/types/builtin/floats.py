@@ -30,10 +30,10 @@ class _Float(TypeDefinition):
     is_float = is_numeric = True
     is_key_order = False
 
-    def __init__(self, name: TypeName, sql_name: str, entry: str, engine: str, form: str, bits: int) -> None:
+    def __init__(self, name: TypeName, sql_name: str, entry: str, duckdb: str, form: str, bits: int) -> None:
         super().__init__(name, sql_name, entry)
-        self.engine, self.width, self.bulk_form = engine, self.entry.size, (form, 0)
-        self.engine_pattern = None if name is TypeName.REAL else r"[+-]?[0-9]{1,15}(\.[0-9]{1,15})?"
+        self.duckdb, self.width, self.bulk_form = duckdb, self.entry.size, (form, 0)
+        self.duckdb_pattern = None if name is TypeName.REAL else r"[+-]?[0-9]{1,15}(\.[0-9]{1,15})?"
         self._packed, self._bits = struct.Struct(form), bits
 
     def parse(self, text: str, type_: SqlType) -> float:
@@ -69,8 +69,8 @@ class _Float(TypeDefinition):
     def sort_key(self, type_: SqlType) -> Conversion | None:
         return _float_key
 
-    def engine_to_text(self, text: str, type_: SqlType, udf: str) -> str:
-        # The engine and Postgres switch to exponents at different sizes.
+    def duckdb_to_text(self, text: str, type_: SqlType, udf: str) -> str:
+        # DuckDB and Postgres switch to exponents at different sizes.
         is_plain = f"{text} = 0 OR abs({text}) BETWEEN 0.0001 AND 999999"
         return f"(CASE WHEN {is_plain} THEN regexp_replace(CAST({text} AS VARCHAR), '\\.0$', '') ELSE {udf} END)"
 

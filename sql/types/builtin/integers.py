@@ -48,9 +48,9 @@ class _Integer(TypeDefinition):
     kind = Kind.INT
     is_integer = is_numeric = True
 
-    def __init__(self, name: TypeName, sql_name: str, entry: str, engine: str, form: str, digits: int) -> None:
+    def __init__(self, name: TypeName, sql_name: str, entry: str, duckdb: str, form: str, digits: int) -> None:
         super().__init__(name, sql_name, entry)
-        self.engine, self.engine_pattern = engine, f"[+-]?[0-9]{{1,{digits}}}"
+        self.duckdb, self.duckdb_pattern = duckdb, f"[+-]?[0-9]{{1,{digits}}}"
         self.width = self.entry.size
         self.bulk_form = (form, 0)
         self._packed = struct.Struct(form)
@@ -88,7 +88,7 @@ class _Oid(_Integer):
 
     def __init__(self, name: TypeName, entry: str) -> None:
         super().__init__(name, entry.partition(" ")[0], entry, "BIGINT", ">I", 9)
-        self.width, self.engine_pattern = 8, "[0-9]{1,9}"
+        self.width, self.duckdb_pattern = 8, "[0-9]{1,9}"
 
     def parse(self, text: str, type_: SqlType) -> int:
         if "_" in text or PREFIXED_INTEGER.fullmatch(text.strip(BLANKS)):

@@ -205,7 +205,7 @@ class _Path(_Labels):
         # Paths sort label by label, but a dot would sort after a hyphen.
         return lambda path: path.replace(".", " ").encode()
 
-    def engine_key(self, text: str, type_: SqlType) -> str:
+    def duckdb_key(self, text: str, type_: SqlType) -> str:
         return f"encode(replace({text}, '.', ' '))"
 
 

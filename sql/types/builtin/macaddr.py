@@ -27,7 +27,7 @@ _FILLER = b"\xff\xfe"
 
 
 class _MacAddress(TypeDefinition):
-    engine_pattern = "[0-9a-f]{2}(:[0-9a-f]{2}){5}"
+    duckdb_pattern = "[0-9a-f]{2}(:[0-9a-f]{2}){5}"
 
     def parse(self, text: str, type_: SqlType) -> str:
         word = text.strip(BLANKS).lower()
@@ -47,7 +47,7 @@ class _MacAddress(TypeDefinition):
 
 
 class _LongMacAddress(_MacAddress):
-    engine_pattern = "[0-9a-f]{2}(:[0-9a-f]{2}){7}"
+    duckdb_pattern = "[0-9a-f]{2}(:[0-9a-f]{2}){7}"
 
     def parse(self, text: str, type_: SqlType) -> str:
         found = _LONG_FORM.fullmatch(text)

@@ -16,8 +16,8 @@ from dsdb.sql.types.sql_type import Cast, CastContext, SqlType, TypeDefinition, 
 from dsdb.storage.datum import INT64_MAX, INT64_MIN, Datum
 
 MONEY = SqlType(TypeName.MONEY)
-ENGINE_CENTS = "CAST(translate({0}, '$,.', '') AS HUGEINT)"
-"""`cents_of` in the engine's SQL."""
+DUCKDB_CENTS = "CAST(translate({0}, '$,.', '') AS HUGEINT)"
+"""`cents_of` in DuckDB's SQL."""
 _TEXT = deferrable_pattern(r"\s*+\$?\s*+[-+(]?\s*+\$?\s*+([0-9,]*+)(?:\.(,*+[0-9]?,*+[0-9]?,*+[0-9]?)[0-9]*+)?[-+$)\s]*+", re.ASCII)
 _BINARY = struct.Struct("!q")
 
@@ -47,7 +47,7 @@ def _amount(value: str) -> Decimal:
 
 class _Money(TypeDefinition):
     has_one_spelling = True
-    engine_pattern = r"\$[1-9][0-9]{0,2}(,[0-9]{3}){0,4}\.[0-9]{2}"
+    duckdb_pattern = r"\$[1-9][0-9]{0,2}(,[0-9]{3}){0,4}\.[0-9]{2}"
 
     def parse(self, text: str, type_: SqlType) -> str:
         if (found := _TEXT.fullmatch(text)) is None:
@@ -63,8 +63,8 @@ class _Money(TypeDefinition):
     def key_bytes(self, type_: SqlType) -> Callable[[Any], bytes]:
         return lambda value: b"%016X" % (cents_of(value) - INT64_MIN)
 
-    def engine_key(self, text: str, type_: SqlType) -> str:
-        return f"encode(lpad(hex(CAST({ENGINE_CENTS.format(text)} + {-INT64_MIN} AS UBIGINT)), 16, '0'))"
+    def duckdb_key(self, text: str, type_: SqlType) -> str:
+        return f"encode(lpad(hex(CAST({DUCKDB_CENTS.format(text)} + {-INT64_MIN} AS UBIGINT)), 16, '0'))"
 
 
 define_types(_Money(TypeName.MONEY, "money", "money 790 791 8 N f d p 0 886 887 2492 2493"))

@@ -125,7 +125,7 @@ def _read_v6(text: str) -> Address:
 
 
 class _Inet(TypeDefinition):
-    engine_pattern: str | None = f"{_OCTET_PATTERN}([.]{_OCTET_PATTERN}){{3}}"
+    duckdb_pattern: str | None = f"{_OCTET_PATTERN}([.]{_OCTET_PATTERN}){{3}}"
     has_longer_cast = has_one_spelling = True
     is_network = False
 
@@ -141,7 +141,7 @@ class _Inet(TypeDefinition):
     def text_cast(self, type_: SqlType) -> Callable[[Any], str]:
         return lambda value: value if "/" in value else f"{value}/{V6_BITS if ':' in value else V4_BITS}"
 
-    def engine_to_text(self, text: str, type_: SqlType, udf: str) -> str:
+    def duckdb_to_text(self, text: str, type_: SqlType, udf: str) -> str:
         return f"({text} || CASE WHEN contains({text}, '/') THEN '' WHEN contains({text}, ':') THEN '/{V6_BITS}' ELSE '/{V4_BITS}' END)"
 
     def sender(self, type_: SqlType) -> Callable[[Any], bytes]:
@@ -169,7 +169,7 @@ class _Inet(TypeDefinition):
 
 
 class _Cidr(_Inet):
-    engine_pattern = None
+    duckdb_pattern = None
     has_longer_cast = False
     is_network = True
 

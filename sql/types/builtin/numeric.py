@@ -1,11 +1,11 @@
 """NUMERIC, with or without precision and scale.
 
-NUMERIC(p, s) with more digits than Arrow and the engine have, or a scale outside 0 to p, is a NUMERIC without precision whose
+NUMERIC(p, s) with more digits than Arrow and DuckDB have, or a scale outside 0 to p, is a NUMERIC without precision whose
 `SqlType.modifier` limits the values.  Only this form holds NaN, so columns and casts that meet one change to it (`with_nan`).
 
 The binary form is: number of groups of four digits, weight of the first, sign, digits after the point, groups.
 
-Not here: arithmetic, and how the engine computes with a NUMERIC without precision, which it has as text (`functions.decimals`).
+Not here: arithmetic, and how DuckDB computes with a NUMERIC without precision, which it has as text (`functions.decimals`).
 """
 
 import re
@@ -44,7 +44,7 @@ _ONE = Decimal(1)
 _INFINITY, _NEGATIVE_INFINITY = 0xD000, 0xF000
 _NEGATIVE, _NAN = 0x4000, 0xC000
 DECIMAL_PRECISION_MAX = 38
-"""Largest `SqlType.precision`: Arrow and the engine hold no more digits."""
+"""Largest `SqlType.precision`: Arrow and DuckDB hold no more digits."""
 _SCALE_BITS = 0x7FF
 """Of a modifier, in two's complement."""
 WIDE_NUMERICS = "wide_numerics"
@@ -65,7 +65,7 @@ class NanError(FeatureNotSupportedError):
 
 
 def is_nan_error(error: BaseException) -> TypeGuard[FeatureNotSupportedError]:
-    """Tell whether an error is a NanError, or was one in the engine or at another node."""
+    """Tell whether an error is a NanError, or was one in DuckDB or at another node."""
     return isinstance(error, NanError) or (isinstance(error, FeatureNotSupportedError) and error.message == NanError.MESSAGE)
 
 
@@ -75,7 +75,7 @@ def too_many_digits(message: str = "numeric field overflow") -> NumericOutOfRang
 
 
 def remedying_setting(error: BaseException) -> str | None:
-    """Return the setting that may prevent an error of a NUMERIC(p, s), also of the engine or another node; None for other errors."""
+    """Return the setting that may prevent an error of a NUMERIC(p, s), also of DuckDB or another node; None for other errors."""
     if isinstance(error, NumericOutOfRangeError):
         return WIDE_NUMERICS if error.hint == _WIDENING_HINT or (error.detail or "").startswith(_LARGEST_FIELD) else None
     return "allow_nan" if is_nan_error(error) else None
@@ -84,7 +84,7 @@ def remedying_setting(error: BaseException) -> str | None:
 class _Numeric(TypeDefinition):
     kind = Kind.DECIMAL
     is_numeric = True
-    engine_pattern = r"[+-]?[0-9]{1,18}(\.[0-9]{1,18})?"
+    duckdb_pattern = r"[+-]?[0-9]{1,18}(\.[0-9]{1,18})?"
 
     def describe(self, type_: SqlType) -> str:
         digits = declared_digits(type_)
@@ -147,15 +147,15 @@ class _Numeric(TypeDefinition):
     def loader(self, type_: SqlType) -> Conversion | None:
         return Decimal
 
-    def engine_type(self, type_: SqlType) -> str:
+    def duckdb_type(self, type_: SqlType) -> str:
         return "VARCHAR" if type_.precision is None else f"DECIMAL({type_.precision},{type_.scale or 0})"
 
-    def engine_from_text(self, text: str, type_: SqlType, udf: str) -> str:
-        return super().engine_from_text(text, type_, f"CAST({udf} AS {self.engine_type(type_)})")
+    def duckdb_from_text(self, text: str, type_: SqlType, udf: str) -> str:
+        return super().duckdb_from_text(text, type_, f"CAST({udf} AS {self.duckdb_type(type_)})")
 
-    def engine_to_text(self, text: str, type_: SqlType, udf: str) -> str:
+    def duckdb_to_text(self, text: str, type_: SqlType, udf: str) -> str:
         if type_.scale == DECIMAL_PRECISION_MAX:
-            # The engine omits the zero before the point if the type has no digit there.
+            # DuckDB omits the zero before the point if the type has no digit there.
             return f"replace(CAST({text} AS VARCHAR), '.', '0.')"
         return text if type_.precision is None else f"CAST(CAST({text} AS DECIMAL(38,{type_.scale or 0})) AS VARCHAR)"
 

@@ -5,14 +5,14 @@ import struct
 from collections.abc import Callable
 from typing import Any
 
-from dsdb.sql.types.engine_operands import once
+from dsdb.sql.types.duckdb_operands import once
 from dsdb.sql.types.sql_type import SqlType, TypeDefinition, TypeName, define_types, invalid_text
 from dsdb.storage.datum import Datum
 
 PG_LSN = SqlType(TypeName.PG_LSN)
 _TEXT = re.compile(r"([0-9a-fA-F]{1,8})/([0-9a-fA-F]{1,8})")
 _BINARY = struct.Struct("!Q")
-_ENGINE_KEY = "encode(lpad(split_part({0}, '/', 1), 8, '0') || lpad(split_part({0}, '/', 2), 8, '0'))"
+_DUCKDB_KEY = "encode(lpad(split_part({0}, '/', 1), 8, '0') || lpad(split_part({0}, '/', 2), 8, '0'))"
 
 
 def lsn_number(text: str) -> int:
@@ -43,8 +43,8 @@ class _Lsn(TypeDefinition):
     def key_bytes(self, type_: SqlType) -> Callable[[Any], bytes]:
         return lambda value: b"%016X" % lsn_number(value)
 
-    def engine_key(self, text: str, type_: SqlType) -> str:
-        return once(_ENGINE_KEY.format, text)
+    def duckdb_key(self, text: str, type_: SqlType) -> str:
+        return once(_DUCKDB_KEY.format, text)
 
 
 define_types(_Lsn(TypeName.PG_LSN, "pg_lsn", "pg_lsn 3220 3221 8 U f d p 0 3229 3230 3238 3239"))

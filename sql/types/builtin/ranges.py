@@ -135,8 +135,8 @@ def _define(word: str, subtype: SqlType, oid: int, multirange_oids: str, followi
         _Multirange(multiple, f"{word}multirange", f"{word}multirange {multirange_oids} {traits} {MULTIRANGE_READER} 4232 4233 4234"),
     )
     DEFINITIONS[single].has_one_spelling = DEFINITIONS[multiple].has_one_spelling = subtype != NUMERIC
-    engine = f"('{{{{' || CASE WHEN {{0}} = '{EMPTY}' THEN '' ELSE {{0}} END || '}}}}')"
-    define_casts(Cast(single, multiple, CastContext.EXPLICIT, lambda _, __: as_multirange, engine))
+    duckdb = f"('{{{{' || CASE WHEN {{0}} = '{EMPTY}' THEN '' ELSE {{0}} END || '}}}}')"
+    define_casts(Cast(single, multiple, CastContext.EXPLICIT, lambda _, __: as_multirange, duckdb))
     return RangeFamily(subtype, SqlType(single), SqlType(multiple), following)
 
 

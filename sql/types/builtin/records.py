@@ -17,7 +17,7 @@ from dsdb.storage.encoding.composite_codec import encode_composite
 
 class _Record(TypeDefinition):
     kind = Kind.ROW
-    engine = "BLOB"
+    duckdb = "BLOB"
     is_pseudo = is_generic = True
 
     def describe(self, type_: SqlType) -> str:
@@ -44,7 +44,7 @@ class _Record(TypeDefinition):
     def loader(self, type_: SqlType) -> Conversion | None:
         return row_function(type_, lambda field: field.definition.loader(field), lambda _, items: tuple(items))
 
-    def engine_constant(self, value: Any, type_: SqlType) -> str:
+    def duckdb_constant(self, value: Any, type_: SqlType) -> str:
         return f"unhex('{encode_composite(value).hex()}')"
 
 

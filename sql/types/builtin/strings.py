@@ -51,7 +51,7 @@ class _Literal(TypeDefinition):
     def receiver(self, type_: SqlType) -> Callable[[bytes], Datum]:
         return decode_value
 
-    def engine_to_text(self, text: str, type_: SqlType, udf: str) -> str:
+    def duckdb_to_text(self, text: str, type_: SqlType, udf: str) -> str:
         return text
 
 
@@ -66,11 +66,11 @@ class Text(_Literal):
             return None
         return (lambda text: collation_key(*order, text.rstrip(" "))) if self.is_padded else partial(collation_key, *order)
 
-    def engine_key(self, text: str, type_: SqlType) -> str | None:
+    def duckdb_key(self, text: str, type_: SqlType) -> str | None:
         """Print the same."""
         if (order := order_of(type_.collation)) is None:
             return None
-        return f'"py collation key"({quoted_text(order[0])}, {order[1]}, {self.engine_to_text(text, type_, "")})'
+        return f'"py collation key"({quoted_text(order[0])}, {order[1]}, {self.duckdb_to_text(text, type_, "")})'
 
     def sizes(self, type_: SqlType) -> TypeSizes:
         """Return the length in characters and in bytes."""
@@ -112,13 +112,13 @@ class _Char(_Varchar):
     def sort_key(self, type_: SqlType) -> Conversion | None:
         return self.key_bytes(type_) or unpadded
 
-    def engine_key(self, text: str, type_: SqlType) -> str | None:
-        return super().engine_key(text, type_) or f"encode({self.engine_to_text(text, type_, '')})"
+    def duckdb_key(self, text: str, type_: SqlType) -> str | None:
+        return super().duckdb_key(text, type_) or f"encode({self.duckdb_to_text(text, type_, '')})"
 
     def text_cast(self, type_: SqlType) -> Callable[[Any], str]:
         return unpadded
 
-    def engine_to_text(self, text: str, type_: SqlType, udf: str) -> str:
+    def duckdb_to_text(self, text: str, type_: SqlType, udf: str) -> str:
         return f"rtrim({text}, ' ')"
 
 
@@ -184,9 +184,9 @@ def _of_signed_code(code: int) -> str:
     return _byte_text(code & 255)
 
 
-_ENGINE_SIGNED_CODE = """(CASE WHEN strlen({0}) <= 1 THEN ascii({0})
+_DUCKDB_SIGNED_CODE = """(CASE WHEN strlen({0}) <= 1 THEN ascii({0})
     ELSE (ascii(({0})[2]) - 48) * 64 + (ascii(({0})[3]) - 48) * 8 + ascii(({0})[4]) - 48 - 256 END)"""
-_ENGINE_OF_SIGNED_CODE = """(CASE WHEN {0} NOT BETWEEN -128 AND 127 THEN error('[22003] "char" out of range')
+_DUCKDB_OF_SIGNED_CODE = """(CASE WHEN {0} NOT BETWEEN -128 AND 127 THEN error('[22003] "char" out of range')
     WHEN {0} < 0 THEN chr(92) || printf('%o', {0} & 255) WHEN {0} = 0 THEN '' ELSE chr({0} & 127) END)"""
 """Both are without a Python function, which the nodes of earlier releases would lack."""
 
@@ -200,6 +200,6 @@ define_types(
     _Literal(TypeName.REFCURSOR, "refcursor", "refcursor 1790 2201 -1 U f i x 0 46 47 2414 2415"),
 )
 define_casts(
-    Cast(TypeName.INTERNAL_CHAR, TypeName.INT, CastContext.EXPLICIT, lambda _, __: _signed_code, _ENGINE_SIGNED_CODE),
-    Cast(TypeName.INT, TypeName.INTERNAL_CHAR, CastContext.ASSIGNMENT, lambda _, __: _of_signed_code, _ENGINE_OF_SIGNED_CODE),
+    Cast(TypeName.INTERNAL_CHAR, TypeName.INT, CastContext.EXPLICIT, lambda _, __: _signed_code, _DUCKDB_SIGNED_CODE),
+    Cast(TypeName.INT, TypeName.INTERNAL_CHAR, CastContext.ASSIGNMENT, lambda _, __: _of_signed_code, _DUCKDB_OF_SIGNED_CODE),
 )

@@ -9,14 +9,14 @@ from collections.abc import Callable
 from typing import Any
 
 from dsdb.sql.errors import FeatureNotSupportedError
-from dsdb.sql.types.engine_operands import once
+from dsdb.sql.types.duckdb_operands import once
 from dsdb.sql.types.sql_type import SqlType, TypeDefinition, TypeName, define_types, invalid_text
 from dsdb.storage.datum import Datum
 
 TID = SqlType(TypeName.TID)
 _TEXT = re.compile(r"\s*\(\s*0*([0-9]{1,10}),\s*0*([0-9]{1,99000})\)\s*", re.ASCII)
 _BINARY = struct.Struct("!IH")
-_ENGINE_KEY = "encode(lpad(substr(split_part({0}, ',', 1), 2), 10, '0') || lpad(CAST(length({0}) AS VARCHAR), 5, '0') || {0})"
+_DUCKDB_KEY = "encode(lpad(substr(split_part({0}, ',', 1), 2), 10, '0') || lpad(CAST(length({0}) AS VARCHAR), 5, '0') || {0})"
 
 
 class _Tid(TypeDefinition):
@@ -37,8 +37,8 @@ class _Tid(TypeDefinition):
     def key_bytes(self, type_: SqlType) -> Callable[[Any], bytes]:
         return lambda value: f"{value[1 : value.index(',')]:0>10}{len(value):05}{value}".encode()
 
-    def engine_key(self, text: str, type_: SqlType) -> str:
-        return once(_ENGINE_KEY.format, text)
+    def duckdb_key(self, text: str, type_: SqlType) -> str:
+        return once(_DUCKDB_KEY.format, text)
 
 
 def _packed(value: str) -> bytes:

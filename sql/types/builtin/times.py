@@ -57,13 +57,13 @@ _YEAR_DAYS = 365
 SECOND_DIGITS_MAX = 6
 _ISO_TIMESTAMP = "[1-9][0-9]{3}-[0-9]{2}-[0-9]{2}[ T]([01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9]([.][0-9]{1,6})?"
 ISO_MOMENT = _ISO_TIMESTAMP + "(Z|[+-](0[0-9]|1[0-5])(:[0-5][0-9])?)"
-"""Matches texts with an offset that the engine reads as Postgres does."""
+"""Matches texts with an offset that DuckDB reads as Postgres does."""
 
 
 class _Date(TypeDefinition):
     kind = Kind.DATE
-    engine = "DATE"
-    engine_pattern = "[1-9][0-9]{3}-[0-9]{2}-[0-9]{2}"
+    duckdb = "DATE"
+    duckdb_pattern = "[1-9][0-9]{3}-[0-9]{2}-[0-9]{2}"
     bulk_form = (">i", _DAYS_TO_2000)
 
     def sizes(self, type_: SqlType) -> TypeSizes:
@@ -90,13 +90,13 @@ class _Date(TypeDefinition):
     def loader(self, type_: SqlType) -> Conversion | None:
         return _load_date
 
-    def engine_constant(self, value: Any, type_: SqlType) -> str:
-        # Print the number, not the text: the engine parses years before 1 and after 9999 differently.
+    def duckdb_constant(self, value: Any, type_: SqlType) -> str:
+        # Print the number, not the text: DuckDB parses years before 1 and after 9999 differently.
         is_infinite = abs(value) == DATE_INFINITY
-        return super().engine_constant(value, type_) if is_infinite else f"(DATE '1970-01-01' + CAST({value} AS INTEGER))"
+        return super().duckdb_constant(value, type_) if is_infinite else f"(DATE '1970-01-01' + CAST({value} AS INTEGER))"
 
-    def engine_to_text(self, text: str, type_: SqlType, udf: str) -> str:
-        return _engine_text(text)
+    def duckdb_to_text(self, text: str, type_: SqlType, udf: str) -> str:
+        return _duckdb_text(text)
 
 
 class _Clock(TypeDefinition):
@@ -135,7 +135,7 @@ class _Clock(TypeDefinition):
 
 class _Time(_Clock):
     kind = Kind.TIME
-    engine = "TIME"
+    duckdb = "TIME"
 
     def _read(self, text: str) -> Datum:
         return parse_time(text)
@@ -158,8 +158,8 @@ class _Time(_Clock):
 
 class _Timestamp(_Clock):
     kind = Kind.TIMESTAMP
-    engine = "TIMESTAMP"
-    engine_pattern = _ISO_TIMESTAMP
+    duckdb = "TIMESTAMP"
+    duckdb_pattern = _ISO_TIMESTAMP
     bulk_form = (">q", _MICROSECONDS_TO_2000)
 
     def _read(self, text: str) -> Datum:
@@ -189,19 +189,19 @@ class _Timestamp(_Clock):
     def loader(self, type_: SqlType) -> Conversion | None:
         return _load_timestamptz if self.is_utc else _load_timestamp
 
-    def engine_constant(self, value: Any, type_: SqlType) -> str:
+    def duckdb_constant(self, value: Any, type_: SqlType) -> str:
         if abs(value) == TIMESTAMP_INFINITY:
-            return super().engine_constant(value, type_)
+            return super().duckdb_constant(value, type_)
         timestamp = f"make_timestamp(CAST({value} AS BIGINT))"
         return f"CAST({timestamp} AS TIMESTAMPTZ)" if self.is_utc else timestamp
 
-    def engine_to_text(self, text: str, type_: SqlType, udf: str) -> str:
-        return _engine_text(text)
+    def duckdb_to_text(self, text: str, type_: SqlType, udf: str) -> str:
+        return _duckdb_text(text)
 
 
 class _ZonedTimestamp(_Timestamp):
-    engine = "TIMESTAMPTZ"
-    engine_pattern = ISO_MOMENT
+    duckdb = "TIMESTAMPTZ"
+    duckdb_pattern = ISO_MOMENT
     is_utc = True
 
 
@@ -209,7 +209,7 @@ class _Interval(_Clock):
     """With fields, `SqlType.modifier` has these and the digits of a second."""
 
     kind = Kind.INTERVAL
-    engine = "INTERVAL"
+    duckdb = "INTERVAL"
     is_key_order = False
 
     def describe(self, type_: SqlType) -> str:
@@ -268,10 +268,10 @@ class _Interval(_Clock):
     def loader(self, type_: SqlType) -> Conversion | None:
         return _load_interval
 
-    def engine_constant(self, value: Any, type_: SqlType) -> str:
+    def duckdb_constant(self, value: Any, type_: SqlType) -> str:
         return f"(to_months({value[0]}) + to_days({value[1]}) + to_microseconds(CAST({value[2]} AS BIGINT)))"
 
-    def engine_to_text(self, text: str, type_: SqlType, udf: str) -> str:
+    def duckdb_to_text(self, text: str, type_: SqlType, udf: str) -> str:
         return udf
 
 
@@ -284,8 +284,8 @@ def interval_span(value: tuple[int, int, int]) -> int:
     return (value[0] * MONTH_DAYS + value[1]) * DAY_MICROSECONDS + value[2]
 
 
-def _engine_text(text: str) -> str:
-    """Print the cast of a date or timestamp to text.  The engine prints (BC) after the date, Postgres prints BC at the end."""
+def _duckdb_text(text: str) -> str:
+    """Print the cast of a date or timestamp to text.  DuckDB prints (BC) after the date, Postgres prints BC at the end."""
     return f"regexp_replace(CAST({text} AS VARCHAR), '^(.*) \\(BC\\)(.*)$', '\\1\\2 BC')"
 
 
@@ -412,7 +412,7 @@ TIME_MACROS = (
     "utc_timestamp(a) AS invoke(lambda t: coalesce(make_timestamp(epoch_us(t)), CAST(t AS TIMESTAMP)), a)",
     "utc_moment(a) AS invoke(lambda t: coalesce(make_timestamptz(epoch_us(t)), CAST(t AS TIMESTAMPTZ)), a)",
 )
-"""Casts from and to TIMESTAMPTZ in UTC.  The engine's own casts ask a calendar, and take ten times as long; they get the infinities."""
+"""Casts from and to TIMESTAMPTZ in UTC.  DuckDB's own casts ask a calendar, and take ten times as long; they get the infinities."""
 
 define_types(
     _Date(TypeName.DATE, "date", "date 1082 1182 4 D f i p 0 1084 1085 2468 2469"),
@@ -422,15 +422,15 @@ define_types(
     _Interval(TypeName.INTERVAL, "interval", "interval 1186 1187 16 T t d p 0 1160 1161 2478 2479"),
 )
 for _name, _local in ((TypeName.TIMESTAMP, "{0}"), (TypeName.TIMESTAMPTZ, "utc_timestamp({0})")):
-    _engine_time = f"(CASE WHEN isfinite({_local}) THEN CAST({_local} AS TIME) END)"
+    _duckdb_time = f"(CASE WHEN isfinite({_local}) THEN CAST({_local} AS TIME) END)"
     define_casts(
         Cast(TypeName.DATE, _name, CastContext.IMPLICIT, lambda _, __: _midnight),
         Cast(_name, TypeName.DATE, CastContext.ASSIGNMENT, lambda _, __: _day_of, f"CAST({_local} AS DATE)"),
-        Cast(_name, TypeName.TIME, CastContext.ASSIGNMENT, lambda _, __: _time_of, _engine_time),
+        Cast(_name, TypeName.TIME, CastContext.ASSIGNMENT, lambda _, __: _time_of, _duckdb_time),
     )
 define_casts(
-    Cast(TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ, CastContext.IMPLICIT, engine="utc_moment({0})"),
-    Cast(TypeName.TIMESTAMPTZ, TypeName.TIMESTAMP, CastContext.ASSIGNMENT, engine="utc_timestamp({0})"),
+    Cast(TypeName.TIMESTAMP, TypeName.TIMESTAMPTZ, CastContext.IMPLICIT, duckdb="utc_moment({0})"),
+    Cast(TypeName.TIMESTAMPTZ, TypeName.TIMESTAMP, CastContext.ASSIGNMENT, duckdb="utc_timestamp({0})"),
     Cast(
         TypeName.TIME, TypeName.INTERVAL, CastContext.IMPLICIT, lambda _, __: lambda value: (0, 0, value), "to_microseconds(epoch_us({0}))"
     ),

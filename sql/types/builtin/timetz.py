@@ -72,7 +72,7 @@ def present_offset(zone: TimeZone) -> int:
 class _ZonedTime(TypeDefinition):
     """`SqlType.modifier` limits the digits of a second."""
 
-    engine_pattern = _USUAL
+    duckdb_pattern = _USUAL
 
     def describe(self, type_: SqlType) -> str:
         return self.sql_name if type_.modifier is None else f"time({type_.modifier}) with time zone"

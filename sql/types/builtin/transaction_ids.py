@@ -79,7 +79,7 @@ class _Xid8(TypeDefinition):
     def key_bytes(self, type_: SqlType) -> Callable[[Any], bytes]:
         return lambda value: value.zfill(20).encode()
 
-    def engine_key(self, text: str, type_: SqlType) -> str:
+    def duckdb_key(self, text: str, type_: SqlType) -> str:
         return f"encode(lpad({text}, 20, '0'))"
 
 

@@ -13,8 +13,8 @@ _UUID = re.compile(r"[0-9a-fA-F]{4}(?:-?[0-9a-fA-F]{4}){7}")
 
 class _Uuid(TypeDefinition):
     kind = Kind.UUID
-    engine = "UUID"
-    engine_pattern = "[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}"
+    duckdb = "UUID"
+    duckdb_pattern = "[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}"
 
     def parse(self, text: str, type_: SqlType) -> bytes:
         word = text[1:-1] if text.startswith("{") and text.endswith("}") else text

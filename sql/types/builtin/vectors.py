@@ -44,7 +44,7 @@ class VectorType(TypeDefinition):
     """letter: of an item, for `struct` and NumPy."""
 
     kind = Kind.BYTES
-    engine = "BLOB"
+    duckdb = "BLOB"
     is_key_order = False
     extension = "vector"
 
@@ -188,19 +188,19 @@ class VectorType(TypeDefinition):
         """Return the conversion to a list of floats."""
         return lambda value: list(self.items(value))
 
-    def engine_constant(self, value: Any, type_: SqlType) -> str:
+    def duckdb_constant(self, value: Any, type_: SqlType) -> str:
         """Print the bytes."""
         return f"unhex('{value.hex()}')"
 
-    def engine_fitted(self, text: str, type_: SqlType) -> str:
+    def duckdb_fitted(self, text: str, type_: SqlType) -> str:
         """Print the check of the dimensions."""
         return text if type_.length is None else f'"py FITTED({self.sql_name},int4)"({text}, {type_.length})'
 
-    def engine_from_text(self, text: str, type_: SqlType, udf: str) -> str:
+    def duckdb_from_text(self, text: str, type_: SqlType, udf: str) -> str:
         """Print the call of `parse`."""
-        return self.engine_fitted(udf, type_)
+        return self.duckdb_fitted(udf, type_)
 
-    def engine_to_text(self, text: str, type_: SqlType, udf: str) -> str:
+    def duckdb_to_text(self, text: str, type_: SqlType, udf: str) -> str:
         """Print the call of `writer`."""
         return udf
 

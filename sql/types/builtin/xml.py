@@ -162,7 +162,7 @@ class _Xml(TypeDefinition):
     def receiver(self, type_: SqlType) -> Callable[[bytes], Datum]:
         return _received
 
-    def engine_constant(self, value: Any, type_: SqlType) -> str:
+    def duckdb_constant(self, value: Any, type_: SqlType) -> str:
         return quoted_text(value)
 
 

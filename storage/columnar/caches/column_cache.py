@@ -1,7 +1,7 @@
 """The column cache of a store: all that reads have decompressed, decoded or merged, in one budget of bytes.
 
     page, chunk, directory entry        of a block                          point reads and scans
-    column as the engine takes it       of a block                          scans
+    column as DuckDB takes it           of a block                          scans
     merged delta                        of a segment (`write_tracker`)      the newest rows above a block, as scans need them
     column, record batch                of a merged region                  the block's own column, or a copy with replaced values
     column                              of a whole span                     the columns of its regions, put together
@@ -200,7 +200,7 @@ class ColumnCache:
         found: MergedDelta | None = self._values.get(segment)
         return found is not None and segment.last_write <= found.as_of
 
-    # ---- Columns as the engine takes them ----
+    # ---- Columns as DuckDB takes them ----
 
     def form(self, wanted: Any) -> int:
         """Return a number for a column, or a list of columns, in some form, because comparing the forms themselves is slow."""

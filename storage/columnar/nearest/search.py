@@ -21,7 +21,7 @@ from dsdb.storage.columnar.blocks.block import BLOCK, Blocks
 from dsdb.storage.columnar.format.directory_entry import KEYS_SLOT, BlockEntry, Bounds, chunk_key
 from dsdb.storage.columnar.nearest.distances import INFINITE, Distances, Positions, Query, Vectors, slices
 from dsdb.storage.columnar.nearest.request import Metric, Nearest
-from dsdb.storage.columnar.scans.engine_scan import span_regions
+from dsdb.storage.columnar.scans.duckdb_scan import span_regions
 from dsdb.storage.columnar.scans.merge import Columns, Step, block_identity, decode_overlays, forms_of, whole_block_columns
 from dsdb.storage.columnar.scans.regions import DELTA_CHUNK_ROWS, Region, Request
 from dsdb.storage.encoding.row_arrow import arrow_type, batch_of, field_name
@@ -120,7 +120,7 @@ class _SpanSearch:
         self._blocks = blocks
         self._request = request
         self._columns = columns = columns._replace(dictionaries=False, as_narrow=True)
-        """In the form in which the query engine has them cached too."""
+        """In the form in which DuckDB has them cached too."""
         self._forms = forms_of(blocks, columns, frozenset())
         positions = {column.column_id: at for at, column in enumerate(columns.target)}
         self._bounds = [(positions[each.column_id], each) for each in request.bounds if each.column_id in positions]

@@ -48,7 +48,7 @@ class Step(NamedTuple):
     """One step of a scan."""
 
     batch: pa.RecordBatch | pa.Table | None
-    """Rows, at least one; None if the step found none.  Only `engine_scan` returns tables."""
+    """Rows, at least one; None if the step found none.  Only `duckdb_scan` returns tables."""
     end: bytes
     """The scan has returned all rows below this key."""
     size_bytes: int = 0
@@ -240,7 +240,7 @@ def _cached_batch(
 ) -> CachedBatch:
     """Return the rows of a region from the cache, or build them.
 
-    They are cached for the query engine, and for other readers at their second request.  So an export, which reads once, does not evict
+    They are cached for DuckDB, and for other readers at their second request.  So an export, which reads once, does not evict
     useful data.  form, forms: the cache's numbers for all columns together, and for each.
     """
     cache, kept = blocks.scan_cache, region.decoded

@@ -12,13 +12,13 @@ Node: TypeAlias = Mapping[str, Any]
 
 
 def rows_read(plan: Node) -> Counter[str]:
-    """Return the rows by table.  Those of dsdb include the engine's stages, and a try by rows that was given up."""
+    """Return the rows by table.  Those of dsdb include DuckDB's stages, and a try by rows that was given up."""
     counts: Counter[str] = Counter()
     for node in _nodes(plan):
         loops = node.get("Actual Loops", 0)
         if "Relation Name" in node and node["Node Type"].endswith("Scan"):
             counts[node["Relation Name"]] += max(_of_scan(node), _of_bitmaps(node), 1) * loops
-        # dsdb shows the stages of the engine's last run.
+        # dsdb shows the stages of DuckDB's last run.
         for stage in node.get("Stages", ()):
             if stage["kind"] in ("leaf", "scan"):
                 counts[stage["table"]] += sum(each["rows_read"] for each in stage.get("actual", ())) * max(loops, 1)

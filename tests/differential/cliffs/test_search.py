@@ -22,7 +22,7 @@ def test_rows_count_before_their_filters_and_in_every_loop() -> None:
     assert rows_read(scan("ModifyTable", "a", 7) | {"Plans": scans}) == {"a": 100, "b": 15, "c": 5, "d": 70}
 
 
-def test_the_engine_counts_with_the_try_that_was_given_up() -> None:
+def test_duckdb_counts_with_the_try_that_was_given_up() -> None:
     leaf = {"kind": "leaf", "table": "a", "actual": [{"rows_read": 600}, {"rows_read": 400}]}
     stages = [{"kind": "query", "actual": ["actual: 1 row"]}, leaf]
     assert rows_read({"Node Type": "Custom Scan", "Actual Loops": 1, "Stages": stages, "Plans": [scan("Index Scan", "a", 50)]}) == {

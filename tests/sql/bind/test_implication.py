@@ -21,7 +21,7 @@ ROWS = list(itertools.product(*VALUES))
 
 class Columns:
     def resolve(self, parts: tuple[str, ...], position: int | None) -> ScopeColumn:
-        return ScopeColumn(engine_name=parts[-1], type=COLUMNS[parts[-1]], nullable=True)
+        return ScopeColumn(duckdb_name=parts[-1], type=COLUMNS[parts[-1]], nullable=True)
 
 
 def bound(text: str):

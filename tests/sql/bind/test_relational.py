@@ -14,7 +14,7 @@ from dsdb.sql.bind.context.synchronous_calls import never_run
 from dsdb.sql.bind.queries.whole_query import WholeQuery
 from dsdb.sql.bind.statements.bound_statement import bind_statement
 from dsdb.sql.catalog.catalog_rows import load_catalog
-from dsdb.sql.ir.relational import EngineRows, Query, Relational, SubQuery, TableInput
+from dsdb.sql.ir.relational import DuckdbRows, Query, Relational, SubQuery, TableInput
 from dsdb.sql.ir.rewriting import (
     column_names,
     find_nodes,
@@ -68,7 +68,7 @@ def names(parts: typing.Iterable[object], class_: type[ColumnRef | TableInput] =
 
 def test_the_statements_have_each_node_of_the_binder_and_no_parsed_node(trees: list[Query]) -> None:
     classes = set(map(type, contents(trees)))
-    assert set(typing.get_args(Relational)) - classes == {EngineRows}
+    assert set(typing.get_args(Relational)) - classes == {DuckdbRows}
     assert not [each for each in classes if issubclass(each, exp.Expr)]
 
 

@@ -4,7 +4,7 @@ import pytest
 
 from dsdb.sql.bind.scalars.binder import BindContext, ScopeColumn
 from dsdb.sql.bind.scalars.scalar import bind_scalar
-from dsdb.sql.duckdb.printer import engine_sql
+from dsdb.sql.duckdb.printer import duckdb_sql
 from dsdb.sql.errors import (
     CannotCoerceError,
     DatatypeMismatchError,
@@ -49,7 +49,7 @@ class Columns:
         name = parts[-1]
         if name not in COLUMNS:
             raise UndefinedColumnError(f'column "{name}" does not exist', position=position)
-        return ScopeColumn(engine_name=name, type=COLUMNS[name], nullable=True)
+        return ScopeColumn(duckdb_name=name, type=COLUMNS[name], nullable=True)
 
     def row_of(self, parts: tuple[str, ...]) -> None:
         return None
@@ -147,8 +147,8 @@ def test_parameters_take_their_type_from_the_context() -> None:
     bound = bind("a = $1 AND d > $2 AND t LIKE $3 AND ts < $4 AND v = $5", types)
     assert [str(type_) for type_ in types.types(5)] == ["integer", "numeric", "text", "timestamp without time zone", "text"]
     replaced = substitute_parameters(bound, [1, None, "x", 0, "y"])
-    assert "$" not in engine_sql(replaced)
-    assert "$1" in engine_sql(bound)
+    assert "$" not in duckdb_sql(replaced)
+    assert "$1" in duckdb_sql(bound)
 
 
 def test_now_is_bound_as_a_parameter_after_the_others() -> None:
@@ -267,4 +267,4 @@ def test_evaluation_skips_operands_that_cannot_change_the_result() -> None:
 def test_a_long_chain_of_operators_is_bound_as_a_balanced_tree() -> None:
     bound = bind(" OR ".join(f"a = {number}" for number in range(1_900)))
     assert compile_scalar(bound, {"a": 0})([1_899], []) is True
-    assert len(engine_sql(bound)) > 1_900
+    assert len(duckdb_sql(bound)) > 1_900

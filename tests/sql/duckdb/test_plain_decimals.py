@@ -1,4 +1,4 @@
-"""The engine keeps numbers of fixed scale as numbers beside a DECIMAL without precision, and gives the same answers."""
+"""DuckDB keeps numbers of fixed scale as numbers beside a DECIMAL without precision, and gives the same answers."""
 
 import operator
 from decimal import Decimal

@@ -42,7 +42,7 @@ LEAVES = {
 }
 TYPES = {"i": INT, "Order": INT, "b": BOOL, "t": TEXT, "a": array_of(INT)}
 ROWS = [(1, 2, True, "x", (1, 2)), (0, -1, False, "y", ()), (None, 3, None, None, None)]
-COLUMNS = tuple(RelationColumn(name=name, engine_name=f"c{at}", type=type_, ordinal=at) for at, (name, type_) in enumerate(TYPES.items()))
+COLUMNS = tuple(RelationColumn(name=name, duckdb_name=f"c{at}", type=type_, ordinal=at) for at, (name, type_) in enumerate(TYPES.items()))
 
 QUERIES = [
     "SELECT a.*, b AS \"x y\", 'z' FROM ONLY s.t AS a(x) TABLESAMPLE SYSTEM (10) WHERE EXISTS (SELECT 1) ORDER BY 1 DESC LIMIT ALL",
@@ -77,7 +77,7 @@ def generated(kind: str, depth: int, chance: random.Random) -> str:
 def values_of(tree: exp.Expr) -> list[object]:
     """Return the value, or the SQLSTATE, for each row.  Raises the SqlErrors of the binder."""
     bound = bind_scalar(tree, QueryScope((Relation(alias="r", columns=COLUMNS),), COLUMNS), BindContext())
-    evaluate = compile_scalar(bound, {column.engine_name: column.ordinal for column in COLUMNS})
+    evaluate = compile_scalar(bound, {column.duckdb_name: column.ordinal for column in COLUMNS})
     values: list[object] = []
     for row in ROWS:
         try:

@@ -1,4 +1,4 @@
-"""Reads that many rows share, or that fetch only keys, give the same rows as the engine."""
+"""Reads that many rows share, or that fetch only keys, give the same rows as DuckDB."""
 
 from collections.abc import Iterator
 

@@ -1,4 +1,4 @@
-"""The engine's forms for plain DECIMALs, JSONB and local times give the values of the row forms, and call no Python for each row."""
+"""DuckDB's forms for plain DECIMALs, JSONB and local times give the values of the row forms, and call no Python for each row."""
 
 import itertools
 import random
@@ -13,7 +13,7 @@ import trio
 
 from bench import scans
 from dsdb.sql.catalog.row_layouts import layout_column
-from dsdb.sql.duckdb.engine import python_functions
+from dsdb.sql.duckdb.runtime import python_functions
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions.python_udfs import PYTHON_UDFS
 from dsdb.sql.session.state.session_state import SessionState
@@ -45,11 +45,11 @@ DOCUMENTS = [
 @asynccontextmanager
 async def _compared(*statements: str) -> AsyncIterator[Compare]:
     """Yield a function that runs a query in both executors, and compares the texts of their rows, or their errors."""
-    database, by_rows, by_engine = LocalDatabase(), SessionState(), SessionState()
+    database, by_rows, by_duckdb = LocalDatabase(), SessionState(), SessionState()
     await database.found()
     for statement in (*statements, "SET executor = rows"):
         await database.run(by_rows, statement)
-    await database.run(by_engine, "SET executor = engine")
+    await database.run(by_duckdb, "SET executor = engine")
 
     async def answer(session: SessionState, query: str, fails: bool) -> list[str]:
         try:
@@ -62,7 +62,7 @@ async def _compared(*statements: str) -> AsyncIterator[Compare]:
         return list(map(repr, rows))
 
     async def compare(query: str, *, fails: bool = False) -> None:
-        for wanted, found in itertools.zip_longest(await answer(by_rows, query, fails), await answer(by_engine, query, fails)):
+        for wanted, found in itertools.zip_longest(await answer(by_rows, query, fails), await answer(by_duckdb, query, fails)):
             assert found == wanted, query
 
     try:

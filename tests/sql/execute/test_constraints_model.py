@@ -144,13 +144,13 @@ async def check_indexes(database: LocalDatabase) -> None:
             assert stored == sorted((entries.key(entry), entry) for entry in expected), (table.name, index.name)
 
 
-async def run(database: LocalDatabase, session: SessionState, statement: str, *, is_in_block: bool) -> SqlError | None:
+async def run(database: LocalDatabase, session: SessionState, statement: str, *, is_in_txn_block: bool) -> SqlError | None:
     """Run a statement, and return the error if a constraint refuses it."""
     try:
-        for text in ("BEGIN", statement, "COMMIT") if is_in_block else (statement,):
+        for text in ("BEGIN", statement, "COMMIT") if is_in_txn_block else (statement,):
             await database.run(session, text)
     except (CheckViolationError, ForeignKeyViolationError, NotNullViolationError, UniqueViolationError) as error:
-        if is_in_block:
+        if is_in_txn_block:
             await database.run(session, "ROLLBACK")
         return error
     return None
@@ -173,7 +173,7 @@ def test_constraints_hold_after_random_statements(seed: int) -> None:
         for number in range(STATEMENTS):
             statement, table, change = random_statement(chance)
             plain = {**rows, table: ordered(change(rows[table]))}
-            error = await run(database, session, statement, is_in_block=chance.random() < 0.3)
+            error = await run(database, session, statement, is_in_txn_block=chance.random() < 0.3)
             outcomes[error is None] += 1
             before, rows = rows, await read()
             where = (statement, error, schema.statements, before, rows)

@@ -1,4 +1,4 @@
-"""Generated expressions, casts, aggregates and window functions give the same values in the engine as in the evaluator."""
+"""Generated expressions, casts, aggregates and window functions give the same values in DuckDB as in the evaluator."""
 
 import contextlib
 from collections.abc import Iterator
@@ -12,15 +12,15 @@ from hypothesis import strategies as st
 
 from dsdb.sql.bind.scalars.binder import BindContext, ScopeColumn
 from dsdb.sql.bind.scalars.scalar import bind_scalar
-from dsdb.sql.duckdb.engine.python_functions import MACROS, EngineFunctions
-from dsdb.sql.duckdb.printer import engine_sql
+from dsdb.sql.duckdb.printer import duckdb_sql
+from dsdb.sql.duckdb.runtime.python_functions import MACROS, DuckdbFunctions
 from dsdb.sql.errors import FeatureNotSupportedError, SqlError
 from dsdb.sql.functions.python_udfs import PYTHON_UDFS
 from dsdb.sql.ir.evaluate import compile_scalar, is_evaluable
 from dsdb.sql.parse.parser import parse_statements
-from dsdb.sql.types.engine_operands import render_constant
+from dsdb.sql.types.duckdb_operands import render_constant
 from dsdb.sql.types.sql_type import BIGINT, BOOL, DATE, DOUBLE, INT, NUMERIC, TEXT, TIMESTAMP, SqlType, TypeName
-from tests.sql.duckdb.test_evaluate_engine import FENCE, VALUES, normal
+from tests.sql.duckdb.test_evaluate_duckdb import FENCE, VALUES, normal
 
 COLUMNS = {"a": INT, "b": BIGINT, "d": SqlType(TypeName.DECIMAL, 8, 3), "f": DOUBLE, "t": TEXT, "dt": DATE, "ts": TIMESTAMP, "p": BOOL}
 CODES = {"a": "int4", "b": "int8", "d": "numeric", "f": "float8", "t": "text", "dt": "date", "ts": "timestamp", "p": "bool"}
@@ -28,15 +28,15 @@ CODES = {"a": "int4", "b": "int8", "d": "numeric", "f": "float8", "t": "text", "
 
 class Columns:
     def resolve(self, parts: tuple[str, ...], position: int | None) -> ScopeColumn:
-        return ScopeColumn(engine_name=parts[-1], type=COLUMNS[parts[-1]], nullable=True)
+        return ScopeColumn(duckdb_name=parts[-1], type=COLUMNS[parts[-1]], nullable=True)
 
 
 @pytest.fixture(scope="module")
-def engine() -> Iterator[duckdb.DuckDBPyConnection]:
+def duckdb_connection() -> Iterator[duckdb.DuckDBPyConnection]:
     connection = duckdb.connect(":memory:")
     for statement in FENCE:
         connection.execute(statement)
-    functions = EngineFunctions(connection)
+    functions = DuckdbFunctions(connection)
     functions.prepare("".join(f'"{name}"(' for name in PYTHON_UDFS))
     functions.define_macros(connection, " ".join(MACROS))
     yield connection
@@ -84,27 +84,27 @@ def conditions(depth: int) -> st.SearchStrategy[str]:
 ROWS = st.tuples(*(st.one_of(VALUES[code], VALUES[code], VALUES[code], st.none()) for code in CODES.values()))
 
 
-def compare(engine: duckdb.DuckDBPyConnection, text: str, row: tuple[Any, ...]) -> None:
+def compare(duckdb_connection: duckdb.DuckDBPyConnection, text: str, row: tuple[Any, ...]) -> None:
     try:
         bound = bind(text)
     except SqlError:
         return
     assert is_evaluable(bound)
     source = ", ".join(f"{render_constant(value, type_)} AS {name}" for value, (name, type_) in zip(row, COLUMNS.items()))
-    statement = f"SELECT {engine_sql(bound)} FROM (SELECT {source} UNION ALL SELECT {source}) LIMIT 1"
+    statement = f"SELECT {duckdb_sql(bound)} FROM (SELECT {source} UNION ALL SELECT {source}) LIMIT 1"
     try:
         expected: Any = compile_scalar(bound, {name: index for index, name in enumerate(COLUMNS)})(row, ())
     except SqlError:
-        # The engine may skip a failing part that the result does not need.  The evaluator may not fail where the engine succeeds.
+        # DuckDB may skip a failing part that the result does not need.  The evaluator may not fail where DuckDB succeeds.
         return
     try:
-        (got,) = engine.execute(statement).fetchone() or (None,)
+        (got,) = duckdb_connection.execute(statement).fetchone() or (None,)
     except duckdb.OutOfRangeException:
-        return  # the engine refuses more than 38 digits, as documented
+        return  # DuckDB refuses more than 38 digits, as documented
     except duckdb.ConversionException:
         return
     if bound.type == NUMERIC and expected is not None:
-        # The engine stores a DECIMAL without precision as text.
+        # DuckDB stores a DECIMAL without precision as text.
         assert got is not None, (text, row, statement)
         assert Decimal(got) == expected, (text, row, statement)
         return
@@ -113,8 +113,8 @@ def compare(engine: duckdb.DuckDBPyConnection, text: str, row: tuple[Any, ...]) 
 
 @settings(max_examples=75, deadline=None, suppress_health_check=list(HealthCheck), database=None, derandomize=True)
 @given(st.one_of(numbers(2), conditions(3)), ROWS)
-def test_expressions_agree(engine: duckdb.DuckDBPyConnection, text: str, row: tuple[Any, ...]) -> None:
-    compare(engine, text, row)
+def test_expressions_agree(duckdb_connection: duckdb.DuckDBPyConnection, text: str, row: tuple[Any, ...]) -> None:
+    compare(duckdb_connection, text, row)
 
 
 CASTS = [
@@ -158,12 +158,12 @@ CASTS = [
 
 
 @pytest.mark.parametrize("text", CASTS)
-def test_casts_agree(engine: duckdb.DuckDBPyConnection, text: str) -> None:
+def test_casts_agree(duckdb_connection: duckdb.DuckDBPyConnection, text: str) -> None:
     @settings(max_examples=12, deadline=None, suppress_health_check=list(HealthCheck), database=None, derandomize=True)
     @given(ROWS)
     def agrees(row: tuple[Any, ...]) -> None:
         with contextlib.suppress(FeatureNotSupportedError):
-            compare(engine, text, row)
+            compare(duckdb_connection, text, row)
 
     agrees()
 
@@ -197,7 +197,7 @@ def test_casts_agree(engine: duckdb.DuckDBPyConnection, text: str) -> None:
         ("bit_or(a)", 3),
     ],
 )
-def test_aggregates_run_in_the_engine(engine: duckdb.DuckDBPyConnection, text: str, expected: Any) -> None:
+def test_aggregates_run_in_duckdb(duckdb_connection: duckdb.DuckDBPyConnection, text: str, expected: Any) -> None:
     bound = bind(text, allow_aggregates=True)
     assert not is_evaluable(bound)
     rows = [
@@ -214,7 +214,7 @@ def test_aggregates_run_in_the_engine(engine: duckdb.DuckDBPyConnection, text: s
     source = " UNION ALL ".join(
         "SELECT " + ", ".join(f"{spelled(value, name)} AS {name}" for value, name in zip(row, names)) for row in rows
     )
-    (got,) = engine.execute(f"SELECT {engine_sql(bound)} FROM ({source})").fetchone() or (None,)
+    (got,) = duckdb_connection.execute(f"SELECT {duckdb_sql(bound)} FROM ({source})").fetchone() or (None,)
     assert normal(got, bound.type) == expected
 
 
@@ -238,7 +238,7 @@ def test_aggregates_run_in_the_engine(engine: duckdb.DuckDBPyConnection, text: s
         ("max(a) OVER (ORDER BY a RANGE BETWEEN 1 PRECEDING AND 1 FOLLOWING)", [2, 3, 3, 3]),
     ],
 )
-def test_windows_run_in_the_engine(engine: duckdb.DuckDBPyConnection, text: str, expected: list[Any]) -> None:
+def test_windows_run_in_duckdb(duckdb_connection: duckdb.DuckDBPyConnection, text: str, expected: list[Any]) -> None:
     bound = bind(text, allow_windows=True)
-    rows = engine.execute(f"SELECT {engine_sql(bound)} FROM (VALUES (1), (2), (2), (3)) v(a) ORDER BY a").fetchall()
+    rows = duckdb_connection.execute(f"SELECT {duckdb_sql(bound)} FROM (VALUES (1), (2), (2), (3)) v(a) ORDER BY a").fetchall()
     assert [row[0] for row in rows] == pytest.approx(expected)

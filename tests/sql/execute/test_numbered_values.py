@@ -1,4 +1,4 @@
-"""Queries give the same rows if the engine gets numbers in place of their long values."""
+"""Queries give the same rows if DuckDB gets numbers in place of their long values."""
 
 from collections.abc import Iterator
 
@@ -7,9 +7,9 @@ import pytest
 import dsdb
 from dsdb.driver.connection import Connection
 from dsdb.flow.local_scan import LocalReader
-from dsdb.sql.duckdb.engine import query_engine
+from dsdb.sql.duckdb.runtime import query_runner
 from dsdb.sql.errors import OutOfMemoryError
-from dsdb.sql.execute.engine_queries import numbered_values, select
+from dsdb.sql.execute.duckdb_queries import numbered_values, select
 from dsdb.sql.plan.runs import distributed_joins
 from dsdb.storage import batch_sizes
 
@@ -66,7 +66,7 @@ def test_numbers_change_no_row(connection: Connection, monkeypatch: pytest.Monke
 
     expected, numbered, with_numbers = connection.execute(query).fetchall(), [], numbered_values.with_numbers
     monkeypatch.setattr(LocalReader, "has", has)
-    monkeypatch.setattr(query_engine, "LONG_PART", 1 << 30)
+    monkeypatch.setattr(query_runner, "LONG_PART", 1 << 30)
     monkeypatch.setattr(distributed_joins, "WIDE_BYTES", 1)
     monkeypatch.setattr(batch_sizes, "BATCH_BYTES", 10_000)
     monkeypatch.setattr(numbered_values, "with_numbers", lambda *given: numbered.append(given) or with_numbers(*given))

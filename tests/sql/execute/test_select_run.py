@@ -8,12 +8,12 @@ import pyarrow as pa
 import pytest
 import trio
 
-from dsdb.sql.duckdb.engine.query_engine import EngineLimits
+from dsdb.sql.duckdb.runtime.query_runner import DuckdbLimits
 from dsdb.sql.errors import DivisionByZeroError, OutOfMemoryError
-from dsdb.sql.execute.engine_queries import leaves
-from dsdb.sql.execute.engine_queries.select import QueryRun
-from dsdb.sql.plan.engine.join_keys import KeyEdge
-from dsdb.sql.plan.engine.select import SelectPlan
+from dsdb.sql.execute.duckdb_queries import leaves
+from dsdb.sql.execute.duckdb_queries.select import QueryRun
+from dsdb.sql.plan.duckdb_plans.join_keys import KeyEdge
+from dsdb.sql.plan.duckdb_plans.select import SelectPlan
 from dsdb.sql.plan.runs import strategy
 from dsdb.sql.plan.runs.distributed_joins import with_hash_join
 from dsdb.sql.ports.stages import LeafStage
@@ -34,7 +34,7 @@ def test_batches_have_the_schema_of_the_result() -> None:
         async with SelectSession() as session:
             for sql in ("SELECT * FROM kinds", "SELECT * FROM kinds ORDER BY id", "SELECT n + 1, u FROM kinds", "SELECT * FROM empty"):
                 plan = session.plan(sql)
-                table = await table_of(QueryRun([NOW], session.store.begin(), session.runner, session.engine), plan)
+                table = await table_of(QueryRun([NOW], session.store.begin(), session.runner, session.duckdb), plan)
                 assert table.schema == arrow_schema(plan.columns), sql
 
     trio.run(main)
@@ -44,7 +44,7 @@ def test_closing_a_result_early_stops_its_leaf() -> None:
     async def main() -> None:
         async with SelectSession() as session:
             plan = session.plan("SELECT id FROM users")
-            result = await QueryRun([NOW], session.store.begin(), session.runner, session.engine).result(plan)
+            result = await QueryRun([NOW], session.store.begin(), session.runner, session.duckdb).result(plan)
             batches: Any = result.batches
             assert (await anext(batches)).num_rows == 3
             assert session.runner.closed == 0
@@ -89,11 +89,11 @@ def test_each_column_is_read_once_and_only_if_needed() -> None:
 
 def test_a_query_that_gathers_too_much_fails() -> None:
     async def main() -> None:
-        limits = EngineLimits(memory_bytes_max=64 << 20, spill_bytes_max=64, exchange_bytes_max=64, connections=1)
+        limits = DuckdbLimits(memory_bytes_max=64 << 20, spill_bytes_max=64, exchange_bytes_max=64, connections=1)
         async with SelectSession(limits) as session:
             with pytest.raises(OutOfMemoryError, match="gathers"):
                 await session.query("SELECT * FROM users ORDER BY age")
-            assert list(session.engine.spill_directory.iterdir()) == []
+            assert list(session.duckdb.spill_directory.iterdir()) == []
 
     trio.run(main)
 
@@ -101,15 +101,15 @@ def test_a_query_that_gathers_too_much_fails() -> None:
 def test_inputs_larger_than_memory_are_spilled_to_files() -> None:
     joined = "SELECT * FROM users JOIN orders ON users.id = orders.user_id ORDER BY 1, 2, 3, 4, 5, 6"
 
-    async def run(limits: EngineLimits) -> str:
+    async def run(limits: DuckdbLimits) -> str:
         async with SelectSession(limits) as session:
             found = [await session.query(sql) for sql in (joined, "SELECT * FROM kinds ORDER BY big, id")]
-            assert list(session.engine.spill_directory.iterdir()) == []
+            assert list(session.duckdb.spill_directory.iterdir()) == []
             # Compare as text, because a row has a NaN, which is not equal to itself.
             return repr(found)
 
-    small = trio.run(run, EngineLimits(memory_bytes_max=64 << 20, exchange_bytes_max=64, connections=1))
-    assert small == trio.run(run, EngineLimits(memory_bytes_max=64 << 20, connections=1))
+    small = trio.run(run, DuckdbLimits(memory_bytes_max=64 << 20, exchange_bytes_max=64, connections=1))
+    assert small == trio.run(run, DuckdbLimits(memory_bytes_max=64 << 20, connections=1))
 
 
 def drive(plan: SelectPlan, *_: object) -> SelectPlan:
@@ -221,7 +221,7 @@ def test_the_error_of_a_leaf_stops_the_others_and_is_raised_unchanged() -> None:
         async with SelectSession() as session:
             plan = session.plan("SELECT name, amount FROM users JOIN orders ON id = user_id")
             with trio.fail_after(60), pytest.raises(RangeUnavailableError):
-                await QueryRun([NOW], session.store.begin(), FailingRunner(), session.engine).result(plan)  # type: ignore[arg-type]
+                await QueryRun([NOW], session.store.begin(), FailingRunner(), session.duckdb).result(plan)  # type: ignore[arg-type]
 
     trio.run(main)
 
@@ -230,7 +230,7 @@ def test_errors_of_a_streaming_leaf_are_raised_while_reading() -> None:
     async def main() -> None:
         async with SelectSession() as session:
             plan = session.plan("SELECT 1 / (id - 3) FROM users")
-            result = await QueryRun([NOW], session.store.begin(), session.runner, session.engine).result(plan)
+            result = await QueryRun([NOW], session.store.begin(), session.runner, session.duckdb).result(plan)
             batches: Any = result.batches
             with pytest.raises(DivisionByZeroError):
                 [batch async for batch in batches]
@@ -238,7 +238,7 @@ def test_errors_of_a_streaming_leaf_are_raised_while_reading() -> None:
     trio.run(main)
 
 
-def test_a_cancelled_statement_stops_in_the_engine() -> None:
+def test_a_cancelled_statement_stops_in_duckdb() -> None:
     async def main() -> None:
         async with SelectSession() as session:
             endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i % 1000 + 1 FROM n) SELECT count(*) FROM n"
@@ -257,7 +257,7 @@ def test_one_plan_serves_all_parameter_values() -> None:
             plan = session.plan("SELECT name FROM users WHERE id = $1", [(INT, None)])
             names = []
             for number in (1, 5, 9):
-                table = await table_of(QueryRun([number, NOW], session.store.begin(), session.runner, session.engine), plan)
+                table = await table_of(QueryRun([number, NOW], session.store.begin(), session.runner, session.duckdb), plan)
                 names.append(table.column("name").to_pylist())
             assert names == [["ann"], ["eve"], []]
 

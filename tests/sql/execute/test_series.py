@@ -84,11 +84,11 @@ def test_a_step_of_zero_is_refused_also_if_computed(connection: Connection, quer
         connection.execute(query).fetchall()
 
 
-@pytest.mark.parametrize(("count", "is_in_engine"), [(3, False), (50_000, True)])
-def test_only_long_sets_go_to_the_engine(connection: Connection, count: int, is_in_engine: bool) -> None:
+@pytest.mark.parametrize(("count", "is_in_duckdb"), [(3, False), (50_000, True)])
+def test_only_long_sets_go_to_duckdb(connection: Connection, count: int, is_in_duckdb: bool) -> None:
     for source, value in (("generate_series(1, ?)", count), ("unnest(?::int[])", list(range(count)))):
         [(first,), *_] = connection.execute(f"EXPLAIN ANALYZE SELECT count(*) FROM {source}", [value]).fetchall()
-        assert ("Engine" in first) is is_in_engine
+        assert ("Engine" in first) is is_in_duckdb
 
 
 @pytest.mark.parametrize("value", ["nextval('s')", "0 + nextval('s')"])

@@ -9,7 +9,7 @@ import trio
 from hypothesis import given as generated
 from hypothesis import strategies as st
 
-from dsdb.sql.duckdb.engine.spool import Spool
+from dsdb.sql.duckdb.runtime.spool import Spool
 from dsdb.sql.errors import DiskFullError, OutOfMemoryError
 
 SCHEMA = pa.schema([("n", pa.int64()), ("text", pa.string())])

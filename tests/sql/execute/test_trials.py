@@ -1,4 +1,4 @@
-"""The row executor's tries at a query cost little, and let other tasks run.  It takes over if the engine fails."""
+"""The row executor's tries at a query cost little, and let other tasks run.  It takes over if DuckDB fails."""
 
 import contextlib
 from types import SimpleNamespace
@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from dsdb.sql.errors import DivisionByZeroError
-from dsdb.sql.execute.operators.engine import Trials
+from dsdb.sql.execute.operators.duckdb_operators import Trials
 from dsdb.sql.execute.operators.run import ALL, Meter, Run
 from dsdb.sql.plan.operators import Adaptive, Estimate
 from dsdb.sql.session.state.attempt import Pace
@@ -28,14 +28,14 @@ def _tries(cost: int, runs: int) -> list[tuple[int, int]]:
         run.meter.spend(cost)
         return []
 
-    adaptive = Adaptive(columns=(), estimate=Estimate(1e6, 1e6), by_rows=unused, in_engine=unused, budget=BUDGET, engine_runs=1)
+    adaptive = Adaptive(columns=(), estimate=Estimate(1e6, 1e6), by_rows=unused, in_duckdb=unused, budget=BUDGET, duckdb_runs=1)
     trials = Trials(adaptive, SimpleNamespace(rows=lambda _: produce))
     while (number := number + 1) <= runs:
         trio.run(trials.rows, Run(unused, (), unused, Meter(ALL, False, Pace())))
     return tries
 
 
-def test_the_budget_grows_with_the_runs_in_the_engine() -> None:
+def test_the_budget_grows_with_the_runs_in_duckdb() -> None:
     assert _tries(10**6, 140) == [(2, 2_000), (5, 4_000), (10, 8_000), (19, 16_000), (36, 32_000), (69, BUDGET), (134, BUDGET)]
 
 
@@ -81,7 +81,7 @@ def test_many_short_trials_let_other_tasks_run():
 
 
 @pytest.mark.long
-def test_no_statement_begins_to_fail_when_the_engine_takes_it():
+def test_no_statement_begins_to_fail_when_duckdb_takes_it():
     queries = ("SELECT length(string_agg(b, b)) FROM t", "SELECT sum(interval '1000 hours' + id * interval '0 s') > '0' FROM t")
     assert [rows for rows, _ in _results(30_000, *queries)] == [[(59_999,)], [(True,)]]
 

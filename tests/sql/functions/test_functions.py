@@ -31,7 +31,7 @@ def test_every_overload_has_an_implementation() -> None:
         if overload.has_effect:
             assert overload.name in EFFECTS or overload.name.endswith(("_ROUTINE", "_ROWS"))
             continue
-        assert overload.engine is not None or overload.evaluate is not None, overload.key
+        assert overload.duckdb is not None or overload.evaluate is not None, overload.key
         if overload.kind is not FunctionKind.SCALAR:
             assert overload.evaluate is None, overload.key
         else:

@@ -1,4 +1,4 @@
-"""Functions whose result may be longer than their arguments have a length limit, in the evaluator and in the engine."""
+"""Functions whose result may be longer than their arguments have a length limit, in the evaluator and in DuckDB."""
 
 import pytest
 

@@ -6,8 +6,8 @@ import pyarrow as pa
 import pytest
 import trio
 
-from dsdb.sql.execute.engine_queries import select
-from dsdb.sql.plan.engine.select import SelectPlan
+from dsdb.sql.execute.duckdb_queries import select
+from dsdb.sql.plan.duckdb_plans.select import SelectPlan
 from dsdb.sql.plan.runs import text_codes
 from tests.sql.select_session import SelectSession, shown
 

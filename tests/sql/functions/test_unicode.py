@@ -33,12 +33,12 @@ def test_results_never_change(name: str) -> None:
     assert zlib.crc32(function(EVERYTHING).encode()) == checksum
 
 
-def test_the_engine_has_the_same_cases() -> None:
+def test_duckdb_has_the_same_cases() -> None:
     text = EVERYTHING.replace("ß", "")
-    with duckdb.connect() as engine:
-        assert engine.execute("SELECT lower($1) = $2, upper($1) = $3", [text, unicode.lower(text), unicode.upper(text)]).fetchall() == [
-            (True, True)
-        ]
+    with duckdb.connect() as duckdb_connection:
+        assert duckdb_connection.execute(
+            "SELECT lower($1) = $2, upper($1) = $3", [text, unicode.lower(text), unicode.upper(text)]
+        ).fetchall() == [(True, True)]
 
 
 def test_all_libraries_have_the_same_classes() -> None:

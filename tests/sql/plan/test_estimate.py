@@ -13,7 +13,7 @@ from dsdb.sql.bind.queries.whole_query import bind_whole_query
 from dsdb.sql.bind.scalars.binder import BindContext
 from dsdb.sql.ir.scalars import ParameterTypes
 from dsdb.sql.parse.parser import parse_statements
-from dsdb.sql.plan.engine.select import LeafPlan, plan_select
+from dsdb.sql.plan.duckdb_plans.select import LeafPlan, plan_select
 from dsdb.sql.plan.estimates.estimate import LeafEstimate
 from dsdb.sql.plan.estimates.selectivity import EQUAL_SHARE, OTHER_SHARE, ROWS_DEFAULT, distinct_left
 from dsdb.sql.statistics.gathering import SAMPLE_BYTES, Gathering

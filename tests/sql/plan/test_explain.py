@@ -31,7 +31,7 @@ def connection() -> Iterator[Connection]:
 
 
 @pytest.fixture(autouse=True)
-def _in_engine(connection: Connection) -> None:
+def _in_duckdb(connection: Connection) -> None:
     connection.execute("SET executor = engine")
 
 

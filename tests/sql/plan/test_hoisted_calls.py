@@ -32,14 +32,14 @@ def test_leaves_compute_distances_on_their_scans(monkeypatch: pytest.MonkeyPatch
     monkeypatch.setattr(distributed_joins, "DRIVER_ROWS_MIN", 1)
 
     async def main() -> None:
-        database, by_rows, by_engine = LocalDatabase(), SessionState(), SessionState()
+        database, by_rows, by_duckdb = LocalDatabase(), SessionState(), SessionState()
         await database.found()
         for statement in (*TABLES, "SET executor = rows"):
             await database.run(by_rows, statement)
-        await database.run(by_engine, "SET executor = engine")
+        await database.run(by_duckdb, "SET executor = engine")
 
         async def last_stage(query: str) -> LeafStage:
-            [(_, wanted)], [(_, found)] = await database.run(by_rows, query), await database.run(by_engine, query)
+            [(_, wanted)], [(_, found)] = await database.run(by_rows, query), await database.run(by_duckdb, query)
             assert found == wanted != [], query
             return database.runner.stages[-1]
 

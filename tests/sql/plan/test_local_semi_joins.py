@@ -1,4 +1,4 @@
-"""A query that runs locally drops rows without a partner before the engine joins them, which changes no answer."""
+"""A query that runs locally drops rows without a partner before DuckDB joins them, which changes no answer."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -7,7 +7,7 @@ import pyarrow as pa
 import pytest
 import trio
 
-from dsdb.sql.execute.engine_queries import local_semi_joins, select
+from dsdb.sql.execute.duckdb_queries import local_semi_joins, select
 from dsdb.sql.plan.runs import key_filters
 from dsdb.sql.plan.runs.key_filters import KeyFilter, filtered
 from tests.sql.select_session import SelectSession, shown
@@ -29,7 +29,7 @@ ROWS_LEFT = {
 
 
 @pytest.mark.parametrize("few_rows_max", [0, local_semi_joins.FEW_ROWS_MAX])
-def test_rows_without_a_partner_do_not_reach_the_engine(monkeypatch: pytest.MonkeyPatch, few_rows_max: int) -> None:
+def test_rows_without_a_partner_do_not_reach_duckdb(monkeypatch: pytest.MonkeyPatch, few_rows_max: int) -> None:
     monkeypatch.setattr(local_semi_joins, "FEW_ROWS_MAX", few_rows_max)
     left: list[int] = []
 

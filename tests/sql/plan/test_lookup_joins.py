@@ -27,7 +27,7 @@ def connection() -> Iterator[Connection]:
         yield opened
 
 
-def in_engine(connection: Connection, query: str) -> list[tuple[object, ...]]:
+def in_duckdb(connection: Connection, query: str) -> list[tuple[object, ...]]:
     connection.execute("SET executor = engine")
     try:
         return list(connection.execute(query).fetchall())
@@ -54,7 +54,7 @@ def analysed(connection: Connection, query: str) -> str:
 )
 def test_a_lookup_join_agrees_with_a_full_join(connection: Connection, condition: str) -> None:
     query = f"SELECT o.id, l.order_id, l.number, price FROM orders o, {{}} l WHERE {condition} ORDER BY 1, 2, 3"
-    expected = in_engine(connection, query.format("(SELECT * FROM lines OFFSET 0)"))
+    expected = in_duckdb(connection, query.format("(SELECT * FROM lines OFFSET 0)"))
     assert connection.execute(query.format("lines")).fetchall() == expected
     assert connection.execute(f"SELECT count(*), sum(price) FROM orders o JOIN lines l ON {condition}").fetchall() == [
         (len(expected), sum(row[3] for row in expected) if expected else None)
@@ -74,7 +74,7 @@ def test_a_lookup_join_agrees_with_a_full_join(connection: Connection, condition
 )
 def test_in_with_a_sub_query_agrees_with_a_full_scan(connection: Connection, condition: str) -> None:
     query = f"SELECT order_id, number, price FROM {{}} WHERE {condition} ORDER BY 1, 2"
-    expected = in_engine(connection, query.format("(SELECT * FROM lines OFFSET 0) l"))
+    expected = in_duckdb(connection, query.format("(SELECT * FROM lines OFFSET 0) l"))
     assert connection.execute(query.format("lines")).fetchall() == expected
 
 
@@ -102,7 +102,7 @@ def test_a_lookup_join_without_keys_reads_nothing(connection: Connection) -> Non
         "SELECT * FROM lines WHERE order_id IN (SELECT id FROM orders WHERE customer = 7)",
     ],
 )
-def test_the_engine_finds_the_few_rows_that_look_up_others(connection: Connection, query: str) -> None:
+def test_duckdb_finds_the_few_rows_that_look_up_others(connection: Connection, query: str) -> None:
     told = analysed(connection, query)
     assert "Custom Scan (Engine)" in told, told
     assert re.search(rf"Index Scan using lines_pkey .* rows={LINES} loops={ORDERS // 1_000}\)", told), told

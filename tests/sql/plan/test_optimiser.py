@@ -1,4 +1,4 @@
-"""Ordinary statements read few rows, by the operator that is meant for them, and answer as the engine does."""
+"""Ordinary statements read few rows, by the operator that is meant for them, and answer as DuckDB does."""
 
 import re
 
@@ -108,7 +108,7 @@ def test_ordinary_statements_read_few_rows():
 
 
 @pytest.mark.long
-def test_the_row_executor_takes_a_join_that_the_engine_refuses():
+def test_the_row_executor_takes_a_join_that_duckdb_refuses():
     async def work(run):
         query = "SELECT count(x) FROM events e LEFT JOIN unnest(ARRAY[e.kind]) x ON x IN (SELECT size FROM details WHERE id < 3)"
         assert (await run(query)).splitlines()[1] == "1334"
@@ -125,24 +125,24 @@ def test_a_join_samples_a_table_only_once():
     in_database(work)
 
 
-IN_ENGINE = [
+IN_DUCKDB = [
     ("author = 7", "Keys of t", 5),
     ("author = 7 OR ref = md5('900')", "Keys of t", 6),
     ("ref = 'none'", "Keys of t", 0),
     ("author = 7 AND e.id > 37", "Keys of t", 2),
     ("tenant = 5 AND kind >= 0", "keys: all", 4000),
 ]
-"""A condition on events, a part of the engine's plan, and the events that the engine reads."""
+"""A condition on events, a part of DuckDB's plan, and the events that DuckDB reads."""
 
 
 @pytest.mark.long
-def test_the_engine_reads_a_table_by_the_optimisers_path():
+def test_duckdb_reads_a_table_by_the_optimisers_path():
     async def work(run):
-        # The row executor has no correlation, and the engine must scan `details`.
+        # The row executor has no correlation, and DuckDB must scan `details`.
         join = (
             "SELECT e.id, e.note, (SELECT round(corr(size, size)::numeric, 3) FROM details) FROM events e, details d WHERE size % 900 = 0"
         )
-        for condition, part, count in IN_ENGINE:
+        for condition, part, count in IN_DUCKDB:
             query = f"{join} AND ({condition}) ORDER BY 1"
             plan = await run(f"EXPLAIN (ANALYZE, COSTS OFF) {query}")
             assert part in plan, plan
@@ -154,7 +154,7 @@ def test_the_engine_reads_a_table_by_the_optimisers_path():
     in_database(work)
 
 
-def test_long_lists_are_estimated_and_the_engine_scans_for_them():
+def test_long_lists_are_estimated_and_duckdb_scans_for_them():
     async def work(run):
         listed, query = ", ".join(map(str, range(1, 800, 2))), "SELECT count(DISTINCT id) FROM events WHERE author IN ({})".format
         assert "rows=400)" in await run(f"EXPLAIN SELECT ref FROM events WHERE id IN ({listed}) AND kind IN (0, 1, 2)")
@@ -164,15 +164,15 @@ def test_long_lists_are_estimated_and_the_engine_scans_for_them():
         assert (await run(query(listed))).splitlines()[1] == "2000"
         tests = f"nullif(author, 2) IN ({listed}, -1), nullif(author, 3) NOT IN ({listed}, 9223372036854775807)"
         grouped = f"SELECT {tests}, count(size) FROM events e LEFT JOIN details d ON d.id = e.id AND size + kind IN ({listed}) "
-        in_engine = await run(f"{grouped} GROUP BY 1, 2 ORDER BY 1, 2")
+        in_duckdb = await run(f"{grouped} GROUP BY 1, 2 ORDER BY 1, 2")
         await run("SET executor = rows")
-        assert in_engine == await run(f"{grouped} GROUP BY 1, 2 ORDER BY 1, 2")
+        assert in_duckdb == await run(f"{grouped} GROUP BY 1, 2 ORDER BY 1, 2")
 
     in_database(work)
 
 
 @pytest.mark.long
-def test_the_engine_sees_the_transactions_own_writes_through_found_keys():
+def test_duckdb_sees_the_transactions_own_writes_through_found_keys():
     async def work(run):
         query = "SELECT sum(kind), max((SELECT covar_pop(size, size) FROM details)) > 0 FROM events, details WHERE author = 7 AND size = 1"
         await run("BEGIN; UPDATE events SET author = 7, kind = 100 WHERE id = 1; DELETE FROM events WHERE id = 35")

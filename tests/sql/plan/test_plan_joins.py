@@ -1,4 +1,4 @@
-"""Distributed joins give the same rows as the same query over whole tables in the engine."""
+"""Distributed joins give the same rows as the same query over whole tables in DuckDB."""
 
 import contextlib
 
@@ -9,7 +9,7 @@ import trio
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from dsdb.sql.duckdb.engine.query_engine import EngineLimits
+from dsdb.sql.duckdb.runtime.query_runner import DuckdbLimits
 from tests.sql.select_session import ORDERS, ROWS, USERS, SelectSession
 
 TABLES = {"u": ("users", ("id", "age")), "v": ("users", ("id", "age")), "o": ("orders", ("user_id", "number"))}
@@ -52,7 +52,7 @@ def whole_tables() -> duckdb.DuckDBPyConnection:
     connection = duckdb.connect()
     connection.execute(
         "SET disabled_optimizers = 'outer_join_simplification'"
-    )  # this optimizer is wrong, see dsdb.sql.duckdb.engine.query_engine
+    )  # this optimizer is wrong, see dsdb.sql.duckdb.runtime.query_runner
     for table in (USERS, ORDERS):
         rows = [[None if text == "NULL" else text for text in line.split("|")] for line in ROWS[table.name]]
         columns = {
@@ -67,7 +67,7 @@ def whole_tables() -> duckdb.DuckDBPyConnection:
 @pytest.mark.long
 def test_distributed_joins_agree_with_joins_of_whole_tables() -> None:
     async def main() -> None:
-        async with SelectSession(EngineLimits(connections=1, threads=1)) as session:
+        async with SelectSession(DuckdbLimits(connections=1, threads=1)) as session:
             await trio.to_thread.run_sync(run, session)
 
     @given(sql=queries())

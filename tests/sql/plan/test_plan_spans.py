@@ -49,7 +49,7 @@ class Names:
 
     def resolve(self, parts: tuple[str, ...], position: int | None) -> ScopeColumn:
         ordinal = [name for name, _ in COLUMNS].index(parts[0])
-        return ScopeColumn(engine_name=parts[0], type=COLUMNS[ordinal][1], nullable=True)
+        return ScopeColumn(duckdb_name=parts[0], type=COLUMNS[ordinal][1], nullable=True)
 
 
 POSITIONS = {name: position for position, (name, _) in enumerate(COLUMNS)}

@@ -1,4 +1,4 @@
-"""Random searches of ranges and networks give the same rows by an index, by the engine's own SQL and by Python."""
+"""Random searches of ranges and networks give the same rows by an index, by DuckDB's own SQL and by Python."""
 
 import random
 

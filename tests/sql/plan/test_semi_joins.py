@@ -9,8 +9,8 @@ import pytest
 import trio
 
 from dsdb.sql.errors import SqlError
-from dsdb.sql.plan.engine.join_keys import KeyEdge
-from dsdb.sql.plan.engine.select import SelectPlan
+from dsdb.sql.plan.duckdb_plans.join_keys import KeyEdge
+from dsdb.sql.plan.duckdb_plans.select import SelectPlan
 from dsdb.sql.plan.estimates.estimate import LeafEstimate
 from dsdb.sql.plan.runs import semi_joins, strategy
 from dsdb.sql.plan.runs.semi_joins import KEYS_MAX, join_keys, plan_semi_joins

@@ -3,7 +3,7 @@
 import pytest
 
 import dsdb
-from dsdb.sql.execute.operators import engine_runs
+from dsdb.sql.execute.operators import duckdb_runs
 from dsdb.sql.execute.writes import foreign_keys, many_references, referring_rows, touched_keys, writing
 from dsdb.sql.table import kept_columns, references
 from tests.sql.resources.test_memory_of_writes import measured
@@ -17,8 +17,8 @@ SMALL_LIMITS = (
     (many_references, "SINGLE_KEYS_BYTES", 4_000),
     (foreign_keys, "KEYS_READ_MAX", 8),
     (referring_rows, "KEYS_READ_MAX", 8),
-    (engine_runs, "PART_ROWS_MAX", 4),
-    (engine_runs, "UNCOUNTED_ROWS", 4),
+    (duckdb_runs, "PART_ROWS_MAX", 4),
+    (duckdb_runs, "UNCOUNTED_ROWS", 4),
     (touched_keys, "MEMORY_BYTES", 1),
     (touched_keys, "FIRST_BUCKETS", 1),
     (touched_keys, "BUCKET_BYTES", 64),
@@ -96,7 +96,7 @@ def test_a_rollback_drops_only_its_own_deferred_keys_from_the_file(client, monke
     ],
 )
 def test_a_row_that_comes_again_is_found_in_the_file(client, monkeypatch, statement):
-    monkeypatch.setattr(engine_runs, "PART_ROWS_MAX", 1)
+    monkeypatch.setattr(duckdb_runs, "PART_ROWS_MAX", 1)
     spilled = measured(monkeypatch, touched_keys._DigestFile, "add", lambda file, key: (file, key))
     assert client.execute(statement.format(40)).rowcount == 40
     assert [key in file for file, key in spilled] == [True] * 39

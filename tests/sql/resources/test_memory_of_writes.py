@@ -6,10 +6,10 @@ import pyarrow as pa
 import pytest
 
 import dsdb
-from dsdb.sql.duckdb.engine import query_engine
-from dsdb.sql.duckdb.engine.spool import SpoolPart
+from dsdb.sql.duckdb.runtime import query_runner
+from dsdb.sql.duckdb.runtime.spool import SpoolPart
 from dsdb.sql.errors import OutOfMemoryError
-from dsdb.sql.execute.operators import bulk_limits, engine, long_values
+from dsdb.sql.execute.operators import bulk_limits, duckdb_operators, long_values
 from dsdb.sql.execute.writes import foreign_keys
 from dsdb.sql.resources.memory_budget import ACCOUNT
 from dsdb.sql.table import kept_columns
@@ -36,13 +36,13 @@ def taken_bytes(*_):
     return ACCOUNT.get().budget.taken_bytes
 
 
-def test_a_trial_that_fails_in_a_thread_returns_its_memory_before_the_engine_runs(client, monkeypatch):
+def test_a_trial_that_fails_in_a_thread_returns_its_memory_before_duckdb_runs(client, monkeypatch):
     def refuse(*_):
         if taken_bytes() > 1 << 20:
             raise OutOfMemoryError("no more")
 
     batches = measured(monkeypatch, long_values, "_with_size", refuse)
-    taken = measured(monkeypatch, engine, "stages_of", taken_bytes)
+    taken = measured(monkeypatch, duckdb_operators, "stages_of", taken_bytes)
     was_enabled = gc.isenabled()
     gc.disable()
     try:
@@ -55,7 +55,7 @@ def test_a_trial_that_fails_in_a_thread_returns_its_memory_before_the_engine_run
 
 
 def test_batches_of_lengthened_values_are_limited_in_bytes(client, monkeypatch):
-    monkeypatch.setattr(query_engine, "RESULT_BATCH_BYTES", 2 << 20)
+    monkeypatch.setattr(query_runner, "RESULT_BATCH_BYTES", 2 << 20)
     sizes = measured(monkeypatch, SpoolPart, "add_sync", lambda _, batch: batch.nbytes)
     client.execute(f"SET executor = engine; {INSERT.format(250)}")
     assert max(sizes) <= 2 << 20 < sum(sizes)

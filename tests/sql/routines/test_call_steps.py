@@ -6,7 +6,7 @@ import pytest
 
 import dsdb
 from dsdb.driver.connection import Connection
-from dsdb.sql.duckdb.engine import query_engine
+from dsdb.sql.duckdb.runtime import query_runner
 
 SCHEMA = """
 CREATE TABLE t (id int PRIMARY KEY, n int, s text, b bool, u uuid, at timestamptz, d numeric(8, 2), a int[], i interval);
@@ -52,14 +52,14 @@ def connection() -> Iterator[Connection]:
 @pytest.mark.parametrize("query", QUERIES)
 def test_steps_change_no_result(connection: Connection, query: str, monkeypatch: pytest.MonkeyPatch) -> None:
     whole = sorted(map(repr, connection.execute(query).fetchall()))
-    monkeypatch.setattr(query_engine, "STEPS_ROWS_MIN", 0)
+    monkeypatch.setattr(query_runner, "STEPS_ROWS_MIN", 0)
     assert sorted(map(repr, connection.execute(query).fetchall())) == whole
 
 
 def test_steps_give_larger_batches_and_keep_errors(connection: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(query_engine, "STEPS_ROWS_MIN", 0)
-    monkeypatch.setattr(query_engine, "PARALLEL_ROWS_MIN", 0)
-    monkeypatch.setattr("dsdb.sql.duckdb.engine.python_vectors.CALL_S", 3600)
+    monkeypatch.setattr(query_runner, "STEPS_ROWS_MIN", 0)
+    monkeypatch.setattr(query_runner, "PARALLEL_ROWS_MIN", 0)
+    monkeypatch.setattr("dsdb.sql.duckdb.runtime.python_vectors.CALL_S", 3600)
     assert connection.execute("SELECT max(batch(g)) > 2048, sum(inverse(g)) FROM wide").fetchall() == [(True, 261)]
     assert connection.execute("SELECT count(*) > 0 FROM wide WHERE g > 1 AND batch(g) > 2048").fetchall() == [(True,)]
     with pytest.raises(dsdb.DatabaseError, match="ZeroDivisionError"):

@@ -1,4 +1,4 @@
-"""The engine calls functions in Python where DuckDB's own differ from PostgreSQL, and their errors keep their SQLSTATE."""
+"""DuckDB calls functions in Python where DuckDB's own differ from PostgreSQL, and their errors keep their SQLSTATE."""
 
 import contextlib
 
@@ -7,8 +7,8 @@ import pytest
 import trio
 
 from dsdb.sql import errors
-from dsdb.sql.duckdb.engine.engine_errors import EngineFaultError
-from dsdb.sql.duckdb.engine.query_engine import QueryEngine
+from dsdb.sql.duckdb.runtime.duckdb_errors import DuckdbFaultError
+from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner
 from dsdb.sql.functions.python_udfs import PYTHON_UDFS, define_udf
 from dsdb.sql.types.sql_type import BOOL, INT, INTERVAL, TEXT, UUID, SqlType, TypeName
 
@@ -32,8 +32,8 @@ def test_values_of_each_type_round_trip() -> None:
     }
     checks = ", ".join(f"{echoes[name]}({value}) IS NOT DISTINCT FROM {value}" for name, value in values.items())
     try:
-        with contextlib.closing(QueryEngine()) as engine:
-            table = trio.run(engine.run, f"SELECT {checks}", {})
+        with contextlib.closing(DuckdbRunner()) as duckdb:
+            table = trio.run(duckdb.run, f"SELECT {checks}", {})
             assert [column[0].as_py() for column in table.columns] == [True] * len(values)
     finally:
         for name in echoes.values():
@@ -53,16 +53,16 @@ def test_functions_handle_errors_nulls_and_many_rows() -> None:
     halves = [None if k % 2 else k for k in range(ROWS + 1)]
     rows = pa.table({"k": pa.array(range(ROWS + 1), pa.int32()), "n": pa.array(halves, pa.int32())})
     try:
-        with contextlib.closing(QueryEngine()) as engine:
+        with contextlib.closing(DuckdbRunner()) as duckdb:
 
             def run(sql: str) -> list[object]:
-                return [column[0].as_py() for column in trio.run(engine.run, sql, {"t": rows}).columns]
+                return [column[0].as_py() for column in trio.run(duckdb.run, sql, {"t": rows}).columns]
 
             assert run(f"SELECT sum(length({name}(k)))::BIGINT, count({name}(n)) FROM t WHERE k < {ROWS - 1}") == [ROWS - 2, ROWS // 2]
             assert run(f"SELECT sum({counted}(n, NULL))::BIGINT FROM t WHERE k < {ROWS}") == [ROWS + ROWS // 2]
             with pytest.raises(errors.DivisionByZeroError, match="last row"):
                 run(f"SELECT max({name}(k)) FROM t WHERE k < {ROWS}")
-            with pytest.raises(EngineFaultError):
+            with pytest.raises(DuckdbFaultError):
                 run(f"SELECT {name}(k) FROM t WHERE k = {ROWS}")
     finally:
         del PYTHON_UDFS[name.strip('"')], PYTHON_UDFS[counted.strip('"')]
@@ -71,8 +71,8 @@ def test_functions_handle_errors_nulls_and_many_rows() -> None:
 def test_texts_with_too_many_bytes_in_total_are_refused() -> None:
     name = next(f'"{name}"' for name in PYTHON_UDFS if name.startswith("py repeat"))
     rows = pa.table({"k": pa.array(range(20), pa.int32())})
-    with contextlib.closing(QueryEngine()) as engine, pytest.raises(errors.ProgramLimitError):
-        trio.run(engine.run, f"SELECT max(length({name}('a', 20000000 + k))) FROM t", {"t": rows})
+    with contextlib.closing(DuckdbRunner()) as duckdb, pytest.raises(errors.ProgramLimitError):
+        trio.run(duckdb.run, f"SELECT max(length({name}('a', 20000000 + k))) FROM t", {"t": rows})
 
 
 def test_functions_that_return_intervals_and_uuids_are_registered() -> None:

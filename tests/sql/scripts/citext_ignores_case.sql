@@ -119,7 +119,7 @@ SELECT mode() WITHIN GROUP (ORDER BY nick) = 'ANN', percentile_disc(1) WITHIN GR
 t | Zed
 SELECT 1
 
-# The engine cannot compare the keys of a recursion, so the row executor takes over.
+# DuckDB cannot compare the keys of a recursion, so the row executor takes over.
 WITH RECURSIVE r(a) AS (SELECT 'a'::citext UNION SELECT upper(a)::citext FROM r) SELECT * FROM r;
 ---
 a

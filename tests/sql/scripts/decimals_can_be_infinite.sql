@@ -35,7 +35,7 @@ SELECT 'inf'::numeric - 'inf', 1 / 'inf'::numeric, ln('inf'::numeric), log(2, 'i
 NaN | 0 | Infinity | Infinity | NaN
 SELECT 1
 
-# Executors differ: the error has other words in the engine.
+# Executors differ: the error has other words in DuckDB.
 SELECT w::numeric(10,2) FROM n;
 ---
 22003 numeric field overflow

@@ -259,7 +259,7 @@ ROLLBACK; DELETE FROM customers WHERE id > 20;
 ROLLBACK
 DELETE 2
 
-# This join is expected to be large, so the engine has it first.
+# This join is expected to be large, so DuckDB has it first.
 CREATE TABLE many AS SELECT g AS id, g % 3 AS city FROM generate_series(1, 1000) g; ANALYZE many;
 EXPLAIN (COSTS OFF) SELECT count(*) FROM many a FULL JOIN many b ON a.city = b.city AND a.id < b.id;
 ---

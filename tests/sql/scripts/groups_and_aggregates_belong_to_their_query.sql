@@ -199,7 +199,7 @@ SELECT (SELECT s.shop + 1), count(*) FROM sale s GROUP BY (SELECT s.shop + 1) OR
 3 | 1
 SELECT 2
 
-# Arguments are not computed for the rows that FILTER drops, also in the engine.
+# Arguments are not computed for the rows that FILTER drops, also in DuckDB.
 
 CREATE TABLE tens AS SELECT n, n % 10 AS ten FROM generate_series(1, 3000) AS g(n);
 ---

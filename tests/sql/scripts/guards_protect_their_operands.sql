@@ -24,7 +24,7 @@ sum
 150
 SELECT 1
 
-# A sub-query in a branch that no row takes raises no error.  That holds in writes, and below an aggregate that only the engine has.
+# A sub-query in a branch that no row takes raises no error.  That holds in writes, and below an aggregate that only DuckDB has.
 SELECT sum(CASE WHEN k < 5 THEN 0 ELSE (SELECT w FROM b) END) FROM g;
 ---
 sum

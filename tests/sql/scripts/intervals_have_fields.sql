@@ -111,7 +111,7 @@ avg | sum | avg
 1000000:00:00 | 300000:00:00 | NULL
 SELECT 1
 
-# Executors differ: the engine refuses such a sum.
+# Executors differ: DuckDB refuses such a sum.
 SET executor = engine; SELECT sum(interval '1000000 hours' + g * interval '1 s') FROM generate_series(0, 2) AS s (g);
 ---
 22008 interval out of range: a sum of hours exceeds 292 years; add up justify_hours() of the values

@@ -1,4 +1,4 @@
-# The planner gives the row executor what the engine lacks, whatever the size of a table.  `small` and `large` have the same groups.
+# The planner gives the row executor what DuckDB lacks, whatever the size of a table.  `small` and `large` have the same groups.
 CREATE EXTENSION IF NOT EXISTS citext;
 ---
 CREATE EXTENSION
@@ -15,7 +15,7 @@ ANALYZE;
 ---
 ANALYZE
 
-# The engine would compare the texts of a recursive UNION, not their keys.
+# DuckDB would compare the texts of a recursive UNION, not their keys.
 WITH RECURSIVE r(name) AS (SELECT name FROM small UNION SELECT upper(name)::citext FROM r) SELECT count(*), stddev(length(name)) FROM r;
 ---
 count | stddev

@@ -115,7 +115,7 @@ QUERY PLAN
 ]
 EXPLAIN
 
-# Statistics tell how many rows match.  The engine takes over if they are too many.
+# Statistics tell how many rows match.  DuckDB takes over if they are too many.
 
 ANALYZE users;
 ---
@@ -139,7 +139,7 @@ Aggregate  (cost=6.20..6.20 rows=1)
         Filter: (city = 'Rome'::text)
 EXPLAIN
 
-# Few rows are read, locked and changed by key, without the query engine.
+# Few rows are read, locked and changed by key, without DuckDB.
 
 EXPLAIN SELECT city FROM users WHERE email = 'e7' AND age = 7;
 ---

@@ -80,7 +80,7 @@ INSERT INTO secret VALUES (4, 'four');
 ---
 INSERT 0 1
 
-# Executors differ: the engine looks for rows to lock in the transaction's snapshot, which is older than this row.
+# Executors differ: DuckDB looks for rows to lock in the transaction's snapshot, which is older than this row.
 -- session ann
 SELECT * FROM secret WHERE id = 4 FOR UPDATE;
 ---

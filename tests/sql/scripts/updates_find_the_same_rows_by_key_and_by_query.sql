@@ -29,7 +29,7 @@ a | n | u
 15 | 2.1428571428571429 | 00000000-0000-0000-0000-000000000015
 UPDATE 4
 
-# The evaluator has numbers with so many digits, and the engine has not.
+# The evaluator has numbers with so many digits, and DuckDB has not.
 UPDATE things SET b = 'many digits' WHERE n > 5.5 AND n IS NOT NULL;
 ---
 UPDATE 3

@@ -87,7 +87,7 @@ first | last | word
 (6,3,,,,,) | {4} | b
 SELECT 1
 
-# They have all clauses of aggregates, and can stand beside those that only the engine has.
+# They have all clauses of aggregates, and can stand beside those that only DuckDB has.
 SELECT product(DISTINCT n), group_concat(DISTINCT word, ','), concat_all(DISTINCT word ORDER BY word DESC), public.product(n) FILTER (WHERE g = 2),
     round(stddev(n)::numeric, 2), percentile_disc(0.5) WITHIN GROUP (ORDER BY n) FROM t;
 ---
@@ -161,7 +161,7 @@ SELECT n % 2, round(median(n), 1), last(n ORDER BY n), tally(*), length(concat_a
 1 | 2500.0 | 4999 | 2500 | 2500
 SELECT 2
 
-# The engine may make the groups.
+# DuckDB may make the groups.
 EXPLAIN (COSTS OFF) SELECT g, product(n ORDER BY id) FROM t GROUP BY g HAVING tally(*) > 1 ORDER BY 2;
 ---
 QUERY PLAN

@@ -83,7 +83,7 @@ NULL | 0 | 60
 NULL | 1 | 160
 SELECT 2
 
-# The engine computes the aggregates and frames that only it has, also over written rows and calls with effects.
+# DuckDB computes the aggregates and frames that only it has, also over written rows and calls with effects.
 
 CREATE SEQUENCE s;
 ---

@@ -1,4 +1,4 @@
-"""The executor's handling of conflicts, leases, parameters and plans, and point statements that need no engine."""
+"""The executor's handling of conflicts, leases, parameters and plans, and point statements that do not need DuckDB."""
 
 from collections.abc import Awaitable, Callable
 
@@ -232,7 +232,7 @@ def test_parameters_take_their_type_from_their_context() -> None:
         "DELETE FROM t WHERE id = 1",
     ],
 )
-def test_statements_by_key_use_no_engine(sql: str) -> None:
+def test_statements_by_key_do_not_use_duckdb(sql: str) -> None:
     async def scenario(database: LocalDatabase, session: SessionState) -> None:
         await database.run(session, "INSERT INTO t VALUES (1, 1), (2, 2)")
         await database.run(session, sql)

@@ -1,4 +1,4 @@
-"""Long arrays as parameters: they reach the engine as tables, and give the same results as short ones."""
+"""Long arrays as parameters: they reach DuckDB as tables, and give the same results as short ones."""
 
 import random
 import struct

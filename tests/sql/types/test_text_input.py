@@ -9,8 +9,8 @@ import pyarrow as pa
 import pytest
 
 from dsdb.files.text_values import _in_bulk
-from dsdb.sql.duckdb.casts import engine_cast
-from dsdb.sql.duckdb.engine.python_functions import EngineFunctions
+from dsdb.sql.duckdb.casts import duckdb_cast
+from dsdb.sql.duckdb.runtime.python_functions import DuckdbFunctions
 from dsdb.sql.errors import SqlError
 from dsdb.sql.functions.casts import to_text
 from dsdb.sql.types.sql_type import TEXT, SqlType, TypeName
@@ -29,7 +29,7 @@ def parsed(text: str, type_: SqlType) -> str | None:
 
 
 @pytest.fixture(scope="module")
-def engine() -> Iterator[duckdb.DuckDBPyConnection]:
+def duckdb_connection() -> Iterator[duckdb.DuckDBPyConnection]:
     with duckdb.connect(":memory:", config={"threads": 1}) as connection:
         connection.execute("SET TimeZone = 'UTC'")
         yield connection
@@ -48,16 +48,16 @@ def test_file_import_reads_text_as_postgres_does() -> None:
             assert to_text(plain_datums(type_.kind, array)[0], type_) == parsed(text, type_), (name, text)
 
 
-def test_the_engine_reads_text_as_postgres_does(engine: duckdb.DuckDBPyConnection) -> None:
-    functions = EngineFunctions(engine)
+def test_duckdb_reads_text_as_postgres_does(duckdb_connection: duckdb.DuckDBPyConnection) -> None:
+    functions = DuckdbFunctions(duckdb_connection)
     for name, type_ in TYPES.items():
         read = {text: parsed(text, type_) for answered, text, _ in ANSWERS if answered == name}
         # A DECIMAL(p,s) has no NaN.
         texts = [text for text, value in read.items() if value is not None and not (type_.precision and value == "NaN")]
         if texts:
-            engine.register("texts", pa.table({"a": texts}))
-            sql = f"SELECT {engine_cast(engine_cast('a', TEXT, type_), type_, TEXT)} FROM texts"
+            duckdb_connection.register("texts", pa.table({"a": texts}))
+            sql = f"SELECT {duckdb_cast(duckdb_cast('a', TEXT, type_), type_, TEXT)} FROM texts"
             functions.prepare(sql)
-            functions.define_macros(engine, sql)
-            found = [row[0] for row in engine.execute(sql).fetchall()]
+            functions.define_macros(duckdb_connection, sql)
+            found = [row[0] for row in duckdb_connection.execute(sql).fetchall()]
             assert list(zip(texts, found)) == [(text, read[text]) for text in texts], name

@@ -11,8 +11,8 @@ from dsdb.storage.columnar.caches import write_tracker
 from dsdb.storage.columnar.caches.column_cache import CachedBatch, ColumnCache
 from dsdb.storage.columnar.folding.fold import fold
 from dsdb.storage.columnar.format.directory_entry import Bounds
-from dsdb.storage.columnar.scans import engine_scan, merge, regions
-from dsdb.storage.columnar.scans.engine_scan import SELECTED, scan_tables, selected_row_count
+from dsdb.storage.columnar.scans import duckdb_scan, merge, regions
+from dsdb.storage.columnar.scans.duckdb_scan import SELECTED, scan_tables, selected_row_count
 from dsdb.storage.columnar.scans.merge import Columns
 from dsdb.storage.columnar.scans.regions import Request
 from dsdb.storage.datum import Kind
@@ -211,7 +211,7 @@ class CountingReader:
             self.looks += 1
             return look(*args)  # type: ignore[arg-type]
 
-        monkeypatch.setattr(engine_scan, "regions", counted)
+        monkeypatch.setattr(duckdb_scan, "regions", counted)
 
     def read(
         self, span: Span = SPAN, *, ts: int | None = None, bounds: Sequence[Bounds] = (), blocks: Blocks | None = None

@@ -27,7 +27,7 @@ from dsdb.storage.columnar.rows import FoldedRows
 from dsdb.storage.columnar.scans import all_versions, expansion, measure, merge, row_scan
 from dsdb.storage.columnar.scans.all_versions import plain_entries
 from dsdb.storage.columnar.scans.changed_versions import PAUSE, changed_versions
-from dsdb.storage.columnar.scans.engine_scan import SELECTED, scan_tables
+from dsdb.storage.columnar.scans.duckdb_scan import SELECTED, scan_tables
 from dsdb.storage.columnar.scans.merge import Columns
 from dsdb.storage.columnar.scans.overlay import cut_layer, merge_layers
 from dsdb.storage.columnar.scans.regions import Request

@@ -18,7 +18,7 @@ from dsdb.storage.columnar.caches.dead_spans import DeadSpans
 from dsdb.storage.columnar.folding import maintenance
 from dsdb.storage.columnar.folding.fold import fold
 from dsdb.storage.columnar.rows import DeltaRows, FoldedRows, Rows
-from dsdb.storage.columnar.scans.engine_scan import SELECTED
+from dsdb.storage.columnar.scans.duckdb_scan import SELECTED
 from dsdb.storage.columnar.scans.merge import Columns
 from dsdb.storage.columnar.scans.regions import NO_WRITES
 from dsdb.storage.datum import Kind

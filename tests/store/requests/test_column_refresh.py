@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from dsdb.kv.errors import KvError
-from dsdb.storage.columnar.scans.engine_scan import selected_row_count
+from dsdb.storage.columnar.scans.duckdb_scan import selected_row_count
 from dsdb.storage.columnar.scans.merge import Columns
 from dsdb.storage.columnar.scans.regions import NO_WRITES
 from dsdb.storage.encoding.row_codec import RowLayout, codec_for

@@ -232,7 +232,7 @@ def _joined(kind: type[exp.Expr], conditions: Sequence[exp.Expr]) -> exp.Expr:
 def _put_join_conditions(root: exp.Expr, needs_schema: Callable[[exp.Expr], bool]) -> None:
     """Turn USING and NATURAL into ON, for all joins of a query at once, because one may use a column that another merges."""
     merged: dict[str, exp.Expr] = {}
-    """The expression for each merged column that is none of its two sides, by engine name."""
+    """The expression for each merged column that is none of its two sides, by DuckDB name."""
     by_query: dict[int, list[tuple[exp.Join, Sequence[UsingPair]]]] = {}
     for join in find_all(root, exp.Join):
         if (annotation := annotation_of(join)) is not None and annotation.using:
@@ -250,8 +250,8 @@ def _put_join_conditions(root: exp.Expr, needs_schema: Callable[[exp.Expr], bool
                 join.set("using", None)
                 join.set("method", None)
     for column in list(find_all(root, exp.Column)) if merged else ():
-        if (annotation := annotation_of(column)) is not None and annotation.engine_name in merged:
-            value = copy_of(merged[annotation.engine_name])
+        if (annotation := annotation_of(column)) is not None and annotation.duckdb_name in merged:
+            value = copy_of(merged[annotation.duckdb_name])
             column.replace(exp.Alias(this=value, alias=copy_of(column.this)) if isinstance(column.parent, exp.Select) else value)
 
 
@@ -263,7 +263,7 @@ def _has_alias(node: exp.Expr) -> bool:
 
 def _sides(pair: UsingPair, pairs: dict[str, UsingPair]) -> list[exp.Expr]:
     return [
-        _typed(_merged_value(pairs[side.engine_name], pairs) if side.engine_name in pairs else _column(side.parts), side.type)
+        _typed(_merged_value(pairs[side.duckdb_name], pairs) if side.duckdb_name in pairs else _column(side.parts), side.type)
         for side in (pair.left, pair.right)
     ]
 

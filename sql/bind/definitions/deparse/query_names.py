@@ -105,7 +105,7 @@ def put_item_names(root: exp.Expr, outer: Set[str]) -> None:
 def _is_row_argument(column: exp.Column) -> bool:
     """Tell whether a name stands for the whole row of a table, in a call."""
     annotation, call = annotation_of(column), column.parent
-    is_row = annotation is not None and annotation.type.is_row and not annotation.engine_name and not column.table
+    is_row = annotation is not None and annotation.type.is_row and not annotation.duckdb_name and not column.table
     return is_row and isinstance(call, exp.Anonymous) and call.name != "row" and not VARIABLE.is_on(column)
 
 

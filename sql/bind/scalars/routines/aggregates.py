@@ -71,7 +71,7 @@ def _reduction(resolved: ResolvedCall, binder: Binder) -> Reduction:
 
 def as_array_reduction(bound: Scalar) -> Scalar:
     """Replace a user's aggregate, with its FILTER and OVER, by the reduction of an array, unless a window can run it as it is."""
-    if not isinstance(bound, AggregateCall) or bound.reduction is None or (bound.over is not None and not _needs_engine(bound.over.frame)):
+    if not isinstance(bound, AggregateCall) or bound.reduction is None or (bound.over is not None and not _needs_duckdb(bound.over.frame)):
         return bound
     values = bound.arguments
     item = make_row(values) if bound.reduction.has_rows else values[0] if values else constant(True, BOOL)
@@ -79,6 +79,6 @@ def as_array_reduction(bound: Scalar) -> Scalar:
     return reduction_node(bound.reduction, [gathered.with_order(bound.order).with_condition(bound.condition).with_over(bound.over)])
 
 
-def _needs_engine(frame: WindowFrame | None) -> bool:
-    """Tell whether only the engine can find the frames of a window."""
+def _needs_duckdb(frame: WindowFrame | None) -> bool:
+    """Tell whether only DuckDB can find the frames of a window."""
     return frame is not None and bool(frame.offsets) and (frame.unit == "RANGE" or not all(map(is_fixed, frame.offsets)))

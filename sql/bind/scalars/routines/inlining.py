@@ -1,4 +1,4 @@
-"""Decides how the call of a user's function runs, and binds a simple body in SQL in place of its call, so that the engine can run it.
+"""Decides how the call of a user's function runs, and binds a simple body in SQL in place of its call, so that DuckDB can run it.
 
     gross(price)  AS 'SELECT $1 * 1.19'                              ─▶  price * 1.19
     the same, STRICT, AS 'SELECT coalesce($1, 0)'                    ─▶  CASE WHEN price IS NULL THEN NULL ELSE coalesce(price, 0) END
@@ -172,7 +172,7 @@ def with_arguments(body: exp.Expr, resolved: ResolvedCall) -> tuple[exp.Expr, li
 
 
 def of_type(value: Scalar, type_: SqlType) -> Scalar:
-    """Cast a coerced value to exactly the named type.  A DECIMAL keeps its precision, which lets the engine compute with it."""
+    """Cast a coerced value to exactly the named type.  A DECIMAL keeps its precision, which lets DuckDB compute with it."""
     return value if value.type.name is type_.name else cast(value, type_, explicit=False)
 
 

@@ -3,7 +3,7 @@
     to_tsvector('fr', body)                ─▶  to_tsvector(<the mapping of fr>, body)
     to_tsvector(language::regconfig, body) ─▶  to_tsvector(CONFIGURATION(language, <all mappings by name>), body)
 
-So neither the engine nor other nodes need the catalogue.
+So neither DuckDB nor other nodes need the catalogue.
 
 Invariants:
 - Only these arguments have a mapping as their value.  It is never stored or shown.

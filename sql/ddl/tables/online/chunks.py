@@ -61,7 +61,7 @@ CHUNK_ROWS_MIN = 64
 class ChunkRunner(Protocol):
     """Runs chunks of the work."""
 
-    is_block: bool
+    is_txn_block: bool
     """Whether all chunks belong to the open transaction."""
     values: Sequence[Datum]
     """Values of now() and its relatives (`bind.scalars.binder.STATEMENT_VALUES`)."""
@@ -78,10 +78,10 @@ class ChunkRunner(Protocol):
         """Take the next values of a sequence."""
 
 
-class BlockChunks:
+class TxnBlockChunks:
     """Implements ChunkRunner in the open transaction."""
 
-    is_block = True
+    is_txn_block = True
 
     def __init__(self, execution: Execution) -> None:
         self._execution = execution
@@ -111,7 +111,7 @@ class OnlineChunks:
     is_due: whether the work is to be done in a version of the catalogue; now: value of now() in microseconds since the epoch.
     """
 
-    is_block = False
+    is_txn_block = False
 
     def __init__(self, services: Services, is_due: Callable[[Catalog], bool], note: Callable[[int], None], now: int) -> None:
         self._services = services
@@ -250,7 +250,7 @@ async def write_chunk(txn: Transaction, rows: TableRows, ordered: Ordered, runne
         await writer.begin(keys[0], keys[-1])
         columns = await writer.run_in_thread(partial(detached_columns, rows, keys, ordered.columns, txn.may_detach))
         ordered = ordered.take(await writer.change(keys, columns, ordered.actions))
-        if ordered.keys and not runner.is_block:
+        if ordered.keys and not runner.is_txn_block:
             raise TransactionRetryError("another transaction has locked a row of the table", ordered.keys[0])
     await write_singly(txn, rows, ordered)
 

@@ -57,7 +57,9 @@ async def load_index(target: WriteTarget, index_id: int, binder: StatementBinder
         async with aclosing(_sorted_entries(entries, target, services, runner)) as spans:
             async for ordered in spans:
                 for piece in ordered.parts(CHUNK_BYTES * 3 // 2):
-                    await runner.run(partial(_write_span, rows=entries.rows, ordered=piece, services=services, is_block=runner.is_block))
+                    await runner.run(
+                        partial(_write_span, rows=entries.rows, ordered=piece, services=services, is_txn_block=runner.is_txn_block)
+                    )
     except UniqueViolationError as error:
         raise error_of_old_row(error) from error
     except OSError as error:
@@ -68,7 +70,7 @@ async def _sorted_entries(
     entries: IndexEntries, target: WriteTarget, services: Services, runner: ChunkRunner
 ) -> AsyncGenerator[Ordered, None]:
     """Yield the entries of all rows in key order, some at a time, after all have been read."""
-    rows, txn, is_online = entries.rows, runner.reader(), not runner.is_block
+    rows, txn, is_online = entries.rows, runner.reader(), not runner.is_txn_block
     gathered, count, runs = list[pa.RecordBatch](), 0, None
     size, is_full = BufferSize(bulk_limits.SPAN_BYTES, SORTED_TIMES), False
     sort = partial(in_order, rows, gathered, drops_duplicates=is_online)
@@ -76,7 +78,7 @@ async def _sorted_entries(
         async with aclosing(_entries_of(entries, read_rows(target.rows, entries.inputs, services, runner))) as batches:
             async for batch in batches:
                 if count >= bulk_limits.GATHER_ROWS * bulk_limits.ENTRIES_GATHERED or is_full:
-                    runs = runs or files.enter_context(closing(await in_thread(txn, rows, partial(Runs, services.engine.spill_directory))))
+                    runs = runs or files.enter_context(closing(await in_thread(txn, rows, partial(Runs, services.duckdb.spill_directory))))
                     await in_thread(txn, rows, partial(add_run, runs, await in_thread(txn, rows, sort)))
                     gathered.clear()
                     size.clear()
@@ -109,12 +111,14 @@ async def _entries_of(entries: IndexEntries, batches: AsyncGenerator[pa.RecordBa
                     yield batch
 
 
-async def _write_span(txn: Transaction, *, rows: TableRows, ordered: Ordered, services: Services, is_block: bool) -> None:
+async def _write_span(txn: Transaction, *, rows: TableRows, ordered: Ordered, services: Services, is_txn_block: bool) -> None:
     writer, singly = txn.block_writer(rows.layout), partial(write_singly, txn, rows)
     if writer is None or (len(ordered.keys) < LOADED_ROWS_MIN and ordered.batch().nbytes < bulk_limits.BLOCK_BYTES_MIN):
         await singly(ordered)
         return
-    async with BlockIngest(rows, writer, singly if is_block else _leave_out, txn.flush, services.engine.spill_directory).opened() as blocks:
+    async with BlockIngest(
+        rows, writer, singly if is_txn_block else _leave_out, txn.flush, services.duckdb.spill_directory
+    ).opened() as blocks:
         await blocks.write_ordered(ordered)
         await blocks.finish()
 

@@ -5,7 +5,7 @@
     rows of the table ─▶ their entries ─▶ count and hash ─┬─ equal: done
     stored entries ─────────────────────▶ count and hash ─┴─ else by buckets ─▶ entries of those that differ ─▶ corrected, and again
 
-The engine computes the hashes where the rows lie.  Entries of an index with expressions or a WHERE clause, and of an inverted
+DuckDB computes the hashes where the rows lie.  Entries of an index with expressions or a WHERE clause, and of an inverted
 one, are computed here.
 
 Invariants:
@@ -65,7 +65,7 @@ CHANGED_VERSIONS_MAX = 20_000
 REPEATS_MAX = 3
 """Rounds that may find the same differences as the one before."""
 _HASHED = {Kind.INT: "CAST({} AS BIGINT)", **dict.fromkeys((Kind.DATE, Kind.TIME, Kind.TIMESTAMP, Kind.UUID), "{}")}
-"""Other values are hashed as texts, because the engine's hash of them depends on their width, or ignores their spelling."""
+"""Other values are hashed as texts, because DuckDB's hash of them depends on their width, or ignores their spelling."""
 U = TypeVar("U")
 
 
@@ -99,7 +99,7 @@ class _Correction:
         self._names = [f"c{at}" for at in range(len(columns))]
         self._schema = pa.schema([pa.field(name, arrow_type(column)) for name, column in zip(self._names, columns)])
         hashed = [_HASHED.get(column.kind, "CAST({} AS VARCHAR)").format(name) for name, column in zip(self._names, columns)]
-        # The engine combines the hashes of columns by XOR.  Without the outer hash, two rows could swap values unnoticed.
+        # DuckDB combines the hashes of columns by XOR.  Without the outer hash, two rows could swap values unnoticed.
         self._hashed = f"SELECT *, hash(hash({', '.join(hashed)})) AS h FROM input"
         self._size = BufferSize(LISTED_BYTES_MAX)
         """Of the entries of the present round."""
@@ -200,7 +200,7 @@ class _Correction:
         async with aclosing(read_entries(self._entries, self._target, rows.span, services, txn)) as made:
             async for entries in made:
                 if entries.num_rows:
-                    found = await services.engine.run(query, {"input": pa.table(entries.columns, self._names), **tables}, is_bounded=True)
+                    found = await services.duckdb.run(query, {"input": pa.table(entries.columns, self._names), **tables}, is_bounded=True)
                     for batch in found.to_batches():
                         yield batch
 

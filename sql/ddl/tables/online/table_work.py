@@ -65,7 +65,10 @@ class TableWork:
         since: Timestamp | None = None,
         stored: Sequence[bytes] | None = None,
     ) -> None:
-        """since: a timestamp before this node loaded the new indexes; stored: all rows, if they are few and a block has read them."""
+        """since: a timestamp before this node loaded the new indexes.
+
+        stored: all rows, if they are few and a transaction block has read them.
+        """
         self._since = since
         self._table = table
         self._binder = binder
@@ -86,12 +89,12 @@ class TableWork:
         runner = self._runner
         match work.kind:
             case WorkKind.LOAD_INDEX:
-                if not runner.is_block:  # there, the next work loads it
+                if not runner.is_txn_block:  # there, the next work loads it
                     await load_index(self._target, int(work.object), self._binder, self._services, runner)
             case WorkKind.FILL_INDEX:
                 if self._stored is not None and not self._index(int(work.object)).method:
                     await self._write_entries(self._index(int(work.object)), self._few_rows(self._stored))
-                elif runner.is_block:
+                elif runner.is_txn_block:
                     await load_index(self._target, int(work.object), self._binder, self._services, runner)
                 elif self._index(int(work.object)).refuses_rows:
                     # It must be complete before it is enforced.  Other indexes are corrected by their validation, which follows next.
@@ -99,7 +102,7 @@ class TableWork:
             case WorkKind.FILL_COLUMN:
                 await ColumnBackfill(self._target, int(work.object), self._binder, self._services, runner).run()
             case WorkKind.VALIDATE_INDEX:
-                if not runner.is_block:
+                if not runner.is_txn_block:
                     await self._correct_index(int(work.object))
                 await self._validate_rule(self._index(int(work.object)))
             case WorkKind.VALIDATE_CHECK:
@@ -220,7 +223,7 @@ class TableWork:
     async def _snapshot(self) -> Transaction:
         """Return the block's transaction, or one that stays at the present timestamp."""
         txn = self._runner.reader()
-        return txn if self._runner.is_block else self._services.begin(read_ts=await txn.read_timestamp())
+        return txn if self._runner.is_txn_block else self._services.begin(read_ts=await txn.read_timestamp())
 
     async def _check_references(self, key: ForeignKeyDescriptor, span: Span, txn: Transaction, present: set[bytes]) -> None:
         rows, distinct = self._target.rows, list[pa.RecordBatch]()

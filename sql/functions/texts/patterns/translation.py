@@ -61,12 +61,12 @@ class Pattern(NamedTuple):
 
     @property
     def is_for_re2(self) -> bool:
-        """Whether RE2 can run it, and so the engine."""
+        """Whether RE2, and thus DuckDB, can run it."""
         return not (self.backtracks or self.is_large)
 
     @property
     def is_plain(self) -> bool:
-        """Whether the engine's own replacement gives PostgreSQL's result, for which no match may be empty."""
+        """Whether DuckDB's own replacement gives PostgreSQL's result, for which no match may be empty."""
         return self.is_for_re2 and self.is_chain and any(isinstance(each, Chars) for each in _required(self.parsed.tree))
 
 

@@ -1,0 +1,1 @@
+"""Runs the stages of a query in DuckDB.  Start with `select`."""

@@ -1,0 +1,285 @@
+"""Runs planned queries by the strategy that the planner chooses (`dsdb.sql.plan.runs.strategy`).
+
+    StreamLeaf     leaf ══ batches ══▶ result
+    RunLocally     scans ══ semi-joins ══ tables t1_rows, … ══▶ DuckDB ══▶ result      the leaves' queries stand within the gateway's
+    GatherLeaves   leaves ══ tables t1, t2, … ══▶ DuckDB ══▶ result
+
+Virtual tables, and tables that the client sent with the statement, are further inputs of DuckDB's query.
+
+Invariants:
+- A result's batches have exactly the schema of its columns.
+- Closing a result's batches early stops its leaves.
+- Except for `StreamLeaf`, all rows were read when `QueryRun.result` returns: the transaction's reads are then known.
+"""
+
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from contextlib import aclosing, suppress
+from functools import partial
+from typing import TypeAlias
+
+import msgspec
+import pyarrow as pa
+import trio
+
+from dsdb.large_imports import deferrable_imports
+from dsdb.sql.catalog.descriptors import TableDescriptor
+from dsdb.sql.duckdb.large_values import large_values_as_tables
+from dsdb.sql.duckdb.runtime.column_calls import with_calls
+from dsdb.sql.duckdb.runtime.query_runner import DuckdbRunner, mean_lengths
+from dsdb.sql.errors import NumericOutOfRangeError, OutOfMemoryError, SqlError
+from dsdb.sql.execute.duckdb_queries.leaves import Gathering
+from dsdb.sql.execute.duckdb_queries.local_semi_joins import reduce_scans
+from dsdb.sql.execute.duckdb_queries.query_inputs import ChangeInputs
+from dsdb.sql.ir.scalars import ColumnRef
+from dsdb.sql.plan.duckdb_plans.select import GivenInput, LeafPlan, SelectPlan, streamed_changes
+from dsdb.sql.plan.estimates.estimate import nothing_known
+from dsdb.sql.plan.estimates.selectivity import StatisticsOf
+from dsdb.sql.plan.explain.report import QueryReport
+from dsdb.sql.plan.runs import distributed_joins
+from dsdb.sql.plan.runs.late_materialisation import KeysFirst
+from dsdb.sql.plan.runs.stages import gateway_sql, leaf_schema, local_sql, scan_name
+from dsdb.sql.plan.runs.strategy import BroadcastTooLargeError, GatherLeaves, RunLocally, Strategy, StreamLeaf, choose_strategy, fallback
+from dsdb.sql.plan.runs.text_codes import NOT_ENCODED, EncodedScans, encode_texts, find_encodable
+from dsdb.sql.ports.stages import LeafStage, StageReport
+from dsdb.sql.ports.transactions import ExchangeBrokenError, StageRunner, Transaction
+from dsdb.sql.resources.memory_budget import tied
+from dsdb.sql.resources.worker_thread import run_in_thread_if_heavy
+from dsdb.sql.rows.client_tables import GivenTable
+from dsdb.sql.rows.result_columns import ResultColumn, arrow_schema, batch_of_rows
+from dsdb.sql.session.state.result import Result
+from dsdb.sql.table.table_rows import Row, rows_of
+from dsdb.storage.batch_sizes import cut_all
+from dsdb.storage.columnar.scans.duckdb_scan import SELECTED
+from dsdb.storage.datum import Datum
+from dsdb.storage.keys import point_span
+from dsdb.timeline import Purpose, spending
+
+with deferrable_imports():
+    from dsdb.sql.execute.duckdb_queries.numbered_values import NumberedValues
+
+STREAMED_BATCH_ROWS = 16_384
+"""Rows of a batch of a result that the gateway computed."""
+
+VirtualRows: TypeAlias = Callable[[TableDescriptor, Sequence[int]], Awaitable[Sequence[Row]]]
+"""Gives the rows of a virtual table, with the columns at some positions."""
+
+
+class QueryRun(msgspec.Struct, eq=False):
+    """One run of a query."""
+
+    parameters: Sequence[Datum]
+    """The statement's, then the statement values (`STATEMENT_VALUES`)."""
+    txn: Transaction
+    runner: StageRunner
+    duckdb: DuckdbRunner
+    virtual_rows: VirtualRows | None = None
+    """Needed if the plan reads virtual tables."""
+    given: Sequence[GivenTable] = ()
+    """Tables that came with the statement."""
+    changes: ChangeInputs | None = None
+    """Needed if the plan reads changes of tables."""
+    statistics_of: StatisticsOf = nothing_known
+    report: QueryReport = msgspec.field(default_factory=QueryReport)
+    is_explained: bool = False
+    """Whether the report also gets DuckDB's time and the sizes of its inputs."""
+    count: Callable[[LeafPlan, int], None] = lambda *_: None
+    """Is told each leaf that has run, and the rows that it has read."""
+
+    async def result(self, plan: SelectPlan, strategy: Strategy | None = None) -> Result:
+        """Run a plan; strategy: one that was chosen for it already.  Raises SqlErrors; of a streamed result the batches raise them."""
+        with spending(Purpose.PLANNING):
+            strategy = strategy or await choose_strategy(plan, self.parameters, self.runner, self.statistics_of)
+        if isinstance(strategy, StreamLeaf):
+            return Result("SELECT", columns=plan.columns, batches=self._streamed(strategy))
+        if (use := streamed_changes(plan)) is not None and self.changes is not None:
+            return Result("SELECT", columns=plan.columns, batches=self.changes.batches(use))
+        batches, row_count = await self._computed(plan, strategy)
+        return Result("SELECT", columns=plan.columns, batches=batches, row_count=row_count)
+
+    async def _streamed(self, strategy: StreamLeaf) -> AsyncIterator[pa.RecordBatch]:
+        """Yield the batches of a leaf that computes the result, cut to LIMIT and OFFSET."""
+        plan, stage, limit, offset = strategy.plan, strategy.stage, strategy.limit, strategy.offset or 0
+        leaf, schema, given = plan.leaves[0], arrow_schema(plan.columns), 0
+        told = self.report.stage(leaf.input_name)
+        try:
+            if limit != 0 and stage.scan.spans and strategy.keys_first is not None:
+                stage = await self._of_found_keys(stage, strategy.keys_first, told)
+            if limit == 0 or not stage.scan.spans:
+                return
+            async with aclosing(self.runner.run(stage, self.txn, told)) as stream:  # type: ignore[type-var]
+                async for batch in stream:
+                    rows = batch.slice(offset) if limit is None else batch.slice(offset).slice(0, limit - given)
+                    offset, given = max(offset - batch.num_rows, 0), given + rows.num_rows
+                    if rows.num_rows and not plan.columns:
+                        yield rows.select([])
+                    elif rows.num_rows:
+                        arrays = rows.columns
+                        if stage.sql is None:
+                            # The scan gives its columns in its own order, each once.
+                            arrays = [rows.column(value.name) for _, value in leaf.outputs or () if isinstance(value, ColumnRef)]
+                        yield pa.RecordBatch.from_arrays(_as_result(arrays, schema), schema=schema)
+                    if given == limit:
+                        return
+        finally:
+            # A fragment that is stopped early reports nothing.
+            self.count(leaf, max(told.rows_read, given))
+
+    async def _of_found_keys(self, stage: LeafStage, first: KeysFirst, report: StageReport) -> LeafStage:
+        """Find the keys of the matching rows, and return the stage that reads these rows alone; the stage itself if there are too many."""
+        rows, schema, found = rows_of(first.leaf.table), leaf_schema(first.leaf), list[bytes]()
+        async with aclosing(self.runner.run(first.stage, self.txn, report)) as batches:  # type: ignore[type-var]
+            async for batch in batches:
+                found += rows.keys_of(batch.cast(schema).columns)
+                if len(found) > first.keys_max:
+                    return stage
+        report.is_late_materialised = True
+        spans = tuple([point_span(key) for key in sorted(found)])
+        return msgspec.structs.replace(stage, scan=msgspec.structs.replace(stage.scan, spans=spans, bounds=()))
+
+    async def _computed(self, plan: SelectPlan, strategy: RunLocally | GatherLeaves) -> tuple[AsyncIterator[pa.RecordBatch], int]:
+        """Run the gateway's query.  Return its batches, and the number of their rows."""
+        inputs = await self._virtual_inputs(plan)
+        inputs |= {use.input_name: _given_rows(use, self.given[use.place]) for use in plan.given}
+        for changes in plan.changes:
+            assert self.changes is not None, "the caller of a query over changes reads them"
+            inputs[changes.input_name] = await self.changes.table(changes)
+        encoded = NOT_ENCODED
+        if isinstance(strategy, RunLocally):
+            scanned = await self._scan(strategy)
+            if scanned is None:
+                strategy = await self._fallback(strategy, None, plan)
+            else:
+                reduced = await reduce_scans(strategy.plan, self.parameters, scanned, self.duckdb)
+                encoded = await _encode_groups(strategy.plan, reduced)
+                inputs |= encoded.tables
+                for leaf in strategy.plan.leaves:
+                    if calls := strategy.calls.get(leaf.input_name):
+                        inputs[scan_name(leaf)] = await with_calls(inputs[scan_name(leaf)], calls, self.duckdb.threads)
+        if isinstance(strategy, GatherLeaves):
+            strategy, gathered = await self._gather(strategy, plan)
+            inputs |= gathered
+        for leaf in strategy.plan.leaves:
+            self.count(leaf, self.report.stage(leaf.input_name).rows_read)
+        begun = time.perf_counter()
+        table, numbered = await self._run_query(strategy, inputs, encoded)
+        if self.is_explained:
+            self.report.is_local = isinstance(strategy, RunLocally)
+            self.report.engine_s = time.perf_counter() - begun
+            self.report.gathered_rows = {name: rows.num_rows for name, rows in inputs.items()}
+            self.report.gathered_bytes = sum(rows.nbytes for rows in inputs.values())
+        if not plan.columns:
+            return batches_of(table.select([])), table.num_rows
+        schema = arrow_schema(plan.columns)
+        arrays = [encoded.result(place, array) for place, array in enumerate(table.columns)]
+        if numbered and numbered.places:
+            return numbered.batches(tied(pa.table(arrays, schema.names), table), schema), table.num_rows
+        return batches_of(tied(pa.Table.from_arrays(_as_result(arrays, schema), schema=schema), table)), table.num_rows
+
+    async def _run_query(
+        self, strategy: RunLocally | GatherLeaves, inputs: Mapping[str, pa.Table], encoded: EncodedScans
+    ) -> "tuple[pa.Table, NumberedValues | None]":
+        """Run the gateway's query over its inputs.  If these have long values, the result may have numbers for them."""
+        plan = strategy.printed if isinstance(strategy, RunLocally) else strategy.plan
+        printed = (
+            partial(local_sql, scanned=encoded.tables, selected=SELECTED) if isinstance(strategy, RunLocally) else partial(gateway_sql)
+        )
+        if not (candidates := _maybe_long(inputs, self.duckdb.long_bytes_max)):
+            return await _run(self.duckdb, partial(printed, plan, self.parameters, encoded=tuple(encoded.texts)), inputs), None
+
+        async def run(numbered: NumberedValues, names: Sequence[str]) -> tuple[pa.Table, NumberedValues]:
+            await numbered.number(names)
+            places = (*encoded.texts, *numbered.places)
+            return await _run(self.duckdb, partial(printed, numbered.plan, self.parameters, encoded=places), numbered.inputs), numbered
+
+        try:
+            return await run(NumberedValues(plan, inputs, self.duckdb), candidates)
+        except OutOfMemoryError:
+            # Only now, because this also computes values for rows that the query drops, and may fail for those.
+            numbered, early = NumberedValues(plan, inputs, self.duckdb), []
+            with suppress(SqlError):
+                early = await numbered.compute_early(candidates, self.parameters)
+            if not early:
+                raise
+        return await run(numbered, [*candidates, *early])
+
+    async def _scan(self, strategy: RunLocally) -> dict[str, pa.Table] | None:
+        """Scan the tables of a query at this node; None if they are too large, or it has not all of them any more."""
+        leaves = strategy.plan.leaves
+        told = [self.report.stage(leaf.input_name) for leaf in leaves]
+        bytes_max = self.duckdb.exchange_bytes_max
+        tables = await self.runner.read_local(strategy.scans, self.txn, bytes_max=bytes_max, reports=told)
+        return None if tables is None else dict(zip(map(scan_name, leaves), tables, strict=True))
+
+    async def _gather(self, strategy: GatherLeaves, plan: SelectPlan) -> tuple[GatherLeaves, dict[str, pa.Table]]:
+        """Run the leaves, once more without a distributed join if that breaks off; say by which strategy they ran."""
+        spool = self.duckdb.spool()
+        try:
+            gathered = await Gathering(strategy, self.parameters, self.txn, self.runner, spool, self.report).run()
+        except (BroadcastTooLargeError, ExchangeBrokenError) as error:
+            strategy, spool = await self._fallback(strategy, error, plan), self.duckdb.spool()
+            gathered = await Gathering(strategy, self.parameters, self.txn, self.runner, spool, self.report).run()
+        self.report.bytes_in_files = spool.file_bytes
+        return strategy, gathered
+
+    async def _fallback(self, failed: Strategy, error: Exception | None, plan: SelectPlan) -> GatherLeaves:
+        return await fallback(failed, error, plan, self.parameters, self.runner, self.statistics_of)
+
+    async def _virtual_inputs(self, plan: SelectPlan) -> dict[str, pa.Table]:
+        inputs: dict[str, pa.Table] = {}
+        for virtual in plan.virtual:
+            assert self.virtual_rows is not None, "the caller of a query over virtual tables gives their rows"
+            columns = [ResultColumn(duckdb_name, virtual.table.columns[position].type) for duckdb_name, position in virtual.columns]
+            rows = await self.virtual_rows(virtual.table, [position for _, position in virtual.columns])
+            inputs[virtual.input_name] = pa.Table.from_batches([batch_of_rows(rows, columns)])
+        return inputs
+
+
+def _maybe_long(inputs: Mapping[str, pa.Table], bytes_max: int) -> list[str]:
+    """Return the columns that may have more than some bytes of long values, also after a join has repeated them."""
+    rows_max = max(map(len, inputs.values()), default=0)
+    return [
+        name
+        for table in inputs.values()
+        for name, length in mean_lengths(table).items()
+        if length * (rows_max if length >= distributed_joins.WIDE_BYTES else len(table)) >= bytes_max
+    ]
+
+
+def _as_result(arrays: list[pa.Array | pa.ChunkedArray], schema: pa.Schema) -> list[pa.Array | pa.ChunkedArray]:
+    """Cast DuckDB's arrays to the types of the result; they differ in width at most."""
+    return [array if array.type == field.type else array.cast(field.type) for array, field in zip(arrays, schema)]
+
+
+def _given_rows(use: GivenInput, given: GivenTable) -> pa.Table:
+    table = given.table
+    return pa.Table.from_arrays([table.column(at) for _, at in use.columns], [name for name, _ in use.columns])
+
+
+async def batches_of(table: pa.Table) -> AsyncIterator[pa.RecordBatch]:
+    """Yield the rows of a table as a result's batches."""
+    for batch in cut_all(table.to_batches(), rows_max=STREAMED_BATCH_ROWS):
+        yield batch
+
+
+async def _encode_groups(plan: SelectPlan, scanned: Mapping[str, pa.Table]) -> EncodedScans:
+    """Encode the texts of scans by which the query groups, in a thread."""
+    chosen = find_encodable(plan, scanned)
+    return await trio.to_thread.run_sync(encode_texts, chosen, scanned) if chosen else EncodedScans(scanned, {})
+
+
+async def _run(duckdb: DuckdbRunner, printed: Callable[..., str], inputs: Mapping[str, pa.Table]) -> pa.Table:
+    """Run a query; with wide decimals only if narrow ones, which cost less, turn out to be too narrow.  printed: gives it as text."""
+    narrow, large_values = await run_in_thread_if_heavy(_print_with_tables, partial(printed, is_narrow=True))
+    try:
+        return await duckdb.run(narrow, {**inputs, **large_values}, is_bounded=True)
+    except NumericOutOfRangeError:
+        wide, large_values = await run_in_thread_if_heavy(_print_with_tables, printed)
+        if wide == narrow:
+            raise
+    return await duckdb.run(wide, {**inputs, **large_values}, is_bounded=True)
+
+
+def _print_with_tables(printed: Callable[[], str]) -> tuple[str, dict[str, pa.Table]]:
+    with large_values_as_tables() as large_values:
+        return printed(), large_values

@@ -1,1 +1,0 @@
-"""Runs the stages of a query in the engine.  Start with `select`."""

@@ -1,0 +1,197 @@
+"""DuckDB as an operator, and the choice between the two executors when a query runs.
+
+    Adaptive    by rows, within a budget ─┬─ it suffices      give the rows
+                                          └─ it is used up    drop them, run the query in DuckDB, and skip the trial for some runs
+
+So an estimate that is too low costs the budget, about one query in DuckDB, and less and less often.  One that is too high costs some
+runs in DuckDB, between which the row executor tries with a growing part of the budget.
+
+DuckDB refuses some queries, has narrower numbers, and evaluates expressions for more rows.  So if it fails, the row executor decides.
+
+Invariants:
+- The row executor gives no row before it has all, so DuckDB can always take over.
+- A statement does not begin to fail because its table grows and DuckDB takes it over.
+"""
+
+from collections.abc import AsyncIterator
+from contextlib import aclosing
+from functools import cached_property
+
+import pyarrow as pa
+
+from dsdb.large_imports import deferrable_imports
+from dsdb.sql.errors import FeatureNotSupportedError, NumericOutOfRangeError, OutOfMemoryError, SqlError, StatementTooComplexError
+from dsdb.sql.execute.operators.duckdb_runs import gathered, row_parts, run_strategy, stages_of, table_of
+from dsdb.sql.execute.operators.pipeline import Compiler
+from dsdb.sql.execute.operators.run import ALL, Consumer, OverBudgetError, Producer, Run, give
+from dsdb.sql.plan.operators import Adaptive, DuckdbQuery, DuckdbStep, KeySearch
+from dsdb.sql.plan.tree.duckdb_parts import DUCKDB_COST, DUCKDB_KEY_COST
+from dsdb.sql.plan.tree.scope import Executor
+from dsdb.sql.resources.memory_budget import RESULTS_NEED, TEXTS_TOO_LONG, clear_frames
+from dsdb.sql.rows.client_tables import GivenTable
+from dsdb.sql.session.context.execution import Execution
+from dsdb.sql.session.state.result import Result, as_batches
+from dsdb.sql.table.table_rows import Row, rows_of
+
+with deferrable_imports():
+    from dsdb.sql.execute.duckdb_queries.select import batches_of
+
+DUCKDB_RUNS_MAX = 64
+"""The row executor tries a query again after this many runs in DuckDB, at the latest."""
+FULL_BUDGET_RUNS = 32
+"""A query that is expected to exceed its budget gets all of it only after this many runs in DuckDB, and a part after fewer."""
+RECHECK_COST = 1_000_000
+"""The work that the row executor spends on a query in which DuckDB has met a bad value.  Most such errors are right."""
+EXPLAINING = "explaining"
+"""Under EXPLAIN ANALYZE, the key in `Run.shared` of a function that runs the stages of a query and notes what they did."""
+_VALUE_ERROR_CLASSES = ("21", "22", "23", "0A", "54001")
+"""Classes of SQLSTATEs: a sub-query with several rows, a bad value, a violated domain, and something that DuckDB refuses or
+finds too deep."""
+
+
+class Trials:
+    """The row executor's trials of one query, for all sessions that share its plan."""
+
+    def __init__(self, adaptive: Adaptive, compile_: Compiler) -> None:
+        self._budget = adaptive.budget
+        self._adaptive, self._compile = adaptive, compile_
+        self._rows_of = compile_.rows(adaptive.by_rows)
+        self._is_unlikely = adaptive.is_unlikely
+        self.duckdb_runs = adaptive.duckdb_runs
+        """How many of the next runs go straight to DuckDB."""
+        self._failures = 0
+        """Tries that have failed since the last success."""
+
+    @cached_property
+    def by_rows(self) -> Producer:
+        """The row executor's side, without a budget."""
+        return self._compile(self._adaptive.by_rows)
+
+    async def rows(self, run: Run) -> list[Row] | None:
+        """Return the query's rows, or None if DuckDB must run it."""
+        if self.duckdb_runs:
+            self.duckdb_runs -= 1
+            return None
+        budget = self._budget
+        if self._is_unlikely:
+            budget = min(max(budget * 2**self._failures // FULL_BUDGET_RUNS, DUCKDB_COST), budget)
+        trial = run.with_budget(budget)
+        try:
+            rows = await self._rows_of(trial, ALL)
+        except (OverBudgetError, NumericOutOfRangeError, OutOfMemoryError) as error:
+            clear_frames(error)
+            # DuckDB can use files, and copes with a joined value that is too wide for the key that it is looked up in.
+            self._failures = min(self._failures + 1, DUCKDB_RUNS_MAX.bit_length())
+            self.duckdb_runs = min(2**self._failures - (0 if self._is_unlikely else 2), DUCKDB_RUNS_MAX)
+            return None
+        self._failures, self._is_unlikely = 0, False
+        run.meter.is_heavy = run.meter.is_heavy or trial.meter.is_heavy
+        return rows
+
+
+async def duckdb_result(query: DuckdbQuery, run: Run, execution: Execution, compile_: Compiler) -> Result:
+    """Run a query in DuckDB.  If that fails before its first row, the row executor decides."""
+    keys = {each.input_name: own for each in query.searches if (own := await _keys(each, run, compile_)) is not None}
+    try:
+        stages, explain = await stages_of(query, execution, keys), run.shared.get(EXPLAINING)
+        result: Result = await (run_strategy(stages, execution) if explain is None else explain(query, stages, execution))
+    except SqlError as error:
+        return await _by_rows_instead(error, query, run, compile_)
+    if result.batches is not None and result.row_count is None:
+        result.batches = _streamed(result.batches, query, run, compile_)
+    return result
+
+
+async def _streamed(
+    batches: AsyncIterator[pa.RecordBatch], query: DuckdbQuery, run: Run, compile_: Compiler
+) -> AsyncIterator[pa.RecordBatch]:
+    """Pass on the batches of a query that begins to run only when the first one is wanted."""
+    try:
+        first = await anext(batches, None)
+    except SqlError as error:
+        first, batches = None, as_batches(await _by_rows_instead(error, query, run, compile_))
+    async with aclosing(batches):  # type: ignore[type-var]
+        if first is not None:
+            yield first
+        async for batch in batches:
+            yield batch
+
+
+async def _by_rows_instead(error: SqlError, query: DuckdbQuery, run: Run, compile_: Compiler) -> Result:
+    """Run a query by rows after an error of DuckDB.  Raise that error if the row executor cannot do better."""
+    is_doubtful = query.is_guarded or isinstance(error, FeatureNotSupportedError | StatementTooComplexError)
+    is_forced = run.execution.session.settings["executor"] == Executor.ENGINE.value
+    # DuckDB computes thousands of rows at once.  The row executor takes fewer if their values are long.
+    is_long = error.message.startswith((TEXTS_TOO_LONG, RESULTS_NEED))
+    if query.by_rows is None or not (is_long or error.sqlstate.startswith(_VALUE_ERROR_CLASSES)) or (is_forced and not is_doubtful):
+        raise error
+    clear_frames(error)
+    try:
+        found = await gathered(compile_(query.by_rows()), run.with_budget(ALL if is_doubtful or is_long else RECHECK_COST), query.results)
+    except (FeatureNotSupportedError, OutOfMemoryError, OverBudgetError):
+        raise error from None
+    if isinstance(found, list):
+        rows: list[Row] = found if query.results else [()] * len(found)
+        return Result(f"SELECT {len(rows)}", columns=query.results, rows=rows, row_count=len(rows))
+    return Result("SELECT", columns=query.results, batches=batches_of(found), row_count=found.num_rows)
+
+
+async def _keys(search: KeySearch, run: Run, compile_: Compiler) -> tuple[bytes, ...] | None:
+    """Return the ascending keys that a search finds; None if they are too many, or if a condition fails."""
+    trial = run.with_budget(search.budget)
+    try:
+        rows = await compile_.rows(search.plan)(trial, ALL)
+        trial.meter.spend(int(len(rows) * DUCKDB_KEY_COST))
+    except OverBudgetError:
+        return None
+    except SqlError as error:
+        # DuckDB raises it too, if the query needs the row.
+        if error.sqlstate.startswith(_VALUE_ERROR_CLASSES):
+            return None
+        raise
+    places, key_of = list(map(search.plan.columns.index, search.key)), rows_of(search.table).key_of
+    return tuple(sorted([key_of([row[place] for place in places]) for row in rows]))
+
+
+def compile_duckdb_query(query: DuckdbQuery, compile_: Compiler) -> Producer:
+    """Compile a query in DuckDB.  It runs to its end first, so that its consumer may lock and write."""
+
+    async def produce(run: Run, consume: Consumer, wanted: int) -> int:
+        run.meter.spend(int(query.own_cost))
+        result = await duckdb_result(query, run, run.execution.with_parameters(run.values), compile_)
+        return await _give_result(result, run, consume, wanted)
+
+    return produce
+
+
+def compile_duckdb_step(step: DuckdbStep, compile_: Compiler) -> Producer:
+    """Compile a query in DuckDB over the rows of an operator."""
+    source = compile_(step.source)
+
+    async def produce(run: Run, consume: Consumer, wanted: int) -> int:
+        run.meter.spend(DUCKDB_COST)
+        found, execution = await gathered(source, run, step.inputs), run.execution.with_parameters(run.values)
+        table = await table_of(Result("", columns=step.inputs, rows=found), execution) if isinstance(found, list) else found
+        given = GivenTable(number=0, name="", columns=tuple([(each.name, each.type) for each in step.inputs]), table=table)
+        return await _give_result(await run_strategy(step.stages(), execution, given=[given]), run, consume, wanted)
+
+    return produce
+
+
+async def _give_result(result: Result, run: Run, consume: Consumer, wanted: int) -> int:
+    async with aclosing(row_parts(await table_of(result, run.execution), result.columns)) as parts:
+        async for rows in parts:
+            if (wanted := await give(rows, run, consume, wanted)) <= 0:
+                break
+    return wanted
+
+
+def compile_adaptive(adaptive: Adaptive, compile_: Compiler) -> Producer:
+    """Compile the choice between the executors."""
+    trials, in_duckdb = Trials(adaptive, compile_), compile_(adaptive.in_duckdb)
+
+    async def produce(run: Run, consume: Consumer, wanted: int) -> int:
+        rows = await trials.rows(run)
+        return await (in_duckdb(run, consume, wanted) if rows is None else give(rows, run, consume, wanted))
+
+    return produce

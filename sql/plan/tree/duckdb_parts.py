@@ -1,0 +1,258 @@
+"""Makes DuckDB's operator for a part of a query, and decides whether the row executor tries that part first.
+
+DuckDB reads each table by the path that is cheapest for the table's own conditions (`scans.own_read`):
+
+    few rows by the primary key or a covering index     it scans these spans
+    few rows by another index                           the row executor finds their keys (`KeySearch`)
+    many rows                                           it scans the table
+
+Invariants:
+- The stages of a part are planned only when it runs or is explained, because most parts with an `Adaptive` never need them.
+"""
+
+import math
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from functools import cache, partial
+
+import msgspec
+
+from dsdb.large_imports import deferrable_imports
+from dsdb.sql.bind.queries.from_clause import push_down
+from dsdb.sql.bind.queries.scope import BaseSource
+from dsdb.sql.bind.queries.whole_query import WholeQuery
+from dsdb.sql.functions import FunctionKind
+from dsdb.sql.ir.relational import GroupElement, Item, Output, Query, Select, TableInput, filler, outputs_of
+from dsdb.sql.ir.rewriting import column_names, find_relations, rewritten, with_scalars_rewritten
+from dsdb.sql.ir.scalars import Call, ColumnRef, Scalar, conjunction, conjuncts_of, constant, parameter
+from dsdb.sql.plan.duckdb_plans.select import SelectPlan, plan_select
+from dsdb.sql.plan.operators import (
+    Adaptive,
+    DuckdbQuery,
+    DuckdbStep,
+    Estimate,
+    KeySearch,
+    NestedLoop,
+    Operator,
+    PartitionScan,
+    ProjectSet,
+    RecursiveUnion,
+    Scan,
+    Subplan,
+    Unary,
+    VirtualScan,
+    Window,
+    walk_plan,
+)
+from dsdb.sql.plan.tree.scalars import is_immediate, projected
+from dsdb.sql.plan.tree.scans import NARROW_COLUMNS, WHOLE_TABLE_COST, key_columns, own_read
+from dsdb.sql.plan.tree.scope import DuckdbOnlyError, Executor, OwnRead, Request, Scope
+from dsdb.sql.rows.client_tables import given_descriptor
+from dsdb.sql.rows.result_columns import ResultColumn
+from dsdb.sql.types.sql_type import BOOL
+
+with deferrable_imports():
+    from dsdb.sql.catalog.virtual.indexes import layout_of
+    from dsdb.sql.duckdb.evaluation_order import has_guarded_query
+
+DUCKDB_COST = 1_000
+"""The least cost of a query in DuckDB, and that of each table in it.  A row in the row executor takes about 3 µs;
+queries of one, two and four small tables take 4.5, 8 and 16 ms."""
+DUCKDB_CELLS = 600
+DUCKDB_PAIRS = 100
+"""DuckDB reads so many values, or compares so many pairs of rows, at the cost of one row in the row executor.
+A number takes 3 to 6 ns, a long text 17 ns, and a pair 16 to 24 ns."""
+DUCKDB_ROW_COST = 1.0
+"""Cost of taking a row from DuckDB."""
+DUCKDB_COLUMN_COST = 100.0
+"""Cost of each column beyond those of a narrow row, however few the rows are."""
+DUCKDB_PARTITION_COST = 100.0
+"""Cost of each further partition that DuckDB reads."""
+DUCKDB_KEY_COST = 30.0
+"""Cost of a row that DuckDB reads by its key."""
+DUCKDB_VIRTUAL_ROW_COST = 30
+"""Cost of a row of a virtual table.  DuckDB needs all rows, converted to Arrow, and calls Python for functions of the catalogue."""
+SEARCHED_ROWS = 50
+"""DuckDB looks into the texts or arrays of so many rows at the cost of one.  If it calls Python for that, each row costs one."""
+UNCOUNTED_ROWS = 100_000
+"""Rows of a table that has an inverted index and no statistics."""
+DUCKDB_DISTANCES = 20
+"""DuckDB computes the distances of so many vectors at the cost of one row in the row executor."""
+JOIN_ERROR = 4
+"""The rows that a lookup join finds may be overestimated so many times, because a few common values raise the mean."""
+FIRST_RUNS_MAX = 16
+"""The more the rows are expected to exceed their budget, the later they are tried, but after so many runs at the latest."""
+UNKNOWN = Estimate(1_000.0, 5.0 * DUCKDB_COST, 5.0 * DUCKDB_COST)
+"""Of a query that only DuckDB can run."""
+
+
+def as_query(node: Query | Item, scope: Scope, request: Request) -> Query:
+    """Return a query for an item of FROM with the conditions and order of a request; any other query as it is."""
+    if isinstance(node, Query):
+        return node
+    planning = scope.planning
+    outputs = [Output(name, planning.column(name)) for name in node.columns if name in planning.used and name in planning.types]
+    return Select(tuple(outputs) or filler("nothing"), node, where=conjunction(request.conditions), order=request.order)
+
+
+def duckdb_query(query: Query, scope: Scope, estimate: Estimate, columns: Sequence[ResultColumn] | None = None) -> DuckdbQuery:
+    """Make the operator that runs a query in DuckDB.  columns: of the statement's result, if it is that query."""
+    names = query.columns
+    if columns is None:
+        columns = [ResultColumn(name, scope.planning.types.get(name, BOOL)) for name in names]
+    planning, is_correlated = scope.planning, scope.count > scope.planning.parameter_count
+    sources = [planning.sources[name] for name in sorted({table.name for table in find_relations(query, TableInput)})]
+    indexed = [each for each in sources if each.is_stored and each.table.indexes and each.conditions() and planning.options.uses_indexes]
+    reads = [(source, own_read(source, scope)) for source in indexed if source.tree is None]
+    index_ids = {source.input_name: read.in_duckdb.index_id for source, read in reads if read.in_duckdb.index_id is not None}
+    # A query of one table runs in DuckDB because its rows are many.
+    may_search = len(sources) > 1 and planning.options.executor is Executor.AUTO
+    return DuckdbQuery(
+        columns=names,
+        estimate=estimate,
+        results=tuple(columns),
+        stages=cache(partial(_stages, query, scope, tuple(columns), index_ids)),
+        is_correlated=is_correlated,
+        searches=tuple([search for source, read in reads if may_search and (search := _key_search(source, read)) is not None]),
+    )
+
+
+def _key_search(source: BaseSource, read: OwnRead) -> KeySearch | None:
+    """Return the search for a table's keys if it costs less than DuckDB's scan."""
+    plan, budget = read.plan, read.in_duckdb.cells / DUCKDB_CELLS + WHOLE_TABLE_COST
+    is_templates_path = (
+        isinstance(plan, Scan) and not (plan.search or plan.access.skipped is not None) and (plan.is_covering or not plan.index)
+    )
+    if is_templates_path or plan.estimate.cost + plan.estimate.rows * DUCKDB_KEY_COST > budget:
+        return None
+    # EXPLAIN ANALYZE counts the copy apart from the plan of the row executor.
+    return KeySearch(source.input_name, source.table, msgspec.structs.replace(plan), key_columns(source), int(budget))
+
+
+def duckdb_step(source: Operator, outputs: Mapping[str, Scalar], scope: Scope, group: tuple[GroupElement, ...] = ()) -> DuckdbStep:
+    """Make the operator that computes aggregates or window functions in DuckDB, over the rows of a plan.
+
+    Raises DuckdbOnlyError in a trial that looks no rows up by an index, because DuckDB can then run the plan as well.
+    """
+    if scope.is_trial and not any(isinstance(each, Scan) and (each.index or each.search) for each in walk_plan(source)):
+        raise DuckdbOnlyError("this aggregate or window function")
+    planning, operands = scope.planning, dict[str, Scalar]()
+
+    def awaited(node: Scalar) -> Scalar | None:
+        if (isinstance(node, Call) and node.overload.kind is not FunctionKind.SCALAR) or is_immediate(node):
+            return None
+        value = planning.new_column(node.type)
+        operands[value.name] = node
+        return value
+
+    values = {name: rewritten(value, awaited) for name, value in outputs.items()}
+    read = {name: planning.column(name) for name in sorted(column_names(values.values()).intersection(source.columns))} | operands
+    # Counting rows needs some column.
+    rows = projected(source, list(read.items()) or [(planning.new_column(BOOL).name, constant(True, BOOL))], scope)
+    inputs, name = tuple([ResultColumn(each, planning.types[each]) for each in rows.columns]), f"rows_{len(planning.sources)}"
+    table = given_descriptor(0, name, tuple([(each.name, each.type) for each in inputs]))
+    planning.sources[name] = BaseSource(name, table, {each: at for at, each in enumerate(rows.columns)})
+    query = Select(outputs_of(values), planning.sources[name].item(), group=group)
+    cost = rows.estimate.cost + DUCKDB_COST
+    step = duckdb_query(query, scope, Estimate(rows.estimate.rows, cost, cost))
+    return DuckdbStep(columns=step.columns, estimate=step.estimate, source=rows, inputs=inputs, stages=step.stages)
+
+
+def _stages(query: Query, scope: Scope, columns: tuple[ResultColumn, ...], index_ids: Mapping[str, int]) -> SelectPlan:
+    def passed(node: Scalar) -> Scalar | None:
+        return parameter(scope.outer[node.name], node.type) if isinstance(node, ColumnRef) and node.name in scope.outer else None
+
+    tree = with_scalars_rewritten(query, passed) if scope.outer else query
+    named = {table.name for table in find_relations(tree, TableInput)}
+    sources = [source.copy() for name, source in scope.planning.sources.items() if name in named]
+    for source in sources:
+        source.index_id = index_ids.get(source.input_name)
+    if isinstance(tree, Select) and isinstance(tree.first, TableInput) and not tree.joins and tree.where:
+        # Conditions that an outer plan has added can narrow the spans of the only table.
+        table = [source for source in sources if source.input_name == tree.first.name and source.is_stored]
+        tree = replace(tree, where=conjunction(push_down(conjuncts_of(tree.where), table)))
+    return plan_select(WholeQuery(tree=tree, columns=columns, sources=tuple(sources)))
+
+
+def adaptive(by_rows: Operator, in_duckdb: Callable[[], DuckdbQuery], scope: Scope) -> Operator:
+    """Return the plan of a query that both executors can run.  in_duckdb: makes DuckDB's operator, which reads by key do not need."""
+    executor = scope.planning.options.executor
+    if executor is not Executor.AUTO:
+        return by_rows if executor is Executor.ROWS else in_duckdb()
+    operators = walk_plan(by_rows)
+    scans = [each for each in operators if isinstance(each, Scan)]
+    if [scan for scan in scans if scan.nearest is not None and scan.nearest.is_correlated]:
+        # DuckDB would compare each outer row with all rows.
+        return by_rows
+    are_listed = not [scan for scan in scans if not scan.access.is_point or scan.access.has_array]
+    is_cheap = by_rows.estimate.cost <= DUCKDB_COST or len(scans) == 1
+    are_listed &= all(each.estimate.is_single for each in operators if isinstance(each, PartitionScan))
+    is_bounded = {RecursiveUnion, ProjectSet, Window, DuckdbQuery, VirtualScan}.isdisjoint(map(type, operators))
+    if are_listed and is_cheap and is_bounded:
+        return by_rows
+    budget = int(round(_duckdb_cost(by_rows, scope), -2))
+    excess = by_rows.estimate.cost / budget / (JOIN_ERROR if any(scan.in_duckdb.pairs for scan in scans) else 1)
+    duckdb_runs = 0 if excess <= 1 or _has_assumed_sizes(by_rows, scope) else min(math.ceil(excess), FIRST_RUNS_MAX)
+    return Adaptive(
+        columns=by_rows.columns, estimate=by_rows.estimate, by_rows=by_rows, in_duckdb=in_duckdb(), budget=budget, duckdb_runs=duckdb_runs
+    )
+
+
+def _has_assumed_sizes(plan: Operator, scope: Scope) -> bool:
+    """Tell whether nobody has counted the rows of most tables of a plan.  Such tables are usually small, so a trial by rows is worth it."""
+    scans = [each for each in walk_plan(plan) if isinstance(each, Scan | VirtualScan)]
+    counted = [each for each in scans if isinstance(each, Scan) and scope.planning.statistics_of(each.table) is not None]
+    return 2 * len(counted) < len(scans)
+
+
+def cheaper_executor(item: Query | Item, plan: Operator, scope: Scope, request: Request) -> Operator:
+    """Return the plan of a joined item, or DuckDB's if that is far cheaper: it scans many rows for a few, which then look up others."""
+    is_free = scope.is_trial and not scope.outer and scope.planning.options.executor is Executor.AUTO and not request.order
+    if not is_free or plan.estimate.cost < 4 * DUCKDB_COST or not all(map(scope.suits_duckdb, [item, *request.conditions])):
+        return plan
+    own, query = _duckdb_cost(plan, scope), as_query(item, scope, request)
+    cost = own + plan.estimate.rows * DUCKDB_ROW_COST
+    if 2 * cost > plan.estimate.cost or has_guarded_query(query) or _has_assumed_sizes(plan, scope):
+        return plan
+    made = duckdb_query(query, scope, Estimate(plan.estimate.rows, cost, own))
+    return msgspec.structs.replace(made, own_cost=own - DUCKDB_COST, by_rows=partial(as_in_duckdb, plan, item, query, scope))
+
+
+def as_in_duckdb(plan: Operator, node: Query | Item, query: Query, scope: Scope) -> Operator:
+    """Give the plan of a node the columns that DuckDB has for it.  query: `as_query` of the node."""
+    return projected(plan, query.outputs, scope) if query is not node and isinstance(query, Select) else plan
+
+
+def _duckdb_cost(plan: Operator, scope: Scope) -> float:
+    """Return what DuckDB would cost in place of a plan."""
+    cells, cost = dict[str, float](), DUCKDB_COST + _pairs(plan, 1.0) / DUCKDB_PAIRS
+    for each in walk_plan(plan):
+        cost += each.own_cost if isinstance(each, DuckdbQuery) else DUCKDB_COST if isinstance(each, DuckdbStep) else 0.0
+        if isinstance(each, PartitionScan):
+            of_leaf = max([scan.in_duckdb.cells for scan in walk_plan(each.sample) if isinstance(scan, Scan)], default=0.0)
+            cost += (each.count - 1) * (DUCKDB_PARTITION_COST + of_leaf / DUCKDB_CELLS)
+        if isinstance(each, VirtualScan):
+            cells[each.input_name] = layout_of(each.table).rows * DUCKDB_CELLS
+        if not isinstance(each, Scan):
+            continue
+        cost += max(len(each.wanted) - NARROW_COLUMNS, 0) * DUCKDB_COLUMN_COST
+        cells[each.input_name] = max(cells.get(each.input_name, 0.0), each.in_duckdb.cells)
+        statistics = scope.planning.statistics_of(each.table) if each.search or each.nearest else None
+        if each.search is not None:
+            rows = UNCOUNTED_ROWS if statistics is None else statistics.rows
+            cost += rows if each.search.is_slow_in_duckdb else rows / SEARCHED_ROWS
+        if each.nearest is not None and statistics is not None:
+            cost += statistics.rows / DUCKDB_DISTANCES
+    return cost + DUCKDB_COST * len(cells) + sum(cells.values()) / DUCKDB_CELLS
+
+
+def _pairs(operator: Operator, runs: float) -> float:
+    """Return the pairs of rows that DuckDB would compare in place of some runs of a plan."""
+    if isinstance(operator, Scan):
+        return runs * operator.in_duckdb.pairs
+    each_row = runs * (operator.source.estimate.rows if isinstance(operator, Unary) else 1.0)
+    inner = operator.inner if isinstance(operator, NestedLoop) else None
+    return sum(
+        _pairs(part.plan, each_row) if isinstance(part, Subplan) else _pairs(part, each_row if part is inner else runs)
+        for part in operator.parts
+    )

@@ -1,0 +1,337 @@
+"""Scans for DuckDB.  They return whole columns of blocks, and a boolean column that marks the visible rows.
+
+    block      c1 │ c2 │ selected        the decoded columns; if rows were only replaced, with the new values in their places
+    over it    c1 │ c2 │ true            the rows over a block, if rows were inserted or deleted
+
+    span ─▶ its regions ─▶ the arrays of each column ─▶ one table, which is cached until something in the span is written
+
+This avoids copying the visible rows, because DuckDB filters anyway.  An update leaves most columns of a row unchanged, and their
+arrays are used again.  A table has the column `selected` only if some rows are not visible: DuckDB estimates that a filter leaves a fifth
+of the rows, and then may build a hash join on the wrong side.
+
+Invariants:
+- The selected rows are those of `merge.scan`, in any order.
+- A cached table has exactly the rows that a new merge would return (`column_cache.Cover`).
+"""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from typing import NamedTuple
+
+import numpy as np
+import pyarrow as pa
+
+from dsdb.large_imports import deferrable_imports
+from dsdb.storage.columnar.blocks.block import Blocks
+from dsdb.storage.columnar.caches.column_cache import Cover, merged_bytes
+from dsdb.storage.columnar.format.chunk import Patch
+from dsdb.storage.columnar.format.directory_entry import Extents
+from dsdb.storage.columnar.scans.merge import (
+    REGIONS_AT_ONCE_MAX,
+    Columns,
+    Step,
+    block_identity,
+    decode_overlays,
+    dictionaries_of,
+    forms_of,
+    region_batch,
+    region_groups,
+    whole_block_columns,
+    whole_region_columns,
+)
+from dsdb.storage.columnar.scans.regions import Region, Request, ScanCounts, regions, without_block
+from dsdb.storage.encoding.row_arrow import LayoutColumn, field_name
+from dsdb.storage.engine.cache_misses import CacheMiss
+from dsdb.storage.keys import Span
+from dsdb.storage.versions import IntentsFoundError
+
+with deferrable_imports():
+    import pyarrow.compute as pc
+
+SELECTED = "selected"
+"""Name of the column that marks the visible rows.  No stored column has this name.  In a table without it all rows are visible."""
+DECODED_ROWS = 4096
+"""Approximate number of rows over blocks that are decoded together.  Each call costs some 0.4 ms for any number of rows."""
+DECODED_REGIONS = 64
+"""Regions whose rows are decoded together, at most."""
+DECODED_COLUMNS_MAX = 32
+"""If a table has up to this number of columns, the second scan with other columns decodes all of them."""
+
+
+_NO_EXTENTS = Extents(())
+
+
+@dataclass(slots=True, weakref_slot=True, eq=False)
+class SpanRows:
+    """The visible rows of a span.  It owns the span's columns in the cache, which needs a weak reference."""
+
+    regions: Sequence[Region]
+    """The regions with visible rows."""
+    selected: pa.ChunkedArray | None
+    """Which rows are visible; None: all."""
+    dictionaries: frozenset[LayoutColumn]
+    """Columns that are dictionaries in all blocks."""
+    cover: Cover | None
+    """State of the span's segments.  These rows are valid as long as it does not change; None: they are not cached."""
+    extents: Extents
+    """Value ranges of the blocks' columns."""
+
+
+class SpanColumn(NamedTuple):
+    """One column of all regions of a span."""
+
+    array: pa.ChunkedArray
+    size_bytes: int
+
+
+def scan_tables(blocks: Blocks, request: Request, columns: Columns, *, at_once_max: int = REGIONS_AT_ONCE_MAX) -> Iterator[Step]:
+    """Read columns, named by `field_name`, of the rows of a span.  The last step has the table; earlier ones report the bytes made so far.
+
+    Raises IntentsFoundError, after a table of the rows before the first such intent.  Raises CorruptionError.
+    """
+    begin, conflict = request.span.start, None
+    rows = _cached_rows(blocks, request)
+    if rows is None:
+        found: list[Region] = []
+        seen: list[tuple[int, pa.Array | None]] = []
+        try:
+            yield from _collect_regions(blocks, request, at_once_max, found, seen)
+        except IntentsFoundError as error:
+            conflict = error
+        rows = _combine(blocks, request, found, seen, is_whole=conflict is None)
+    end = request.span.end if conflict is None else found[-1].end if found else begin
+    if rows.regions:
+        builder = _TableBuilder(blocks, rows, columns)
+        for size_bytes in builder.build_missing(request):
+            yield Step(None, begin, size_bytes)
+        yield Step(builder.table(), end, builder.cached_bytes)
+    else:
+        yield Step(None, end)
+    if conflict is not None:
+        raise conflict
+
+
+def _collect_regions(
+    blocks: Blocks, request: Request, at_once_max: int, found: list[Region], seen: list[tuple[int, pa.Array | None]]
+) -> Iterator[Step]:
+    """Append the regions of a span, and their pieces.  After a miss, resume at the end of a block, where segments of the cache begin."""
+    (begin, end), tally = request.span, request.tally or ScanCounts()
+    checkpoint = (begin, 0, 0, tally.read, tally.pruned)
+    while True:
+        try:
+            for chosen in region_groups(regions(blocks, request), at_once_max):
+                found += chosen
+                seen += [piece for region in chosen for piece in _pieces_of(region)]
+                if chosen and (last := chosen[-1]).entry is not None and last.end > last.entry.last_key:
+                    checkpoint = (last.end, len(found), len(seen), tally.read, tally.pruned)
+                yield Step(None, begin)
+            return
+        except CacheMiss as miss:
+            _note_miss(request, miss)
+        start, region_count, piece_count, tally.read, tally.pruned = checkpoint
+        del found[region_count:], seen[piece_count:]
+        request, at_once_max = request._replace(span=Span(start, end)), 1  # so that each block ends a group
+        yield Step(None, begin)
+
+
+def _note_miss(request: Request, miss: CacheMiss) -> None:
+    if request.missed is None:
+        raise miss
+    request.missed.extend(miss.places)
+
+
+def span_regions(blocks: Blocks, request: Request) -> Iterator[Region]:
+    """Yield the regions of a span as `regions` does, without pauses and perhaps without the empty ones, and cache them together."""
+    if (rows := _cached_rows(blocks, request)) is not None:
+        yield from rows.regions
+        return
+    found: list[Region] | None = []
+    for region in filter(None, regions(blocks, request)):
+        found = None if found is None or region.decoded is None else [*found, region]
+        yield region
+    if found:
+        _combine(blocks, request, found, [piece for region in found for piece in _pieces_of(region)], is_whole=True)
+
+
+def _cached_rows(blocks: Blocks, request: Request) -> SpanRows | None:
+    """Return the cached rows of a span, without the blocks that the bounds exclude; None if the span was written since or is not cached."""
+    cache = blocks.scan_cache
+    if cache is None or request.writes[0]:
+        return None
+    found: SpanRows | None = cache.span(request.span)
+    if found is None or found.cover is None or not found.cover.is_same(blocks.number, request.view.ts):
+        return None
+    entries = found.extents.entries
+    excluded = {entries[at].last_key for at in found.extents.excluded(request.bounds)}
+    if request.tally is not None:
+        request.tally.pruned += len(excluded)
+        request.tally.read += len(entries) - len(excluded)
+    if not excluded:
+        return found
+    left = [without_block(region) if region.entry is not None and region.entry.last_key in excluded else region for region in found.regions]
+    return _combine(blocks, request, left, [piece for region in left for piece in _pieces_of(region)], is_whole=False)
+
+
+def _combine(
+    blocks: Blocks, request: Request, found: Sequence[Region], seen: Sequence[tuple[int, pa.Array | None]], *, is_whole: bool
+) -> SpanRows:
+    """Combine the regions of a span.  The result is cached if all regions are cached, and the bounds excluded no block."""
+    selected = None
+    if any(mask is not None for _, mask in seen):
+        all_seen = pa.repeat(pa.scalar(True), max(rows for rows, _ in seen))
+        selected = pa.chunked_array([all_seen.slice(0, rows) if mask is None else mask for rows, mask in seen])
+    entries = [region.entry for region in found if region.entry is not None and region.entry.rows]
+    rows = SpanRows([region for region in found if region.row_count], selected, dictionaries_of(entries), None, _NO_EXTENTS)
+    cache = blocks.scan_cache
+    if not is_whole or cache is None or any(region.decoded is None for region in found):
+        return rows
+    cover = cache.cover(request.span, blocks.number)
+    if cover is None or request.view.ts < cover.newest:
+        return rows
+    extents = Extents([segment.entry for segment in cover.segments if segment.entry is not None and segment.entry.rows])
+    if extents.excluded(request.bounds):
+        return rows
+    rows = replace(rows, cover=cover, extents=extents)
+    cache.keep_span(request.span, rows, sum(merged_bytes(*region.over) for region in found))
+    return rows
+
+
+def _portions(found: Sequence[Region]) -> Iterator[Sequence[Region]]:
+    """Divide regions into portions whose rows over blocks are decoded together."""
+    begin = rows = 0
+    for at, region in enumerate(found, 1):
+        rows += len(region.over[0])
+        if rows >= DECODED_ROWS or at - begin >= DECODED_REGIONS or at == len(found):
+            yield found[begin:at]
+            begin, rows = at, 0
+
+
+def _is_overlaid(region: Region) -> bool:
+    """Return whether the rows over a block are written into its columns."""
+    return _has_base(region) and region.is_whole and bool(region.over[0])
+
+
+def _has_base(region: Region) -> bool:
+    """Return whether the table includes the block's own columns, because some of its rows are visible."""
+    return region.decoded is not None and region.entry is not None and region.row_count > len(region.over[0])
+
+
+def _pieces_of(region: Region) -> Iterator[tuple[int, pa.Array | None]]:
+    """Yield, for each piece of a region in the table, its number of rows, and which of them are visible (None: all)."""
+    if region.decoded is None:
+        if region.row_count:
+            yield region.row_count, None
+        return
+    if _has_base(region):
+        assert region.entry is not None
+        rows = region.entry.rows
+        if region.is_whole:
+            yield rows, None
+            return
+        seen = np.zeros(rows, np.bool_)
+        seen[region.rows] = True
+        if region.is_replacing:
+            seen[region.places] = False
+        yield rows, pa.array(seen)
+    if region.over[0]:
+        yield len(region.over[0]), None
+
+
+class _TableBuilder:
+    """Builds the table of a span from its cached and newly decoded columns."""
+
+    def __init__(self, blocks: Blocks, rows: SpanRows, columns: Columns) -> None:
+        self._blocks = blocks
+        self._rows = rows
+        self._columns = columns
+        self._dictionaries = self._dictionaries_among(columns.target)
+        self._forms = forms_of(blocks, columns, self._dictionaries)
+        self._found = [self._cached_column(form) for form in self._forms]
+        self.cached_bytes = sum(column.size_bytes for column in self._found if column is not None)
+        """Bytes of the cached columns.  `build_missing` reports those of the others."""
+
+    def _dictionaries_among(self, target: Sequence[LayoutColumn]) -> frozenset[int]:
+        return frozenset(column.column_id for column in target if self._columns.dictionaries and column in self._rows.dictionaries)
+
+    def _cached_column(self, form: int) -> SpanColumn | None:
+        cache = self._blocks.scan_cache
+        return None if self._rows.cover is None or cache is None else cache.span_column(self._rows, form)
+
+    def build_missing(self, request: Request) -> Iterator[int]:
+        """Build the columns that are not cached, some regions at a time.  Yields the number of new bytes after each step."""
+        places = [at for at, column in enumerate(self._found) if column is None]
+        if not places:
+            return
+        part = self._columns._replace(target=[self._columns.target[at] for at in places])
+        forms = [self._forms[at] for at in places]
+        pieces: list[list[pa.Array]] = [[] for _ in places]
+        sizes, over_sizes = [0] * len(places), [0] * len(places)
+        for chosen in _portions(self._rows.regions):
+            reported = sum(sizes)
+            for region, over in zip(chosen, self._over(chosen, part)):
+                while True:
+                    try:
+                        made, is_decoded = self._pieces(region, over, part, forms)
+                        break
+                    except CacheMiss as miss:
+                        _note_miss(request, miss)
+                    yield 0
+                for at, array in ((at, array) for arrays in made for at, array in enumerate(arrays)):
+                    pieces[at].append(array)
+                    sizes[at] += array.nbytes
+                if not _is_overlaid(region):
+                    for at, patch in enumerate(over):
+                        over_sizes[at] += patch.values.nbytes
+                if is_decoded:
+                    yield sum(sizes) - reported
+                    reported = sum(sizes)
+            yield sum(sizes) - reported
+        bases = [
+            id(region.decoded) if _is_overlaid(region) else block_identity(region.entry)
+            for region in self._rows.regions
+            if region.entry is not None and _has_base(region)
+        ]
+        for at, found, size_bytes, over_bytes in zip(places, pieces, sizes, over_sizes):
+            column = self._found[at] = SpanColumn(pa.chunked_array(found), size_bytes)
+            if self._rows.cover is not None and self._blocks.scan_cache is not None:
+                self._blocks.scan_cache.keep_span_column(self._rows, self._forms[at], column, over_bytes, bases)
+
+    def _over(self, chosen: Sequence[Region], part: Columns) -> list[list[Patch]]:
+        """Decode the rows over the blocks of some regions.  The second scan of a region decodes all its columns."""
+        if any(region.decoded for region in chosen):
+            known = [layout.columns for _, layout in sorted(part.layouts.items()) if set(self._columns.target) <= set(layout.columns)]
+            if known and len(known[-1]) <= DECODED_COLUMNS_MAX:
+                decode_overlays(chosen, part._replace(target=known[-1]), self._dictionaries_among(known[-1]))
+        return decode_overlays(chosen, part, self._dictionaries)
+
+    def _pieces(self, region: Region, over: Sequence[Patch], part: Columns, forms: Sequence[int]) -> tuple[list[Sequence[pa.Array]], bool]:
+        """Return the columns of each piece of a region, as in `_pieces_of`, and whether columns of its block had to be decoded."""
+        if region.decoded is None:
+            return [region_batch(self._blocks, region, over, part, self._dictionaries).columns], True
+        pieces, is_decoded = [], False
+        if _has_base(region):
+            assert region.entry is not None
+            if _is_overlaid(region):
+                arrays, is_decoded = whole_region_columns(self._blocks, region, over, part, self._dictionaries, forms)
+                return [arrays], is_decoded
+            arrays, is_decoded = whole_block_columns(self._blocks, region.entry, part, self._dictionaries, forms)
+            pieces.append(arrays)
+        if over:
+            pieces.append([patch.values for patch in over])
+        return pieces, is_decoded
+
+    def table(self) -> pa.Table:
+        """Return the table, with the column `selected` if some rows are not visible."""
+        arrays = [column.array for column in self._found if column is not None]
+        names = [field_name(column.column_id) for column in self._columns.target]
+        selected = [] if self._rows.selected is None else [self._rows.selected]
+        return pa.Table.from_arrays([*arrays, *selected], [*names, *([SELECTED] if selected else [])])
+
+
+def selected_row_count(part: pa.RecordBatch | pa.Table) -> int:
+    """Return the number of visible rows of a table."""
+    if SELECTED not in part.schema.names:
+        count: int = part.num_rows
+    else:
+        count = pc.sum(part.column(SELECTED)).as_py()
+    return count
