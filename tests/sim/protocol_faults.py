@@ -20,6 +20,8 @@
 | gather | one host gets all leases of rows, and runs commits whose replies may be lost; then another fault strikes it |
 | late refusals | as gather, but gateways can ask for the outcomes only after the clean-up; only with `--add "late refusals"` |
 | lost locks | leaseholders drop all row locks again and again; only with `--add "lost locks"` |
+| late retries | bumped commits pause until all leases have moved; only with `--add "late retries"` |
+| resolve twice | as slow disk; in such a run commands also name intents that are already resolved; only with `--add "resolve twice"` |
 | lag | the replicas of a host stand still while it serves clients, and their ranges split or merge; only with `--add lag` |
 | cold | reads miss the caches, and wait for the disk (`cold_reads`); only with `--add cold` |
 | large | values are stored apart from their rows, and garbage is collected (`detached_rows`); only with `--add large` |
@@ -34,6 +36,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
+from unittest import mock
 
 import trio
 
@@ -43,6 +46,8 @@ from dsdb.kv.requests import NodeCommitRequest, RefuseRequest, SplitRequest, Tra
 from dsdb.sql.errors import DataCorruptedError
 from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.keys import SYSTEM_END
+from dsdb.store.evaluation import intents
+from dsdb.txn.commit.committer import Committer
 from tests.sim.change_faults import AIMED_AT_CHANGES, BUSY
 from tests.sim.cold_reads import COLD, ColdReads
 from tests.sim.detached_rows import LARGE, DetachedRows
@@ -218,6 +223,7 @@ class Faults:
             "gather": self._gather,
             "late refusals": self._delay_refusals,
             "lost locks": self._lose_locks,
+            "late retries": self._delay_retries,
         }
         self._strike |= Aims(simulation, self._crash).faults
         self._strike |= simulation.change_faults.faults(self._crash, self._storm)
@@ -229,6 +235,9 @@ class Faults:
             self._strike |= self.members.faults | Coordinated(simulation, self.members).faults
         if RETIRING in self._mix.faults or self._mix.is_single:
             self._strike |= Retirement(simulation).faults
+        if "resolve twice" in self._mix.faults:
+            simulation.hooks.wrap(intents, "_existing_intents", lambda _: lambda replica, item: item)
+            self._strike["resolve twice"] = self._slow_disk
         if COLD in self._mix.faults:
             self._strike[COLD] = ColdReads(simulation.hooks, self._events, simulation.seed).strike
         if LARGE in self._mix.faults:
@@ -477,10 +486,13 @@ class Faults:
     async def _move_oracle(self, host: "Host") -> None:
         await self._transfer(host, SYSTEM_RANGE)
 
-    async def _gather(self, host: "Host") -> None:
+    async def _take_leases(self, host: "Host") -> None:
         for desc in [] if host.node is None else host.node.store.descriptors():
             if desc.range_id != SYSTEM_RANGE:
                 await self._transfer(host, desc.range_id)
+
+    async def _gather(self, host: "Host") -> None:
+        await self._take_leases(host)
         self._simulation.clients.burst(0.8)
         self._network.loses_reply = lambda request: isinstance(request, NodeCommitRequest) and self._chance.random() < 0.2
         await trio.sleep(self._chance.uniform(0.3, 0.8))
@@ -494,6 +506,25 @@ class Faults:
         await trio.sleep(1.0)
         self._network.keeps_back = None
         self._network.release()
+
+    async def _delay_retries(self, host: "Host") -> None:
+        retry, moved = Committer._retry, trio.Event()
+
+        async def retry_later(committer: Committer, verdict: Any) -> Any:
+            with trio.move_on_after(3.0):
+                await moved.wait()
+            return await retry(committer, verdict)
+
+        for _ in range(RANGES):
+            await self._transfer(self._chance.choice(self._hosts))
+        self._slow(host)
+        with mock.patch.object(Committer, "_retry", retry_later):
+            self._simulation.clients.burst(1.5)
+            await trio.sleep(1.5)
+        self._network.heal()
+        await self._take_leases(host)
+        await trio.sleep(0.1)
+        moved.set()
 
     async def _lose_locks(self, _: "Host") -> None:
         for _round in range(100):

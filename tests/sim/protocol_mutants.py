@@ -218,7 +218,10 @@ MUTANTS = (
     Mutant(replicas_do_not_wait_for_the_read_index, ("delays",)),
     Mutant(read_indexes_come_from_any_range, ("lag",)),
     Mutant(node_mutants.late_intents_become_versions, ("late",)),
-    Mutant(node_mutants.stage_asks_c_against_the_low_water, ("storm",), ("lists", "bank")),
+    # Only a blind write shows it: the copy of any other commit conflicts with its own versions.
+    Mutant(node_mutants.floor_is_not_checked, ("late",), ("registers",), seconds=20.0),
+    Mutant(node_mutants.low_water_is_forgotten, ("late retries",), ("lists", "bank"), seconds=20.0),
+    Mutant(node_mutants.stage_asks_c_against_the_low_water, ("late retries",), ("lists", "bank"), seconds=20.0),
     Mutant(node_mutants.oracle_starts_at_its_clock, ("clock", "oracle", "crash")),
 )
 

@@ -270,12 +270,12 @@ SIMULATED: dict[str, tuple[Plant, int, Callable[[int], object]]] = {
     ),
     "refused merges keep the rows of a dead gateway locked": (
         undo(VolatileTxnState.begin_lease, "term == self._term", "False"),
-        27,
+        30,
         merges_beside_a_dead_gateway,
     ),
     "a sequence whose issuer cannot be reached gives an internal error": (
         undo(Sequences._take, "copy(own.answer)", "type(own.answer)(own.answer.message, detail=own.answer.detail, hint=own.answer.hint)"),
-        7006,
+        7008,
         lambda seed: node_sim.simulate(seed, 4, ("quorum",), clients=("numbers",)),
     ),
     "damage that is met while a command is applied ends the node": (
@@ -290,7 +290,7 @@ SIMULATED: dict[str, tuple[Plant, int, Callable[[int], object]]] = {
     ),
     "filtered reads miss new rows": (
         change_mutants.filtered_reads_miss_new_rows,
-        1,
+        2,
         lambda seed: protocol_sim.simulate(seed, 4.0, ("transfer", "split"), clients=("registers",), ingests=("sift", "contend", "write")),
     ),
 }

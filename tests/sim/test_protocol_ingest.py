@@ -22,8 +22,9 @@ SEEDS: Seeds = (
     (18, 15.0, ("storm", "late"), KINDS),
     (14, 25.0, ("crash", "split"), KINDS),
     (1, 10.0, ("relaid",), KINDS),
-    # Slow disks let two commands resolve the same block intent.
-    (24, 6.0, ("slow disk", "late"), ("ingest", "read", "write")),
+    (24, 6.0, ("resolve twice", "late"), ("ingest", "read", "write")),
+    # Writers abort the ingests of dead gateways.
+    (1, 10.0, ("orphan",), ("ingest", "write")),
 )
 CHANGE_SEEDS: Seeds = (
     (2, 8.0, ("block echo", "stalls"), True),
