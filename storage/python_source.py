@@ -20,7 +20,7 @@ LINES_MAX = 120
 """A longer function is continued in others.  Python compiles this many lines in some milliseconds, and holds the GIL meanwhile."""
 DEPTH_MAX = 14
 """So is a function with more levels of indentation.  Python allows 20 nested loops and `try` statements."""
-UNROLLED_MAX = 6
+UNROLLED_MAX = 10
 """A function handles more items than this in a loop, because compiling an expression for each would take milliseconds."""
 TEXTS_MAX = 4_096
 """Compiled texts in the cache.  The oldest is evicted."""

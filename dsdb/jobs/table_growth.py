@@ -106,9 +106,10 @@ class TableGrowth:
 
     def note_growth(self, table: TableDescriptor, rows: int) -> None:
         """Count the rows that a commit has added to a table; negative if it has deleted more."""
-        known, before = self._statistics.known_rows(table.table_id, table.rows_id), self._sizes.get(table.table_id)
-        expected = rows + (before.rows if before is not None and before.rows_id == table.rows_id else known)
-        self._expect(size := TableSize(table.table_id, table.rows_id, max(expected, 0)))
+        rows_id = table.rows_id
+        known, before = self._statistics.known_rows(table.table_id, rows_id), self._sizes.get(table.table_id)
+        expected = rows + (before.rows if before is not None and before.rows_id == rows_id else known)
+        self._expect(size := TableSize(table.table_id, rows_id, max(expected, 0)))
         self._loads += rows >= GROWTH_ROWS_MIN
         if not self._is_outgrown(known, expected):
             return

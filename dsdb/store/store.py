@@ -508,7 +508,7 @@ class Store(LoopEvents):
     def lease_term(self, range_id: RangeId) -> int | None:
         """Return the term of the lease that this store holds now, or None."""
         replica = self._replicas.get(range_id)
-        return replica.lease_term if replica is not None and replica.holds_lease(self._context.clock.now()) else None
+        return replica.lease_term if replica is not None and replica.lease_term and replica.holds_lease(self._context.clock.now()) else None
 
     def resolved_ts(self, range_id: RangeId) -> Timestamp:
         """Return the timestamp up to which the replica here is final (rule 23): it never falls.  MIN_TIMESTAMP without a replica."""

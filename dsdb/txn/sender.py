@@ -282,9 +282,10 @@ async def first_replies(firsts: Sequence[FirstTry | None], *, is_shielded: bool 
         answer = None if first is None else first.answer
         if isinstance(answer, Pending):
             await answer.wait_settled(is_shielded=is_shielded)
-        if (reply := answer.peek() if isinstance(answer, Pending) else answer) is None:
+            answer = answer.peek()
+        if answer is None:
             break
-        replies.append(reply)
+        replies.append(answer)
     return replies
 
 

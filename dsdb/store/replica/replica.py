@@ -86,6 +86,7 @@ class Authority(Enum):
     READ_INDEX = "the leaseholder has recorded the read, and this replica has applied as much as it had (rule 34)"
 
 
+_LEADER = Role.LEADER
 LEASE = Authority.LEASE
 """For the checks of every request, because the lookup in an Enum is slow."""
 
@@ -279,8 +280,7 @@ class Replica(Leaseholder):
 
     def holds_lease(self, now: float) -> bool:
         """Return whether this replica may serve at this moment."""
-        raft = self.raft
-        if raft.role is not Role.LEADER or raft.term != self.lease_term:
+        if self.raft.role is not _LEADER or self.raft.term != self.lease_term:
             return False
         return now < self._lease_until or self._renew_lease(now)
 

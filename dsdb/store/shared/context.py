@@ -69,7 +69,7 @@ class CommitLatency:
     def note(self, seconds: float) -> None:
         """Take the time from a command's proposal until it was applied."""
         self._average_s += WEIGHT * (min(seconds, 2 * STRETCH_MAX * USUAL_S) - self._average_s)
-        self.stretch = min(max(self._average_s / USUAL_S, 1.0), STRETCH_MAX)
+        self.stretch = min(self._average_s / USUAL_S, STRETCH_MAX) if self._average_s > USUAL_S else 1.0
 
 
 class StoreContext:

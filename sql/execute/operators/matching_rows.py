@@ -20,6 +20,7 @@ from dsdb.storage.wanted_columns import NO_LARGE_VALUES, WantedColumns
 
 Match: TypeAlias = Callable[[dict[bytes, bytes]], Awaitable[dict[bytes, bytes]]] | None
 """Takes stored rows by their keys, and returns those that satisfy the conditions, in the same order; None without conditions."""
+_WAIT, _IF_PRESENT, _READ_COMMITTED = RowWait.WAIT, RowWait.IF_PRESENT, Isolation.READ_COMMITTED
 _value_of = itemgetter(1)
 
 
@@ -32,8 +33,8 @@ async def lock_matching(
     if ahead and strength_ahead >= strength and ahead.issuperset(keys):
         return await _matching(present(keys, await txn.get(keys, wanted)), match)
     # Without a snapshot and conditions, any row at the key matches.  So the wait for a hot row needs no further requests.
-    is_certain = match is None and wait is RowWait.WAIT and len(keys) == 1 and txn.read_ts is None
-    first_wait = RowWait.IF_PRESENT if is_certain and txn.isolation is Isolation.READ_COMMITTED else RowWait.NOWAIT
+    is_certain = match is None and wait is _WAIT and len(keys) == 1 and txn.read_ts is None
+    first_wait = _IF_PRESENT if is_certain and txn.isolation is _READ_COMMITTED else RowWait.NOWAIT
     mark = txn.savepoint()
     try:
         try:

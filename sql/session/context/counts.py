@@ -73,19 +73,21 @@ def count_changes(
     if rows and is_shown and execution.draft is not None:
         note_write(execution.draft, table)
     execution.attempt.written.add(table.table_id)
-    for outer in () if execution.caller is None else execution.caller.outwards():
-        outer.written_by_nested |= {table.table_id}
+    if execution.caller is not None:
+        for outer in execution.caller.outwards():
+            outer.written_by_nested |= {table.table_id}
     if execution.attempt.is_replay or table.is_view:
         return
     execution.services.statistics.note_changes(table.table_id, rows)
     if rows and table.schema_id != execution.catalog.temporary_schema_id:
         execution.session.added_rows.add(table, rows, inserted - deleted)
+    updated, tentative = rows - inserted - deleted, execution.session.tentative_counts
     for counts in _counts_of(table, execution) if is_shown else ():
         counts.inserted += inserted
-        counts.updated += rows - inserted - deleted
+        counts.updated += updated
         counts.deleted += deleted
-        if (tentative := execution.session.tentative_counts) is not None and execution.attempt.pauses < SPECULATION_PAUSES_MAX:
-            tentative += (counts, "inserted", inserted), (counts, "updated", rows - inserted - deleted), (counts, "deleted", deleted)
+        if tentative is not None and execution.attempt.pauses < SPECULATION_PAUSES_MAX:
+            tentative += (counts, "inserted", inserted), (counts, "updated", updated), (counts, "deleted", deleted)
 
 
 def undo_tentative_counts(session: SessionState) -> None:

@@ -195,9 +195,9 @@ class Execution(msgspec.Struct, eq=False):
         self.has_locked, timeout_s = True, self.session.settings.lock_timeout_s
         if self.attempt.is_replay:
             timeout_s = min(timeout_s or REPLAY_WAIT_S, REPLAY_WAIT_S)
-        if wait is RowWait.IF_PRESENT and (timeout_s or not self.attempt.may_wait):
+        if (timeout_s or not self.attempt.may_wait) and wait is RowWait.IF_PRESENT:
             return RowWait.NOWAIT, timeout_s  # a second wait would have the whole time limit again
-        return RowWait.NOWAIT if wait is RowWait.WAIT and not self.attempt.may_wait else wait, timeout_s
+        return RowWait.NOWAIT if not self.attempt.may_wait and wait is RowWait.WAIT else wait, timeout_s
 
     async def flush(self) -> None:
         """Store the buffered writes as intents, which may wait for other transactions."""
