@@ -7,7 +7,7 @@ import click
 from bench.calls.budgets import read_budgets
 from bench.calls.cases import CASES
 from bench.calls.counting import ROLES, count
-from bench.calls.tracing import CAN_COUNT, Tracer, function_lines, tree_lines
+from bench.calls.tracing import Tracer, function_lines, tree_lines
 
 
 @click.command(epilog=f"Names: {', '.join(CASES)}.")
@@ -17,8 +17,6 @@ from bench.calls.tracing import CAN_COUNT, Tracer, function_lines, tree_lines
 @click.option("--functions", is_flag=True, help="Print the bytecodes and calls of that run by function, sorted by name for diff.")
 def main(names: tuple[str, ...], remote: bool, tree: bool, functions: bool) -> None:
     """Count the bytecodes that nodes run for standard statements and transactions in `postgres` mode."""
-    if not CAN_COUNT:
-        raise click.ClickException("Python 3.12 cannot count the bytecodes of several threads: use another version")
     logging.disable(logging.WARNING)
     roles, budgets = ROLES if remote else (), read_budgets()
     click.echo(f"{'':14}" + "".join(f"{title:>12}" for title in ("bytecodes", "budget", "change", *roles)))

@@ -9,8 +9,8 @@ from collections.abc import Iterator
 from types import CodeType, FrameType
 from typing import Any, NamedTuple
 
-CAN_COUNT = sys.version_info[:2] != (3, 12)
-"""Python 3.12 crashes in a thread that has stopped tracing bytecodes."""
+_IS_312 = sys.version_info[:2] == (3, 12)
+"""Python 3.12 crashes if a frame that traces bytecodes runs in a thread without a trace function."""
 
 
 class Call:
@@ -29,8 +29,11 @@ class Call:
         """Count the further bytecodes of a frame for this call."""
         frame.f_trace, frame.f_trace_lines, frame.f_trace_opcodes = self._count, False, True
 
-    def _count(self, _frame: FrameType, event: str, _argument: object) -> Any:
-        self.bytecodes += event == "opcode"
+    def _count(self, frame: FrameType, event: str, _argument: object) -> Any:
+        if event == "opcode":
+            self.bytecodes += 1
+        elif event == "return" and _IS_312:
+            frame.f_trace_opcodes = False  # a coroutine may be resumed after `leave`
         return self._count
 
 
@@ -56,6 +59,10 @@ class Tracer:
         """Of the node that ran last.  Worker threads count for it."""
 
     def __enter__(self) -> "Tracer":
+        # Python 3.12 reports bytecodes only if some frame has asked for them before a trace function is set.
+        if _IS_312:
+            never_run: Any = _stack(None)
+            never_run.gi_frame.f_trace_opcodes = True
         threading.settrace(self._trace)
         return self
 
@@ -74,6 +81,9 @@ class Tracer:
 
     def leave(self) -> None:
         """Stop tracing this thread."""
+        if _IS_312:
+            for frame in _stack(sys._getframe()):
+                frame.f_trace_opcodes = False
         sys.settrace(None)
 
     @contextlib.contextmanager

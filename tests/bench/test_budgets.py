@@ -11,11 +11,10 @@ import pytest
 from bench.calls.budgets import IS_REFERENCE, breaches, read_budgets, write_budgets
 from bench.calls.cases import CASES
 from bench.calls.counting import count
-from bench.calls.tracing import CAN_COUNT, Tracer
+from bench.calls.tracing import Tracer
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(not CAN_COUNT, reason="this Python cannot count the bytecodes of several threads")
 @pytest.mark.skipif(sys.platform != "linux", reason="counts the bytecodes of nodes with a poller")
 @pytest.mark.parametrize("column", [0, 1], ids=["one node", "remote"])
 def test_statements_keep_their_budgets(column: int) -> None:

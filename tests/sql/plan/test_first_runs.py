@@ -1,10 +1,8 @@
 """The bytecodes that parse, bind, plan and compile a new statement.  The budgets only go down."""
 
-import pytest
-
 import dsdb
 from bench.calls.budgets import breaches
-from bench.calls.tracing import CAN_COUNT, Tracer
+from bench.calls.tracing import Tracer
 
 TABLES = """
     CREATE TABLE customer (id int PRIMARY KEY, name text, city text);
@@ -25,7 +23,6 @@ BUDGETS = {
 COUNTED = ("sqlglot", *[f"dsdb.sql.{name}" for name in ("parse", "bind", "ir", "plan", "types", "execute")])
 
 
-@pytest.mark.skipif(not CAN_COUNT, reason="this Python cannot count the bytecodes of several threads")
 def test_first_runs_keep_their_budgets() -> None:
     def count(text: str) -> int:
         with tracer.recording() as record:
