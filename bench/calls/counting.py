@@ -20,6 +20,7 @@ from bench.calls.lockstep import Lockstep, Member
 from bench.calls.tracing import Record, Tracer
 from bench.scale_out import by_hand
 from bench.scale_out.load import POSTGRES_MODE, Rows, Statement, Transaction, with_literals
+from dsdb.env import Address
 from dsdb.kv.ids import StoreId
 from dsdb.session import statement_statistics
 from dsdb.sql.text import fingerprint
@@ -40,14 +41,16 @@ def count(names: Sequence[str], tracer: Tracer, *, is_remote: bool) -> Iterator[
         stack.enter_context(by_hand.without_moves())
         lockstep = stack.enter_context(contextlib.closing(Lockstep(directory, stack.enter_context(tracer))))
         first = lockstep.start_node(ORACLE if is_remote else NODE)
-        _execute(first, [f"ALTER DATABASE defaultdb {POSTGRES_MODE}", by_hand.NO_SPLITS, "CREATE TABLE first (id int PRIMARY KEY)"])
+        execute(
+            first.node.address, [f"ALTER DATABASE defaultdb {POSTGRES_MODE}", by_hand.NO_SPLITS, "CREATE TABLE first (id int PRIMARY KEY)"]
+        )
         gateway = _spread_roles(lockstep, first) if is_remote else first
         for tables, group in itertools.groupby((name for name in CASES if name in names), lambda name: CASES[name].tables):
-            _execute(gateway, [*tables.set_up, "ANALYZE"])
+            execute(gateway.node.address, [*tables.set_up, "ANALYZE"])
             lockstep.wait_idle(tables.rest_s)
             with lockstep.standing_still():
                 for name in group:
-                    with _connect(gateway, CASES[name].client) as send:
+                    with connect(gateway.node.address, CASES[name].client) as send:
                         cost = _count_case(lockstep, CASES[name], send)
                     yield name, cost
 
@@ -63,24 +66,25 @@ def _spread_roles(lockstep: Lockstep, oracle: Member) -> Member:
     return gateway
 
 
-def _url_of(member: Member) -> str:
-    return f"postgresql://root@{member.node.address}/defaultdb"
+def _url_of(address: Address | str) -> str:
+    return f"postgresql://root@{address}/defaultdb"
 
 
-def _execute(member: Member, texts: Sequence[str]) -> None:
-    with psycopg.connect(_url_of(member), autocommit=True) as connection:
+def execute(address: Address | str, texts: Sequence[str]) -> None:
+    """Run statements in a new session."""
+    with psycopg.connect(_url_of(address), autocommit=True) as connection:
         for text in texts:
             connection.execute(text.encode())
 
 
 @contextlib.contextmanager
-def _connect(member: Member, client: str) -> Iterator[Callable[[Statement], Rows]]:
+def connect(address: Address | str, client: str) -> Iterator[Callable[[Statement], Rows]]:
     """Yield a function that runs a statement in a new session."""
     connection: Any
     if client == "driver":
-        connection = dsdb.connect(f"dsdb://{member.node.address}", autocommit=True)
+        connection = dsdb.connect(f"dsdb://{address}", autocommit=True)
     else:
-        connection = psycopg.connect(_url_of(member), autocommit=True, cursor_factory=psycopg.RawCursor)
+        connection = psycopg.connect(_url_of(address), autocommit=True, cursor_factory=psycopg.RawCursor)
 
     def send(statement: Statement) -> Rows:
         text, *values = statement
@@ -97,23 +101,28 @@ def _connect(member: Member, client: str) -> Iterator[Callable[[Statement], Rows
         yield send
 
 
+def run_transaction(work: Transaction, send: Callable[[Statement], Rows]) -> None:
+    """Send the statements of a transaction, and give it their rows."""
+    with contextlib.suppress(StopIteration):
+        statement = next(work)
+        while True:
+            statement = work.send(send(statement))
+
+
 def _count_case(lockstep: Lockstep, case: Case, send: Callable[[Statement], Rows]) -> Record:
-    def run(work: Transaction) -> None:
-        with contextlib.suppress(StopIteration):
-            statement = next(work)
-            while True:
-                rows = send(statement)
-                lockstep.wait_idle()
-                statement = work.send(rows)
+    def send_and_wait(statement: Statement) -> Rows:
+        rows = send(statement)
+        lockstep.wait_idle()
+        return rows
 
     def record(number: int) -> Record:
         with lockstep.tracer.recording() as found:
-            run(case.work(number))
+            run_transaction(case.work(number), send_and_wait)
         return found
 
     def least(numbers: Sequence[int]) -> Record:
         for number in numbers[:-COUNTED_RUNS]:
-            run(case.work(number))
+            run_transaction(case.work(number), send_and_wait)
         return min(map(record, numbers[-COUNTED_RUNS:]), key=lambda found: found.bytecodes.total())
 
     if not case.is_per_row:
