@@ -301,7 +301,7 @@ def recovery_skips_a_key(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(ConflictResolver, "_query", some)
 
 
-def intents_are_resolved_before_the_record(patch: pytest.MonkeyPatch) -> None:
+def gateways_resolve_intents_before_the_record(patch: pytest.MonkeyPatch) -> None:
     """Intents become versions before the record is final, so recovery does not find them (rule 20)."""
     settle = TxnCleaner.resolve_intents
 
@@ -519,7 +519,6 @@ MUTANTS = (
     Mutant(abort_does_not_ask_the_record, ("transfer",), ("recovered",), seconds=3.0),
     Mutant(recovery_does_not_prevent, ("transfer",), ("recovered",), seconds=3.0, closed_lag_s=3.0),
     Mutant(recovery_skips_a_key, ("transfer",), ("recovered",), seconds=3.0),
-    Mutant(intents_are_resolved_before_the_record, ("gateway", "delays", "resets"), LISTS),
     Mutant(flushes_are_not_waited_for, ("delays",), LISTS),
     Mutant(flushed_intents_above_are_counted, ("delays",), LISTS),
     Mutant(nothing_is_refreshed_before_a_pending_record_commits, ("delays",), LISTS),
@@ -529,7 +528,6 @@ MUTANTS = (
     Mutant(flushed_writes_are_not_rolled_back, ("delays",), ("lists",)),
     Mutant(the_way_back_is_not_kept, ("delays",), ("lists", "transfers")),
     Mutant(tables_are_emptied_without_a_barrier, ("transfer",), ("ddl",)),
-    Mutant(splits_lose_records, ("splits",), ("pairs", "rows")),
     Mutant(closed_timestamps_do_not_bump, ("delays",), PAST, closed_lag_s=0.02),
     Mutant(promises_are_of_what_is_applied, ("slow disks",), PAST, seconds=3.0, closed_lag_s=0.02),
     Mutant(stirred_ranges_are_not_looked_at, ("delays",), PAST, closed_lag_s=0.02),

@@ -20,6 +20,7 @@
 | gather | one host gets all leases of rows, and runs commits whose replies may be lost; then another fault strikes it |
 | late refusals | as gather, but gateways can ask for the outcomes only after the clean-up; only with `--add "late refusals"` |
 | lost locks | leaseholders drop all row locks again and again; only with `--add "lost locks"` |
+| late clean-up | ranges split while requests that end records or resolve intents are held back; only with `--add "late clean-up"` |
 | late retries | bumped commits pause until all leases have moved; only with `--add "late retries"` |
 | resolve twice | as slow disk; in such a run commands also name intents that are already resolved; only with `--add "resolve twice"` |
 | lag | the replicas of a host stand still while it serves clients, and their ranges split or merge; only with `--add lag` |
@@ -42,6 +43,7 @@ import trio
 
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId, StoreId
+from dsdb.kv.intent_requests import EndTxnRequest, ResolveRequest
 from dsdb.kv.requests import NodeCommitRequest, RefuseRequest, SplitRequest, TransferLeaseRequest
 from dsdb.sql.errors import DataCorruptedError
 from dsdb.sql.ports.transactions import PortError
@@ -223,6 +225,7 @@ class Faults:
             "gather": self._gather,
             "late refusals": self._delay_refusals,
             "lost locks": self._lose_locks,
+            "late clean-up": self._delay_cleanup,
             "late retries": self._delay_retries,
         }
         self._strike |= Aims(simulation, self._crash).faults
@@ -504,6 +507,17 @@ class Faults:
         self._network.keeps_back = lambda request: isinstance(request, RefuseRequest)
         await self._gather(host)
         await trio.sleep(1.0)
+        self._network.keeps_back = None
+        self._network.release()
+
+    async def _delay_cleanup(self, host: "Host") -> None:
+        for _ in range(RANGES):
+            await self._transfer(self._chance.choice(self._hosts))
+        self._network.keeps_back = lambda request: isinstance(request, EndTxnRequest | ResolveRequest)
+        for _ in range(3):
+            self._simulation.clients.burst(0.5)
+            await trio.sleep(0.3)
+            await self._split(host)
         self._network.keeps_back = None
         self._network.release()
 

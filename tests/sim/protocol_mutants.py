@@ -221,6 +221,8 @@ MUTANTS = (
     # Only a blind write shows it: the copy of any other commit conflicts with its own versions.
     Mutant(node_mutants.floor_is_not_checked, ("late",), ("registers",), seconds=20.0),
     Mutant(node_mutants.low_water_is_forgotten, ("late retries",), ("lists", "bank"), seconds=20.0),
+    Mutant(node_mutants.gateways_resolve_intents_before_the_record, ("late clean-up",), ("lists", "bank"), seconds=12.0),
+    Mutant(node_mutants.splits_lose_records, ("late clean-up",), ("lists", "bank"), seconds=12.0),
     Mutant(node_mutants.stage_asks_c_against_the_low_water, ("late retries",), ("lists", "bank"), seconds=20.0),
     Mutant(node_mutants.oracle_starts_at_its_clock, ("clock", "oracle", "crash")),
 )
