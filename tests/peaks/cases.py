@@ -218,9 +218,11 @@ CASES = {
     "update with locks": Case("BEGIN ISOLATION LEVEL READ COMMITTED; UPDATE c SET k = k + 1; COMMIT", FULL),
     "update with trigger": Case("UPDATE c SET k = k + 1", f"{FULL}; {_TRIGGER}"),
     "delete": Case("DELETE FROM c WHERE k >= 0", FULL),
-    "cascade": Case("DELETE FROM d", f"{FULL}; {_PARENTS}; {_REFERS} ON DELETE CASCADE", True),
+    "cascade": Case("DELETE FROM d", f"{FULL}; {_PARENTS}; {_REFERS} ON DELETE CASCADE NOT VALID", True),
     "cascade from one row": Case(
-        "DELETE FROM d WHERE n = 0", f"{EMPTY}; INSERT INTO c SELECT id, n, 0, doc FROM t; {_PARENTS}; {_REFERS} ON DELETE CASCADE", True
+        "DELETE FROM d WHERE n = 0",
+        f"{EMPTY}; INSERT INTO c SELECT id, n, 0, doc FROM t; {_PARENTS}; {_REFERS} ON DELETE CASCADE NOT VALID",
+        True,
     ),
     "delete with deferred key": Case("DELETE FROM d", f"{EMPTY}; {_PARENTS}; {_REFERS} INITIALLY DEFERRED"),
     "upsert with trigger and foreign key": Case(

@@ -47,6 +47,8 @@ BUDGETS = {
     "storage.columnar.scans.expansion": "EXPANDED_BYTES_MAX",
     "store.evaluation.changed_rows": "CHANGED_BYTES_MAX",
     "store.evaluation.evaluate": "EXPANDED_BYTES_MAX",
+    "store.maintenance.folding": "CACHE_BYTES",
+    "store.state.block_merging": "CACHE_BYTES",
     "txn.range_reads": "SCAN_BYTES_MAX",
     "txn.reads": "EXPANDED_BYTES_MAX",
 }

@@ -133,7 +133,7 @@ class Replica(Leaseholder):
         engine = context.engine
         self.log = self._open_log(state)
         self.raft = RaftNode(replica_id, context.config.raft, self.log, context.chance, context.config.log_cache_bytes_max)
-        self.machine = StateMachine(engine, self.keys, state)
+        self.machine = StateMachine(engine, self.keys, state, context.column_cache)
         self.pending: dict[int, Proposal] = {}
         """Log index → the command that this store proposed there, in its current term or an earlier one."""
         self.stores: dict[ReplicaId, StoreId] = {}

@@ -404,7 +404,7 @@ class SnapshotReceiver:
     def _finish(self, replica: Replica, incoming: StagedSnapshot) -> None:
         state = read_replicated(self._context.engine, replica.keys)
         assert state is not None, replica.range_id
-        replica.machine = StateMachine(self._context.engine, replica.keys, state)
+        replica.machine = StateMachine(self._context.engine, replica.keys, state, self._context.column_cache)
         replica.learn_stores()
         replica.look_for_blocks()
         replica.incoming = None

@@ -11,7 +11,7 @@ Invariants:
 - A key has at most one intent, single or in a block.  Only an aborted transaction of dsdb 0.1 may have left both.
 - The span of an exclusive block intent has no version, tombstone, block, foreign intent or row of another block intent.  The leaseholder
   checks this under a latch over the span, and later writes there meet it.  Later writes of its own attempt end its exclusiveness.
-- All block intents of a loaded replica are in memory, with the keys of those that are not exclusive.
+- All block intents of a loaded replica are in memory.  The keys of large ones are only cached, once the engine has their chunks.
 
 Sans-I/O.
 """
@@ -30,6 +30,7 @@ from dsdb.kv.intent_requests import TxnMeta
 from dsdb.storage.columnar.blocks.block import Blocks
 from dsdb.storage.columnar.blocks.block_rows import remove_chunks
 from dsdb.storage.columnar.blocks.provisional import IntentRows, RowAction, keys_among, move_chunks, put_chunks, put_entry
+from dsdb.storage.columnar.caches.column_cache import ColumnCache
 from dsdb.storage.columnar.folding.cut_blocks import BlockCutter
 from dsdb.storage.columnar.folding.merge_changes import VERSION_BYTES
 from dsdb.storage.columnar.format.directory_entry import BlockEntry, decode_entry
@@ -45,6 +46,8 @@ from dsdb.store.state.commands import BlockRows, LayBlockCommand
 META = Family.META
 BLOCKS_MET_MAX = 64
 """Block intents reported to one request.  It meets the rest when it is evaluated again."""
+OWN_KEYS_BYTES_MAX = 4 << 10
+"""Larger keys of a block intent go to the store's cache, so that a large transaction takes bounded memory."""
 _NAME_MARK = b"\xff\xff"
 """Follows the last key in a longer name.  No slot of a chunk has this number."""
 
@@ -120,13 +123,19 @@ def _name_suffix(meta: TxnMeta, sequence: int) -> bytes:
 class ProvisionalBlocks:
     """The block intents of one range."""
 
-    def __init__(self, prefix: bytes, engine: Reader) -> None:
+    def __init__(self, prefix: bytes, engine: Reader, cache: ColumnCache | None = None) -> None:
         """Load the block intents.  prefix: of their keys (`ReplicaKeys.provisional`).  Raises CorruptionError."""
         self._prefix = prefix
         self._engine = engine
         self.blocks = sorted(_stored(engine, prefix), key=_identity_of)
         self._rows: dict[_Identity, IntentRows] = {}
-        """The rows of those that were needed."""
+        """The rows of those that were needed, unless the cache has taken them."""
+        self._cache, self._token = cache, object()
+        """The token keeps the cached rows apart from those of an earlier state of the replica."""
+        self._unwritten: list[_Identity] = []
+        """Those that the current write batch adds."""
+        self._is_in_batch = False
+        """Whether that batch has added or cut blocks."""
         self.committed = 0
         """Block intents committed since the replica was loaded."""
         self.cuts = 0
@@ -178,9 +187,17 @@ class ProvisionalBlocks:
     def rows_of(self, block: ProvisionalBlock) -> IntentRows:
         """Return the rows of a block intent.  Raises CorruptionError."""
         rows = self._rows.get(block.identity)
+        if rows is None and self._cache is not None:
+            rows = self._cache.intent_rows((self._token, block.identity))
         if rows is None:
             rows = self._keep_rows(block, Blocks(self._engine, checks_sums=True).keys(block.entry()))
+            self._move_to_cache(block.identity)
         return rows
+
+    def _move_to_cache(self, identity: _Identity) -> None:
+        rows = self._rows.get(identity)
+        if self._cache is not None and rows is not None and rows.keys.size_bytes > OWN_KEYS_BYTES_MAX:
+            self._cache.keep_intent_rows((self._token, identity), self._rows.pop(identity), rows.keys.size_bytes + len(rows.actions))
 
     def _keep_rows(self, block: ProvisionalBlock, keys: KeyRun) -> IntentRows:
         actions = block.actions or bytes([RowAction.INSERT]) * keys.rows
@@ -251,7 +268,10 @@ class ProvisionalBlocks:
 
     def begin_batch(self) -> None:
         """Begin a write batch; all earlier ones are written."""
-        self._cutter = None
+        if self._is_in_batch:
+            for identity in self._unwritten:
+                self._move_to_cache(identity)
+            self._cutter, self._unwritten, self._is_in_batch = None, [], False
 
     def put(self, batch: WriteBatch, command: LayBlockCommand, actions: bytes = b"") -> int:
         """Write a block intent, an exclusive one if it has no actions; return by how many bytes the range has grown.
@@ -307,15 +327,19 @@ class ProvisionalBlocks:
         put_all(batch, self._prefix, (block,))
         if keys is not None:
             self._keep_rows(block, keys)
+            self._unwritten.append(block.identity)
+            self._is_in_batch = True
 
     def _remove(self, batch: WriteBatch, block: ProvisionalBlock) -> None:
         del self.blocks[bisect_left(self.blocks, block.identity, key=_identity_of)]
         self._rows.pop(block.identity, None)
+        if self._cache is not None:
+            self._cache.drop_intent_rows((self._token, block.identity))
         batch.delete(META, self._prefix + block.name)
 
     def _block_cutter(self) -> BlockCutter:
         if self._cutter is None:
-            self._cutter = BlockCutter()
+            self._cutter, self._is_in_batch = BlockCutter(), True
         return self._cutter
 
     # ---- Spans ----

@@ -125,13 +125,13 @@ class CommitParts(msgspec.Struct):
 class StateMachine:
     """The replicated state of one replica, cached in memory."""
 
-    def __init__(self, engine: Reader, keys: ReplicaKeys, state: ReplicatedState) -> None:
+    def __init__(self, engine: Reader, keys: ReplicaKeys, state: ReplicatedState, cache: ColumnCache | None = None) -> None:
         self._engine = engine
         self.keys = keys
         self.state = state
         self.applied: Applied = read_applied(engine, keys)
         self.intents = OpenIntents(is_complete=self.applied.intents == 0)
-        self.provisional = ProvisionalBlocks(keys.provisional, engine)
+        self.provisional = ProvisionalBlocks(keys.provisional, engine, cache)
         self.outcomes: dict[AttemptId, Outcome] = read_outcomes(engine, keys)
         self.writes = 0
         """Writes since the replica was loaded.  Each may have turned an older version into garbage."""

@@ -5,11 +5,12 @@
     merged delta                        of a segment (`write_tracker`)      the newest rows above a block, as scans need them
     column, record batch                of a merged region                  the block's own column, or a copy with replaced values
     column                              of a whole span                     the columns of its regions, put together
+    keys                                of a block intent                   conflicts, own reads and the commit
     signatures of vectors               of a block                          searches for the nearest rows
 
 Invariants:
 - One rule keeps values valid.  A value is found by what it was made of: a block never changes, and a merged delta counts only while
-  no write has touched its segment.  So nothing is ever invalidated one by one.
+  no write has touched its segment.  So only the rows of block intents are invalidated one by one.
 - A value that is found by the identity of an object, its owner, does not keep that object alive, and is dropped after it.
 
 For one thread.
@@ -154,6 +155,18 @@ class ColumnCache:
     def drop_part(self, entry: BlockEntry, name: Hashable) -> None:
         """Free a part that will not be needed again."""
         self._values.drop((entry.last_key, entry.generation, entry.rows_crc, name))
+
+    def intent_rows(self, identity: Hashable) -> Any:
+        """Return the rows of a block intent, if they are cached."""
+        return self._values.get(identity)
+
+    def keep_intent_rows(self, identity: Hashable, rows: Any, size_bytes: int) -> None:
+        """Cache the rows of a block intent."""
+        self._values.put(identity, rows, size_bytes)
+
+    def drop_intent_rows(self, identity: Hashable) -> None:
+        """Forget the rows of a block intent that has ended or is replaced."""
+        self._values.drop(identity)
 
     def signatures(self, identity: Hashable) -> Any:
         """Return the signatures of a block's vectors, if they are cached."""

@@ -13,7 +13,10 @@ from dsdb.sql.execute.operators import bulk_limits, duckdb_operators, long_value
 from dsdb.sql.execute.writes import foreign_keys
 from dsdb.sql.resources.memory_budget import ACCOUNT
 from dsdb.sql.table import kept_columns
+from dsdb.storage.columnar.caches.column_cache import ColumnCache
+from dsdb.store.state import provisional_blocks
 from dsdb.txn.transaction import KvTransaction
+from tests.differential.small_sizes import small_bulk_limits
 
 INSERT = "INSERT INTO t SELECT g, repeat(md5(g::text), {}) FROM generate_series(1, 400) g"
 
@@ -125,3 +128,16 @@ def test_deferred_keys_wait_in_a_file_until_the_commit(client, monkeypatch, reme
             client.execute("COMMIT")
     assert client.execute("SELECT count(*) FROM c").fetchone() == (rows,)
     assert max(noted, default=0) <= 1
+
+
+@pytest.mark.parametrize("is_evicted", [False, True])
+def test_a_replica_leaves_the_keys_of_an_open_change_to_the_cache(client, monkeypatch, is_evicted):
+    monkeypatch.setattr(provisional_blocks, "OWN_KEYS_BYTES_MAX", 0)
+    if is_evicted:
+        monkeypatch.setattr(ColumnCache, "intent_rows", lambda *_: None)
+    cached = measured(monkeypatch, ColumnCache, "keep_intent_rows", lambda _, identity, *__: identity)
+    client.execute("INSERT INTO t SELECT generate_series(1, 40), 'a'; SET executor = engine")
+    with small_bulk_limits():
+        client.execute("BEGIN; UPDATE t SET doc = doc || 'b'; UPDATE t SET doc = doc || 'c' WHERE id % 2 = 0; COMMIT")
+    assert client.execute("SELECT doc, count(*) FROM t GROUP BY 1 ORDER BY 1").fetchall() == [("ab", 20), ("abc", 20)]
+    assert cached
