@@ -262,7 +262,7 @@ MUTANTS = (
     _mutant(changes_pass_by_their_own_single_intents),
     _mutant(changes_pass_by_block_intents),
     _mutant(changes_meet_block_intents_last, acts=("cross",)),
-    _mutant(changes_pass_by_buffered_writes),
+    _mutant(changes_pass_by_buffered_writes, acts=("overwrite",)),
     _mutant(changes_without_live_rows_are_not_laid, "block echo", acts=("withdraw",)),
     _mutant(single_intents_leave_rows_in_blocks),
     _mutant(blocks_leave_rows_in_blocks),

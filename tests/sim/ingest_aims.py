@@ -5,10 +5,12 @@
 | overtake | an ingest lays blocks where a transaction has read, and commits after it, so only a refresh of the read can find the blocks |
 | cross | another transaction writes the same rows between the timestamp of a change and its block, or commits during its lookup |
 | withdraw | a block is rolled back, perhaps with all rows left out, and its transaction waits for late copies or commits before them |
+| overwrite | a block changes rows that its transaction has just written singly, and may still buffer |
 | reuse | rows are folded, removed and collected; blocks are laid as soon as the leaseholder has room, while other replicas have old rows |
 """
 
 from contextlib import suppress
+from functools import partial
 
 import trio
 
@@ -33,6 +35,7 @@ class AimedIngests(ChangeClients):
     def aim(self, acts: tuple[str, ...]) -> None:
         """Select the scripts to run."""
         self._acts |= {"overtake": self._overtake, "reuse": self._reuse, "cross": self._cross, "withdraw": self._withdraw}
+        self._acts["overwrite"] = partial(self._change, scripts=[("singly", "put", "read")])
         self._choice = acts
 
     # ---- Overtake ----

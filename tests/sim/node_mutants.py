@@ -528,7 +528,6 @@ MUTANTS = (
     Mutant(flushed_writes_are_not_rolled_back, ("delays",), ("lists",)),
     Mutant(the_way_back_is_not_kept, ("delays",), ("lists", "transfers")),
     Mutant(tables_are_emptied_without_a_barrier, ("transfer",), ("ddl",)),
-    Mutant(closed_timestamps_do_not_bump, ("delays",), PAST, closed_lag_s=0.02),
     Mutant(promises_are_of_what_is_applied, ("slow disks",), PAST, seconds=3.0, closed_lag_s=0.02),
     Mutant(stirred_ranges_are_not_looked_at, ("delays",), PAST, closed_lag_s=0.02),
     Mutant(removed_replicas_are_not_told, ("members",), ("insert", "count")),

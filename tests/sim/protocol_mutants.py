@@ -223,6 +223,7 @@ MUTANTS = (
     Mutant(node_mutants.low_water_is_forgotten, ("late retries",), ("lists", "bank"), seconds=20.0),
     Mutant(node_mutants.gateways_resolve_intents_before_the_record, ("late clean-up",), ("lists", "bank"), seconds=12.0),
     Mutant(node_mutants.splits_lose_records, ("late clean-up",), ("lists", "bank"), seconds=12.0),
+    Mutant(node_mutants.closed_timestamps_do_not_bump, ("delays",), ("lists", "registers"), seconds=20.0),
     Mutant(node_mutants.stage_asks_c_against_the_low_water, ("late retries",), ("lists", "bank"), seconds=20.0),
     Mutant(node_mutants.oracle_starts_at_its_clock, ("clock", "oracle", "crash")),
 )
