@@ -108,7 +108,7 @@ class RaftLog:
         if low < self._tail_from:
             return self._storage.entries(low, min(high, self._tail_from), bytes_max)
         chosen = self._tail[low - self._tail_from : high - self._tail_from]
-        if len(chosen) > 1:
+        if len(chosen) > 1 and self.tail_bytes > bytes_max:
             size = 0
             for count, entry in enumerate(chosen):
                 size += len(entry.data)

@@ -89,8 +89,9 @@ class OpenIntents:
             self.kept.pop(key, None)
         if not self._at:
             self._by_ts.clear()
-        # Remove a few stale entries at a time, so that a hundred thousand of them never hold up one call.
-        self._pop_stale(POPS_AT_DROP * len(keys))
+        elif len(self._by_ts) > HEAP_SLACK:
+            # Remove a few stale entries at a time, so that a hundred thousand of them never hold up one call.
+            self._pop_stale(POPS_AT_DROP * len(keys))
 
     def _pop_stale(self, count_max: int) -> None:
         heap = self._by_ts

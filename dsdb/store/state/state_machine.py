@@ -599,7 +599,8 @@ class StateMachine:
 
     def _resolve(self, batch: WriteBatch, attempt: AttemptId, keys: Sequence[bytes], commit_ts: Timestamp | None) -> int:
         """Resolve intents.  Returns by how many bytes the range has grown, which is negative for writes that are rolled back."""
-        known = _among(self.intents.kept, keys) | _among(self._unwritten, keys)
+        unwritten, kept = self._unwritten, self.intents.kept
+        known = {key: unwritten[key] if key in unwritten else kept[key] for key in keys if key in kept or key in unwritten}
         resolved, discarded = mvcc.resolve_intents(self._engine, batch, keys, attempt, commit_ts, known)
         self._unwritten |= dict.fromkeys(resolved)
         self.intents.drop(*resolved)
@@ -634,11 +635,6 @@ class StateMachine:
 
 def _intents(meta: TxnMeta, ts: Timestamp, sequence: int, values: Sequence[bytes | None]) -> list[mvcc.Intent]:
     return [mvcc.Intent(meta.attempt, meta.anchor, meta.first_ts, ts, sequence, value, meta.start_ts) for value in values]
-
-
-def _among(intents: Mapping[bytes, mvcc.Intent | None], keys: Sequence[bytes]) -> dict[bytes, mvcc.Intent | None]:
-    """Return the entries of those keys that have one."""
-    return {key: intents[key] for key in keys if key in intents}
 
 
 def _version_bytes(keys: Sequence[bytes], values: Sequence[bytes | None]) -> int:
