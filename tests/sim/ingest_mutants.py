@@ -228,7 +228,7 @@ def _mutant(plant: Any, *faults: str, seconds: float = 60.0, acts: tuple[str, ..
 
 
 MUTANTS = (
-    _mutant(reads_of_keys_pass_by_block_intents, "crash"),
+    _mutant(reads_of_keys_pass_by_block_intents, "late clean-up", seconds=2.0, acts=("ingest", "read")),
     _mutant(scans_pass_by_block_intents, "crash"),
     _mutant(refreshes_pass_by_block_intents, "delays", seconds=10.0, acts=("overtake",)),
     _mutant(writers_pass_by_block_intents, "delays"),

@@ -4,7 +4,7 @@
 | --- | --- |
 | crash, power | a host dies and loses unsynced writes; after a crash its peers see resets, after a power failure nothing |
 | gateway | a host dies just after it has sent the first requests of a commit over several ranges |
-| lost gateway | the same host is cut off instead, until it has given up learning the outcome |
+| lost gateway | a host hears nothing from the moment at which it sends a commit, until it has given up learning the outcome |
 | schema change | a host dies while it runs a schema change, or is cut off until another one has taken it over |
 | old version | a host keeps its version of the catalogue for longer than schema changes wait for its answer; no seed draws it |
 | strict blocks, strict unique | from now on schema changes are of one kind, in `strict` mode (`schema_clients`); no seed draws them |
@@ -29,6 +29,7 @@ import logging
 import random
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
+from unittest import mock
 
 import trio
 
@@ -52,6 +53,7 @@ from dsdb.sql.catalog.leases import NOTIFY_SECONDS
 from dsdb.sql.errors import SqlError
 from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.errors import StorageError
+from dsdb.txn.commit.committer import CommitState, Committer
 from dsdb.txn.commit.staged import StagedRoute
 from dsdb.txn.flushing import FlushedWrites
 from tests.sim.bulk_clients import BULK, split_bins
@@ -230,8 +232,10 @@ class Faults:
         match kind:
             case "crash" | "power":
                 await self._die(host, is_silent=kind == "power")
-            case "gateway" | "lost gateway":
-                await self._kill_gateway(is_cut_off=kind == "lost gateway")
+            case "gateway":
+                await self._kill_gateway()
+            case "lost gateway":
+                await self._lose_gateway(host)
             case _ if kind == MERGES:
                 assert simulation.merges is not None
                 simulation.merges.is_on = not simulation.merges.is_on
@@ -340,7 +344,22 @@ class Faults:
 
     # ---- A gateway in the middle of a commit ----
 
-    async def _kill_gateway(self, *, is_cut_off: bool) -> None:
+    async def _lose_gateway(self, host: "Host") -> None:
+        become, network, given_up = Committer._become, self._simulation.network, trio.Event()
+
+        def watch(committer: Committer, state: CommitState) -> None:
+            become(committer, state)
+            if state is CommitState.UNKNOWN:
+                given_up.set()
+            elif state is CommitState.IN_DOUBT and self._host_of(committer.route.plan.sender.router.node_id) is host:
+                for other in self._others(host):
+                    network.block(other.name, host.name)
+
+        with mock.patch.object(Committer, "_become", watch), trio.move_on_after(NO_QUORUM_S):
+            await given_up.wait()
+        network.heal()
+
+    async def _kill_gateway(self) -> None:
         watched = self._watched = trio.Event()
         with trio.move_on_after(GATEWAY_S):
             await watched.wait()
@@ -350,12 +369,7 @@ class Faults:
         # These pauses are about as long as the delay of a message, so only some of the requests arrive.
         await trio.sleep(self._chance.choice((0, 0.0005, 0.001, 0.002, 0.003, 0.005, 0.01)))
         host = self._gateway
-        if host is not None and is_cut_off:
-            for other in self._others(host):
-                self._simulation.network.block(host.name, other.name)
-                self._simulation.network.block(other.name, host.name)
-            await trio.sleep(self._chance.uniform(0.4, 1) * NO_QUORUM_S)
-        elif host is not None and host.is_up:
+        if host is not None and host.is_up:
             self._events["rare: gateway died in a commit"] += 1
             await self._die(host, is_silent=self._chance.random() < 0.3)
 

@@ -43,7 +43,7 @@ import trio
 
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId, StoreId
-from dsdb.kv.intent_requests import EndTxnRequest, ResolveRequest
+from dsdb.kv.intent_requests import EndTxnRequest, ResolveRequest, ResolveSpansRequest
 from dsdb.kv.requests import NodeCommitRequest, RefuseRequest, SplitRequest, TransferLeaseRequest
 from dsdb.sql.errors import DataCorruptedError
 from dsdb.sql.ports.transactions import PortError
@@ -513,7 +513,7 @@ class Faults:
     async def _delay_cleanup(self, host: "Host") -> None:
         for _ in range(RANGES):
             await self._transfer(self._chance.choice(self._hosts))
-        self._network.keeps_back = lambda request: isinstance(request, EndTxnRequest | ResolveRequest)
+        self._network.keeps_back = lambda request: isinstance(request, EndTxnRequest | ResolveRequest | ResolveSpansRequest)
         for _ in range(3):
             self._simulation.clients.burst(0.5)
             await trio.sleep(0.3)
