@@ -24,7 +24,7 @@ from dsdb.sql.errors import DiskFullError, OutOfMemoryError
 from dsdb.sql.resources.memory_budget import MORE_MEMORY, Holding, tied
 
 with deferrable_imports():
-    from dsdb.sql.resources.mapped_files import mapped
+    from dsdb.sql.resources.mapped_files import limit_resident_pages, mapped
     from dsdb.sql.resources.temporary_files import check_room, temporary_file_error
 
 SPARE = 1 / 8
@@ -118,7 +118,11 @@ class SpoolPart:
             self._end_file()
             try:
                 with open(self._path, "rb") as file, pa.ipc.open_stream(pa.py_buffer(mapped(file))) as reader:
-                    batches = list(reader)
+                    batches = []
+                    for batch in reader:
+                        batches.append(batch)
+                        # The system maps many pages around the head of each batch, faster than the thread drops them.
+                        limit_resident_pages()
             except OSError as error:
                 raise _disk_error(error) from error
             self.close()

@@ -62,3 +62,12 @@ def test_files_have_a_maximum_size_and_are_removed_after_a_failure(tmp_path: Pat
         with pytest.raises(OutOfMemoryError):
             part.add_sync(batch(list(range(100))))
     assert list(tmp_path.iterdir()) == []
+
+
+def test_opening_a_file_limits_its_resident_pages_after_each_batch(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    looks: list[None] = []
+    monkeypatch.setattr("dsdb.sql.duckdb.runtime.spool.limit_resident_pages", lambda: looks.append(None))
+    with Spool(tmp_path, 0, None).part(SCHEMA) as part:
+        for number in range(5):
+            part.add_sync(batch([number]))
+        assert len(part.table()) == len(looks) == 5
