@@ -13,7 +13,7 @@ A block's entry and chunks must come from one state.  So a reader that pauses, o
 """
 
 from bisect import bisect_right
-from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import chain, starmap
 from typing import Any, NamedTuple, TypeVar, cast
@@ -267,19 +267,23 @@ class Blocks:
     def _stored(self, entry: BlockEntry, slot: int) -> bytes:
         return check_chunk(entry, slot, self.reader.get(BLOCK, chunk_key(entry.last_key, slot)), self._checks_sums)
 
-    def row_pages(self, wanted: Sequence[tuple[BlockEntry, int]]) -> "list[RowPage]":
+    def row_pages(self, wanted: Sequence[tuple[BlockEntry, int]]) -> "Iterable[RowPage]":
         """Return row pages, each given by its run and its number.  One call of the engine reads all that are not cached."""
         # A Raft snapshot may bring the same run with other bounds between its pages, so their size is a part of the name.
         names = [(run, (number, run.row_pages and run.row_pages.size_bytes)) for run, number in wanted]
         pages: list[Any] = [None] * len(names) if self._cache is None else [*starmap(self._cache.part, names)]
-        if not all(pages):
-            missing = [(at, run, FIRST_ROW_PAGE_SLOT + number) for at, (run, number) in enumerate(wanted) if pages[at] is None]
-            found = self.reader.multi_get(BLOCK, [chunk_key(run.last_key, slot) for _, run, slot in missing])
-            for (at, run, slot), stored in zip(missing, found):
-                pages[at], size_bytes = decode_row_page(check_chunk(run, slot, stored, self._checks_sums))
-                if self._cache is not None:
-                    self._cache.keep_part(*names[at], pages[at], size_bytes, _PAGE_OBJECTS + ROW_OBJECTS * len(pages[at].keys))
-        return pages
+        if all(pages):
+            return pages
+        missing = [chunk_key(run.last_key, FIRST_ROW_PAGE_SLOT + number) for (run, number), page in zip(wanted, pages) if page is None]
+        found = iter(self.reader.multi_get(BLOCK, missing))
+        # Decode each only when the caller needs it, because narrow rows then take many times their stored size.
+        return (page or self._decoded_row_page(run, name[0], name, next(found)) for (run, name), page in zip(names, pages))
+
+    def _decoded_row_page(self, run: BlockEntry, number: int, name: Hashable, stored: bytes | None) -> "RowPage":
+        page, size_bytes = decode_row_page(check_chunk(run, FIRST_ROW_PAGE_SLOT + number, stored, self._checks_sums))
+        if self._cache is not None:
+            self._cache.keep_part(run, name, page, size_bytes, _PAGE_OBJECTS + ROW_OBJECTS * len(page.keys))
+        return page
 
     def check_row_pages(self, entry: BlockEntry) -> None:
         """Read the row pages of a block if `checks_sums` is set, because such a reader takes all rows from the columns."""
@@ -497,7 +501,7 @@ class Blocks:
         """Return the stored values of rows from the row pages of their run."""
         number_of = partial(bisect_right, starts)
         if isinstance(rows, range) and rows.step == 1:
-            pages = self.row_pages([(run, number) for number in range(number_of(rows[0]), number_of(rows[-1]) + 1)])
+            pages = [*self.row_pages([(run, number) for number in range(number_of(rows[0]), number_of(rows[-1]) + 1)])]
             skipped = rows[0] - pages[0].first_row
             return [*chain(*[page.values for page in pages])][skipped : skipped + len(rows)]
         numbers = list(map(number_of, rows))

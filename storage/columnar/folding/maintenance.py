@@ -229,7 +229,7 @@ def _verify_block(blocks: Blocks, entry: BlockEntry) -> None:
 def _verify_row_pages(blocks: Blocks, run: BlockEntry, where: str) -> None:
     if (index := run.row_pages) is None:
         return
-    pages = blocks.row_pages([(run, number) for number in range(len(run.row_page_slots))])
+    pages = list(blocks.row_pages([(run, number) for number in range(len(run.row_page_slots))]))
     found = [
         (row, key, ts, value)
         for number, page in enumerate(pages)

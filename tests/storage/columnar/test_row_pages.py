@@ -87,6 +87,15 @@ def test_the_cache_counts_the_objects_of_the_pages_that_it_holds() -> None:
     assert 0 < small.objects < whole.objects / 2
 
 
+def test_pages_are_read_together_but_decoded_one_at_a_time() -> None:
+    table, cache = Table(4).copied(), ColumnCache()
+    blocks = Blocks(table, cache)
+    run, table.calls = next(iter(blocks.entries(SPAN))), []
+    sizes = [cache.size_bytes for _ in blocks.row_pages([(run, 0), (run, 1)])]
+    assert sizes[0] < sizes[1]
+    assert table.calls == [2]
+
+
 def test_merges_updates_and_cuts_leave_no_page_behind() -> None:
     table = Table(4).copied()
     for step in (*[lambda: table.insert(160)] * 4, lambda: table.change(table.keys[::8])):
