@@ -49,6 +49,8 @@ from dsdb.storage.wanted_columns import NO_LARGE_VALUES
 
 UPSERTED_ROWS_LOCKED_MAX = 64
 """A serializable DO UPDATE locks up to this many rows, as for a counter.  For a bulk load, locks would cost more than they save."""
+SOURCE_ROWS_LOCKED_MAX = 10_000
+"""If it takes a few rows at a time, its first attempt locks only so many, in 3 MB.  Beyond them, writes between its keys conflict too."""
 
 _Existing: TypeAlias = tuple[dict[bytes, bytes | None], dict[bytes, Row]]
 """The primary key of the row that has each key of an arbiter, if there is one, and for DO UPDATE these rows."""
@@ -109,7 +111,7 @@ class OnConflict:
         for part in slices(rows, self._width):
             keys += map(self._keys_of, part)
             await pause(part)
-        owners, existing = await self._existing(keys, writing.run.execution)
+        owners, existing = await self._existing(keys, writing)
         if self._exclusions:
             rows, keys = await self._not_excluded(rows, keys, owners, writing)
         written: list[Row] = []
@@ -174,14 +176,17 @@ class OnConflict:
                 await turn()
         return [rows[at] for at in kept], [keys[at] for at in kept]
 
-    async def _existing(self, keys: Sequence[Mapping[bytes, IndexEntries]], execution: Execution) -> _Existing:
+    async def _existing(self, keys: Sequence[Mapping[bytes, IndexEntries]], writing: Writing) -> _Existing:
         """Read the rows that have some keys of arbiters.  Lock them for DO UPDATE if they are few, or the level is below SERIALIZABLE.
 
         keys: of each proposed row.
         """
         wanted: dict[bytes, IndexEntries] = reduce(ior, keys, {})
+        execution = writing.run.execution
         is_weak, updates = execution.is_weak, self.update is not None
         is_locking = len(keys) <= (LOCKED_ROWS_MAX if is_weak else UPSERTED_ROWS_LOCKED_MAX)
+        if is_locking and not is_weak and (writing.whole or writing).source_rows > SOURCE_ROWS_LOCKED_MAX:
+            is_locking = execution.attempt.is_retry or execution.attempt.is_replay
         if is_locking and is_weak and not (updates and self._is_by_primary):
             return await self._locked(keys, wanted, execution)
         if self._is_by_primary:
