@@ -8,7 +8,7 @@ Invariants:
 Not here: what becomes of these rows (`foreign_keys`), and the search for many keys (`many_references`).
 """
 
-from collections.abc import Awaitable, Container, Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Container, Iterable, Iterator, Mapping, Sequence
 from contextlib import aclosing
 from itertools import chain, islice, takewhile
 from typing import Any
@@ -19,13 +19,12 @@ from dsdb.large_imports import deferrable_imports
 from dsdb.sql.catalog.descriptors import ColumnDescriptor, IndexState, TableDescriptor
 from dsdb.sql.catalog.lock_modes import LockMode
 from dsdb.sql.catalog.row_layouts import layout_column
-from dsdb.sql.execute.operators.locks import in_parts
 from dsdb.sql.execute.writes.late_writes import LateWrites
-from dsdb.sql.execute.writes.source_rows import SEARCHES_MAX
+from dsdb.sql.execute.writes.source_rows import SEARCHES_MAX, lock_in_order
+from dsdb.sql.execute.writes.touched_keys import TouchedKeys
 from dsdb.sql.locks.lock_rows import Lock, table_lock
 from dsdb.sql.ports.stages import LeafStage
 from dsdb.sql.ports.transactions import Isolation, LockStrength, SpanScan, StatementRetryError, Transaction
-from dsdb.sql.resources.memory_budget import Holding
 from dsdb.sql.resources.slices import SLICE_ROWS_MAX, pause, slices
 from dsdb.sql.rows.result_columns import ResultColumn, rows_of_batch
 from dsdb.sql.session.context.counts import ScanCounter
@@ -34,7 +33,7 @@ from dsdb.sql.table.index_table import index_table, row_key_bytes
 from dsdb.sql.table.kept_columns import KeptBatch, KeptColumns
 from dsdb.sql.table.references import Reference, RemovedKey, is_exact
 from dsdb.sql.table.table_rows import Row, RowReading, TableRows, picker, rows_of
-from dsdb.storage.batch_sizes import PROBE_ROWS, BatchRows
+from dsdb.storage.batch_sizes import PROBE_ROWS, BatchRows, cut
 from dsdb.storage.datum import Datum
 from dsdb.storage.encoding.row_arrow import datums_to_arrow
 from dsdb.storage.errors import ValueRangeError
@@ -50,8 +49,41 @@ CHILDREN_LOCKED_MAX = 64
 """A serializable action locks up to this many rows before it changes them."""
 KEYS_READ_MAX = 4_096
 """Keys that are read together."""
-LISTED_KEY_BYTES = 50
-"""Memory of a key in a list, besides its own bytes."""
+
+
+class KeptKeys:
+    """Primary keys, in the order in which they were added.  All but the latest can wait in a file.  Its methods raise DiskFullError."""
+
+    def __init__(self) -> None:
+        self._kept: KeptColumns | None = None
+        self._batches, self._latest, self._count = list[KeptBatch](), list[bytes](), 0
+
+    def __len__(self) -> int:
+        return self._count + len(self._latest)
+
+    def __iter__(self) -> Iterator[bytes]:
+        for batch in self._batches:
+            yield from batch()["key"].to_pylist()
+        yield from self._latest
+
+    def add(self, keys: Iterable[bytes]) -> None:
+        """Add some keys."""
+        self._latest += keys
+        if len(self._latest) > KEYS_READ_MAX:
+            self._kept = self._kept or KeptColumns()
+            self._batches.append(self._kept.keep(pa.record_batch([pa.array(self._latest, pa.large_binary())], names=["key"]), (0,)))
+            self._count, self._latest = len(self), []
+
+    def listed_if_few(self) -> "list[bytes] | KeptKeys":
+        """Return up to KEYS_READ_MAX keys as a list."""
+        return self if self._batches else self._latest
+
+    async def parts(self) -> AsyncGenerator[list[bytes], None]:
+        """Yield the keys in lists, and let other tasks run between them."""
+        rest = iter(self)
+        while part := list(islice(rest, KEYS_READ_MAX)):
+            yield part
+            await pause(part)
 
 
 class KeptRows:
@@ -60,8 +92,6 @@ class KeptRows:
     def __init__(self, reading: RowReading) -> None:
         self._decode, self._kept, self._batches = reading.decode, KeptColumns(), list[KeptBatch]()
         self._count = 0
-        self.holding = Holding()
-        """For the primary keys that the search has in memory."""
 
     def __len__(self) -> int:
         return self._count
@@ -76,10 +106,14 @@ class KeptRows:
             self._batches.append(self._kept.keep(pa.record_batch(arrays, names=["key", "value"]), (0, 1)))
             self._count += len(stored)
 
-    def keys(self) -> Iterator[bytes]:
-        """Yield the primary keys."""
+    async def keys_besides(self, known: TouchedKeys) -> KeptKeys:
+        """Return the primary keys that are not in a set."""
+        found = KeptKeys()
         for batch in self._batches:
-            yield from batch()["key"].to_pylist()
+            for part in slices(batch()["key"].to_pylist(), 1):
+                found.add([key for key in part if key not in known and key not in known.spilled])
+                await pause(part)
+        return found
 
     def parts(self) -> Iterator[list[Row]]:
         """Yield the rows, as they were added."""
@@ -156,9 +190,9 @@ class ReferringRows:
                 await self._candidates(values, execution, rows_max, reading.wanted) if candidates is None else (candidates, [])
             )
             if changes and 0 < len(row_keys) <= CHILDREN_LOCKED_MAX:
-                stored = await execution.get_for_update(row_keys, reading.wanted)
+                stored = await execution.get_for_update([*row_keys], reading.wanted)
             return await self._rows_referring_to(keys, row_keys, stored, txn, rows_max, reading)
-        locked, mark = set[bytes](), txn.savepoint()
+        locked, mark = TouchedKeys(), txn.savepoint()
         try:
             for _ in range(SEARCHES_MAX):
                 # Under READ COMMITTED, a lock on a row that is newer than the statement's timestamp moves that timestamp.
@@ -170,19 +204,20 @@ class ReferringRows:
                 if is_read_by_locks:
                     new = row_keys
                 else:
-                    new = sorted(set(map(self._rows.key, rows) if isinstance(rows, list) else rows.keys()) - locked)
+                    new = sorted(set(map(self._rows.key, rows)) - locked) if isinstance(rows, list) else await rows.keys_besides(locked)
                 if not new or (len(rows) > LOCKED_ROWS_MAX and not changes):
                     return rows
-                if len(new) > KEYS_READ_MAX and changes:
-                    await execution.lock_many(in_parts(new), strength)
+                if len(new) > KEYS_READ_MAX and changes and isinstance(new, KeptKeys):
+                    await lock_in_order(new.parts(), strength, execution)
                 else:
+                    new = [*new] if is_read_by_locks else sorted(new)
                     for begin in range(0, len(new), KEYS_READ_MAX):
                         stored = await execution.get_unique(new[begin : begin + KEYS_READ_MAX], strength, reading.wanted)
                 if read_ts is not None and txn.read_ts == read_ts:
                     return await self._rows_referring_to(keys, new, stored, txn, rows_max, reading) if is_read_by_locks else rows
                 # The holders of their locks may have changed these rows, so the commit must not check this search.
                 txn.rollback_to(mark)
-                locked.update(new)
+                await _note_locked(new, locked)
         finally:
             txn.release(mark)
         raise StatementRetryError("other transactions changed the referring rows too often")
@@ -190,7 +225,7 @@ class ReferringRows:
     async def _rows_referring_to(
         self,
         keys: Container[object],
-        row_keys: Sequence[bytes],
+        row_keys: list[bytes] | KeptKeys,
         stored: Sequence[bytes | None],
         txn: Transaction,
         rows_max: int | None,
@@ -201,19 +236,19 @@ class ReferringRows:
             return []
         if len(row_keys) > KEYS_READ_MAX:
             return await self._many_referring_to(keys, row_keys, txn, rows_max, reading)
-        stored = stored or await txn.get(row_keys, reading.wanted)
+        stored = stored or await txn.get([*row_keys], reading.wanted)
         found = [row for row in map(reading.decode, filter(None, stored)) if self._reference.key_in_child(row) in keys]
         if len(stored) > SLICE_ROWS_MAX:
             await pause(stored)
         return found[:rows_max]
 
     async def _many_referring_to(
-        self, keys: Container[object], row_keys: Sequence[bytes], txn: Transaction, rows_max: int | None, reading: RowReading
+        self, keys: Container[object], row_keys: list[bytes] | KeptKeys, txn: Transaction, rows_max: int | None, reading: RowReading
     ) -> list[Row] | KeptRows:
         found, sizes = KeptRows(reading), BatchRows(min(PROBE_ROWS, KEYS_READ_MAX), KEYS_READ_MAX)
-        _hold(row_keys, found.holding)
+        rest = iter(row_keys)
         for part in sizes.of(len(row_keys)):
-            some = row_keys[part]
+            some = list(islice(rest, part.stop - part.start))
             stored = {key: value for key, value in zip(some, await txn.get(some, reading.wanted)) if value}
             sizes.note(len(stored), sum(map(len, stored.values())))
             found.add({key: value for key, value in stored.items() if self._reference.key_in_child(reading.decode(value)) in keys})
@@ -224,7 +259,7 @@ class ReferringRows:
 
     async def _candidates(
         self, values: Sequence[Row], execution: Execution, rows_max: int | None, wanted: WantedColumns
-    ) -> tuple[list[bytes], list[bytes | None]]:
+    ) -> tuple[list[bytes] | KeptKeys, list[bytes | None]]:
         """Return the primary keys of the rows that may refer to some values.  Also return these rows, if the search has read them."""
         index, limit = self.index, rows_max if self._is_exact else None
         spans = None if index is None else joined_spans(filter(None, map(self._span, values)))
@@ -268,30 +303,36 @@ class ReferringRows:
         except ValueRangeError:
             return None  # the child's column is too narrow for this value
 
-    async def _by_stage(self, values: Sequence[Row], spans: Sequence[Span] | None, limit: int | None, execution: Execution) -> list[bytes]:
+    async def _by_stage(
+        self, values: Sequence[Row], spans: Sequence[Span] | None, limit: int | None, execution: Execution
+    ) -> list[bytes] | KeptKeys:
         """Return the primary keys in some spans of the index.  Without one, return those of the rows that may have some values."""
         index, tested = self.index or self._rows, self._reference.child_positions if spans is None and self._reference.is_alike else ()
         positions = [*self._key_positions, *tested]
         columns, width = [index.table.columns[at] for at in positions], len(self._key_positions)
         wanted = [_arrow_values(column, some) for column, some in zip(columns[width:], zip(*values))]
         scan = index.scan(positions, [f"c{at}" for at in range(len(columns))], spans=None if spans is None else tuple(spans), limit=limit)
-        results, found = [ResultColumn(column.name, column.type) for column in columns[:width]], list[bytes]()
-        holding = Holding()
+        results, found = [ResultColumn(column.name, column.type) for column in columns[:width]], KeptKeys()
         async with aclosing(execution.services.runner.run(LeafStage(scan=scan), execution.txn)) as batches:  # type: ignore[type-var]
             async for batch in batches:
                 for at, some in enumerate(wanted, width):
                     batch = batch if some is None else batch.filter(pc.is_in(batch.column(at), value_set=some))
-                for part in slices(rows_of_batch(batch.select(range(width)), results), width):
-                    found += map(self._rows.key_of, part)
-                    await pause(part)
-                _hold(found, holding)
-        return found
+                for piece in cut(batch.select(range(width)), rows_max=KEYS_READ_MAX):
+                    for part in slices(rows_of_batch(piece, results), width):
+                        found.add(map(self._rows.key_of, part))
+                        await pause(part)
+        return found.listed_if_few()
 
 
-def _hold(row_keys: Sequence[bytes], holding: Holding) -> None:
-    """Take the memory for the candidates of a search.  Raises OutOfMemoryError."""
-    if row_keys:
-        holding.cover_or_fail(len(row_keys) * (LISTED_KEY_BYTES + len(row_keys[-1])), "the keys of the referring rows need")
+async def _note_locked(keys: list[bytes] | KeptKeys, locked: TouchedKeys) -> None:
+    """Add keys to a set.  Those of a list stay in memory, because a search that finds few rows does not look in the file."""
+    if isinstance(keys, list):
+        locked.update(keys)
+        return
+    async with aclosing(keys.parts()) as parts:
+        async for part in parts:
+            locked.update(part)
+            await locked.limit()
 
 
 async def search_together(lost: Mapping[Reference, Mapping[bytes, RemovedKey]], execution: Execution) -> dict[Reference, list[bytes]]:

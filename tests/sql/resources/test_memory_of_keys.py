@@ -4,8 +4,10 @@ import pytest
 
 import dsdb
 from dsdb.sql.execute.operators import duckdb_runs
-from dsdb.sql.execute.writes import foreign_keys, many_references, referring_rows, touched_keys, writing
+from dsdb.sql.execute.writes import foreign_keys, many_references, on_conflict, referring_rows, touched_keys, writing
+from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.table import kept_columns, references
+from dsdb.txn.locking.row_locks import TxnLocks
 from tests.sql.resources.test_memory_of_writes import measured
 
 SAME = "CREATE FUNCTION same() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN coalesce(NEW, OLD); END'"
@@ -32,6 +34,7 @@ def client(monkeypatch):
     with dsdb.connect(autocommit=True) as opened:
         opened.execute(f"CREATE TABLE p (doc text, id numeric PRIMARY KEY); {SAME}; {TRIGGER.format('p')}")
         opened.execute("SET executor = 'rows'; INSERT INTO p SELECT 'x', generate_series(1, 40)")
+        opened.execute("SET isolation_mode = 'postgres'")
         yield opened
 
 
@@ -65,6 +68,18 @@ def test_actions_change_each_child_once(client, monkeypatch, level):
     client.execute("DELETE FROM p WHERE id <> 20")
     assert client.execute("SELECT id, (SELECT count(*) FROM d) FROM c").fetchall() == [(19, 0)]
     assert max(stored) <= 10
+
+
+@pytest.mark.parametrize("level", ["SERIALIZABLE", "REPEATABLE READ", "READ COMMITTED"])
+def test_the_keys_of_one_row_s_children_wait_in_files(client, monkeypatch, level):
+    create_child(client, "int REFERENCES p ON DELETE CASCADE")
+    client.execute(f"INSERT INTO c SELECT 'x', id, 1 + (id = 7)::int FROM p; SET default_transaction_isolation = '{level}'")
+    spilled = measured(monkeypatch, kept_columns.KeptColumns, "_write", lambda _, rows: len(rows) * (rows.schema.names == ["key"]))
+    locked = measured(monkeypatch, TxnLocks, "lock_many", lambda _, keys, *__: len(keys))
+    client.execute("BEGIN; DELETE FROM p WHERE id = 1; COMMIT")
+    assert client.execute("SELECT id FROM c").fetchall() == [(7,)]
+    assert sum(locked) == (0 if level == "SERIALIZABLE" else 39)
+    assert sum(spilled) >= (32 if level == "SERIALIZABLE" else 63)
 
 
 @pytest.mark.parametrize(
@@ -102,3 +117,14 @@ def test_a_row_that_comes_again_is_found_in_the_file(client, monkeypatch, statem
     assert [key in file for file, key in spilled] == [True] * 39
     with pytest.raises(dsdb.Error, match="a second time"):
         client.execute(statement.format(41))
+
+
+@pytest.mark.parametrize(("level", "count"), [("SERIALIZABLE", 5), ("READ COMMITTED", 40)])
+def test_a_serializable_upsert_of_single_rows_locks_only_the_first(client, monkeypatch, level, count):
+    monkeypatch.setattr(on_conflict, "SOURCE_ROWS_LOCKED_MAX", 5)
+    locked = measured(monkeypatch, Execution, "get_for_update", lambda _, keys, __: len(keys))
+    client.execute(f"BEGIN ISOLATION LEVEL {level}")
+    client.execute("INSERT INTO p SELECT 'y', generate_series(21, 60) ON CONFLICT (id) DO UPDATE SET doc = 'y'")
+    assert sum(locked) == count
+    client.execute("COMMIT")
+    assert client.execute("SELECT count(*) FROM p WHERE doc = 'y'").fetchone() == (40,)
