@@ -154,11 +154,10 @@ def _extract_interval(name: str, value: Interval) -> Decimal:
     }
     if field in simple:
         return Decimal(simple[field])
-    sign = -1 if microseconds < 0 else 1
     clock = clock_field(field, abs(microseconds))
     if clock is None:
         raise _unknown_field(name, "interval")
-    return clock * sign
+    return -clock if microseconds < 0 else clock  # a product would give a negative zero
 
 
 CLOCK_FIELDS = frozenset({"hour", "minute", "second", "milliseconds", "microseconds", "epoch"})
