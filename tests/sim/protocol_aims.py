@@ -17,6 +17,7 @@ For the first two, the gateway leads neither the oracle nor a range that it writ
 from collections import Counter
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Any
+from unittest import mock
 
 import trio
 
@@ -233,13 +234,15 @@ class Aims:
             return block in chosen
 
         self._network.keeps_back = is_kept_back
-        with trio.move_on_after(COMMIT_S):
-            while not chosen:
-                self._clients.burst(0.05)
-                await trio.sleep(0.1)
-        if chosen:
-            self._events["rare: block kept back until its gateway gave up"] += 1
-            await trio.sleep(BUDGET_S + 1.0)
+        # Otherwise a bulk write outlasts the whole simulation.
+        with mock.patch("dsdb.txn.sender.PATIENCE_S", 0.0):
+            with trio.move_on_after(COMMIT_S):
+                while not chosen:
+                    self._clients.burst(0.05)
+                    await trio.sleep(0.1)
+            if chosen:
+                self._events["rare: block kept back until its gateway gave up"] += 1
+                await trio.sleep(BUDGET_S + 1.0)
         self._network.keeps_back = None
         self._network.release()
 
