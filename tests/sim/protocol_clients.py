@@ -19,6 +19,7 @@ import random
 from collections import Counter
 from collections.abc import Awaitable, Callable
 from functools import partial
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
@@ -38,6 +39,7 @@ from dsdb.sql.ports.transactions import (
 from dsdb.storage.encoding.row_codec import codec_for
 from dsdb.storage.keys import Span, index_prefix
 from dsdb.storage.timestamp import COUNTER_BITS, Timestamp
+from dsdb.store.concurrency.wait_graph import Party, WaitGraph
 from dsdb.txn.transaction import KvTransaction
 from tests.checkers import bank, listappend, register, timestamps
 from tests.checkers.history import Append, Cas, Pending, Read, ReadList, Recorder, Violation, Write, refuse
@@ -54,7 +56,9 @@ KINDS = ("lists", "bank", "registers")
 SPECULATORS = "speculators"
 ATTEMPTS_MAX = 4
 LIMIT_S = 16.0
-"""Time limit of a transaction during any fault: its own time limit, plus some for its last calls."""
+"""Time limit of a transaction during any fault: its own time limit, plus some for its last calls.
+
+dsdb does not limit waits for locks.  So in the queue of a lock, each holder has the limit, and the whole queue has HANGS_S."""
 FLUSH_S = 10.0
 """Additional time for the last flush of a transaction."""
 HANGS_S = 90.0
@@ -100,12 +104,14 @@ ROW = _row.encode((b"nobody reads it",))
 class Asked:
     """A transaction that was sent to a process, and its answer."""
 
-    __slots__ = ("answer", "done", "has_died")
+    __slots__ = ("answer", "done", "has_died", "queued_s")
 
     def __init__(self) -> None:
         self.done = trio.Event()
         self.has_died = False
         self.answer: int | Exception | None = None
+        self.queued_s: list[float] = []
+        """How long it waited for each holder of a lock, but the last one."""
 
 
 class Clients:
@@ -119,6 +125,8 @@ class Clients:
         self._kinds = kinds
         self.records = {kind: Recorder() for kind in (*KINDS, *kinds)}
         self._asked: dict[Asked, SimNode] = {}
+        self._holders: dict[Party, dict[tuple[Party, ...], float]] = {}
+        """For each attempt, the holders of locks that it has waited for, and since when."""
         self._busy_until = 0.0
         self._busy = trio.Event()
         self._filled_at = Timestamp(0)
@@ -370,10 +378,19 @@ class Clients:
         if node.thaws == thaws:
             self.slowest_s = max(self.slowest_s, seconds)
             limit_s = LIMIT_S + pause_s + (FLUSH_S if self.flushes else 0)
-            if seconds > limit_s * attempts:
+            if max([seconds - sum(asked.queued_s), *asked.queued_s]) > limit_s * attempts:
                 raise Violation(f"a transaction of {kind} took {seconds:.1f} s")
         self._note(kind, record, answer)
         return not isinstance(answer, Exception)
+
+    def note_holders(self, waiting: Any) -> Any:
+        """Wrap `WaitGraph.waiting`."""
+
+        def noted(graph: WaitGraph, waiter: Party, start_ts: Timestamp, event: str, look: Any, *others: Any) -> Any:
+            self._holders.setdefault(waiter, {}).setdefault(look().parties[:1], self._heap.now)
+            return waiting(graph, waiter, start_ts, event, look, *others)
+
+        return noted
 
     def _note(self, kind: str, record: Pending, answer: int | Exception) -> None:
         records = self.records[kind]
@@ -420,6 +437,8 @@ class Clients:
             except Exception as error:  # the client raises it again
                 answer = error
             finally:
+                if txn._locks is not None:
+                    asked.queued_s += [end - start for start, end in pairwise(self._holders.pop(txn._locks.attempt, {}).values())]
                 if not attempt and not (answer and isinstance(answer, int)):
                     # Speculative reads count as reads only if the attempt is known to have committed.
                     record.ops[:] = [op for op in record.ops if not isinstance(op, Read | ReadList)]

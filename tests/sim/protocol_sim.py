@@ -39,6 +39,7 @@ from dsdb.sql.ports.transactions import PortError
 from dsdb.storage.columnar.caches import column_cache
 from dsdb.storage.columnar.format import row_pages
 from dsdb.storage.engine.memory import MemoryEngine
+from dsdb.store.concurrency.wait_graph import WaitGraph
 from dsdb.txn.commit import delegated
 from tests.checkers.history import Violation
 from tests.checkers.large_values import check_large_values
@@ -128,6 +129,7 @@ class Simulation:
         self.clients = QueueClients(self.heap, self.hosts, clients_chance, events, mix.clients)
         self.clients.is_calm = mix.faults == (CALM,) and self.config.locks_max >= len(SPLIT_KEYS)
         self.clients.watch_victims(hooks)
+        hooks.wrap(WaitGraph, "waiting", self.clients.note_holders)
         self.clients.flushes = mix.flush_keys is not None or "echo" in mix.faults
         self.watch = Watch(self.heap, hooks, self.hosts, events)
         self.ingest_chance = random.Random(f"ingests {seed}")

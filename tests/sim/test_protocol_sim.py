@@ -11,6 +11,7 @@ from tests.sim.detached_rows import COLLECTED, IN_BLOCKS, IN_ROWS, LARGE
 from tests.sim.protocol_members import DEPARTURE, SENDER_DEATH, Members
 from tests.sim.protocol_sim import simulate
 from tests.sim.protocol_watch import LATER, RARE, RARE_ELASTIC
+from tests.sim.random_switches import random_switches
 
 SEEDS = (1, 6, 12, 15, 16, 30, 31)
 """These seven of the first 32 seeds see all rare events."""
@@ -115,3 +116,11 @@ def test_large_values_survive_garbage_collection_beside_transactions() -> None:
         if events[IN_ROWS] and events[IN_BLOCKS] and events[COLLECTED]:
             return
     raise AssertionError(events)
+
+
+@pytest.mark.long
+def test_the_queue_of_a_lock_moves_while_faults_strike_one_holder_after_another() -> None:
+    seed, events = 691025767, Counter[str]()
+    with random_switches(seed, events):
+        simulate(seed, 45.0, events=events)
+    assert events["lists: done"], events
