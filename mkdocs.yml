@@ -55,6 +55,7 @@ nav:
       - Backups: operations/backups.md
       - Copies of a database: operations/copies.md
       - Upgrades: operations/upgrades.md
+      - Overload: operations/overload.md
       - Failures: operations/failures.md
       - Damaged data: operations/damaged-data.md
   - Reference:

@@ -42,6 +42,10 @@ class Purpose(enum.IntEnum):
     NODE = 6
     """It could run, but this node does other work."""
     LOCK = 7
+    ADMISSION = 8
+    """Its transaction waits for a slot.  `Times` adds that to the waits for the node."""
+    SLEEP = 9
+    """It is in pg_sleep.  `Times` adds that to computing."""
 
 
 # Plain names for frequent uses, because a look-up of an Enum member costs as much as a call.
@@ -187,7 +191,8 @@ class Timeline(msgspec.Struct, eq=False):
         sums = self.sums()
         for wait in sums.blamed:
             wait.charge()
-        computing, planning, reading, writing, remote, commit, node, lock = sums.seconds
+        computing, planning, reading, writing, remote, commit, node, lock, admission, sleep = sums.seconds
+        computing, node = computing + sleep, node + admission
         blockers = tuple(sorted(sums.blockers.values(), key=itemgetter(1), reverse=True))
         return Times(planning, computing, node, lock, remote, commit, reading + writing, self.round_trips, blockers, sums.present)
 

@@ -39,6 +39,8 @@ class ForegroundReport(msgspec.Struct, frozen=True, array_like=True):
     """A long statement ran."""
     is_behind: bool = False
     """The clients have a backlog now (`dsdb.session.backlog`)."""
+    lag_s: float = 0.0
+    """The lag of the node's event loop if it is high, else 0.  Gateways that wait for the node then admit less."""
 
 
 class Traffic:
@@ -80,6 +82,10 @@ class Traffic:
         """Take the report of this node or of another one."""
         self._reports[node_id] = self.now() + VALID_S + report.stands_for * BEAT_S, report
         self.review()
+
+    def lags(self) -> dict[int, float]:
+        """Return the lags of the nodes that have reported a high one."""
+        return {node_id: report.lag_s for node_id, (_, report) in self._reports.items() if report.lag_s}
 
     def review(self) -> None:
         """Forget old reports, and act on the others.  Call it once in each beat."""

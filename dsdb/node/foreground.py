@@ -3,24 +3,29 @@
 Statements fill a node if they keep its loop busy.  But the Raft commands of long work do that too, so the statements must also be many,
 or queue up.  The length of their queue does not depend on the speed of the machine or of the statements.
 
+The reports also tell if a loop lags.  So a leaseholder pushes back on the gateways that wait for it (`dsdb.session.admission`).
+
 Invariants:
 - Long work alone never makes a node full, whatever it causes in the event loop.
 - Traffic stays steady while long work delays it.  Otherwise that work would take larger steps, and delay it further.
 - A node without statements and waits sends nothing, and one whose state stays the same sends little.
 """
 
+from collections import deque
 from contextlib import suppress
 from typing import NoReturn
 
 import trio
 from msgspec.structs import astuple, replace
 
-from dsdb.env.beats import BEAT_S, sleep_to_beat
+from dsdb.env.beats import BEAT_S, beat_after, sleep_until
 from dsdb.env.processor import Processor
 from dsdb.env.traffic import ForegroundReport
+from dsdb.kv.ids import NodeId
 from dsdb.node.parts import NodeParts
 from dsdb.rpc import Method, MethodKind, RpcError
 from dsdb.scheduler import CURRENT
+from dsdb.session.admission import LAG_HIGH_S, LAG_SAMPLE_S_MAX
 
 FOREGROUND: Method[ForegroundReport, None] = Method(91, "foreground", MethodKind.ONEWAY, ForegroundReport, None)
 
@@ -38,6 +43,8 @@ QUEUE_WEIGHT = 0.3
 """Weight of the last beat in that average and in the rate.  So the burst after one stall is no queue."""
 SAME_RATE = 0.7
 """A queue does not count while the rate is within this factor of the last one without a queue: long work only delays a light load."""
+LAG_BEATS = 3
+"""A node reports the median lag of so many beats."""
 STANDING_BEATS = 8
 """Beats for which a report is not repeated, unless the state changes."""
 
@@ -78,15 +85,24 @@ class Foreground:
         """Report until cancelled."""
         nothing, running = ForegroundReport(), self._sessions.running
         self._traffic.scheduler, running.on_sweep = CURRENT.scheduler, self._note_sweep
+        running.admission.remote_lag_s, lags = self._remote_lag_s, deque([0.0] * LAG_BEATS, LAG_BEATS)
         while True:
-            await sleep_to_beat(BEAT_S)
+            await sleep_until(due := beat_after(BEAT_S))
             report = self._report()
+            if self._traffic.is_steady:
+                lags.append(trio.current_time() - due)
+                if (lag_s := sorted(lags)[LAG_BEATS // 2]) > LAG_HIGH_S:
+                    report = replace(report, lag_s=min(lag_s, LAG_SAMPLE_S_MAX))
             if self._traffic.scheduler is not None:
                 report = replace(report, has_long=running.has_long, is_behind=self._last.is_behind and bool(running.sessions))
                 running.has_long = False
             if report != nothing or self._last != nothing:
                 self._send(report)
             self._traffic.review()
+
+    def _remote_lag_s(self, calls_min: int) -> float:
+        lags = self._traffic.lags()
+        return max([lags[node_id] for node_id in lags if self._peers.calls_to(NodeId(node_id)) >= calls_min], default=0.0)
 
     def _note_sweep(self, is_behind: bool) -> None:
         """Report a second session, a long statement and a backlog immediately.  Until the next beat, clients would fall far behind."""

@@ -112,6 +112,11 @@ class Connection:
                 await self._read()
                 nursery.cancel_scope.cancel()
 
+    @property
+    def unanswered(self) -> int:
+        """The number of calls that wait for their replies."""
+        return len(self._calls)
+
     def close(self) -> None:
         """Let `run` return."""
         self._scope.cancel()

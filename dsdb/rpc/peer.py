@@ -162,6 +162,11 @@ class Peers:
         peer = self._peers.get(node_id)
         return peer is not None and peer.connection is not None
 
+    def calls_to(self, node_id: NodeId) -> int:
+        """Count the calls that a node has not answered yet."""
+        peer = self._peers.get(node_id)
+        return 0 if peer is None or peer.connection is None else peer.connection.unanswered
+
     def spare_ping(self, node_id: NodeId) -> None:
         """Note that a node has answered a one-way message, so that the link works in both directions."""
         if (peer := self._peers.get(node_id)) is not None and peer.connection is not None:

@@ -36,7 +36,6 @@ from dsdb.sql.resources.memory_budget import ACCOUNT, MemoryBudget
 from dsdb.sql.session.commands.settings import begin_settings
 from dsdb.sql.session.context.execution import StatementServices
 from dsdb.sql.session.state.session_state import SessionState
-from dsdb.sql.session.state.statement_slots import StatementSlots
 from dsdb.sql.statements.executor import StatementExecutor
 
 FOLDED_MIN = 256
@@ -67,7 +66,6 @@ class SessionServer:
         self.limits = limits or SessionLimits()
         self.memory = MemoryBudget(self.limits.memory_bytes_max)
         self._executor = executor
-        self.slots = StatementSlots(self.limits.sessions_max)
         self.default_settings: Mapping[str, str] = {}
         """The cluster's defaults for the settings of new sessions."""
         self.cancel_elsewhere: Callable[[int, int], Awaitable[None]] | None = None
@@ -79,6 +77,7 @@ class SessionServer:
         self.counters = Counters(lambda: 0)
         """The node replaces them with its own."""
         self.running = RunningStatements()
+        self.admission = self.running.admission
         self._ended_by_busiest = 0
         # In the order in which they began.
         self._sessions: dict[Session, None] = {}
@@ -164,7 +163,7 @@ class SessionServer:
             self.running.lateness.since = due + LATE_S
             await beats.sleep_until(due)
             now = trio.current_time()
-            self.slots.note_lag(now - due)
+            self.running.count_slots(now, lag_s=now - due)
             self.running.sweep(now)
             self.running.lateness.since = NEVER
             if len(self.running.outcomes.recent) >= FOLDED_MIN:
@@ -189,6 +188,7 @@ class SessionServer:
         self._by_pid.pop(session.state.pid, None)
         self.running.sessions.pop(session, None)
         self.running.limited.pop(session, None)
+        self.admission.remove(session.state)
         session.state.end()
         self._session_ended.set()
 
@@ -289,7 +289,7 @@ class SessionServer:
         state = SessionState(database=database, user=user, budget=self.memory)
         ACCOUNT.set(state.memory)
         session = Session(self._executor, self.running, self.limits, self.counters, session_id=self._next_session_id, state=state)
-        state.product, state.slots = self.server_version, self.slots
+        state.product, state.admission, state.needs_admission = self.server_version, self.admission, True
         state.node_id, state.pid = self.node_id, process_id(self.node_id, session.session_id)
         state.locks.pid = state.pid
         SESSION_PID.set(state.pid)

@@ -21,6 +21,7 @@ import trio
 
 from dsdb.protocol.errors import ProtocolError
 from dsdb.scheduler import FREE_SLICES, Work, begin_work
+from dsdb.session.admission import SLOTS_LAGGING, Admission, Usage
 from dsdb.session.backlog import Backlog
 from dsdb.session.limits import SessionLimits
 from dsdb.session.slow_statements import SLOW_S, STATEMENT_CHARS_MAX, SlowStatements
@@ -50,7 +51,7 @@ from dsdb.sql.session.state.result import Parameter
 from dsdb.sql.session.state.session_state import SessionState
 from dsdb.sql.statements.executor import StatementExecutor
 from dsdb.sql.text.trace_comments import TRACE_KEY, TracedText, split_trace
-from dsdb.timeline import NO_MARKS, NO_TIMELINE, TIMELINE, Lateness, Timeline
+from dsdb.timeline import NO_MARKS, NO_TIMELINE, TIMELINE, Lateness, Purpose, Timeline
 
 _LOG = logging.getLogger(__name__)
 
@@ -59,6 +60,7 @@ MARKS_MAX = 256
 """The sweep sums the marks of a statement's timeline once there are so many."""
 SHORT_S = 0.5
 """A statement that runs for longer is not short, even if it computes little: it sleeps, streams or waits for a lock."""
+_WORKING = (Purpose.COMPUTING, Purpose.PLANNING, Purpose.NODE)
 _CONNECTION_FAILURE = "08006"
 _IDLE_STATES = {
     TransactionStatus.NONE: "idle",
@@ -101,6 +103,17 @@ class RunningStatements:
         """None unless the operator has asked for them."""
         self.lateness = Lateness()
         """The sweep sets it."""
+        self.admission = Admission()
+
+    def count_slots(self, now: float, *, lag_s: float) -> None:
+        """Tell admission control what the admitted transactions do.  lag_s: how late this sweep is."""
+        admission = self.admission
+        if len(self.sessions) < SLOTS_LAGGING and admission.is_calm:
+            admission.slots.clear()
+            return
+        waiting = admission.waiting
+        usages = {each.state: found for each in self.sessions if each.state not in waiting and (found := each.usage(now))}
+        admission.sweep(now, lag_s, usages)
 
     def sweep(self, now: float) -> None:
         """Check each session that is active, and forget the others."""
@@ -196,9 +209,42 @@ class Session:
 
     def interrupt(self, reason: SqlError | None) -> None:
         """Stop the session's current work.  A running statement ends with `reason`; None means that the client has disconnected."""
+        if self.running_id and not self.is_interrupted and (self.ending is None or isinstance(reason, TransactionTimeoutError)):
+            self._note_given_up()
         self._interruption, self.is_interrupted = reason, True
         self.scope.cancel()
         self.limit_last_send()
+
+    def _note_given_up(self) -> None:
+        self._running_statements.admission.note_given_up(self.state, self._transaction_age_s(self._now()))
+
+    def _running_s(self, now: float) -> float:
+        """Return the time of the running statement, without its wait for admission."""
+        return now - max(self._began, self.state.admitted_at)
+
+    def _transaction_age_s(self, now: float) -> float:
+        transaction = self.state.transaction
+        return now - self._began if transaction is None else (self.executor.now() - transaction.now) / 1e6
+
+    def usage(self, now: float) -> tuple[Usage, float] | None:
+        """Return what its transaction does, and the time since its admission; None if it needs no slot."""
+        state, admission, usage = self.state, self._running_statements.admission, Usage.SHORT
+        if not self.running_id:
+            # The next statement may wait in the socket, unless the loop has polled since.
+            if state.needs_admission or self._idle_since < admission.swept_at:
+                return None
+        elif (running_s := self._running_s(now)) > self.limits.sweep_seconds:
+            if self._timeline.marks:
+                self._timeline.fold(now)
+            if (purpose := self._timeline.sums().present) is Purpose.LOCK:
+                usage = Usage.LOCK
+            elif purpose is Purpose.SLEEP or self.sender is not None:
+                return None
+            elif running_s > admission.stalled_s:
+                if purpose not in _WORKING:
+                    return None
+                usage = Usage.LONG
+        return usage, min(self._transaction_age_s(now), now - state.admitted_at)
 
     def limit_last_send(self) -> None:
         """If the session was interrupted to end, wait only briefly for a client that does not take the rest of a message."""
@@ -227,7 +273,7 @@ class Session:
         is_behind: bool | None = self._backlog.check(now, self._active_s + (now - self._began if self.running_id else 0.0), self.ended)
         if self.running_id and (now > self._timeline.lateness.since or len(self._timeline.marks) >= MARKS_MAX):
             self._timeline.fold(now)
-        if self.running_id and self._work.slices < FREE_SLICES and now - self._began < SHORT_S:
+        if self.running_id and self._work.slices < FREE_SLICES and self._running_s(now) < SHORT_S:
             self._running_statements.short_swept += 1
         elif self.running_id:
             is_behind = None
@@ -465,6 +511,7 @@ class Session:
         A bug is logged under the session's number, and the client does not see its details.
         """
         self.state.fail_transaction()
+        self._running_statements.admission.note_failure(self.state)
         try:
             shown = self._error_for_client(error)
             self._failure = shown.sqlstate if self.running_id else None
@@ -504,5 +551,7 @@ class Session:
 
     async def end(self) -> None:
         """Roll back the open transaction, drop temporary tables, and release locks."""
+        if self.state.status is TransactionStatus.ACTIVE and self.ending is None:
+            self._note_given_up()
         if self.state.transaction is not None or self.state.temporary.schema_id is not None or self.state.locks.claims:
             await self.executor.end(self.state)

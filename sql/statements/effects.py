@@ -19,6 +19,7 @@ from dsdb.sql.session.context.execution import Execution
 from dsdb.sql.session.locks.advisory import ADVISORY_FUNCTIONS
 from dsdb.sql.session.state.speculation import Effect, effect_of_function
 from dsdb.storage.datum import Datum
+from dsdb.timeline import Purpose, spending
 
 with deferrable_imports():
     from dsdb.sql.admin.leaseholders import find_leaseholder
@@ -42,7 +43,8 @@ async def _set_config(execution: Execution, name: str | None, value: str | None,
 
 
 async def _sleep(execution: Execution, seconds: float) -> str:
-    await trio.sleep(seconds if seconds > 0 else 0)
+    with spending(Purpose.SLEEP):
+        await trio.sleep(seconds if seconds > 0 else 0)
     return ""
 
 

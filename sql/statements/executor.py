@@ -187,12 +187,15 @@ class StatementExecutor:
         *Cancellation*: before the commit is sent, it only fails an open transaction.  Afterwards it waits for the outcome, which
         `session.has_committed` tells.
         """
+        if session.needs_admission and is_counted:
+            if len(slots := session.admission.slots) < session.admission.limit:
+                slots.add(session)
+                session.needs_admission = False
+            elif type(statement.tree) is not TransactionStatement:
+                await session.admission.wait(session, statement.text)
         if (catalogs := self._services.catalogs).now() > catalogs.old_at or session.finish_log_in is not None:
             await self._catch_up(session, statement, parameters)
-        transaction, slots, result = session.transaction, session.slots, None
-        if slots.running >= slots.limit and is_counted and transaction is None and not session.locks.claims:
-            await slots.wait(statement.text)
-        slots.running += is_counted
+        transaction, result = session.transaction, None
         session.described = described
         try:
             is_of_rows = type(statement.tree) in ROW_STATEMENTS
@@ -225,14 +228,15 @@ class StatementExecutor:
                 error.position = error.position and error.position + statement.offset
             raise
         finally:
-            slots.running -= is_counted
             session.described = session.tentative_counts = None
-            if slots.line:
-                slots.admit_next()
             locks = session.locks
             if session.transaction is None or (transaction is not session.transaction and transaction is not None):
                 if is_counted:
                     count_transaction(session, self._services, result is not None and result.tag != "ROLLBACK")
+                    (admission := session.admission).slots.discard(session)
+                    session.needs_admission = admission.is_limited
+                    if admission.waiting:
+                        admission.admit_next()
                 if locks.of_transaction and session.transaction is None:
                     locks.keep_first(0)
             if session.open_ids:

@@ -58,7 +58,8 @@ def test_each_moment_counts_for_the_highest_purpose_whenever_marks_are_summed() 
             expected[max([purpose for began, ended, purpose in spans if began <= now < ended], default=0)] += 1
             if chance.random() < 0.2:
                 timeline.fold(now)
-        computing, planning, reading, writing, remote, commit, node, lock = expected
+        computing, planning, reading, writing, remote, commit, node, lock, admission, sleep = expected
+        computing, node = computing + sleep, node + admission
         assert list(timeline.times(40).parts().values()) == [planning, computing, node, lock, remote, commit, reading + writing], seed
 
 

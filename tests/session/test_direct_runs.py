@@ -88,7 +88,6 @@ async def opened():
     with trio.fail_after(60):
         async with trio.open_nursery() as nursery:
             await nursery.start(node.run)
-            node.parts.sessions.slots.note_lag = lambda _: None  # a busy machine is no overload
             async with await trio.open_tcp_stream(*node.address) as stream:
                 scene = Scene(node, Client(stream))
                 await stream.send_all(SQL_MAGIC)

@@ -69,7 +69,7 @@ def metrics(parts: "NodeParts | None") -> dict[str, tuple[str, float, bool]]:
         "sessions": ("Open sessions", float(sessions.sessions), False),
         "oldest_transaction_seconds": ("Age of the oldest open transaction of this node's sessions", oldest_s, False),
         "statements_running": ("Statements running now", float(sessions.running), False),
-        "statements_refused": ("Statements refused because of an overload", float(parts.sessions.slots.refused), True),
+        **_admission(parts),
         "memory_held_bytes": ("Memory that sessions hold, of twice --query-memory", float(parts.sessions.memory.taken_bytes), False),
         "memory_refused": ("Times that a session got no more memory", float(parts.sessions.memory.refused), True),
         "statements": ("Statements since the start", float(sessions.statements), True),
@@ -101,6 +101,19 @@ def metrics(parts: "NodeParts | None") -> dict[str, tuple[str, float, bool]]:
         for name, value in parts.store.statistics().items():
             found[f"store_{name}"] = (f"Store: {name.replace('_', ' ')}", value, False)
     return found
+
+
+def _admission(parts: "NodeParts") -> dict[str, tuple[str, float, bool]]:
+    admission = parts.sessions.admission
+    return {
+        "statements_refused": ("Statements refused because of an overload", float(admission.refused), True),
+        "admission_slots": ("Transactions that may work at a time", float(round(admission.limit)), False),
+        "admission_waiting": ("Transactions that wait for admission now", float(len(admission.waiting)), False),
+        "admission_waits": ("Transactions that have had to wait for admission", float(admission.queued), True),
+        "admission_wait_seconds": ("Time of these waits", admission.waited_s, True),
+        "admission_abandoned": ("Transactions whose clients gave up while they waited", float(admission.abandoned), True),
+        "admission_overloaded": ("1 while transactions wait and many clients give up", float(admission.is_overloaded), False),
+    }
 
 
 def disk_space(directory: Path | None) -> dict[str, tuple[str, float, bool]]:

@@ -38,6 +38,8 @@ WAIT_EVENTS: dict[int, tuple[str, str]] = {
     Purpose.COMMIT: ("IPC", "Commit"),
     Purpose.NODE: ("IPC", "Scheduler"),
     Purpose.LOCK: ("IPC", "Conflict"),
+    Purpose.ADMISSION: ("IPC", "Admission"),
+    Purpose.SLEEP: ("Timeout", "PgSleep"),
 }
 """`wait_event_type` and `wait_event` of a running statement.  The type is Lock only if `pg_blocking_pids` knows the wait."""
 

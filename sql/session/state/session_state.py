@@ -31,7 +31,6 @@ from dsdb.sql.session.state.epoch import NO_EPOCH
 from dsdb.sql.session.state.journal import SessionMark
 from dsdb.sql.session.state.listeners import Listener
 from dsdb.sql.session.state.open_transaction import OpenTransaction
-from dsdb.sql.session.state.statement_slots import StatementSlots
 from dsdb.sql.session.state.trigger_queue import Constraint
 from dsdb.sql.statistics.added_rows import AddedRows
 from dsdb.sql.types.styles.formats import read_date_style
@@ -44,6 +43,27 @@ SETTING_BYTES = 200
 """Memory of a setting besides its name and its value."""
 IDENTITY_SETTINGS = ("session_authorization", "role", "is_superuser")
 """Settings with the session's identity.  RESET ALL leaves them, and only `act_as` changes them."""
+
+
+class TransactionSlots:
+    """The executor's view of admission control (`dsdb.session.admission`).  This base class, for sessions without a client, has no limit.
+
+    The executor takes and frees a slot itself, so a calm node makes no call.
+    """
+
+    is_limited = False
+
+    def __init__(self) -> None:
+        self.limit: float = sys.maxsize
+        self.slots: set[SessionState] = set()
+        """The sessions whose transactions count.  While any wait, they are at least `limit`."""
+        self.waiting: Mapping[SessionState, object] = {}
+
+    async def wait(self, session: "SessionState", text: str) -> None:
+        """Wait until a statement that has found no free slot may run."""
+
+    def admit_next(self) -> None:
+        """Give the free slots to waiting transactions."""
 
 
 class SessionState:
@@ -89,8 +109,11 @@ class SessionState:
     """That of its last statement."""
     finish_log_in: Callable[[], Awaitable[None]] | None = None
     """Must succeed before each statement until it removes itself, if the session has opened without the present catalogue."""
-    slots = StatementSlots(sys.maxsize)
-    """Limits the statements that run at once.  Sessions without a client have no limit."""
+    admission = TransactionSlots()
+    needs_admission = False
+    """Whether its present or next transaction has yet to be admitted."""
+    admitted_at = 0.0
+    """When it last left the queue for admission, in trio's time; infinite while it is there."""
     _settings_bytes = 0
     """At least the size of the settings, without the values that have holdings of their own."""
     _settings_memory: Holding | None = None

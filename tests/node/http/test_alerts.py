@@ -302,6 +302,7 @@ async def test_the_other_rules_fire_at_their_limits(host: Host, tmp_path: Path) 
         ("DsdbReplicasDiffer", "dsdb_store_check_alarms", 0, 1),
         ("DsdbReplicaQuarantined", "dsdb_store_replicas_quarantined", 0, 1),
         ("DsdbOverloaded", "dsdb_loop_lag_p99_seconds", 0.05, 0.2),
+        ("DsdbTransactionsQueue", "dsdb_admission_waiting", 0, 1),
         ("DsdbRefusesStatements", "dsdb_statements_refused_total", 0, 1),
         ("DsdbLeasesMove", "dsdb_store_lease_changes_total", 10, 60),
         ("DsdbOutcomesUnknown", "dsdb_txn_unknown_outcomes_total", 0, 1),

@@ -73,6 +73,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is overloaded"
           description: "It may lose leases. system.statement_statistics shows what takes the time."
+      - alert: DsdbTransactionsQueue
+        expr: dsdb_admission_waiting > 0
+        for: 5m
+        annotations:
+          summary: "Transactions wait for admission at {{ $labels.instance }}"
+          description: "It, or a leaseholder, works at its capacity. Add nodes, or make the pools smaller."
       - alert: DsdbRefusesStatements
         expr: increase(dsdb_statements_refused_total[5m]) > 0
         annotations:

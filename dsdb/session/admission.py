@@ -1,0 +1,327 @@
+"""Admission control: a gateway runs as many transactions as it can finish, and the others wait before their first statement.
+
+    first statement ─▶ a slot is free ─▶ the transaction runs to its end, and passes the slot on
+                    └▶ queue ─▶ clients are patient: oldest first, for as long as it takes
+                             └▶ many clients give up: newest first, and the others get 53000 shortly before they would give up
+
+Each sweep of the sessions counts the slots anew, without the transactions that are idle or wait.  It also adapts their number: that falls
+while the event loop lags, here or at a leaseholder, so Raft and liveness find short loop iterations.
+
+Invariants:
+- A transaction waits at most once, and has had no effect by then.  A session with locks never waits.
+- No transaction counts for longer than a few seconds, so the queue always moves.
+- A transaction is refused only if clients of its tenant have given up, and many clients have done so for at least a second.
+- BEGIN neither waits nor fails.  A client that ignored its error would commit the following statements one by one.
+
+Not here: what a session uses (`session`), and the reports of leaseholders (`dsdb.node.foreground`).
+"""
+
+import enum
+import math
+import re
+from collections import Counter, OrderedDict
+from collections.abc import Callable, Mapping
+from itertools import islice, takewhile
+from typing import ClassVar, NamedTuple
+
+import trio
+
+from dsdb.env.pending import Pending
+from dsdb.sql.errors import SqlError
+from dsdb.sql.session.state.session_state import SessionState, TransactionSlots
+from dsdb.timeline import Purpose
+
+SLOTS, SLOTS_LAGGING, SLOTS_MIN = 64, 16, 4
+"""Slots of a calm node; the fewest to which lag reduces them; the fewest while clients give up."""
+RESERVED_SLOTS = 8
+"""Further slots for administrators.  They are limited, because applications connect as superusers too."""
+FALL, RISE = 0.95, 1.02
+"""Factors of the number of slots at each sweep."""
+LAG_HIGH_S = 0.02
+"""Average lag of an event loop above which the slots become fewer."""
+LAG_WEIGHT, LAG_SAMPLE_S_MAX = 0.1, 0.15
+"""Weight and limit of one sample in that average, so that a single stall changes nothing."""
+STALLED_S, STALLED_LAGS = 0.1, 10
+"""A statement is long, or waits for a failed range, once it has run for this time plus so many lags."""
+COUNTED_S = 2.0
+"""A transaction counts for so long at most, or for the clients' patience in an overload."""
+AGE_PART, STALE_PART, REFUSAL_PART = 0.125, 0.5, 0.75
+"""Parts of the clients' patience: the target for the median age of admitted transactions, and the waits after which a transaction comes
+last, and is refused.  Earlier refusals would only bring more retries."""
+REFUSAL_S_MIN, REFUSAL_S_MAX = 0.5, 2.0
+REFUSALS_MAX = 24
+"""At one sweep."""
+PROBE_EVERY = 16
+"""One of so many transactions is never refused.  It shows whether clients still give up."""
+GIVEN_UP_MIN, GIVEN_UP_PART = 8, 0.2
+"""An overload needs so many clients that give up within their patience, and this part of all that wait or run."""
+CONFIRMED_S = 1.0
+"""Refusals begin if that happens again after this time.  A program that is killed gives up only once."""
+OVERLOAD_S_MIN = 3.0
+"""An overload ends after so long without that evidence, or after twice the clients' patience."""
+PATIENCE_S_MAX = 10.0
+CONVOY_S = 30.0
+"""Waits for locks are a convoy, and not a blockage, if all would end within this time at the present rate."""
+TENANTS_COMPARED = 16
+"""A free slot goes to one of so many tenants whose turn is next."""
+
+_CHARS_MAX = 4096
+_COMMENTS = r"(?:\s|/\*.*?\*/|--[^\n]*)*+"
+_CHEAP = re.compile(rf"(?is){_COMMENTS}(?:(?:SHOW|SET|RESET|CANCEL|DISCARD|DEALLOCATE|CLOSE|UNLISTEN)\b|SELECT 1[\s;]*$)")
+"""Statements that never wait.  Pools send them to check and reset their connections."""
+_ADMINISTRATIVE = re.compile(
+    rf"(?is)\A{_COMMENTS}(?:ALTER|CREATE|DROP|GRANT|REVOKE|PAUSE|RESUME)\b|\b(?:system\.|pg_stat_|pg_locks|pg_\w+_backend)"
+)
+_TOOLS = ("psql", "dsdb ")
+"""How the application names of administrators' tools begin."""
+
+
+class OverloadedError(SqlError):
+    """The node is overloaded."""
+
+    sqlstate = "53000"
+
+
+class Usage(enum.Enum):
+    """What an admitted transaction does, unless it is idle, sleeps, or waits for a failed range."""
+
+    SHORT = enum.auto()
+    """It runs short statements, and always has a slot."""
+    LONG = enum.auto()
+    """It runs a long one, and has a slot only in an overload."""
+    LOCK = enum.auto()
+    """It waits for a lock, and has a slot only in an overload with a convoy, which further transactions would only lengthen."""
+
+
+class Tenant(NamedTuple):
+    """The sessions that share one queue."""
+
+    database: str
+    role: str
+    application: str
+
+
+def _tenant_of(session: SessionState) -> Tenant:
+    return Tenant(session.database, session.login_user, session.settings["application_name"])
+
+
+class _Waiter(Pending[bool], kw_only=True):
+    """A transaction in a queue.  The result says whether it is admitted."""
+
+    purpose: ClassVar[Purpose] = Purpose.ADMISSION
+    since: float
+    is_probe: bool
+
+
+class Overload:
+    """Tells an overload from a long queue, by the clients that give up: they disconnect, cancel, or reach a timeout."""
+
+    def __init__(self) -> None:
+        self.patience_s = 0.0
+        """How long clients wait; 0 without an overload."""
+        self.is_confirmed = False
+        self.impatient: dict[Tenant, float] = {}
+        """The tenants whose clients have given up in this overload, and when they last did."""
+        self._began = self._seen_at = self._noted_at = -math.inf
+        self._count = self._waited_s = 0.0
+        """Fading sums of the clients that have given up, and of their waits."""
+
+    def note(self, now: float, tenant: Tenant, waited_s: float, *, weight: int, clients: int) -> None:
+        """Count a client that gives up.  weight: for how many it stands; clients: all that wait or run."""
+        if self.patience_s:
+            self.impatient[tenant] = now
+        if now < self._began + CONFIRMED_S:
+            return
+        kept, self._noted_at = math.exp((self._noted_at - now) / max(waited_s, CONFIRMED_S)), now
+        self._count, self._waited_s = kept * self._count + weight, kept * self._waited_s + weight * waited_s
+        if self._count >= max(GIVEN_UP_MIN, GIVEN_UP_PART * clients):
+            self.is_confirmed, self._seen_at = self.patience_s > 0, now
+            self._began = self._began if self.is_confirmed else now
+            # It never falls, because a client that retries after a refusal may have only the rest of its time.
+            self.patience_s = max(self.patience_s, min(self._waited_s / self._count, PATIENCE_S_MAX), STALLED_S)
+            self._count = self._waited_s = 0.0
+            self.impatient = {each: at for each, at in self.impatient.items() if now - at < PROBE_EVERY * self.patience_s}
+
+    def review(self, now: float) -> None:
+        """End the overload if clients no longer give up."""
+        if now > self._seen_at + max(OVERLOAD_S_MIN, 2 * self.patience_s):
+            self.patience_s, self.is_confirmed, self.impatient = 0.0, False, {}
+
+
+class Admission(TransactionSlots):
+    """One for each gateway."""
+
+    is_limited = True
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.limit = SLOTS
+        self.waiting: dict[SessionState, _Waiter] = {}
+        """The oldest first."""
+        self._queues: dict[Tenant, OrderedDict[SessionState, _Waiter]] = {}
+        """The same by tenant, in the order of their turns.  None is empty."""
+        self._administrators: set[SessionState] = set()
+        """Those that have taken reserved slots."""
+        self._overload = Overload()
+        self._contenders: set[SessionState] = set()
+        """Those that would have slots in an overload, whatever their age, …"""
+        self._locked: set[SessionState] = set()
+        """… and those that wait for locks, both as of the last sweep."""
+        self._grants = 0.0
+        """Waits for locks that have succeeded in about the last second."""
+        self.swept_at = -math.inf
+        self._lag_s = 0.0
+        self.stalled_s = STALLED_S
+        """The time after which a statement is no longer short."""
+        self.remote_lag_s: Callable[[int], float] = lambda _: 0.0
+        """Returns the highest lag of the nodes that owe this one at least so many answers."""
+        self.queued = self.refused = self.abandoned = 0
+        """Transactions since the start that have waited, were refused, and whose clients gave up in the queue."""
+        self.waited_s = 0.0
+
+    @property
+    def is_overloaded(self) -> bool:
+        """Whether transactions wait, and many clients give up."""
+        return bool(self.waiting and self._overload.patience_s)
+
+    async def wait(self, session: SessionState, text: str) -> None:
+        """Admit the transaction of a statement that has found no free slot, unless the statement is cheap.  Raises OverloadedError."""
+        if _CHEAP.match(text, 0, _CHARS_MAX):
+            return
+        if session.locks.claims or self._takes_reserved_slot(session, text):
+            self.slots.add(session)
+        elif not await self._wait_in_queue(session):
+            self.refused += 1
+            session.fail_transaction()
+            raise OverloadedError(
+                "the node is overloaded, and did not run the statement",
+                detail="The transaction has had no effect.",
+                hint="Retry the transaction after a pause, or at another node.",
+            )
+        session.needs_admission = False
+
+    def _takes_reserved_slot(self, session: SessionState, text: str) -> bool:
+        if session.settings["is_superuser"] != "on":
+            return False
+        self._administrators &= self.slots
+        is_tool = session.settings["application_name"].startswith(_TOOLS)
+        if len(self._administrators) < RESERVED_SLOTS and (is_tool or _ADMINISTRATIVE.search(text, 0, _CHARS_MAX)):
+            self._administrators.add(session)
+        return session in self._administrators
+
+    async def _wait_in_queue(self, session: SessionState) -> bool:
+        self.queued += 1
+        tenant, waiter = _tenant_of(session), _Waiter(since=trio.current_time(), is_probe=not self.queued % PROBE_EVERY)
+        self.waiting[session] = self._queues.setdefault(tenant, OrderedDict())[session] = waiter
+        session.admitted_at = math.inf
+        try:
+            return await waiter.wait()
+        finally:
+            session.admitted_at = trio.current_time()
+            self.waited_s += session.admitted_at - waiter.since
+            if session in self.waiting:
+                self._dequeue(tenant, session)
+
+    def _dequeue(self, tenant: Tenant, session: SessionState) -> _Waiter:
+        del self._queues[tenant][session]
+        if not self._queues[tenant]:
+            del self._queues[tenant]
+        return self.waiting.pop(session)
+
+    def admit_next(self) -> None:
+        """Give the free slots to waiting transactions."""
+        while self.waiting and len(self.slots) < self.limit:
+            self._admit(self._next_tenant())
+
+    def remove(self, session: SessionState) -> None:
+        """Forget a session that has ended."""
+        for sessions in (self.slots, self._administrators, self._contenders, self._locked):
+            sessions.discard(session)
+        self.admit_next()
+
+    def _admit(self, tenant: Tenant) -> None:
+        queue = self._queues[tenant] = self._queues.pop(tenant)
+        session = next(reversed(queue) if tenant in self._overload.impatient else iter(queue))
+        self.slots.add(session)
+        session.admitted_at = trio.current_time()
+        self._dequeue(tenant, session).settle(True)
+
+    def _next_tenant(self) -> Tenant:
+        """Choose a tenant whose database, and then whose role, has the fewest slots.  So they share time, and not only turns."""
+        queues, overload = self._queues, self._overload
+        if len(queues) == 1:
+            return next(iter(queues))
+        stale_at = trio.current_time() - STALE_PART * overload.patience_s
+        fresh = (each for each in queues if each not in overload.impatient or next(reversed(queues[each].values())).since > stale_at)
+        databases, roles = Counter([each.database for each in self.slots]), Counter([each.login_user for each in self.slots])
+        return min(
+            islice(fresh, TENANTS_COMPARED), key=lambda each: (databases[each.database], roles[each.role]), default=next(iter(queues))
+        )
+
+    def note_given_up(self, session: SessionState, waited_s: float) -> None:
+        """Record that a client no longer waits for its transaction.  That is evidence only if a crowd has delayed it."""
+        waiter, overload = self.waiting.get(session), self._overload
+        if waiter is not None:
+            # The client may have been idle since its BEGIN.
+            self.abandoned, waited_s = self.abandoned + 1, min(waited_s, trio.current_time() - waiter.since + CONFIRMED_S)
+        self.note_failure(session)
+        is_crowded = self.waiting or overload.patience_s or len(self._contenders) >= SLOTS
+        if waiter is not None or (is_crowded and session in self._contenders):
+            weight = PROBE_EVERY if waiter is not None and waiter.is_probe and overload.is_confirmed else 1
+            overload.note(
+                trio.current_time(), _tenant_of(session), waited_s, weight=weight, clients=len(self.waiting) + len(self._contenders)
+            )
+
+    @property
+    def is_calm(self) -> bool:
+        """Whether nothing waits, and all is as at the start."""
+        return self.limit == SLOTS and not (self.waiting or self._overload.patience_s or self._contenders)
+
+    def sweep(self, now: float, lag_s: float, usages: Mapping[SessionState, tuple[Usage, float]]) -> None:
+        """Count the slots anew, adapt their number, and admit or refuse.  usages: with the time since the admission."""
+        self._overload.review(now)
+        patience_s = self._overload.patience_s
+        locked = {session for session, (usage, _) in usages.items() if usage is Usage.LOCK}
+        self._grants = self._grants * math.exp(self.swept_at - now) + len(self._locked - locked)
+        self._locked, self.swept_at = locked, now
+        self._contenders = set(usages) if self._grants * CONVOY_S > len(locked) else usages.keys() - locked
+        ages = {
+            session: age_s
+            for session, (usage, age_s) in usages.items()
+            if age_s < max(COUNTED_S, patience_s) and (usage is Usage.SHORT or (patience_s and session in self._contenders))
+        }
+        self.slots = set(ages)
+        self._adapt(lag_s, is_late=bool(patience_s and ages) and sorted(ages.values())[len(ages) // 2] > AGE_PART * patience_s)
+        self.admit_next()
+        if self._overload.is_confirmed:
+            self._refuse(now - min(max(REFUSAL_PART * patience_s, REFUSAL_S_MIN), REFUSAL_S_MAX))
+
+    def note_failure(self, session: SessionState) -> None:
+        """Record that a statement has failed, so that the end of its wait for a lock is no progress."""
+        self._locked.discard(session)
+
+    def _adapt(self, lag_s: float, *, is_late: bool) -> None:
+        self._lag_s += LAG_WEIGHT * (min(lag_s, LAG_SAMPLE_S_MAX) - self._lag_s)
+        lag_s = max(self._lag_s, self.remote_lag_s(len(self.slots) // 4 + 1))
+        self.stalled_s = STALLED_S + STALLED_LAGS * lag_s
+        if is_late:
+            self.limit = max(self.limit * FALL, SLOTS_MIN)
+        elif lag_s > LAG_HIGH_S and self.limit >= SLOTS_LAGGING:
+            self.limit = max(self.limit * FALL, SLOTS_LAGGING)
+        elif self.waiting:
+            self.limit *= RISE
+        elif self.limit < SLOTS:
+            self.limit = min(self.limit * RISE, SLOTS)
+        elif len(self.slots) < self.limit / 2:
+            self.limit = max(self.limit * FALL, SLOTS)
+
+    def _refuse(self, arrived_by: float) -> None:
+        due = (
+            (tenant, session)
+            for tenant, queue in self._queues.items()
+            if tenant in self._overload.impatient
+            for session, waiter in takewhile(lambda each: each[1].since <= arrived_by, queue.items())
+            if not waiter.is_probe
+        )
+        for tenant, session in list(islice(due, REFUSALS_MAX)):
+            self._dequeue(tenant, session).settle(False)

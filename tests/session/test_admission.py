@@ -1,0 +1,258 @@
+"""Admission control on simulated nodes.  `pg_notify` stands for work: it holds one simulated processor for so many seconds."""
+
+import math
+from collections import Counter
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
+
+import pytest
+import trio
+
+from dsdb.session import admission
+from dsdb.session.admission import Overload, Tenant
+from dsdb.session.console import ConsoleRequest, ConsoleText
+from dsdb.session.web_client import WebClient
+from dsdb.sql.errors import QueryCanceledError, SqlError
+from dsdb.sql.statements import effects
+from tests.node.hosts import Host, Hosts, simulate
+from tests.node.test_statement_times import connect, values
+from tests.sim.advisory_sessions import LockSession
+from tests.sim.simulated_time import event_heap
+from tests.sql.locks.test_advisory_locks import two_nodes
+
+WORK = "SELECT pg_notify('work', '0.025')"
+BLOCK = f"BEGIN; {WORK}; {WORK}; COMMIT"
+CAPACITY, CROWD, TIMEOUT_S = 20, 70, 2
+"""Blocks a second, and clients that would wait for longer than the timeout."""
+
+
+class Scene:
+    """Two nodes, of which the first has all leases."""
+
+    def __init__(self, hosts: Hosts, one: Host, two: Host) -> None:
+        self.hosts, self.one, self.two = hosts, one, two
+        self.admission = one.parts.sessions.admission
+
+    async def session(self, user: str = "root", application: str = "", host: Host | None = None) -> LockSession:
+        host = host or self.one
+        opened = await host.parts.sessions.open(user=user, database="defaultdb", settings={"application_name": application})
+        return LockSession(host.node, opened)
+
+    @asynccontextmanager
+    async def crowd(self, text: str, count: int = CROWD, timeout_s: float = math.inf, **login) -> AsyncIterator[Counter[str]]:
+        """Let clients repeat a transaction without a pause, and count their outcomes."""
+        outcomes = Counter[str]()
+
+        async def repeat(session: LockSession, after_s: float) -> None:
+            try:
+                await trio.sleep(after_s)
+                while True:
+                    outcome = await attempt(session, text, timeout_s)
+                    outcomes[outcome] += 1
+                    await trio.sleep(0.001)
+            finally:
+                session.state.fail_transaction()
+                with trio.CancelScope(shield=True):
+                    await session.end()
+
+        async with trio.open_nursery() as nursery:
+            for number, session in enumerate([await self.session(**login) for _ in range(count)]):
+                nursery.start_soon(repeat, session, number / count)
+            yield outcomes
+            nursery.cancel_scope.cancel()
+
+
+async def attempt(session: LockSession, text: str, timeout_s: float) -> str:
+    scope, outcome = session.served.new_scope(), "57014"
+    if timeout_s < math.inf:
+        event_heap().after(timeout_s, lambda: session.served.scope is scope and session.served.interrupt(QueryCanceledError("late")))
+    with scope:
+        try:
+            await session.all(text)
+            return "ok"
+        except SqlError as error:
+            outcome = error.sqlstate
+    await session.run("ROLLBACK")
+    return outcome
+
+
+async def seconds_of(work: Awaitable[object]) -> float:
+    began = trio.current_time()
+    await work
+    return trio.current_time() - began
+
+
+async def count_anew(seconds: float, *counters: Counter[str]) -> None:
+    for counter in counters:
+        counter.clear()
+    await trio.sleep(seconds)
+
+
+def play(body: Callable[[Scene], Awaitable[None]], *, has_lag: bool = True) -> None:
+    """Run a test with few slots.  has_lag: the queue of the simulated processor counts as lag."""
+    processor = trio.StrictFIFOLock()
+
+    async def work(_execution: object, _channel: str, seconds: str) -> str:
+        async with processor:
+            await trio.sleep(float(seconds))
+        return ""
+
+    async def main(hosts: Hosts) -> None:
+        scene = Scene(hosts, *await two_nodes(hosts))
+        if has_lag:
+            scene.admission.remote_lag_s = lambda _: 0.025 * processor.statistics().tasks_waiting
+        await (await scene.session()).all("CREATE ROLE ann LOGIN; GRANT ALL ON t TO ann")
+        await body(scene)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setitem(effects._FUNCTIONS, "pg_notify", work)
+        for name, value in {"SLOTS": 8, "SLOTS_LAGGING": 4, "SLOTS_MIN": 2, "RESERVED_SLOTS": 2, "PROBE_EVERY": 8}.items():
+            patch.setattr(admission, name, value)
+        patch.setattr("dsdb.session.session.SLOTS_LAGGING", 4)
+        simulate(main)
+
+
+def test_patient_clients_get_no_error_and_others_pass_their_queue() -> None:
+    async def body(scene: Scene) -> None:
+        begun, locker, root, ann = [await scene.session(user) for user in ("root", "root", "root", "ann")]
+        tools = [await scene.session(application="psql") for _ in range(3)]
+        await begun.all("BEGIN; UPDATE t SET n = 1 WHERE id = 1")
+        await locker.run("SELECT pg_advisory_lock(1)")
+        async with scene.crowd(BLOCK) as outcomes:
+            await trio.sleep(2)
+            for session, text in ((begun, "SELECT 2"), (locker, "SELECT 2"), (tools[0], "SELECT 2"), (root, "/* a */ show timezone")):
+                assert await seconds_of(session.run(text)) < 0.01, text
+            began = trio.current_time()
+            assert await root.value("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'Admission'") > 50
+            await ann.run("SELECT 2")
+            assert trio.current_time() - began < 0.3
+            async with trio.open_nursery() as nursery:
+                for tool in tools:
+                    nursery.start_soon(tool.run, WORK)
+                await trio.sleep(0.001)
+                assert sum(tool.state in scene.admission.waiting for tool in tools) == 1
+            assert await seconds_of(root.run("BEGIN")) == 0
+            assert 2.5 < await seconds_of(root.run("SELECT 2")) < 4, "a superuser's application queues, in the order of arrival"
+            await begun.run("COMMIT")
+        assert list(outcomes) == ["ok"]
+
+    play(body)
+
+
+@pytest.mark.parametrize(
+    ("text", "has_lag"),
+    [
+        pytest.param(BLOCK, True, id="the loop lags"),
+        pytest.param(BLOCK, False, id="threads are the bottleneck"),
+        pytest.param("BEGIN; SELECT n FROM t WHERE id = 1 FOR UPDATE; SELECT pg_sleep(0.05); COMMIT", False, id="a hot row"),
+    ],
+)
+def test_most_of_the_capacity_commits_in_time_while_clients_give_up(text: str, has_lag: bool) -> None:
+    async def body(scene: Scene) -> None:
+        async with scene.crowd(text, timeout_s=TIMEOUT_S) as outcomes:
+            await trio.sleep(6)
+            await count_anew(6, outcomes)
+            assert outcomes["ok"] > 0.85 * CAPACITY * 6, outcomes
+            assert outcomes["53000"] > 3 * outcomes["57014"], outcomes
+            assert scene.admission.is_overloaded
+        await trio.sleep(5)
+        async with scene.crowd(text) as outcomes:
+            await trio.sleep(3)
+        assert list(outcomes) == ["ok"]
+
+    play(body, has_lag=has_lag)
+
+
+def test_without_the_evidence_of_clients_that_give_up_little_commits(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body(scene: Scene) -> None:
+        async with scene.crowd(BLOCK, timeout_s=TIMEOUT_S) as outcomes:
+            await trio.sleep(6)
+            await count_anew(4, outcomes)
+        assert outcomes["ok"] < 0.7 * CAPACITY * 4
+
+    monkeypatch.setattr(admission, "GIVEN_UP_MIN", math.inf)
+    play(body)
+
+
+def test_a_patient_role_keeps_its_share_and_gets_no_error_beside_an_impatient_one() -> None:
+    async def body(scene: Scene) -> None:
+        heavy = f"BEGIN; {f'{WORK}; ' * 6} COMMIT"
+        async with scene.crowd(heavy, 40, TIMEOUT_S) as noisy, scene.crowd(BLOCK, 25, user="ann") as patient:
+            await trio.sleep(5)
+            await count_anew(4, noisy, patient)
+        assert list(patient) == ["ok"]
+        assert patient["ok"] > 0.38 * CAPACITY * 4
+        assert min(noisy["53000"], noisy["ok"]) > 5
+
+    play(body)
+
+
+def test_a_refused_block_has_no_effect_even_if_its_client_ignores_the_error() -> None:
+    async def body(scene: Scene) -> None:
+        client, _ = await connect(scene.hosts, scene.one)
+        request = ConsoleRequest(sql="DELETE FROM t", database="defaultdb")
+        async with scene.crowd(WORK, 10, 0.5), scene.crowd(WORK, 10, 0.5, user="ann", application="dsdb console"):
+            with pytest.MonkeyPatch.context() as patch:
+                patch.setattr(admission, "PROBE_EVERY", 10**6)
+                patch.setattr(scene.admission, "_adapt", lambda *_, **__: None)
+                scene.admission.limit = 0
+                await trio.sleep(3)
+                answers = [await values(client, text) for text in ("BEGIN", "DELETE FROM t WHERE id = 1")]
+                over_http = await ConsoleText(scene.one.parts.sessions, request, WebClient(user="ann")).run()
+        scene.admission.limit = admission.SLOTS
+        answers += [await values(client, text) for text in ("DELETE FROM t WHERE id = 2", "COMMIT", "SELECT count(*) FROM t")]
+        assert answers == [[], ["E 53000"], ["E 25P02"], [], ["2"]]
+        assert over_http.error.sqlstate == "53000"
+
+    play(body)
+
+
+@pytest.mark.parametrize("text", ["UPDATE t SET n = 2 WHERE id = 1", "SELECT pg_sleep(60)", "SELECT n FROM t WHERE id = 2"])
+def test_idle_and_waiting_transactions_block_nobody_even_if_their_clients_give_up(text: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body(scene: Scene) -> None:
+        other, holder, *idle = [await scene.session(host=scene.two) for _ in range(20)]
+        await holder.all("BEGIN; UPDATE t SET n = 1 WHERE id = 1")
+        for session in idle:
+            assert await seconds_of(session.all("BEGIN; SELECT 2")) < 0.1
+        if text.startswith("SELECT n"):
+            scene.hosts.network.slow("a", "b", (3000, 3000))
+        async with scene.crowd(text, 30, 1, host=scene.two) as outcomes:
+            for _ in range(10):
+                await trio.sleep(0.27)
+                assert await seconds_of(other.run("SELECT 2")) < 0.1
+        assert list(outcomes) == ["57014"]
+
+    monkeypatch.setattr(admission, "RISE", 1)
+    play(body)
+
+
+def test_a_lagging_leaseholder_slows_only_the_gateways_that_wait_for_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body(scene: Scene) -> None:
+        async def limit_with(text: str) -> float:
+            async with scene.crowd(text, 12, host=scene.two):
+                await trio.sleep(2.5)
+                return scene.two.parts.sessions.admission.limit
+
+        scene.hosts.network.slow("a", "b", (60, 60))
+        assert await limit_with("SELECT n FROM t WHERE id = 2 FOR KEY SHARE") > admission.SLOTS
+        monkeypatch.setattr("dsdb.node.foreground.sleep_until", lambda due: trio.sleep_until(due + 0.05))
+        assert await limit_with("SELECT n FROM t WHERE id = 2 FOR KEY SHARE") < admission.SLOTS_LAGGING + 1
+        assert await limit_with("SELECT pg_sleep(0.1)") >= admission.SLOTS
+
+    play(body)
+
+
+@pytest.mark.parametrize(
+    ("times", "is_confirmed"),
+    [
+        pytest.param([number / 1000 for number in range(450)] + [1.5, 2], False, id="a program is killed"),
+        pytest.param([number / 10 for number in range(600)], False, id="a few are impatient"),
+        pytest.param([0] * 900 + [2] * 900, True, id="all time out twice"),
+    ],
+)
+def test_refusals_need_many_clients_that_keep_giving_up(times: list[float], is_confirmed: bool) -> None:
+    overload = Overload()
+    for now in times:
+        overload.review(now)
+        overload.note(now, Tenant("shop", "ann", ""), 2.0, weight=1, clients=900)
+    assert overload.is_confirmed == is_confirmed
