@@ -18,6 +18,8 @@ def connect(target: "Target | str") -> "Connection":
     from dsdb.driver.target import target_of
 
     parsed = target_of(target, autocommit=True) if isinstance(target, str) else target
+    # A superuser with this name does not wait for admission.
+    parsed = msgspec.structs.replace(parsed, options={"application_name": "dsdb cli"} | parsed.options)
     try:
         return connect_to(parsed)
     except NoPasswordError:

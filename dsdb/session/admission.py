@@ -66,7 +66,7 @@ TENANTS_COMPARED = 16
 """A free slot goes to one of so many tenants whose turn is next."""
 
 _CHARS_MAX = 4096
-_COMMENTS = r"(?:\s|/\*.*?\*/|--[^\n]*)*+"
+_COMMENTS = r"(?:\s|/\*.*?\*/|--[^\n]*|(?!))*+"
 _CHEAP = re.compile(rf"(?is){_COMMENTS}(?:(?:SHOW|SET|RESET|CANCEL|DISCARD|DEALLOCATE|CLOSE|UNLISTEN)\b|SELECT 1[\s;]*$)")
 """Statements that never wait.  Pools send them to check and reset their connections."""
 _ADMINISTRATIVE = re.compile(

@@ -221,11 +221,7 @@ class StatementExecutor:
         except SqlError as error:
             if is_counted:
                 count_error(session, self._services, error)
-            if isinstance(error, SerializationError):
-                # The client will repeat the statement, and must not get its session locks twice.
-                session.locks.undo_attempt()
-            else:
-                error.position = error.position and error.position + statement.offset
+            _prepare_for_client(error, session, statement)
             raise
         finally:
             session.described = session.tentative_counts = None
@@ -505,6 +501,14 @@ async def _renew_lease(services: StatementServices, txn: Transaction) -> None:
         await services.catalogs.renew()
     if waiting.cancelled_caught:
         raise CannotConnectNowError("the cluster did not answer in time", hint="Connect to another node of the cluster, or try again.")
+
+
+def _prepare_for_client(error: SqlError, session: SessionState, statement: ParsedStatement) -> None:
+    if isinstance(error, SerializationError):
+        # The client will repeat the statement, and must not get its session locks twice.
+        session.locks.undo_attempt()
+    else:
+        error.position = error.position and error.position + statement.offset
 
 
 def _given_up(statement: ParsedStatement, attempts: int, blocked_s: float) -> SerializationError:
