@@ -55,6 +55,9 @@ class ScriptedExecutor:
     async def prepare_in_thread(self, text: str) -> Sequence[ParsedStatement]:
         return [ParsedStatement(text=part.strip(), tree=exp.Null()) for part in text.split(";") if part.strip()]
 
+    def now(self) -> int:
+        return 0
+
     async def end(self, session: SessionState) -> None:
         self.ended.append(session.transaction is not None)
         session.transaction = None
