@@ -37,7 +37,7 @@ from dsdb.driver.failover.restoring import held_by, restore, setting_statements,
 from dsdb.driver.frames.adbc import AdbcConnection
 from dsdb.driver.giving import Given, dump_given, first_answer
 from dsdb.driver.hosts import open_wire
-from dsdb.driver.io import BLOCKING, Io
+from dsdb.driver.io import BLOCKING, OVERLOADED, Backoff, Io
 from dsdb.driver.named_tables import with_files
 from dsdb.driver.notifications.waiting import Notifications
 from dsdb.driver.outcomes import (
@@ -95,6 +95,8 @@ class Connection(ConnectionExtensions, Notifications):
         # The last error of a statement, without its traceback.
         self._failure: errors.Error | None = None
         self.cancels = 0  # calls of `cancel`
+        self.was_refused = False  # a statement has failed with 53000; its pool resets this
+        self._reconnects = Backoff()
         self._wire: Wire = wire or open_wire(target, io)
 
     # PEP 249
@@ -251,8 +253,8 @@ class Connection(ConnectionExtensions, Notifications):
     def run(self, work: Callable[["Connection"], T], *, attempts_max: int = RUN_ATTEMPTS_MAX) -> T:
         """Call `work(connection)` in a transaction, commit it, and return the result of `work`.
 
-        If this fails with SQLSTATE 40001 or 40P01, it is repeated after a random pause.  So `work` may run several times, and its effects
-        outside of the database must allow that.
+        If this fails with SQLSTATE 40001, 40P01 or 53000, it is repeated after a random pause.  So `work` may run several times, and its
+        effects outside of the database must allow that.
         """
         return run_with_retries(self, work, attempts_max)
 
@@ -510,7 +512,7 @@ class Connection(ConnectionExtensions, Notifications):
                 raise error_of_message(wire.final_error)
             why = wire.final_error.message if wire.final_error is not None else "it was closed"
             raise self._lost("", WireClosedError(why), Begin.NO)
-        new = open_wire(self._target, self._io)
+        new = self._reconnects.attempt(self._io, lambda: open_wire(self._target, self._io))
         try:
             names = restore(wire, new, has_lost_transaction=self._is_lost)
         except SessionStateLost:
@@ -607,6 +609,7 @@ class Connection(ConnectionExtensions, Notifications):
         """Keep an error for `commit`, unless it only says that the transaction had failed before."""
         if self._has_failed_over and error.sqlstate == "55000" and error.message.startswith(("currval", "lastval")):
             error.detail = "An earlier session of this connection was lost, and with it the values of currval and lastval."
+        self.was_refused |= error.sqlstate == OVERLOADED
         self._failure = self._failure if error.sqlstate == "25P02" else copy.copy(error)
         return error
 

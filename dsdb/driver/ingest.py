@@ -8,7 +8,6 @@ Invariants:
 """
 
 import contextlib
-import random
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol
@@ -16,7 +15,8 @@ from typing import TYPE_CHECKING, Any, Protocol
 from dsdb.driver.giving import Given
 from dsdb.driver.results import Streamed
 from dsdb.driver.tables import TableSource, check_zone, time_zones
-from dsdb.errors import DatabaseError, NotSupportedError, ProgrammingError, SerializationFailure
+from dsdb.driver.transaction_blocks import Retries
+from dsdb.errors import DatabaseError, NotSupportedError, OperationalError, ProgrammingError
 from dsdb.large_imports import deferrable_imports
 
 with deferrable_imports():
@@ -29,7 +29,7 @@ MODES = ("create", "append", "replace", "create_append", "upsert")
 _OF_EXISTING = ("append", "upsert")
 """The modes that create no table."""
 ATTEMPTS_MAX = 5
-_PAUSE_SECONDS = 0.05
+_PAUSE_SECONDS = 0.1
 _TEMPORARY = '"pg_temp".'
 
 
@@ -89,20 +89,19 @@ def ingest(
     schema = "pg_temp" if temporary else db_schema_name
     table = quoted(table_name) if schema is None else f"{quoted(schema)}.{quoted(table_name)}"
     source = data if isinstance(data, text_rows.GuessedSource) else TableSource(data, what="what is ingested", index=index)
-    attempt = 0
+    retries = Retries(ATTEMPTS_MAX, _PAUSE_SECONDS)
     while True:
-        attempt += 1
         given = Given(source, progress=progress)
         is_own = not connection.in_transaction
         try:
             return _attempt(connection, partial(_run, connection, table, source, mode, key, given), is_one=mode in _OF_EXISTING)
         except text_rows.TypesChangedError:
             # This happens at most once, because the source has now read all of its rows.
-            attempt -= 1
-        except SerializationFailure:
-            if not is_own or given.is_consumed or attempt == ATTEMPTS_MAX:
+            continue
+        except OperationalError as error:
+            if not is_own or given.is_consumed or (pause_s := retries.pause_after(error)) is None:
                 raise
-            connection.pause(random.uniform(0, _PAUSE_SECONDS * 2**attempt))
+            connection.pause(pause_s)
 
 
 def _attempt(connection: IngestConnection, run: Callable[[], int], *, is_one: bool) -> int:

@@ -4,9 +4,19 @@ BlockingIo                          blocks the thread
 `dsdb.driver.aio.greenlets.AsyncIo`  lets an event loop run other tasks
 """
 
+import random
 import socket
 import time
-from typing import Protocol
+from collections.abc import Callable
+from typing import Protocol, TypeVar
+
+from dsdb.errors import OperationalError
+
+T = TypeVar("T")
+
+PAUSE_FIRST_S, PAUSE_MAX_S = 0.05, 1.0
+OVERLOADED = "53000"
+"""SQLSTATE of a transaction that a node has refused for lack of capacity."""
 
 
 class Io(Protocol):
@@ -32,3 +42,41 @@ class BlockingIo:
 
 
 BLOCKING = BlockingIo()
+
+
+class Backoff:
+    """Exponential back-off with full jitter, so that clients which have failed together do not return together.
+
+    Threads may share it: a race only changes the length of a pause.
+    """
+
+    def __init__(self, first_s: float = PAUSE_FIRST_S) -> None:
+        self._first_s = first_s
+        self._bound_s = 0.0
+        """The longest pause now."""
+        self._failed_at = 0.0
+
+    def fail(self) -> float:
+        """Double the pauses, and return one in seconds."""
+        self._bound_s, self._failed_at = min(2 * self._bound_s or self._first_s, PAUSE_MAX_S), time.monotonic()
+        return random.uniform(0, self._bound_s)
+
+    def succeed(self) -> None:
+        """Halve the pauses.  An overloaded node still serves some attempts, so one success does not end them."""
+        self._bound_s = self._bound_s / 2 if self._bound_s > self._first_s else 0.0
+
+    def wait(self, io: Io) -> None:
+        """Sleep for what is left of a pause since the last failure."""
+        if self._bound_s and (left_s := self._failed_at + random.uniform(0, self._bound_s) - time.monotonic()) > 0:
+            io.sleep(left_s)
+
+    def attempt(self, io: Io, connect: Callable[[], T]) -> T:
+        """Wait, connect once, and record the outcome."""
+        self.wait(io)
+        try:
+            connected = connect()
+        except OperationalError:
+            self.fail()
+            raise
+        self.succeed()
+        return connected

@@ -6,6 +6,7 @@
 Invariants:
 - At most `size_max` connections are open, at all nodes together.  The pool admits at most as many borrowers, so none waits here.
 - A connection comes back without an open transaction.
+- Borrowers back off after a node has refused a transaction for overload, and new connections after one could not be opened.
 - The lock is never held during I/O.
 """
 
@@ -16,6 +17,8 @@ from collections import OrderedDict
 from collections.abc import Callable
 
 from dsdb.driver.connection import Connection
+from dsdb.driver.io import Backoff, Io
+from dsdb.driver.target import Target
 from dsdb.driver.tenants import Leaseholder, NodeDialer, Tenant, find_leaseholder
 from dsdb.errors import Error, InterfaceError, OperationalError, SessionStateLost
 
@@ -32,8 +35,9 @@ REPLACE_PAUSE_S = 0.25
 class Lender:
     """The connections of one pool.  connect: opens one at any node."""
 
-    def __init__(self, connect: Callable[[], Connection], dialer: NodeDialer, size_max: int) -> None:
-        self._connect, self._dialer, self._size_max = connect, dialer, size_max
+    def __init__(self, connect: Callable[[], Connection], target: Target, io: Io, size_max: int) -> None:
+        self._connect, self._dialer, self._io, self._size_max = connect, NodeDialer(target, io), io, size_max
+        self._overloads, self._connects = Backoff(), Backoff()
         self._lock = threading.Lock()
         self.is_closed = False
         self._free: list[Connection] = []
@@ -46,6 +50,7 @@ class Lender:
 
     def take(self, tenant: Tenant | None) -> Connection:
         """Lend a connection, if possible at the tenant's node.  Raises Error."""
+        self._overloads.wait(self._io)
         if tenant is None:
             return self._take_at(None)
         node, until = self._routes.get(repr(tenant), (None, -math.inf))
@@ -58,7 +63,8 @@ class Lender:
         except SessionStateLost:
             raise
         except OperationalError:
-            connection.close()  # its node may be cut off
+            if not connection.was_refused:
+                connection.close()  # its node may be cut off
         finally:
             self.give_back(connection)
         with self._lock:
@@ -96,11 +102,15 @@ class Lender:
         with self._lock:
             if self._free:
                 return self._free.pop()
-        return self._connect()
+        return self._connects.attempt(self._io, self._connect)
 
     def give_back(self, connection: Connection) -> None:
         """Roll back a lent connection, and keep it for the next borrower."""
-        is_kept = False
+        if connection.was_refused:
+            self._overloads.fail()
+        else:
+            self._overloads.succeed()
+        is_kept = connection.was_refused = False
         try:
             connection.rollback()
             is_kept = True

@@ -22,7 +22,7 @@ from dsdb.driver.connection import Connection, connect_to
 from dsdb.driver.io import BLOCKING
 from dsdb.driver.lending import SIZE_MAX, WAIT_S, Lender, check_size, exhausted
 from dsdb.driver.target import target_of
-from dsdb.driver.tenants import NodeDialer, Tenant
+from dsdb.driver.tenants import Tenant
 
 T = TypeVar("T")
 
@@ -55,7 +55,7 @@ class Pool:
 
     def _begin(self) -> None:
         connect: Callable[[], Connection] = partial(connect_to, self._target) if self._memory is None else self._memory.clone
-        self._lender = Lender(connect, NodeDialer(self._target, BLOCKING), self._size_max)
+        self._lender = Lender(connect, self._target, BLOCKING, self._size_max)
         self._slots = threading.Semaphore(self._size_max)
         self._process = os.getpid()
 
@@ -82,7 +82,7 @@ class Pool:
             slots.release()
 
     def run(self, work: Callable[[Connection], T], *, tenant: Tenant | None = None) -> T:
-        """Call `Connection.run` with a connection of the pool: in a transaction, and again after SQLSTATE 40001."""
+        """Call `Connection.run` with a connection of the pool: in a transaction, and again after SQLSTATE 40001 or 53000."""
         with self.connection(tenant=tenant) as connection:
             return connection.run(work)
 

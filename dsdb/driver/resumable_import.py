@@ -12,13 +12,13 @@ Invariants:
 
 import hashlib
 import json
-import random
 import time
 from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import AbstractContextManager, closing, nullcontext
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from dsdb.driver.giving import Given, Source
+from dsdb.driver.io import OVERLOADED, Backoff
 from dsdb.driver.results import Answer, Inline
 from dsdb.errors import DatabaseError, DataError, OperationalError, ProgrammingError, SessionStateLost
 from dsdb.files.options import FileOptions
@@ -40,7 +40,7 @@ PART_BYTES = 32 << 20
 RETRY_S = 60.0
 """Time for retries of a step after its first failure."""
 _PAUSE_S = 0.2
-_PASSING = ("08", "40", "57P", "53300")
+_PASSING = ("08", "40", "57P", "53300", OVERLOADED)
 """SQLSTATEs, or their first characters, of errors that may be temporary."""
 
 
@@ -164,6 +164,7 @@ class ResumableImport:
     def _retry(self, step: Callable[[bool], T]) -> T:
         """Run a step, and retry it after temporary errors.  step: called with whether this is a retry."""
         failed_at: float | None = None
+        backoff = Backoff(_PAUSE_S)
         while True:
             try:
                 return step(failed_at is not None)
@@ -173,7 +174,7 @@ class ResumableImport:
                 failed_at = failed_at or time.monotonic()
                 if not (error.sqlstate or "").startswith(_PASSING) or time.monotonic() - failed_at > RETRY_S:
                     raise
-            self._connection.pause(random.uniform(_PAUSE_S / 2, _PAUSE_S * 2))
+            self._connection.pause(backoff.fail())
 
 
 def _parts(source: Source, position: int, received: int) -> Iterator[Part]:

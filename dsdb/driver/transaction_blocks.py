@@ -1,4 +1,4 @@
-"""Transactions as blocks of code, and their retries after serialization failures.  A nested block is a savepoint.
+"""Transactions as blocks of code, and their retries after conflicts and overload.  A nested block is a savepoint.
 
     with connection.transaction():        begins with the first statement; COMMIT at the end, ROLLBACK on an exception
         with connection.transaction():    SAVEPOINT; RELEASE at the end, ROLLBACK TO on an exception
@@ -7,12 +7,12 @@ If a transaction is open already, the outermost block is a savepoint too.
 """
 
 import contextlib
-import random
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
 from types import TracebackType
 from typing import Any, Protocol, TypeVar
 
+from dsdb.driver.io import OVERLOADED, Backoff
 from dsdb.driver.results import Answer
 from dsdb.errors import Error, SerializationFailure, error_of
 
@@ -96,31 +96,39 @@ C = TypeVar("C", bound=Transactional)
 T = TypeVar("T")
 
 RUN_ATTEMPTS_MAX = 20
-_PAUSE_FIRST_SECONDS = 0.005
-_PAUSE_MAX_SECONDS = 1.0
+CONFLICT_PAUSE_S = 0.005
+"""The longest pause after a first conflict, which is over much sooner than an overload."""
+
+
+class Retries:
+    """Decides whether a transaction that was rolled back runs again, and when."""
+
+    def __init__(self, attempts_max: int, conflict_pause_s: float = CONFLICT_PAUSE_S) -> None:
+        if attempts_max < 1:
+            raise ValueError(f"attempts_max is {attempts_max}")
+        self._left = attempts_max
+        self._conflicts, self._overloads = Backoff(conflict_pause_s), Backoff()
+
+    def pause_after(self, error: BaseException | None) -> float | None:
+        """Return the seconds until the next attempt; None if the error is final."""
+        self._left -= 1
+        if not self._left or not isinstance(error, Error):
+            return None
+        if isinstance(error, SerializationFailure):
+            return self._conflicts.fail()
+        return self._overloads.fail() if error.sqlstate == OVERLOADED else None
 
 
 def run_with_retries(connection: C, work: Callable[[C], T], attempts_max: int) -> T:
     """Run `work` in a transaction, as `Connection.run` describes."""
     if connection.in_transaction:
         raise error_of("25001", "run() begins a transaction of its own, and one is open", hint="Commit or roll back first.")
-    for pause_max_s in pauses(attempts_max):
+    retries = Retries(attempts_max)
+    while True:
         try:
             with connection.transaction():
-                result = work(connection)
-        except SerializationFailure:
-            if pause_max_s is None:
+                return work(connection)
+        except Error as error:
+            if (pause_s := retries.pause_after(error)) is None:
                 raise
-            connection.pause(random.uniform(0, pause_max_s))
-        else:
-            return result
-    raise AssertionError("the last attempt returns or raises")
-
-
-def pauses(attempts_max: int) -> Iterator[float | None]:
-    """Yield, for each attempt, the longest pause after its failure in seconds; None for the last attempt."""
-    if attempts_max < 1:
-        raise ValueError(f"attempts_max is {attempts_max}")
-    for attempt in range(attempts_max - 1):
-        yield min(_PAUSE_FIRST_SECONDS * 2**attempt, _PAUSE_MAX_SECONDS)
-    yield None
+        connection.pause(pause_s)

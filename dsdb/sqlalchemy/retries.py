@@ -1,6 +1,5 @@
-"""Repeats a transaction of SQLAlchemy after SQLSTATE 40001, as `dsdb.Connection.run` does."""
+"""Repeats a transaction of SQLAlchemy after SQLSTATE 40001 or 53000, as `dsdb.Connection.run` does."""
 
-import random
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from typing import Protocol, TypeVar
@@ -8,8 +7,7 @@ from typing import Protocol, TypeVar
 from sqlalchemy.exc import DBAPIError
 
 from dsdb.driver.io import BLOCKING
-from dsdb.driver.transaction_blocks import RUN_ATTEMPTS_MAX, pauses
-from dsdb.errors import SerializationFailure
+from dsdb.driver.transaction_blocks import RUN_ATTEMPTS_MAX, Retries
 
 T = TypeVar("T")
 C_co = TypeVar("C_co", covariant=True)
@@ -25,15 +23,15 @@ class TransactionSource(Protocol[C_co]):
 def run(source: TransactionSource[C_co], work: Callable[[C_co], T], *, attempts_max: int = RUN_ATTEMPTS_MAX) -> T:
     """Call `work(connection)`, or `work(session)`, in a transaction, commit it, and return the result.
 
-    If this fails with SQLSTATE 40001, it is repeated after a random pause.  So `work` may run several times, and must read what it changes
-    within.
+    If this fails with SQLSTATE 40001 or 53000, it is repeated after a random pause.  So `work` may run several times, and must read what
+    it changes within.
     """
-    for pause_max_s in pauses(attempts_max):
+    retries = Retries(attempts_max)
+    while True:
         try:
             with source.begin() as transaction:
                 return work(transaction)
         except DBAPIError as error:
-            if pause_max_s is None or not isinstance(error.orig, SerializationFailure):
+            if (pause_s := retries.pause_after(error.orig)) is None:
                 raise
-        BLOCKING.sleep(random.uniform(0, pause_max_s))
-    raise AssertionError("the last attempt returns or raises")
+        BLOCKING.sleep(pause_s)

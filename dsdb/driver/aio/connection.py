@@ -10,7 +10,6 @@ Invariants:
 
 import contextlib
 import os
-import random
 from collections.abc import AsyncIterator, Awaitable, Callable
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -28,8 +27,8 @@ from dsdb.driver.notifications.waiting import Notifications, NotifyLimit
 from dsdb.driver.parameters.names import Parameters
 from dsdb.driver.target import Target, target_of
 from dsdb.driver.tenants import Tenant, at_leaseholder
-from dsdb.driver.transaction_blocks import RUN_ATTEMPTS_MAX, pauses
-from dsdb.errors import SerializationFailure
+from dsdb.driver.transaction_blocks import RUN_ATTEMPTS_MAX, Retries
+from dsdb.errors import OperationalError
 from dsdb.sql.ports.transaction_status import TransactionStatus
 
 if TYPE_CHECKING:
@@ -124,16 +123,16 @@ class AsyncConnection:
             self._lock.release()
 
     async def run(self, work: Callable[["AsyncConnection"], Awaitable[T]], *, attempts_max: int = RUN_ATTEMPTS_MAX) -> T:
-        """Await `work(connection)` in a transaction, and again after SQLSTATE 40001, so `work` may run several times."""
-        for pause_max_s in pauses(attempts_max):
+        """Await `work(connection)` in a transaction, and again after SQLSTATE 40001 or 53000, so `work` may run several times."""
+        retries = Retries(attempts_max)
+        while True:
             try:
                 async with self.transaction():
                     return await work(self)
-            except SerializationFailure:
-                if pause_max_s is None:
+            except OperationalError as error:
+                if (pause_s := retries.pause_after(error)) is None:
                     raise
-                await anyio.sleep(random.uniform(0, pause_max_s))
-        raise AssertionError("the last attempt returns or raises")
+            await anyio.sleep(pause_s)
 
     async def close(self) -> None:
         """Close the session.  An open transaction is rolled back."""

@@ -21,7 +21,7 @@ from dsdb.driver.connection import Connection
 from dsdb.driver.embedded import EmbeddedNode, open_node
 from dsdb.driver.lending import SIZE_MAX, WAIT_S, Lender, check_size, exhausted
 from dsdb.driver.target import target_of
-from dsdb.driver.tenants import NodeDialer, Tenant
+from dsdb.driver.tenants import Tenant
 from dsdb.errors import InterfaceError
 
 T = TypeVar("T")
@@ -52,7 +52,7 @@ class AsyncPool:
         if self._target.is_embedded:
             self._node, self._target = await anyio.to_thread.run_sync(open_node, self._target)
         self._slots = anyio.Semaphore(self._size_max)
-        self._lender = Lender(partial(Connection, self._target, None, AsyncIo()), NodeDialer(self._target, AsyncIo()), self._size_max)
+        self._lender = Lender(partial(Connection, self._target, None, AsyncIo()), self._target, AsyncIo(), self._size_max)
         try:
             async with self.connection():
                 return self

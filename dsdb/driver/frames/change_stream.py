@@ -18,6 +18,7 @@ from collections.abc import Generator, Iterator
 from types import TracebackType
 from typing import TYPE_CHECKING, Any
 
+from dsdb.driver.io import Backoff
 from dsdb.errors import Error, OperationalError, error_of
 
 if TYPE_CHECKING:
@@ -32,7 +33,6 @@ QUIET_S = 10.0
 """Without changes for so long, the stream returns an empty batch, so that the program can store `resolved`."""
 RETRY_S = 60.0
 """Time limit for a round that keeps failing, because no node answers for instance."""
-RETRY_PAUSE_MAX_S = 2.0
 _TEMPORARY = ("08", "40", "53", "57")
 """Classes of SQLSTATE after which a round is repeated."""
 _CANCELLED = "57014"
@@ -51,6 +51,7 @@ class ChangeStream:
         connection.autocommit = True
         self._sql = f"SELECT * FROM changes({table}, $1::bigint, $2::bigint)"
         self._is_closed = False
+        self._backoff = Backoff()
         self._failing_since: float | None = None
         self._batches = self._rounds()
         self._is_reading = False
@@ -131,11 +132,11 @@ class ChangeStream:
         """Wait before the round is repeated.  Raises the error if that is useless, or has been tried for long enough."""
         now = time.monotonic()
         if self._failing_since is None:
-            self._failing_since = now
+            self._failing_since, self._backoff = now, Backoff()
         is_temporary = (error.sqlstate or "08").startswith(_TEMPORARY) and error.sqlstate != _CANCELLED
         if self._is_closed or not is_temporary or now - self._failing_since > RETRY_S:
             raise error
-        self._connection.pause(min(0.05 + (now - self._failing_since) / 2, RETRY_PAUSE_MAX_S))
+        self._connection.pause(self._backoff.fail())
 
 
 def _empty(schema: "pa.Schema") -> "pa.RecordBatch":
