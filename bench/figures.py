@@ -56,6 +56,7 @@ STEPS = (
     Step("failover", "bench.failover --kills 10", 2, has_goals=True),
     Step("subscriptions", "bench.subscriptions", 3, has_goals=True),
     Step("moving-site", "tests.migrate.moving_site", 1, has_goals=True),
+    Step("processes", "bench.processes", 2),
     Step("tenants", "bench.scale_out --load a --routed", 4),
     Step("schemas", "bench.scale_out --load b --routed --nodes 1 --nodes 6", 2),
     Step("django", "bench.scale_out --load c", 2),

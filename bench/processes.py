@@ -1,0 +1,62 @@
+"""Compares the rate of `dsdb start --processes 2` with that of one process, in real time and with default settings.
+
+Both machines run throughout, and `pgbench` alternates between them.  It shares their cores, which two processes feel more than one.
+"""
+
+import statistics
+import tempfile
+from contextlib import ExitStack
+from pathlib import Path
+
+import click
+
+from bench.everyday.tools import Load, execute, prepare, rate
+from bench.scale_out.load import POSTGRES_MODE
+from bench.sides.port import end_servers_on_sigterm
+from bench.table import keep
+from dsdb.cli.processes import NodeProcess
+from tests.deployment.loopback import free_ports
+
+CLIENTS = 32
+SPREAD_S, ROUNDS, ROUND_S = 40, 3, 2
+SCRIPTS = {"pgbench -S": "select-only", "pgbench -N": "simple-update"}
+
+
+def start(stack: ExitStack, processes: int) -> str:
+    """Start a machine with pgbench's tables, and return its URL."""
+    store = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="dsdb-processes-"))) / "store"
+    machine = NodeProcess(store, listen=f"127.0.0.1:{free_ports(processes + 1)}", options=("--processes", str(processes)))
+    stack.callback(machine.terminate)
+    url = f"postgresql://root@{machine.start().address}/defaultdb"
+    execute(url, [f"ALTER DATABASE defaultdb {POSTGRES_MODE}"])
+    prepare("pgbench", url, is_other_commit=False)
+    return url
+
+
+def run(url: str, seconds: int, *scripts: str) -> float:
+    """Return the transactions a second of a mix of pgbench's scripts."""
+    options = "--protocol=prepared", *[f"--builtin={script}" for script in scripts]
+    return rate(Load("pgbench", options, takes_clients=True), url, seconds, CLIENTS)
+
+
+@click.command()
+@click.option("--spread", "spread_s", default=SPREAD_S, help="Seconds of load before the first round, for the coordinator.")
+@click.option("--rounds", default=ROUNDS, help="Rounds of each script on each machine.")
+def main(spread_s: int, rounds: int) -> None:
+    """Measure two processes against one."""
+    end_servers_on_sigterm()
+    with ExitStack() as stack:
+        one, two = start(stack, 1), start(stack, 2)
+        run(two, spread_s, *SCRIPTS.values())
+        run(one, max(spread_s // 5, 1), *SCRIPTS.values())
+        for name, script in SCRIPTS.items():
+            pairs = [(run(one, ROUND_S, script), run(two, ROUND_S, script)) for _ in range(rounds)]
+            of_one, of_two = map(statistics.median, zip(*pairs))
+            compared = f"{statistics.median(second / first for first, second in pairs):.2f}× one process ({of_one:,.0f}/s)"
+            click.echo(f"{name}: {of_two:,.0f}/s, {compared}")
+            if (spread_s, rounds) == (SPREAD_S, ROUNDS):
+                keep(f"{name}, {CLIENTS} clients, two processes", f"{of_two:,.0f}/s", compared)
+
+
+if __name__ == "__main__":
+    main()
