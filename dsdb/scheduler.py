@@ -78,7 +78,7 @@ class IdleLoop(Protocol):
     def call_soon(self) -> Callable[[Callable[[], None]], None]:
         """Call a function after the tasks that run now."""
 
-    async def wait_idle(self) -> None:
+    async def wait_idle(self) -> bool:
         """Wait until nothing else is ready.  Waiters continue one at a time, the oldest first."""
 
     def run_gated(self, compute: Callable[[], T], pause: Pause) -> T:

@@ -13,13 +13,14 @@ from typing import NamedTuple, Protocol
 
 import trio
 
-from dsdb.env import open_files
 from dsdb.env.poller import RECEIVE_BYTES, RECEIVE_BYTES_MORE, Watch, current_poller, stream_error
 from dsdb.tls.host import split_host_port
 from dsdb.tls.identity import Identity
 
 PARTS_MAX = 1_000
 """Maximum number of buffers per system call.  Linux allows 1,024."""
+BACKLOG = 4096
+"""Connections that wait in the kernel to be accepted."""
 PROBE_AFTER_S, PROBE_EVERY_S, PROBES = 10, 5, 3
 """TCP keep-alive: seconds of silence before the first probe, seconds between probes, and unanswered probes after which the connection
 breaks."""
@@ -54,6 +55,15 @@ class NodeStream(trio.abc.Stream):
     def binding(self) -> bytes | None:
         """Return the hash of the node's own certificate, to which a log-in can be bound; None if it cannot."""
         return None
+
+    @property
+    def watch(self) -> Watch | None:
+        """Return the poller's watch of the socket, which tells without a read that the peer has left; None without a poller."""
+        return None
+
+    def is_silent(self) -> bool:
+        """Say whether a receive is known to wait."""
+        return False
 
     @abc.abstractmethod
     def send_nowait(self, data: bytes | bytearray | memoryview) -> int:
@@ -137,6 +147,11 @@ class TcpStream(NodeStream, trio.abc.HalfCloseableStream):
             return ()
         return tuple([(name[0], name[1]) for name in names if isinstance(name, tuple)])
 
+    @property
+    def watch(self) -> Watch | None:
+        """Return the poller's watch of the socket."""
+        return self._watch
+
     def is_silent(self) -> bool:
         """Say whether the poller knows that nothing has arrived since the last read."""
         return self._watch is not None and self._watch.is_silent()
@@ -144,7 +159,7 @@ class TcpStream(NodeStream, trio.abc.HalfCloseableStream):
     async def receive_some(self, max_bytes: int | None = None) -> bytes:
         """Receive at least one byte, or b"" at the end of the stream."""
         bytes_max = max_bytes or (RECEIVE_BYTES if self._is_drained else RECEIVE_BYTES_MORE)
-        if self._is_drained or (data := self._receive_nowait(bytes_max)) is None:
+        if self._is_drained or (data := self.receive_nowait(bytes_max)) is None:
             data = await self.receive(bytes_max)
         self._is_drained = len(data) < bytes_max
         return data
@@ -156,11 +171,12 @@ class TcpStream(NodeStream, trio.abc.HalfCloseableStream):
     async def _receive_by_trio(self, bytes_max: int) -> bytes:
         while (file := self._sock.fileno()) != -1:
             await trio.lowlevel.wait_readable(file)
-            if (data := self._receive_nowait(bytes_max)) is not None:
+            if (data := self.receive_nowait(bytes_max)) is not None:
                 return data
         raise trio.ClosedResourceError("this connection was already closed")
 
-    def _receive_nowait(self, bytes_max: int) -> bytes | None:
+    def receive_nowait(self, bytes_max: int) -> bytes | None:
+        """Return the bytes that have arrived, b"" at the end of the stream, or None."""
         try:
             return self._sock.recv(bytes_max)
         except BlockingIOError:
@@ -249,14 +265,13 @@ class TcpListener:
         return Address(host, port)
 
     async def accept(self) -> TcpStream:
-        """Wait for the next connection.  Raises OSError, and closes the connection, if too many files are open."""
+        """Wait for the next connection.  Raises OSError if too many files are open."""
         while True:
             try:
                 sock = self._sock.accept()[0]
             except (BlockingIOError, InterruptedError, ConnectionAbortedError):
                 await trio.lowlevel.wait_readable(self._sock)
                 continue
-            open_files.check_connection(sock)
             return TcpStream(sock)
 
     async def aclose(self) -> None:
@@ -278,7 +293,7 @@ class TcpNetwork:
         try:
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             sock.bind(name)
-            sock.listen(1024)
+            sock.listen(BACKLOG)
             sock.setblocking(False)
         except OSError:
             sock.close()

@@ -4,10 +4,9 @@
                                     reserved_files_start()
 
 The kernel gives each new file the lowest free number, so a socket with a high number means that nearly all are in use.  Such a socket is
-closed at once.  The store must always be able to open its next file, because RocksDB stops permanently when it cannot.
+refused.  The store must always be able to open its next file, because RocksDB stops permanently when it cannot.
 """
 
-import errno
 import socket
 import sys
 
@@ -54,15 +53,13 @@ def store_files_max() -> int:
 
 
 def reserved_files_start() -> int:
-    """Return the file number from which on new connections are closed at once."""
+    """Return the file number from which on new connections are refused."""
     return limit() - store_files_max() - limit() // 8
 
 
-def check_connection(sock: socket.socket) -> None:
-    """Close an accepted connection if it uses a reserved file number.  Raises OSError in that case."""
-    if sock.fileno() >= reserved_files_start():
-        sock.close()
-        raise OSError(errno.EMFILE, f"too many open files: the limit of this process is {limit()}")
+def is_reserved(sock: socket.socket) -> bool:
+    """Say whether an accepted connection uses a reserved file number.  It must then be closed before the next is accepted."""
+    return sock.fileno() >= reserved_files_start()
 
 
 def sessions_max(wanted: int) -> int:

@@ -199,7 +199,7 @@ class Poller:
         """
         self._postponed: dict[Watch, int] = {}
         """The sockets of sessions that wait for such a turn, the oldest first, with their events."""
-        self._idlers: dict[Pending[None], None] = {}
+        self._idlers: dict[Pending[bool], None] = {}
         """The waiters of `wait_idle`, the oldest first."""
         self._gate = ThreadGate()
         self.run_gated = self._gate.run
@@ -230,12 +230,12 @@ class Poller:
         """Settle a Pending at a time of trio's clock.  It may be kept until then, so use this for short times only."""
         heapq.heappush(self._timers, (deadline, next(self._timer_numbers), signal))
 
-    async def wait_idle(self) -> None:
-        """Wait until no task, socket or timer is ready, or until `idle_due_at`.  Waiters continue one at a time, the oldest first."""
-        signal: Pending[None] = Pending()
+    async def wait_idle(self) -> bool:
+        """Wait until no task, socket or timer is ready (True), or until `idle_due_at`.  Waiters continue singly, the oldest first."""
+        signal: Pending[bool] = Pending()
         self._idlers[signal] = None
         try:
-            await signal.wait()
+            return await signal.wait()
         finally:
             del self._idlers[signal]
 
@@ -292,7 +292,7 @@ class Poller:
             if postponed:
                 self._continue_sessions()
             if idlers and (is_idle or time >= self.idle_due_at):
-                next(iter(idlers)).settle(None)
+                next(iter(idlers)).settle(is_idle)
                 self._finish_turn()
             if (time := self._now()) >= timers[0][0]:
                 while timers[0][0] <= time or timers[0][2].is_settled:
@@ -346,6 +346,10 @@ class Watch:
         self._bytes_max = RECEIVE_BYTES
         self._is_missed = False
         """The socket may be readable or closed, and the kernel will not report that again."""
+        self.has_ended = False
+        """The peer has closed or reset the connection.  Its last bytes may still be unread."""
+        self.on_end: Callable[[], None] | None = None
+        """Called at that moment, outside any task."""
         self._waiting = wait_message(self._abort_read)
         try:
             poller.register(self._file, _READING)
@@ -420,7 +424,9 @@ class Watch:
             reschedule(task)
         # The kernel reports the end of the stream once, maybe together with the last bytes.
         if flags & _ENDED:
-            self._is_missed = True
+            self._is_missed = self.has_ended = True
+            if self.on_end is not None:
+                self.on_end()
         return flags != _OUT
 
     def close(self) -> None:
@@ -428,7 +434,7 @@ class Watch:
         del self._poller.watches[self._file]
         with contextlib.suppress(OSError, ValueError):  # the event loop has ended
             self._poller.unregister(self._file)
-        self._file, self._waiting, self._is_missed = -1, None, True
+        self._file, self._waiting, self._is_missed, self.on_end = -1, None, True, None
         self._wake_reader(outcome.Error(trio.ClosedResourceError("another task closed this connection")))
         task, self._writer = self._writer, None
         if task is not None:

@@ -18,7 +18,7 @@ from collections.abc import Callable
 import trio
 
 from dsdb.env.network import Address, Network, NodeStream, TcpListener, TcpNetwork, TcpStream
-from dsdb.env.poller import RECEIVE_BYTES_MORE
+from dsdb.env.poller import RECEIVE_BYTES_MORE, Watch
 from dsdb.large_imports import deferrable_imports
 from dsdb.tls.channel import TlsChannel
 from dsdb.tls.errors import HandshakeError
@@ -73,6 +73,15 @@ class TlsStream(NodeStream, trio.abc.HalfCloseableStream):
     def ends(self) -> tuple[tuple[str, int], ...]:
         """Return the addresses of both sides, as its transport does."""
         return self._transport.ends
+
+    @property
+    def watch(self) -> Watch | None:
+        """Return the poller's watch of the transport."""
+        return self._transport.watch
+
+    def is_silent(self) -> bool:
+        """Say whether a receive is known to wait."""
+        return not self._may_have_more and self._transport.is_silent()
 
     async def receive_some(self, max_bytes: int | None = None) -> bytes:
         """Receive at least one byte, or b"" at the end of the stream."""

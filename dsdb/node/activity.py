@@ -82,6 +82,8 @@ class ActivityRequest(msgspec.Struct, frozen=True, kw_only=True):
     open_at: tuple[Timestamp, float] | None = None
     parties: tuple[Party, ...] | None = None
     """Return only the sessions and transactions of these."""
+    count_in: str | None = None
+    """Return only the number of sessions in this database.  Nodes of 0.5 ignore it."""
 
 
 class ActivityReply(msgspec.Struct, frozen=True, kw_only=True):
@@ -165,6 +167,8 @@ class Activity:
 
     async def serve(self, request: ActivityRequest) -> ActivityReply:
         """Return the rows of this node."""
+        if request.count_in is not None:
+            return ActivityReply(count=self._sessions().count_in(request.count_in))
         now_us = self._clock.wall_ms() * 1000
         if request.resets_statements:
             self._sessions().running.statistics.reset()
@@ -263,6 +267,11 @@ class Activity:
         """Count the sessions of a user at all nodes that answer."""
         replies, _ = await self._gather(ActivityRequest(count_of=user))
         return sum(reply.count for reply in replies.values())
+
+    async def count_sessions_in(self, database: str) -> int:
+        """Count the sessions in a database at all nodes that answer.  Nodes of 0.5 list theirs instead."""
+        replies, _ = await self._gather(ActivityRequest(sessions=True, count_in=database))
+        return sum(reply.count + sum(info.database == database for info in reply.sessions) for reply in replies.values())
 
     async def slow_statements(self) -> tuple[list[SlowStatementInfo], list[str]]:
         """Return the slowest statements of all nodes, by node, and a sentence for each gap."""

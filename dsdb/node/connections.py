@@ -11,15 +11,23 @@ Invariants:
 - A refused client gets the reason in its own protocol.  The node logs it once in REFUSAL_LOG_S for each host and reason, because a refused
   node keeps trying.
 - At most OPENINGS_MAX connections may still owe their first bytes.  One more closes the oldest, so silent clients never block others.
+- A client that is closed for a limit gets an error too: PostgreSQL's if its protocol is unknown, and an alert during a TLS handshake.
+- Clients wait in the `LogInQueue` before their handshake.  Nodes never do, nor do requests to cancel in plain text.
 """
 
+import itertools
 import logging
+from collections import OrderedDict
+from contextlib import suppress
 from typing import Protocol
 
+import msgspec
 import trio
 
-from dsdb.env import NodeListener, NodeStream
+from dsdb.env import NodeListener, NodeStream, open_files
 from dsdb.env.network import TcpStream
+from dsdb.env.pending import Pending
+from dsdb.env.poller import RECEIVE_BYTES, Poller, current_poller
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.env.tls import TlsStream, UntrustedError, accept_tls, linger
 from dsdb.large_imports import deferrable_imports
@@ -27,12 +35,12 @@ from dsdb.protocol.frames import SQL_MAGIC_PREFIX
 from dsdb.protocol.postgres.messages import ACCEPTS_TLS, POSTGRES_GSS, POSTGRES_TLS, REFUSES_ENCRYPTION, is_cancel_request, is_postgres
 from dsdb.rpc import RpcServer
 from dsdb.rpc.frames import RPC_MAGIC
-from dsdb.session.accept import send_final_error
+from dsdb.session.accept import final_error, send_final_error
 from dsdb.session.limits import SessionLimits
 from dsdb.session.log_ins import Client
-from dsdb.sql.errors import InvalidAuthorizationError, SqlError
+from dsdb.sql.errors import InvalidAuthorizationError, SqlConnectionError, SqlError, TooManyConnectionsError
 from dsdb.sql.ports.cluster import Encryption
-from dsdb.tls.identity import Identity
+from dsdb.tls.identity import NODE_PROTOCOL, Identity
 
 with deferrable_imports():
     from dsdb.tls.credentials import NodeCredentials
@@ -41,12 +49,24 @@ log = logging.getLogger("dsdb.node")
 
 OPENING_S = 10.0
 """Time limit for the first bytes of a connection, including the TLS handshake."""
-OPENINGS_MAX = 256
-"""Connections that still owe their first bytes.  A handshake takes some milliseconds, so only stalled clients reach this number."""
+OPENINGS_MAX = 2048
+"""Connections that still owe their first bytes, if the open files allow.  A pool may open all its sockets before it writes to any."""
+ACCEPTS_MAX = 16
+"""Connections accepted in one loop iteration."""
+PAUSE_S = 0.1
+"""Pause of accepting while there is no room for a connection."""
+LOG_IN_GAP_S, TLS_GAP_S = 0.005, 0.010
+"""Time from one log-in to the next while the loop is never idle: some five times what opening and closing a session costs."""
+BURST_S = 0.1
+"""Unused time counts for later log-ins up to this."""
 REFUSAL_LOG_S, REFUSAL_LINES_MAX = 60.0, 100
 """Within so many seconds, the log gets no refusal twice, and at most so many different ones.  The metric counts all."""
 _MAGIC_BYTES = len(RPC_MAGIC)
 _TLS_HANDSHAKE = 0x16
+_TLS_INTERNAL_ERROR = b"\x15\x03\x03\x00\x02\x02\x50"
+"""A fatal alert (RFC 8446, section 6)."""
+_NODE_PROTOCOL = NODE_PROTOCOL.encode()
+_TRY_AGAIN = "Try again later, or at another node."
 _PLAIN_TO_TLS = "this node speaks TLS only"
 _TLS_TO_PLAIN = "this node has no certificates and does not speak TLS\n"
 _UNKNOWN_PROTOCOL = (
@@ -61,6 +81,69 @@ class ServeClient(Protocol):
         """Serve one connection until it ends."""
 
 
+class LogInQueue:
+    """Gives log-ins all the time that the event loop has to spare, and a fixed rate if it has none.
+
+    The oldest and the newest waiter alternate.  In order of arrival, clients with a time limit would all get in just before they give up.
+    """
+
+    def __init__(self) -> None:
+        self.waiters: OrderedDict[Pending[None], float] = OrderedDict()
+        """The oldest first, each with the gap that follows it."""
+        self._due_at = float("-inf")
+        self._is_running = False
+        self._takes_newest = itertools.cycle((False, True))
+
+    async def wait_turn(self, stream: NodeStream, gap_s: float, nursery: trio.Nursery) -> None:
+        """Wait until a client may log in.  Raises BrokenResourceError if it has to wait, and leaves."""
+        if (poller := current_poller()) is None or (watch := stream.watch) is None:
+            return
+        if not self.waiters and trio.current_time() >= self._due_at:
+            self._charge(gap_s)
+            return
+        if not watch.has_ended:
+            turn: Pending[None] = Pending()
+            self.waiters[turn], watch.on_end = gap_s, lambda: turn.settle(None)
+            if not self._is_running:
+                self._is_running = True
+                nursery.start_soon(self._run, poller)
+            try:
+                await turn.wait()
+            finally:
+                self.waiters.pop(turn, None)
+        if watch.has_ended:
+            raise trio.BrokenResourceError("the client has left")
+
+    async def _run(self, poller: Poller) -> None:
+        while self.waiters:
+            with trio.move_on_at(self._due_at):
+                while self.waiters:
+                    if await poller.wait_idle() and self.waiters:
+                        self._release()
+            while self.waiters and trio.current_time() >= self._due_at:
+                self._charge(self._release())
+        self._is_running = False
+
+    def _release(self) -> float:
+        turn, gap_s = self.waiters.popitem(last=next(self._takes_newest))
+        turn.settle(None)
+        return gap_s
+
+    def _charge(self, gap_s: float) -> None:
+        self._due_at = max(self._due_at, trio.current_time() - BURST_S) + gap_s
+
+
+class _Opening(msgspec.Struct):
+    """A connection before it is handed on."""
+
+    stream: NodeStream
+    """The TLS stream, once there is one."""
+    scope: trio.CancelScope
+    """Limits the time for its first bytes."""
+    data: bytes = b""
+    """The first bytes of `stream`."""
+
+
 class ConnectionDispatcher:
     """Accepts connections and hands each to its protocol."""
 
@@ -73,6 +156,8 @@ class ConnectionDispatcher:
         self._credentials = credentials
         # Connections that still owe their first bytes, oldest first.
         self._openings: dict[trio.CancelScope, None] = {}
+        self._openings_max = min(OPENINGS_MAX, open_files.limit() // 4)
+        self.log_ins = LogInQueue()
         self.refused = 0
         """Connections refused because of a wrong or missing certificate."""
         self._logged_at: dict[tuple[str, str], float] = {}
@@ -80,53 +165,86 @@ class ConnectionDispatcher:
 
     async def accept(self, listener: NodeListener, nursery: trio.Nursery) -> None:
         """Accept connections until cancelled."""
-        while True:
+        for number in itertools.count(1):
+            while len(self.log_ins.waiters) >= self._openings_max:  # noqa: ASYNC110 (further clients wait in the kernel)
+                await trio.sleep(PAUSE_S)
             try:
                 stream = await listener.accept()
             except OSError as error:
                 log.warning("a connection was not accepted: %s", error)  # out of file descriptors; open connections go on
-                await trio.sleep(0.1)
+                await trio.sleep(PAUSE_S)
                 continue
-            self._tasks.start_job(nursery, "connections served", self.greet, stream)
-            # Let each connection start before the next.  Trio starts tasks in random order, and a busy node may find many connections
-            # waiting.  Otherwise the oldest could be closed for a newer one although it has already sent its first bytes.
-            await trio.lowlevel.checkpoint()
+            if isinstance(stream, TcpStream) and open_files.is_reserved(stream.sock):
+                await self._refuse_for_files(stream)
+            else:
+                self._tasks.start_job(nursery, "connections served", self._greet, stream, nursery)
+            # Let these connections start.  Otherwise the oldest could be closed for a newer one although it has sent its first bytes.
+            if not number % ACCEPTS_MAX:
+                await trio.lowlevel.checkpoint()
 
-    async def greet(self, stream: NodeStream) -> None:
+    async def _refuse_for_files(self, stream: TcpStream) -> None:
+        reason = f"the node has too many open files: its limit is {open_files.limit()}"
+        self._log_once(stream, reason)
+        opening = _Opening(stream, trio.move_on_after(PAUSE_S))
+        async with stream:
+            with suppress(trio.BrokenResourceError):
+                with opening.scope:
+                    await self._open(opening, None)
+                _dismiss(opening, TooManyConnectionsError(reason, hint=_TRY_AGAIN))
+
+    async def _greet(self, stream: NodeStream, nursery: trio.Nursery) -> None:
         """Serve a connection until it ends."""
-        raw = stream
+        opening = _Opening(stream, trio.move_on_after(OPENING_S))
         try:
-            with trio.move_on_after(OPENING_S) as scope:
-                data, stream = await self._open(raw, scope)
-            if scope.cancelled_caught:
-                return
-            await self._dispatch(stream, data)
+            with opening.scope as scope:
+                await self._open(opening, nursery)
+            if not scope.cancelled_caught:
+                await self._dispatch(opening.stream, opening.data)
+            elif trio.current_time() < scope.deadline:
+                _dismiss(opening, TooManyConnectionsError("too many connections have not begun their log-in", hint=_TRY_AGAIN))
+            else:
+                _dismiss(opening, SqlConnectionError(f"the log-in did not begin within {OPENING_S:g} seconds"))
         except UntrustedError as error:
-            self._log_refusal(raw, str(error))
+            self._log_refusal(stream, str(error))
         except (trio.BrokenResourceError, trio.ClosedResourceError):
-            pass  # the client left before it sent anything
+            pass  # the client has left
         finally:
             with trio.CancelScope(shield=True):
-                await stream.aclose()
+                await opening.stream.aclose()
 
-    async def _open(self, stream: NodeStream, scope: trio.CancelScope) -> tuple[bytes, NodeStream]:
-        """Return the first bytes, and the stream to continue with: the TLS stream if the client speaks TLS."""
-        if len(self._openings) >= OPENINGS_MAX:
+    async def _open(self, opening: _Opening, nursery: trio.Nursery | None) -> None:
+        """Read the first bytes, after a TLS handshake if the client begins one.  nursery: for the queue; None to bypass that."""
+        stream, credentials = opening.stream, self._credentials
+        self._add_opening(opening.scope)
+        try:
+            opening.data = data = await read_opening(stream, has_tls=credentials is not None)
+            if credentials is not None and data[:1] == bytes([_TLS_HANDSHAKE]):
+                assert isinstance(stream, TcpStream), stream
+                # A node names its protocol in its ClientHello.  That proves nothing, and only spares it the queue.
+                opening.data += await stream.receive_some()
+                if nursery is not None and _NODE_PROTOCOL not in opening.data:
+                    await self._wait_turn(opening, TLS_GAP_S, nursery)
+                opening.stream, opening.data = await accept_tls(stream, credentials.server(), opening.data, credentials.binding), b""
+                opening.data = await read_magic(opening.stream)
+            elif nursery is not None and (data.startswith(SQL_MAGIC_PREFIX) or (is_postgres(data) and not is_cancel_request(data))):
+                await self._wait_turn(opening, LOG_IN_GAP_S, nursery)
+        finally:
+            self._openings.pop(opening.scope, None)
+
+    def _add_opening(self, scope: trio.CancelScope) -> None:
+        if len(self._openings) >= self._openings_max:
             oldest = next(iter(self._openings))
             del self._openings[oldest]
             oldest.cancel()
         self._openings[scope] = None
-        try:
-            # Without certificates, the session answers a request for encryption.
-            data = await (read_magic(stream) if self._credentials is None else read_opening(stream, has_tls=True))
-            if self._credentials is not None and data[:1] == bytes([_TLS_HANDSHAKE]):
-                assert isinstance(stream, TcpStream), stream
-                context = self._credentials.server()
-                stream = await accept_tls(stream, context, data, self._credentials.binding)
-                data = await read_magic(stream)
-            return data, stream
-        finally:
-            self._openings.pop(scope, None)
+
+    async def _wait_turn(self, opening: _Opening, gap_s: float, nursery: trio.Nursery) -> None:
+        """Wait in the queue.  Meanwhile the client owes nothing, so no limit applies to it."""
+        self._openings.pop(opening.scope, None)
+        opening.scope.deadline = float("inf")
+        await self.log_ins.wait_turn(opening.stream, gap_s, nursery)
+        opening.scope.deadline = trio.current_time() + OPENING_S
+        self._add_opening(opening.scope)
 
     async def _dispatch(self, stream: NodeStream, data: bytes) -> None:
         identity = stream.identity
@@ -192,6 +310,9 @@ class ConnectionDispatcher:
 
     def _log_refusal(self, stream: NodeStream, reason: str) -> None:
         self.refused += 1
+        self._log_once(stream, reason)
+
+    def _log_once(self, stream: NodeStream, reason: str) -> None:
         peer, now = _peer_of(stream), trio.current_time()
         self._logged_at = {refusal: at for refusal, at in self._logged_at.items() if now - at < REFUSAL_LOG_S}
         refusal = peer.rpartition(":")[0], reason
@@ -200,17 +321,30 @@ class ConnectionDispatcher:
             log.warning("a connection from %s is refused: %s", peer, reason)
 
 
+def _dismiss(opening: _Opening, error: SqlError) -> None:
+    """Tell a client without waiting why its connection is about to be closed.  A node just connects again.  Raises BrokenResourceError."""
+    stream, data = opening.stream, opening.data
+    if isinstance(stream, TcpStream):
+        # Closing with unread input could discard the message.
+        data += stream.receive_nowait(RECEIVE_BYTES) or b""
+    if data[:1] == bytes([_TLS_HANDSHAKE]):
+        if _NODE_PROTOCOL not in data:
+            stream.send_nowait(_TLS_INTERNAL_ERROR)
+    elif not data.startswith(RPC_MAGIC):
+        stream.send_nowait(final_error(error, is_native=data.startswith(SQL_MAGIC_PREFIX)))
+
+
 async def refuse_client(stream: NodeStream, error: SqlError, first_bytes: bytes) -> None:
     """Send a client that gets no session an error in its protocol."""
     await send_final_error(stream, error, first_bytes, SessionLimits())
 
 
-async def read_opening(stream: NodeStream, first_bytes: bytes = b"", *, has_tls: bool) -> bytes:
+async def read_opening(stream: NodeStream, *, has_tls: bool) -> bytes:
     """Answer the requests for encryption with which PostgreSQL's clients begin, and return the magic that follows.
 
-    These clients show no error that answers such a request.  first_bytes: a magic that the caller has read.
+    These clients show no error that answers such a request.
     """
-    data = first_bytes or await read_magic(stream)
+    data = await read_magic(stream)
     while data in (POSTGRES_TLS, POSTGRES_GSS):
         # Nothing after these 8 bytes has been read, so TLS protects all that follows.
         await stream.send_all(ACCEPTS_TLS if has_tls and data == POSTGRES_TLS else REFUSES_ENCRYPTION)

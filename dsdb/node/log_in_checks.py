@@ -77,7 +77,7 @@ class NodeRoles:
 
     async def count_sessions_in(self, database: str) -> int:
         """Do the same for a database."""
-        return sum(info.database == database for info in (await self._activity().sessions())[0])
+        return await self._activity().count_sessions_in(database)
 
     def now_us(self) -> int:
         """Return the wall clock in microseconds."""

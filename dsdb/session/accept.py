@@ -3,6 +3,7 @@
 import logging
 
 import trio
+from msgspec.structs import replace
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.protocol.errors import ProtocolError
@@ -16,7 +17,7 @@ from dsdb.session.native.answer import error_message
 from dsdb.session.native.connection import NativeConnection
 from dsdb.session.native.handshake import NativeHandshake
 from dsdb.session.server import SessionServer
-from dsdb.sql.errors import ProtocolViolationError, SqlError
+from dsdb.sql.errors import ProtocolViolationError, SqlConnectionError, SqlError, TooManyConnectionsError
 
 with deferrable_imports():
     from dsdb.session.postgres.connection import PostgresConnection
@@ -24,12 +25,16 @@ with deferrable_imports():
 
 _LOG = logging.getLogger(__name__)
 
+CROWDED_LINGER_S = 0.1
+"""Replaces `linger_seconds` while there are twice as many connections as sessions are allowed."""
+
 
 async def serve_client(server: SessionServer, stream: trio.abc.Stream, first_bytes: bytes = b"", *, client: Client = ANYBODY) -> None:
     """Serve one connection until it ends, and close it.  first_bytes: bytes that were already read, part of the magic or more."""
     async with stream:
-        # Beyond twice the number of sessions, even a refusal costs too much.
         if server.connections >= 2 * server.limits.sessions_max:
+            error = TooManyConnectionsError(f"the node has {server.connections} connections, its maximum", hint="Try again later.")
+            await send_final_error(stream, error, first_bytes, replace(server.limits, linger_seconds=CROWDED_LINGER_S))
             return
         server.connections += 1
         try:
@@ -40,21 +45,27 @@ async def serve_client(server: SessionServer, stream: trio.abc.Stream, first_byt
 
 async def send_final_error(stream: trio.abc.Stream, error: ProtocolError | SqlError, data: bytes, limits: SessionLimits) -> None:
     """Tell a client why it gets no session, or loses it.  data: its first bytes.  The caller closes the connection."""
+    await send_last(stream, final_error(error, is_native=not is_postgres(data)), limits)
+
+
+def final_error(error: ProtocolError | SqlError, *, is_native: bool) -> bytes:
+    """Encode the error that ends a connection."""
     shown = error if isinstance(error, SqlError) else ProtocolViolationError(str(error))
-    answer = error_response(shown, is_fatal=True) if is_postgres(data) else encode_message(error_message(SESSION_STREAM, shown))
-    await send_last(stream, answer, limits)
+    return encode_message(error_message(SESSION_STREAM, shown)) if is_native else error_response(shown, is_fatal=True)
 
 
 async def _serve_admitted(server: SessionServer, stream: trio.abc.Stream, data: bytes, client: Client) -> None:
     connection: PostgresConnection | NativeConnection | None = None
     try:
-        with trio.move_on_after(server.limits.handshake_seconds):
+        with trio.move_on_after(server.limits.handshake_seconds) as scope:
             while len(data) < MAGIC_BYTES:
                 data += await read_some(stream, server.limits)
             if is_postgres(data):
                 connection = await accept_postgres(stream, data, server, client)
             else:
                 connection = await NativeHandshake(stream, server).open(data, client)
+        if scope.cancelled_caught:
+            raise SqlConnectionError(f"the log-in did not finish within {server.limits.handshake_seconds:g} seconds")
     except (ProtocolError, SqlError) as error:
         await send_final_error(stream, error, data, server.limits)
     except (trio.BrokenResourceError, trio.ClosedResourceError):

@@ -9,6 +9,9 @@ of the connection is noticed:
     sweeper                                     ┊ still running, or has tables: start the watcher
     watcher                                     └─ read ─ Cancel 2 ▸ interrupt ─ read ─ Execute 3 ▸ hand over, end
 
+A statement whose client has left is cancelled once it has run for `watch_seconds`.  The poller reports that without a read, so also behind
+unread messages.  Shorter statements finish, because some programs send a write and disconnect, which works with PostgreSQL.
+
 Invariants:
 - At most one task reads the connection at any time, and at most one writes to it: the connection's own task or, while that waits for a
   listener's next statement, a task that sends notifications.
@@ -61,6 +64,8 @@ class ClientConnection(abc.ABC, Generic[Message]):
         self.session = session
         self._limits = session.limits
         session.watch = self._watch
+        if self._link.watch is not None:
+            self._link.watch.on_end = self._note_end
         self._listener = session.state.listener
         # Messages that were read and wait for their turn.
         self._inbox = inbox
@@ -270,14 +275,28 @@ class ClientConnection(abc.ABC, Generic[Message]):
         """Whether nothing more should be read while a statement runs."""
         return len(self._inbox) >= self._limits.waiting_statements_max or self._inbox_bytes > self._limits.waiting_bytes_max
 
+    def _note_end(self) -> None:
+        """Act on the poller's report that the client has left, before the next sweep would."""
+        if not self.is_reading_input and self._nursery is not None and self.session.running_s >= self._limits.watch_seconds:
+            self._is_at_end |= self._cancel_abandoned()
+
     def _watch(self) -> None:
-        if self._is_watching or self.is_reading_input or self._is_at_end or self._fault is not None or self._nursery is None:
+        if self._is_watching or self.is_reading_input or self._fault is not None or self._nursery is None:
             return
-        if self._link.is_silent() or self._is_inbox_full:
+        if self._is_at_end or (self._link.watch is not None and self._link.watch.has_ended):
+            self._is_at_end |= self._cancel_abandoned()
+        if self._is_at_end or self._link.is_silent() or self._is_inbox_full:
             return  # the next sweep looks again
         self._is_watching = True
         self._watcher_ended = trio.Event()
         self._nursery.start_soon(self._read_during_statement)
+
+    def _cancel_abandoned(self) -> bool:
+        """Cancel the running statement, whose client has left, unless a setting forbids that.  Return whether it is cancelled."""
+        if not self.session.running_id or self.session.state.settings["cancel_on_disconnect"] != "on":
+            return False
+        self.session.interrupt(None)
+        return True
 
     async def _read_during_statement(self) -> None:
         try:
@@ -288,8 +307,7 @@ class ClientConnection(abc.ABC, Generic[Message]):
                 except _READ_ERRORS as error:
                     self._stop_reading(error)
                 if self._is_at_end or self._fault is not None:
-                    if self.session.running_id and self.session.state.settings["cancel_on_disconnect"] == "on":
-                        self.session.interrupt(None)
+                    self._cancel_abandoned()
                     return
                 if not self.session.running_id or self.is_reading_input or self._is_inbox_full:
                     return

@@ -11,7 +11,7 @@ from functools import partial
 import pyarrow as pa
 import trio
 
-from dsdb.env.network import TcpStream
+from dsdb.env.network import NodeStream, TcpStream
 from dsdb.session.limits import SessionLimits
 
 _LINGER_STEPS = 10
@@ -27,10 +27,10 @@ class Link:
         """Returns the bytes that have arrived, b"" at the end.  Raises BrokenResourceError, ClosedResourceError, OSError."""
         self.send_nowait: Callable[[bytes], int] = lambda _: 0
         """Sends what the stream takes without waiting, and returns the number of bytes.  Raises BrokenResourceError."""
-        self.is_silent: Callable[[], bool] = lambda: False
+        self.is_silent: Callable[[], bool] = stream.is_silent if isinstance(stream, NodeStream) else lambda: False
         """Returns True if `receive` is known to wait."""
-        if type(stream) is TcpStream:
-            self.is_silent = stream.is_silent
+        self.watch = stream.watch if isinstance(stream, NodeStream) else None
+        if isinstance(stream, TcpStream):
             self.receive, self.send_nowait = partial(stream.receive, read_bytes), stream.send_nowait
 
     async def _receive(self) -> bytes:

@@ -6,7 +6,7 @@
     drain    ends idle sessions at once with 57P01, the others after their statement or at the end of the grace period
 
 Invariants:
-- There are at most `sessions_max` sessions.  Another client receives 53300 after its Hello, and is disconnected.
+- There are at most `sessions_max` sessions.  Another client receives 53300 after its Hello, unless it is one of the first superusers.
 - A session that a cut-off node has admitted runs nothing once the node learns that its role had changed.
 - A statement that follows another within one sweep costs the server nothing.
 """
@@ -42,6 +42,8 @@ FOLDED_MIN = 256
 """The sweep moves the times of statements into their histogram once there are so many."""
 LATE_S = 0.005
 """If the sweep is later than this, the node has kept its statements waiting."""
+RESERVED_SESSIONS = 3
+"""Superusers can have so many sessions even if other roles fill the node."""
 SESSION_ID_MS = 10
 """The first session id after a restart rises by one in this time, so it stays ahead of up to 100 new sessions a second."""
 
@@ -82,6 +84,7 @@ class SessionServer:
         # In the order in which they began.
         self._sessions: dict[Session, None] = {}
         self._by_pid: dict[int, Session] = {}
+        self._of_superusers: set[Session] = set()
         self._next_session_id = 1
         self.connections = 0
         """Accepted connections, including those that have not sent a Hello."""
@@ -180,11 +183,16 @@ class SessionServer:
         """Count the sessions of a user."""
         return sum(session.state.login_user == user for session in self._sessions)
 
+    def count_in(self, database: str) -> int:
+        """Count the sessions in a database."""
+        return sum(session.state.database == database for session in self._sessions)
+
     def remove(self, session: Session) -> None:
         """Forget a session that has ended."""
         if session in self._sessions:
             del self._sessions[session]
             session.count_times(has_ended=True)
+        self._of_superusers.discard(session)
         self._by_pid.pop(session.state.pid, None)
         self.running.sessions.pop(session, None)
         self.running.limited.pop(session, None)
@@ -280,7 +288,7 @@ class SessionServer:
     ) -> Session:
         """Open a session, whose memory account the calling task has from now on."""
         self._check_accepting()
-        if len(self._sessions) >= self.limits.sessions_max:
+        if len(self._sessions) >= self.limits.sessions_max and not (role.is_superuser and self._has_reserve()):
             raise TooManyConnectionsError(
                 f"the node serves {len(self._sessions)} sessions, its maximum", hint="Close sessions, or connect to another node."
             )
@@ -296,7 +304,12 @@ class SessionServer:
         begin_settings(state, role, catalog, of_cluster=self.default_settings, of_client=settings)
         self._next_session_id += 1
         self._sessions[session], self._by_pid[state.pid] = None, session
+        if role.is_superuser:
+            self._of_superusers.add(session)
         return session
+
+    def _has_reserve(self) -> bool:
+        return len(self._of_superusers) < min(RESERVED_SESSIONS, self.limits.sessions_max)
 
     def refuse_new(self, reason: str | None) -> None:
         """Refuse new sessions with this reason, or accept them again (None).  Existing sessions continue."""

@@ -15,6 +15,7 @@ Not here: reading and answering a client's messages (`connection`), and the swee
 import logging
 from collections.abc import Callable, Sequence
 from functools import partial
+from itertools import islice
 
 import msgspec
 import trio
@@ -58,6 +59,8 @@ _LOG = logging.getLogger(__name__)
 NEVER = float("inf")
 MARKS_MAX = 256
 """The sweep sums the marks of a statement's timeline once there are so many."""
+SWEPT_MAX = 100
+"""Sessions that one sweep checks.  More take turns, or else a long queue would use the time that could shorten it."""
 SHORT_S = 0.5
 """A statement that runs for longer is not short, even if it computes little: it sleeps, streams or waits for a lock."""
 _WORKING = (Purpose.COMPUTING, Purpose.PLANNING, Purpose.NODE)
@@ -116,14 +119,15 @@ class RunningStatements:
         admission.sweep(now, lag_s, usages)
 
     def sweep(self, now: float) -> None:
-        """Check each session that is active, and forget the others."""
+        """Check the next sessions, and forget those that are no longer active."""
         self.sweeps += 1
         behind: list[bool] = []
-        for session in list(self.sessions):
+        for session in list(islice(self.sessions, SWEPT_MAX)):
             if (is_behind := session.sweep(now)) is not None:
                 behind.append(is_behind)
-            if not session.is_swept:
-                del self.sessions[session]
+            del self.sessions[session]
+            if session.is_swept:
+                self.sessions[session] = None
         self.on_sweep(2 * sum(behind) >= len(behind) > 0)
 
     def wake_sweep(self) -> None:
@@ -337,6 +341,11 @@ class Session:
         elif has_ended:
             counts.fatal += self.ending is not None
             counts.abandoned += self.ending is None and self.is_abandoned
+
+    @property
+    def running_s(self) -> float:
+        """Return the age of the running statement, or 0."""
+        return self._now() - self._began if self.running_id else 0.0
 
     @property
     def _shown_statement(self) -> str:

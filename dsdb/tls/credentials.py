@@ -20,7 +20,7 @@ from dsdb.tls.channel import TlsChannel
 from dsdb.tls.contexts import client_context, http_context, server_context
 from dsdb.tls.errors import CertificateError, HandshakeError
 from dsdb.tls.files import node_files
-from dsdb.tls.identity import Identity
+from dsdb.tls.identity import NODE_PROTOCOL, Identity
 
 log = logging.getLogger("dsdb.tls")
 
@@ -119,6 +119,7 @@ class NodeCredentials:
 
     def _read(self) -> _Contexts:
         server, client = server_context(self._files), client_context(self._files)
+        client.set_alpn_protocols([NODE_PROTOCOL])
         anybody = client_context(self._files, checks_host=False)
         try:
             identity = _handshake_with_itself(server, anybody, None)

@@ -13,6 +13,8 @@ import msgspec
 
 NODE_URI = "dsdb:node"
 _USER_URI = "dsdb:user:"
+NODE_PROTOCOL = "dsdb-rpc"
+"""Nodes offer it by ALPN, so that their handshakes do not wait behind those of clients."""
 
 USER_NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.@+-]{0,62}")
 """User names that can have a certificate, because the name is part of a file name."""

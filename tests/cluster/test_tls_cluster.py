@@ -22,7 +22,8 @@ from click.testing import CliRunner
 import dsdb
 from dsdb.cli.processes import NodeProcess, ProcessCluster
 from dsdb.cli.start import start_command
-from dsdb.env import Address, parse_address
+from dsdb.env import Address, open_files, parse_address
+from dsdb.node.connections import OPENINGS_MAX
 from dsdb.node.node import Node
 from dsdb.node.node_config import NodeConfig, StartError
 from dsdb.protocol.frames import SQL_MAGIC
@@ -332,14 +333,14 @@ def open_session(url: str) -> None:
 def test_untrusted_and_silent_connections_do_not_block_others(secure: ProcessCluster) -> None:
     """`tests/rpc/test_connections.py` checks how soon they are closed, in simulated time."""
     node = secure.nodes[1]
-    silent = [raw_connection(node) for _ in range(400)]
+    silent = [raw_connection(node) for _ in range(min(OPENINGS_MAX, open_files.raise_limit() // 4) + 50)]
     try:
         for number, sock in enumerate(silent):
             if number % 2:
                 sock.sendall(b"\x16\x03\x01\x02\x00\x01\x00\x01")  # the beginning of a handshake
         for _ in range(3):
             open_session(secure.url_of([node]))
-        assert silent[0].recv(1) == b""  # the node closed the oldest to make room
+        assert silent[0].recv(1) == b"E"  # the node closed the oldest to make room
     finally:
         for sock in silent:
             sock.close()

@@ -6,11 +6,12 @@ from functools import partial
 from types import SimpleNamespace
 from typing import cast
 
+import pytest
 import trio
 
 from dsdb.env import Address
 from dsdb.env.network import TcpNetwork
-from dsdb.node.connections import OPENING_S, OPENINGS_MAX, ConnectionDispatcher
+from dsdb.node.connections import OPENING_S, ConnectionDispatcher
 from dsdb.rpc import Registry, RpcServer
 from dsdb.rpc.frames import RPC_MAGIC, FrameKind, FrameReader, encode_frame
 from dsdb.session.accept import serve_client
@@ -21,6 +22,12 @@ from tests.sim.network import SimNetwork
 from tests.sim.simulated_time import run_in_simulated_time
 
 PORT = Address("10.0.0.1", 7432)
+OPENINGS_MAX = 64
+
+
+@pytest.fixture(autouse=True)
+def few_openings(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("dsdb.node.connections.OPENINGS_MAX", OPENINGS_MAX)
 
 
 def _dispatcher() -> ConnectionDispatcher:
@@ -70,11 +77,12 @@ def test_the_oldest_silent_connection_is_closed_at_once_to_make_room() -> None:
             await other.send_all(RPC_MAGIC + encode_frame(FrameKind.PING, 0, 0, b""))
             (frame,) = FrameReader().feed(await other.receive_some())
             assert frame.kind == FrameKind.PONG
-            assert await silent[0].receive_some() == b""
+            assert b"53300" in b"".join([data async for data in silent[0]])
             assert trio.current_time() - began < 0.1, "the node waited until silent connections timed out"
             with trio.move_on_after(OPENING_S / 2) as waiting:
                 await silent[1].receive_some()
             assert waiting.cancelled_caught, "the node closed more connections than necessary"
+            assert b"did not begin within 10 seconds" in b"".join([data async for data in silent[1]])
             nursery.cancel_scope.cancel()
 
     run_in_simulated_time(main)

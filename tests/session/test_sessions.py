@@ -229,7 +229,9 @@ def test_the_magic_bytes_may_come_in_pieces() -> None:
 
 def test_a_client_that_sends_no_greeting_is_disconnected() -> None:
     async def test(gateway: Gateway) -> None:
-        assert await gateway.connect().hear() is None
+        client = gateway.connect()
+        assert (await client.hear()).message == "the log-in did not finish within 0.05 seconds"
+        assert await client.hear() is None
 
     run_with(test, handshake_seconds=0.05)
 
@@ -625,6 +627,28 @@ def test_a_session_above_the_limit_is_refused() -> None:
         await gateway.connect().open()
 
     run_with(test, sessions_max=2)
+
+
+def test_a_connection_beyond_twice_the_limit_gets_an_error() -> None:
+    async def test(gateway: Gateway) -> None:
+        gateway.connect(), gateway.connect()
+        await trio.testing.wait_all_tasks_blocked()
+        assert (await gateway.connect().hear()).sqlstate == "53300"
+
+    run_with(test, sessions_max=1)
+
+
+def test_sweeps_take_turns_over_many_sessions(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def test(gateway: Gateway) -> None:
+        for _ in range(5):
+            await (client := gateway.connect()).open()
+            await client.say(Execute(stream=1, sql="sleep 50", timeout_ms=1000 if len(gateway.clients) == 5 else 0))
+        await trio.sleep(0.3)
+        assert 0 < gateway.server.running.short_swept <= 2 * gateway.server.running.sweeps
+        assert (await client.hear()).sqlstate == "57014"
+
+    monkeypatch.setattr("dsdb.session.session.SWEPT_MAX", 2)
+    run_with(test, clock=trio.testing.MockClock(autojump_threshold=0))
 
 
 def test_draining_lets_running_statements_finish() -> None:

@@ -8,6 +8,7 @@ Invariants:
 import ctypes
 import errno
 import os
+import select
 import signal
 import socket
 import sys
@@ -21,7 +22,7 @@ import trio
 
 from dsdb.cli.machine.messages import ALL_DRAINED, SHARED_CONNECTION, Accepts, Closed, Drained, Refuses, Report, Serves
 from dsdb.coordinator.view import NodeState
-from dsdb.env import Address, open_files
+from dsdb.env import Address
 from dsdb.env.beats import sleep_to_beat
 from dsdb.env.network import TcpStream
 from dsdb.node.node import Node
@@ -80,7 +81,11 @@ class HttpPort:
 
 
 async def _receive_order(channel: socket.socket) -> tuple[bytes, list[int]]:
-    await trio.lowlevel.wait_readable(channel)
+    # A wait for each order would let a busy loop take only one connection in an iteration.
+    ready = select.poll()
+    ready.register(channel, select.POLLIN)
+    if not ready.poll(0):
+        await trio.lowlevel.wait_readable(channel)
     order, files = b"", list[int]()
     with suppress(ConnectionError):
         order, files, _, _ = socket.recv_fds(channel, 1, 1)
@@ -90,12 +95,11 @@ async def _receive_order(channel: socket.socket) -> tuple[bytes, list[int]]:
 
 
 def _connection_in(files: list[int]) -> socket.socket:
-    """Return the connection of an order.  Raises OSError, and closes it, if too many files are open."""
+    """Return the connection of an order.  Raises OSError if too many files are open."""
     if not files:
         raise OSError(errno.EMFILE, "too many open files")
     sock = socket.socket(fileno=files[0])
     sock.set_inheritable(False)
-    open_files.check_connection(sock)
     return sock
 
 
@@ -116,7 +120,7 @@ class Member:
         return self._address
 
     async def accept(self) -> TcpStream:
-        """Wait for the next connection.  Raises OSError, and closes the connection, if too many files are open."""
+        """Wait for the next connection.  Raises OSError if too many files are open."""
         if not self._has_accepted:
             self._has_accepted = True
             self._report(Accepts())

@@ -25,7 +25,7 @@ from dsdb.kv.errors import KvError, Unavailable
 from dsdb.kv.ids import NodeId
 from dsdb.large_imports import deferrable_imports
 from dsdb.node.cluster.joining import JOIN, JoinReply, JoinRequest, ask_to_join
-from dsdb.node.connections import OPENING_S, ConnectionDispatcher, read_opening, refuse_client
+from dsdb.node.connections import ConnectionDispatcher, refuse_client
 from dsdb.node.node_config import StartError
 from dsdb.rpc import Method, MethodKind, NotTrusted, Peers, Refused, Registry, RpcError, RpcServer
 from dsdb.rpc.errors import UnknownMethod
@@ -205,5 +205,4 @@ class _BootstrapServer(RpcServer):
 
 async def _refuse_session(stream: NodeStream, first_bytes: bytes, *, client: Client) -> None:
     """Refuse a client with 57P03."""
-    with trio.move_on_after(OPENING_S):
-        await refuse_client(stream, CannotConnectNowError(WAITS), await read_opening(stream, first_bytes, has_tls=False))
+    await refuse_client(stream, CannotConnectNowError(WAITS), first_bytes)

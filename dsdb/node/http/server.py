@@ -9,6 +9,7 @@ A node with certificates serves HTTPS.  It asks clients for a certificate, which
 import logging
 import socket
 import threading
+from contextlib import suppress
 from functools import partial
 from typing import Any, Protocol, cast
 
@@ -16,6 +17,7 @@ import trio
 
 from dsdb.env import Address, NodeStream
 from dsdb.env.network import TcpListener, TcpStream
+from dsdb.env.open_files import is_reserved
 from dsdb.env.tls import accept_tls, linger
 from dsdb.node.connections import read_opening, refuse_client
 from dsdb.node.http.application import HttpApplication
@@ -104,9 +106,19 @@ class HttpServer:
                         except OSError:
                             await trio.sleep(PAUSE_S)  # out of file descriptors; open connections go on
                             continue
-                        nursery.start_soon(connections.serve, stream)
+                        if is_reserved(stream.sock):
+                            await _refuse_for_files(stream)
+                        else:
+                            nursery.start_soon(connections.serve, stream)
         finally:
             await self._listener.aclose()
+
+
+async def _refuse_for_files(stream: TcpStream) -> None:
+    async with stream:
+        with trio.move_on_after(PAUSE_S), suppress(trio.BrokenResourceError):
+            await stream.send_all(b"HTTP/1.1 503 Too Many Open Files\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
+            await linger(stream)
 
 
 def _listen(address: Address) -> TcpListener:
