@@ -15,7 +15,7 @@ from bench.scale_out.load import POSTGRES_MODE
 from bench.sides.port import end_servers_on_sigterm
 from bench.table import keep
 from dsdb.cli.processes import NodeProcess
-from tests.deployment.loopback import free_ports
+from tests.cluster.cut_cluster import free_ports
 
 CLIENTS = 32
 SPREAD_S, ROUNDS, ROUND_S = 40, 3, 2

@@ -209,8 +209,9 @@ class ConnectionDispatcher:
         except (trio.BrokenResourceError, trio.ClosedResourceError):
             pass  # the client has left
         finally:
-            with trio.CancelScope(shield=True):
-                await opening.stream.aclose()
+            if not isinstance(stream, TcpStream) or stream.sock.fileno() != -1:  # a session has closed its own
+                with trio.CancelScope(shield=True):
+                    await opening.stream.aclose()
 
     async def _open(self, opening: _Opening, nursery: trio.Nursery | None) -> None:
         """Read the first bytes, after a TLS handshake if the client begins one.  nursery: for the queue; None to bypass that."""

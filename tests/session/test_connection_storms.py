@@ -4,7 +4,7 @@ import socket
 import struct
 import sys
 from collections.abc import Callable
-from contextlib import ExitStack
+from contextlib import ExitStack, aclosing
 from functools import partial, wraps
 
 import psycopg
@@ -85,12 +85,11 @@ def serving(test):
     async def main(port, arguments):
         install_poller()
         listener = await TcpNetwork().listen(Address("127.0.0.1", 0))
-        async with trio.open_nursery() as port.nursery:
+        async with aclosing(listener), trio.open_nursery() as port.nursery:
             port.address = listener.address
             port.nursery.start_soon(port.dispatcher.accept, listener, port.nursery)
             await test(port, **arguments)
             port.nursery.cancel_scope.cancel()
-        await listener.aclose()
 
     return wraps(test)(lambda port, **arguments: trio.run(main, port, arguments, clock=port.clock))
 
