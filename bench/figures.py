@@ -54,6 +54,7 @@ STEPS = (
     Step("background", "bench.background", 15, has_goals=True),
     Step("background-text", "bench.background --schema text", 4, has_goals=True),
     Step("failover", "bench.failover --kills 10", 2, has_goals=True),
+    Step("slow-node", "bench.slow_node", 2, has_goals=True),
     Step("subscriptions", "bench.subscriptions", 3, has_goals=True),
     Step("moving-site", "tests.migrate.moving_site", 1, has_goals=True),
     Step("processes", "bench.processes", 2),

@@ -1,7 +1,8 @@
 /* Preloaded into a server, this delays each pread, as a disk without a page cache would (slow_disk.py).
 
-   SLOW_DISK names a file of four 64-bit numbers, which the benchmark maps too: the delay in microseconds, the count of reads, the
-   count of those that the first thread of a process has made, and the most of these in one iteration of its event loop. */
+   SLOW_DISK names a file of five 64-bit numbers, which the benchmark maps too: the delay in microseconds, the count of reads, the
+   count of those that the first thread of a process has made, and the most of these in one iteration of its event loop.
+   The fifth is a delay of each sync (slow_node.py). */
 
 #define _GNU_SOURCE
 #include <fcntl.h>
@@ -14,7 +15,7 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
-static struct { _Atomic int64_t delay_us, reads, main_reads, iteration_reads_max; } *shared;
+static struct { _Atomic int64_t delay_us, reads, main_reads, iteration_reads_max, sync_delay_us; } *shared;
 static _Thread_local int64_t iteration_reads;
 
 __attribute__((constructor)) static void map_shared(void) {
@@ -46,6 +47,15 @@ ssize_t preadv(int file, const struct iovec *parts, int count, off_t offset) {
     delay(file);
     return syscall(SYS_preadv, file, parts, count, offset, 0);
 }
+
+static int sync_late(long call, int file) {
+    if (shared && shared->sync_delay_us) usleep(shared->sync_delay_us);
+    return syscall(call, file);
+}
+
+int fsync(int file) { return sync_late(SYS_fsync, file); }
+
+int fdatasync(int file) { return sync_late(SYS_fdatasync, file); }
 
 int epoll_wait(int poller, struct epoll_event *events, int count, int timeout_ms) {
     iteration_reads = 0;

@@ -100,7 +100,7 @@ class Shim:
         directory.chmod(0o755)
         library, shared = directory / "slow_disk.so", directory / "slow_disk.numbers"
         subprocess.run(["cc", "-O2", "-shared", "-fPIC", "-o", library, Path(__file__).with_suffix(".c")], check=True)
-        shared.write_bytes(bytes(32))
+        shared.write_bytes(bytes(40))
         shared.chmod(0o666)  # PostgreSQL may run as another user
         with shared.open("r+b") as file:
             self.numbers = memoryview(mmap.mmap(file.fileno(), 0)).cast("q")

@@ -96,7 +96,9 @@ def store_notes(stores: Iterable[Mapping[str, object]]) -> Iterator[str]:
         capacity, used = store.get("capacity_bytes"), store.get("used_bytes")
         if store["liveness"] == "live" and isinstance(capacity, int) and isinstance(used, int) and capacity - used < FREE_BYTES_MIN:
             yield f"The disk of node {store['node_id']} has only {max(capacity - used, 0) >> 20} MiB left. Free some space."
-        if store["liveness"] == "slow":
+        if store.get("why_slow"):
+            yield f"Node {store['node_id']} is slow, and gets no leases: {store['why_slow']}."
+        elif store["liveness"] == "slow":
             yield f"Node {store['node_id']} takes no writes: it is overloaded, or its disk is slow."
         if store["liveness"] == "dead":
             yield f"Node {store['node_id']} counts as dead. Its replicas are replaced where another node can take them."

@@ -207,6 +207,7 @@ def _takers(context: PlanContext, range_view: RangeView, source: StoreId, weight
     placement = view.placements.of(range_view.desc)
     keeps_to = bool(placement.lease_preference) and placement.prefers(view.stores[source].locality)
     others = [store_id for store_id in voters_of(range_view.desc) if store_id != source and store_id in weights]
+    others = [store_id for store_id in others if (range_view.desc.range_id, store_id) not in view.behind]
     if len(range_view.desc.replicas) == 1:
         others = _other_processes(context, range_view, view.stores[source])
     others = [store_id for store_id in others if store_id in view.homes.get(range_view.desc.range_id, others)]

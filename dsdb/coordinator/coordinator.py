@@ -11,6 +11,7 @@ Invariants:
 
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Sequence
+from contextlib import suppress
 from typing import assert_never
 
 import msgspec
@@ -274,15 +275,12 @@ class Coordinator:
                 reason = str(error)
             if reason is not None and isinstance(move, ChangeReplicas) and await self._completes_later(move):
                 reason = None
+            reason = reason or await self._confirm(move)
             if reason is not None:
                 self._events.record(kind, range_id, f"{move}: {reason}", is_done=False)
                 self._failures[range_id] = reason
                 self._back_off(range_id)
                 return
-            with trio.move_on_after(CONFIRM_S):
-                while not self._is_confirmed(move):
-                    self.wake()
-                    await trio.sleep(BUSY_INTERVAL_S)
             self._backoffs.pop(range_id, None)
             self._failures.pop(range_id, None)
             self._events.record(kind, range_id, str(move))
@@ -294,6 +292,23 @@ class Coordinator:
             self._began_ms.pop(range_id, None)
             self._must_replan = True
             self.wake()
+
+    async def _confirm(self, move: Move) -> str | None:
+        """Wait until reports show a move that its range has accepted.  Return why it has failed after all, as a transfer may."""
+        with trio.move_on_after(CONFIRM_S):
+            while not self._is_confirmed(move):
+                self.wake()
+                await trio.sleep(BUSY_INTERVAL_S)
+        if not isinstance(move, TransferLease) or ((now := self._range(move.range_id)) is not None and now.leaseholder == move.to):
+            return None
+        # There are no reports after a transfer of the coordinator's own lease.  Only a leaseholder accepts a transfer to itself.
+        with trio.move_on_after(CONFIRM_S):
+            while (target := move.desc.replica_on(move.to)) is not None:
+                with suppress(KvError):
+                    await self._router.ask(target, TransferLeaseRequest(move.range_id, move.to), timeout_s=CONFIRM_S)
+                    return None
+                await trio.sleep(BUSY_INTERVAL_S)
+        return f"store {move.to} has not taken the lease"
 
     async def _send(self, move: Move) -> None:
         desc = move.desc

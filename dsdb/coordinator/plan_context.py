@@ -179,10 +179,12 @@ class PlanContext:
         return refusal_of_change(self.view.stores, range_view.desc, placement, factor, add=add, remove=remove) is None
 
     def may_lead(self, range_view: RangeView, store_id: StoreId) -> bool:
-        """Say whether a store takes leases, and meets the range's lease preference at least as well as its leaseholder."""
+        """Say whether a store takes leases, is not behind, and meets the range's lease preference at least as well as its leaseholder."""
         stores, placement = self.view.stores, self.view.placements.of(range_view.desc)
         store, holder = stores.get(store_id), stores.get(range_view.leaseholder or StoreId(0))
         if store is None or holder is None or not store.takes_replicas or not placement.allows(store.locality):
+            return False
+        if (range_view.desc.range_id, store_id) in self.view.behind:
             return False
         return placement.prefers(store.locality) or not placement.prefers(holder.locality)
 

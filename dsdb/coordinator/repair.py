@@ -362,16 +362,19 @@ class _Repair:
     def fix_lease(self) -> bool:
         """Plan to transfer the lease if its store should not have it."""
         context = self.context
-        if not _is_lease_misplaced(self.leaseholder, self.placement, self.good):
+        current = [store for store in self.good if not self._is_behind(store)]
+        if not _is_lease_misplaced(self.leaseholder, self.placement, current):
             return False
         if context.transfers >= context.settings.transfers_max:
             self.is_possible = True
             return False
-        others = [store for store in self.good if store.takes_replicas and store is not self.leaseholder]
+        others = [store for store in current if store.takes_replicas and store is not self.leaseholder]
         if not others:
             return False
         if self.leaseholder.is_full:
             reason = self.leaseholder.why_no_writes(f"store {self.leaseholder.store_id}")
+        elif self.leaseholder.why_slow:
+            reason = f"node {self.leaseholder.node_id} is slow"
         elif not self.leaseholder.takes_replicas:
             reason = f"node {self.leaseholder.node_id} is {self.leaseholder.node_state.value}"
         else:
@@ -379,6 +382,10 @@ class _Repair:
         context.transfer(self.range_view, self._best_leaseholder(others).store_id, reason)
         return True
 
+    def _is_behind(self, store: StoreView) -> bool:
+        return (self.range_view.desc.range_id, store.store_id) in self.context.view.behind
+
     def _best_leaseholder(self, stores: Sequence[StoreView]) -> StoreView:
+        stores = [store for store in stores if not self._is_behind(store)] or stores
         leases = self.context.leases
         return min(stores, key=lambda store: (not self.placement.prefers(store.locality), leases.get(store.store_id, 0), store.store_id))

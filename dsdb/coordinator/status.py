@@ -52,6 +52,8 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     bytes_left: int | None = None
     """Size of the replicas that others must get, if it is dead or leaves."""
     seconds_left: float | None = None
+    why_slow: str = ""
+    """As in `StoreView`."""
 
 
 class MoveStatuses(msgspec.Struct, frozen=True):
@@ -109,6 +111,7 @@ def node_statuses(
                 detours=detours(store_id),
                 bytes_left=bytes_left(view, store_id),
                 seconds_left=seconds_left(store_id),
+                why_slow=store.why_slow,
             )
         )
     return found
@@ -265,6 +268,8 @@ def _hindrances(stores: Sequence[StoreView], reliable_in_s: Callable[[StoreId], 
             return store.why_no_writes(f"node {store.node_id}") if store.is_full else f"node {store.node_id} does not answer"
         if store.node_state is not NodeState.ACTIVE:
             return f"node {store.node_id} is {store.node_state.value}"
+        if store.why_slow:
+            return f"node {store.node_id} is slow"
         seconds = max(math.ceil(reliable_in_s(store.store_id)), 1)
         return f"node {store.node_id} has just started or recovered, and gets replicas in about {seconds} s"
 

@@ -44,6 +44,8 @@ ANSWER_S = 1.0
 """Time limit for a store's answer.  Then the store is suspect."""
 MEASURED_AFTER_S = 4.0
 """How long a new leaseholder needs to measure the load of a range.  It measures once a second, beginning with the second round."""
+BEHIND_S = 1.0
+"""A replica counts as behind once reports have said so for this long.  Each is for a moment after an election."""
 RETRY_S = 1.0
 """Time between two requests to a store that does not answer."""
 RELIABLE_AFTER_S = 60.0
@@ -124,6 +126,9 @@ class _Tracker:
         self.up_s = self.age_s = 0.0
         """Time since its start, and age of its store, both at `heard_at`; infinite if an older version does not report them."""
         self.is_full = self.is_slow = False
+        self.why_slow = ""
+        self.behind_since: dict[tuple[RangeId, StoreId], float] = {}
+        """`StoreReport.behind`, and when each was first reported."""
         self.asked_at = now - RETRY_S
         self.answered_ask_at = -math.inf
         """`asked_at` of the last request that it answered completely."""
@@ -152,7 +157,9 @@ class _Tracker:
         was_healthy = self.is_healthy
         self.heard_at = now
         self.is_silent = False
-        self.is_full, self.is_slow = report.is_full, report.is_slow
+        self.is_full, self.is_slow, self.why_slow = report.is_full, report.is_slow, report.why_slow
+        if not report.has_more:
+            self.behind_since = {replica: self.behind_since.get(replica, now) for replica in report.behind}
         self.up_to_date = report.up_to_date
         self.up_s = math.inf if report.up_s == NOT_REPORTED else report.up_s
         self.age_s = math.inf if report.age_s == NOT_REPORTED else report.age_s
@@ -257,6 +264,8 @@ class ReportCollector:
         cluster_age_s = self._cluster_age_s(now)
         for member in members:
             self._put_store(member, node_states.get(member.node_id, NodeState.ACTIVE), cluster_age_s)
+        heard = [tracker for tracker in self._trackers.values() if not tracker.is_silent]
+        self.view.set_behind(frozenset(one for each in heard for one, at in each.behind_since.items() if each.heard_at >= at + BEHIND_S))
         self.has_changes = self.has_changes or self.view.version != version
 
     async def _fetch_reports(self, member: Member, tracker: _Tracker, node_state: NodeState, issued: Timestamp) -> None:
@@ -320,6 +329,7 @@ class ReportCollector:
                 capacity_bytes=tracker.capacity_bytes,
                 is_full=tracker.is_full,
                 is_slow=tracker.is_slow,
+                why_slow="" if tracker.is_silent else tracker.why_slow,
                 is_reliable=tracker.is_healthy and healthy_s >= min(RELIABLE_AFTER_S, self.dead_after_s, cluster_age_s / 2),
                 is_newcomer=healthy_s < min(NEWCOMER_S, cluster_age_s / 2),
             )

@@ -66,6 +66,7 @@ class StoreView(msgspec.Struct, frozen=True, kw_only=True):
 
     capacity_bytes: the size of the store plus the free space of its disk, 0 if unknown; is_full: it answers, but its disk takes no writes;
     is_slow: that is not for lack of room, but because it is slow or overloaded;
+    why_slow: it takes writes, but keeps stalling for this cause; empty if it does not;
     is_reliable: it has been healthy without a break for long enough to get replicas; is_newcomer: not yet long enough for a range to depend
     on it.
     """
@@ -78,6 +79,7 @@ class StoreView(msgspec.Struct, frozen=True, kw_only=True):
     capacity_bytes: int = 0
     is_full: bool = False
     is_slow: bool = False
+    why_slow: str = ""
     is_reliable: bool = True
     is_newcomer: bool = False
 
@@ -101,7 +103,7 @@ class StoreView(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def takes_replicas(self) -> bool:
         """Whether the store may get replicas and leases."""
-        return self.state is StoreState.LIVE and self.node_state is NodeState.ACTIVE
+        return self.state is StoreState.LIVE and self.node_state is NodeState.ACTIVE and not self.why_slow
 
     @property
     def keeps_replicas(self) -> bool:
@@ -156,6 +158,8 @@ class ClusterView:
         """Ranges that the next plan must check, because they, their stores or placements have changed."""
         self.load_before_move: dict[RangeId, tuple[float, float]] = {}
         """Ranges whose lease has just moved → load before the move (requests and written bytes per second), which counts as the least."""
+        self.behind: frozenset[tuple[RangeId, StoreId]] = frozenset()
+        """The replicas on live stores that are too far behind to get a lease."""
         self.faulty: set[RangeId] = set()
         """Ranges that need repair, as far as plans have found."""
         self.groups: dict[RangeId, tuple[RangeId, ...]] = {}
@@ -202,6 +206,12 @@ class ClusterView:
         """Replace the pinned ranges."""
         self.version += pinned.keys() != self.pinned.keys()
         self.pinned = pinned
+
+    def set_behind(self, behind: frozenset[tuple[RangeId, StoreId]]) -> None:
+        """Replace the replicas that are behind."""
+        caught_up, self.behind = self.behind - behind, behind
+        self.unchecked.update(range_id for range_id, _ in caught_up if range_id in self.ranges)
+        self.version += bool(caught_up)
 
     def put_store(self, store: StoreView) -> None:
         """Add or replace a store."""
@@ -311,4 +321,4 @@ def is_joint(desc: RangeDescriptor) -> bool:
 
 def _standing(store: StoreView) -> tuple[object, ...]:
     """Return the fields of a store that decide where replicas and leases may be."""
-    return store.node_id, store.locality, store.state, store.node_state
+    return store.node_id, store.locality, store.state, store.node_state, store.why_slow

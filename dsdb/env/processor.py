@@ -28,6 +28,11 @@ def system_processor() -> ProcessorTimes:
         return ProcessorTimes(time.process_time(), time.thread_time() + waits.seconds_of(threading.get_native_id()))
 
 
+def used_time_of(processor: Processor) -> Callable[[], float]:
+    """Return a source of `used_s` alone.  That of the system reads no file, and so keeps the GIL."""
+    return time.process_time if processor is system_processor else lambda: processor().used_s
+
+
 class ProcessorWaits:
     """Reads the kernel's statistics of this process's threads.  Their files stay open, because opening costs far more than reading."""
 

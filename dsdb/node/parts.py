@@ -23,7 +23,7 @@ from dsdb.coordinator.events import EventLog
 from dsdb.coordinator.store_reports import Member
 from dsdb.coordinator.view import NodeState
 from dsdb.env import Address, Clock, Network, Offload
-from dsdb.env.processor import Processor
+from dsdb.env.processor import Processor, used_time_of
 from dsdb.env.tasks import BackgroundTasks, Work
 from dsdb.flow import LEADERS, PART, ExchangeBuffers, FragmentRunner, Gatherer, LeaderLookup, LocalReader, PartJoiner
 from dsdb.flow.leaders import ANSWER_S as LEADERS_ANSWER_S
@@ -167,7 +167,7 @@ class NodeParts:
         self.history = LoadHistory(
             node_id, clock, partial(read_node, self.sessions.running.outcomes, self.txn_counters, config.store, opened.engine)
         )
-        self.readiness = Readiness(self.oracle, clock, self.cut_off.reason)
+        self.readiness = Readiness(self.oracle, clock, lambda: self.cut_off.reason() or self._why_slow())
         self.lease_changes = 0
         self.rpc = RpcServer(Registry())
         self.rpc.cluster_id, self.rpc.node_id = self.identity.cluster_id, node_id
@@ -231,6 +231,8 @@ class NodeParts:
         """Create the coordinator, the writer of the addressing index, and background jobs."""
         self.meta = MetaWriter(self.transactions, is_leaseholder=self._leads)
         self.events = EventLog(self.transactions, self._clock)
+        self.store.ticker.lease_withdrawal.processor_s = used_time_of(processor)
+        self.store.ticker.lease_withdrawal.on_slowness.append(self._record_slowness)
         self.reporting = Reporting(
             store=self.store,
             count_statements=lambda: self.sessions.count_statements(),
@@ -625,6 +627,12 @@ class NodeParts:
     def _leads(self, range_id: RangeId) -> bool:
         """Say whether the replica here leads a range, also while its lease still lacks the support of a newly added member."""
         return self.store.leaseholder_hint(range_id) == self.identity.store_id
+
+    def _why_slow(self) -> str | None:
+        return f"node {self.identity.node_id} is slow: {cause}" if (cause := self.store.slowness.cause) else None
+
+    def _record_slowness(self) -> None:
+        self.events.record("slow", RangeId(0), self._why_slow() or f"node {self.identity.node_id} is no longer slow")
 
     def _lease_changed(self, range_id: RangeId, is_leaseholder: bool) -> None:
         self.lease_changes += 1

@@ -365,6 +365,12 @@ class Leading(Following):
             and progress.inflight_bytes <= lag_bytes_max
         ]
 
+    def followers_behind(self, due: int, lag_max: int, lag_bytes_max: int) -> list[ReplicaId]:
+        """Return the members that lack the entry `due`, or lack a committed one and are not among `followers_up_to_date`."""
+        lacking = [progress for progress in self._peers if progress.match < self.log.commit]
+        close = self.followers_up_to_date(lag_max, lag_bytes_max) if lacking else ()
+        return [progress.replica for progress in lacking if progress.match < due or progress.replica not in close]
+
     def quorum_active(self, active: Callable[[ReplicaId], bool]) -> bool:
         """Whether this replica leads, and a quorum of the voters (of both halves, if joint) is active and has acknowledged it in this term.
 

@@ -178,6 +178,8 @@ class Store(LoopEvents):
     def _add_callbacks(self) -> None:
         self._descriptor_callbacks: list[Callable[[RangeDescriptor, bool], None]] = []
         self._lease_callbacks: list[Callable[[RangeId, bool], None]] = []
+        self._is_draining, self.slowness = False, self._context.slowness
+        self.ticker.lease_withdrawal.on_slowness.append(self._avoid_leases)
         self.leases_lost = 0
         """Leases that ended here other than by a transfer, a merge or the removal of the replica."""
         self.on_lease_lost: Callable[[RangeId], None] = lambda _: None
@@ -581,9 +583,15 @@ class Store(LoopEvents):
         self._loop.outbox.is_stopping = self._context.is_stopping = True
 
     def set_draining(self, is_draining: bool) -> None:
-        """Begin or cease to avoid leases: other stores hand this one none, and it campaigns after them."""
-        self.ticker.campaign_delay_s = self.config.support_duration_s if is_draining else 0.0
-        self._loop.outbox.is_stopping = is_draining or self._context.is_stopping
+        """Begin or cease to drain."""
+        self._is_draining = is_draining
+        self._avoid_leases()
+
+    def _avoid_leases(self) -> None:
+        """While this store drains or is slow, have other stores hand it no leases, and campaign after them."""
+        avoids = self._is_draining or bool(self.slowness.cause)
+        self.ticker.campaign_delay_s = self.config.support_duration_s if avoids else 0.0
+        self._loop.outbox.is_stopping = avoids or self._context.is_stopping
 
     def stores_refusing_writes(self) -> dict[StoreId, DiskState]:
         """Return the stores that take no writes, with the causes: this one, and others by their last frames."""
@@ -608,6 +616,7 @@ class Store(LoopEvents):
             "replicas": float(len(replicas)),
             "leases": float(sum(replica.holds_lease(now) for replica in replicas)),
             "refuses_writes": float(self.refuses_writes),
+            "slow": float(bool(self.slowness.cause)),
             "groups_awake": float(len(self._loop.awake)),
             "proposals_pending": float(sum(len(replica.pending) for replica in replicas)),
             "replicas_quarantined": float(self._repairing.quarantined),

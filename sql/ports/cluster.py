@@ -442,6 +442,7 @@ class StoreInfo(msgspec.Struct, frozen=True, kw_only=True):
     bytes_left: int | None = None
     """Size of the replicas that others must get, if it is dead or leaves."""
     seconds_left: int | None = None
+    why_slow: str | None = None
 
 
 class JobInfo(msgspec.Struct, frozen=True, kw_only=True):

@@ -25,17 +25,19 @@ from dsdb.storage.engine.memory import MemoryEngine
 from dsdb.storage.errors import StorageError
 from tests.sim.network import SimClock, SimNetwork
 from tests.sim.rare_events import _in_the_loop as in_the_loop
-from tests.sim.simulated_time import run_in_simulated_time
+from tests.sim.simulated_time import freezer, run_in_simulated_time
 
 T = TypeVar("T")
 DEAD_AFTER_S = 5.0
 
 
 class PromptDisk:
-    """A disk thread that runs each call at once, in the event loop."""
+    """A disk thread that runs each call in the event loop, at once or after `delay_s`."""
+
+    delay_s = 0.0
 
     async def run(self, call: Callable[[], T]) -> T:
-        await trio.lowlevel.checkpoint()
+        await trio.sleep(self.delay_s)
         return call()
 
     def try_run_inline(self, call: Callable[[], object]) -> bool:
@@ -58,6 +60,19 @@ class Host:
     """The error that ended the node."""
     processor: Processor | None = None
     locality: tuple[tuple[str, str], ...] = ()
+    disk: PromptDisk = field(default_factory=PromptDisk)
+    task: trio.lowlevel.Task | None = None
+    """The root of the node's tasks."""
+
+    async def throttle(self, stopped_s: float, running_s: float) -> None:
+        """Stop and continue the node's process by turns, until cancelled."""
+        while True:
+            freezer().freeze(self.task)
+            try:
+                await trio.sleep(stopped_s)
+            finally:
+                freezer().thaw(self.task)
+            await trio.sleep(running_s)
 
     @property
     def parts(self) -> NodeParts:
@@ -96,11 +111,11 @@ class Hosts:
             clock=SimClock(),
             processor=host.processor,
             network=self.network.host(host.name),
-            disk=PromptDisk(),
+            disk=host.disk,
             chance=random.Random(self.chance.getrandbits(64)),
             engine=host.engine,
         )
-        is_started = False
+        is_started, host.task = False, trio.lowlevel.current_task()
         with trio.CancelScope() as host.scope:
             try:
                 async with trio.open_nursery() as nursery:

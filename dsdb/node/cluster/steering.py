@@ -164,6 +164,7 @@ class Steering:
                 broken_links=", ".join(map(str, status.detours)) or None,
                 bytes_left=status.bytes_left,
                 seconds_left=None if status.seconds_left is None else round(status.seconds_left),
+                why_slow=status.why_slow or None,
             )
             for status in sorted(statuses, key=lambda status: status.store_id)
         ]
@@ -305,4 +306,4 @@ def _node_job(status: NodeStatus) -> JobInfo | None:
 def _liveness_of(status: NodeStatus) -> str:
     if status.refuses_writes and status.silence_s == 0:
         return "slow" if status.is_slow else "full"
-    return status.liveness.value
+    return "slow" if status.why_slow else status.liveness.value

@@ -44,7 +44,7 @@ def range_metrics(parts: "NodeParts") -> Iterator[GaugeMetricFamily]:
     """Yield the metrics of ranges.  Those of the whole cluster have a value only at the coordinator."""
     lost, missing = _own_without_quorum(parts), 0
     ranges = GaugeMetricFamily("dsdb_ranges", "Ranges of the cluster")
-    short = GaugeMetricFamily("dsdb_ranges_under_replicated", "Ranges with fewer live replicas than their placement asks for")
+    short = GaugeMetricFamily("dsdb_ranges_under_replicated", "Ranges with fewer live, current replicas than their placement asks for")
     behind = GaugeMetricFamily("dsdb_replicas_behind", "Replicas on live nodes that are not up to date")
     left = GaugeMetricFamily("dsdb_repair_bytes_left", "Size of the replicas on nodes that are dead or leave")
     view = parts.coordinator.view
@@ -89,11 +89,14 @@ def range_health(view: ClusterView) -> RangeHealth:
     def wanted(placement: Placement) -> int:
         return replication_factor(placement, len({store.host for store in members if placement.allows(store.locality)}))
 
+    def count_current(desc: RangeDescriptor) -> int:
+        return sum(voter.node_id in live and (desc.range_id, voter.store_id) not in view.behind for voter in desc.voters)
+
     return RangeHealth(
         ranges=len(descriptors),
         without_quorum=frozenset(desc.range_id for desc in doubtful if not desc.has_quorum(live.__contains__)),
         missing=_count_gaps(descriptors),
-        short=sum(sum(voter.node_id in live for voter in desc.voters) < wanted(view.placements.of(desc)) for desc in descriptors),
+        short=sum(count_current(desc) < wanted(view.placements.of(desc)) for desc in descriptors),
     )
 
 

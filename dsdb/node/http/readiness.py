@@ -6,7 +6,7 @@
     event loop    run ─▶ request one timestamp from the oracle ─▶ None, or the reason of the failure
 
 The oracle answers only while the system range has a quorum and a lease, so one timestamp proves both.  A node is not ready either
-while it cannot reach the leaseholder of another range, although other nodes do (`dsdb.node.cut_off`).
+while it cannot reach the leaseholder of another range, although other nodes do (`dsdb.node.cut_off`), or while it is slow.
 
 Invariants:
 - One check runs at a time, and at most one per `CHECK_AGE_MAX_S`, however many probes arrive.  A healthy node checks only for probes.
@@ -41,7 +41,7 @@ class Oracle(Protocol):
 
 
 class Readiness:
-    """Checks on demand whether the node can serve statements.  cut_off: returns why it cannot serve a range that others serve."""
+    """Checks on demand whether the node can serve statements.  cut_off: returns why other nodes would serve clients better."""
 
     def __init__(self, oracle: Oracle, clock: Clock, cut_off: Callable[[], str | None] = lambda: None) -> None:
         self._cut_off = cut_off

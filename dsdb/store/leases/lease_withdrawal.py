@@ -1,4 +1,4 @@
-"""Lease withdrawal: a store whose disk refuses writes gives up its leases to stores whose disks work.
+"""Lease withdrawal: a store that is slow, or whose disk refuses writes, gives up its leases to healthy stores.
 
     write refused, or a sync that does not end ─▶ DiskHealth ─▶ reported to the other stores and the coordinator
                                                        │
@@ -7,6 +7,9 @@
 
 A node with a full disk still answers its peers.  Without this module it would keep its leases, and the oracle's may be among them, so that
 nothing could be written anywhere until the disk has room.  Stepping down changes no term and so needs no write.
+
+A slow store (`slowness`) can still write, so it transfers its leases as a draining one does.  It does not wait for the coordinator, which
+may be the slow node itself, or may not get its reports in time.
 
 Invariants:
 - A store that refuses writes gives up every range for which a live quorum of other stores accepts writes.
@@ -25,9 +28,10 @@ from dsdb.storage.errors import DiskFullError, WriteStallError
 from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.raft_loop.peer_outbox import Outbox
 from dsdb.store.replica.replica import Replica
+from dsdb.store.replica.write_admission import why_no_transfer
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.shared.disk_health import PROBE_KEY, DiskState
-from dsdb.store.shared.messages import RaftEnvelope, StoreFrame
+from dsdb.store.shared.messages import HealthReport, RaftEnvelope, StoreFrame
 from dsdb.store.state.stored_state import META
 
 log = logging.getLogger("dsdb.store")
@@ -39,6 +43,8 @@ AT_ONCE = 32
 REMIND_S = 0.5
 """If no successor was elected after this long, the next best one is asked."""
 REMINDERS_MAX = 6
+BACKLOGS_MAX = 256
+"""Ranges that a `HealthReport` names."""
 
 
 class _Succession:
@@ -61,10 +67,11 @@ class _Succession:
 
 
 class LeaseWithdrawal:
-    """Gives up the leases of one store while it refuses writes."""
+    """Gives up the leases of one store while it is slow or refuses writes."""
 
-    def __init__(self, context: StoreContext, loop: RaftLoop) -> None:
+    def __init__(self, context: StoreContext, replicas: dict[RangeId, Replica], loop: RaftLoop) -> None:
         self._context = context
+        self._replicas = replicas
         self._disk_health = context.disk_health
         self._loop = loop
         self._outbox = loop.outbox
@@ -72,10 +79,20 @@ class LeaseWithdrawal:
         """The others know of the current refusal."""
         self._probe_at = 0.0
         self._successions: dict[RangeId, _Succession] = {}
+        self._commits: dict[RangeId, int] = {}
+        """The commit index of each active range at the last sample."""
+        self._transfer_at = 0.0
+        """When a slow store next looks for leases to transfer."""
+        self.processor_s: Callable[[], float] = lambda: 0.0
+        """Returns the processor time of the process; set by the node."""
+        self.on_slowness: list[Callable[[], None]] = []
+        """Called when this store has become slow, or has recovered."""
 
     def hear(self, frame: StoreFrame) -> None:
         """Note another store's report about its disk.  If that has become full, test this one, which may not have written for a while."""
         store, peers, states = frame.sender, self._disk_health.peers, self._disk_health.peer_states
+        if frame.health is not None:
+            self._context.slowness.hear(store, frame.health, self._context.clock.now())
         # A later version may report states that this one does not know.
         if 0 < frame.disk < len(DiskState):
             states[store] = DiskState(frame.disk)
@@ -101,6 +118,29 @@ class LeaseWithdrawal:
         else:
             self._disk_health.accept()
 
+    def measure(self, now: float, late_s: float) -> None:
+        """Record how late a tick is, and renew this store's report once a second."""
+        slowness, disk = self._context.slowness, self._disk_health
+        if not slowness.note_tick(now, late_s, self.processor_s()):
+            return
+        cause = slowness.cause
+        delays, disk.longest_sync_s = slowness.end_sample(now, disk.longest_sync_s), 0.0
+        self._outbox.health = HealthReport(delays, bool(slowness.cause), self._find_backlogs())
+        if slowness.cause != cause:
+            for callback in self.on_slowness:
+                callback()
+        if slowness.cause and self._replicas and not self._loop.is_stalled:
+            # Without writes, a slow disk would seem to have recovered.
+            self._loop.write_soon(self._replicas[min(self._replicas)], lambda batch: batch.delete(META, PROBE_KEY))
+
+    def _find_backlogs(self) -> tuple[RangeId, ...]:
+        """Return the ranges that have not applied the entries that were committed at the last call."""
+        before = self._context.earlier_commits = self._commits
+        logs = {range_id: self._replicas[range_id].raft.log for range_id in self._loop.awake.union(before) if range_id in self._replicas}
+        late = {range_id for range_id, each in logs.items() if each.applied < before.get(range_id, 0)}
+        self._commits = {range_id: each.commit for range_id, each in logs.items() if range_id in self._loop.awake or range_id in late}
+        return tuple(sorted(late)[:BACKLOGS_MAX])
+
     def tick(self, leaders: Callable[[], list[Replica]], peers: Callable[[float], list[StoreId]], now: float) -> None:
         """Report the state of the disk, and give up the leases that others can take."""
         self._disk_health.tick(now)
@@ -109,6 +149,8 @@ class LeaseWithdrawal:
                 del self._successions[range_id]
         if not self._disk_health.refuses_writes:
             self._has_told = False
+            if self._context.slowness.cause and now >= self._transfer_at and not _withdraw_some(leaders(), self._transfer, now):
+                self._transfer_at = now + REMIND_S
             return
         if now >= self._probe_at:
             self._probe(now)
@@ -119,13 +161,18 @@ class LeaseWithdrawal:
                 self._outbox.request(store, self._context.liveness.request(now))
         if self._disk_health.lasts_s(now) < PATIENCE_S:
             return
-        in_order = sorted(leaders(), key=lambda replica: (replica.range_id != SYSTEM_RANGE, replica.load is None, replica.range_id))
-        given_up = 0
-        for replica in in_order:
-            if given_up < AT_ONCE and self._give_up(replica, now):
-                given_up += 1
-        if given_up:
+        if given_up := _withdraw_some(leaders(), self._give_up, now):
             log.warning("this store's disk refuses writes: it has given up %d leases", given_up)
+
+    def _transfer(self, replica: Replica, now: float) -> bool:
+        """Transfer a lease, if another replica can take it.  The order of stores is fixed, so that the ranges of a group stay together."""
+        if not replica.holds_lease(now):
+            return False
+        behind = replica.stores_behind()
+        for replica_id, store in sorted(replica.successors(), key=lambda successor: successor[1]):
+            if store not in behind and replica_id not in replica.damaged_peers and why_no_transfer(self._context, store) is None:
+                return replica.transfer_lease(replica_id)
+        return False
 
     def _give_up(self, replica: Replica, now: float) -> bool:
         """Step down as the leader of a range, if another replica can lead it."""
@@ -138,3 +185,12 @@ class LeaseWithdrawal:
         succession.tell_next(replica.range_id, self._outbox, now)
         self._successions[replica.range_id] = succession
         return True
+
+
+def _withdraw_some(leaders: list[Replica], withdraw: Callable[[Replica, float], bool], now: float) -> int:
+    """Withdraw from up to AT_ONCE ranges, the oracle's first.  Return from how many."""
+    count = 0
+    for replica in sorted(leaders, key=lambda replica: (replica.range_id != SYSTEM_RANGE, replica.load is None, replica.range_id)):
+        if count < AT_ONCE and withdraw(replica, now):
+            count += 1
+    return count

@@ -193,7 +193,9 @@ class ReadLeases:
         if any(now > each.sent_at + self._context.config.support_duration_s for each in demand.rounds.values()):
             # A replica is silent.  The grants of the others would only delay writers.
             demand.ask_at = now + UNUSED_S / 2
-        found = self._next_round(index, demand, now) if demand.ask_at <= now <= demand.read_at + UNUSED_S else None
+        # Writers would wait for a slow store's RELEASE.
+        is_wanted = demand.ask_at <= now <= demand.read_at + UNUSED_S and not self._context.slowness.cause
+        found = self._next_round(index, demand, now) if is_wanted else None
         if found is None:
             del self._asking[index]
             demand.rounds, demand.is_quiet, demand.lease, demand.copied = {}, False, None, None

@@ -122,7 +122,7 @@ class Ticker:
         self._loop = loop
         self._closed_timestamps = closed_timestamps
         self._by_leader = ReplicasByLeader()
-        self._lease_withdrawal = LeaseWithdrawal(context, loop)
+        self.lease_withdrawal = LeaseWithdrawal(context, replicas, loop)
         self._is_barred = True
         """Promises from an earlier run of this store may still stand, so no replica here votes."""
         self._next_request = 0.0
@@ -157,7 +157,7 @@ class Ticker:
         """When groups are ticked next.  Calls before that wake queued replicas, one by one so that their campaigns do not split the
         votes."""
         self.campaign_delay_s = 0.0
-        """The head start of other stores in elections, while this one drains.  It must still campaign: it may have the longest log."""
+        """The head start of other stores in elections, while this one drains or is slow.  It still campaigns: its log may be longest."""
         context.on_wake_wanted = self.wake_soon
 
     # ---- Replicas come and change ----
@@ -317,7 +317,9 @@ class Ticker:
             return
         self._tick_at = now
         context.deadlines.sweep(now)
-        self._lease_withdrawal.tick(self._leaders, self._needed_peers, now)
+        if self._peers or context.liveness.has_promises or context.slowness.cause:
+            self.lease_withdrawal.measure(now, max(now - self._due_at, 0.0))
+        self.lease_withdrawal.tick(self._leaders, self._needed_peers, now)
         if self._is_barred and not context.liveness.is_barred(now):
             self._is_barred = False
             for range_id in sorted(self._replicas):
@@ -514,7 +516,7 @@ class Ticker:
         """Process the support request and grant in a frame."""
         context = self._context
         now = context.clock.now()
-        self._lease_withdrawal.hear(frame)
+        self.lease_withdrawal.hear(frame)
         if frame.is_stopping:
             context.stopping_peers.add(frame.sender)
         else:

@@ -19,6 +19,7 @@ from dsdb.store.shared.messages import (
     ChecksumReport,
     ClosedUpdate,
     DamageNotice,
+    HealthReport,
     RaftEnvelope,
     ReadLeaseNote,
     ReplicaNotice,
@@ -85,8 +86,10 @@ class Outbox:
         """Grants that go with the next frame to a store, whatever causes it, and since when they wait."""
         self.issued: Timestamp = MIN_TIMESTAMP
         """The highest issued timestamp known here.  It is sent with support requests and grants."""
+        self.health: HealthReport | None = None
+        """It is sent with them too."""
         self.is_stopping = False
-        """All frames say that this store's node is about to end."""
+        """All frames say that this store wants no leases."""
 
     def _to(self, store: StoreId) -> _PendingFrame:
         frame = self._frames.get(store)
@@ -216,6 +219,7 @@ class Outbox:
                     installed=tuple(frame.installed),
                     cuts=tuple(frame.cuts),
                     read_leases=tuple(frame.read_leases),
+                    health=None if frame.request is None and frame.grant is None else self.health,
                 ),
             )
         return True

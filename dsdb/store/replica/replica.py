@@ -53,7 +53,7 @@ from dsdb.store.load.load_averages import RangeLoad
 from dsdb.store.replica.cleanup_queue import CleanupStep
 from dsdb.store.replica.leaseholder import Leaseholder
 from dsdb.store.replica.replica_log import ReplicaLog
-from dsdb.store.replica.write_admission import has_writing_quorum, refusal_by_disks, successors_of
+from dsdb.store.replica.write_admission import TRANSFER_LAG_BYTES_MAX, TRANSFER_LAG_MAX, has_writing_quorum, refusal_by_disks, successors_of
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.shared.messages import ReplicaNotice, SnapshotHeader
 from dsdb.store.shared.raft_memory import ReplicaWindows
@@ -584,6 +584,21 @@ class Replica(Leaseholder):
     def successors(self) -> list[tuple[ReplicaId, StoreId]]:
         """Return the voters that can lead instead of this leader, most complete log first; none if they would be no quorum."""
         return successors_of(self.context, self.raft.status(), self.stores)
+
+    def stores_behind(self) -> list[StoreId]:
+        """Return the stores whose replicas could not serve immediately if this leader handed them the lease."""
+        due, has_backlog = self.context.earlier_commits.get(self.range_id, 0), self.context.slowness.has_backlog
+        lacking = self.raft.followers_behind(due, TRANSFER_LAG_MAX, TRANSFER_LAG_BYTES_MAX)
+        return [one.store_id for one in self.descriptor.replicas if one.replica_id in lacking or has_backlog(one.store_id, self.range_id)]
+
+    def transfer_lease(self, to: ReplicaId) -> bool:
+        """Stop serving, and begin to hand the lease and the row locks to another replica.  Return False if that is no voter."""
+        self.recheck_lease()
+        if not self.raft.transfer_leadership(to):
+            return False
+        self.context.on_transfer(self, self.stores[to])
+        self.mark_dirty()
+        return True
 
     def propose_change(self, change: MembershipChange, command: ChangeReplicasCommand) -> "Waiter[Reply]":
         """Propose a membership change.  Raises KvError if it was not proposed."""

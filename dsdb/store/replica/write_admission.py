@@ -18,6 +18,9 @@ from dsdb.store.shared.context import StoreContext
 from dsdb.store.shared.disk_health import DiskState
 from dsdb.store.state.commands import Command, CommitCommand, LayBlockCommand, LayChangesCommand, PrewriteCommand, StageCommand
 
+TRANSFER_LAG_MAX, TRANSFER_LAG_BYTES_MAX = 1_000, 1 << 20
+"""Entries and bytes that may be on their way to a replica that gets the lease.  Its range serves nothing until they are applied."""
+
 _WITHOUT_ROOM_FOR_DELETIONS = (DiskState.LOWEST, DiskState.FULL)
 _WITHOUT_ROOM_FOR_ROWS = (DiskState.LOW, *_WITHOUT_ROOM_FOR_DELETIONS)
 _RESERVE_ONLY = (
@@ -84,6 +87,10 @@ def why_no_transfer(context: StoreContext, to: StoreId) -> str | None:
     """Return why a lease cannot be handed to a store now, as in "while …"; None if it can."""
     if context.disk_health.refuses_writes or to in context.disk_health.peers:
         return "while a disk takes no writes"
+    if 0 < context.liveness.supported_until(to) <= context.clock.now():
+        return f"while store {to} does not answer"
+    if context.slowness.is_peer_slow(to):
+        return f"while store {to} is slow"
     return f"while the node of store {to} stops or drains" if to in context.stopping_peers else None
 
 

@@ -95,6 +95,10 @@ class StoreReport(msgspec.Struct, frozen=True, array_like=True):
     earlier versions."""
     is_slow: bool = False
     """The store refuses writes although its disk has room: it is slow or overloaded."""
+    why_slow: str = ""
+    """`Slowness.cause`."""
+    behind: tuple[tuple[RangeId, StoreId], ...] = ()
+    """The replicas on live stores that are too far behind for the leases that this store holds.  Only in the last page."""
 
 
 class ReplicaReporter:
@@ -143,7 +147,14 @@ class ReplicaReporter:
             is_full=self._context.disk_health.refuses_writes,
             is_slow=self._context.disk_health.state in (DiskState.SLOW, DiskState.OVERLOADED),
             up_to_date=None if has_more else self._up_to_date(now),
+            why_slow=self._context.slowness.cause,
+            behind=() if has_more else self._behind(now),
         )
+
+    def _behind(self, now: float) -> tuple[tuple[RangeId, StoreId], ...]:
+        supported_until = self._context.liveness.supported_until
+        found = [(range_id, store) for range_id, replica in self._leaseholders.items() for store in replica.stores_behind()]
+        return tuple(sorted(pair for pair in found if supported_until(pair[1]) > now))
 
     def _up_to_date(self, now: float) -> dict[StoreId, int]:
         """Count by store the replicas that could serve at once if others failed, as far as this store leads their ranges."""

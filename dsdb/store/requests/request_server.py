@@ -11,6 +11,7 @@ from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any, cast
 
+from dsdb.env import beats
 from dsdb.kv.change_requests import ChangesRequest
 from dsdb.kv.errors import InvalidRequest, KvError, RangeNotFound, Unavailable
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId
@@ -49,6 +50,8 @@ from dsdb.store.transactions.driver import Driver
 
 TRIED_ITEMS_MAX = 8
 """Keys or spans of a read that is tried without a task while the disk is slow."""
+CATCH_UP_CHECKS, CATCH_UP_CHECK_S = 25, 0.01
+"""How often, and at which interval, a transfer of a lease checks whether its target has caught up."""
 _READS = (ReadRequest, ScanRequest)
 
 
@@ -149,6 +152,11 @@ class RequestServer:
         return await replica.propose(RaiseMarkCommand(replica.lease_term, request.mark, request.start), None).wait()
 
     async def _transfer(self, replica: Replica, request: TransferLeaseRequest) -> Reply:
+        # A follower is behind for a moment after an election or a large command.  The range serves meanwhile.
+        for _ in range(0 if self._context.is_stopping else CATCH_UP_CHECKS):
+            if not replica.is_leader or request.to not in replica.stores_behind():
+                break
+            await beats.sleep(CATCH_UP_CHECK_S)
         replica.require_lease()
         target = replica.descriptor.replica_on(request.to)
         if target is None:
@@ -160,10 +168,8 @@ class RequestServer:
             is_splitting = context.clock.now() < context.split_at + context.config.split_rest_s
             if is_splitting and context.tasks.traffic.is_steady and not context.is_stopping:
                 raise KvError(Unavailable(f"range {replica.range_id} cannot be handed over while ranges are being split"))
-            # From now on the Raft core reports no lease.
-            replica.recheck_lease()
-            if not replica.raft.transfer_leadership(target.replica_id):
+            if request.to in replica.stores_behind():
+                raise KvError(Unavailable(f"range {replica.range_id} cannot be handed over while store {request.to} is behind"))
+            if not replica.transfer_lease(target.replica_id):
                 raise KvError(InvalidRequest(f"replica {target.replica_id} of range {replica.range_id} cannot lead"))
-            self._context.on_transfer(replica, request.to)
-            replica.mark_dirty()
         return TransferLeaseReply()

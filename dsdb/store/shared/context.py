@@ -40,6 +40,7 @@ from dsdb.store.shared.liveness import Liveness
 from dsdb.store.shared.merges_ahead import MergesAhead
 from dsdb.store.shared.messages import TimestampSource, TxnPusher
 from dsdb.store.shared.raft_memory import RaftMemory
+from dsdb.store.shared.slowness import Slowness
 from dsdb.store.shared.snapshot_scan import SnapshotScan
 from dsdb.store.store_config import StoreConfig
 
@@ -112,6 +113,9 @@ class StoreContext:
         """Requests that wait until a log index, or a commit, is applied here."""
         self.disk_health = DiskHealth(clock, engine)
         """Whether this store's disk, and those of other stores, accept writes."""
+        self.slowness = Slowness()
+        self.earlier_commits: dict[RangeId, int] = {}
+        """The commit index that each active range had one to two seconds ago (`lease_withdrawal`)."""
         self.merges_ahead = MergesAhead(engine, config, self.traffic, self.disk_health.has_room)
         self.cuts_ahead = CutsAhead(engine)
         self.split_at = -math.inf
@@ -119,7 +123,7 @@ class StoreContext:
         self.is_stopping = False
         """This store's node is about to end."""
         self.stopping_peers: set[StoreId] = set()
-        """Other stores whose nodes drain or are about to end, by their last frames."""
+        """Other stores whose nodes drain, are slow or are about to end, by their last frames."""
         self.to_report: set[RangeId] = set()
         """Ranges that were used, changed or moved since the last report (`replica_reports`)."""
         self.to_fold: set[RangeId] = set()

@@ -68,6 +68,8 @@ class DiskHealth:
         """When the current series of refused writes began."""
         self._sync_at: float | None = None
         """When the sync in progress began."""
+        self.longest_sync_s = 0.0
+        """Of the syncs that have ended since its reader reset it."""
         self.peers: set[StoreId] = set()
         """Other stores that refuse writes, by their last report."""
         self.peer_states: dict[StoreId, DiskState] = {}
@@ -147,6 +149,8 @@ class DiskHealth:
 
     def end_sync(self) -> None:
         """Record that the sync has ended."""
+        if self._sync_at is not None:
+            self.longest_sync_s = max(self.longest_sync_s, self._clock.now() - self._sync_at)
         self._sync_at = None
 
     def lasts_s(self, now: float) -> float:

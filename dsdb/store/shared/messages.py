@@ -7,7 +7,7 @@ Invariants:
 
 import enum
 from collections.abc import AsyncIterator
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 import msgspec
 
@@ -142,6 +142,26 @@ class ReadLeaseNote(msgspec.Struct, frozen=True, array_like=True, gc=False):
     copy: IndexCopy | None = None
 
 
+class Delays(NamedTuple):
+    """What has held up a store within a second (`slowness`)."""
+
+    pause_s: float = 0.0
+    """The longest time for which its event loop stood still without working."""
+    lag_s: float = 0.0
+    """How late its timers were on average, if its process used little processor time."""
+    sync_s: float = 0.0
+    """The longest sync."""
+
+
+class HealthReport(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """Whether the sender is fit for leases.  Released versions neither send nor read it."""
+
+    delays: Delays
+    is_slow: bool = False
+    backlogs: tuple[RangeId, ...] = ()
+    """Ranges with entries that it has known to be committed for a second, and has not applied."""
+
+
 class StoreFrame(msgspec.Struct, frozen=True, array_like=True, kw_only=True, omit_defaults=True):
     """Everything that one store sends another at the end of a turn."""
 
@@ -171,7 +191,7 @@ class StoreFrame(msgspec.Struct, frozen=True, array_like=True, kw_only=True, omi
     refuses_writes: bool = False
     """The sender's disk accepts no writes: it can neither vote nor lead."""
     is_stopping: bool = False
-    """The sender's node drains or is about to end, and wants no leases."""
+    """The sender's node drains, is slow or is about to end, and wants no leases."""
     disk: int = 0
     """A `DiskState`: why the sender refuses writes, or how little space it has."""
     locks: tuple[tuple[RangeId, tuple[PassedLock, ...]], ...] = ()
@@ -181,6 +201,8 @@ class StoreFrame(msgspec.Struct, frozen=True, array_like=True, kw_only=True, omi
     cuts: tuple[tuple[RangeId, bytes], ...] = ()
     """Ranges that the sender is about to split inside a block, with the keys.  This is only a hint."""
     read_leases: tuple[ReadLeaseNote, ...] = ()
+    health: HealthReport | None = None
+    """Set in frames with a support request or grant."""
 
 
 class SnapshotHeader(msgspec.Struct, frozen=True, array_like=True, kw_only=True):

@@ -214,7 +214,8 @@ _TEXTS = {
         waits_for      text        Why it gets no replicas, or what delays its drain or decommission.
         broken_links   text        The nodes that it reaches only through a third.
         bytes_left     bigint      If it is dead or being decommissioned: the size of the replicas that others must still get.
-        seconds_left   bigint      An estimate of how long that takes; NULL while nothing moves.""",
+        seconds_left   bigint      An estimate of how long that takes; NULL while nothing moves.
+        why_slow       text        The cause, if it keeps stalling and therefore gets no leases.""",
     "subscriptions": """The progress of each subscription. Without a quorum it is empty, with a warning.
         name          text        The subscription.
         database      text        Its database.

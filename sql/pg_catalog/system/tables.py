@@ -105,6 +105,7 @@ async def store_rows(execution: Execution) -> list[Row]:
             info.broken_links,
             info.bytes_left,
             info.seconds_left,
+            info.why_slow,
         )
         for info in await execution.services.steering.stores()
     ]

@@ -173,8 +173,8 @@ SELECT 0
 
 SELECT * FROM system.stores;
 ---
-store_id | node_id | liveness | silence_s | replicas | leases | used_bytes | capacity_bytes | requests_per_s | waits_for | broken_links | bytes_left | seconds_left
-1 | 1 | live | 0 | 1 | 1 | 1000 | NULL | 0.5 | NULL | NULL | NULL | NULL
+store_id | node_id | liveness | silence_s | replicas | leases | used_bytes | capacity_bytes | requests_per_s | waits_for | broken_links | bytes_left | seconds_left | why_slow
+1 | 1 | live | 0 | 1 | 1 | 1000 | NULL | 0.5 | NULL | NULL | NULL | NULL | NULL
 SELECT 1
 
 SELECT range_id, node_id, start_key FROM system.leases;

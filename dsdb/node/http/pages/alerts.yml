@@ -56,6 +56,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} takes no writes"
           description: "Other nodes have taken its leases. Its /health says whether its disk is full or slow, or it is overloaded."
+      - alert: DsdbNodeSlow
+        expr: dsdb_store_slow == 1
+        for: 1m
+        annotations:
+          summary: "{{ $labels.instance }} is much slower than the other nodes"
+          description: "It gives its leases away. dsdb node ls says whether its process or its disk stalls."
       - alert: DsdbReplicasDiffer
         expr: dsdb_store_check_alarms > 0
         annotations:

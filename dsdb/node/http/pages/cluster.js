@@ -24,7 +24,8 @@ export function nodesPage(place) {
         store.seconds_left == null ? "no estimate while nothing moves" : `about ${about(store.seconds_left)}`)));
     return table(found, [
       ["Node", (row) => [h("b", {}, String(row.node_id)), " ", h("span", { class: "soft" }, row.address)]],
-      ["State", (row) => row.is_live === "t" ? pill((row.state ?? "active") === "active" ? "live" : row.state, (row.state ?? "active") === "active" ? "good" : "warn")
+      ["State", (row) => row.liveness === "slow" && row.state === "active" ? [pill("slow", "warn"), h("div", { class: "soft" }, row.why_slow ?? "it takes no writes")]
+        : row.is_live === "t" ? pill((row.state ?? "active") === "active" ? "live" : row.state, (row.state ?? "active") === "active" ? "good" : "warn")
         : pill(row.state === "decommissioned" ? row.state : `unreachable${row.silence_s == null ? "" : ` for ${number(row.silence_s)} s`}`, row.state === "decommissioned" ? "" : "bad")],
       ["Locality", (row) => row.locality || "–"],
       ["Replicas", (row) => number(row.ranges), true],
