@@ -110,6 +110,7 @@ def test_a_slow_node_has_no_leases_until_it_recovers(fault: Fault, cause: str) -
 
 
 @pytest.mark.parametrize("fault", [pauses, slices, slow_syncs])
+@pytest.mark.long
 def test_no_lease_moves_when_all_nodes_are_slow(fault: Fault) -> None:
     async def body(hosts: Hosts) -> None:
         nodes = await start(hosts)

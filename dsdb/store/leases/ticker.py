@@ -63,6 +63,8 @@ BUSY_LATE_S = 0.02
 """A tick that is this late shows that the store is not idle, even if its groups are quiet."""
 BUSY_S = 3.0
 """Time after such a tick, or the waking of a group, until the store counts as idle."""
+BACKOFF_DOUBLINGS_MAX = 3
+"""So an election may take about three seconds."""
 PERIOD_BITS = 62
 """Size of the random numbers that name periods of support, so that none is drawn twice."""
 
@@ -357,7 +359,7 @@ class Ticker:
                 heapq.heappop(queue)
 
     def _campaign(self, replica: Replica, now: float) -> None:
-        replica.campaign_at = now + 2 * self._context.config.campaign_jitter_s + self._jitter()
+        replica.campaign_at = now + (2 * self._context.config.campaign_jitter_s + self._jitter()) * _election_backoff(replica)
         if not self._loop.is_stalled:
             replica.raft.campaign()
 
@@ -396,7 +398,8 @@ class Ticker:
                     if store in full:
                         replica.raft.report_alive(replica_id)
             self._inquire_when_orphaned(replica, now)
-            replica.raft.tick()
+            if replica.raft.leader != NO_REPLICA or self._rounds % _election_backoff(replica) == 0:
+                replica.raft.tick()
             if replica.raft.has_ready:
                 self._loop.mark(range_id)
 
@@ -579,6 +582,14 @@ def _followed_store(replica: Replica) -> StoreId | None:
     """
     followed = replica.raft.followed
     return None if followed == NO_REPLICA or replica.has_removed(followed) else replica.stores.get(followed)
+
+
+def _election_backoff(replica: Replica) -> int:
+    """Return a factor for the time until the next campaign.  It doubles with each term that has had no leader.
+
+    An election needs two syncs in a row.  On slow disks or a busy machine, each campaign would otherwise abort the one before.
+    """
+    return 1 << min(max(replica.raft.term - replica.raft.log.last_term, 0), BACKOFF_DOUBLINGS_MAX)
 
 
 def is_quiet(replica: Replica, promises: Callable[[StoreId], bool]) -> bool:
