@@ -17,7 +17,6 @@ from dsdb.node.http.range_metrics import range_health
 from dsdb.raft.messages import Append, TimeoutNow
 from tests.coordinator.test_draining import leases
 from tests.node.hosts import Host, Hosts, has_replicas, simulate, until
-from tests.node.prometheus import Prometheus
 from tests.sim.slow_cluster import Session
 
 TABLES = RangeId(2)
@@ -83,7 +82,7 @@ def drop_messages(host: Host, kind: type, patch: pytest.MonkeyPatch) -> None:
 @pytest.mark.parametrize(("fault", "cause"), [(pauses, "standing still"), (slices, "processor time"), (slow_syncs, "syncs of its disk")])
 def test_a_slow_node_has_no_leases_until_it_recovers(fault: Fault, cause: str) -> None:
     async def body(hosts: Hosts) -> None:
-        one, two, three = nodes = await start(hosts)
+        one, two, three = await start(hosts)
         await Session(one.parts).execute("ALTER CLUSTER CONFIGURE PLACEMENT (lease_preference = 'zone=1')")
         async with suffering(fault, one):
             await write(three, 10)
@@ -97,9 +96,6 @@ def test_a_slow_node_has_no_leases_until_it_recovers(fault: Fault, cause: str) -
             assert [store.liveness for store in stores] == ["slow", "live", "live"]
             assert all(cause in text for text in (next(store_notes(map(asdict, stores))), one.parts.readiness.problem()))
             assert not await events(two, "lease")
-            prometheus = Prometheus(nodes)
-            prometheus.scrape(minutes=2)
-            assert prometheus.firing("DsdbNodeSlow") == {"DsdbNodeSlow": ["h1"]}
         await trio.sleep(40)
         assert leases(one) == [SYSTEM_RANGE, TABLES]
         began, ended = await events(two, "slow")

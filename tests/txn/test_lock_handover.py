@@ -141,6 +141,8 @@ def test_locks_reach_a_store_that_applies_the_split_after_the_transfer_began(mon
         monkeypatch.setattr(store, "receive", hold_back)
         await split(cluster)
         assert store.descriptor(600) is None
+        # A leaseholder of a released version does not check that.
+        monkeypatch.setattr("dsdb.store.replica.replica.Replica.stores_behind", lambda _: [])
         await transfer(cluster)
         with trio.fail_after(3):
             while not store.holds_lease(600):  # noqa: ASYNC110 (nothing else tells it)

@@ -111,11 +111,7 @@ class StoreContext:
         """Requests that wait for other transactions."""
         self.log_waits, self.commit_watches, self.shortcuts = LogWaits(), CommitWatches(), Shortcuts()
         """Requests that wait until a log index, or a commit, is applied here."""
-        self.disk_health = DiskHealth(clock, engine)
-        """Whether this store's disk, and those of other stores, accept writes."""
-        self.slowness = Slowness()
-        self.earlier_commits: dict[RangeId, int] = {}
-        """The commit index that each active range had one to two seconds ago (`lease_withdrawal`)."""
+        self._add_health()
         self.merges_ahead = MergesAhead(engine, config, self.traffic, self.disk_health.has_room)
         self.cuts_ahead = CutsAhead(engine)
         self.split_at = -math.inf
@@ -156,6 +152,13 @@ class StoreContext:
         """Attempts whose commits this store runs and has proposed (rule 51)."""
         self.txn_pusher: TxnPusher = _NoTxnPusher()
         """Resolves intents of other transactions; set by the node."""
+
+    def _add_health(self) -> None:
+        self.disk_health = DiskHealth(self.clock, self.engine)
+        """Whether this store's disk, and those of other stores, accept writes."""
+        self.slowness = Slowness()
+        self.earlier_commits: dict[RangeId, int] = {}
+        """The commit index that each active range had one to two seconds ago (`lease_withdrawal`)."""
 
     def _add_caches(self) -> None:
         """Create the caches and the readers of rows, and let the engine report its writes."""

@@ -95,6 +95,17 @@ def test_both_ends_report_a_broken_link_until_it_is_mended() -> None:
     simulate(body)
 
 
+def test_a_node_that_keeps_stalling_is_slow() -> None:
+    async def body(hosts: Hosts) -> None:
+        prometheus = Prometheus(nodes := await start(hosts, 3))
+        with trio.move_on_after(10):
+            await nodes[1].throttle(0.35, 0.05)
+        prometheus.scrape(minutes=2)
+        assert prometheus.firing("DsdbNodeSlow", *QUORUM) == {"DsdbNodeSlow": ["h2"]}
+
+    simulate(body)
+
+
 @pytest.mark.long
 def test_full_disks_cost_the_quorum_until_they_have_room() -> None:
     async def body(hosts: Hosts) -> None:
