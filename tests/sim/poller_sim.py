@@ -13,7 +13,7 @@ from types import SimpleNamespace
 from typing import ClassVar
 
 from dsdb import scheduler
-from dsdb.env import network, poller
+from dsdb.env import network, open_files, poller
 from dsdb.env.traffic import ForegroundReport
 from dsdb.node.foreground import Foreground
 from tests.sim import node_search, node_sim
@@ -34,6 +34,7 @@ class PolledSimulation(node_sim.Simulation):
         self._count(poller.DirectRuns, "step", DIRECT_STEP)
         self._count(poller.Poller, "wait_idle", WAITED)
         self._count(scheduler.Scheduler, "rest_until", RESTED)
+        hooks.wrap(open_files, "is_reserved", lambda _: lambda _: False)  # simulated sockets are no files
         hooks.wrap(scheduler, "time", lambda _: SimpleNamespace(thread_time=lambda: heap.now))
         hooks.wrap(scheduler, "FREE_SLICES", lambda usual: chance.choice((usual, 2)))
         if chance.random() < 0.5:

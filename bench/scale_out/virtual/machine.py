@@ -33,7 +33,7 @@ import trio._threads as trio_threads
 
 from bench.scale_out.virtual import meter
 from dsdb import scheduler
-from dsdb.env import DiskThread, pending, poller
+from dsdb.env import DiskThread, open_files, pending, poller
 from dsdb.env.pending import Pending
 from dsdb.env.processor import ProcessorTimes
 from dsdb.storage.engine.rocksdb import RocksEngine
@@ -62,6 +62,7 @@ def make_repeatable(seed: int) -> None:
         finally:
             meter.count(was_counting)
 
+    open_files.is_reserved = lambda _: False  # virtual sockets are no files
     gc.disable()
     random.seed(seed)
     time.perf_counter = time.thread_time = meter.now
