@@ -39,6 +39,7 @@ nav:
       - Starting nodes: operations/deployment.md
       - systemd, Docker, Kubernetes: operations/services.md
       - Hosts, HAProxy, PgBouncer: operations/proxies.md
+      - Sizing: operations/sizing.md
       - All cores: operations/cores.md
       - TLS: operations/tls.md
       - Security: operations/security.md
