@@ -18,6 +18,7 @@ Invariants:
 import itertools
 import logging
 from collections import OrderedDict
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Protocol
 
@@ -56,7 +57,11 @@ ACCEPTS_MAX = 16
 PAUSE_S = 0.1
 """Pause of accepting while there is no room for a connection."""
 LOG_IN_GAP_S, TLS_GAP_S = 0.005, 0.010
-"""Time from one log-in to the next while the loop is never idle: some five times what opening and closing a session costs."""
+"""Time from one log-in to the next while the loop is never idle: some four times what opening and closing a session costs."""
+OVERLOAD_GAPS = 4
+"""Factor of these times in an overload, when further sessions would only wait for admission."""
+OVERLOAD_OLDEST_EVERY = 8
+"""In an overload the oldest waiter gets only one of so many turns, because it would probably leave within its transaction."""
 BURST_S = 0.1
 """Unused time counts for later log-ins up to this."""
 REFUSAL_LOG_S, REFUSAL_LINES_MAX = 60.0, 100
@@ -82,7 +87,7 @@ class ServeClient(Protocol):
 
 
 class LogInQueue:
-    """Gives log-ins all the time that the event loop has to spare, and a fixed rate if it has none.
+    """Gives log-ins all the time that the event loop has to spare, and a fixed rate if it has none, or the node is overloaded.
 
     The oldest and the newest waiter alternate.  In order of arrival, clients with a time limit would all get in just before they give up.
     """
@@ -90,9 +95,11 @@ class LogInQueue:
     def __init__(self) -> None:
         self.waiters: OrderedDict[Pending[None], float] = OrderedDict()
         """The oldest first, each with the gap that follows it."""
+        self.is_overloaded: Callable[[], bool] = lambda: False
+        """Asks admission control.  An idle loop then waits for other nodes, which log-ins need too."""
         self._due_at = float("-inf")
         self._is_running = False
-        self._takes_newest = itertools.cycle((False, True))
+        self._turns = itertools.count()
 
     async def wait_turn(self, stream: NodeStream, gap_s: float, nursery: trio.Nursery) -> None:
         """Wait until a client may log in.  Raises BrokenResourceError if it has to wait, and leaves."""
@@ -118,6 +125,8 @@ class LogInQueue:
         while self.waiters:
             with trio.move_on_at(self._due_at):
                 while self.waiters:
+                    if self.is_overloaded():
+                        await trio.sleep_forever()
                     if await poller.wait_idle() and self.waiters:
                         self._release()
             while self.waiters and trio.current_time() >= self._due_at:
@@ -125,12 +134,13 @@ class LogInQueue:
         self._is_running = False
 
     def _release(self) -> float:
-        turn, gap_s = self.waiters.popitem(last=next(self._takes_newest))
+        takes_newest = next(self._turns) % (OVERLOAD_OLDEST_EVERY if self.is_overloaded() else 2) > 0
+        turn, gap_s = self.waiters.popitem(last=takes_newest)
         turn.settle(None)
         return gap_s
 
     def _charge(self, gap_s: float) -> None:
-        self._due_at = max(self._due_at, trio.current_time() - BURST_S) + gap_s
+        self._due_at = max(self._due_at, trio.current_time() - BURST_S) + gap_s * (OVERLOAD_GAPS if self.is_overloaded() else 1)
 
 
 class _Opening(msgspec.Struct):

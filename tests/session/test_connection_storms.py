@@ -19,7 +19,7 @@ from dsdb.env import Address, open_files
 from dsdb.env.network import TcpNetwork
 from dsdb.env.poller import install_poller
 from dsdb.env.tls import TlsNetwork, TlsStream, _shake_hands
-from dsdb.node.connections import BURST_S, LOG_IN_GAP_S, OPENING_S, ConnectionDispatcher
+from dsdb.node.connections import BURST_S, LOG_IN_GAP_S, OPENING_S, OVERLOAD_GAPS, ConnectionDispatcher
 from dsdb.protocol.frames import SQL_MAGIC
 from dsdb.protocol.messages import Execute, encode_message
 from dsdb.protocol.postgres.messages import CANCEL_CODE, POSTGRES_TLS
@@ -135,6 +135,23 @@ async def test_a_busy_loop_takes_log_ins_at_a_fixed_rate_from_both_ends_and_skip
     port.clock.jump(2 * OPENING_S)  # patient clients get no error
     await trio.to_thread.run_sync(lambda: [client.recv(1) for client in clients[40:]])
     assert len(port.users()) == first + 60
+
+
+@serving
+async def test_in_an_overload_even_an_idle_loop_takes_few_log_ins_and_mostly_the_newest(port):
+    queue, clients = port.dispatcher.log_ins, []
+    queue.is_overloaded, queue._due_at = lambda: True, 1.0
+    for number in range(20):
+        clients.append(port.connect(log_in(number)))
+        await busy_until(lambda: len(port.waiters) == len(clients))
+    port.clock.jump(1 + 3.5 * OVERLOAD_GAPS * LOG_IN_GAP_S)
+    await busy_until(lambda: len(port.users()) >= 4)
+    await trio.testing.wait_all_tasks_blocked()
+    assert port.users() == {0, 17, 18, 19}
+    queue.is_overloaded = lambda: False
+    port.clock.jump(OVERLOAD_GAPS * LOG_IN_GAP_S)
+    await trio.to_thread.run_sync(lambda: [client.recv(1) for client in clients])
+    assert len(port.users()) == 20
 
 
 @both_transports
