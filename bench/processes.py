@@ -19,7 +19,11 @@ from tests.cluster.cut_cluster import free_ports
 
 CLIENTS = 32
 SPREAD_S, ROUNDS, ROUND_S = 40, 3, 2
-SCRIPTS = {"pgbench -S": "select-only", "pgbench -N": "simple-update"}
+DRAW = "\\set aid 20 * random(1, 5000)\n"
+"""Few accounts, so that the caches of both machines are warm after seconds."""
+READ = "SELECT abalance FROM pgbench_accounts WHERE aid = :aid;"
+UPDATE = "UPDATE pgbench_accounts SET abalance = abalance + 1 WHERE aid = :aid;"
+SCRIPTS = {"reads by key": READ, "transactions with an update and a read": f"BEGIN;\n{UPDATE}\n{READ}\nCOMMIT;"}
 
 
 def start(stack: ExitStack, processes: int) -> str:
@@ -34,9 +38,13 @@ def start(stack: ExitStack, processes: int) -> str:
 
 
 def run(url: str, seconds: int, *scripts: str) -> float:
-    """Return the transactions a second of a mix of pgbench's scripts."""
-    options = "--protocol=prepared", *[f"--builtin={script}" for script in scripts]
-    return rate(Load("pgbench", options, takes_clients=True), url, seconds, CLIENTS)
+    """Return the transactions a second of a mix of scripts."""
+    with tempfile.TemporaryDirectory() as directory:
+        options = ["--protocol=prepared"]
+        for number, script in enumerate(scripts):
+            (path := Path(directory, f"{number}.sql")).write_text(DRAW + script)
+            options.append(f"--file={path}")
+        return rate(Load("pgbench", tuple(options), takes_clients=True), url, seconds, CLIENTS)
 
 
 @click.command()
