@@ -237,8 +237,8 @@ class World:
                 # Check before applying, because the commit counted with the old membership.
                 self.checker.on_commit(node, {replica: other.disk for replica, other in self.hosts.items()})
                 host.last_commit = node.commit
-            elif node.role is Role.FOLLOWER and node.commit > self.checker.highest_commit:
-                self.counts["committed first by a follower"] += 1
+            elif node.role is not Role.LEADER and node.commit > self.checker.highest_commit:
+                self.counts[f"committed first by a {node.role.name.lower()}"] += 1
                 self.checker.on_commit(node, {replica: other.disk for replica, other in self.hosts.items()})
             if node.role is Role.LEADER:
                 self.checker.memberships[node.term] = node.membership

@@ -238,3 +238,7 @@ def test_planted_fault_is_found(mutant: Mutant) -> None:
         except Violation:
             return
     pytest.fail(f"not found within {SEEDS_MAX} seeds")
+
+
+def test_a_pre_candidate_may_commit_what_is_durable_at_its_former_leader() -> None:
+    assert simulate(952944578, 20.0).counts["committed first by a pre_candidate"]
