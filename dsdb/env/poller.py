@@ -190,6 +190,8 @@ class Poller:
         self._timers: list[tuple[float, int, Pending[None]]] = [(math.inf, -1, Pending())]
         """A heap, by trio's time.  It is never empty."""
         self._timer_numbers = itertools.count()
+        self._events: list[tuple[int, int]] = []
+        """What the kernel has last reported."""
         self._has_skipped = False
         """The last `poll` returned without asking the kernel."""
         self.answers_nodes_first = False
@@ -225,6 +227,10 @@ class Poller:
         """Send all buffered bytes.  Call it before anything that blocks the loop."""
         while self._sends:
             self._sends.popleft()()
+
+    def ready_sockets(self) -> int:
+        """Return how many sockets had work in this iteration of the loop."""
+        return len(self._events) + len(self._postponed)
 
     def settle_at(self, deadline: float, signal: Pending[None]) -> None:
         """Settle a Pending at a time of trio's clock.  It may be kept until then, so use this for short times only."""
@@ -273,7 +279,7 @@ class Poller:
                 until = min(until, deadlines.next_deadline())
             timeout = min(until, timers[0][0]) - time
             is_clear = not (timeout <= 0 or soon or woken or tasks or postponed)
-            events = self._epoll.poll(timeout if is_clear and not (idlers or gate.is_closed) else 0, events_max)
+            self._events = events = self._epoll.poll(timeout if is_clear and not (idlers or gate.is_closed) else 0, events_max)
             is_idle = is_clear and not events
             if gate.computing or gate.is_closed:
                 (gate.open if is_idle else gate.close)()
