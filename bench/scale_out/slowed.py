@@ -3,7 +3,7 @@
     slowdown 10:   work for 1 ms ─▶ sleep until 10 ms have passed ─▶ send or poll          the node's clocks have advanced by 1 ms
 
 A wait for a core shortens the sleep, so nodes do not delay each other while the machine has time to spare.  They still share its caches.
-Links, clients and threads other than the event loop are not slowed.  Run as a program, this is such a node.
+Links, clients and threads other than the event loop are not slowed, except for syncs.  Run as a program, this is such a node.
 """
 
 import threading
@@ -11,6 +11,7 @@ import time
 from collections import Counter
 from contextlib import ExitStack
 from pathlib import Path
+from types import SimpleNamespace
 
 import dsdb.node.node
 from bench.scale_out import node
@@ -18,7 +19,7 @@ from bench.scale_out.clients import Libpq
 from bench.scale_out.experiment import Experiment, Reading
 from bench.scale_out.orders import ORDERS
 from dsdb.cli.processes import ProcessCluster
-from dsdb.env import SystemClock, TcpStream, watchdog
+from dsdb.env import SystemClock, TcpStream, disk, watchdog
 from dsdb.env.clock import LoopClock
 from dsdb.env.poller import current_poller
 from dsdb.env.processor import ProcessorTimes, system_processor
@@ -99,15 +100,20 @@ class Brake:
             return send(stream, data)
 
         def sync_slowly(engine: RocksEngine) -> None:
+            ends_at, used_s = time.monotonic() + self._disk_s * clock.slowdown, time.thread_time()
             sync(engine)
             if threading.current_thread() is threading.main_thread():
                 self._charge(self._disk_s)
                 self.totals["blocked_s"] += self._disk_s
+            elif clock.slowdown > 1:
+                self._charge(time.thread_time() - used_s)
+                time.sleep(max(ends_at - time.monotonic(), 0))
 
         SystemClock.now = LoopClock.current_time = staticmethod(clock.now)
         SystemClock.wall_ms = lambda _: int((epoch_s + clock.now()) * 1000)
         LoopClock.deadline_to_sleep_time = lambda _, deadline: deadline - clock.now()
         TcpStream.send_nowait, RocksEngine.sync, dsdb.node.node.system_processor = send_late, sync_slowly, self._processor_times
+        disk.time = SimpleNamespace(perf_counter=clock.now)
         watchdog.STALL_S = 3600.0  # it compares the loop's clock with the real one
 
     async def slow_down(self, _: object, slowdown: int, at: float, disk_s: float) -> None:
