@@ -7,6 +7,7 @@ a single waiting task waits on such a file.  Trio's own way back from a thread n
 
 If the disk answers within PROMPT_S on average, the switch to the thread costs more than the call.  `try_run_inline` then runs the
 call in the event loop.  Time in which a thread waits for a processor does not count, where the system tells it.
+A busy loop has better uses for that time, and also syncs less often (`SyncPacing`).
 
 Invariants:
 - At most one call that stalls blocks the loop.  The next calls go to the thread until the disk has been fast for some time.
@@ -14,6 +15,7 @@ Invariants:
 """
 
 import ctypes
+import math
 import os
 import queue
 import sys
@@ -199,3 +201,57 @@ class DiskThread:
                 token.run_sync_soon(trio.lowlevel.reschedule, task)
             except trio.RunFinishedError:
                 return
+
+
+WAIT_PER_SOCKET_S, WAIT_MIN_S, WAIT_MAX_S = 0.0006, 0.0025, 0.01
+"""A sync waits so long for each socket that had work in one iteration, within limits.  So a commit takes about as long as a few reads.
+The shortest wait is more than ten times the processor time of a sync in the thread."""
+BUSY_S = 0.25
+"""A loop counts as busy for so long after a wait in which it never ran out of work."""
+
+
+class SyncPacing:
+    """Decides when an event loop syncs its writes, and whether it may wait for the disk itself.
+
+        quiet loop   work ▒sync▒       work ▒sync▒              in the loop, as soon as no socket has work
+        busy loop    work work work work work work work work
+        its thread             ▒sync▒              ▒sync▒       at intervals, or as soon as no socket has work
+
+    Invariants:
+    - A sync waits only while the loop has other work, and for WAIT_MAX_S and one iteration at most.
+
+    Sans-I/O.
+    """
+
+    def __init__(self) -> None:
+        self.is_busy = False
+        """Syncs belong in the thread."""
+        self._busy_until = self._synced_at = -math.inf
+        self._waits_since = -math.inf
+        """The beginning of the present wait, or the last sync if the loop was busy then."""
+        self._wait_s = 0.0
+        """The length of that wait; 0 without one."""
+        self._is_due = False
+        """The wait is over, and the sync has yet to be made."""
+
+    def should_wait(self, ready_sockets: int, now: float) -> bool:
+        """Return whether a sync waits for another iteration.  ready_sockets: those that had work in this one."""
+        if not self._wait_s:
+            self.is_busy = now < self._busy_until
+            if ready_sockets < 2 and not self.is_busy:
+                return False  # the write has come from the only socket
+            self._wait_s, self._waits_since = WAIT_MIN_S, self._synced_at if self.is_busy else now
+        if self._is_due:
+            return False
+        if ready_sockets:
+            self._wait_s = min(max(self._wait_s, ready_sockets * WAIT_PER_SOCKET_S), WAIT_MAX_S)
+            if now - self._waits_since < self._wait_s:
+                return True
+            if not self.is_busy:
+                self.is_busy, self._busy_until = True, now + BUSY_S
+        self._is_due = True
+        return False
+
+    def note_sync(self, began: float) -> None:
+        """Record a sync that has ended."""
+        self._synced_at, self._wait_s, self._is_due = began, 0.0, False

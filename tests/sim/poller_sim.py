@@ -8,12 +8,14 @@ loop iteration, and `turn()` seldom yields.  A seed also draws the size of reads
 
 import random
 from collections import Counter
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from typing import ClassVar
 
 from dsdb import scheduler
-from dsdb.env import network, open_files, poller
+from dsdb.env import disk, network, open_files, poller
 from dsdb.env.traffic import ForegroundReport
 from dsdb.node.foreground import Foreground
 from tests.sim import node_search, node_sim
@@ -22,6 +24,7 @@ from tests.sim.simulated_poller import FULL_READ, PARTIAL_SEND, PolledNetwork, S
 from tests.sim.simulated_time import event_heap
 
 DIRECT_STEP, WAITED, RESTED = "poller: direct step", "scheduler: long work waited", "scheduler: long work rested"
+SYNC_WAITED, BUSY_SYNC = "sync waited for other work", "sync of a busy loop"
 REPORTS = (ForegroundReport(), ForegroundReport(True, 100, is_alone=False), ForegroundReport(True, 100, 100, is_alone=False))
 """An idle node, a steady one and a full one.  Each second has one of them, because simulated clients bypass the count of statements."""
 
@@ -41,9 +44,21 @@ class PolledSimulation(node_sim.Simulation):
             for module, name in ((network, "RECEIVE_BYTES"), (poller, "RECEIVE_BYTES"), (poller, "RECEIVE_BYTES_MORE")):
                 hooks.wrap(module, name, lambda usual: usual >> 8)
         hooks.wrap(Foreground, "_report", lambda _: lambda _: random.Random(f"{self.seed} {int(heap.now)}").choice(REPORTS))
+        hooks.wrap(disk.SyncPacing, "should_wait", partial(self._with_other_clients, random.Random(f"syncs {self.seed}")))
         self.network = PolledNetwork(self.chance, delay_ms=self.mix.delay_ms)
         self.network.epoll = SimEpoll(chance, self.model.events)
         return await super().run()
+
+    def _with_other_clients(self, chance: random.Random, should_wait: Callable[..., bool]) -> Callable[..., bool]:
+        """Let further sockets have work at times, because simulated work takes too little time to keep a loop busy."""
+
+        def wrapped(pacing: disk.SyncPacing, ready_sockets: int, now: float) -> bool:
+            if waits := should_wait(pacing, ready_sockets + chance.choice((0, 0, 2)), now):
+                event_heap().now += chance.choice((0.0, 0.0, disk.WAIT_MIN_S / 2))
+            self.model.events[SYNC_WAITED if waits else BUSY_SYNC] += waits or pacing.is_busy
+            return waits
+
+        return wrapped
 
     def _count(self, owner: type, name: str, event: str) -> None:
         method = getattr(owner, name)
@@ -59,7 +74,7 @@ class Run(node_search.Run, frozen=True):
     """One seed."""
 
     module: ClassVar[str] = "tests.sim.poller_sim"
-    rare: ClassVar[tuple[str, ...]] = (DIRECT_STEP, PARTIAL_SEND, FULL_READ, WAITED, RESTED)
+    rare: ClassVar[tuple[str, ...]] = (DIRECT_STEP, PARTIAL_SEND, FULL_READ, WAITED, RESTED, SYNC_WAITED, BUSY_SYNC)
 
     def simulate(self, events: Counter[str], keep: Path | None = None) -> str:
         model = node_sim.simulate(self.seed, self.seconds, self.faults, keep, self.clients, events, kind=PolledSimulation)

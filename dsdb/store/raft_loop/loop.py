@@ -6,7 +6,7 @@
 The poller runs a turn after the tasks and readers that gave it work.  While the disk is fast, it also syncs small writes
 (`_sync_promptly`, docs/decisions/storage.md).  Two tasks do the rest, and everything if there is no poller.  The flusher runs turns and
 syncs them in the disk thread; the stepper runs turns while the flusher waits for the disk.  Commands that arrive during a sync share the
-next one.
+next one.  While sockets have work, a sync waits for further commands, and then goes to the thread (`SyncPacing`).
 
 Invariants:
 - `messages_after_sync` leave only after all earlier writes are durable.  Other messages depend on no write, so a leader's entries leave
@@ -29,7 +29,7 @@ from typing import NoReturn, TypeAlias
 
 import trio
 
-from dsdb.env.disk import DiskThread, Offload
+from dsdb.env.disk import DiskThread, Offload, SyncPacing
 from dsdb.env.poller import Poller, current_poller
 from dsdb.kv.descriptor import ReplicaDescriptor, ReplicaKind
 from dsdb.kv.errors import AmbiguousResult
@@ -159,6 +159,7 @@ class RaftLoop:
         self._unsynced_bytes = 0
         self._needs_sync = False
         self._is_syncing = False
+        self._sync_pacing = SyncPacing()
         self._flusher: trio.lowlevel.Task | None = None
         """The flusher, while it is parked."""
         self._stepper: trio.lowlevel.Task | None = None
@@ -237,8 +238,11 @@ class RaftLoop:
         if is_idle and not self.is_stalled:
             try:
                 self.turn()
-                if self._sync_promptly():
-                    self.turn()
+                if self._needs_sync:
+                    if self._put_off_sync():
+                        return
+                    if self._sync_promptly():
+                        self.turn()
             except Exception as error:  # a task's root: a command may be half applied
                 self._failure = error
             else:
@@ -272,7 +276,10 @@ class RaftLoop:
             if self._failure is not None:
                 raise self._failure
             self.turn(retry=True)
-            if self._sync_promptly():
+            if self._needs_sync and self._put_off_sync():
+                await self._park("_flusher")
+                continue
+            if self._needs_sync and self._sync_promptly():
                 self.turn()
             if self.is_stalled:
                 await trio.sleep(self._pause_s)
@@ -303,6 +310,14 @@ class RaftLoop:
 
         await trio.lowlevel.wait_task_rescheduled(abort)
 
+    def _put_off_sync(self) -> bool:
+        """Return whether the sync waits for the next iteration of the event loop, whose turn asks again."""
+        if self._poller is None or self._is_syncing or self.is_stalled or self._unsynced_bytes > PROMPT_BYTES_MAX:
+            return False
+        if should_wait := self._sync_pacing.should_wait(self._poller.ready_sockets(), self._context.clock.now()):
+            self.schedule()
+        return should_wait
+
     async def _sync(self) -> None:
         unsynced = self._take_unsynced()
         self._is_syncing, began = True, self._context.clock.now()
@@ -325,7 +340,7 @@ class RaftLoop:
 
     def _sync_promptly(self) -> bool:
         """Sync in the calling task if there is little to sync and the disk has been fast.  Saves switches of two tasks and a thread."""
-        if not self._needs_sync or self._is_syncing or self.is_stalled or self._unsynced_bytes > PROMPT_BYTES_MAX:
+        if self._sync_pacing.is_busy or self._is_syncing or self.is_stalled or self._unsynced_bytes > PROMPT_BYTES_MAX:
             return False
         if self._poller is not None:
             self._poller.send_now()
@@ -362,6 +377,7 @@ class RaftLoop:
 
     def _synced(self, unsynced: _Unsynced, began: float) -> None:
         marks, held = unsynced
+        self._sync_pacing.note_sync(began)
         self.syncs += 1
         self.sync_s += self._context.clock.now() - began
         for range_id, mark in sorted(marks.items()):
@@ -416,8 +432,8 @@ class RaftLoop:
             self._changed.update(range_ids)
             for replica in filter(None, map(self._replicas.get, range_ids)):
                 self._perform(replica)
-            # A commit waits for a follower's sync, which ends later than this store's own.
-            if self._needs_sync and self.outbox.flush() and self._poller is not None:
+            # A commit waits for a follower's sync, which ends later than this store's own.  A busy loop saves the separate send.
+            if self._needs_sync and self.outbox.flush() and self._poller is not None and not self._sync_pacing.is_busy:
                 self._poller.send_now()
             if not self._write():
                 break

@@ -1,0 +1,99 @@
+"""A busy event loop syncs at intervals in the thread, and a quiet one immediately by itself."""
+
+import random
+from collections import Counter
+from collections.abc import Awaitable, Callable
+from types import SimpleNamespace
+
+import pytest
+import trio
+
+from dsdb.env.disk import BUSY_S, PROMPT_S, WAIT_MAX_S
+from dsdb.env.poller import current_poller
+from dsdb.kv.ids import StoreId
+from tests.sim.simulated_poller import SimEpoll
+from tests.sim.simulated_time import event_heap, run_in_simulated_time
+from tests.store.store_cluster import Cluster
+
+READ_S, THREAD_S = 0.0001, 0.0002
+"""Processor time of a read, and of a sync in the thread."""
+
+
+class Machine(SimEpoll):
+    """An event loop with readers that always have work, and a store whose syncs take time."""
+
+    def __init__(self) -> None:
+        super().__init__(random.Random(1), Counter())
+        self.readers, self.syncs_s = 0, 0.0
+        current_poller().watches[0] = SimpleNamespace(notify=lambda _: None)
+
+    def poll(self, timeout: float, events_max: int) -> list[tuple[int, int]]:
+        event_heap().now += self.readers * READ_S
+        return super().poll(0 if self.readers else timeout, events_max) + [(0, 1)] * self.readers
+
+    async def start(self, nursery: trio.Nursery, disk_s: float) -> None:
+        self.cluster = cluster = Cluster(nursery, 1)
+        await cluster.start()
+        await cluster.put(b"a", b"1")
+        disk, engine = cluster.disks[StoreId(1)], cluster.engines[StoreId(1)]
+        disk.is_prompt, disk.sync_s, sync = disk_s <= PROMPT_S, disk_s, engine.sync
+
+        def timed_sync() -> None:
+            self.syncs_s += (spent_s := disk_s if disk.is_in_loop else THREAD_S)
+            event_heap().now += spent_s
+            sync()
+
+        engine.sync = timed_sync
+
+    async def commit_s(self) -> float:
+        began = trio.current_time()
+        with trio.fail_after(1):
+            await self.cluster.put(b"a", b"1")
+        return trio.current_time() - began
+
+
+def simulate(disk_s: float, body: Callable[[Machine], Awaitable[None]]) -> None:
+    async def main() -> None:
+        machine = Machine()
+        async with trio.open_nursery() as nursery:
+            await machine.start(nursery, disk_s)
+            await body(machine)
+            nursery.cancel_scope.cancel()
+
+    run_in_simulated_time(main, seed=1)
+
+
+@pytest.mark.parametrize(("disk_s", "readers"), [(0.0003, 2), (0.001, 2), (0.001, 12), (0.002, 100), (0.5, 100)])
+def test_a_busy_loop_spends_a_tenth_of_its_time_in_syncs_at_most(disk_s: float, readers: int) -> None:
+    async def body(machine: Machine) -> None:
+        machine.readers = readers
+        times = [await machine.commit_s() for _ in range(20)]
+        assert 0 < machine.syncs_s <= sum(times) / 10
+        assert max(times) <= disk_s + WAIT_MAX_S + 8 * readers * READ_S
+
+    simulate(disk_s, body)
+
+
+def test_a_sync_waits_only_while_other_sockets_have_work() -> None:
+    async def body(machine: Machine) -> None:
+        assert await machine.commit_s() == pytest.approx(0.001, abs=READ_S)
+        machine.readers = 20
+        assert await machine.commit_s() > WAIT_MAX_S
+        machine.readers = 0
+        assert await machine.commit_s() == pytest.approx(0.001 + THREAD_S, abs=READ_S)
+        await trio.sleep(BUSY_S)
+        assert await machine.commit_s() == pytest.approx(0.001, abs=READ_S)
+
+    simulate(0.001, body)
+
+
+def test_a_commit_whose_sync_has_waited_survives_a_power_failure() -> None:
+    async def body(machine: Machine) -> None:
+        machine.readers, cluster = 12, machine.cluster
+        for number in range(6):
+            await cluster.put(b"a", b"%d" % number)
+            cluster.kill(StoreId(1))
+            await cluster.restart(StoreId(1))
+            assert await cluster.get(b"a") == b"%d" % number
+
+    simulate(0.001, body)
