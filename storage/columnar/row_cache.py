@@ -28,7 +28,7 @@ from dsdb.storage.engine.port import Family
 from dsdb.storage.errors import CorruptionError, KeyFormatError
 from dsdb.storage.keys import INDEX_PREFIX_BYTES, TABLE_PREFIX, decode_id, index_span_of
 from dsdb.storage.timestamp import MAX_TIMESTAMP, MIN_TIMESTAMP, Timestamp
-from dsdb.storage.versions import DELTA, INTENT, SUFFIX_BYTES, TOMBSTONE, VALUE, Intent, Newest, decode_intent
+from dsdb.storage.versions import DELTA, INTENT, INTENT_SUFFIX, SUFFIX_BYTES, TOMBSTONE, VALUE, Intent, Newest, decode_intent
 
 BUDGET_PART = 8
 """The rows take at most one in so many bytes of the column cache.  They must not push out their pages, which cost more to load."""
@@ -156,17 +156,20 @@ class RowCache:
                 entries = recent
             else:
                 continue
-            state, ts = entries[key], Timestamp(MAX_TIMESTAMP - int.from_bytes(engine_key[-SUFFIX_BYTES:]))
-            if ts < state.ts:
+            state, suffix = entries[key], engine_key[-SUFFIX_BYTES:]
+            if suffix == INTENT_SUFFIX:
+                intent = _small_intent(stored) if stored else None
+                if intent or not stored:
+                    entries[key] = Newest(state.ts, state.value, intent)
+                    self.size_bytes += (_intent_bytes(intent) if intent else 0) - (_intent_bytes(state.intent) if state.intent else 0)
+                    continue
+            elif (ts := Timestamp(MAX_TIMESTAMP - int.from_bytes(suffix))) < state.ts:
                 continue
-            if ts != MAX_TIMESTAMP and stored[:1] == VALUE and len(stored) <= VALUE_BYTES_MAX:
-                entries[key] = Newest(ts, stored[1:], state.intent)
+            elif (stored[:1] == VALUE and len(stored) <= VALUE_BYTES_MAX) or stored == TOMBSTONE:
+                entries[key] = Newest(ts, None if stored == TOMBSTONE else stored[1:], state.intent)
                 self.size_bytes += len(stored) - 1 - len(state.value or b"")
                 continue
             self.size_bytes -= _entry_bytes(key, entries.pop(key))
-            if (changed := _changed(state, ts, stored)) is not None:
-                entries[key] = changed
-                self.size_bytes += _entry_bytes(key, changed)
 
     def _may_have(self, first: bytes, last: bytes) -> bool:
         """Tell whether a cached key may lie between two keys."""
@@ -195,17 +198,15 @@ def _spans_of(batch: RecordedBatch) -> list[tuple[bytes, bytes]]:
     ]
 
 
-def _changed(state: Newest, ts: Timestamp, stored: bytes) -> Newest | None:
-    """Return the state of a key after a tombstone, or a change of its intent; None after anything else."""
-    if ts != MAX_TIMESTAMP:
-        return Newest(ts, None, state.intent) if stored == TOMBSTONE else None
+def _small_intent(stored: bytes) -> Intent | None:
+    """Decode an intent.  Return None if it is damaged, or that of a flush."""
     if stored[:1] != INTENT:
-        return None if stored else Newest(state.ts, state.value)
+        return None
     try:
         intent = decode_intent(stored)
     except CorruptionError:
         return None
-    return None if intent.sequence else Newest(state.ts, state.value, intent)
+    return None if intent.sequence else intent
 
 
 def _entry_bytes(key: bytes, state: Newest) -> int:

@@ -19,8 +19,10 @@ from dsdb.store.state.commands import (
     LayChangesCommand,
     MergeCommand,
     MergeStepCommand,
+    PrewriteCommand,
     ResolveCommand,
     SplitCommand,
+    StageCommand,
 )
 from dsdb.store.state.state_machine import CommitParts, StateMachine
 
@@ -29,6 +31,8 @@ with deferrable_imports():
 
 PART_WRITES = 512
 """Writes of a commit that go into one batch: one or two milliseconds to record and write."""
+_SMALL = (PrewriteCommand, StageCommand)
+"""The most frequent commands that never have parts."""
 
 
 def apply_part(replica: Replica, batch: WriteBatch, entry: Entry, command: Command) -> bool:
@@ -36,6 +40,8 @@ def apply_part(replica: Replica, batch: WriteBatch, entry: Entry, command: Comma
     machine = replica.machine
     if type(command) is CommitCommand:
         return len(command.keys) > PART_WRITES and put_commit_part(machine, batch, entry.index, entry.term, command)
+    if type(command) in _SMALL:
+        return False
     if replica.damage is not None and isinstance(command, (SplitCommand, MergeStepCommand, MergeCommand)):
         # The other range would get the damaged data without its mark, and serve it.
         raise CorruptionError(replica.damage)

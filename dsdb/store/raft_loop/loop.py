@@ -558,8 +558,8 @@ class RaftLoop:
         machine.begin_batch()
         last, is_last = 0, False
         while queue and not is_last:
-            # A batch has fewer changes than bytes, so a small one needs no count of its changes.
-            if batch.size_bytes > TURN_CHANGES and (batch.size_bytes > TURN_BYTES or len(batch) > TURN_CHANGES):
+            # A change has eight bytes at least, so a small batch needs no count of its changes.
+            if batch.size_bytes > 8 * TURN_CHANGES and (batch.size_bytes > TURN_BYTES or len(batch) > TURN_CHANGES):
                 self._has_more = True
                 break
             entry = queue[0]

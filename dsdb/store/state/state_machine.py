@@ -509,7 +509,10 @@ class StateMachine:
                 items.append(item)
         start, end = self.state.descriptor.start_key, self.state.descriptor.end_key
         for item in items:
-            if grown := self._resolve(batch, item.attempt, [key for key in item.keys if start <= key < end], item.commit_ts):
+            keys = item.keys
+            if keys and not (start <= min(keys) and max(keys) < end):
+                keys = tuple([key for key in keys if start <= key < end])
+            if grown := self._resolve(batch, item.attempt, keys, item.commit_ts):
                 self._shrink(-grown)
         if cleanup.removed:
             self._remove_records(batch, cleanup.removed)
@@ -599,8 +602,10 @@ class StateMachine:
 
     def _resolve(self, batch: WriteBatch, attempt: AttemptId, keys: Sequence[bytes], commit_ts: Timestamp | None) -> int:
         """Resolve intents.  Returns by how many bytes the range has grown, which is negative for writes that are rolled back."""
-        unwritten, kept = self._unwritten, self.intents.kept
-        known = {key: unwritten[key] if key in unwritten else kept[key] for key in keys if key in kept or key in unwritten}
+        known: Mapping[bytes, mvcc.Intent | None] = self.intents.kept
+        if not known.keys() >= set(keys):
+            unwritten = self._unwritten
+            known = {key: unwritten[key] if key in unwritten else known[key] for key in keys if key in known or key in unwritten}
         resolved, discarded = mvcc.resolve_intents(self._engine, batch, keys, attempt, commit_ts, known)
         self._unwritten |= dict.fromkeys(resolved)
         self.intents.drop(*resolved)
