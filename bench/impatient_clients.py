@@ -1,7 +1,7 @@
 """Hundreds of clients of PostgreSQL's protocol in one thread, which time out and retry at once.
 
 They share the cores with the servers, so they use bare sockets, and read no more of an answer than its end and its SQLSTATE.
-A request takes a free connection, or is dropped if there is none.  It keeps the connection until one of its attempts has committed.
+A request takes a free connection, or is dropped if there is none.  It keeps the connection until it commits, for ATTEMPTS_MAX attempts at most.
 """
 
 import heapq
@@ -20,6 +20,7 @@ from typing import NamedTuple, TypeAlias
 from urllib.parse import urlsplit
 
 COMMITTED, TIMED_OUT, CLOSED = "committed", "timed out", "closed"
+ATTEMPTS_MAX = 3
 WAYS = ("reconnect", "cancel", "statement_timeout", "never")
 """How a client gives up."""
 _READY, _KEY = b"Z\0\0\0\5", b"K\0\0\0\x0c"
@@ -47,7 +48,7 @@ class _Connection:
         self._socket: socket.socket | None = None
         self._answer = self.key = b""
         self.steps: Steps | None = None
-        self.began, self.is_first = 0.0, True
+        self.began, self.attempts = 0.0, 0
 
     def attempt(self, statements: Sequence[str]) -> Steps:
         if self._socket is None:
@@ -116,7 +117,7 @@ class Clients:
         until = due + seconds
         while (now := time.monotonic()) < until:
             while due <= now and self._free:
-                self._begin(self._free.popleft(), is_first=True)
+                self._begin(self._free.popleft())
                 due += random.expovariate(rate) if rate < math.inf else 0.0
             due = max(due, now)
             for key, _ in self._selector.select(min(due - now, 0.01) if self._free else 0.01):
@@ -133,8 +134,9 @@ class Clients:
             connection.close()
         self._selector.close()
 
-    def _begin(self, connection: _Connection, *, is_first: bool) -> None:
-        connection.steps, connection.began, connection.is_first = connection.attempt(self._transaction()), time.monotonic(), is_first
+    def _begin(self, connection: _Connection) -> None:
+        connection.steps, connection.began = connection.attempt(self._transaction()), time.monotonic()
+        connection.attempts += 1
         if self._way in ("reconnect", "cancel"):
             heapq.heappush(self._deadlines, (connection.began + self._timeout_s, next(self._numbers), connection, connection.steps))
         self._continue(connection)
@@ -156,9 +158,9 @@ class Clients:
             self._end(connection, TIMED_OUT)
 
     def _end(self, connection: _Connection, outcome: str) -> None:
-        self._attempts.append(Attempt(connection.began, time.monotonic(), outcome, connection.is_first))
-        if outcome == COMMITTED:
-            connection.steps = None
+        self._attempts.append(Attempt(connection.began, time.monotonic(), outcome, connection.attempts == 1))
+        if outcome == COMMITTED or connection.attempts == ATTEMPTS_MAX:
+            connection.steps, connection.attempts = None, 0
             self._free.append(connection)
         else:
-            self._begin(connection, is_first=False)
+            self._begin(connection)

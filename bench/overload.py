@@ -3,7 +3,7 @@
     24 clients without pauses: the capacity ─▶ half of it ─▶ 3 times ─▶ half ─▶ 10 times ─▶ half
 
 Goals: 0.7 and 0.5 of the capacity commit in time, no lease is lost, and from 5 s after the load has fallen, new requests commit at their
-first attempt.  Clients that never give up get no error.  The exit code is 1 if dsdb misses one.
+first attempt, but for conflicts.  Clients that never give up get no error.  The exit code is 1 if dsdb misses one.
 """
 
 import math
@@ -21,6 +21,7 @@ from typing import Any, NamedTuple
 
 import click
 
+from bench.contention import CONFLICT
 from bench.everyday import tools
 from bench.impatient_clients import COMMITTED, WAYS, Attempt, Clients
 from bench.sides.dsdb_cluster import DsdbSide, read_metrics
@@ -109,11 +110,12 @@ def measure(urls: Sequence[str], load: str, plan: Plan, leases_lost: Callable[[]
             lost = leases_lost()
             seconds = [clients.offer(times * capacity, 1) for _ in range(plan.seconds)]
             good = [each for second in seconds for each in in_time(second, timeout_s)]
-            failures = Counter(each.outcome for second in seconds for each in second if each.outcome != COMMITTED)
+            failures = Counter(each.outcome for second in seconds for each in second if each.outcome not in (COMMITTED, CONFLICT))
             clients.offer(capacity / 2, RECOVERY_S)
             calm_at = time.monotonic()
             # A request that hangs must have the time to fail.
             calm = [each for each in clients.offer(capacity / 2, 1 + TIMEOUT_S) if each.is_first and each.began >= calm_at]
+            calm = [each for each in calm if each.outcome != CONFLICT]
             share, recovered = len(good) / plan.seconds / capacity, len(in_time(calm, timeout_s)) / max(len(calm), 1)
             found[times] = Outcome(share, recovered, leases_lost() - lost, failures.total())
             click.echo(

@@ -503,6 +503,7 @@ async def _serve(config: NodeConfig, watchdog: Watchdog, member: Member | None, 
         eviction_listeners.append(COLLECTOR.note_evicted)
         nursery.start_soon(COLLECTOR.run, cached_bytes, lambda: 0 if node.parts is None else node.parts.store.cached_objects())
         nursery.start_soon(release_after_growth)
+        COLLECTOR.is_overloaded = lambda: node.parts is not None and node.parts.sessions.admission.is_overloaded
         nursery.start_soon(collapse_while_busy, lambda: node.parts is not None and node.parts.tasks.traffic.heeds_backlogs)
         if member is None:
             _announce(config, node.address, node.http_address, Serves(node.node_id, node.has_founded, node.replaces), is_logged=True)

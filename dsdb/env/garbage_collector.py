@@ -91,6 +91,8 @@ class GarbageCollector:
         """Whether objects were frozen since the heap was last measured."""
         self._growth = GROWTH
         """Growth of the heap from which the next pass is due."""
+        self.is_overloaded: Callable[[], bool] = lambda: False
+        """Tells whether the node sheds load.  Meanwhile a pass that is not urgent almost stands still."""
 
     async def run(self, cached_bytes: Callable[[], int] = lambda: 0, cached_objects: Callable[[], int] = lambda: 0) -> NoReturn:
         """Freeze all objects, then collect until cancelled.  They stay frozen, so that a stopping node does not pause either.
@@ -157,6 +159,8 @@ class GarbageCollector:
         before, share = sys.getallocatedblocks(), SHARE
         looked_at, rested_s = trio.current_time(), REST_S
         while self._run_slice(steps, min(rested_s * share / (1 - share), SLICE_MAX_S[share])):
+            if share == SHARE and self.is_overloaded():
+                await beats.sleep(LOOK_S)
             now = trio.current_time()
             if share == SHARE and now - looked_at >= LOOK_S:
                 looked_at = now

@@ -31,21 +31,23 @@ from dsdb.sql.errors import SqlError
 from dsdb.sql.session.state.session_state import SessionState, TransactionSlots
 from dsdb.timeline import Purpose
 
-SLOTS, SLOTS_LAGGING, SLOTS_MIN = 64, 16, 4
+SLOTS, SLOTS_LAGGING, SLOTS_MIN = 32, 16, 4
 """Slots of a calm node; the fewest to which lag reduces them; the fewest while clients give up."""
 RESERVED_SLOTS = 8
 """Further slots for administrators.  They are limited, because applications connect as superusers too."""
-FALL, RISE = 0.95, 1.02
+FALL, RISE = 0.93, 1.02
 """Factors of the number of slots at each sweep."""
 LAG_HIGH_S = 0.02
 """Average lag of an event loop above which the slots become fewer."""
+LAG_BUSY_S, AGE_HIGH_S = 0.003, 0.2
+"""A lower lag has the same effect while the median age of the transactions is above this: each of their statements pays it."""
 LAG_WEIGHT, LAG_SAMPLE_S_MAX = 0.1, 0.15
 """Weight and limit of one sample in that average, so that a single stall changes nothing."""
 STALLED_S, STALLED_LAGS = 0.1, 10
-"""A statement is long, or waits for a failed range, once it has run for this time plus so many lags."""
+"""A statement is long, or blocked by a lock or a failed range, once it has run for this time plus so many lags."""
 COUNTED_S = 2.0
 """A transaction counts for so long at most, or for the clients' patience in an overload."""
-AGE_PART, STALE_PART, REFUSAL_PART = 0.125, 0.5, 0.75
+AGE_PART, STALE_PART, REFUSAL_PART = 0.1, 0.5, 0.85
 """Parts of the clients' patience: the target for the median age of admitted transactions, and the waits after which a transaction comes
 last, and is refused.  Earlier refusals would only bring more retries."""
 REFUSAL_S_MIN, REFUSAL_S_MAX = 0.5, 2.0
@@ -291,7 +293,7 @@ class Admission(TransactionSlots):
             if age_s < max(COUNTED_S, patience_s) and (usage is Usage.SHORT or (patience_s and session in self._contenders))
         }
         self.slots = set(ages)
-        self._adapt(lag_s, is_late=bool(patience_s and ages) and sorted(ages.values())[len(ages) // 2] > AGE_PART * patience_s)
+        self._adapt(lag_s, age_s=sorted(ages.values())[len(ages) // 2] if ages else 0.0)
         self.admit_next()
         if self._overload.is_confirmed:
             self._refuse(now - min(max(REFUSAL_PART * patience_s, REFUSAL_S_MIN), REFUSAL_S_MAX))
@@ -300,13 +302,13 @@ class Admission(TransactionSlots):
         """Record that a statement has failed, so that the end of its wait for a lock is no progress."""
         self._locked.discard(session)
 
-    def _adapt(self, lag_s: float, *, is_late: bool) -> None:
+    def _adapt(self, lag_s: float, *, age_s: float) -> None:
         self._lag_s += LAG_WEIGHT * (min(lag_s, LAG_SAMPLE_S_MAX) - self._lag_s)
         lag_s = max(self._lag_s, self.remote_lag_s(len(self.slots) // 4 + 1))
         self.stalled_s = STALLED_S + STALLED_LAGS * lag_s
-        if is_late:
+        if age_s > AGE_PART * self._overload.patience_s > 0:
             self.limit = max(self.limit * FALL, SLOTS_MIN)
-        elif lag_s > LAG_HIGH_S and self.limit >= SLOTS_LAGGING:
+        elif lag_s > (LAG_BUSY_S if age_s > AGE_HIGH_S else LAG_HIGH_S) and self.limit >= SLOTS_LAGGING:
             self.limit = max(self.limit * FALL, SLOTS_LAGGING)
         elif self.waiting:
             self.limit *= RISE

@@ -119,10 +119,15 @@ class ClientConnection(abc.ABC, Generic[Message]):
             self._requests.close()
             self._answers.close()
             self.session.is_abandoned = self._is_at_end
+            self._break_cycles()
             await self.session.end()
         if self._fault is not None:
             self.session.ending = self._fault if isinstance(self._fault, SqlError) else ProtocolViolationError(str(self._fault))
         return None if self._is_sending or self._is_at_end else self.session.ending
+
+    def _break_cycles(self) -> None:
+        """Let reference counting free the session.  Clients that keep reconnecting would keep the garbage collector busy."""
+        self.session.watch = lambda: None
 
     async def _serve_session(self, nursery: trio.Nursery) -> None:
         """Serve until the session ends, then cancel the watcher."""

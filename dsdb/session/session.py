@@ -63,7 +63,7 @@ SWEPT_MAX = 100
 """Sessions that one sweep checks.  More take turns, or else a long queue would use the time that could shorten it."""
 SHORT_S = 0.5
 """A statement that runs for longer is not short, even if it computes little: it sleeps, streams or waits for a lock."""
-_WORKING = (Purpose.COMPUTING, Purpose.PLANNING, Purpose.NODE)
+_STALLED_USAGES = {Purpose.LOCK: Usage.LOCK} | dict.fromkeys((Purpose.COMPUTING, Purpose.PLANNING, Purpose.NODE), Usage.LONG)
 _CONNECTION_FAILURE = "08006"
 _IDLE_STATES = {
     TransactionStatus.NONE: "idle",
@@ -222,7 +222,7 @@ class Session:
     def _note_given_up(self) -> None:
         self._running_statements.admission.note_given_up(self.state, self._transaction_age_s(self._now()))
 
-    def _running_s(self, now: float) -> float:
+    def _admitted_s(self, now: float) -> float:
         """Return the time of the running statement, without its wait for admission."""
         return now - max(self._began, self.state.admitted_at)
 
@@ -235,19 +235,17 @@ class Session:
         state, admission, usage = self.state, self._running_statements.admission, Usage.SHORT
         if not self.running_id:
             # The next statement may wait in the socket, unless the loop has polled since.
-            if state.needs_admission or self._idle_since < admission.swept_at:
+            if state.needs_admission or self._idle_since < admission.swept_at - self.limits.sweep_seconds:
                 return None
-        elif (running_s := self._running_s(now)) > self.limits.sweep_seconds:
+        elif (running_s := self._admitted_s(now)) > self.limits.sweep_seconds:
             if self._timeline.marks:
                 self._timeline.fold(now)
-            if (purpose := self._timeline.sums().present) is Purpose.LOCK:
-                usage = Usage.LOCK
-            elif purpose is Purpose.SLEEP or self.sender is not None:
+            if (purpose := self._timeline.sums().present) is Purpose.SLEEP or self.sender is not None:
                 return None
-            elif running_s > admission.stalled_s:
-                if purpose not in _WORKING:
+            if running_s > admission.stalled_s:
+                if purpose not in _STALLED_USAGES:
                     return None
-                usage = Usage.LONG
+                usage = _STALLED_USAGES[purpose]
         return usage, min(self._transaction_age_s(now), now - state.admitted_at)
 
     def limit_last_send(self) -> None:
@@ -272,12 +270,17 @@ class Session:
     def sweep(self, now: float) -> bool | None:
         """Stop the running statement after its timeout.  If it has run for a while, start to read the connection.
 
-        Returns whether the client is behind; None if its statement is long.
+        Returns whether the client is behind; None if its statement is long, or waits for admission.
         """
+        if self.state.admitted_at == self._deadline == self._transaction_deadline == NEVER:
+            # Hundreds may wait for admission, and the node has no time to spare then.
+            if now - self._began >= self.limits.watch_seconds:
+                self.watch()
+            return None
         is_behind: bool | None = self._backlog.check(now, self._active_s + (now - self._began if self.running_id else 0.0), self.ended)
         if self.running_id and (now > self._timeline.lateness.since or len(self._timeline.marks) >= MARKS_MAX):
             self._timeline.fold(now)
-        if self.running_id and self._work.slices < FREE_SLICES and self._running_s(now) < SHORT_S:
+        if self.running_id and self._work.slices < FREE_SLICES and self._admitted_s(now) < SHORT_S:
             self._running_statements.short_swept += 1
         elif self.running_id:
             is_behind = None

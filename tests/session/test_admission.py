@@ -1,6 +1,8 @@
 """Admission control on simulated nodes.  `pg_notify` stands for work: it holds one simulated processor for so many seconds."""
 
+import gc
 import math
+import weakref
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
@@ -16,6 +18,7 @@ from dsdb.sql.errors import QueryCanceledError, SqlError
 from dsdb.sql.statements import effects
 from tests.node.hosts import Host, Hosts, simulate
 from tests.node.test_statement_times import connect, values
+from tests.session.postgres_client import query
 from tests.sim.advisory_sessions import LockSession
 from tests.sim.simulated_time import event_heap
 from tests.sql.locks.test_advisory_locks import two_nodes
@@ -256,3 +259,21 @@ def test_refusals_need_many_clients_that_keep_giving_up(times: list[float], is_c
         overload.review(now)
         overload.note(now, Tenant("shop", "ann", ""), 2.0, weight=1, clients=900)
     assert overload.is_confirmed == is_confirmed
+
+
+def test_a_client_that_leaves_the_queue_is_counted_and_its_session_needs_no_garbage_collector() -> None:
+    async def body(scene: Scene) -> None:
+        client, pid = await connect(scene.hosts, scene.one)
+        state = weakref.ref(scene.one.parts.sessions.find([pid], [])[0].state)
+        scene.admission.limit = 0
+        await client.stream.send_all(query("BEGIN; DELETE FROM t"))
+        await trio.sleep(0.5)
+        gc.disable()
+        try:
+            await client.stream.aclose()
+            await trio.sleep(1)
+            assert (scene.admission.abandoned, state()) == (1, None)
+        finally:
+            gc.enable()
+
+    play(body)

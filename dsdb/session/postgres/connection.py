@@ -165,6 +165,10 @@ class PostgresConnection(ClientConnection[ClientMessage]):
         except ProtocolError as error:
             self._fault = error
 
+    def _break_cycles(self) -> None:
+        super()._break_cycles()
+        self._handlers.clear()
+
     # Messages.
 
     async def _serve(self) -> None:

@@ -242,6 +242,7 @@ class SessionState:
             holding.close()
         self.cursors = OpenCursors()
         self.listener.close()
+        self.locks.end_session = lambda _: None
         while self.at_end:
             self.at_end.popitem()[1]()
 
