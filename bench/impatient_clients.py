@@ -1,7 +1,7 @@
 """Hundreds of clients of PostgreSQL's protocol in one thread, which time out and retry at once.
 
 They share the cores with the servers, so they use bare sockets, and read no more of an answer than its end and its SQLSTATE.
-A request takes a free connection, or is dropped if there is none.  It keeps the connection until it commits, for ATTEMPTS_MAX attempts at most.
+A request takes a free connection, or is dropped if there is none.  It keeps the connection for up to ATTEMPTS_MAX attempts.
 """
 
 import heapq

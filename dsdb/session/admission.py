@@ -47,13 +47,15 @@ STALLED_S, STALLED_LAGS = 0.1, 10
 """A statement is long, or blocked by a lock or a failed range, once it has run for this time plus so many lags."""
 COUNTED_S = 2.0
 """A transaction counts for so long at most, or for the clients' patience in an overload."""
-AGE_PART, STALE_PART, REFUSAL_PART = 0.1, 0.5, 0.85
+AGE_PART, STALE_PART, REFUSAL_PART = 0.15, 0.5, 0.85
 """Parts of the clients' patience: the target for the median age of admitted transactions, and the waits after which a transaction comes
 last, and is refused.  Earlier refusals would only bring more retries."""
 REFUSAL_S_MIN, REFUSAL_S_MAX = 0.5, 2.0
-REFUSALS_MAX = 24
+REFUSALS_MAX = 64
 """At one sweep."""
-PROBE_EVERY = 16
+RETRY_S, RETRIES_PASSED = 0.2, 64
+"""A session that returns so soon after a wait in vain has not backed off.  Others may pass so many such retries."""
+PROBE_EVERY = 32
 """One of so many transactions is never refused.  It shows whether clients still give up."""
 GIVEN_UP_MIN, GIVEN_UP_PART = 8, 0.2
 """An overload needs so many clients that give up within their patience, and this part of all that wait or run."""
@@ -113,6 +115,7 @@ class _Waiter(Pending[bool], kw_only=True):
     purpose: ClassVar[Purpose] = Purpose.ADMISSION
     since: float
     is_probe: bool
+    is_retry: bool
 
 
 class Overload:
@@ -186,6 +189,11 @@ class Admission(TransactionSlots):
         """Whether transactions wait, and many clients give up."""
         return bool(self.waiting and self._overload.patience_s)
 
+    @property
+    def is_refusing(self) -> bool:
+        """Whether that has lasted, so that it refuses transactions."""
+        return self._overload.is_confirmed and bool(self.waiting)
+
     async def wait(self, session: SessionState, text: str) -> None:
         """Admit the transaction of a statement that has found no free slot, unless the statement is cheap.  Raises OverloadedError."""
         if _CHEAP.match(text, 0, _CHARS_MAX):
@@ -213,13 +221,15 @@ class Admission(TransactionSlots):
 
     async def _wait_in_queue(self, session: SessionState) -> bool:
         self.queued += 1
-        tenant, waiter = _tenant_of(session), _Waiter(since=trio.current_time(), is_probe=not self.queued % PROBE_EVERY)
+        tenant, now = _tenant_of(session), trio.current_time()
+        is_retry = session.has_waited_in_vain and now - session.admitted_at < RETRY_S
+        waiter = _Waiter(since=now, is_probe=not self.queued % PROBE_EVERY, is_retry=is_retry)
         self.waiting[session] = self._queues.setdefault(tenant, OrderedDict())[session] = waiter
         session.admitted_at = math.inf
         try:
             return await waiter.wait()
         finally:
-            session.admitted_at = trio.current_time()
+            session.admitted_at, session.has_waited_in_vain = trio.current_time(), not waiter.peek()
             self.waited_s += session.admitted_at - waiter.since
             if session in self.waiting:
                 self._dequeue(tenant, session)
@@ -243,10 +253,16 @@ class Admission(TransactionSlots):
 
     def _admit(self, tenant: Tenant) -> None:
         queue = self._queues[tenant] = self._queues.pop(tenant)
-        session = next(reversed(queue) if tenant in self._overload.impatient else iter(queue))
+        session = self._newest(queue) if tenant in self._overload.impatient else next(iter(queue))
         self.slots.add(session)
         session.admitted_at = trio.current_time()
         self._dequeue(tenant, session).settle(True)
+
+    def _newest(self, queue: OrderedDict[SessionState, _Waiter]) -> SessionState:
+        """Prefer a first attempt.  Otherwise retries would make new requests fail too, and keep an overload alive after its cause."""
+        recent = trio.current_time() - AGE_PART * self._overload.patience_s
+        newest = takewhile(lambda each: each[1].since >= recent, islice(reversed(queue.items()), RETRIES_PASSED))
+        return next((session for session, waiter in newest if not waiter.is_retry), next(reversed(queue)))
 
     def _next_tenant(self) -> Tenant:
         """Choose a tenant whose database, and then whose role, has the fewest slots.  So they share time, and not only turns."""
@@ -295,7 +311,7 @@ class Admission(TransactionSlots):
         self.slots = set(ages)
         self._adapt(lag_s, age_s=sorted(ages.values())[len(ages) // 2] if ages else 0.0)
         self.admit_next()
-        if self._overload.is_confirmed:
+        if self.is_refusing:
             self._refuse(now - min(max(REFUSAL_PART * patience_s, REFUSAL_S_MIN), REFUSAL_S_MAX))
 
     def note_failure(self, session: SessionState) -> None:

@@ -114,6 +114,8 @@ class SessionState:
     """Whether its present or next transaction has yet to be admitted."""
     admitted_at = 0.0
     """When it last left the queue for admission, in trio's time; infinite while it is there."""
+    has_waited_in_vain = False
+    """Whether it was refused then, or gave up."""
     _settings_bytes = 0
     """At least the size of the settings, without the values that have holdings of their own."""
     _settings_memory: Holding | None = None
