@@ -20,7 +20,7 @@ from typing import NamedTuple, TypeAlias
 from urllib.parse import urlsplit
 
 COMMITTED, TIMED_OUT, CLOSED = "committed", "timed out", "closed"
-ATTEMPTS_MAX = 3
+ATTEMPTS_MAX, CONNECTS_PER_S = 3, 400
 WAYS = ("reconnect", "cancel", "statement_timeout", "never")
 """How a client gives up."""
 _READY, _KEY = b"Z\0\0\0\5", b"K\0\0\0\x0c"
@@ -110,6 +110,12 @@ class Clients:
         self._deadlines: list[tuple[float, int, _Connection, Steps]] = []
         self._numbers = itertools.count()
         self._attempts: list[Attempt] = []
+
+    def connect(self) -> None:
+        """Open all connections, a few at a time."""
+        transaction, self._transaction = self._transaction, lambda: ["SELECT 1"]
+        self.offer(CONNECTS_PER_S, len(self._all) / CONNECTS_PER_S)
+        self._transaction = transaction
 
     def offer(self, rate: float, seconds: float) -> list[Attempt]:
         """Make so many requests a second, and return the attempts that end meanwhile.  With an infinite rate no connection rests."""

@@ -30,7 +30,7 @@ from bench.sides.postgres import PostgresSide
 from bench.table import keep
 
 CONNECTIONS, FEW_CONNECTIONS, ROWS = 900, 24, 50_000
-TIMEOUT_S, SECONDS, CAPACITY_S, RECOVERY_S, CALM_S = 2.0, 20, 4.0, 5.0, 2.0
+TIMEOUT_S, SECONDS, CAPACITY_S, RECOVERY_S, CALM_S = 2.0, 30, 4.0, 5.0, 2.0
 GOALS = {3: 0.7, 10: 0.5}
 """Offered load → commits in time, both in capacities."""
 RECOVERED = 0.99
@@ -105,6 +105,7 @@ def measure(urls: Sequence[str], load: str, plan: Plan, leases_lost: Callable[[]
         capacity = max(len(in_time(few.offer(math.inf, CAPACITY_S), math.inf)), 1) / CAPACITY_S
     found, timeout_s = {}, math.inf if plan.gives_up == "never" else TIMEOUT_S
     with closing(Clients(urls, plan.connections, LOADS[load], plan.gives_up, TIMEOUT_S)) as clients:
+        clients.connect()
         click.echo(f"  {load}: capacity {capacity:.0f}/s; at half of it {_median_ms(clients.offer(capacity / 2, CALM_S))}")
         for times in plan.times:
             lost = leases_lost()

@@ -121,7 +121,10 @@ class Pending(msgspec.Struct, Generic[T], eq=False, kw_only=True):
                 timeline.marks.append((timeline.now(), purpose, ENDS))
             if cancellation:
                 self._cancelled()
-                cancellation.unwrap()
+                try:
+                    cancellation.unwrap()
+                finally:
+                    del cancellation  # it would form a cycle with its traceback
         return self.result()
 
     @types.coroutine
@@ -137,7 +140,10 @@ class Pending(msgspec.Struct, Generic[T], eq=False, kw_only=True):
                 timeline.marks.append((timeline.now(), purpose, ENDS))
             if cancellation:
                 self._cancelled()
-                cancellation.unwrap()
+                try:
+                    cancellation.unwrap()
+                finally:
+                    del cancellation  # it would form a cycle with its traceback
 
     def _cancelled(self) -> None:
         """Act on the cancellation of the waiting task.  The result may have arrived since."""

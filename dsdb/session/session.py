@@ -286,7 +286,7 @@ class Session:
             is_behind = None
             self._running_statements.has_long |= self.sender is None
         if not self.running_id:
-            self.is_swept = now - self._idle_since < self.limits.sweep_seconds
+            self.is_swept = now - self._idle_since < self.limits.sweep_seconds or self.state in self.state.admission.slots
             is_behind = is_behind and self.is_swept  # no later sweep would take it back
         elif now >= self._transaction_deadline:
             self._end_long_transaction()

@@ -42,8 +42,10 @@ class Scene:
         return LockSession(host.node, opened)
 
     @asynccontextmanager
-    async def crowd(self, text: str, count: int = CROWD, timeout_s: float = math.inf, **login) -> AsyncIterator[Counter[str]]:
-        """Let clients repeat a transaction without a pause, and count their outcomes."""
+    async def crowd(
+        self, text: str, count: int = CROWD, timeout_s: float = math.inf, rest_s: float = 0.001, **login
+    ) -> AsyncIterator[Counter[str]]:
+        """Let clients repeat a transaction, and count their outcomes.  rest_s: after a commit."""
         outcomes = Counter[str]()
 
         async def repeat(session: LockSession, after_s: float) -> None:
@@ -52,7 +54,7 @@ class Scene:
                 while True:
                     outcome = await attempt(session, text, timeout_s)
                     outcomes[outcome] += 1
-                    await trio.sleep(0.001)
+                    await trio.sleep(rest_s if outcome == "ok" else 0.001)
             finally:
                 session.state.fail_transaction()
                 with trio.CancelScope(shield=True):
@@ -166,6 +168,19 @@ def test_most_of_the_capacity_commits_in_time_while_clients_give_up(text: str, h
     play(body, has_lag=has_lag)
 
 
+def test_a_first_attempt_passes_immediate_retries() -> None:
+    async def body(scene: Scene) -> None:
+        sessions = [await scene.session() for _ in range(8)]
+        async with scene.crowd(BLOCK, 280, TIMEOUT_S, rest_s=math.inf):
+            await trio.sleep(5)
+            for session in sessions:
+                await trio.sleep(0.11)
+                assert await attempt(session, WORK, TIMEOUT_S) == "ok"
+            assert scene.admission.is_refusing
+
+    play(body)
+
+
 def test_without_the_evidence_of_clients_that_give_up_little_commits(monkeypatch: pytest.MonkeyPatch) -> None:
     async def body(scene: Scene) -> None:
         async with scene.crowd(BLOCK, timeout_s=TIMEOUT_S) as outcomes:
@@ -184,7 +199,7 @@ def test_a_patient_role_keeps_its_share_and_gets_no_error_beside_an_impatient_on
             await trio.sleep(5)
             await count_anew(4, noisy, patient)
         assert list(patient) == ["ok"]
-        assert patient["ok"] > 0.38 * CAPACITY * 4
+        assert patient["ok"] > CAPACITY * 4 / 3, "equal turns would give it a quarter"
         assert min(noisy["53000"], noisy["ok"]) > 5
 
     play(body)
