@@ -187,6 +187,8 @@ class Poller:
         self._sends: deque[Callable[[], None]] = deque()
         self.send_soon = self._sends.append
         """Calls a function that sends buffered bytes, after the deferred calls.  It must not raise, and must not wake a task."""
+        self.send_first = self._sends.appendleft
+        """Does the same, before the functions of `send_soon`."""
         self._timers: list[tuple[float, int, Pending[None]]] = [(math.inf, -1, Pending())]
         """A heap, by trio's time.  It is never empty."""
         self._timer_numbers = itertools.count()

@@ -36,6 +36,7 @@ def serve_methods(parts: NodeParts) -> None:
     """Register the handlers of all methods with the node's RPC server."""
     registry = parts.rpc.registry
     parts.peers.offer_relay(registry)
+    parts.peers.share_sends(parts.rpc)
     reading_ahead = ReadAheadServer(parts.store, parts.store.local_reads)
     registry.serve_calls(KV_CALL, reading_ahead.serve, reading_ahead.try_start)
     registry.serve_calls(CHANGES_CALL, parts.store.serve)

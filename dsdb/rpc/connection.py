@@ -11,6 +11,7 @@ Invariants:
 
 import itertools
 import logging
+import secrets
 from typing import Any
 
 import msgspec
@@ -19,11 +20,11 @@ import trio
 from dsdb.env import NodeStream
 from dsdb.env.pending import Pending
 from dsdb.rpc.errors import CallFailed, FrameError, NotSent, ReplyLost, UnknownMethod
-from dsdb.rpc.frames import ONEWAY, REPLY, REQUEST, Frame, FrameKind, FrameReader, encode_frame
+from dsdb.rpc.frames import ANSWERS, ONEWAY, REPLY, REQUEST, Frame, FrameKind, FrameReader, encode_frame
 from dsdb.rpc.lock_notes import LockNote, decode_note
 from dsdb.rpc.method import Method, ReplyT, RequestT
 from dsdb.rpc.routes import Dialer, Route
-from dsdb.rpc.send_queue import SendQueue
+from dsdb.rpc.send_queue import RECEIPT, TOKEN_BYTES, AnswerCarrier, SendQueue
 from dsdb.rpc.server import NO_METHOD, UNTYPED_ERROR, ErrorReply
 from dsdb.timeline import REMOTE, TIMELINE, LockWatch, Timeline
 
@@ -91,6 +92,9 @@ class Connection:
         self._stream = stream
         self._dialer = dialer
         self._send_queue = SendQueue(stream, buffer_bytes_max=SEND_QUEUE_BYTES_MAX)
+        self.carrier = AnswerCarrier(self._send_queue)
+        self.token: bytes | None = None
+        """Names this connection to the peer's `AnswerCarrier`."""
         self._calls: dict[int, _Call[Any]] = {}
         self._call_ids = itertools.chain.from_iterable(itertools.repeat(range(1, 1 << 32)))
         self._scope = trio.CancelScope()
@@ -105,7 +109,9 @@ class Connection:
 
     async def run(self, frames: FrameReader) -> None:
         """Process replies until the connection ends.  The caller then calls `end`."""
-        self._frames, frames.handle = frames, self._handle
+        self._frames = frames
+        frames.route(FrameKind, self._handle_control)
+        frames.route(ANSWERS, self.take_answer)
         with self._scope:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._send_queue.run)
@@ -117,6 +123,11 @@ class Connection:
         """The number of calls that wait for their replies."""
         return len(self._calls)
 
+    def offer_token(self) -> None:
+        """Let the peer send answers on its own connection to this node."""
+        self.token = secrets.token_bytes(TOKEN_BYTES)
+        self._send_queue.send(encode_frame(FrameKind.PING, 0, 0, self.token))
+
     def close(self) -> None:
         """Let `run` return."""
         self._scope.cancel()
@@ -124,6 +135,7 @@ class Connection:
     async def end(self) -> None:
         """Fail all calls, and close all connections.  The streams that use bulk connections fail and return them."""
         self._is_closed = True
+        self.carrier.end()
         calls, self._calls = self._calls, {}
         for call in calls.values():
             call.reject(ReplyLost(f"the connection to node {self._node_id} broke before {call.method.name} was answered"))
@@ -169,12 +181,21 @@ class Connection:
         except (FrameError, msgspec.DecodeError, msgspec.ValidationError) as error:
             log.warning("closing the connection to node %d: %s", self._node_id, error)
 
-    def _handle(self, kind: int, method_id: int, call_id: int, payload: bytes) -> None:
+    def _handle_control(self, kind: int, _: int, call_id: int, payload: bytes) -> None:
+        if kind == FrameKind.CARRY:
+            self.carrier.begin(payload)
+        elif kind == FrameKind.PONG and call_id == RECEIPT:
+            self.carrier.take_receipt()
+
+    def take_answer(self, kind: int, method_id: int, call_id: int, payload: bytes) -> None:
+        """Handle a frame that answers a call of this connection, whichever connection has brought it."""
         call = self._calls.pop(call_id, None)
         if call is None:
             if kind == FrameKind.CHUNK and (note := decode_note(payload)).call_id in self._calls:
                 self._calls[note.call_id].hear(note)
-            return  # else a PONG, or the call was cancelled or timed out before the reply arrived
+            return  # else the call has ended before: it was cancelled, was late, or has got a copy of this answer
+        if call.lock_wait is not None:
+            call.end_lock_wait()  # the answer has passed the last note
         try:
             if kind == REPLY:
                 call.settle(call.method.decode_reply(payload))

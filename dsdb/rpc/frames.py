@@ -13,7 +13,8 @@ Invariants:
 
 import enum
 import struct
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from typing import TypeAlias
 
 import msgspec
 
@@ -42,13 +43,18 @@ class FrameKind(enum.IntEnum):
     CANCEL = 6
     CHUNK = 7
     END = 8
-    PING = 9  # a PONG answers it at once
+    PING = 9  # a PONG answers it at once, with the same call id
     PONG = 10
+    CARRY = 11  # see `send_queue.AnswerCarrier`
 
 
 # Plain names for the frequent kinds, because a look-up of an Enum member costs as much as a call.
 REQUEST, REPLY, ONEWAY = FrameKind.REQUEST, FrameKind.REPLY, FrameKind.ONEWAY
+ANSWERS = (REPLY, FrameKind.ERROR, FrameKind.CHUNK)
+"""The kinds of the frames that answer a call on a control connection."""
 _KINDS = frozenset(map(int, FrameKind))
+FrameHandler: TypeAlias = Callable[[int, int, int, bytes], object]
+"""Gets the kind, method id, call id and payload of a frame.  The payload may be kept."""
 
 
 class Frame(msgspec.Struct, frozen=True, gc=False):
@@ -73,16 +79,21 @@ def encode_header(kind: FrameKind, method_id: int, call_id: int, payload_bytes: 
     return _HEADER.pack(_BODY_OVERHEAD + payload_bytes, kind, method_id, call_id)
 
 
+def _refuse_kind(kind: int, _method_id: int, _call_id: int, payload: bytes) -> None:
+    raise FrameError(f"not a frame: length {_BODY_OVERHEAD + len(payload)}, kind {kind}")
+
+
 class FrameReader:
     """Splits received bytes into frames, which may arrive in any number of pieces."""
 
     def __init__(self) -> None:
-        self.handle: Callable[[int, int, int, bytes], object] = self._collect
-        """Gets the kind, method id, call id and payload of each frame.  The payload may be kept."""
+        self._handlers: list[FrameHandler] = [_refuse_kind] * 256
+        """By kind."""
+        self.route(FrameKind, self._collect)
         self.on_oneway_part: Callable[[], object] = lambda: None
         """Called when bytes have arrived that leave a one-way message incomplete."""
         self.keeps_reading = True
-        """`handle` sets it to False to pause reading."""
+        """A handler sets it to False to pause reading."""
         self.was_heard = True
         """Bytes have arrived since this was last reset."""
         self._rest = bytearray()
@@ -91,8 +102,13 @@ class FrameReader:
         """… and its whole size, as far as that is known."""
         self._collected: list[Frame] = []
 
+    def route(self, kinds: Iterable[int], handle: FrameHandler) -> None:
+        """Give the frames of some kinds to a function."""
+        for kind in kinds:
+            self._handlers[kind] = handle
+
     def take(self, received: bytes) -> bool:
-        """Handle the frames that these bytes complete.  Return whether to read on.  Raises FrameError, and the errors of `handle`."""
+        """Handle the frames that these bytes complete.  Return whether to read on.  Raises FrameError, and the errors of handlers."""
         self.was_heard = True
         data: bytes | memoryview = received
         if self._rest:
@@ -104,9 +120,9 @@ class FrameReader:
         while (payload_begin := begin + _HEADER_BYTES) <= size:
             length, kind, method_id, call_id = _HEADER.unpack_from(data, begin)
             end = begin + 4 + length
-            if end > size or end < payload_begin or kind not in _KINDS:
+            if end > size or end < payload_begin:
                 break
-            self.handle(kind, method_id, call_id, bytes(data[payload_begin:end]))
+            self._handlers[kind](kind, method_id, call_id, bytes(data[payload_begin:end]))
             if end == size:
                 return self.keeps_reading
             begin = end
@@ -125,7 +141,7 @@ class FrameReader:
         return self.keeps_reading and bool(received)
 
     def feed(self, data: bytes | bytearray) -> list[Frame]:
-        """Return the frames that these bytes complete, for a caller that has set no `handle`.  Raises FrameError."""
+        """Return the frames that these bytes complete, for a caller that has not called `route`.  Raises FrameError."""
         self.take(bytes(data))
         frames, self._collected = self._collected, []
         return frames

@@ -26,14 +26,15 @@ import trio
 
 from dsdb.env import Address, Clock, Network, NodeStream, UntrustedError, beats
 from dsdb.env.pending import Pending
+from dsdb.env.poller import current_poller
 from dsdb.env.tasks import BackgroundTasks
 from dsdb.kv.ids import NodeId
 from dsdb.rpc.connection import SWEEP_INTERVAL_S, Connection, error_of
 from dsdb.rpc.errors import STOPPING, Declined, FrameError, NotSent, NotTrusted, Refused, ReplyLost, RpcError, node_instead
-from dsdb.rpc.frames import FrameKind, FrameReader, encode_frame, encode_header
+from dsdb.rpc.frames import FrameHandler, FrameKind, FrameReader, encode_frame, encode_header
 from dsdb.rpc.method import Method, Registry, ReplyT, RequestT
 from dsdb.rpc.routes import CONNECT_ERRORS, CONNECT_TIMEOUT_S, DIRECT, REACHES, TUNNEL, Dialer, ReachesReply, RelayRequest, Route
-from dsdb.rpc.server import Hello
+from dsdb.rpc.server import Hello, RpcServer
 from dsdb.timeline import TIMELINE, Purpose, spending
 
 log = logging.getLogger("dsdb.rpc")
@@ -94,6 +95,7 @@ class Peers:
         """Called with the reason when another node refuses this one."""
         self.logs_refusals = True
         """False if the caller reports them itself."""
+        self._server: RpcServer | None = None
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Keep the connections, and end calls whose deadline has passed."""
@@ -128,11 +130,9 @@ class Peers:
 
         deadline: by this node's clock.
         """
-        peer = self._peers.get(node_id)
-        connection = None if peer is None else peer.connection
-        if connection is None:
+        if (peer := self._peers.get(node_id)) is None or peer.connection is None:
             return None
-        return connection.begin_call(method, request, deadline)
+        return peer.connection.begin_call(method, request, deadline)
 
     def tell(self, node_id: NodeId, method: Method[RequestT, ReplyT], request: RequestT) -> None:
         """Call a method without a reply, if there is a connection.  The caller never learns whether it has had an effect."""
@@ -239,6 +239,26 @@ class Peers:
         finally:
             await connection.return_bulk(stream, frames, is_clean=False)
         raise ReplyLost(f"node {node_id} closed the stream without a reply")
+
+    def share_sends(self, server: RpcServer) -> None:
+        """Let the answers of this node's server leave together with its calls and messages (`AnswerCarrier`)."""
+        self._server, server.on_token, server.owner_of = server, self.pair, self._owner_of
+        for node_id in sorted(self._peers):
+            self.pair(node_id)
+
+    def pair(self, node_id: NodeId) -> None:
+        """Join the two direct connections with a node, as far as they exist.  Only a poller tells when a turn ends."""
+        connection = self._peers[node_id].connection if node_id in self._peers else None
+        if self._server is None or connection is None or connection.route.via != DIRECT or current_poller() is None:
+            return
+        if connection.token is None:
+            connection.offer_token()
+        if (answers := self._server.answers_for(node_id)) is not None:
+            connection.carrier.propose(*answers)
+
+    def _owner_of(self, node_id: NodeId, token: bytes) -> FrameHandler | None:
+        connection = self._peers[node_id].connection if node_id in self._peers else None
+        return connection.take_answer if connection is not None and connection.token == token else None
 
     def offer_relay(self, registry: Registry) -> None:
         """Relay for nodes that cannot reach each other."""
@@ -456,6 +476,7 @@ class _Peer:
         self._connections.append(connection)
         self._is_unreachable, self._refused, self.refusal = False, None, ""
         try:
+            self._peers.pair(self._node_id)
             await connection.run(frames)
         finally:
             self._connections.remove(connection)

@@ -25,10 +25,10 @@ from dsdb.env import NodeStream
 from dsdb.env.pending import Pending
 from dsdb.kv.ids import NodeId
 from dsdb.rpc.errors import Declined, FrameError
-from dsdb.rpc.frames import ONEWAY, REPLY, REQUEST, FrameKind, FrameReader, encode_frame, encode_header
+from dsdb.rpc.frames import ANSWERS, ONEWAY, REPLY, REQUEST, FrameHandler, FrameKind, FrameReader, encode_frame, encode_header
 from dsdb.rpc.lock_notes import CallTimeline
 from dsdb.rpc.method import Handler, MethodKind, Registry
-from dsdb.rpc.send_queue import SendQueue
+from dsdb.rpc.send_queue import TOKEN_BYTES, SendQueue
 from dsdb.storage import formats
 from dsdb.timeline import NO_MARKS, TIMELINE
 
@@ -76,7 +76,7 @@ _DECODE_HELLO = msgspec.msgpack.Decoder(Hello).decode
 # Besides its own errors, the decoder raises RecursionError for deeply nested arrays, and subclasses of ValueError for invalid UTF-8.
 _DECODE_ERRORS = (msgspec.DecodeError, RecursionError, ValueError)
 _OF_MEMBERS = (MethodKind.ONEWAY, MethodKind.UPLOAD, MethodKind.TUNNEL)
-_PONG = encode_frame(FrameKind.PONG, 0, 0, bytes([formats.CLUSTER]))
+_OWN_FORMAT = bytes([formats.CLUSTER])
 NO_METHOD = "this node has no method"
 """How the refusal of an unknown method begins, in all versions."""
 TOO_OLD = "runs an older version of dsdb"
@@ -105,6 +105,10 @@ class RpcServer:
         """Returns the format that members must know."""
         self.on_misplaced: Callable[[str], None] = lambda _: None
         """Called with a sentence when a node of another cluster expects a member of its own at this address, with this node's id."""
+        self.on_token: Callable[[NodeId], None] = lambda _: None
+        """Called when a member has named its control connection by a token (`AnswerCarrier`)."""
+        self.owner_of: Callable[[NodeId, bytes], FrameHandler | None] = lambda *_: None
+        """Returns the function that takes the answers for this node's connection to a member, if that has the token."""
         self.tunnels = 0
         """Connections that this node relays for others."""
         self._connections: dict[_Connection, None] = {}
@@ -126,6 +130,11 @@ class RpcServer:
         for connection in self._connections if hello.ended else ():
             if connection.sender == hello.node_id and connection.route in hello.ended:
                 connection.scope.cancel()
+
+    def answers_for(self, node_id: NodeId) -> tuple[bytes, SendQueue] | None:
+        """Return the token and the queue of a member's newest connection that has a token."""
+        named = (each for each in reversed(self._connections) if each.sender == node_id and each.token)
+        return next(((each.token, each._send_queue) for each in named), None)
 
     def refusal_of(self, hello: Hello) -> str | None:
         """Return the reason to refuse a node, None to accept it."""
@@ -178,7 +187,9 @@ class _Connection:
         self._idle: list[_Worker] = []
         self._upload: trio.MemorySendChannel[bytes] | None = None
         self._frames = FrameReader()
-        self._frames.handle, self._frames.on_oneway_part = self._handle, self._pong
+        self._frames.route(FrameKind, self._handle_control)
+        self._frames.route((REQUEST, ONEWAY), self._handle)
+        self._frames.on_oneway_part = self._pong
         self._chunks: deque[tuple[trio.MemorySendChannel[bytes], bytes | None]] = deque()
         """Received chunks of uploads, and None for an end.  Reading stops until their consumers have them."""
         self._tunnel: tuple[Handler, Any, int] | None = None
@@ -186,6 +197,7 @@ class _Connection:
         self.scope = trio.CancelScope()
         self.sender = NodeId(0)
         self.route = 0
+        self.token = b""
         self._is_member = False
         """Whether the peer's Hello named this cluster."""
 
@@ -197,7 +209,7 @@ class _Connection:
                 await self._read()
             except _RefusedHello as error:
                 self._server.log_refusal(str(error))
-            except FrameError as error:
+            except (FrameError, msgspec.DecodeError) as error:
                 log.warning("closing a connection between nodes: %s", error)
             except (trio.BrokenResourceError, trio.ClosedResourceError):
                 pass  # the peer that waits for the replies is gone
@@ -218,12 +230,9 @@ class _Connection:
             self._frames.keeps_reading = True
 
     def _handle(self, kind: int, method_id: int, call_id: int, payload: bytes) -> None:
-        """Handle a frame, and answer it if that needs no wait."""
-        if self._send_queue.is_backed_up and self._send_queue.is_full:
-            raise FrameError("the peer does not read its replies")
-        if kind != REQUEST and kind != ONEWAY:
-            self._handle_control(kind, call_id, payload)
-            return
+        """Handle a request or a message, and answer it if that needs no wait."""
+        if self._send_queue.is_backed_up:
+            self._require_room()
         if (handler := self._handlers.get(method_id)) is None:
             self._refuse(call_id, f"{NO_METHOD} {method_id}: is it of an older version?")
             return
@@ -245,7 +254,11 @@ class _Connection:
             # It has a time limit of its own, and a CANCEL could not undo it.
             reply.when_settled(partial(self._answer_settled, handler, call_id))
         elif kind == REQUEST:
-            self._reply(handler, reply, call_id)
+            self._send_queue.send(encode_frame(REPLY, 0, call_id, handler.method.encode(reply)))
+
+    def _require_room(self) -> None:
+        if self._send_queue.is_backed_up and self._send_queue.is_full:
+            raise FrameError("the peer does not read its replies")
 
     def _start(self, kind: int, handler: Handler, request: Any, call_id: int) -> None:
         """Give a message to its receiver, or a request to the task that serves it."""
@@ -271,11 +284,19 @@ class _Connection:
         else:
             raise FrameError(f"method {handler.method.name} does not take a frame of kind {kind}")
 
-    def _handle_control(self, kind: int, call_id: int, payload: bytes) -> None:
+    def _handle_control(self, kind: int, _: int, call_id: int, payload: bytes) -> None:
+        self._require_room()
         if kind == FrameKind.HELLO:
             self._handle_hello(payload)
         elif kind == FrameKind.PING:
-            self._pong()
+            self._pong(call_id)
+            if payload and self._is_member and not self.token:
+                self.token = payload[:TOKEN_BYTES]
+                self._server.on_token(self.sender)
+        elif kind == FrameKind.CARRY:
+            if (take_answer := self._server.owner_of(self.sender, payload)) is not None:
+                self._frames.route(ANSWERS, take_answer)
+                self._send_queue.send_pinned(encode_frame(FrameKind.CARRY, 0, 0, payload))
         elif kind == FrameKind.CANCEL:
             if worker := self._calls.get(call_id):
                 worker.scope.cancel()
@@ -287,9 +308,9 @@ class _Connection:
             if kind == FrameKind.END:
                 self._upload = None
 
-    def _pong(self) -> None:
+    def _pong(self, call_id: int = 0) -> None:
         """Answer a ping, or a part of a long message: on a slow link the sender's ping waits behind it, and silence would end the link."""
-        self._send_queue.send(_PONG)
+        self._send_queue.send_pinned(encode_frame(FrameKind.PONG, 0, call_id, _OWN_FORMAT))
 
     def _handle_hello(self, payload: bytes) -> None:
         try:

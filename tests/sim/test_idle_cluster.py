@@ -12,7 +12,6 @@ import trio
 from bench.idle import set_up
 from dsdb.node.store_ports import RpcTransport
 from dsdb.rpc import server
-from dsdb.rpc.frames import FrameKind
 from tests.sim.network import BREAKS
 from tests.sim.simulated_time import run_in_simulated_time
 from tests.sim.slow_cluster import SlowCluster
@@ -44,14 +43,15 @@ def when_idle(nodes: int, body: Callable[[SlowCluster], Awaitable[None]], round_
 @pytest.mark.parametrize("nodes", [1, 3, pytest.param(6, marks=pytest.mark.long)])
 def test_idle_nodes_keep_their_budget(nodes: int, monkeypatch: pytest.MonkeyPatch) -> None:
     counts = Counter[str]()
-    handle, send = server._Connection._handle, RpcTransport.send
+    handle, pong, send = server._Connection._handle, server._Connection._pong, RpcTransport.send
 
     def count_call(connection, kind, method_id, *rest) -> None:
-        if kind == FrameKind.PING:
-            counts["ping"] += 1
-        elif kind in (FrameKind.REQUEST, FrameKind.ONEWAY):
-            counts[connection._handlers[method_id].method.name] += 1
+        counts[connection._handlers[method_id].method.name] += 1
         handle(connection, kind, method_id, *rest)
+
+    def count_ping(*arguments) -> None:
+        counts["ping"] += 1
+        pong(*arguments)
 
     def count_frame(transport, to, frame) -> None:
         counts.update({"support request": frame.request is not None, "Raft message": len(frame.messages)})
@@ -69,6 +69,7 @@ def test_idle_nodes_keep_their_budget(nodes: int, monkeypatch: pytest.MonkeyPatc
         assert all(rate <= MOST[nodes].get(name, 0.1) for name, rate in found.items()), str(found)
 
     monkeypatch.setattr(server._Connection, "_handle", count_call)
+    monkeypatch.setattr(server._Connection, "_pong", count_ping)
     monkeypatch.setattr(RpcTransport, "send", count_frame)
     when_idle(nodes, body)
 
