@@ -294,8 +294,9 @@ class _Connection:
                 self.token = payload[:TOKEN_BYTES]
                 self._server.on_token(self.sender)
         elif kind == FrameKind.CARRY:
-            if (take_answer := self._server.owner_of(self.sender, payload)) is not None:
-                self._frames.route(ANSWERS, take_answer)
+            take_answer = self._server.owner_of(self.sender, payload)
+            self._frames.route(ANSWERS, take_answer or self._handle_control)
+            if take_answer is not None:
                 self._send_queue.send_pinned(encode_frame(FrameKind.CARRY, 0, 0, payload))
         elif kind == FrameKind.CANCEL:
             if worker := self._calls.get(call_id):
