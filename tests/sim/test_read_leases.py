@@ -156,6 +156,25 @@ def test_a_read_latch_costs_the_next_write_of_its_row_nothing() -> None:
 
 
 @pytest.mark.long
+def test_reads_stay_latched_until_writers_keep_meeting_them(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def scenario(cluster: SlowCluster) -> None:
+        await make_tables(cluster)
+        await cluster.session(1).execute("ALTER TABLE rates CONFIGURE PLACEMENT (lease_preference = 'zone=2')")
+        await trio.sleep(20)
+        await (session := cluster.session(2)).execute(WRITE, READ)
+        await trio.sleep(1)
+        for trips in (0, 1):
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(cluster.session(2).execute, WRITE)
+                await trio.sleep(ROUND_TRIP_MS / 2000)
+                await session.execute(READ)
+            assert await round_trips(session, READ) == trips
+
+    monkeypatch.setattr("dsdb.store.replica.read_latches.CONTENDED_S", 10.0)
+    on_cluster(scenario)
+
+
+@pytest.mark.long
 def test_queries_fit_the_order_of_commits_under_faults(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.CRITICAL)
     events: Counter[str] = Counter()

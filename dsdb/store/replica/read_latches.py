@@ -27,8 +27,11 @@ ROUND_PAUSE_S = 0.04
 """Least time between rounds that only read latches need.  Longer ones would let more writers meet a read latch."""
 KEYS_MAX, SPANS_MAX, LATCHES_MAX = 4_096, 128, 256
 """Keys and spans of a read latch, and read latches of a range.  Each write examines all spans."""
-CONTENDED_S = 0.5
-"""After a writer has waited for a read latch, reads of its index take timestamps for so long.  These delay writers less."""
+CONTENDED_S, CONTENDED_ENTRIES = 0.5, 16
+"""If writers of an index wait for read latches twice within so many entries of the log, its reads take timestamps for so long.  These
+delay writers less.  A single wait says little: under random keys a few writers in a thousand meet a read latch."""
+WAITED_MAX = 4_096
+"""Indexes whose last wait is remembered."""
 
 
 class ReadLatches:
@@ -44,6 +47,8 @@ class ReadLatches:
         """Unrecorded read latches, each with `_rounds` at its last read."""
         self._contended: dict[tuple[RangeId, bytes], float] = {}
         """Range and prefix of an index → until when it gets no read latches."""
+        self._waited_at: dict[tuple[RangeId, bytes], int] = {}
+        """The same → the applied index at the last wait of a writer."""
         self.is_oracle_far: Callable[[], bool] = bool
         """Tells whether the oracle is in another region.  Then timestamps would cost the readers more than latches cost the writers."""
         self._wake: Pending[None] = Pending()
@@ -56,9 +61,11 @@ class ReadLatches:
         if (ts := self._timestamps.newest_nowait()) is not None:
             _note_read(replica, keys, spans, ts)
             return True
-        index = replica.range_id, (keys[0] if keys else spans[0].start)[:INDEX_PREFIX_BYTES]
-        if index in self._contended and self._context.clock.now() < self._contended[index]:
-            return False
+        if self._contended and (index := (replica.range_id, (keys[0] if keys else spans[0].start)[:INDEX_PREFIX_BYTES])) in self._contended:
+            if self._context.clock.now() < self._contended[index]:
+                return False
+            del self._contended[index]
+            self._waited_at[index] = replica.machine.applied.index  # so one early wait renews it
         if (read_latch := self._open.get(replica)) is None:
             if len(latches.read_latches) >= LATCHES_MAX:
                 return False
@@ -104,11 +111,17 @@ class ReadLatches:
     def _lift(self, replica: Replica, read_latch: ReadLatch, ts: Timestamp) -> None:
         _note_read(replica, list(read_latch.keys), sorted(read_latch.spans), ts)
         if read_latch.blocks and not self.is_oracle_far():
-            now = self._context.clock.now()
-            indexes = {(replica.range_id, key[:INDEX_PREFIX_BYTES]) for latch in read_latch.blocks for key in latch.keys}
-            self._contended = {index: until for index, until in self._contended.items() if until > now}
-            self._contended |= dict.fromkeys(indexes, now + CONTENDED_S)
+            self._note_waits(replica, {key[:INDEX_PREFIX_BYTES] for latch in read_latch.blocks for key in latch.keys})
         replica.latches.lift(read_latch)
+
+    def _note_waits(self, replica: Replica, prefixes: set[bytes]) -> None:
+        if len(self._waited_at) >= WAITED_MAX:
+            self._waited_at, self._contended = {}, {}
+        for prefix in sorted(prefixes):
+            index, applied = (replica.range_id, prefix), replica.machine.applied.index
+            if index in self._waited_at and applied <= self._waited_at[index] + CONTENDED_ENTRIES:
+                self._contended[index] = self._context.clock.now() + CONTENDED_S
+            self._waited_at[index] = applied
 
     async def run(self) -> NoReturn:
         """Send rounds for the read latches that no other round of this node records."""
