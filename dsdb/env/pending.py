@@ -145,5 +145,10 @@ class Pending(msgspec.Struct, Generic[T], eq=False, kw_only=True):
                 finally:
                     del cancellation  # it would form a cycle with its traceback
 
+    def abandon(self) -> None:
+        """Act as if a task had waited for the result, and had been cancelled."""
+        if not self.is_settled:
+            self._cancelled()
+
     def _cancelled(self) -> None:
         """Act on the cancellation of the waiting task.  The result may have arrived since."""

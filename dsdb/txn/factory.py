@@ -18,7 +18,7 @@ from dsdb.txn.counters import TxnCounters
 from dsdb.txn.limits import TxnLimits
 from dsdb.txn.locking.row_locks import LockHeartbeats
 from dsdb.txn.notifications.sending import Announcement, NotificationSender
-from dsdb.txn.range_reads import LocalRanges
+from dsdb.txn.range_reads import LocalRanges, PrefetchTrials
 from dsdb.txn.sampling import TxnSampler
 from dsdb.txn.sender import BUDGET_S, RETRY_BUDGET_MIN_S, Sender
 from dsdb.txn.speculation.attempt import SpeculationReplicas, SpeculativeTransaction
@@ -62,6 +62,7 @@ class TransactionFactory:
         self.notifier = NotificationSender(lambda: oracle.latest, announce)
         self._services = TxnServices(
             local=local,
+            prefetch_trials=PrefetchTrials(local),
             counters=counters,
             cleaner=cleaner,
             heartbeats=heartbeats,

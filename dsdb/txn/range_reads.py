@@ -21,6 +21,7 @@ from itertools import filterfalse
 from typing import Any, Protocol, TypeAlias, TypeVar
 
 import msgspec
+import trio
 
 from dsdb.env.pending import Pending
 from dsdb.env.poller import current_poller
@@ -32,14 +33,14 @@ from dsdb.kv.requests import ReadAhead, ReadReply, ReadRequest, ScanReply, ScanR
 from dsdb.ranges.cache import CachedRange
 from dsdb.ranges.router import FirstTry
 from dsdb.scheduler import turn
-from dsdb.storage.encoding.lookups import Lookups
+from dsdb.storage.encoding.lookups import CHAINS_MAX, Lookups
 from dsdb.storage.keys import Span
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.storage.wanted_columns import NO_LARGE_VALUES, WantedColumns
 from dsdb.store.shared.disk_reads import DiskReads
 from dsdb.txn.buffer import Overlay
 from dsdb.txn.isolation.read_snapshot import LatchedSnapshot
-from dsdb.txn.sender import BUDGET_MIN_S, CUTS_MAX, FEW_ITEMS, Sender
+from dsdb.txn.sender import BUDGET_MIN_S, CUTS_MAX, FEW_ITEMS, Sender, abandon
 
 READ_KEYS_MAX = 512
 """Keys of one request, and of all requests of a round to this node's own store: 3 to 5 ms of work if they are not cached."""
@@ -50,6 +51,10 @@ SCAN_BYTES_MAX = 4 * 1024 * 1024
 """Bytes of values in one reply."""
 SCAN_ROWS_MAX = 10_000
 """Rows in one reply."""
+TRIAL_READS = 13
+"""One in so many reads with the same lookups is a trial of prefetching.  A prime, so that it matches no period of a load."""
+SAVED_REQUEST, SCORE_MAX = 4, 12
+"""A request costs about as much as so many prefetches.  The bound of a score, which lets it follow a new layout within 160 reads."""
 
 T = TypeVar("T")
 ScanAsked: TypeAlias = tuple[Span, int | None, bool, bool, WantedColumns]
@@ -148,6 +153,37 @@ class Cursor(msgspec.Struct, eq=False):
         return Span(reached, end) if self.reverse else Span(start, reached)
 
 
+class _Score(msgspec.Struct):
+    """What the prefetches of one plan have gained lately, in units of their cost."""
+
+    gain: int = SAVED_REQUEST
+    reads: int = 0
+
+
+class PrefetchTrials:
+    """Finds out for which plans prefetching pays.  It does not if the rows are mostly at third nodes, or if this node can read them."""
+
+    def __init__(self, local: LocalRanges) -> None:
+        self._local = local
+        self._scores: dict[bytes, _Score] = {}
+        """By the chain of the lookups."""
+
+    def count_read(self, lookups: Lookups) -> _Score:
+        """Count a read that could prefetch, and return the score of its plan."""
+        if (score := self._scores.get(lookups.chain)) is None:
+            if len(self._scores) >= CHAINS_MAX:
+                self._scores.clear()
+            score = self._scores[lookups.chain] = _Score()
+        score.reads += 1
+        return score
+
+    def judge(self, score: _Score, prefetched: Sequence[ReadAhead]) -> None:
+        """End a trial."""
+        keys = [key for ahead in prefetched for key in (*ahead.values, *[span.start for span in ahead.spans])]
+        has_saved = not all(map(self._local.serves, keys))
+        score.gain = max(min(score.gain + SAVED_REQUEST * has_saved - 1, SCORE_MAX), -SCORE_MAX)
+
+
 class RangeReads(msgspec.Struct, eq=False):
     """One read of some keys or spans."""
 
@@ -160,6 +196,9 @@ class RangeReads(msgspec.Struct, eq=False):
     """As in `ReadRequest`."""
     _expected: ExpectedLookups = None
     _latched: LatchedSnapshot | None = None
+    _trials: PrefetchTrials | None = None
+    _on_trial: _Score | None = None
+    """Set if the present round is a trial."""
     ahead: tuple[ReadAhead, ...] = ()
     """The rows that leaseholders have prefetched."""
     _known_ts: Timestamp = MIN_TIMESTAMP
@@ -169,9 +208,20 @@ class RangeReads(msgspec.Struct, eq=False):
 
     async def get(self, keys: Sequence[bytes], wanted: WantedColumns = None, *, is_large: bool = False) -> dict[bytes, bytes | None]:
         """Return the values of some keys, at least one.  is_large: as in `ReadRequest`.  Raises KvError."""
-        sender, owner, is_many, keys_max = self._sender, self._owner, len(keys) > FEW_ITEMS, READ_KEYS_MAX
-        found: dict[bytes, bytes | None] = {}
         rest = sorted(set(keys))
+        found: dict[bytes, bytes | None] = {}
+        # Most reads are one request, and need no grouping.
+        if len(rest) <= FEW_ITEMS and (home := self._sender.router.cache.lookup(rest[0])) is not None and rest[-1] < home.end_key:
+            if self.ts is None:
+                await self._first_groups([(home, rest)])
+            (reply,) = await self._round([(home, self._read_of(home, tuple(rest), wanted, is_large))])
+            if reply is not None:
+                found = dict(zip(rest, reply.values))
+                if not (rest := rest[len(found) :]):
+                    return found
+        sender, is_many, keys_max = self._sender, len(keys) > FEW_ITEMS, len(found) or READ_KEYS_MAX
+        if is_many:
+            self._expected = None
         while part := rest[:ROUND_KEYS_MAX]:
             groups = sender.router.cached_groups(part) or await sender.router.group_keys_by_range(part)
             reads: list[tuple[CachedRange, ReadRequest]] = []
@@ -180,9 +230,7 @@ class RangeReads(msgspec.Struct, eq=False):
                 if is_many and sender.is_led_locally(entry):
                     group, local_keys = group[:local_keys], max(local_keys - len(group), 0)
                 if group:
-                    lookups = None if self._expected is None or is_many else self._lookups(entry)
-                    terms = self.ts, owner, owner is None, True, self._sequence, lookups, self._known_ts, wanted, is_large
-                    reads.append((entry, ReadRequest(entry.desc.range_id, group[:keys_max], *terms)))
+                    reads.append((entry, self._read_of(entry, group[:keys_max], wanted, is_large)))
             far = self._put_far_first(reads) if len(reads) > 1 and len(part) >= OVERLAPPED_KEYS_MIN else 0
             for (_, asked), reply in zip(reads, await self._round(reads, far)):
                 if reply is not None:
@@ -193,6 +241,12 @@ class RangeReads(msgspec.Struct, eq=False):
             if is_many:
                 await turn()
         return found
+
+    def _read_of(self, entry: CachedRange, keys: tuple[bytes, ...], wanted: WantedColumns, is_large: bool) -> ReadRequest:
+        owner, lookups = self._owner, None if self._expected is None else self._lookups(entry)
+        return ReadRequest(
+            entry.desc.range_id, keys, self.ts, owner, owner is None, True, self._sequence, lookups, self._known_ts, wanted, is_large
+        )
 
     def _put_far_first(self, reads: list[tuple[CachedRange, ReadRequest]]) -> int:
         """Move the requests for other nodes to the front, and return their number."""
@@ -240,17 +294,24 @@ class RangeReads(msgspec.Struct, eq=False):
         return entry, ScanRequest(range_id, span, self.ts, rows_max, SCAN_BYTES_MAX, reverse, *terms)
 
     def _lookups(self, entry: CachedRange) -> Lookups | None:
-        return None if self._expected is None or self._sender.is_led_locally(entry) else self._expected()
+        """Return the lookups that a leaseholder is to prefetch.  One in another region always does, because a trip costs far more."""
+        if self._expected is None or self._trials is None or self._sender.is_led_locally(entry) or (lookups := self._expected()) is None:
+            return None
+        if not (score := self._trials.count_read(lookups)).reads % TRIAL_READS:
+            self._on_trial = score
+            return lookups
+        return lookups if score.gain > 0 or self._sender.oracle.is_far(entry.leaseholder) else None
 
     async def _first_groups(self, groups: Sequence[tuple[CachedRange, T]]) -> Sequence[tuple[CachedRange, T]]:
         """Return the groups for a round without a timestamp: all if it is latched, else one whose leaseholder is the oracle too.
 
         If there is none, take a timestamp, and return all groups.
         """
-        store, latched = self._sender.oracle.store_id, self._latched
-        if latched is not None and (latched.low or len(groups) > 1 or groups[0][0].leaseholder != store):
+        latched = self._latched
+        if latched is not None and (latched.low or len(groups) > 1 or groups[0][0].leaseholder != self._sender.oracle.store_id):
             self._known_ts = latched.high
             return groups
+        store = self._sender.oracle.store_id
         # A leaseholder in this region asks a distant oracle itself.  That round lifts its read latches, which would bump a later write.
         if len(groups) == 1 and self._sender.oracle.is_far(store) and not self._sender.oracle.is_far(groups[0][0].leaseholder):
             return groups
@@ -276,7 +337,11 @@ class RangeReads(msgspec.Struct, eq=False):
             assert first is not None
             reply: Any = first.answer
             if isinstance(reply, Pending):
-                await reply.wait_settled()
+                try:
+                    await reply.wait_settled()
+                except trio.Cancelled:
+                    abandon(firsts)
+                    raise
                 if (reply := reply.peek()) is None or sender.now() - first.began >= BUDGET_MIN_S:
                     sender.count_wait(first.began)
                     break
@@ -294,6 +359,9 @@ class RangeReads(msgspec.Struct, eq=False):
                 sender.oracle.observe_fresh(reply.ts)
             if reply.ahead is not None:
                 self.ahead += (reply.ahead,)
+        if self._on_trial is not None and self._trials is not None:
+            self._trials.judge(self._on_trial, self.ahead)
+            self._on_trial = None
         return replies
 
     def _take_latched(self, replies: list[Any]) -> None:

@@ -256,7 +256,7 @@ class TxnReads(TxnWrites, eq=False):
                     values = local.read(keys, ts, self.owner, sequence, wanted)
         # Another read may set or move the timestamp during any wait.
         while values is None or snapshot.ts != ts:
-            reads = RangeReads(self._sender, self.owner, snapshot.ts, sequence, expected, latched)
+            reads = RangeReads(self._sender, self.owner, snapshot.ts, sequence, expected, latched, self._services.prefetch_trials)
             try:
                 stored = await reads.get(keys, wanted)
             except KvError as error:
@@ -474,7 +474,7 @@ class TxnReads(TxnWrites, eq=False):
                 calls.clear()  # if this scan has shown that, the others become requests, which wait in threads
         if not unfinished:
             return ts
-        reads = RangeReads(self._sender, self.owner, ts, sequence, expected, latched)
+        reads = RangeReads(self._sender, self.owner, ts, sequence, expected, latched, self._services.prefetch_trials)
         try:
             await reads.scan(unfinished)
         except KvError as error:

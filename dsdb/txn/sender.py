@@ -113,15 +113,7 @@ class Sender(msgspec.Struct, eq=False):
         began = self._begin()
         self._rounds += 1
         try:
-            if not are_begun:
-                return await run_all(asks)
-            found: list[T | KvError] = []
-            for ask in asks:
-                try:
-                    found.append(await ask())
-                except KvError as error:
-                    found.append(error)
-            return found
+            return await run_all(asks, are_begun=are_begun)
         finally:
             self._rounds -= 1
             self._spend_budget(began)
@@ -289,6 +281,13 @@ async def first_replies(firsts: Sequence[FirstTry | None], *, is_shielded: bool 
     return replies
 
 
+def abandon(firsts: Sequence[FirstTry | None]) -> None:
+    """Cancel the requests of a round that are not answered.  A cancellation by itself reaches only the one that its task waits for."""
+    for first in firsts:
+        if first is not None and isinstance(first.answer, Pending):
+            first.answer.abandon()
+
+
 def _request_of(
     entry: CachedRange, group: tuple[P, ...], ask: Callable[[RangeDescriptor, tuple[P, ...]], Request]
 ) -> tuple[bytes, Callable[[RangeDescriptor], Request]]:
@@ -303,10 +302,10 @@ def _request_of(
     return first if isinstance(first, bytes) else first.start, make
 
 
-async def run_all(asks: Sequence[Callable[[], Awaitable[T]]]) -> list[T | KvError]:
-    """Run calls concurrently, and return the result or the KvError of each, in their order."""
-    if len(asks) == 1:
-        return [await _catch(asks[0])]
+async def run_all(asks: Sequence[Callable[[], Awaitable[T]]], *, are_begun: bool = False) -> list[T | KvError]:
+    """Run calls concurrently, and return the result or the KvError of each, in their order.  are_begun: as in `Sender.round`."""
+    if are_begun or len(asks) == 1:
+        return [await _catch(ask) for ask in asks]
     found: dict[int, T | KvError] = {}
 
     async def run(number: int, ask: Callable[[], Awaitable[T]]) -> None:

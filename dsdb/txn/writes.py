@@ -29,7 +29,7 @@ from dsdb.txn.locking.query_locks import QueryLocks
 from dsdb.txn.locking.row_locks import LockHeartbeats, TxnLocks
 from dsdb.txn.notifications.sending import NotificationSender
 from dsdb.txn.port_errors import below_threshold_error, port_error
-from dsdb.txn.range_reads import LocalRanges
+from dsdb.txn.range_reads import LocalRanges, PrefetchTrials
 from dsdb.txn.sampling import TxnSample
 from dsdb.txn.sender import BUDGET_S, Sender
 from dsdb.txn.speculation.sources import RecentWrites
@@ -48,6 +48,7 @@ class TxnServices(msgspec.Struct, frozen=True, kw_only=True):
     """What the transactions of a node share.  worker: a thread for long computations; without one they run on the event loop."""
 
     local: LocalRanges
+    prefetch_trials: PrefetchTrials
     counters: TxnCounters
     cleaner: TxnCleaner
     heartbeats: LockHeartbeats

@@ -8,7 +8,13 @@ import trio
 from bench.scale_out.counts import MESSAGES, counting, kinds_of
 from dsdb.oracle import OracleClient
 from dsdb.sql.errors import SerializationError
+from dsdb.storage.keys import SYSTEM_END
 from dsdb.store.replica.read_latches import ReadLatches
+from dsdb.store.requests.locks import LockedRead
+from dsdb.store.requests.read_ahead import _Reader
+from dsdb.store.requests.reads import Read
+from dsdb.store.transactions.driver import Driver
+from dsdb.txn.range_reads import TRIAL_READS
 from tests.sim.simulated_time import run_in_simulated_time
 from tests.sim.slow_cluster import Session, SlowCluster
 
@@ -25,6 +31,7 @@ TABLES = (
 )
 AUTHOR = "SELECT name FROM posts p JOIN users u ON u.tenant = p.tenant AND u.id = p.author WHERE p.id = 9"
 POSTS = "SELECT editor FROM users u JOIN posts p ON p.author = u.id WHERE u.name = 'u7' ORDER BY p.id"
+BOTH_RANGES = "SELECT * FROM users WHERE tenant IN (0, 1) AND id = 1"
 QUERIES = {
     "SELECT count(editor), sum(p.id) FROM users u LEFT JOIN posts p ON p.author = u.id WHERE u.name IN ('u1', 'u7')": [(6, 33)],
     POSTS: [("u9",), ("u10",), ("u11",)],
@@ -98,6 +105,53 @@ def test_a_join_after_a_sort_gets_the_rows_of_its_index_entries_with_them() -> N
 
     with counting() as read:
         run(test)
+
+
+def test_a_plan_prefetches_only_while_that_saves_requests(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def test(client: Session, other: Session) -> None:
+        async def prefetches(trials: int) -> int:
+            followed.clear()
+            for _ in range(trials * TRIAL_READS):
+                assert await client.execute(AUTHOR) == QUERIES[AUTHOR]
+            return len(followed)
+
+        with monkeypatch.context() as patch:
+            patch.setattr(_Reader, "_read", lambda *_: None)  # as if a third node had the users
+            await prefetches(4)
+            assert await prefetches(1) == 1
+        await prefetches(1)
+        assert await prefetches(5) == 5 * TRIAL_READS
+
+    follow, followed = _Reader.follow, []
+    monkeypatch.setattr(_Reader, "follow", lambda *given: followed.append(1) or follow(*given))
+    monkeypatch.setattr("dsdb.store.leases.read_leases.READS_MIN", 1_000)
+    run(test)
+
+
+def test_a_cancelled_read_cancels_its_requests_to_all_ranges(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def test(client: Session, _: Session) -> None:
+        for query in (BOTH_RANGES, f"{BOTH_RANGES} FOR UPDATE"):
+            await client.execute(query, "BEGIN", "SELECT * FROM posts WHERE id = 1")
+            with monkeypatch.context() as patch, trio.move_on_after(0.1):
+                patch.setattr(Driver, "start", lambda *_: None)
+                patch.setattr(Driver, "run", lambda driver, each: wait(each) if is_on_users(each) else serve(driver, each))
+                await client.execute(query)
+            await trio.sleep(0.1)
+            assert len(ended) == 2, query
+            ended.clear()
+            await client.execute("ROLLBACK")
+
+    def is_on_users(operation: object) -> bool:
+        return isinstance(operation, Read | LockedRead) and getattr(operation.request, "keys", [b""])[0] > SYSTEM_END
+
+    async def wait(operation: object) -> None:
+        try:
+            await trio.sleep_forever()
+        finally:
+            ended.append(operation)
+
+    serve, ended = Driver.run, []
+    run(test)
 
 
 def test_own_writes_hide_rows_that_were_read_ahead() -> None:

@@ -35,6 +35,7 @@ SCANNED_ROWS_MAX = 4 * ROWS_MAX
 """Of all spans of a step, which get equal shares."""
 BYTES_MAX = 256 * 1024
 """Of the added values."""
+_READS = (ReadRequest, ScanRequest)
 
 
 class ServingStore(Protocol):
@@ -55,14 +56,16 @@ class ReadAheadServer:
 
     def try_start(self, request: Request) -> Started:
         """Do as `Store.try_start`, and read ahead."""
-        if self._disk.is_slow and self._disk.guard.loaded is None and isinstance(request, (ReadRequest, ScanRequest)):
+        if not isinstance(request, _READS):
+            return self._store.try_start(request)
+        if self._disk.is_slow and self._disk.guard.loaded is None:
             return self._disk.if_cached(partial(self.try_start, request), request)
         reply = self._store.try_start(request)
-        return self._extended(request, reply) if isinstance(reply, (ReadReply, ScanReply)) else reply
+        return self._extended(request, reply) if request.lookups is not None and isinstance(reply, (ReadReply, ScanReply)) else reply
 
     async def serve(self, request: Request) -> Reply:
         """Do as `Store.serve`, and read ahead."""
-        if self._disk.is_slow and isinstance(request, (ReadRequest, ScanRequest)):
+        if self._disk.is_slow and isinstance(request, _READS):
             # Only `try_start` gives latched replies, which save the gateway a timestamp.
             started = await run_read(self._disk, request, self.try_start)
             if started is not None:
@@ -76,7 +79,7 @@ class ReadAheadServer:
 
     def _extended(self, request: Request, reply: ReadReply | ScanReply) -> Reply | None:
         """Add rows to a reply.  Return None if they need a timestamp, which `serve` takes.  That saves the gateway two requests."""
-        if not isinstance(request, (ReadRequest, ScanRequest)) or request.lookups is None:
+        if not isinstance(request, _READS) or request.lookups is None:
             return reply
         if isinstance(request, ReadRequest):
             rows: Iterable[tuple[bytes, bytes | None]] = zip(request.keys, reply.values)
@@ -107,7 +110,7 @@ class _Reader(msgspec.Struct):
     """Of the present step."""
 
     def follow(self, lookups: Lookups, first_rows: Iterable[tuple[bytes, bytes | None]]) -> ReadAhead | None:
-        """Return the rows that some lookups lead to."""
+        """Return the rows that some lookups lead to; None if this store has none of them."""
         codec, (first, *steps) = compile_chain(lookups.chain)
         given = codec.decode(lookups.given) if lookups.given else ()
         rows = [given + (first.decode(value) if first.nulls else ()) for key, value in first_rows if value and key.startswith(first.prefix)]
@@ -131,7 +134,7 @@ class _Reader(msgspec.Struct):
                 if len(joined) > ROWS_MAX:
                     break
                 rows = [row + (decode(value) if (value := found.values.get(key)) else nulls) for row, key in joined]
-        return found
+        return found if found.values or found.spans else None
 
     def _read(self, keys: list[bytes], found: ReadAhead) -> None:
         """Read ascending keys, if this store can serve them without a wait."""

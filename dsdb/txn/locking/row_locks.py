@@ -50,14 +50,14 @@ from dsdb.kv.lock_requests import (
 )
 from dsdb.kv.requests import Reply, Request
 from dsdb.oracle import OracleClient
-from dsdb.ranges import CachedRange, Router
+from dsdb.ranges import CachedRange, FirstTry, Router
 from dsdb.scheduler import turn
 from dsdb.sql.ports.transactions import DeadlockError, RowLockedError
 from dsdb.storage.timestamp import MIN_TIMESTAMP, Timestamp
 from dsdb.storage.wanted_columns import NO_LARGE_VALUES, WantedColumns
 from dsdb.timeline import Purpose, spending
 from dsdb.txn.range_reads import LocalRanges
-from dsdb.txn.sender import CUTS_MAX, Groups, Sender, run_all
+from dsdb.txn.sender import CUTS_MAX, Groups, Sender, abandon, run_all
 
 log = logging.getLogger("dsdb.txn")
 
@@ -328,17 +328,25 @@ class TxnLocks(msgspec.Struct, eq=False):
         """Lock and read keys in several ranges at once, without a wait for other holders.  Return the first keys that this has read."""
         assert self.start_ts is not None
         wait = wait if wait is LockWait.SKIP else LockWait.NOWAIT
-        asks = []
+        if self._heartbeats.unlocking and mode is _UPDATE:
+            await self._heartbeats.wait_released([key for _, group in groups for key in group])
+        asks, firsts = [], []
         for entry, group in groups:
             request = LockedReadRequest(
                 entry.desc.range_id, group, ts, self.attempt, self.start_ts, wait, True, WAIT_S, True, mode, savepoint, wanted=wanted
             )
             if not self._note_range(entry, group, mode, savepoint):
                 request = replace(request, is_noted=False)
-            asks.append(partial(self._ask_unless_refused, entry, request))
+            firsts.append(self._sender.router.begin_at(entry, request, max(self._sender.budget_s, 2 * WAIT_S)))
+            asks.append(partial(self._ask_unless_refused, entry, request, firsts[-1]))
+        try:
+            replies = await run_all(asks, are_begun=all(firsts[1:]))
+        except trio.Cancelled:
+            abandon(firsts)
+            raise
         values: list[bytes | None] = []
         locked: list[bool] = []
-        for number, ((_, group), reply) in enumerate(zip(groups, await run_all(asks)), 1):
+        for number, ((_, group), reply) in enumerate(zip(groups, replies), 1):
             if isinstance(reply, KvError) and not isinstance(reply.detail, RangeKeyMismatch):
                 raise reply
             if isinstance(reply, LockedReadReply):
@@ -351,9 +359,9 @@ class TxnLocks(msgspec.Struct, eq=False):
                 break
         return LockedReadReply(ts, tuple(values), tuple(locked))
 
-    async def _ask_unless_refused(self, entry: CachedRange, request: LockedReadRequest) -> Reply | None:
+    async def _ask_unless_refused(self, entry: CachedRange, request: LockedReadRequest, first: FirstTry | None) -> Reply | None:
         try:
-            return await self._ask(entry, request, None)
+            return await self._ask(entry, request, None, first)
         except RowLockedError:
             return None
 
@@ -497,15 +505,15 @@ class TxnLocks(msgspec.Struct, eq=False):
         keys = {*self._noted, *[lowest for _, lowest in self._counts_by_range.values()]} if self._counts_by_range else self._noted
         return sorted(filterfalse(written.__contains__, keys))
 
-    async def _ask(self, entry: CachedRange, request: LockedReadRequest, timeout_s: float | None) -> Reply:
+    async def _ask(self, entry: CachedRange, request: LockedReadRequest, timeout_s: float | None, first: FirstTry | None = None) -> Reply:
         router, key = self._sender.router, request.keys[0]
         # Only the time in the leaseholder's queue counts, and not that of messages or of the search for a leaseholder.
         left_s = math.inf if timeout_s is None else timeout_s
-        if self._heartbeats.unlocking and request.mode is LockMode.UPDATE and (timeout_s or request.wait is not LockWait.WAIT):
+        if self._heartbeats.unlocking and not first and request.mode is _UPDATE and (timeout_s or request.wait is not LockWait.WAIT):
             await self._heartbeats.wait_released(request.keys)
 
         deadline_s = max(self._sender.budget_s, 2 * WAIT_S)
-        first = router.begin_at(entry, request if left_s >= WAIT_S else replace(request, wait_s=left_s), deadline_s)
+        first = first or router.begin_at(entry, request if left_s >= WAIT_S else replace(request, wait_s=left_s), deadline_s)
 
         def make(desc: RangeDescriptor) -> LockedReadRequest:
             if left_s >= WAIT_S and desc.range_id == request.range_id:
