@@ -423,8 +423,9 @@ class TxnLocks(msgspec.Struct, eq=False):
         for _ in range(CUTS_MAX):
             entry = router.cache.lookup(keys[0]) or await router.lookup(keys[0])
             group = tuple(keys[: min(bisect_left(keys, entry.end_key), LOCKED_KEYS_MAX)])
-            # Keys in several ranges take a timestamp, with which one round locks all further ranges.
-            is_borrowing = may_borrow and len(group) == len(keys) and (entry.leaseholder is None or entry.leaseholder != oracle.store_id)
+            # Keys in more than two ranges take a timestamp, with which one round locks all further ranges.
+            is_borrowing = may_borrow and (len(group) == len(keys) or len(router.cached_groups(keys[:LOCKED_KEYS_MAX]) or ()) == 2)
+            is_borrowing = is_borrowing and (entry.leaseholder is None or entry.leaseholder != oracle.store_id)
             self.is_large = self.is_large or bool(further)
             request = LockedReadRequest(
                 entry.desc.range_id,
