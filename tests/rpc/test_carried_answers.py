@@ -4,6 +4,7 @@ import random
 from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
+from unittest import mock
 
 import pytest
 import trio
@@ -36,7 +37,8 @@ def simulate(body: Callable, seed: int = 1) -> None:
             await trio.sleep(0.1)
             await body(nodes[A][0], nodes[B][0])
 
-    run_in_simulated_time(main)
+    with mock.patch("dsdb.env.open_files.is_reserved", return_value=False):  # simulated sockets are no files
+        run_in_simulated_time(main)
 
 
 def pipe_to(node_id: int, peers: Peers) -> Pipe:
