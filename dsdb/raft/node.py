@@ -54,6 +54,8 @@ _HANDLERS: dict[type, str] = {
     VoteReply: "_on_vote_reply",
 }
 """Names of the handlers by message type.  Bound methods would cost each of the many groups ten objects in a reference cycle."""
+SUPPORTED_TIMEOUTS = 6
+"""Election timeouts for which a leader waits for replies from stores that support it."""
 
 
 class RaftNode(Election):
@@ -84,11 +86,14 @@ class RaftNode(Election):
         if (self._transfer_to != NO_REPLICA or self._is_departing) and self.role is Role.LEADER:
             self._hand_over_when_due()
 
-    def tick(self) -> None:
-        """Count one interval for the election timeout, heartbeats, check-quorum and the time limit of a transfer."""
+    def tick(self, is_supported: bool = False) -> None:
+        """Count one interval for the election timeout, heartbeats, check-quorum and the time limit of a transfer.
+
+        is_supported: the stores of a quorum support this leader.  It then waits longer for their replies, which follow their syncs.
+        """
         self._elapsed += 1
         if self.role is Role.LEADER:
-            self._tick_leader()
+            self._tick_leader(is_supported)
         elif self._elapsed >= self._timeout:
             self._elapsed = 0
             self._draw_timeout()
@@ -97,17 +102,19 @@ class RaftNode(Election):
             else:
                 self._pre_campaign()
 
-    def _tick_leader(self) -> None:
+    def _tick_leader(self, is_supported: bool) -> None:
         self._heartbeat_elapsed += 1
         if self._elapsed >= self.config.election_ticks:
-            self._elapsed = 0
             self._transfer_to = NO_REPLICA
-            if not self._has_active_quorum():
+            if self._has_active_quorum():
+                self._elapsed = 0
+                for progress in self._peers:
+                    progress.is_recently_active = False
+                self._leave_joint_when_due()
+            elif not is_supported or self._elapsed >= SUPPORTED_TIMEOUTS * self.config.election_ticks:
+                self._elapsed = 0
                 self._become_follower(self.term, NO_REPLICA)
                 return
-            for progress in self._peers:
-                progress.is_recently_active = False
-            self._leave_joint_when_due()
         if self._heartbeat_elapsed >= self.config.heartbeat_ticks:
             self._heartbeat_elapsed = 0
             self._heartbeat_idle()

@@ -113,6 +113,7 @@ def test_no_lease_moves_when_all_nodes_are_slow(fault: Fault) -> None:
         async with suffering(fault, *nodes):
             await write(nodes[2], 15)
         assert not await events(nodes[0], "slow")
+        assert [host.parts.lease_changes for host in nodes[1:]] == [0, 0]
 
     simulate(body)
 

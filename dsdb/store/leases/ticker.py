@@ -28,6 +28,7 @@ from dsdb.store.leases.closed_timestamp_exchange import ClosedTimestampExchange
 from dsdb.store.leases.lease_withdrawal import LeaseWithdrawal
 from dsdb.store.raft_loop.loop import RaftLoop
 from dsdb.store.replica.replica import Replica
+from dsdb.store.replica.write_admission import has_writing_quorum
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.shared.messages import ReplicaNotice, StoreFrame, SupportRequest
 
@@ -399,7 +400,7 @@ class Ticker:
                         replica.raft.report_alive(replica_id)
             self._inquire_when_orphaned(replica, now)
             if replica.raft.leader != NO_REPLICA or self._rounds % _election_backoff(replica) == 0:
-                replica.raft.tick()
+                replica.raft.tick(replica.is_leader and _is_supported(replica, now))
             if replica.raft.has_ready:
                 self._loop.mark(range_id)
 
@@ -582,6 +583,11 @@ def _followed_store(replica: Replica) -> StoreId | None:
     """
     followed = replica.raft.followed
     return None if followed == NO_REPLICA or replica.has_removed(followed) else replica.stores.get(followed)
+
+
+def _is_supported(leader: Replica, now: float) -> bool:
+    """Return whether the stores of a quorum support a leader, even if their replicas have yet to acknowledge it."""
+    return leader.holds_lease(now) or has_writing_quorum(leader.context, leader.raft.membership, leader.replica_id, leader.stores)
 
 
 def _election_backoff(replica: Replica) -> int:
