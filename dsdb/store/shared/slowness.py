@@ -24,6 +24,8 @@ LIMITS = Delays(pause_s=0.1, lag_s=0.006, sync_s=0.1)
 """A store with shorter delays is healthy.  Timers are about a millisecond late on an idle machine."""
 TIMES_WORSE = 4
 """A slow store's delay is so many times that of its peers."""
+NEGLIGIBLE_PART = 0.04
+"""Timers are some 10 ms late on a crowded machine, which must not hide pauses of 300 ms."""
 WORK_STRETCH = 4
 """On a busy machine, work may take so many times its processor time."""
 STARVED_SHARE = 1 / 6
@@ -94,8 +96,8 @@ class Slowness:
         for field, delay_s in enumerate(own):
             counted_s = 2 * delay_s if self.cause else delay_s
             if counted_s >= LIMITS[field]:
-                better = [peer for peer in peers if TIMES_WORSE * peer.delays[field] <= counted_s and (self.cause or _is_healthy(peer))]
-                if 2 * len(better) > len(peers):
+                better = [peer for peer in peers if TIMES_WORSE * peer.delays[field] <= counted_s]
+                if 2 * sum(bool(self.cause) or _is_healthy(peer, delay_s) for peer in better) > len(peers):
                     return _CAUSES[field].format(1000 * delay_s)
         return ""
 
@@ -112,5 +114,6 @@ class Slowness:
         return store in self._reports and range_id in self._reports[store][1].backlogs
 
 
-def _is_healthy(peer: HealthReport) -> bool:
-    return not peer.is_slow and all(delay_s < limit_s for delay_s, limit_s in zip(peer.delays, LIMITS))
+def _is_healthy(peer: HealthReport, own_s: float) -> bool:
+    """Say whether all delays of a peer are within their limits, or negligible beside one of this store."""
+    return not peer.is_slow and all(delay_s < max(limit_s, NEGLIGIBLE_PART * own_s) for delay_s, limit_s in zip(peer.delays, LIMITS))

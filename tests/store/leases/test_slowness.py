@@ -60,6 +60,11 @@ def test_a_store_is_not_slow(states: list[Second]) -> None:
     assert not any(Stores().run(60, *states))
 
 
+@pytest.mark.parametrize("state", [PAUSED, SLOW_DISK])
+def test_a_crowded_machine_hides_no_long_delays(state: Second) -> None:
+    assert Stores().run(5, state, Second(0.01), Second(0.01))[-1]
+
+
 def test_only_frequent_stalls_count() -> None:
     for calm_s, is_slow in ((4, False), (1, True)):
         stores = Stores()
