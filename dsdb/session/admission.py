@@ -28,6 +28,7 @@ import trio
 
 from dsdb.env.pending import Pending
 from dsdb.sql.errors import SqlError
+from dsdb.sql.ports.transaction_status import TransactionStatus
 from dsdb.sql.session.state.session_state import SessionState, TransactionSlots
 from dsdb.timeline import Purpose
 
@@ -35,19 +36,19 @@ SLOTS, SLOTS_LAGGING, SLOTS_MIN = 32, 16, 4
 """Slots of a calm node; the fewest to which lag reduces them; the fewest while clients give up."""
 RESERVED_SLOTS = 8
 """Further slots for administrators.  They are limited, because applications connect as superusers too."""
-FALL, RISE = 0.93, 1.02
-"""Factors of the number of slots at each sweep."""
+FALL, RISE, DECAY = 0.93, 1.02, 0.998
+"""Factors of the number of slots at each sweep.  Unused slots decay slowly, so that the next burst finds them."""
 LAG_HIGH_S = 0.02
 """Average lag of an event loop above which the slots become fewer."""
 LAG_BUSY_S, AGE_HIGH_S = 0.003, 0.2
-"""A lower lag has the same effect while the median age of the transactions is above this: each of their statements pays it."""
+"""On a busy node, a lower lag has the same effect while the median age of the transactions is above this."""
 LAG_WEIGHT, LAG_SAMPLE_S_MAX = 0.1, 0.15
 """Weight and limit of one sample in that average, so that a single stall changes nothing."""
 STALLED_S, STALLED_LAGS = 0.1, 10
 """A statement is long, or blocked by a lock or a failed range, once it has run for this time plus so many lags."""
 COUNTED_S = 2.0
 """A transaction counts for so long at most, or for the clients' patience in an overload."""
-AGE_PART, STALE_PART, REFUSAL_PART = 0.15, 0.5, 0.85
+AGE_PART, STALE_PART, REFUSAL_PART = 0.15, 0.6, 0.85
 """Parts of the clients' patience: the target for the median age of admitted transactions, and the waits after which a transaction comes
 last, and is refused.  Earlier refusals would only bring more retries."""
 REFUSAL_S_MIN, REFUSAL_S_MAX = 0.5, 2.0
@@ -56,14 +57,15 @@ REFUSALS_MAX = 64
 RETRY_S, RETRIES_PASSED = 0.2, 64
 """A session that returns so soon after a wait in vain has not backed off.  Others may pass so many such retries."""
 PROBE_EVERY = 32
-"""One of so many transactions is never refused.  It shows whether clients still give up."""
+"""One of so many transactions is never refused.  It shows whether clients still give up, and is admitted if its own does not."""
 GIVEN_UP_MIN, GIVEN_UP_PART = 8, 0.2
 """An overload needs so many clients that give up within their patience, and this part of all that wait or run."""
 CONFIRMED_S = 1.0
 """Refusals begin if that happens again after this time.  A program that is killed gives up only once."""
 OVERLOAD_S_MIN = 3.0
 """An overload ends after so long without that evidence, or after twice the clients' patience."""
-PATIENCE_S_MAX = 10.0
+PATIENCE_S_MAX, PATIENCE_KEPT = 10.0, 0.8
+"""Bounds of the estimated patience: from above, and from below as a part of its peak."""
 CONVOY_S = 30.0
 """Waits for locks are a convoy, and not a blockage, if all would end within this time at the present rate."""
 TENANTS_COMPARED = 16
@@ -125,16 +127,21 @@ class Overload:
         self.patience_s = 0.0
         """How long clients wait; 0 without an overload."""
         self.is_confirmed = False
+        self._patience_max_s = 0.0
         self.impatient: dict[Tenant, float] = {}
-        """The tenants whose clients have given up in this overload, and when they last did."""
+        """The tenants of which a part of the clients have given up in this overload, and when they last did."""
+        self._by_tenant = Counter[Tenant]()
+        """The clients that have given up since the last evidence."""
         self._began = self._seen_at = self._noted_at = -math.inf
         self._count = self._waited_s = 0.0
         """Fading sums of the clients that have given up, and of their waits."""
 
-    def note(self, now: float, tenant: Tenant, waited_s: float, *, weight: int, clients: int) -> None:
-        """Count a client that gives up.  weight: for how many it stands; clients: all that wait or run."""
+    def note(self, now: float, tenant: Tenant, waited_s: float, *, weight: int, clients: int, queued: int) -> None:
+        """Count a client that gives up.  weight: for how many it stands; clients: all that wait or run; queued: its tenant's."""
         if self.patience_s:
-            self.impatient[tenant] = now
+            self._by_tenant[tenant] += weight
+            if self._by_tenant[tenant] >= GIVEN_UP_PART / 2 * queued:
+                self.impatient[tenant] = now
         if now < self._began + CONFIRMED_S:
             return
         kept, self._noted_at = math.exp((self._noted_at - now) / max(waited_s, CONFIRMED_S)), now
@@ -142,15 +149,17 @@ class Overload:
         if self._count >= max(GIVEN_UP_MIN, GIVEN_UP_PART * clients):
             self.is_confirmed, self._seen_at = self.patience_s > 0, now
             self._began = self._began if self.is_confirmed else now
-            # It never falls, because a client that retries after a refusal may have only the rest of its time.
-            self.patience_s = max(self.patience_s, min(self._waited_s / self._count, PATIENCE_S_MAX), STALLED_S)
+            # It falls only a little, because a client that retries after a refusal may have only the rest of its time.
+            self.patience_s = max(PATIENCE_KEPT * self._patience_max_s, min(self._waited_s / self._count, PATIENCE_S_MAX), STALLED_S)
+            self._patience_max_s = max(self._patience_max_s, self.patience_s)
+            self._by_tenant.clear()
             self._count = self._waited_s = 0.0
             self.impatient = {each: at for each, at in self.impatient.items() if now - at < PROBE_EVERY * self.patience_s}
 
     def review(self, now: float) -> None:
         """End the overload if clients no longer give up."""
         if now > self._seen_at + max(OVERLOAD_S_MIN, 2 * self.patience_s):
-            self.patience_s, self.is_confirmed, self.impatient = 0.0, False, {}
+            self.patience_s, self._patience_max_s, self.is_confirmed, self.impatient = 0.0, 0.0, False, {}
 
 
 class Admission(TransactionSlots):
@@ -176,6 +185,10 @@ class Admission(TransactionSlots):
         """Waits for locks that have succeeded in about the last second."""
         self.swept_at = -math.inf
         self._lag_s = 0.0
+        self.is_busy = False
+        """Whether short statements fill the node."""
+        self._rates: dict[Tenant, float] = {}
+        """In an overload: the admissions from each queue in about the last second."""
         self.stalled_s = STALLED_S
         """The time after which a statement is no longer short."""
         self.remote_lag_s: Callable[[int], float] = lambda _: 0.0
@@ -196,13 +209,12 @@ class Admission(TransactionSlots):
 
     async def wait(self, session: SessionState, text: str) -> None:
         """Admit the transaction of a statement that has found no free slot, unless the statement is cheap.  Raises OverloadedError."""
-        if _CHEAP.match(text, 0, _CHARS_MAX):
+        if _CHEAP.match(text, 0, _CHARS_MAX) or session.status is TransactionStatus.FAILED:
             return
         if session.locks.claims or self._takes_reserved_slot(session, text):
             self.slots.add(session)
         elif not await self._wait_in_queue(session):
             self.refused += 1
-            session.fail_transaction()
             raise OverloadedError(
                 "the node is overloaded, and did not run the statement",
                 detail="The transaction has had no effect.",
@@ -253,10 +265,19 @@ class Admission(TransactionSlots):
 
     def _admit(self, tenant: Tenant) -> None:
         queue = self._queues[tenant] = self._queues.pop(tenant)
-        session = self._newest(queue) if tenant in self._overload.impatient else next(iter(queue))
+        session = next(iter(queue))
+        if tenant in self._overload.impatient:
+            rate = self._rates[tenant] = self._rates.get(tenant, 0.0) + 1
+            # If all can be served in time, the newest must not go first: the oldest would give up, and prove an overload for ever.
+            if len(queue) > rate * STALE_PART * self._overload.patience_s and not self._has_patient_client(tenant):
+                session = self._newest(queue)
         self.slots.add(session)
         session.admitted_at = trio.current_time()
         self._dequeue(tenant, session).settle(True)
+
+    def _has_patient_client(self, tenant: Tenant) -> bool:
+        oldest = next(iter(self._queues[tenant].values()))
+        return tenant not in self._overload.impatient or trio.current_time() - oldest.since > 2 * self._overload.patience_s
 
     def _newest(self, queue: OrderedDict[SessionState, _Waiter]) -> SessionState:
         """Prefer a first attempt.  Otherwise retries would make new requests fail too, and keep an overload alive after its cause."""
@@ -270,7 +291,7 @@ class Admission(TransactionSlots):
         if len(queues) == 1:
             return next(iter(queues))
         stale_at = trio.current_time() - STALE_PART * overload.patience_s
-        fresh = (each for each in queues if each not in overload.impatient or next(reversed(queues[each].values())).since > stale_at)
+        fresh = (each for each in queues if self._has_patient_client(each) or next(reversed(queues[each].values())).since > stale_at)
         databases, roles = Counter([each.database for each in self.slots]), Counter([each.login_user for each in self.slots])
         return min(
             islice(fresh, TENANTS_COMPARED), key=lambda each: (databases[each.database], roles[each.role]), default=next(iter(queues))
@@ -284,11 +305,11 @@ class Admission(TransactionSlots):
             self.abandoned, waited_s = self.abandoned + 1, min(waited_s, trio.current_time() - waiter.since + CONFIRMED_S)
         self.note_failure(session)
         is_crowded = self.waiting or overload.patience_s or len(self._contenders) >= SLOTS
-        if waiter is not None or (is_crowded and session in self._contenders):
-            weight = PROBE_EVERY if waiter is not None and waiter.is_probe and overload.is_confirmed else 1
-            overload.note(
-                trio.current_time(), _tenant_of(session), waited_s, weight=weight, clients=len(self.waiting) + len(self._contenders)
-            )
+        if waiter is not None or (is_crowded and session in self._contenders and waited_s >= REFUSAL_S_MIN):
+            tenant = _tenant_of(session)
+            weight = PROBE_EVERY if waiter is not None and waiter.is_probe and overload.is_confirmed and tenant in overload.impatient else 1
+            clients, queued = len(self.waiting) + len(self._contenders), len(self._queues.get(tenant, ()))
+            overload.note(trio.current_time(), tenant, waited_s, weight=weight, clients=clients, queued=queued)
 
     @property
     def is_calm(self) -> bool:
@@ -300,7 +321,9 @@ class Admission(TransactionSlots):
         self._overload.review(now)
         patience_s = self._overload.patience_s
         locked = {session for session, (usage, _) in usages.items() if usage is Usage.LOCK}
-        self._grants = self._grants * math.exp(self.swept_at - now) + len(self._locked - locked)
+        kept = math.exp(self.swept_at - now)
+        self._rates = {tenant: rate * kept for tenant, rate in self._rates.items() if tenant in self._overload.impatient}
+        self._grants = self._grants * kept + len(self._locked - locked)
         self._locked, self.swept_at = locked, now
         self._contenders = set(usages) if self._grants * CONVOY_S > len(locked) else usages.keys() - locked
         ages = {
@@ -323,15 +346,15 @@ class Admission(TransactionSlots):
         lag_s = max(self._lag_s, self.remote_lag_s(len(self.slots) // 4 + 1))
         self.stalled_s = STALLED_S + STALLED_LAGS * lag_s
         if age_s > AGE_PART * self._overload.patience_s > 0:
-            self.limit = max(self.limit * FALL, SLOTS_MIN)
-        elif lag_s > (LAG_BUSY_S if age_s > AGE_HIGH_S else LAG_HIGH_S) and self.limit >= SLOTS_LAGGING:
+            self.limit = max(min(self.limit, len(self.slots)) * FALL, SLOTS_MIN)
+        elif lag_s > (LAG_BUSY_S if self.is_busy and age_s > AGE_HIGH_S else LAG_HIGH_S) and self.limit >= SLOTS_LAGGING:
             self.limit = max(self.limit * FALL, SLOTS_LAGGING)
         elif self.waiting:
             self.limit *= RISE
         elif self.limit < SLOTS:
             self.limit = min(self.limit * RISE, SLOTS)
         elif len(self.slots) < self.limit / 2:
-            self.limit = max(self.limit * FALL, SLOTS)
+            self.limit = max(self.limit * DECAY, SLOTS)
 
     def _refuse(self, arrived_by: float) -> None:
         due = (

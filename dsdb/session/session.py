@@ -119,10 +119,11 @@ class RunningStatements:
         admission.sweep(now, lag_s, usages)
 
     def sweep(self, now: float) -> None:
-        """Check the next sessions, and forget those that are no longer active."""
+        """Check the next sessions and those past their statement timeout, and forget those that are no longer active."""
         self.sweeps += 1
         behind: list[bool] = []
-        for session in list(islice(self.sessions, SWEPT_MAX)):
+        sessions = iter(self.sessions)
+        for session in [*islice(sessions, SWEPT_MAX), *[each for each in sessions if now >= each.deadline]]:
             if (is_behind := session.sweep(now)) is not None:
                 behind.append(is_behind)
             del self.sessions[session]
@@ -159,7 +160,7 @@ class Session:
         """The number that the protocol gives to the running statement, 0 if none runs."""
         # The statement's start and deadline in trio's time.
         self._began = 0.0
-        self._deadline = NEVER
+        self.deadline = NEVER
         # The deadline of its transaction, and `ended_transactions` when that was set.
         self._transaction_deadline, self._timed_transaction = NEVER, 0
         # The text of the running statement, or the start of the last one.
@@ -272,7 +273,7 @@ class Session:
 
         Returns whether the client is behind; None if its statement is long, or waits for admission.
         """
-        if self.state.admitted_at == self._deadline == self._transaction_deadline == NEVER:
+        if self.state.admitted_at == self.deadline == self._transaction_deadline == NEVER:
             # Hundreds may wait for admission, and the node has no time to spare then.
             if now - self._began >= self.limits.watch_seconds:
                 self.watch()
@@ -290,8 +291,8 @@ class Session:
             is_behind = is_behind and self.is_swept  # no later sweep would take it back
         elif now >= self._transaction_deadline:
             self._end_long_transaction()
-        elif now >= self._deadline:
-            self._deadline = NEVER
+        elif now >= self.deadline:
+            self.deadline = NEVER
             self.interrupt(QueryCanceledError("canceling statement due to statement timeout"))
         elif now - self._began >= self.limits.watch_seconds:
             self.watch()
@@ -438,14 +439,14 @@ class Session:
         if timeout_ms or state.settings.statement_timeout_ms or state.settings.transaction_timeout_ms:
             self.restart_timeout(timeout_ms)
         else:
-            self._deadline = self._transaction_deadline = NEVER
+            self.deadline = self._transaction_deadline = NEVER
         if not self.is_swept:
             self.is_swept, self._running_statements.sessions[self] = True, None
             self._running_statements.wake_sweep()
 
     def begin_stream(self, sender: SenderInfo) -> None:
         """Record that the running statement streams from a replication slot, which has no time limit."""
-        self.sender, self._deadline, self._transaction_deadline = sender, NEVER, NEVER
+        self.sender, self.deadline, self._transaction_deadline = sender, NEVER, NEVER
 
     def end_stream(self) -> None:
         """Record the end of a stream.  Its time is no latency of a statement."""
@@ -456,7 +457,7 @@ class Session:
     def restart_timeout(self, timeout_ms: int = 0) -> None:
         """Give a statement, such as the next of a text, its own time.  timeout_ms: 0 for the setting as it is now."""
         now, timeout_ms = self._now(), timeout_ms or self.state.settings.statement_timeout_ms
-        self._deadline = now + timeout_ms / 1000 if timeout_ms else NEVER
+        self.deadline = now + timeout_ms / 1000 if timeout_ms else NEVER
         self._time_transaction(now)
 
     def _time_transaction(self, now: float) -> None:
@@ -563,7 +564,7 @@ class Session:
 
     async def end(self) -> None:
         """Roll back the open transaction, drop temporary tables, and release locks."""
-        if self.state.status is TransactionStatus.ACTIVE and self.ending is None:
+        if self.state.status is TransactionStatus.ACTIVE and self.is_abandoned:
             self._note_given_up()
         if self.state.transaction is not None or self.state.temporary.schema_id is not None or self.state.locks.claims:
             await self.executor.end(self.state)

@@ -192,7 +192,7 @@ class StatementExecutor:
                 slots.add(session)
                 session.needs_admission = False
             elif type(statement.tree) is not TransactionStatement:
-                await session.admission.wait(session, statement.text)
+                await self._wait_for_admission(session, statement, begin)
         if (catalogs := self._services.catalogs).now() > catalogs.old_at or session.finish_log_in is not None:
             await self._catch_up(session, statement, parameters)
         transaction, result = session.transaction, None
@@ -239,6 +239,16 @@ class StatementExecutor:
                 self._services.end_ids(session)
             if locks.is_unsettled:
                 await locks.settle()
+
+    async def _wait_for_admission(self, session: SessionState, statement: ParsedStatement, begin: Begin) -> None:
+        try:
+            await session.admission.wait(session, statement.text)
+        except BaseException:
+            # Without a failed block, a client that ignores the error would commit the rest of its transaction.
+            if begin and session.transaction is None:
+                self._transactions.begin(session, is_implicit=begin is Begin.IMPLICIT)
+            session.fail_transaction()
+            raise
 
     async def _catch_up(self, session: SessionState, statement: ParsedStatement, parameters: Sequence[Parameter]) -> None:
         """Confirm an old catalogue, and check a log-in that lacked the present one.  Raises SqlErrors, which fail an open transaction."""

@@ -15,6 +15,7 @@ from dsdb.session.admission import Overload, Tenant
 from dsdb.session.console import ConsoleRequest, ConsoleText
 from dsdb.session.web_client import WebClient
 from dsdb.sql.errors import QueryCanceledError, SqlError
+from dsdb.sql.ports.transaction_status import Begin, TransactionStatus
 from dsdb.sql.statements import effects
 from tests.node.hosts import Host, Hosts, simulate
 from tests.node.test_statement_times import connect, values
@@ -168,6 +169,31 @@ def test_most_of_the_capacity_commits_in_time_while_clients_give_up(text: str, h
     play(body, has_lag=has_lag)
 
 
+def test_an_overload_ends_with_its_cause_although_a_queue_remains() -> None:
+    async def body(scene: Scene) -> None:
+        async with scene.crowd(WORK, 40, TIMEOUT_S) as pool:
+            async with scene.crowd(WORK, 120, TIMEOUT_S):
+                await trio.sleep(6)
+                assert scene.admission.is_refusing
+            await trio.sleep(4)
+            await count_anew(3, pool)
+            assert (list(pool), bool(scene.admission.waiting), scene.admission.is_overloaded) == (["ok"], True, False)
+
+    play(body)
+
+
+def test_a_block_whose_begin_came_with_its_first_statement_fails_in_the_queue() -> None:
+    async def body(scene: Scene) -> None:
+        session, executor, scene.admission.limit = await scene.session(), scene.one.parts.executor, 0
+        [statement] = await executor.prepare_in_thread("DELETE FROM t")
+        with trio.move_on_after(1):
+            await executor.run(session.state, statement, (), begin=Begin.IMPLICIT)
+        assert session.state.status is TransactionStatus.FAILED
+        assert await attempt(session, "SELECT 2", 1) == "25P02"
+
+    play(body)
+
+
 def test_a_first_attempt_passes_immediate_retries() -> None:
     async def body(scene: Scene) -> None:
         sessions = [await scene.session() for _ in range(8)]
@@ -197,6 +223,7 @@ def test_a_patient_role_keeps_its_share_and_gets_no_error_beside_an_impatient_on
         heavy = f"BEGIN; {f'{WORK}; ' * 6} COMMIT"
         async with scene.crowd(heavy, 40, TIMEOUT_S) as noisy, scene.crowd(BLOCK, 25, user="ann") as patient:
             await trio.sleep(5)
+            assert await attempt(await scene.session("ann"), BLOCK, 0.6) == "57014"
             await count_anew(4, noisy, patient)
         assert list(patient) == ["ok"]
         assert patient["ok"] > CAPACITY * 4 / 3, "equal turns would give it a quarter"
@@ -272,7 +299,7 @@ def test_refusals_need_many_clients_that_keep_giving_up(times: list[float], is_c
     overload = Overload()
     for now in times:
         overload.review(now)
-        overload.note(now, Tenant("shop", "ann", ""), 2.0, weight=1, clients=900)
+        overload.note(now, Tenant("shop", "ann", ""), 2.0, weight=1, clients=900, queued=900)
     assert overload.is_confirmed == is_confirmed
 
 
