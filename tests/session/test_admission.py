@@ -153,6 +153,7 @@ def test_patient_clients_get_no_error_and_others_pass_their_queue() -> None:
         pytest.param("BEGIN; SELECT n FROM t WHERE id = 1 FOR UPDATE; SELECT pg_sleep(0.05); COMMIT", False, id="a hot row"),
     ],
 )
+@pytest.mark.long
 def test_most_of_the_capacity_commits_in_time_while_clients_give_up(text: str, has_lag: bool) -> None:
     async def body(scene: Scene) -> None:
         async with scene.crowd(text, timeout_s=TIMEOUT_S) as outcomes:
@@ -169,6 +170,7 @@ def test_most_of_the_capacity_commits_in_time_while_clients_give_up(text: str, h
     play(body, has_lag=has_lag)
 
 
+@pytest.mark.long
 def test_an_overload_ends_with_its_cause_although_a_queue_remains() -> None:
     async def body(scene: Scene) -> None:
         async with scene.crowd(WORK, 40, TIMEOUT_S) as pool:
@@ -194,6 +196,7 @@ def test_a_block_whose_begin_came_with_its_first_statement_fails_in_the_queue() 
     play(body)
 
 
+@pytest.mark.long
 def test_a_first_attempt_passes_immediate_retries() -> None:
     async def body(scene: Scene) -> None:
         sessions = [await scene.session() for _ in range(8)]
@@ -207,6 +210,7 @@ def test_a_first_attempt_passes_immediate_retries() -> None:
     play(body)
 
 
+@pytest.mark.long
 def test_without_the_evidence_of_clients_that_give_up_little_commits(monkeypatch: pytest.MonkeyPatch) -> None:
     async def body(scene: Scene) -> None:
         async with scene.crowd(BLOCK, timeout_s=TIMEOUT_S) as outcomes:
