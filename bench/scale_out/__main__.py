@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import click
+from msgspec.structs import replace
 
 from bench.scale_out.counts import describe, kinds_of
 from bench.scale_out.experiment import BYTECODES, SYSTEM_CALLS, Experiment, Result
@@ -20,6 +21,7 @@ from bench.sides.port import end_servers_on_sigterm
 from bench.table import keep
 
 SIZES, REGION_NODES, PACKAGES_SHOWN = (1, 3, 6), 6, 10
+GENERATED, BY_HAND_LEAST, UNSPLIT_LEAST = [str(seed) for seed in range(1, 11)], 0.9, 0.95
 USUAL = Experiment(load="", nodes=0)
 
 
@@ -77,21 +79,39 @@ def report(experiment: Experiment, lone: Result | None, against: str | None, fun
     return results[0]
 
 
+def compare_layouts(experiments: list[Experiment]) -> None:
+    """Measure each load in the coordinator's layout, in one by hand, and without splits.  Raises RuntimeError if a goal is missed."""
+    ratios = []
+    for experiment in experiments:
+        own, by_hand, unsplit = measure(experiment)[0], *measure(replace(experiment, by_hand=True, unsplit=True, variants=(), routed=False))
+        ratios.append((own.rate / by_hand.rate, own.rate / unsplit.rate))
+        click.echo(f"{experiment.chosen_load().name}: {own.rate:,.0f}/s, {ratios[-1][0]:.2f}× by hand, {ratios[-1][1]:.2f}× no splits")
+        click.echo(f"  layout        {own.layout}")
+    of_by_hand, of_unsplit = (sorted(column) for column in zip(*ratios))
+    if experiments == [Experiment(load=seed, nodes=experiments[0].nodes) for seed in GENERATED]:
+        for other, found in (("a layout by hand", of_by_hand), ("no splits", of_unsplit)):
+            name = f"ten generated loads on {experiments[0].nodes} virtual nodes, against {other}"
+            keep(name, f"{statistics.median(found):.2f}× in the median", f"from {found[0]:.2f}× and {found[1]:.2f}× to {found[-1]:.2f}×")
+    if of_by_hand[len(ratios) // 10] < BY_HAND_LEAST or of_unsplit[0] < UNSPLIT_LEAST:
+        raise RuntimeError(f"missed the goal: {BY_HAND_LEAST}× by hand on nine of ten loads, and {UNSPLIT_LEAST}× no splits on all")
+
+
 def _loads(_: object, __: object, names: tuple[str, ...]) -> list[str]:
     for name in names:
-        if name not in LOADS and not Path(name).is_file():
-            raise click.BadParameter(f"{name} is neither one of {', '.join(LOADS)} nor a file")
-    return [name if name in LOADS else str(Path(name).resolve()) for name in names]
+        if name not in LOADS and not name.isdecimal() and not Path(name).is_file():
+            raise click.BadParameter(f"{name} is neither one of {', '.join(LOADS)}, nor a number, nor a file")
+    return [name if name in LOADS or name.isdecimal() else str(Path(name).resolve()) for name in names]
 
 
 @click.command(context_settings={"show_default": True})
-@click.option("--load", "loads", multiple=True, default=list(LOADS), callback=_loads, help="* A letter, or a Python file with a LOAD.")
+@click.option("--load", "loads", multiple=True, callback=_loads, help="* A letter, a seed, or a file with a LOAD.")
 @click.option("--nodes", "sizes", type=click.IntRange(1, 100), multiple=True, help="* By default 1, 3 and 6.")
 @click.option("--real", is_flag=True, help="Use slowed processes in place of virtual processors.")
 @click.option("--against", help="Also measure another checkout, or a commit from version 0.5 on.")
 @click.option("--by-hand", is_flag=True, help="Give each node an equal share of the tenants or tables, without a warm-up.")
 @click.option("--warm-up", type=click.IntRange(min=0), default=USUAL.warm_up, help="The coordinator's seconds to spread the load, at most.")
-@click.option("--slowdown", type=click.IntRange(min=1), default=USUAL.slowdown, help="Of real nodes, and of virtual ones in the warm-up.")
+@click.option("--steady", is_flag=True, help="Warm virtual nodes up under the full load, not bursts.  It takes up to 50 times as long.")
+@click.option("--slowdown", type=click.IntRange(min=1), default=USUAL.slowdown, help="Of real nodes.")
 @click.option("--transactions", type=click.IntRange(min=1), help="To measure; by default about 4,000, and 800 for TPC-C.")
 @click.option("--clients", type=click.IntRange(min=1), help="At each gateway; by default 16, and 4 for TPC-C.")
 @click.option("--gateway", "gateways", type=click.IntRange(min=1), multiple=True, help="* A node that has clients; by default all.")
@@ -105,10 +125,14 @@ def _loads(_: object, __: object, names: tuple[str, ...]) -> list[str]:
 @click.option("--functions", type=click.IntRange(min=0), default=0, help="List so many by bytecodes; with --against, by their change.")
 @click.option("--show", is_flag=True, help="Print the ranges and the cluster's events.")
 @click.option("--regions", is_flag=True, help="In place of the loads: round trips between three regions, and the loss of each.")
-def main(loads: list[str], sizes: tuple[int, ...], against: str | None, functions: int, regions: bool, **options: Any) -> None:
+@click.option("--layouts", is_flag=True, help="Compare with a layout by hand, and with no splits; by default seeds 1 to 10 on 6 nodes.")
+def main(
+    loads: list[str], sizes: tuple[int, ...], against: str | None, functions: int, regions: bool, layouts: bool, **options: Any
+) -> None:
     """Measure the rate of clusters.  Options with a * may be repeated.
 
     Loads: (a) tenants in keys, (b) a schema for each tenant, (c) Django, (d) TPC-C, (e) no tenants, (f) reads through one gateway.
+    A number is the seed of a generated load.
     """
     end_servers_on_sigterm()
     if regions:
@@ -119,10 +143,16 @@ def main(loads: list[str], sizes: tuple[int, ...], against: str | None, function
         return
     if options["real"] and (options["round_trip_ms"] or options["slowdown"] == 1):
         raise click.UsageError("--real needs a --slowdown of at least 2, and takes no --round-trip-ms")
+    if layouts and (1 in sizes or against or options["by_hand"]):
+        raise click.UsageError("--layouts needs several nodes, and takes neither --against nor --by-hand")
     if any(1 < nodes < gateway for nodes in sizes or SIZES for gateway in options["gateways"]):
         raise click.UsageError("--gateway names a node beyond --nodes")
     try:
-        for load in loads:
+        if layouts:
+            for nodes in sizes or SIZES[-1:]:
+                compare_layouts([Experiment(load=load, nodes=nodes, **options) for load in loads or GENERATED])
+            return
+        for load in loads or LOADS:
             lone = None
             for nodes in sorted(set(sizes or SIZES)):
                 result = report(Experiment(load=load, nodes=nodes, **options), lone, against, functions)

@@ -3,11 +3,13 @@
 import contextlib
 import itertools
 import uuid
+from collections.abc import Sequence
 from typing import Any
 from unittest.mock import patch
 
 import trio
 
+from bench.scale_out.load import Bound
 from dsdb.kv.descriptor import RangeDescriptor, ReplicaDescriptor
 from dsdb.kv.errors import KvError
 from dsdb.kv.ids import NodeId, StoreId
@@ -16,7 +18,7 @@ from dsdb.node.parts import NodeParts
 from dsdb.raft.messages import ReplicaId
 from dsdb.sql.catalog.descriptors import TableDescriptor
 from dsdb.sql.table.table_rows import rows_of, value_encoder
-from dsdb.sql.types.sql_type import TEXT, UUID
+from dsdb.sql.types.sql_type import BIGINT, TEXT, UUID
 from dsdb.storage.keys import index_prefix, table_prefix
 
 NO_SPLITS = "ALTER CLUSTER CONFIGURE RANGES (load_requests = 0, load_bytes = 0)"
@@ -28,9 +30,9 @@ def without_moves() -> Any:
     return patch("dsdb.coordinator.coordinator.steps", lambda *_, **__: iter(()))
 
 
-async def lay_out(parts: NodeParts, nodes: int, tenants: int) -> list[bytes]:
+async def lay_out(parts: NodeParts, nodes: int, tenants: int, bounds: Sequence[Bound] = ()) -> list[bytes]:
     """Split the tables, move each range to its node and the next two, and return their first keys.  Raises trio.TooSlowError."""
-    shares = shares_of(parts, nodes, tenants)
+    shares = shares_at(_tables(parts), bounds) or shares_of(parts, nodes, tenants)
     await parts.cluster.split(sorted(shares))
     for key, share in shares.items():
         await place(parts, key, [StoreId((share + step) % nodes + 1) for step in range(min(nodes, 3))])
@@ -51,11 +53,22 @@ async def _leaseholder(parts: NodeParts, key: bytes) -> StoreId | None:
     return (await parts.router.lookup(key)).leaseholder
 
 
-def shares_of(parts: NodeParts, nodes: int, tenants: int) -> dict[bytes, int]:
-    """Return the first key of each range, with the number of its share."""
+def _tables(parts: NodeParts) -> list[TableDescriptor]:
     catalog = parts.leases.newest
     assert catalog is not None
-    tables = sorted((table for each in catalog.databases() for table in catalog.tables(each.database_id)), key=lambda table: table.table_id)
+    return sorted((table for each in catalog.databases() for table in catalog.tables(each.database_id)), key=lambda table: table.table_id)
+
+
+def shares_at(tables: Sequence[TableDescriptor], bounds: Sequence[Bound]) -> dict[bytes, int]:
+    """Return the key of each bound, with the number of its share."""
+    indexes = [(table, index) for table in tables for index in (table.primary, *table.indexes)]
+    prefixes = {index.name: index_prefix(table.database_id, table.table_id, index.index_id) for table, index in indexes}
+    return {prefixes[name] + (b"" if value is None else value_encoder(BIGINT)(value)): share for name, value, share in bounds}
+
+
+def shares_of(parts: NodeParts, nodes: int, tenants: int) -> dict[bytes, int]:
+    """Return the first key of each range, with the number of its share."""
+    tables = _tables(parts)
     if random_shares := _shares_of_random_keys(tables, nodes):
         return random_shares
     if not tenants:

@@ -128,6 +128,9 @@ class Clients:
         self._sessions: dict[Connection, _Session] = {}
         self._idle: dict[str, list[_Session]] = defaultdict(list)
 
+    def __len__(self) -> int:
+        return len(self._urls)
+
     def run_for(self, seconds: float) -> Counter[str]:
         """Begin transactions for some time, and return their outcomes when all have ended.  Raises StatementError, TimeoutError."""
         deadline = self._transport.now() + seconds

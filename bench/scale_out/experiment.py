@@ -5,12 +5,13 @@ from collections import Counter
 
 import msgspec
 
+from bench.scale_out.generated import Application
 from bench.scale_out.load import COMMITTED, Load
 from bench.scale_out.loads import LOADS
 
 BYTECODES, SYSTEM_CALLS = "bytecodes", "system calls"
 """Further counts of virtual processors, named like those of `counts`."""
-ROUTED = "routed clients"
+ROUTED, UNSPLIT = "routed clients", "no splits"
 
 
 class Experiment(msgspec.Struct, frozen=True, kw_only=True):
@@ -20,7 +21,10 @@ class Experiment(msgspec.Struct, frozen=True, kw_only=True):
     nodes: int
     real: bool = False
     by_hand: bool = False
+    unsplit: bool = False
+    """Also measure before the layout by hand."""
     warm_up: int = 120
+    steady: bool = False
     slowdown: int = 10
     transactions: int | None = None
     clients: int | None = None
@@ -34,9 +38,16 @@ class Experiment(msgspec.Struct, frozen=True, kw_only=True):
     seed: int = 1
     show: bool = False
 
+    @property
+    def first_nodes(self) -> int:
+        """The nodes that run from the start."""
+        return min(self.nodes, 3) if self.chosen_load().has_late_nodes and self.warm_up and not self.by_hand else self.nodes
+
     def chosen_load(self) -> Load:
         """Return the load with the chosen kinds of transactions.  Raises ValueError."""
-        load = LOADS.get(self.load) or runpy.run_path(self.load).get("LOAD")
+        load = (
+            Application(int(self.load)).load() if self.load.isdecimal() else LOADS.get(self.load) or runpy.run_path(self.load).get("LOAD")
+        )
         if load is None:
             raise ValueError(f"{self.load} defines no LOAD")
         kinds = {kind.__name__: kind for kind in load.mix}
@@ -65,7 +76,7 @@ class Result(msgspec.Struct, frozen=True):
     """One measurement."""
 
     variant: str
-    """Empty for the first; else ROUTED, or the statement that ran before it."""
+    """Empty for the main one; else UNSPLIT, ROUTED, or the statement that ran before it."""
     used: Reading
     outcomes: dict[str, int]
     latencies_s: dict[str, list[float]]

@@ -20,6 +20,14 @@ POSTGRES_MODE = "SET isolation_mode = 'postgres'"
 _PARAMETER = re.compile(r"\$(\d+)")
 
 
+class Bound(NamedTuple):
+    """The start of a range in a layout by hand.  value: of the index's first column, None for its start; share: a node, from 0."""
+
+    index_name: str
+    value: int | None
+    share: int
+
+
 class Load(NamedTuple):
     """The tables and the work of an application."""
 
@@ -41,6 +49,12 @@ class Load(NamedTuple):
     """A query for each tenant's number and the node that has its leases; empty if clients cannot choose a node."""
     has_one_gateway: bool = False
     """Whether all clients use the same node."""
+    bounds: Callable[[int], list[Bound]] | None = None
+    """Returns the layout by hand for a number of nodes.  By default that follows from the keys."""
+    change: Callable[[], None] | None = None
+    """Changes the load, after the coordinator has spread it."""
+    has_late_nodes: bool = False
+    """Whether all nodes but three join only then."""
 
 
 class RoutingChance(random.Random):

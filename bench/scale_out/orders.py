@@ -1,6 +1,7 @@
 """What an instrument does inside a node before it measures."""
 
 from bench.scale_out import by_hand
+from bench.scale_out.load import Bound
 from dsdb.node.parts import NodeParts
 from dsdb.scheduler import turn
 from dsdb.storage.keys import SYSTEM_END, Span
@@ -12,10 +13,10 @@ ORDER_S = 600.0
 CHUNK_ROWS = 500
 
 
-async def lay_out(parts: NodeParts, nodes: int, tenants: int) -> None:
+async def lay_out(parts: NodeParts, nodes: int, tenants: int, *bounds: Bound) -> None:
     """At the coordinator's node: place all ranges, and move none afterwards."""
     by_hand.without_moves().start()
-    await by_hand.lay_out(parts, nodes, tenants)
+    await by_hand.lay_out(parts, nodes, tenants, bounds)
 
 
 async def fill_row_cache(parts: NodeParts) -> None:

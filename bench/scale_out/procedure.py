@@ -13,11 +13,11 @@ from typing import Literal, Protocol
 
 from bench.scale_out.by_hand import NO_SPLITS
 from bench.scale_out.clients import Clients, Transport, check, query
-from bench.scale_out.experiment import ROUTED, Experiment, Reading, Result
+from bench.scale_out.experiment import ROUTED, UNSPLIT, Experiment, Reading, Result
 from bench.scale_out.load import COMMITTED, POSTGRES_MODE, Load, Rows, Transaction
 
-REPLICATED_S, SETTLED_S, LOOK_S = 60, 45, 5
-"""The limit for the first replicas; the time without a move that ends a warm-up; and the time between two looks at the moves."""
+REPLICATED_S, SETTLED_S, CHANGE_S = 60, 60, 30
+"""The limit for the first replicas; the time without a move that ends a warm-up; and the warm-up before a load changes."""
 REST_S, BURSTS, BURST_PAUSE_S = 6.0, 6, 0.5
 """Nodes get read leases only for tables that were not written lately, and that they have read for a while."""
 MEASURED_WARM_UPS, LEAD_IN_PART = 10, 0.3
@@ -39,8 +39,17 @@ class Instrument(Transport, Protocol):
     def order(self, url: str, name: str, *arguments: object) -> None:
         """Run one of `orders.ORDERS` in a node."""
 
-    def set_pace(self, pace: Literal["set-up", "warm-up", "measurement"]) -> None:
-        """Save real time: in a set-up the speed of nodes does not matter, and in a warm-up they need only be busy."""
+    def add_nodes(self, count: int) -> None:
+        """Start further nodes."""
+
+    def set_pace(self, pace: Literal["set-up", "measurement"]) -> None:
+        """Save real time: in a set-up the speed of nodes does not matter."""
+
+    def keep_busy(self, clients: Clients) -> bool:
+        """Show the coordinator a second or two of load.  Return whether it is known to have finished with it."""
+
+    def hold_layout(self) -> None:
+        """End the warm-up."""
 
     def read(self) -> Reading:
         """Return the totals so far."""
@@ -69,11 +78,18 @@ class Procedure:
 
     def __init__(self, experiment: Experiment, cluster: Instrument) -> None:
         self._experiment, self._cluster, self._load = experiment, cluster, experiment.chosen_load()
-        chosen = [url for number, url in enumerate(cluster.urls, 1) if number in experiment.gateways]
-        self._gateways = chosen or (cluster.urls[-1:] if self._load.has_one_gateway else cluster.urls)  # the last begins without leases
-        self._urls = self._gateways * (experiment.clients or self._load.clients)
         self._seeds = random.Random(experiment.seed)
         """Each set of clients must draw other new keys."""
+
+    @property
+    def _gateways(self) -> list[str]:
+        urls = self._cluster.urls
+        chosen = [url for number, url in enumerate(urls, 1) if number in self._experiment.gateways]
+        return chosen or (urls[-1:] if self._load.has_one_gateway else urls)  # the last begins without leases
+
+    @property
+    def _urls(self) -> list[str]:
+        return self._gateways * (self._experiment.clients or self._load.clients)
 
     def run(self) -> Iterator[Result]:
         """Yield the measurements.  Raises RuntimeError if the tables are inconsistent, StatementError and TimeoutError."""
@@ -81,8 +97,12 @@ class Procedure:
         self._wait_replicated()
         first = [f"ALTER DATABASE defaultdb {POSTGRES_MODE}", *([NO_SPLITS] if experiment.by_hand else [])]
         self._query(*first, *self._load.set_up, "ANALYZE", *experiment.settings)
+        if self._load.change and experiment.by_hand:
+            self._load.change()
+        unsplit = [self._measure(UNSPLIT, "as set up")] if experiment.unsplit and experiment.nodes > 1 else []
         layout = self._lay_out()
         yield self._measure("", layout)
+        yield from unsplit
         if experiment.routed and self._load.homes and experiment.nodes > 1:
             yield self._measure(ROUTED, layout)
         for statement in experiment.variants:
@@ -110,23 +130,34 @@ class Procedure:
 
     def _lay_out(self) -> str:
         """Spread the ranges, and say how."""
-        experiment, cluster = self._experiment, self._cluster
+        experiment, cluster, load = self._experiment, self._cluster, self._load
         if experiment.nodes > 1 and experiment.by_hand:
-            cluster.order(cluster.urls[0], "lay_out", experiment.nodes, self._load.tenants)
+            cluster.order(cluster.urls[0], "lay_out", experiment.nodes, load.tenants, *load.bounds(experiment.nodes) if load.bounds else ())
             return "by hand"
         if experiment.nodes == 1 or not experiment.warm_up:
             return "as set up"
+        if load.change or load.has_late_nodes:
+            self._warm_up(CHANGE_S)
+            cluster.add_nodes(experiment.nodes - experiment.first_nodes)
+        if load.change:
+            load.change()
+        changed_s = self._warm_up(experiment.warm_up)
+        cluster.hold_layout()
+        return f"by the coordinator, last change after {changed_s:.0f} s"
+
+    def _warm_up(self, seconds_max: float) -> float:
+        """Run the load until the ranges rest.  Return the time until their last change."""
+        cluster = self._cluster
         with self._clients(self._load) as clients:
-            clients.run_count(self._load.warm_up * len(self._gateways))
-            cluster.set_pace("warm-up")
+            clients.run_count(self._load.warm_up * len(self._gateways) // 2)
             began = changed = cluster.now()
             moves = self._moves()
-            while (left_s := min(began + experiment.warm_up, changed + SETTLED_S) - cluster.now()) > 0:
-                clients.run_for(min(left_s, LOOK_S))
+            while cluster.now() < min(began + seconds_max, changed + SETTLED_S):
+                if cluster.keep_busy(clients) and not (self._load.change or self._load.has_late_nodes):
+                    break
                 if moves != (moves := self._moves()):
                     changed = cluster.now()
-        cluster.set_pace("set-up")
-        return f"by the coordinator, last change after {changed - began:.0f} s"
+        return changed - began
 
     def _fill_caches(self, clients: Clients) -> None:
         self._cluster.sleep(REST_S)

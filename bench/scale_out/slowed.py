@@ -15,7 +15,7 @@ from types import SimpleNamespace
 
 import dsdb.node.node
 from bench.scale_out import node
-from bench.scale_out.clients import Libpq
+from bench.scale_out.clients import Clients, Libpq
 from bench.scale_out.experiment import Experiment, Reading
 from bench.scale_out.orders import ORDERS
 from dsdb.cli.processes import ProcessCluster
@@ -53,7 +53,7 @@ class SlowedCluster(Libpq):
 
     def __init__(self, stack: ExitStack, experiment: Experiment, directory: Path) -> None:
         super().__init__()
-        cluster = ProcessCluster(directory, nodes=experiment.nodes, launcher=node.launcher(__name__))
+        cluster = self._cluster = ProcessCluster(directory, nodes=experiment.first_nodes, launcher=node.launcher(__name__))
         stack.callback(cluster.kill)
         self._nodes, self._experiment, self._clock = cluster.nodes, experiment, SlowClock()
         self.urls, self.now = [node.url_of(each) for each in cluster.nodes], self._clock.now
@@ -63,6 +63,16 @@ class SlowedCluster(Libpq):
 
     def order(self, url: str, name: str, *arguments: object) -> None:
         node.give_order([self._nodes[self.urls.index(url)]], name, *arguments)
+
+    def add_nodes(self, count: int) -> None:
+        self.urls += map(node.url_of, self._cluster.add_nodes(count))
+
+    def keep_busy(self, clients: Clients) -> bool:
+        clients.run_for(2.0)
+        return False
+
+    def hold_layout(self) -> None:
+        """Do nothing: the result counts the later moves."""
 
     def set_pace(self, pace: str) -> None:
         slowdown, at = self._experiment.slowdown if pace == "measurement" else 1, time.monotonic() + NOTICE_S

@@ -97,12 +97,14 @@ class World:
         txns = [replace(txn, is_retry=at < retries * count, timestamps=int(txn.accesses[-1].is_write)) for at, txn in enumerate(txns)]
         txns = finished(as_routed(txns, self.layout, self.layout.group_at if is_routed else ()))
         workload = finished(workload_of(txns, self.layout))
-        costs = workload.costs(present_sites(workload, self.layout), StoreId(1))
+        costs = finished(workload.costs(present_sites(workload, self.layout), StoreId(1)))
         costs[StoreId(1)] *= error
         loads = {store_id: costs[store_id] * len(stores) / sum(costs.values()) for store_id in stores}
         context = PlanContext(self.view, (), Settings())
         given = SpreadInput(context=context, layout=self.layout, limits=self.limits, txns=txns, loads=loads, oracle=StoreId(1), margin=0.05)
-        return finished(plan_spread(given))
+        plan = finished(plan_spread(given))
+        self.refusal = plan.refusal
+        return None if plan.refusal else plan
 
 
 def use(chance: random.Random, *keys: bytes) -> list[Access]:
@@ -170,7 +172,8 @@ def test_rows_are_not_cut_if_most_commits_would_be_divided() -> None:
         keys = tuple(key(ITEM, chance.randrange(9999)) for _ in range(4))
         return [*[Access((one,), 100) for one in keys], Access(keys, 4, is_write=True)]
 
-    assert World().plan(draw) is None
+    assert (world := World()).plan(draw) is None
+    assert world.refusal.endswith("% of the transactions would commit on several nodes")
 
 
 @pytest.mark.parametrize(("counters", "retries", "is_cut"), [(1, 0.0, False), (50, 0.0, True), (50, 0.3, False)])

@@ -10,20 +10,24 @@ from pathlib import Path
 from unittest.mock import patch
 
 import trio
+from msgspec.structs import replace
 
 from bench.links.region_load import REGIONS
-from bench.scale_out.clients import ANSWER_S
+from bench.scale_out.clients import ANSWER_S, Clients
 from bench.scale_out.counts import counting
 from bench.scale_out.experiment import BYTECODES, SYSTEM_CALLS, Experiment, Reading
 from bench.scale_out.orders import ORDER_S, ORDERS
 from bench.scale_out.virtual import meter
 from bench.scale_out.virtual.machine import Clock, Disk, Events, Machine, PricedEngine, Socket, make_repeatable
 from bench.scale_out.virtual.wire import VirtualConnection
-from dsdb.coordinator.groups.grouping import Steps
 from dsdb.coordinator.load.balancer import LoadBalancer
+from dsdb.coordinator.load.usage import NodeUsage, UsageHistory
 from dsdb.env import Address, InlineDisk, TcpStream
 from dsdb.node.node import Node
 from dsdb.node.node_config import NodeConfig
+
+PAUSE_S = 1.5
+"""Between two bursts of a warm-up.  After a longer one, written tables would get read leases."""
 
 
 class Host:
@@ -78,26 +82,42 @@ class VirtualCluster:
         logging.disable(logging.WARNING)
         make_repeatable(experiment.seed)
         self._read_counts = stack.enter_context(counting())
-        self._events, self._slowdown, self._pace = Events(), experiment.slowdown, "set-up"
+        self._events, self._experiment, self._directory = Events(), experiment, directory
         self._hosts: dict[str, Host] = {}
-        self._machines = [Host(self._hosts, self._events, experiment, directory).machine for _ in range(experiment.nodes)]
+        self._machines: list[Machine] = []
         self._answered: list[VirtualConnection] = []
-        self.urls = list(self._hosts)
-        compute = LoadBalancer.compute
-        stack.enter_context(patch.object(LoadBalancer, "compute", lambda balancer, steps: compute(balancer, self._hastened(steps))))
+        self._added_s = Counter[int]()
+        """The processor time that is added to the reports of each store."""
+        self._magnification = 0.0
+        self.add_nodes(experiment.first_nodes)
+        add = UsageHistory.add
 
-    def _hastened(self, steps: Steps[object]) -> Steps[object]:
-        """Let a plan take as long in a slowed warm-up as at full speed.  It gets a fixed time in each loop iteration, which are fewer."""
-        while True:
-            slowdown = self._slowdown if self._pace == "warm-up" else 1
-            usual = meter.set_clock(meter.now(), 1 / slowdown)
-            try:
-                next(steps)
-            except StopIteration as end:
-                return end.value
-            finally:
-                meter.set_clock(meter.now(), usual)
-            yield
+        def add_magnified(history: UsageHistory, usage: NodeUsage, now: float) -> None:
+            added_s = self._added_s[history._store_id]
+            add(history, replace(usage, used_s=usage.used_s + added_s, busy_s=usage.busy_s + added_s), now)
+
+        stack.enter_context(patch.object(UsageHistory, "add", add_magnified))
+
+    def add_nodes(self, count: int) -> None:
+        self._machines += [Host(self._hosts, self._events, self._experiment, self._directory).machine for _ in range(count)]
+        self.urls = list(self._hosts)
+
+    def keep_busy(self, clients: Clients) -> bool:
+        """Run a burst of about two transactions for each client, and pause.  The coordinator sees its processor time magnified."""
+        self.set_pace("measurement")
+        before = [machine.busy_s - machine.blocked_s for machine in self._machines]
+        _ = clients.run_for(PAUSE_S) if self._experiment.steady else clients.run_count(len(clients))
+        self.set_pace("set-up")
+        if not self._experiment.steady:
+            used = [machine.busy_s - machine.blocked_s - before_s for machine, before_s in zip(self._machines, before)]
+            self._magnification = self._magnification or PAUSE_S * len(used) / sum(used)
+            self._added_s.update({store_id: self._magnification * used_s for store_id, used_s in enumerate(used, 1)})
+            self.sleep(PAUSE_S)
+        return any((balancer := host.node.parts.coordinator._balancer) and balancer._settled for host in self._hosts.values())
+
+    def hold_layout(self) -> None:
+        """Begin no further plan.  One could take as long as the whole measurement."""
+        patch.object(LoadBalancer, "_begin", lambda *_: None).start()
 
     def connect(self, url: str) -> VirtualConnection:
         connection = VirtualConnection(self._hosts[url].machine, self._answered.append)
@@ -119,9 +139,8 @@ class VirtualCluster:
         host.machine.run(partial(ORDERS[name], host.node.parts, *arguments), ORDER_S)
 
     def set_pace(self, pace: str) -> None:
-        self._pace = pace
         for machine in self._machines:
-            machine.counts_bytecodes, machine.slowdown = pace != "set-up", self._slowdown if pace == "warm-up" else 1
+            machine.counts_bytecodes = pace != "set-up"
 
     def read(self) -> Reading:
         counts = self._read_counts() + Counter({f"{BYTECODES}:{name}": count for name, count in meter.bytecodes().items()})

@@ -79,8 +79,8 @@ REVIEW_S, REVIEW_KEYS = 14.0, 2000
 """Time between two checks of the bounds and homes of the groups in use, and the sampled keys that one looks at: 40 ms of work."""
 REGION_REVIEW_KEYS, CLOSE_REVIEW_KEYS = 6000, 18_000
 """The keys if there are several regions, and if leases seem to be away from their clients."""
-PLAN_KEYS = 3000
-"""Sampled keys for each node that a plan looks at."""
+PLAN_KEYS, PLAN_KEYS_MAX = 2000, 30_000
+"""Sampled keys that a plan looks at: for each node, and in all."""
 FRESH_S = 25.0
 """A review looks at the samples of this time."""
 SETTLED_REVIEW_S = 29.0
@@ -99,11 +99,12 @@ STALLED_S = 15.0
 """Targets are given up if no range has moved towards them for this long."""
 REST_PER_ITEM_S = 0.0005
 """Least time between two groupings, for each range and table.  It keeps them below about 2 % of the time."""
-TURN_S = 0.003
-"""Computations let the event loop run after this long.  With shorter turns, an overloaded node would plan for half a minute."""
+TURN_S, TURN_MAX_S = 0.003, 0.05
+"""Computations run half as long as the event loop has just run, within these limits.  So an overloaded node does not starve its plan."""
 
 HOT_PART = 0.7
 """A row or tenant with this part of a group's accesses is named as the reason."""
+EVEN, TRIED = "its node is hardly busier than the others", "spreading was tried, and brought nothing"
 
 
 class _Trial(msgspec.Struct, kw_only=True):
@@ -178,8 +179,8 @@ class LoadBalancer:
         self._reviewed_at = self._moved_at = clock.now()
         self._busy_at = self._retry_at = -math.inf
         """When a node was last busy, and when to try again after no plan was found."""
-        self._ways: set[str] = set()
-        """The ways in which plans have cut.  Small corrections try no others."""
+        self._refusal = ""
+        """Why the last plan was not carried out."""
         self._reviews = 0
         """Reviews since bounds or the catalogue last changed."""
         self._plans = 0
@@ -274,10 +275,10 @@ class LoadBalancer:
             return {}
         return {store_id: usage[store_id].load(seconds) for store_id, _, _ in self._stores}
 
-    def _transactions(self, seconds: float, keys_each: int, *, only_fresh: bool = False) -> list[SampledTxn]:
+    def _transactions(self, seconds: float, keys_each: int) -> list[SampledTxn]:
         """Return samples of all gateways that answer, at their rates in the last `seconds`."""
         histories = sorted(self._collector.usage.items())
-        return [txn for _, history in histories for txn in history.transactions(seconds, keys_each, only_fresh=only_fresh)]
+        return [txn for _, history in histories for txn in history.transactions(seconds, keys_each)]
 
     def _restart_measurement(self) -> None:
         for history in self._collector.usage.values():
@@ -323,13 +324,13 @@ class LoadBalancer:
                 (holder in loads and loads[holder].busy < BUSY, "its node is not busy"),
                 (is_alone, "one session causes the load"),
                 (range_id not in self._used, "it has little of the load"),
-                (shares.get(holder, 0.0) < 1 + SHIFT, "its node is hardly busier than the others"),
+                (shares.get(holder, 0.0) < 1 + SHIFT, EVEN),
                 (view.homes.get(range_id) == (holder,), "its clients use its node"),
-                (self._clock.now() < self._hops_bar.until, "spreading was tried, and brought nothing"),
+                (self._clock.now() < self._hops_bar.until, TRIED),
                 (range_id in self._obstacles, self._obstacles.get(range_id, "")),
                 (len(found.desc.voters) == 1 and self._busy_least == BUSY, "it has one replica, so its lease cannot move"),
             )
-            return next((text for holds, text in reasons if holds), "no split would lower the load of its node enough")
+            return next((text for holds, text in reasons if holds), self._refusal or "its load is being measured")
 
         notes: dict[int, RangeNote] = {range_id: RangeNote(group[0]) for range_id, group in view.groups.items()}
         for range_id, percent in self._cpu_percents.items():
@@ -359,13 +360,13 @@ class LoadBalancer:
         self._reviews += 1
         has_regions = len(set(map(named_region, view.stores.values()))) > 1
         keys = CLOSE_REVIEW_KEYS if self._has_affinity or self._patience.is_waiting else REGION_REVIEW_KEYS if has_regions else REVIEW_KEYS
-        txns = self._transactions(FRESH_S, max(keys // len(view.stores), 300), only_fresh=True)
+        txns = self._transactions(FRESH_S, max(keys // len(view.stores), 300))
         if (layout := await self.regroup(is_forced=bool(txns) and now >= self._grouped[1])) is None:
             return
         workload, used = await self.compute(workload_of(txns, layout)), await self.compute(find_used_indexes(txns, layout))
         heavy = heavy_groups(workload, layout, self.limits, max(len(self._stores), 1))
         self._used = {range_id for group in heavy for range_id in _ranges_of(layout, group)}
-        self._cpu_percents = cpu_percents(workload, layout, self.loads())
+        self._cpu_percents = await self.compute(cpu_percents(workload, layout, self.loads()))
         found = await self.compute(obstacles(heavy, txns, layout, used)) if self.is_busy else {}
         self._obstacles = {range_id: why for group, why in found.items() for range_id in _ranges_of(layout, group)}
         pinned = {range_id: until for range_id, until in view.pinned.items() if until > now}
@@ -427,7 +428,7 @@ class LoadBalancer:
         loads, system = self.loads(self._measure_s), self._view.ranges.get(SYSTEM_RANGE)
         seconds = min([load.seconds for load in loads.values()], default=0.0)
         gateways = sum([history.sample_count >= SAMPLES_LEAST for history in self._collector.usage.values()])
-        txns = self._transactions(seconds, PLAN_KEYS * len(self._view.stores) // max(gateways, 1))
+        txns = self._transactions(seconds, min(PLAN_KEYS * len(self._view.stores), PLAN_KEYS_MAX) // max(gateways, 1))
         if layout is None or system is None or system.leaseholder is None or not txns or not seconds:
             return
         if not (txns := await self._with_routes(txns, layout)):
@@ -447,16 +448,16 @@ class LoadBalancer:
             loads=_shares(loads),
             oracle=system.leaseholder,
             margin=SHIFT if self._settled else MARGIN + MARGIN_STEP * self._plans + NOISE_S / seconds,
-            ways=self._ways if self._plans and max(_shares(loads).values()) < 1 + SHIFT else None,
         )
         # With even loads, a plan can only gain by bringing together what is used together.  The first plan does that.
         is_even = self._plans > 0 and all(-4 * situation.margin < share - 1 < 1.5 * situation.margin for share in situation.loads.values())
         spread = None if is_even else await self.compute(plan_spread(situation))
+        self._refusal = EVEN if spread is None else spread.refusal
         if spread is not None and _adds_hops(spread) and self._hops_bar.holds(self._clock.now(), present.cost):
-            spread = None
-        outcome = "no change gains enough" if spread is None else f"a plan should make them {_listed(spread.loads)}"
+            self._refusal = TRIED
+        outcome = self._refusal if spread is None or self._refusal else f"a plan should make them {_listed(spread.loads)}"
         log.info("the stores' shares of processor time in %.0f s were %s: %s", seconds, _listed(situation.loads), outcome)
-        if spread is not None:
+        if spread is not None and not self._refusal:
             self._settled, self._plans = None, self._plans + 1
             self._measure_s = max(min(MEASURE_S * (1 + self._plans / 2), SETTLE_S), least_s)
             self._begin_trial(spread, present, txns)
@@ -521,8 +522,6 @@ class LoadBalancer:
         view, relieved = self._view, max(shares, key=lambda store_id: shares[store_id] - spread.loads[store_id])
         reason = f"store {relieved} uses {shares[relieved]:.2f} times the mean processor time and should use {spread.loads[relieved]:.2f}"
         self._restart_measurement()
-        if spread.keys:
-            self._ways.add(spread.way)
         layout = await (self._cut(spread.keys, f"{spread.way}: {reason}") if spread.keys else self.regroup(is_forced=True))
         if layout is not None:
             self._aim(layout, {key: (site, f"balance: part of a plan, because {reason}") for key, site in spread.sites.items()})
@@ -556,9 +555,9 @@ class LoadBalancer:
             except StopIteration as end:
                 result: T = end.value
                 return result
-            if self._clock.now() > until:
+            if (paused_at := self._clock.now()) > until:
                 await turn(is_urgent=True)
-                until = self._clock.now() + TURN_S
+                until = (now := self._clock.now()) + min(max((now - paused_at) / 2, TURN_S), TURN_MAX_S)
 
 
 def _ranges_of(layout: Layout, group: int) -> list[RangeId]:
@@ -587,9 +586,9 @@ def _shares(loads: Mapping[StoreId, NodeLoad]) -> dict[StoreId, float]:
     return {store_id: load.used / mean if mean else 1.0 for store_id, load in loads.items()}
 
 
-def cpu_percents(workload: Workload, layout: Layout, loads: Mapping[StoreId, NodeLoad]) -> dict[RangeId, float]:
+def cpu_percents(workload: Workload, layout: Layout, loads: Mapping[StoreId, NodeLoad]) -> Steps[dict[RangeId, float]]:
     """Estimate how much of a core each range in use takes: its leaseholder's processor time, divided by the costs of the model."""
-    costs = workload.costs(present_sites(workload, layout), StoreId(0))
+    costs = yield from workload.costs(present_sites(workload, layout), StoreId(0))
     found = {}
     for at, cost in workload.by_span.items():
         holder = layout.ranges[at].leaseholder

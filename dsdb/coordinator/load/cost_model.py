@@ -101,9 +101,9 @@ class Workload:
         commits = [flow for flow in self.flows if flow.is_write and len({sites[group].leaseholder for group in flow.by_group}) > 1]
         return sum([flow.per_s for flow in commits]) / self.per_s
 
-    def costs(self, sites: Mapping[int, Site], oracle: StoreId, *, with_followers: bool = True) -> Costs:
+    def costs(self, sites: Mapping[int, Site], oracle: StoreId) -> Steps[Costs]:
         """Return the whole cost of each store."""
-        found = costs_of(self.flows, sites, oracle, with_followers=with_followers)
+        found = yield from costs_of(self.flows, sites, oracle)
         for store_id, cost in self.fixed.items():
             found[store_id] += cost
         return found
@@ -200,10 +200,12 @@ def cost_in_range(is_write: bool, keys: float, ranges: int = 1) -> float:
     return READ + READ_KEY * keys / ranges
 
 
-def costs_of(flows: Iterable[Flow], sites: Mapping[int, Site], oracle: StoreId, *, with_followers: bool) -> Costs:
+def costs_of(flows: Iterable[Flow], sites: Mapping[int, Site], oracle: StoreId) -> Steps[Costs]:
     """Return what some flows cost each store."""
     found: Costs = defaultdict(float)
-    for flow in flows:
+    for number, flow in enumerate(flows):
+        if number % 32 == 0:
+            yield
         leaseholders = {sites[group].leaseholder for group in flow.by_group}
         gateways: Mapping[StoreId, float] = flow.by_gateway
         timestamps: Mapping[StoreId, float] = flow.timestamps
@@ -220,7 +222,7 @@ def costs_of(flows: Iterable[Flow], sites: Mapping[int, Site], oracle: StoreId, 
         factor = SEVERAL_NODES if flow.is_write and len(leaseholders) > 1 else 1.0
         for group, cost in flow.by_group.items():
             leaseholder, voters = sites[group]
-            for store_id in voters if flow.is_write and with_followers else (leaseholder,):
+            for store_id in voters if flow.is_write else (leaseholder,):
                 found[store_id] += cost * factor * (1.0 if store_id == leaseholder else FOLLOWER_PART)
         for gateway, per_s in gateways.items():
             found[gateway] += per_s * ASKING * factor * (len(leaseholders) - (gateway in leaseholders))

@@ -6,8 +6,8 @@
     tables    its table              one bound; a table keeps its indexes
     rows      the key                one bound
 
-`LoadCutter` cuts where shares of the load are reached.  A group with the load of several nodes is cut into that many pieces at once, and a
-node with a little too much gives up a slice.  `ClientCutter` cuts where the region or the node of the clients changes.
+`LoadCutter` offers many small pieces of equal load, of which `spreading` keeps few.  `ClientCutter` cuts where the region or the node of
+the clients changes.
 
 Invariants:
 - Both sides of a cut have older and newer samples.  So one hot row causes no cut, nor do appended rows, whose load would only move on.
@@ -15,7 +15,6 @@ Invariants:
 
 import math
 from abc import ABC, abstractmethod
-from bisect import bisect_left
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Hashable, Mapping, Sequence
 from itertools import accumulate, pairwise
@@ -34,16 +33,14 @@ from dsdb.store.load.range_settings import SplitLimits
 
 STEADY_PART = 0.2
 """The older and the newer samples each make up at least this part of the load on either side of a cut."""
-FEW_POSITIONS = 1.5
-"""A line with at most so many positions for each piece is cut at all of them, because chance would decide which share a piece."""
-TABLE_PIECES = 4
-"""Tables differ much in their load, so they are offered in so many times the pieces.  Cuts that the sites do not need are dropped."""
-MAIN_PART = 0.6
-"""A line with this part of all load gets a piece for every node."""
-SLICED_PART = 0.35
-"""Only a line with this part of an average node's load gives up slices.  So one of many schemas stays whole."""
-ROWS_LEAST = 32
-"""Least sampled rows for each piece of a cut between rows."""
+STEADY_PIECES = (2, 8, 32, 512)
+"""The lengths of these sides.  Rows may be appended to the whole line, or to one small index on it."""
+NODE_PIECES, PIECE_SAMPLES = 24, 8
+"""An average node's load is offered in so many pieces, if each gets so many samples."""
+CUT_PART = 0.35
+"""Only a line with this part of an average node's load is cut.  That bounds the ranges, and one of many schemas stays whole."""
+ROWS_LEAST = 64
+"""Least sampled rows of a line that is cut between rows."""
 OWN_PART = 0.95
 """The part of a piece's transactions that is expected from the place that it belongs to."""
 CUT_EVIDENCE = 2.0
@@ -66,16 +63,6 @@ def keys_of(cuts: Sequence[Cut]) -> list[bytes]:
     return sorted({key for cut in cuts for key in (*cut.keys, *cut.borders)})
 
 
-class Demand(msgspec.Struct, frozen=True, kw_only=True):
-    """The pieces that are wanted."""
-
-    nodes: int
-    first_piece: float
-    """Size of the first piece of a cut for all nodes, relative to the others.  The oracle's node has less room."""
-    slices: Mapping[int, Sequence[float]]
-    """Group on a node with too much load → the parts of it that other nodes have room for."""
-
-
 class _Line:
     """Sampled load by position."""
 
@@ -86,29 +73,6 @@ class _Line:
         self.samples: defaultdict[bytes, list[int]] = defaultdict(list)
         """The numbers of the samples at each position."""
         self.groups: set[int] = set()
-
-    def cut(self, shares: Sequence[float]) -> Steps[list[bytes]]:
-        """Return the positions at which the pieces after the first begin."""
-        positions = sorted(self.loads)
-        yield
-        before = list(accumulate([self.loads[at] for at in positions], initial=0.0))
-        yield
-        recent = list(accumulate([self.recent[at] for at in positions], initial=0.0))
-        yield
-        chosen = set(range(len(positions))) if 1 < len(shares) >= len(positions) / FEW_POSITIONS else set()
-        for share in accumulate(shares[:-1]):
-            wanted = before[-1] * share / sum(shares)
-            at = min(bisect_left(before, wanted), len(positions))
-            chosen.add(min(max(at - (before[at] - wanted > wanted - before[at - 1]), 1), len(positions) - 1))
-        return [
-            positions[at]
-            for at in sorted(chosen - {0})
-            if _is_steady(recent[at], before[at]) and _is_steady(recent[-1] - recent[at], before[-1] - before[at])
-        ]
-
-
-def _is_steady(recent: float, whole: float) -> bool:
-    return STEADY_PART * whole <= recent <= (1 - STEADY_PART) * whole
 
 
 class Cutter(ABC):
@@ -147,8 +111,8 @@ class Cutter(ABC):
         self._total = sum(self._keys.loads.values())
 
     @abstractmethod
-    def _divide(self, line: _Line, *, is_uneven: bool = False, positions_least: int = 0) -> Steps[list[bytes]]:
-        """Return the positions at which pieces begin.  is_uneven: positions differ much in load; positions_least: for each piece."""
+    def _divide(self, line: _Line, positions_least: int = 0) -> Steps[list[bytes]]:
+        """Return the positions at which pieces begin.  positions_least: a shorter line is not cut for its load."""
 
     def _between_schemas(self) -> Steps[list[Cut]]:
         layout, starts = self._layout, self._layout.shapes.schema_starts
@@ -176,16 +140,19 @@ class Cutter(ABC):
 
         for name, line in (yield from self._lines(locate)).items():
             if tenants := (yield from self._divide(line)):
-                borders = self._used.borders(families[name], layout)
-                found += [Cut([index.prefix + tenant for index in families[name]], borders) for tenant in tenants]
+                found += self._at_tenants(families[name], tenants)
             yield
         return found
+
+    def _at_tenants(self, family: Sequence[IndexShape], tenants: Sequence[bytes]) -> list[Cut]:
+        borders = self._used.borders(family, self._layout)
+        return [Cut([index.prefix + tenant for index in family], borders) for tenant in tenants]
 
     def _between_tables(self) -> Steps[list[Cut]]:
         lines = yield from self._lines(lambda key, index, _, group: ((group, index.schema_id), index.table_prefix))
         keys: list[bytes] = []
         for line in lines.values():
-            keys += yield from self._divide(line, is_uneven=True)
+            keys += yield from self._divide(line)
         # Only a bound within a table divides a schema whose tables are not adjacent.
         apart = {prefix for (_, before), (prefix, schema_id) in pairwise(self._layout.shapes.tables if keys else ()) if before != schema_id}
         inner = {index.table_prefix: index.prefix for index in reversed(self._used.indexes)}
@@ -221,28 +188,42 @@ class Cutter(ABC):
 
 
 class LoadCutter(Cutter):
-    """Cuts groups into shares of the load."""
+    """Cuts heavy groups into small pieces of equal load."""
 
-    def __init__(self, layout: Layout, used: UsedIndexes, demand: Demand) -> None:
+    def __init__(self, layout: Layout, used: UsedIndexes, nodes: int) -> None:
         super().__init__(layout, used)
-        self._demand = demand
+        self._nodes = nodes
+        self._cut_at: dict[object, IndexShape] = {}
+        """Domain and tenant → the first index of the family that is cut there.  Another family would join it by the same cut."""
 
-    def _divide(self, line: _Line, *, is_uneven: bool = False, positions_least: int = 0) -> Steps[list[bytes]]:
-        shares = self._shares(line)
-        if len(shares) == 1 or len(line.loads) < positions_least * len(shares):
+    def _at_tenants(self, family: Sequence[IndexShape], tenants: Sequence[bytes]) -> list[Cut]:
+        first = family[0]
+        cuts = super()._at_tenants(family, [one for one in tenants if self._cut_at.setdefault((first.domain, one), first) is first])
+        if len(family) == 1:
+            return [Cut(cut.keys) for cut in cuts]
+        return cuts + [Cut([key]) for key in self._used.borders(family, self._layout)]
+
+    def _divide(self, line: _Line, positions_least: int = 0) -> Steps[list[bytes]]:
+        if len(line.loads) < positions_least or sum(line.loads.values()) * self._nodes < CUT_PART * self._total:
             return []
-        return (yield from line.cut([1.0] * len(shares) * TABLE_PIECES if is_uneven else shares))
+        positions, piece = sorted(line.loads), self._total / min(NODE_PIECES * self._nodes, len(self._txns) / PIECE_SAMPLES)
+        yield
+        before, recent = (list(accumulate([loads[at] for at in positions], initial=0.0)) for loads in (line.loads, line.recent))
+        yield
+        numbers = [(start + end) / 2 // piece for start, end in pairwise(before)]
+        bounds = [0, *[at for at in range(1, len(positions)) if numbers[at - 1] != numbers[at]], len(positions)]
+        yield
 
-    def _shares(self, line: _Line) -> Sequence[float]:
-        """Return the relative sizes of the pieces of a line."""
-        demand = self._demand
-        part = sum(line.loads.values()) / self._total
-        if part > MAIN_PART:
-            return [demand.first_piece] * (demand.first_piece >= SLICED_PART) + [1.0] * (demand.nodes - 1)
-        if (count := round(part * demand.nodes)) > 1:
-            return [1.0] * count
-        slices = next((demand.slices[group] for group in sorted(line.groups) if group in demand.slices), ())
-        return [1.0 - sum(slices), *slices] if part * demand.nodes > SLICED_PART else [1.0]
+        def is_steady(first: int, last: int) -> bool:
+            start, end = bounds[max(first, 0)], bounds[min(last, len(bounds) - 1)]
+            whole = before[end] - before[start]
+            return STEADY_PART * whole <= recent[end] - recent[start] <= (1 - STEADY_PART) * whole
+
+        return [
+            positions[bounds[at]]
+            for at in range(1, len(bounds) - 1)
+            if all(is_steady(at - count, at) and is_steady(at, at + count) for count in STEADY_PIECES)
+        ]
 
 
 class ClientCutter(Cutter):
@@ -258,7 +239,7 @@ class ClientCutter(Cutter):
         """Go on with some groups of a layout."""
         self._layout, self._groups = layout, groups
 
-    def _divide(self, line: _Line, *, is_uneven: bool = False, positions_least: int = 0) -> Steps[list[bytes]]:
+    def _divide(self, line: _Line, positions_least: int = 0) -> Steps[list[bytes]]:
         positions = sorted(line.samples)
         if len(positions) < 2:
             return []

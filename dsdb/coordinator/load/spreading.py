@@ -1,6 +1,7 @@
 """Plans how to spread a load: where to split, and the site of each group.  A pure function of measurements, samples and the layout.
 
-    no cuts, and each way to cut ─▶ layout ─▶ move groups while that evens the predicted loads ─▶ drop cuts that divide nothing ─▶ the best
+    each way to cut ─▶ many small pieces ─▶ deal them out in the order of their keys ─▶ drop the cuts that divide nothing
+                                         ─▶ move single leases and replicas while that evens the predicted loads ─▶ the best plan
 
 Invariants:
 - A plan lowers the predicted load of a node by a margin, and raises that of no busier one.  The margin grows with the work that it adds.
@@ -9,15 +10,15 @@ Invariants:
 - Sites obey placements and `safety`, and bring no replicas closer together.
 """
 
-import heapq
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import islice
 
 import msgspec
 
 from dsdb.coordinator.groups.grouping import Steps
-from dsdb.coordinator.load.cost_model import TIMESTAMP, Costs, Workload, costs_of, workload_of
-from dsdb.coordinator.load.cuts import Cut, Demand, LoadCutter, keys_of
+from dsdb.coordinator.load.cost_model import Costs, Workload, costs_of, workload_of
+from dsdb.coordinator.load.cuts import Cut, LoadCutter, keys_of
 from dsdb.coordinator.load.families import find_used_indexes
 from dsdb.coordinator.load.homes import Home, Homes
 from dsdb.coordinator.load.layout import Layout, layout_after
@@ -38,37 +39,30 @@ LEASE_PRICE, REPLICA_PRICE, CUT_PRICE = 0.015, 0.05, 0.02
 """The strain that a change must save.  Evening out two nodes that are 3 % above and below the mean saves 0.027."""
 PRICED_RANGES = 4
 """A replica of a group with more ranges costs more in proportion, because they are copied one by one."""
-LATER_WAY = 1.15
-"""A way to cut replaces an earlier one only if its strain is lower by this factor, which is 2 % of the load."""
+LATER_WAY = 1.02
+"""A way to cut replaces an earlier one only if its score is lower by this factor."""
 LESSER_MARGIN = 0.2
 """The margin of a plan that relieves only other nodes than the busiest."""
-EXCESS_PART = 0.25
-"""A plan must take this part of a node's excess over the mean.  A smaller gain is within the error of the model."""
-ADDED_WORK_PART = 0.15
-"""A plan that adds to the cluster's work must gain this part of the addition on top of the margin."""
-CROSSING_MAX = 0.6
-"""No plan makes a larger part of the transactions commit on several nodes.  They hold their locks longer, which the model ignores."""
+ADDED_WORK_PART = 0.04
+"""A plan must also gain this part of the work that it adds to the cluster.  The model may be wrong, and its cuts would stay."""
+CROSSING_MARGIN = 0.5
+"""The further margin if all transactions come to commit on several nodes, and hold their locks longer.  Half of them need an eighth."""
 HOT_PART, HOT_CROSSING_MAX = 0.15, 0.1
-"""The same limit if HOT_PART of all attempts write one row, or are retries.  Then longer commits cause more waits and conflicts."""
+"""If the first part of all attempts write one row, or are retries, at most the second may come to commit on several nodes."""
 HEAVY_PART = 0.02
 """A group is moved for its load if it has this part of an average node's.  Lighter ones are balanced by their numbers."""
-SLICE_LEAST = 0.03
-"""The least slice of a group, as a part of a node's mean load."""
-GROUPS_MAX = 6
-"""No slices are cut once there are so many heavy groups for each node."""
 SPLITS_MAX = 2000
-"""Splits of one plan."""
-TARGETS_MAX = 3
-"""How many of the least loaded stores are tried for a new replica."""
-PASSES_MAX = 6
+"""Splits of one plan.  It considers four times as many."""
+DEAL_STEPS = (1.0, 0.7, 0.6, 0.5, 0.4)
+"""The part of a store's distance from the mean load by which each deal corrects its quota."""
+QUOTA_SLACK, FOLLOWER_SLACK = 0.04, 0.3
+"""A deal leaves a store its leases, and its followers, while they are within this part of the mean from what it should have."""
+TARGETS_MAX, PASSES_MAX = 3, 3
+"""How many of the least loaded stores are tried for a new replica, and how often for each group."""
 ERROR_MIN, ERROR_MAX = -0.5, 2.0
 """Bounds of the correction of a range's cost, as a part of it.  The rest of a store's error is work that no range causes."""
-LOPSIDED = 1.4
-"""If a node has this part of the mean, the pieces are dealt out anew before their sites are improved."""
 PARTED_MAX = 0.7
 """No plan gives another node than the oracle's a larger part of the leaseholders' work.  The oracle would only follow it."""
-EVEN = 1.06
-"""Later ways to cut are not tried once a plan leaves the busiest node with at most this part of the mean."""
 
 
 class SpreadInput(msgspec.Struct, frozen=True, kw_only=True):
@@ -81,8 +75,6 @@ class SpreadInput(msgspec.Struct, frozen=True, kw_only=True):
     loads: Mapping[StoreId, float]
     oracle: StoreId
     margin: float
-    ways: Collection[str] | None = None
-    """The only ways to cut that are tried."""
 
 
 class Spread(msgspec.Struct, frozen=True, kw_only=True):
@@ -94,7 +86,10 @@ class Spread(msgspec.Struct, frozen=True, kw_only=True):
     """A key of each heavy group → its site."""
     loads: Mapping[StoreId, float]
     """Predicted, as parts of the present mean."""
-    strain: float
+    score: float
+    """Lower is better: mostly the load of the busiest node, and partly the strain."""
+    refusal: str
+    """Why the plan is not carried out; empty if it is."""
 
 
 def heavy_groups(workload: Workload, layout: Layout, limits: SplitLimits, nodes: int) -> list[int]:
@@ -110,51 +105,42 @@ def present_sites(workload: Workload, layout: Layout) -> dict[int, Site]:
     return {group: site_of(layout.head(group)) or Site(StoreId(0), ()) for group in workload.by_group}
 
 
-def plan_spread(situation: SpreadInput) -> Steps[Spread | None]:
-    """Return the best plan; None if none gains enough."""
+def plan_spread(situation: SpreadInput) -> Steps[Spread]:
+    """Return the best plan.  If none gains enough, return the best refused one."""
     layout = situation.layout
     workload = yield from workload_of(situation.txns, layout)
     homes = yield from Homes(situation.context, layout, situation.limits).find(situation.txns)
-    forecast = _Forecast(situation, workload, homes.of_group)
+    costs = yield from workload.costs(present_sites(workload, layout), situation.oracle)
+    forecast, plans = _Forecast(situation, workload, homes.of_group, costs), []
     search = _Search(situation, forecast, layout, workload)
-    demand = _demand(search, forecast, workload)
-    yield from search.run()
-    best = _better(None, search.result("", []), situation)
-    search.gather()
-    best = _better(best, search.result("", []), situation)
-    cutter = LoadCutter(layout, (yield from find_used_indexes(situation.txns, layout)), demand)
+    for rearranging in (search.improve({}), search.gather(), search.deal()):
+        yield from rearranging
+        plans.append(search.result("", []))
+    cutter = LoadCutter(layout, (yield from find_used_indexes(situation.txns, layout)), len(situation.loads))
     yield from cutter.weigh(situation.txns)
     for way, propose in cutter.ways.items():
-        if situation.ways is not None and way not in situation.ways:
-            continue
-        cuts = [cut for cut in (yield from propose()) if cut.is_allowed(layout, situation.limits)]
-        best = _better(best, (yield from _plan_with(situation, forecast, way, cuts)), situation)
-        if best is not None and best.keys and max(best.loads.values()) <= EVEN * fmean(best.loads.values()):
-            break
-    return best
+        if cuts := [cut for cut in (yield from propose()) if cut.is_allowed(layout, situation.limits)]:
+            plans.append((yield from _plan_with(situation, forecast, way, cuts[:: 1 + len(keys_of(cuts)) // (4 * SPLITS_MAX)])))
+    plans = [plan for plan in plans if not plan.refusal] or [plan for plan in plans if plan.keys] or plans
+    return next(plan for plan in plans if plan.score <= LATER_WAY * min([other.score for other in plans]))
 
 
-def _better(best: Spread | None, plan: Spread | None, situation: SpreadInput) -> Spread | None:
-    if plan is None or not _is_worthwhile(situation.loads, plan.loads, situation.margin):
-        return best
-    return plan if best is None or plan.strain * LATER_WAY < best.strain else best
-
-
-def _plan_with(situation: SpreadInput, forecast: "_Forecast", way: str, cuts: list[Cut]) -> Steps[Spread | None]:
+def _plan_with(situation: SpreadInput, forecast: "_Forecast", way: str, cuts: list[Cut]) -> Steps[Spread]:
     """Find sites after some cuts.  Drop the cuts whose sides get the same leaseholder, and go on from there."""
-    search: _Search | None = None
-    while cuts and len(keys := keys_of(cuts)) <= SPLITS_MAX:
-        layout = yield from layout_after(situation.layout, keys, situation.context.view.placements)
-        workload = forecast.correct((yield from workload_of(situation.txns, layout)), layout)
-        finer, search = search, _Search(situation, forecast, layout, workload, search)
-        if finer is None and max(situation.loads.values()) > LOPSIDED:
-            yield from search.deal()
-        yield from search.run()
-        needed = [cut for cut in cuts if any(map(search.divides, cut.keys))]
-        if len(needed) == len(cuts):
+    search = yield from _search_after(situation, forecast, cuts)
+    yield from search.deal()
+    cuts = list(filter(search.needs, cuts))
+    while True:
+        finer, search = search, (yield from _search_after(situation, forecast, cuts))
+        yield from search.improve(finer.sites_by_key())
+        if cuts == (cuts := list(filter(search.needs, cuts))):
             return search.result(way, cuts)
-        cuts = needed
-    return None
+
+
+def _search_after(situation: SpreadInput, forecast: "_Forecast", cuts: Sequence[Cut]) -> Steps["_Search"]:
+    layout = yield from layout_after(situation.layout, keys_of(cuts), situation.context.view.placements)
+    forecast.correct(workload := (yield from workload_of(situation.txns, layout)), layout)
+    return _Search(situation, forecast, layout, workload)
 
 
 def _is_worthwhile(before: Mapping[StoreId, float], after: Mapping[StoreId, float], margin: float) -> bool:
@@ -162,35 +148,12 @@ def _is_worthwhile(before: Mapping[StoreId, float], after: Mapping[StoreId, floa
     rise_max = margin / 2
     # The least busy node is left out: to relieve it alone only gathers the load on the others.
     for old, new in zip(sorted(before.values(), reverse=True)[:-1], sorted(after.values(), reverse=True)):
-        if old - new >= max((margin + ADDED_WORK_PART * added) * max(old, 1.0), EXCESS_PART * (old - 1)):
+        if old - new >= (margin + ADDED_WORK_PART * added) * max(old, 1.0):
             return True
         if new - old > rise_max:
             break
         margin = max(margin, LESSER_MARGIN)
     return False
-
-
-def _demand(search: "_Search", forecast: "_Forecast", workload: Workload) -> Demand:
-    """Divide the excess of each node above the mean among the nodes below it, as slices of its heaviest group."""
-    loads, nodes = forecast.measured, len(forecast.measured)
-    room = {store_id: 1.0 - load for store_id, load in loads.items()}
-    slices: dict[int, list[float]] = {}
-    for store_id in sorted(loads, key=room.__getitem__):
-        group = next((group for group in search.heavy if search.sites[group].leaseholder == store_id), None)
-        if group is None or len(search.heavy) >= GROUPS_MAX * nodes:
-            continue
-        whole = search.relief(group) * forecast.scale
-        excess = min(loads[store_id] - 1.0, 0.7 * whole)
-        while excess >= SLICE_LEAST:
-            taker = max(room, key=room.__getitem__)
-            size = max(min(excess, room[taker]), SLICE_LEAST)
-            slices.setdefault(group, []).append(size / whole)
-            room[taker] -= size
-            excess -= size
-    # Timestamps cost the oracle's node this much more than any other.
-    oracle = sum([sum(flow.timestamps.values()) for flow in workload.flows]) * TIMESTAMP * (nodes - 1) * (nodes - 2) / nodes**2
-    piece = (sum(workload.by_group.values()) + oracle) / nodes
-    return Demand(nodes=nodes, first_piece=max(1.0 - oracle / piece, 0.0), slices=slices)
 
 
 def _contended_per_s(txns: Sequence[SampledTxn]) -> float:
@@ -209,14 +172,17 @@ class _Forecast:
     than the model says would seem lighter on any other store, and would be passed around for ever.
     """
 
-    def __init__(self, situation: SpreadInput, workload: Workload, homes: Mapping[int, Home]) -> None:
+    def __init__(self, situation: SpreadInput, workload: Workload, homes: Mapping[int, Home], costs: Costs) -> None:
+        """costs: those of the workload at its present sites."""
         self.measured = situation.loads
-        self.homes = homes
-        """Of the present groups.  Their pieces inherit them."""
         sites = present_sites(workload, situation.layout)
-        is_hot = _contended_per_s(situation.txns) >= HOT_PART * workload.per_s
-        self.crossing_max = max(workload.crossing(sites), HOT_CROSSING_MAX if is_hot else CROSSING_MAX)
-        costs = workload.costs(sites, situation.oracle)
+        heavy = heavy_groups(workload, situation.layout, situation.limits, len(situation.loads))
+        self.heavy = {group: homes.get(group) for group in heavy if sites[group].leaseholder in situation.loads}
+        """The present groups that may move, with their homes."""
+        self.allowed: dict[tuple[int, Site], bool] = {}
+        """Whether the pieces of such a group may go to a site, as far as a search has asked."""
+        self.is_contended = _contended_per_s(situation.txns) >= HOT_PART * workload.per_s
+        self.crossing = workload.crossing(sites)
         # The loads of nearly idle stores are mostly background work.
         mean_cost = sum(costs.values()) / len(self.measured)
         ratios = [load / costs[store_id] for store_id, load in self.measured.items() if costs[store_id] > mean_cost / 4]
@@ -232,16 +198,18 @@ class _Forecast:
         if 2 * led[situation.oracle] < sum(led.values()):
             # Once the load is spread, the error there comes from the oracle and the coordinator, which stay.
             self._errors.pop(situation.oracle, None)
-        self._costs = self.correct(workload, situation.layout).costs(sites, situation.oracle)
+        self._costs = costs
+        for group, cost in self.correct(workload, situation.layout).items():
+            costs[sites[group].leaseholder] += cost
 
-    def correct(self, workload: Workload, layout: Layout) -> Workload:
-        """Add the errors of the model to a workload, and return it."""
+    def correct(self, workload: Workload, layout: Layout) -> Mapping[int, float]:
+        """Add the errors of the model to a workload, and return them by group."""
         errors: defaultdict[int, float] = defaultdict(float)
         for at, cost in workload.by_span.items():
             errors[layout.group_at[at]] += (cost - workload.at_replicas[at]) * self._errors.get(layout.ranges[at].leaseholder, 0.0)
         for group, cost in errors.items():
             workload.charge(group, cost)
-        return workload
+        return errors
 
     def load(self, store_id: StoreId, cost: float) -> float:
         """Return the load of a store at another cost."""
@@ -249,154 +217,200 @@ class _Forecast:
 
 
 class _Search:
-    """Finds sites for the groups of a layout, by moving one lease or replica at a time while the strain falls."""
+    """Finds sites for the groups of a layout."""
 
-    def __init__(self, situation: SpreadInput, forecast: _Forecast, layout: Layout, work: Workload, finer: "_Search | None" = None) -> None:
-        """finer: a search with more cuts, from whose result this one starts."""
-        self._context, self._forecast, self._layout, self._workload = situation.context, forecast, layout, work
-        self._oracle = situation.oracle
+    def __init__(self, situation: SpreadInput, forecast: _Forecast, layout: Layout, work: Workload) -> None:
+        self._situation, self._forecast, self._layout, self._workload, self._oracle = situation, forecast, layout, work, situation.oracle
         self._present = present_sites(work, layout)
         self.sites = dict(self._present)
-        heavy = heavy_groups(work, layout, situation.limits, len(situation.loads))
-        self.heavy = [group for group in heavy if self.sites[group].leaseholder in situation.loads]
         self._keys = {layout.group_at[at]: layout.starts[at] for at in sorted(work.by_span, key=work.by_span.__getitem__)}
         """The start of each group's heaviest span."""
-        origins = {group: situation.layout.group_of(key) for group, key in self._keys.items()}
-        self._homes = {group: forecast.homes[origin] for group, origin in origins.items() if origin in forecast.homes}
-        for group in self.heavy:
-            site = None if finer is None else finer.site_at(self._keys[group])
-            if site is not None and self._may_move(group, site):
-                self.sites[group] = site
+        origins = {group: situation.layout.group_of(key) for group, key in sorted(self._keys.items())}
+        self._origins = {group: origin for group, origin in origins.items() if origin in forecast.heavy}
+        """The groups that may move, in the order of their keys → the present groups that they are pieces of."""
         self._costs: Costs = defaultdict(float)
 
-    def site_at(self, key: bytes) -> Site | None:
-        """Return the site of a key's group; None if it is not in use."""
-        return self.sites.get(self._layout.group_of(key))
+    def needs(self, cut: Cut) -> bool:
+        """Say whether the sides of a cut have different leaseholders, wherever both are in use."""
+        sides = [[self.sites.get(self._layout.group_at[self._layout.span_of(key) - back]) for back in (1, 0)] for key in cut.keys]
+        return {left.leaseholder != right.leaseholder for left, right in sides if left and right} == {True}
 
-    def divides(self, key: bytes) -> bool:
-        """Say whether the spans on the two sides of a bound have different leaseholders."""
-        left, right = self.site_at(self._layout.starts[self._layout.span_of(key) - 1]), self.site_at(key)
-        return left is not None and right is not None and left.leaseholder != right.leaseholder
+    def sites_by_key(self) -> dict[bytes, Site]:
+        """Return a key of each group that may move, with its site."""
+        return {self._keys[group]: self.sites[group] for group in self._origins}
 
-    def relief(self, group: int) -> float:
-        """Return the cost that a group's leaseholder would lose with it.  Its own clients would then need hops."""
-        flows, own = self._workload.flows_of[group], self.sites[group]
-        before, after = (
-            costs_of(flows, self.sites | {group: site}, self._oracle, with_followers=False) for site in (own, Site(StoreId(0), own.voters))
-        )
-        return max(before[own.leaseholder] - after[own.leaseholder], self._workload.by_group[group] / 2)
+    def gather(self) -> Steps[None]:
+        """Bring all leases to the oracle.  Single moves never get there, because commits stay divided until the last one."""
+        yield from self._take({group: site for group in self._origins if (site := self._led_by(group, self._present[group], self._oracle))})
 
     def deal(self) -> Steps[None]:
-        """Spread leases as if followers cost nothing, then followers.  Otherwise the present followers of all pieces would get no lease."""
-        yield from self.run(with_followers=False)
-        loads, sites = [self._load(store_id) for store_id in self._forecast.measured], dict(self.sites)
-        if max(loads) > LOPSIDED * fmean(loads):
-            # The first piece to leave may divide so many commits that only all moves together gain.
-            yield from self._deal_by_weight()
-            yield from self.run(with_followers=False)
-            if max(map(self._load, self._forecast.measured)) >= max(loads):
-                self.sites = sites
-        yield from self.run(keeps_leases=True)
+        """Give each store a quota of the leaseholders' work, and correct the quotas a few times by the loads that they lead to.
 
-    def _deal_by_weight(self) -> Steps[None]:
-        led = dict.fromkeys(self._forecast.measured, 0.0)
-        for group in self.heavy:
-            sites = (_led_by(self._present[group], store_id) for store_id in sorted(led, key=lambda one: (led[one], one == self._oracle)))
-            site = self.sites[group] = next((site for site in sites if self._may_move(group, site)), self._present[group])
-            led[site.leaseholder] += self._workload.by_group[group]
+        Single moves would not do: the first piece to leave may divide so many commits that only all moves together gain.
+        """
+        weights, decks = self._workload.by_group, defaultdict[tuple[StoreId, ...], list[int]](list)
+        for group in self._origins:
+            decks[tuple([one for one in self._situation.loads if self._led_by(group, self._present[group], one)])].append(group)
             yield
+        yield from self._take({})
+        deals = []
+        for step in DEAL_STEPS:
+            sites, led = dict[int, Site](), self._led(self.sites)
+            for stores, groups in decks.items():
+                own, mean = self._led({group: self.sites[group] for group in groups}), fmean(map(self._load, stores))
+                factor = step * sum([weights[group] for group in groups]) / sum([led[one] for one in stores]) / self._forecast.scale
+                sites |= self._fill(groups, {one: max(own[one] + (mean - self._load(one)) * factor, 0.0) for one in stores})
+            yield from self._take(sites)
+            deals.append((self._strain(), self.sites, self._costs))
+        _, self.sites, self._costs = min(deals, key=lambda deal: deal[0])
 
-    def gather(self) -> None:
-        """Bring all leases to the oracle.  Single moves never get there, because commits stay divided until the last one."""
-        for group in self.heavy:
-            site = _led_by(self._present[group], self._oracle)
-            self.sites[group] = site if self._may_move(group, site) else self._present[group]
-        self._costs = self._workload.costs(self.sites, self._oracle)
+    def _fill(self, groups: Sequence[int], quotas: Mapping[StoreId, float]) -> dict[int, Site]:
+        """Move the last groups of each store above its quota.  One store after another is filled, so that neighbours stay together."""
+        weights, led = self._workload.by_group, self._led({group: self._present[group] for group in groups})
+        whole, followed = sum(led.values()), dict.fromkeys(self._situation.loads, 0.0)
+        room = {store_id: quota * whole / sum(quotas.values()) - led[store_id] for store_id, quota in quotas.items()}
+        slack = QUOTA_SLACK * whole / len(quotas)
+        room = {store_id: free for store_id, free in room.items() if abs(free) > slack}
+        takers, given = [store_id for store_id, free in room.items() if free > 0], []
+        for group in reversed(groups):
+            _follow(followed, self._present[group], weights[group])
+            if (excess := -room.get(holder := self._present[group].leaseholder, 0.0)) > weights[group] / 2 and takers:
+                room[holder] += weights[group]
+                given.append(group)
+            elif 0 < excess < 3 * slack:
+                del room[holder]  # a lighter group further on is not worth two more cuts
+        found, chosen = {}, dict[tuple[int, StoreId], Site]()
+        for group in reversed(given):
+            if found and len(takers) > 1 and room[takers[0]] < weights[group] / 2:
+                left = room[takers.pop(0)]
+                room[takers[0]] += max(left, -room[takers[0]] / 4)  # rounding errors must not add up
+            if (move := (self._origins[group], takers[0])) not in chosen:
+                site = self._led_by(group, self._present[group], takers[0]) or self._present[group]
+                for source in site.voters:
+                    if source != site.leaseholder and followed.get(source, 0.0) > (1 + FOLLOWER_SLACK) * fmean(followed.values()):
+                        site = next(self._replacing(group, site, source, followed), site)
+                chosen[move] = site
+            found[group] = chosen[move]
+            room[takers[0]] -= weights[group]
+            _follow(followed, self._present[group], -weights[group])
+            _follow(followed, found[group], weights[group])
+        return found
 
-    def run(self, *, with_followers: bool = True, keeps_leases: bool = False) -> Steps[None]:
-        """Improve the sites."""
-        self._costs = self._workload.costs(self.sites, self._oracle, with_followers=with_followers)
-        # If the imbalance is small, light groups go first.  A heavy one would overshoot, and no single move would correct that.
-        groups = self.heavy if max(self._forecast.measured.values()) > LOPSIDED else self.heavy[::-1]
+    def improve(self, start: Mapping[bytes, Site]) -> Steps[None]:
+        """Move one lease or replica at a time while the strain falls.  Light groups go first, because a heavy one would overshoot."""
+        sites = {self._layout.group_of(key): site for key, site in start.items()}
+        yield from self._take({group: site for group, site in sites.items() if group in self._origins and self._may_move(group, site)})
         for _ in range(PASSES_MAX):
             before = dict(self.sites)
-            for group in groups:
-                others = [site for site in self._neighbours(group) if not keeps_leases or site.leaseholder == before[group].leaseholder]
-                yield from self._improve(group, others, with_followers)
+            for group in sorted(self._origins, key=self._workload.by_group.__getitem__):
+                yield from self._improve(group)
             if self.sites == before:
                 return
 
-    def result(self, way: str, cuts: Sequence[Cut]) -> Spread | None:
-        """Return the plan; None if it divides too many commits, or parts the tables from the oracle."""
-        if self._workload.crossing(self.sites) > self._forecast.crossing_max:
-            return None
+    def result(self, way: str, cuts: Sequence[Cut]) -> Spread:
+        """Return the plan."""
+        loads, keys = self._loads(), keys_of(cuts)
+        strain = self._strain() + CUT_PRICE * len(cuts) + sum([self._price(group, self.sites[group]) for group in self._origins])
+        score = 2 * max(loads.values()) + (strain / len(loads)) ** (1 / POWER)
+        return Spread(way=way, keys=keys, sites=self.sites_by_key(), loads=loads, score=score, refusal=self._refusal(len(keys)))
+
+    def _refusal(self, splits: int) -> str:
+        forecast, loads, crossing = self._forecast, self._loads(), self._workload.crossing(self.sites)
+        divided = f"{100 * crossing:.0f} % of the transactions would commit on several nodes"
+        if splits > SPLITS_MAX:
+            return f"spreading would take more than {SPLITS_MAX} splits"
+        if forecast.is_contended and crossing > max(forecast.crossing, HOT_CROSSING_MAX):
+            return f"{divided}, and many already wait for one row or conflict"
         if self._parted(self.sites) > max(self._parted(self._present), PARTED_MAX):
-            return None
-        loads = {store_id: self._load(store_id) for store_id in self._forecast.measured}
-        prices = CUT_PRICE * len(cuts) + sum([self._price(group, self.sites[group]) for group in self.heavy])
-        sites = {self._keys[group]: self.sites[group] for group in self.heavy}
-        return Spread(way=way, keys=keys_of(cuts), sites=sites, loads=loads, strain=sum([load**POWER for load in loads.values()]) + prices)
+            return "most of the load would only move to one other node"
+        if _is_worthwhile(forecast.measured, loads, self._situation.margin + CROSSING_MARGIN * max(crossing - forecast.crossing, 0) ** 3):
+            return ""
+        left = f"the best one leaves the busiest node {100 * max(loads.values()) / max(forecast.measured.values()):.0f} % of its load"
+        return "no split would lower the load of its node enough" + f": {left}, and {divided}" * bool(splits)
+
+    def _take(self, moves: Mapping[int, Site]) -> Steps[None]:
+        """Go to the present sites with some moves."""
+        self.sites = {**self._present, **moves}
+        self._costs = yield from self._workload.costs(self.sites, self._oracle)
+
+    def _led(self, sites: Mapping[int, Site]) -> Costs:
+        led: Costs = defaultdict(float)
+        for group, site in sites.items():
+            led[site.leaseholder] += self._workload.by_group[group]
+        return led
 
     def _parted(self, sites: Mapping[int, Site]) -> float:
-        led: Costs = defaultdict(float)
-        for group, cost in self._workload.by_group.items():
-            led[sites[group].leaseholder] += cost
+        led = self._led(sites)
         return max([cost for store_id, cost in led.items() if store_id != self._oracle], default=0.0) / sum(led.values())
 
     def _may_move(self, group: int, site: Site) -> bool:
-        home = self._homes.get(group)
-        if home is not None and site.leaseholder not in (*home.stores, self._present[group].leaseholder):
-            return False
-        return may_move(self._context, self._layout.head(group), site)
+        origin, present, allowed = self._origins[group], self._present[group], self._forecast.allowed
+        if (origin, site) not in allowed:
+            is_home = (home := self._forecast.heavy[origin]) is None or site.leaseholder in (*home.stores, present.leaseholder)
+            allowed[origin, site] = is_home and may_move(self._situation.context, self._layout.head(group), site)
+        return site == present or allowed[origin, site]
 
     def _load(self, store_id: StoreId, added: float = 0.0) -> float:
         return self._forecast.load(store_id, self._costs[store_id] + added)
+
+    def _loads(self) -> dict[StoreId, float]:
+        return {store_id: self._load(store_id) for store_id in self._situation.loads}
+
+    def _strain(self) -> float:
+        return sum([load**POWER for load in self._loads().values()])
 
     def _price(self, group: int, site: Site) -> float:
         present = self._present[group]
         copies = len(set(site.voters) - set(present.voters)) * max(len(self._layout.groups[group]) / PRICED_RANGES, 1.0)
         return LEASE_PRICE * (site.leaseholder != present.leaseholder) + REPLICA_PRICE * copies
 
-    def _improve(self, group: int, others: Sequence[Site], with_followers: bool) -> Steps[None]:
-        """Give a group the best of its own site and some others."""
+    def _improve(self, group: int) -> Steps[None]:
+        """Give a group the best of its own site and those near it."""
         flows, own = self._workload.flows_of[group], self.sites[group]
-        before = costs_of(flows, self.sites, self._oracle, with_followers=with_followers)
+        before = yield from costs_of(flows, self.sites, self._oracle)
         best: tuple[float, Site, dict[StoreId, float]] = self._price(group, own) - 1e-9, own, {}
-        for site in others:
+        for site in self._neighbours(group):
             self.sites[group] = site
-            after = costs_of(flows, self.sites, self._oracle, with_followers=with_followers)
-            change = {store_id: after[store_id] - before[store_id] for store_id in sorted({*own.voters, *site.voters, *after, *before})}
-            strain = sum(
-                [self._load(store_id, added) ** POWER - self._load(store_id) ** POWER for store_id, added in change.items() if added]
-            )
-            if (score := strain + self._price(group, site)) < best[0] and self._may_move(group, site):
+            after = yield from costs_of(flows, self.sites, self._oracle)
+            change = {store_id: after[store_id] - before[store_id] for store_id in sorted({*after, *before})}
+            strain = sum([self._load(one, added) ** POWER - self._load(one) ** POWER for one, added in change.items() if added])
+            if (score := strain + self._price(group, site)) < best[0]:
                 best = score, site, change
-            yield
         self.sites[group] = best[1]
         for store_id, added in best[2].items():
             self._costs[store_id] += added
 
-    def _neighbours(self, group: int) -> Iterator[Site]:
-        """Yield the sites that differ from a group's in one store."""
-        leaseholder, voters = self.sites[group]
-        yield from [Site(store_id, voters) for store_id in voters if store_id != leaseholder]
-        placement = self._context.view.placements.of(self._layout.head(group).desc)
-        others = [store for store in self._context.takers if store.store_id not in voters and placement.allows(store.locality)]
-        if len(voters) == 1:
-            others = [store for store in others if store.host == self._context.view.stores[leaseholder].host]
-        if group in self._homes:
-            others = [store for store in others if store.store_id in self._homes[group].stores or self._homes[group].is_node]
-        for target in heapq.nsmallest(TARGETS_MAX, [store.store_id for store in others if store.is_reliable], key=self._load):
-            for source in voters:
-                changed = tuple(sorted({*voters, target} - {source}))
-                yield Site(target, changed)
-                if source != leaseholder:
-                    yield Site(leaseholder, changed)
+    def _neighbours(self, group: int) -> list[Site]:
+        """Return sites with fewer moves than a group's own, with another leaseholder, and with another follower."""
+        own, present, loads = self.sites[group], self._present[group], self._loads()
+        others = (self._led_by(group, own, one) for one in sorted(loads, key=loads.__getitem__) if one not in own.voters)
+        sites = [present, self._led_by(group, present, own.leaseholder), *islice(filter(None, others), TARGETS_MAX)]
+        for voter in own.voters:
+            if voter != own.leaseholder:
+                sites += [self._led_by(group, own, voter), next(self._replacing(group, own, voter, loads), None)]
+        return [site for site in dict.fromkeys(sites) if site is not None and site != own]
+
+    def _led_by(self, group: int, site: Site, target: StoreId) -> Site | None:
+        """Return a site with another leaseholder, if one is allowed.  Unless that has a replica, it takes the present one's if it may."""
+        sources = [target] if target in site.voters else sorted(site.voters, key=lambda one: one != site.leaseholder)
+        sites = (Site(target, _exchanged(site, source, target)) for source in sources)
+        return next((site for site in sites if self._may_move(group, site)), None)
+
+    def _replacing(self, group: int, site: Site, source: StoreId, loads: Mapping[StoreId, float]) -> Iterator[Site]:
+        """Yield the allowed sites in which a less busy store replaces a follower, the least busy first."""
+        for target in sorted(loads, key=loads.__getitem__):
+            is_better = target not in site.voters and loads[target] < loads.get(source, 0.0)
+            if is_better and self._may_move(group, changed := Site(site.leaseholder, _exchanged(site, source, target))):
+                yield changed
 
 
-def _led_by(site: Site, store_id: StoreId) -> Site:
-    """Return a site with another leaseholder, which replaces the present one unless it has a replica."""
-    return Site(store_id, site.voters if store_id in site.voters else tuple(sorted({*site.voters, store_id} - {site.leaseholder})))
+def _exchanged(site: Site, source: StoreId, target: StoreId) -> tuple[StoreId, ...]:
+    return tuple(sorted({*site.voters} - {source} | {target}))
+
+
+def _follow(followed: dict[StoreId, float], site: Site, weight: float) -> None:
+    for store_id in (followed.keys() & site.voters) - {site.leaseholder}:
+        followed[store_id] += weight
 
 
 def may_move(context: PlanContext, range_view: RangeView, site: Site) -> bool:

@@ -139,16 +139,13 @@ class UsageHistory:
         """The number of samples."""
         return sum([len(batch.samples) for batch in self._batches])
 
-    def transactions(self, seconds: float, keys_max: int, *, only_fresh: bool = False) -> list[SampledTxn]:
-        """Return samples with about `keys_max` keys at most, evenly over time.  Their rates add up to that of the last `seconds`.
-
-        only_fresh: leave out older samples than that.
-        """
+    def transactions(self, seconds: float, keys_max: int) -> list[SampledTxn]:
+        """Return samples of the last `seconds`, with about `keys_max` keys at most.  Their rates add up to that of this time."""
         if not self._batches or self._heard_at - self._batches[-1].until >= seconds:
             return []
         recent = [batch for batch in self._batches if batch.since >= self._heard_at - seconds] or [self._batches[-1]]
         samples = [(sample, self._heard_at - batch.until) for batch in self._batches for sample in batch.samples]
-        count = min(max(sum([len(batch.samples) for batch in recent]), FRESH_SAMPLES), len(samples)) if only_fresh else len(samples)
+        count = min(max(sum([len(batch.samples) for batch in recent]), FRESH_SAMPLES), len(samples))
         # A fixed step could match a period of the load.
         wanted = min(max(math.ceil(keys_max * len(samples) / self._keys), keys_max // KEYS_EACH_MAX), count)
         samples = [samples[-1 - at] for at in sorted(random.Random(0).sample(range(count), wanted))]

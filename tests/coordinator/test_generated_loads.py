@@ -1,0 +1,110 @@
+"""The planner on generated loads, against layouts by hand and against no splits.
+
+The cost model judges all three, on other samples than the planner's.  So this tests the search; `bench.scale_out` tests the model.
+`python -m tests.coordinator.test_generated_loads NODES SEEDS` tries more loads.
+"""
+
+import random
+import sys
+from collections.abc import Mapping
+
+import pytest
+from msgspec.structs import replace
+
+from bench.scale_out.by_hand import shares_at
+from bench.scale_out.generated import JOINING, MOVING, Application, Entry, Table
+from dsdb.coordinator.load.cost_model import workload_of
+from dsdb.coordinator.load.layout import current_layout
+from dsdb.coordinator.load.spreading import present_sites
+from dsdb.coordinator.load.usage import SampledTxn
+from dsdb.coordinator.view import Site, site_of
+from dsdb.kv.descriptor import ReplicaDescriptor
+from dsdb.kv.ids import StoreId
+from dsdb.sql.catalog.descriptors import IndexColumn, IndexDescriptor, TableDescriptor
+from dsdb.sql.table.table_rows import value_encoder
+from dsdb.sql.types.sql_type import BIGINT
+from dsdb.storage.keys import SYSTEM_END, index_prefix
+from dsdb.txn.sampling import Access
+from tests.coordinator.test_spreading import World, finished, table
+
+PLANS_MAX, JUDGED_SAMPLES = 3, 500
+
+
+def described(table_id: int, source: Table) -> TableDescriptor:
+    ids = {name: IndexColumn(at) for at, name in enumerate(source.columns, 1)}
+    primary, *others = [
+        IndexDescriptor(index_id=at, name=name, columns=tuple(map(ids.get, columns)), unique=columns[-1] != "at")
+        for at, (name, columns) in enumerate(source.indexes.items(), 1)
+    ]
+    return replace(table(table_id, *ids), primary=primary, indexes=tuple(others), next_index_id=9)
+
+
+class Trial:
+    """The layouts of one load."""
+
+    def __init__(self, seed: int, nodes: int) -> None:
+        self.application, self.nodes, self.chance = Application(seed), nodes, random.Random(seed)
+        self.tables = [described(table_id, source) for table_id, source in enumerate(self.application.tables, 100)]
+        self.prefixes = {
+            index.name: index_prefix(1, each.table_id, index.index_id) for each in self.tables for index in (each.primary, *each.indexes)
+        }
+
+    def draw(self, _: object = None) -> list[Access]:
+        def access(entries: list[Entry], *, is_write: bool) -> list[Access]:
+            keys = tuple(self.prefixes[index] + b"".join(map(value_encoder(BIGINT), values)) for index, values in entries)
+            return [Access(keys, len(keys), is_write)] if keys else []
+
+        steps = self.application.draw(self.chance)
+        reads = [found for step in steps for found in access(step.read, is_write=False)]
+        return reads + access([entry for step in steps for entry in step.written], is_write=True)
+
+    def world(self, nodes: int, sites: Mapping[bytes, Site]) -> World:
+        """sites: by the first key of each range."""
+        world = World(nodes, [key for key in sites if key > SYSTEM_END], self.tables)
+        for found in world.layout.ranges:
+            if site := sites.get(found.desc.start_key):
+                desc = replace(found.desc, replicas=tuple(ReplicaDescriptor(at, one, one) for at, one in enumerate(site.voters, 1)))
+                world.view.put_range(replace(found, desc=desc, leaseholder=site.leaseholder))
+        world.layout = finished(current_layout(world.view, world.layout.shapes))
+        return world
+
+    def planned(self, nodes: int, sites: Mapping[bytes, Site]) -> Mapping[bytes, Site]:
+        """Carry out plans until none gains."""
+        for _ in range(PLANS_MAX):
+            if (plan := (world := self.world(nodes, sites)).plan(self.draw)) is None:
+                break
+            before = world.layout
+            after = self.world(nodes, {key: site_of(before.ranges[before.span_of(key)]) for key in (*before.starts, *plan.keys)}).layout
+            targets = {after.group_of(key): site for key, site in plan.sites.items()}
+            sites = {key: targets.get(group) or site_of(after.head(group)) for key, group in zip(after.starts, after.group_at)}
+        return sites
+
+    def ratios(self) -> tuple[float, float]:
+        """Return the rate of the planner's layout, as a part of that by hand, and of that without splits."""
+        nodes, scenario = self.nodes, self.application.scenario
+        sites = self.planned(3 if scenario == JOINING else nodes, {}) if scenario in (MOVING, JOINING) else {}
+        self.application.move_hot_spot()
+        sites = self.planned(nodes, sites)
+        shares = shares_at(self.tables, self.application.by_hand(nodes))
+        by_hand = {key: Site(at + 1, tuple(sorted((at + step) % nodes + 1 for step in range(3)))) for key, at in shares.items()}
+        drawn = [self.draw() for _ in range(JUDGED_SAMPLES * nodes)]
+        txns = [SampledTxn(StoreId(at % nodes + 1), 1.0, False, one, timestamps=one[-1].is_write) for at, one in enumerate(drawn)]
+
+        def busiest(sites: Mapping[bytes, Site]) -> float:
+            workload = finished(workload_of(txns, layout := self.world(nodes, sites).layout))
+            return max(finished(workload.costs(present_sites(workload, layout), StoreId(1))).values())
+
+        return busiest(by_hand) / (own := busiest(sites)), busiest({}) / own
+
+
+@pytest.mark.parametrize("nodes", [3, pytest.param(6, marks=pytest.mark.long)])
+def test_plans_come_close_to_layouts_by_hand_and_never_lose_to_no_splits(nodes: int) -> None:
+    by_hand, unsplit = zip(*[Trial(seed, nodes).ratios() for seed in range(1, 11)])
+    assert sorted(by_hand)[1] >= 0.9
+    assert min(unsplit) >= 0.95
+
+
+if __name__ == "__main__":
+    for seed in range(1, int(sys.argv[2]) + 1):
+        trial = Trial(seed, int(sys.argv[1]))
+        print("{:.2f}× by hand, {:.2f}× no splits:".format(*trial.ratios()), trial.application.load().name)
