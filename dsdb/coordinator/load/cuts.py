@@ -2,8 +2,8 @@
 
     way       position of a key      a cut is
     schemas   its schema             a bound wherever adjacent tables lie on different sides
-    tenants   its tenant             a bound in each index of the family
     tables    its table              one bound; a table keeps its indexes
+    tenants   its tenant             a bound in each index of the family
     rows      the key                one bound
 
 `LoadCutter` offers many small pieces of equal load, of which `spreading` keeps few.  `ClientCutter` cuts where the region or the node of
@@ -90,11 +90,11 @@ class Cutter(ABC):
         self._family_of = {index: number for number, family in enumerate(used.families) for index in family}
         self.ways: dict[str, Callable[[], Steps[list[Cut]]]] = {
             "between schemas": self._between_schemas,
-            "between tenants": self._between_tenants,
             "between tables": self._between_tables,
+            "between tenants": self._between_tenants,
             "between rows": self._between_rows,
         }
-        """The ways whose cuts fewer transactions tend to cross come first."""
+        """Coarser ways come first.  Partitions have the same tenants, but one bound between two of them is enough."""
 
     def weigh(self, txns: Sequence[SampledTxn]) -> Steps[None]:
         """Take the samples."""
@@ -232,8 +232,6 @@ class ClientCutter(Cutter):
     def __init__(self, layout: Layout, used: UsedIndexes, regions: Mapping[StoreId, str]) -> None:
         super().__init__(layout, used)
         self._regions = regions
-        # Partitions have the same tenants, but one bound between two of them is enough.
-        self.ways = {way: self.ways[way] for way in ("between schemas", "between tables", "between tenants", "between rows")}
 
     def use(self, layout: Layout, groups: Collection[int]) -> None:
         """Go on with some groups of a layout."""

@@ -39,8 +39,6 @@ LEASE_PRICE, REPLICA_PRICE, CUT_PRICE = 0.015, 0.05, 0.02
 """The strain that a change must save.  Evening out two nodes that are 3 % above and below the mean saves 0.027."""
 PRICED_RANGES = 4
 """A replica of a group with more ranges costs more in proportion, because they are copied one by one."""
-LATER_WAY = 1.02
-"""A way to cut replaces an earlier one only if its score is lower by this factor."""
 LESSER_MARGIN = 0.2
 """The margin of a plan that relieves only other nodes than the busiest."""
 ADDED_WORK_PART = 0.04
@@ -53,12 +51,14 @@ HEAVY_PART = 0.02
 """A group is moved for its load if it has this part of an average node's.  Lighter ones are balanced by their numbers."""
 SPLITS_MAX = 2000
 """Splits of one plan.  It considers four times as many."""
-DEAL_STEPS = (1.0, 0.7, 0.6, 0.5, 0.4)
+DEAL_STEPS = (1.0, 0.8, 0.7, 0.6, 0.5, 0.4)
 """The part of a store's distance from the mean load by which each deal corrects its quota."""
 QUOTA_SLACK, FOLLOWER_SLACK = 0.04, 0.3
 """A deal leaves a store its leases, and its followers, while they are within this part of the mean from what it should have."""
 TARGETS_MAX, PASSES_MAX = 3, 3
 """How many of the least loaded stores are tried for a new replica, and how often for each group."""
+FIT_SPREAD, FIT_LEAST = 0.2, 0.25
+"""Stores show what a cost is worth once theirs differ by about the first part.  The model explains at least the second part of a load."""
 ERROR_MIN, ERROR_MAX = -0.5, 2.0
 """Bounds of the correction of a range's cost, as a part of it.  The rest of a store's error is work that no range causes."""
 PARTED_MAX = 0.7
@@ -106,7 +106,7 @@ def present_sites(workload: Workload, layout: Layout) -> dict[int, Site]:
 
 
 def plan_spread(situation: SpreadInput) -> Steps[Spread]:
-    """Return the best plan.  If none gains enough, return the best refused one."""
+    """Return the coarsest plan that is about as good as the best.  It is a refused one only if none gains enough."""
     layout = situation.layout
     workload = yield from workload_of(situation.txns, layout)
     homes = yield from Homes(situation.context, layout, situation.limits).find(situation.txns)
@@ -122,7 +122,7 @@ def plan_spread(situation: SpreadInput) -> Steps[Spread]:
         if cuts := [cut for cut in (yield from propose()) if cut.is_allowed(layout, situation.limits)]:
             plans.append((yield from _plan_with(situation, forecast, way, cuts[:: 1 + len(keys_of(cuts)) // (4 * SPLITS_MAX)])))
     plans = [plan for plan in plans if not plan.refusal] or [plan for plan in plans if plan.keys] or plans
-    return next(plan for plan in plans if plan.score <= LATER_WAY * min([other.score for other in plans]))
+    return next(plan for plan in plans if plan.score <= (1 + situation.margin) * min([other.score for other in plans]))
 
 
 def _plan_with(situation: SpreadInput, forecast: "_Forecast", way: str, cuts: list[Cut]) -> Steps[Spread]:
@@ -165,6 +165,20 @@ def _contended_per_s(txns: Sequence[SampledTxn]) -> float:
     return max([*rates.values(), sum([txn.per_s for txn in txns if txn.is_retry])])
 
 
+def _fit(points: Sequence[tuple[float, float]]) -> tuple[float, float]:
+    """Return the load of a unit of cost, and the load that all stores have beyond the model.  points: their costs and loads.
+
+    Samples do not show what a gateway's SQL costs.  If that counted as hops and commits, spreading would seem too dear.
+    """
+    mean = fmean([cost for cost, _ in points]) or 1.0
+    # The loads of nearly idle stores are mostly background work.
+    ratio = min(median([load / cost for cost, load in points if cost > mean / 4] or [0.0]), 1 / mean) or 1 / mean
+    covariance, variance = fmean([(cost - mean) * load for cost, load in points]), fmean([(cost - mean) ** 2 for cost, _ in points])
+    prior = (FIT_SPREAD * mean) ** 2
+    scale = min(max((covariance + prior * ratio) / (variance + prior), FIT_LEAST * ratio), ratio)
+    return scale, (ratio - scale) * mean
+
+
 class _Forecast:
     """Turns costs of the model into loads, as parts of the mean of the measured ones.
 
@@ -183,15 +197,12 @@ class _Forecast:
         """Whether the pieces of such a group may go to a site, as far as a search has asked."""
         self.is_contended = _contended_per_s(situation.txns) >= HOT_PART * workload.per_s
         self.crossing = workload.crossing(sites)
-        # The loads of nearly idle stores are mostly background work.
-        mean_cost = sum(costs.values()) / len(self.measured)
-        ratios = [load / costs[store_id] for store_id, load in self.measured.items() if costs[store_id] > mean_cost / 4]
-        self.scale = min(median(ratios or [1 / mean_cost]), 1 / mean_cost) or 1 / mean_cost
+        self.scale, common = _fit([(costs[store_id], load) for store_id, load in self.measured.items()])
         led: Costs = defaultdict(float)
         for at, cost in workload.by_span.items():
             led[situation.layout.ranges[at].leaseholder or StoreId(0)] += cost - workload.at_replicas[at]
         self._errors: dict[StoreId | None, float] = {
-            store_id: min(max((load / self.scale - costs[store_id]) / led[store_id], ERROR_MIN), ERROR_MAX)
+            store_id: min(max(((load - common) / self.scale - costs[store_id]) / led[store_id], ERROR_MIN), ERROR_MAX)
             for store_id, load in self.measured.items()
             if led[store_id]
         }
@@ -253,13 +264,14 @@ class _Search:
             decks[tuple([one for one in self._situation.loads if self._led_by(group, self._present[group], one)])].append(group)
             yield
         yield from self._take({})
-        deals = []
+        deals, quotas = [], {stores: self._led({group: self.sites[group] for group in groups}) for stores, groups in decks.items()}
         for step in DEAL_STEPS:
             sites, led = dict[int, Site](), self._led(self.sites)
             for stores, groups in decks.items():
-                own, mean = self._led({group: self.sites[group] for group in groups}), fmean(map(self._load, stores))
+                own, mean = quotas[stores], fmean(map(self._load, stores))
                 factor = step * sum([weights[group] for group in groups]) / sum([led[one] for one in stores]) / self._forecast.scale
-                sites |= self._fill(groups, {one: max(own[one] + (mean - self._load(one)) * factor, 0.0) for one in stores})
+                own.update({one: max(own[one] + (mean - self._load(one)) * factor, 0.0) for one in stores})
+                sites |= self._fill(groups, own)
             yield from self._take(sites)
             deals.append((self._strain(), self.sites, self._costs))
         _, self.sites, self._costs = min(deals, key=lambda deal: deal[0])
@@ -268,7 +280,7 @@ class _Search:
         """Move the last groups of each store above its quota.  One store after another is filled, so that neighbours stay together."""
         weights, led = self._workload.by_group, self._led({group: self._present[group] for group in groups})
         whole, followed = sum(led.values()), dict.fromkeys(self._situation.loads, 0.0)
-        room = {store_id: quota * whole / sum(quotas.values()) - led[store_id] for store_id, quota in quotas.items()}
+        room = {store_id: quota * whole / sum(quotas.values()) - led[store_id] for store_id, quota in sorted(quotas.items())}
         slack = QUOTA_SLACK * whole / len(quotas)
         room = {store_id: free for store_id, free in room.items() if abs(free) > slack}
         takers, given = [store_id for store_id, free in room.items() if free > 0], []
