@@ -43,6 +43,8 @@ LESSER_MARGIN = 0.2
 """The margin of a plan that relieves only other nodes than the busiest."""
 ADDED_WORK_PART = 0.04
 """A plan must also gain this part of the work that it adds to the cluster.  The model may be wrong, and its cuts would stay."""
+CROSSING_PRICE = 0.3
+"""A plan's score is higher by this part if all transactions commit on several nodes."""
 CROSSING_MARGIN = 0.5
 """The further margin if all transactions come to commit on several nodes, and hold their locks longer.  Half of them need an eighth."""
 HOT_PART, HOT_CROSSING_MAX = 0.15, 0.1
@@ -323,7 +325,9 @@ class _Search:
         """Return the plan."""
         loads, keys = self._loads(), keys_of(cuts)
         strain = self._strain() + CUT_PRICE * len(cuts) + sum([self._price(group, self.sites[group]) for group in self._origins])
-        score = 2 * max(loads.values()) + (strain / len(loads)) ** (1 / POWER)
+        score = (2 * max(loads.values()) + (strain / len(loads)) ** (1 / POWER)) * (
+            1 + CROSSING_PRICE * self._workload.crossing(self.sites)
+        )
         return Spread(way=way, keys=keys, sites=self.sites_by_key(), loads=loads, score=score, refusal=self._refusal(len(keys)))
 
     def _refusal(self, splits: int) -> str:
