@@ -26,19 +26,19 @@ from dsdb.storage.keys import INDEX_PREFIX_BYTES
 
 GATEWAY_TXN, GATEWAY_READ, GATEWAY_WRITE, GATEWAY_KEY = 100.0, 45.0, 260.0, 5.0
 """The gateway's work for a transaction, for each read and commit, and for each of their keys."""
-ASKING, SERVING = 80.0, 65.0
+ASKING, SERVING = 100.0, 45.0
 """A hop at the gateway, and at the leaseholder."""
-READ, READ_KEY = 45.0, 12.0
+READ, READ_KEY = 40.0, 12.0
 """A read at the leaseholder of a range, and each of its keys."""
-COMMAND, WRITTEN_KEY = 380.0, 30.0
+COMMAND, WRITTEN_KEY = 210.0, 25.0
 """The same for a commit."""
 FOLLOWER_PART = 0.28
 """The part of a commit's cost at the leaseholder that each follower has too."""
-FURTHER_RANGE = 0.4
+FURTHER_RANGE = 0.9
 """Each further range of a commit adds this part of COMMAND."""
-SEVERAL_NODES = 2.2
+SEVERAL_NODES = 1.8
 """Factor for a commit whose ranges have several leaseholders."""
-TIMESTAMP = 30.0
+TIMESTAMP = 50.0
 """A transaction's timestamp, at each end, unless it begins at the oracle's node.  Nodes ask for several in one message."""
 NEAR_WAIT, FAR_WAIT = 500.0, 30_000.0
 """A client's wait for a hop within a region, and between two."""

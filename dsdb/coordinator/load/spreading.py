@@ -41,7 +41,7 @@ PRICED_RANGES = 4
 """A replica of a group with more ranges costs more in proportion, because they are copied one by one."""
 LESSER_MARGIN = 0.2
 """The margin of a plan that relieves only other nodes than the busiest."""
-ADDED_WORK_PART = 0.04
+ADDED_WORK_PART = 0.08
 """A plan must also gain this part of the work that it adds to the cluster.  The model may be wrong, and its cuts would stay."""
 CROSSING_PRICE = 0.3
 """A plan's score is higher by this part if all transactions commit on several nodes."""
