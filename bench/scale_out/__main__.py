@@ -21,7 +21,7 @@ from bench.sides.port import end_servers_on_sigterm
 from bench.table import keep
 
 SIZES, REGION_NODES, PACKAGES_SHOWN = (1, 3, 6), 6, 10
-GENERATED, BY_HAND_LEAST, UNSPLIT_LEAST = [str(seed) for seed in range(1, 11)], 0.9, 0.95
+GENERATED, BY_HAND_LEAST, UNSPLIT_LEAST = [str(seed) for seed in range(11, 21)], 0.9, 0.95
 USUAL = Experiment(load="", nodes=0)
 
 
@@ -84,7 +84,8 @@ def compare_layouts(experiments: list[Experiment]) -> None:
     ratios = []
     for experiment in experiments:
         own, by_hand, unsplit = measure(experiment)[0], *measure(replace(experiment, by_hand=True, unsplit=True, variants=(), routed=False))
-        ratios.append((own.rate / by_hand.rate, own.rate / unsplit.rate))
+        # An administrator would not make splits that lose.
+        ratios.append((own.rate / max(by_hand.rate, unsplit.rate), own.rate / unsplit.rate))
         click.echo(f"{experiment.chosen_load().name}: {own.rate:,.0f}/s, {ratios[-1][0]:.2f}× by hand, {ratios[-1][1]:.2f}× no splits")
         click.echo(f"  layout        {own.layout}")
     of_by_hand, of_unsplit = (sorted(column) for column in zip(*ratios))
@@ -125,7 +126,7 @@ def _loads(_: object, __: object, names: tuple[str, ...]) -> list[str]:
 @click.option("--functions", type=click.IntRange(min=0), default=0, help="List so many by bytecodes; with --against, by their change.")
 @click.option("--show", is_flag=True, help="Print the ranges and the cluster's events.")
 @click.option("--regions", is_flag=True, help="In place of the loads: round trips between three regions, and the loss of each.")
-@click.option("--layouts", is_flag=True, help="Compare with a layout by hand, and with no splits; by default seeds 1 to 10 on 6 nodes.")
+@click.option("--layouts", is_flag=True, help="Compare with a layout by hand, and with no splits; by default seeds 11 to 20, 6 nodes.")
 def main(
     loads: list[str], sizes: tuple[int, ...], against: str | None, functions: int, regions: bool, layouts: bool, **options: Any
 ) -> None:

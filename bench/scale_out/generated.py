@@ -1,4 +1,4 @@
-"""Generates schemas and mixes from a seed, each with the layout that an administrator who knows the load would choose.
+"""Generates schemas and mixes from a seed, each with a layout by hand.
 
 Every column is a function of the row's number.  So each statement also knows the index entries that it uses, and tests can try the
 coordinator's planner on these loads without a cluster.
@@ -48,6 +48,7 @@ class Table:
     def __init__(self, name: str, keys: str, parent: "Table | None", chance: random.Random) -> None:
         """keys: random, rising or tenant.  Row n refers to the parent's row n mod ROWS."""
         self.name, self.keys, self.parent = name, keys, parent
+        self.root: Table = parent.root if parent else self
         tenant = {"tenant": Column(divisor=TENANT_ROWS)} if keys == "tenant" else {}
         self.columns = tenant | {"id": Column(1 if keys == "rising" else chance.randrange(PRIME))}
         self.key = tuple(self.columns)
@@ -126,7 +127,7 @@ class Application:
         self._hot_start = 0
 
     def move_hot_spot(self) -> None:
-        self._hot_start = ROWS // 2
+        self._hot_start = (self._hot_start + ROWS * 5 // 11) % (ROWS - HOT_ROWS)
 
     def _draw_row(self, chance: random.Random) -> int:
         if self.scenario == MOVING and chance.random() < HOT_PART:
@@ -145,9 +146,10 @@ class Application:
         for step in [step for _ in range(DRAWS) for step in self.draw(chance)]:
             for index, (first, *_) in step.read + step.written:
                 used[lines[index]].append(min(first, ROWS) if firsts[index][1] == Column() else first)
-        bounds = []
+        # Related tables begin at the same node, and others at different ones, which keeps the ends of their rising keys apart.
+        bounds, offsets = [], {lines[index]: self.tables.index(table.root) for table in self.tables for index in table.indexes}
         for index, line in lines.items():
-            values, offset = sorted(used[line]), sorted(used).index(line)  # the offset keeps the ends of rising keys apart
+            values, offset = sorted(used[line]), offsets[line]
             starts = sorted({values[share * len(values) // nodes] for share in range(nodes)})
             bounds += [Bound(index, start if share else None, (share + offset) % nodes) for share, start in enumerate(starts)]
         return bounds
@@ -158,7 +160,12 @@ class Application:
             f"generated load {self.seed} ({keys} keys, {unique} unique, {100 * self._reads // (self._reads + 1)} % reads, {self.scenario})",
             [text for table in self.tables for text in table.set_up()],
             {self._kind(steps_of): weight for steps_of, weight in self.mix.items()},
-            {},
+            {
+                f"{table.name} counts its new children": f"SELECT 1 WHERE (SELECT sum(uses) FROM {table.name}) < "
+                f"(SELECT count(*) - {ROWS} FROM {child.name})"
+                for child in self.tables
+                if (table := child.parent)
+            },
             warm_up=150,
             bounds=self.by_hand,
             change=self.move_hot_spot if self.scenario == MOVING else None,

@@ -49,7 +49,7 @@ class Instrument(Transport, Protocol):
         """Show the coordinator a second or two of load.  Return whether it is known to have finished with it."""
 
     def hold_layout(self) -> None:
-        """End the warm-up."""
+        """Keep the coordinator's work out of the measurements."""
 
     def read(self) -> Reading:
         """Return the totals so far."""
@@ -99,8 +99,12 @@ class Procedure:
         self._query(*first, *self._load.set_up, "ANALYZE", *experiment.settings)
         if self._load.change and experiment.by_hand:
             self._load.change()
+        if experiment.unsplit:
+            self._cluster.sleep(REST_S)  # the first replicas are still being balanced
+            self._cluster.hold_layout()
         unsplit = [self._measure(UNSPLIT, "as set up")] if experiment.unsplit and experiment.nodes > 1 else []
         layout = self._lay_out()
+        self._cluster.hold_layout()
         yield self._measure("", layout)
         yield from unsplit
         if experiment.routed and self._load.homes and experiment.nodes > 1:
@@ -142,7 +146,6 @@ class Procedure:
         if load.change:
             load.change()
         changed_s = self._warm_up(experiment.warm_up)
-        cluster.hold_layout()
         return f"by the coordinator, last change after {changed_s:.0f} s"
 
     def _warm_up(self, seconds_max: float) -> float:

@@ -5,6 +5,7 @@ The cost model judges all three, on other samples than the planner's.  So this t
 """
 
 import random
+import statistics
 import sys
 from collections.abc import Mapping
 
@@ -27,7 +28,7 @@ from dsdb.storage.keys import SYSTEM_END, index_prefix
 from dsdb.txn.sampling import Access
 from tests.coordinator.test_spreading import World, finished, table
 
-PLANS_MAX, JUDGED_SAMPLES = 3, 500
+PLANS_MAX, JUDGED_SAMPLES = 5, 300
 
 
 def described(table_id: int, source: Table) -> TableDescriptor:
@@ -72,21 +73,24 @@ class Trial:
         """Carry out plans until none gains."""
         for _ in range(PLANS_MAX):
             if (plan := (world := self.world(nodes, sites)).plan(self.draw)) is None:
-                break
+                return sites
             before = world.layout
             after = self.world(nodes, {key: site_of(before.ranges[before.span_of(key)]) for key in (*before.starts, *plan.keys)}).layout
             targets = {after.group_of(key): site for key, site in plan.sites.items()}
             sites = {key: targets.get(group) or site_of(after.head(group)) for key, group in zip(after.starts, after.group_at)}
-        return sites
+        raise AssertionError(f"load {self.application.seed} is still planned anew after {PLANS_MAX} plans")
 
     def ratios(self) -> tuple[float, float]:
-        """Return the rate of the planner's layout, as a part of that by hand, and of that without splits."""
+        """Return the rate of the planner's layout, as a part of the better of two by hand, and of that without splits."""
         nodes, scenario = self.nodes, self.application.scenario
         sites = self.planned(3 if scenario == JOINING else nodes, {}) if scenario in (MOVING, JOINING) else {}
         self.application.move_hot_spot()
         sites = self.planned(nodes, sites)
-        shares = shares_at(self.tables, self.application.by_hand(nodes))
-        by_hand = {key: Site(at + 1, tuple(sorted((at + step) % nodes + 1 for step in range(3)))) for key, at in shares.items()}
+        whole_tables = {self.prefixes[each.primary.name]: at % nodes for at, each in enumerate(self.tables)}
+        by_hand = [
+            {key: Site(at + 1, tuple(sorted((at + step) % nodes + 1 for step in range(3)))) for key, at in shares.items()}
+            for shares in (shares_at(self.tables, self.application.by_hand(nodes)), whole_tables)
+        ]
         drawn = [self.draw() for _ in range(JUDGED_SAMPLES * nodes)]
         txns = [SampledTxn(StoreId(at % nodes + 1), 1.0, False, one, timestamps=one[-1].is_write) for at, one in enumerate(drawn)]
 
@@ -94,14 +98,24 @@ class Trial:
             workload = finished(workload_of(txns, layout := self.world(nodes, sites).layout))
             return max(finished(workload.costs(present_sites(workload, layout), StoreId(1))).values())
 
-        return busiest(by_hand) / (own := busiest(sites)), busiest({}) / own
+        return min(map(busiest, by_hand)) / (own := busiest(sites)), busiest({}) / own
 
 
-@pytest.mark.parametrize("nodes", [3, pytest.param(6, marks=pytest.mark.long)])
-def test_plans_come_close_to_layouts_by_hand_and_never_lose_to_no_splits(nodes: int) -> None:
+@pytest.mark.parametrize(("nodes", "gain"), [(3, 1.1), pytest.param(6, 1.4, marks=pytest.mark.long)])
+def test_plans_come_close_to_layouts_by_hand_and_never_lose_to_no_splits(nodes: int, gain: float) -> None:
     by_hand, unsplit = zip(*[Trial(seed, nodes).ratios() for seed in range(1, 11)])
     assert sorted(by_hand)[1] >= 0.9
     assert min(unsplit) >= 0.95
+    assert statistics.mean(unsplit) >= gain
+
+
+@pytest.mark.long
+def test_a_hot_spot_that_keeps_moving_causes_a_bounded_number_of_ranges() -> None:
+    trial, sites, counts = Trial(8, 4), {}, []
+    for _ in range(10):
+        trial.application.move_hot_spot()
+        counts.append(len(sites := trial.planned(4, sites)))
+    assert 1 < counts[0] < counts[-1] <= 40, counts
 
 
 if __name__ == "__main__":

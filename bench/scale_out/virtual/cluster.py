@@ -13,6 +13,7 @@ import trio
 from msgspec.structs import replace
 
 from bench.links.region_load import REGIONS
+from bench.scale_out.by_hand import without_moves
 from bench.scale_out.clients import ANSWER_S, Clients
 from bench.scale_out.counts import counting
 from bench.scale_out.experiment import BYTECODES, SYSTEM_CALLS, Experiment, Reading
@@ -116,8 +117,10 @@ class VirtualCluster:
         return any((balancer := host.node.parts.coordinator._balancer) and balancer._settled for host in self._hosts.values())
 
     def hold_layout(self) -> None:
-        """Begin no further plan.  One could take as long as the whole measurement."""
-        patch.object(LoadBalancer, "_begin", lambda *_: None).start()
+        """Begin no further plan, review or move, unless the load was steady.  One could take as long as the whole measurement."""
+        if not self._experiment.steady:
+            patch.object(LoadBalancer, "_begin", lambda *_: None).start()
+            without_moves().start()
 
     def connect(self, url: str) -> VirtualConnection:
         connection = VirtualConnection(self._hosts[url].machine, self._answered.append)

@@ -287,7 +287,7 @@ class LoadBalancer:
                 history.forget_samples()
 
     def _unsettle(self) -> None:
-        self._settled, self._plans, self._measure_s = None, 0, MEASURE_S
+        self._settled, self._plans, self._measure_s, self._refusal = None, 0, MEASURE_S, ""
 
     def _is_plan_due(self) -> bool:
         loads = self.loads(max(self._measure_s, SETTLE_S))

@@ -46,7 +46,7 @@ ADDED_WORK_PART = 0.08
 CROSSING_PRICE = 0.3
 """A plan's score is higher by this part if all transactions commit on several nodes."""
 CROSSING_MARGIN = 0.5
-"""The further margin if all transactions come to commit on several nodes, and hold their locks longer.  Half of them need an eighth."""
+"""Times the cube of the part of transactions that commit on several nodes, this adds to the margin.  They hold their locks longer."""
 HOT_PART, HOT_CROSSING_MAX = 0.15, 0.1
 """If the first part of all attempts write one row, or are retries, at most the second may come to commit on several nodes."""
 HEAVY_PART = 0.02
@@ -60,7 +60,7 @@ QUOTA_SLACK, FOLLOWER_SLACK = 0.04, 0.3
 TARGETS_MAX, PASSES_MAX = 3, 3
 """How many of the least loaded stores are tried for a new replica, and how often for each group."""
 FIT_SPREAD, FIT_LEAST = 0.2, 0.25
-"""Stores show what a cost is worth once theirs differ by about the first part.  The model explains at least the second part of a load."""
+"""The slope of loads over costs has half the weight if costs deviate by the first part of their mean.  The second is its lower bound."""
 ERROR_MIN, ERROR_MAX = -0.5, 2.0
 """Bounds of the correction of a range's cost, as a part of it.  The rest of a store's error is work that no range causes."""
 PARTED_MAX = 0.7
@@ -145,12 +145,12 @@ def _search_after(situation: SpreadInput, forecast: "_Forecast", cuts: Sequence[
     return _Search(situation, forecast, layout, workload)
 
 
-def _is_worthwhile(before: Mapping[StoreId, float], after: Mapping[StoreId, float], margin: float) -> bool:
+def _is_worthwhile(before: Mapping[StoreId, float], after: Mapping[StoreId, float], margin: float, surcharge: float = 0.0) -> bool:
     added = max(sum(after.values()) / sum(before.values()) - 1, 0.0)
     rise_max = margin / 2
     # The least busy node is left out: to relieve it alone only gathers the load on the others.
     for old, new in zip(sorted(before.values(), reverse=True)[:-1], sorted(after.values(), reverse=True)):
-        if old - new >= (margin + ADDED_WORK_PART * added) * max(old, 1.0):
+        if old - new >= (margin + surcharge + ADDED_WORK_PART * added) * max(old, 1.0):
             return True
         if new - old > rise_max:
             break
@@ -193,9 +193,9 @@ class _Forecast:
         self.measured = situation.loads
         sites = present_sites(workload, situation.layout)
         heavy = heavy_groups(workload, situation.layout, situation.limits, len(situation.loads))
-        self.heavy = {group: homes.get(group) for group in heavy if sites[group].leaseholder in situation.loads}
+        self.heavy = {group: homes.get(group) for group in heavy}
         """The present groups that may move, with their homes."""
-        self.allowed: dict[tuple[int, Site], bool] = {}
+        self.allowed: dict[tuple[object, Site], bool] = {}
         """Whether the pieces of such a group may go to a site, as far as a search has asked."""
         self.is_contended = _contended_per_s(situation.txns) >= HOT_PART * workload.per_s
         self.crossing = workload.crossing(sites)
@@ -238,9 +238,12 @@ class _Search:
         self.sites = dict(self._present)
         self._keys = {layout.group_at[at]: layout.starts[at] for at in sorted(work.by_span, key=work.by_span.__getitem__)}
         """The start of each group's heaviest span."""
-        origins = {group: situation.layout.group_of(key) for group, key in sorted(self._keys.items())}
-        self._origins = {group: origin for group, origin in origins.items() if origin in forecast.heavy}
-        """The groups that may move, in the order of their keys → the present groups that they are pieces of."""
+        self._origins = {
+            group: (origin, layout.head(group).desc.range_id)
+            for group, key in sorted(self._keys.items())
+            if (origin := situation.layout.group_of(key)) in forecast.heavy and self._present[group].leaseholder in situation.loads
+        }
+        """The groups that may move, in the order of their keys → the present group and range that each is a piece of."""
         self._costs: Costs = defaultdict(float)
 
     def needs(self, cut: Cut) -> bool:
@@ -293,7 +296,7 @@ class _Search:
                 given.append(group)
             elif 0 < excess < 3 * slack:
                 del room[holder]  # a lighter group further on is not worth two more cuts
-        found, chosen = {}, dict[tuple[int, StoreId], Site]()
+        found, chosen = {}, dict[tuple[object, StoreId], Site]()
         for group in reversed(given):
             if found and len(takers) > 1 and room[takers[0]] < weights[group] / 2:
                 left = room[takers.pop(0)]
@@ -339,7 +342,7 @@ class _Search:
             return f"{divided}, and many already wait for one row or conflict"
         if self._parted(self.sites) > max(self._parted(self._present), PARTED_MAX):
             return "most of the load would only move to one other node"
-        if _is_worthwhile(forecast.measured, loads, self._situation.margin + CROSSING_MARGIN * max(crossing - forecast.crossing, 0) ** 3):
+        if _is_worthwhile(forecast.measured, loads, self._situation.margin, CROSSING_MARGIN * max(crossing**3 - forecast.crossing**3, 0)):
             return ""
         left = f"the best one leaves the busiest node {100 * max(loads.values()) / max(forecast.measured.values()):.0f} % of its load"
         return "no split would lower the load of its node enough" + f": {left}, and {divided}" * bool(splits)
@@ -362,7 +365,7 @@ class _Search:
     def _may_move(self, group: int, site: Site) -> bool:
         origin, present, allowed = self._origins[group], self._present[group], self._forecast.allowed
         if (origin, site) not in allowed:
-            is_home = (home := self._forecast.heavy[origin]) is None or site.leaseholder in (*home.stores, present.leaseholder)
+            is_home = (home := self._forecast.heavy[origin[0]]) is None or site.leaseholder in (*home.stores, present.leaseholder)
             allowed[origin, site] = is_home and may_move(self._situation.context, self._layout.head(group), site)
         return site == present or allowed[origin, site]
 
@@ -425,7 +428,7 @@ def _exchanged(site: Site, source: StoreId, target: StoreId) -> tuple[StoreId, .
 
 
 def _follow(followed: dict[StoreId, float], site: Site, weight: float) -> None:
-    for store_id in (followed.keys() & site.voters) - {site.leaseholder}:
+    for store_id in sorted((followed.keys() & site.voters) - {site.leaseholder}):
         followed[store_id] += weight
 
 
