@@ -18,8 +18,8 @@ from dsdb.cli.processes import NodeProcess
 from tests.cluster.cut_cluster import free_ports
 
 CLIENTS = 32
-SPREAD_S, ROUNDS, ROUND_S = 40, 3, 2
-DRAW = "\\set aid 20 * random(1, 5000)\n"
+WARM_S, SPREAD_S, ROUNDS, ROUND_S = 4, 40, 3, 2
+DRAW = "\\set aid 50 * random(1, 2000)\n"
 """Few accounts, so that the caches of both machines are warm after seconds."""
 READ = "SELECT abalance FROM pgbench_accounts WHERE aid = :aid;"
 UPDATE = "UPDATE pgbench_accounts SET abalance = abalance + 1 WHERE aid = :aid;"
@@ -55,8 +55,10 @@ def main(spread_s: int, rounds: int) -> None:
     end_servers_on_sigterm()
     with ExitStack() as stack:
         one, two = start(stack, 1), start(stack, 2)
+        run(two, WARM_S, READ)
+        run(one, WARM_S, READ)
         run(two, spread_s, *SCRIPTS.values())
-        run(one, max(spread_s // 5, 1), *SCRIPTS.values())
+        run(one, ROUND_S, *SCRIPTS.values())
         for name, script in SCRIPTS.items():
             pairs = [(run(one, ROUND_S, script), run(two, ROUND_S, script)) for _ in range(rounds)]
             of_one, of_two = map(statistics.median, zip(*pairs))
