@@ -37,7 +37,7 @@ from dsdb.driver.failover.restoring import held_by, restore, setting_statements,
 from dsdb.driver.frames.adbc import AdbcConnection
 from dsdb.driver.giving import Given, dump_given, first_answer
 from dsdb.driver.hosts import open_wire
-from dsdb.driver.io import BLOCKING, OVERLOADED, Backoff, Io
+from dsdb.driver.io import BLOCKING, Backoff, Io, is_overload
 from dsdb.driver.named_tables import with_files
 from dsdb.driver.notifications.waiting import Notifications
 from dsdb.driver.outcomes import (
@@ -609,7 +609,7 @@ class Connection(ConnectionExtensions, Notifications):
         """Keep an error for `commit`, unless it only says that the transaction had failed before."""
         if self._has_failed_over and error.sqlstate == "55000" and error.message.startswith(("currval", "lastval")):
             error.detail = "An earlier session of this connection was lost, and with it the values of currval and lastval."
-        self.was_refused |= error.sqlstate == OVERLOADED
+        self.was_refused |= is_overload(error)
         self._failure = self._failure if error.sqlstate == "25P02" else copy.copy(error)
         return error
 

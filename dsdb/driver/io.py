@@ -10,13 +10,11 @@ import time
 from collections.abc import Callable
 from typing import Protocol, TypeVar
 
-from dsdb.errors import OperationalError
+from dsdb.errors import Error, OperationalError
 
 T = TypeVar("T")
 
 PAUSE_FIRST_S, PAUSE_MAX_S = 0.05, 1.0
-OVERLOADED = "53000"
-"""SQLSTATE of a transaction that a node has refused for lack of capacity."""
 
 
 class Io(Protocol):
@@ -42,6 +40,11 @@ class BlockingIo:
 
 
 BLOCKING = BlockingIo()
+
+
+def is_overload(error: Error) -> bool:
+    """Tell whether a node has refused a transaction for lack of capacity.  A lack of Python workers has the same SQLSTATE."""
+    return error.sqlstate == "53000" and error.message.startswith("the node is overloaded")
 
 
 class Backoff:

@@ -18,7 +18,7 @@ from contextlib import AbstractContextManager, closing, nullcontext
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from dsdb.driver.giving import Given, Source
-from dsdb.driver.io import OVERLOADED, Backoff
+from dsdb.driver.io import Backoff, is_overload
 from dsdb.driver.results import Answer, Inline
 from dsdb.errors import DatabaseError, DataError, OperationalError, ProgrammingError, SessionStateLost
 from dsdb.files.options import FileOptions
@@ -40,7 +40,7 @@ PART_BYTES = 32 << 20
 RETRY_S = 60.0
 """Time for retries of a step after its first failure."""
 _PAUSE_S = 0.2
-_PASSING = ("08", "40", "57P", "53300", OVERLOADED)
+_PASSING = ("08", "40", "57P", "53300")
 """SQLSTATEs, or their first characters, of errors that may be temporary."""
 
 
@@ -172,7 +172,7 @@ class ResumableImport:
                 raise
             except DatabaseError as error:
                 failed_at = failed_at or time.monotonic()
-                if not (error.sqlstate or "").startswith(_PASSING) or time.monotonic() - failed_at > RETRY_S:
+                if not ((error.sqlstate or "").startswith(_PASSING) or is_overload(error)) or time.monotonic() - failed_at > RETRY_S:
                     raise
             self._connection.pause(backoff.fail())
 

@@ -12,7 +12,7 @@ from contextlib import AbstractContextManager
 from types import TracebackType
 from typing import Any, Protocol, TypeVar
 
-from dsdb.driver.io import OVERLOADED, Backoff
+from dsdb.driver.io import Backoff, is_overload
 from dsdb.driver.results import Answer
 from dsdb.errors import Error, SerializationFailure, error_of
 
@@ -116,7 +116,7 @@ class Retries:
             return None
         if isinstance(error, SerializationFailure):
             return self._conflicts.fail()
-        return self._overloads.fail() if error.sqlstate == OVERLOADED else None
+        return self._overloads.fail() if is_overload(error) else None
 
 
 def run_with_retries(connection: C, work: Callable[[C], T], attempts_max: int) -> T:

@@ -12,7 +12,8 @@ Invariants:
   node keeps trying.
 - At most OPENINGS_MAX connections may still owe their first bytes.  One more closes the oldest, so silent clients never block others.
 - A client that is closed for a limit gets an error too: PostgreSQL's if its protocol is unknown, and an alert during a TLS handshake.
-- Clients wait in the `LogInQueue` before their handshake.  Nodes never do, nor do requests to cancel in plain text.
+- Clients wait in a `LogInQueue` before their handshake, and those that cause an overload in one of their own.  Nodes never wait, except
+  those of 0.5 with TLS, nor do requests to cancel in plain text.
 """
 
 import itertools
@@ -36,7 +37,8 @@ from dsdb.protocol.frames import SQL_MAGIC_PREFIX
 from dsdb.protocol.postgres.messages import ACCEPTS_TLS, POSTGRES_GSS, POSTGRES_TLS, REFUSES_ENCRYPTION, is_cancel_request, is_postgres
 from dsdb.rpc import RpcServer
 from dsdb.rpc.frames import RPC_MAGIC
-from dsdb.session.accept import final_error, send_final_error
+from dsdb.session.accept import claimed_tenant, final_error, send_final_error
+from dsdb.session.admission import Admission
 from dsdb.session.limits import SessionLimits
 from dsdb.session.log_ins import Client
 from dsdb.sql.errors import InvalidAuthorizationError, SqlConnectionError, SqlError, TooManyConnectionsError
@@ -52,6 +54,8 @@ OPENING_S = 10.0
 """Time limit for the first bytes of a connection, including the TLS handshake."""
 OPENINGS_MAX = 2048
 """Connections that still owe their first bytes, if the open files allow.  A pool may open all its sockets before it writes to any."""
+QUEUED_MAX = 8192
+"""Clients that wait for their turn, if the open files allow."""
 ACCEPTS_MAX = 16
 """Connections accepted in one loop iteration."""
 PAUSE_S = 0.1
@@ -92,10 +96,10 @@ class LogInQueue:
     The oldest and the newest waiter alternate.  In order of arrival, clients with a time limit would all get in just before they give up.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, is_overloaded: Callable[[], bool] = lambda: False) -> None:
         self.waiters: OrderedDict[Pending[None], float] = OrderedDict()
         """The oldest first, each with the gap that follows it."""
-        self.is_overloaded: Callable[[], bool] = lambda: False
+        self.is_overloaded = is_overloaded
         """Asks admission control.  An idle loop then waits for other nodes, which log-ins need too."""
         self._due_at = float("-inf")
         self._is_running = False
@@ -167,7 +171,12 @@ class ConnectionDispatcher:
         # Connections that still owe their first bytes, oldest first.
         self._openings: dict[trio.CancelScope, None] = {}
         self._openings_max = min(OPENINGS_MAX, open_files.limit() // 4)
-        self.log_ins = LogInQueue()
+        self._queued_max = min(QUEUED_MAX, open_files.limit() // 4)
+        self.admission = Admission()
+        """The node replaces it with its own."""
+        self.log_ins, self.shed_log_ins = LogInQueue(), LogInQueue(lambda: self.admission.is_overloaded)
+        self._hurries_until = float("-inf")
+        """Until then, a refusal for lack of files does not wait for the client's first bytes."""
         self.refused = 0
         """Connections refused because of a wrong or missing certificate."""
         self._logged_at: dict[tuple[str, str], float] = {}
@@ -176,8 +185,6 @@ class ConnectionDispatcher:
     async def accept(self, listener: NodeListener, nursery: trio.Nursery) -> None:
         """Accept connections until cancelled."""
         for number in itertools.count(1):
-            while len(self.log_ins.waiters) >= self._openings_max:  # noqa: ASYNC110 (further clients wait in the kernel)
-                await trio.sleep(PAUSE_S)
             try:
                 stream = await listener.accept()
             except OSError as error:
@@ -195,11 +202,13 @@ class ConnectionDispatcher:
     async def _refuse_for_files(self, stream: TcpStream) -> None:
         reason = f"the node has too many open files: its limit is {open_files.limit()}"
         self._log_once(stream, reason)
-        opening = _Opening(stream, trio.move_on_after(PAUSE_S))
+        opening = _Opening(stream, trio.move_on_after(PAUSE_S if trio.current_time() >= self._hurries_until else 0))
         async with stream:
             with suppress(trio.BrokenResourceError):
                 with opening.scope:
                     await self._open(opening, None)
+                if opening.scope.cancelled_caught and trio.current_time() >= self._hurries_until:
+                    self._hurries_until = trio.current_time() + 10 * PAUSE_S
                 _dismiss(opening, TooManyConnectionsError(reason, hint=_TRY_AGAIN))
 
     async def _greet(self, stream: NodeStream, nursery: trio.Nursery) -> None:
@@ -250,12 +259,23 @@ class ConnectionDispatcher:
         self._openings[scope] = None
 
     async def _wait_turn(self, opening: _Opening, gap_s: float, nursery: trio.Nursery) -> None:
-        """Wait in the queue.  Meanwhile the client owes nothing, so no limit applies to it."""
+        """Wait in a queue, without a time limit.  If the queues are full, cancel the opening."""
+        queue = self.shed_log_ins if self.admission.is_overloaded and self._is_shed(opening) else self.log_ins
+        if queue.waiters and len(self.log_ins.waiters) + len(self.shed_log_ins.waiters) >= self._queued_max:
+            opening.scope.cancel()
+            await trio.lowlevel.checkpoint()
         self._openings.pop(opening.scope, None)
         opening.scope.deadline = float("inf")
-        await self.log_ins.wait_turn(opening.stream, gap_s, nursery)
+        await queue.wait_turn(opening.stream, gap_s, nursery)
         opening.scope.deadline = trio.current_time() + OPENING_S
         self._add_opening(opening.scope)
+
+    def _is_shed(self, opening: _Opening) -> bool:
+        tenant = None
+        if self._credentials is None and isinstance(opening.stream, TcpStream):
+            opening.data += opening.stream.receive_nowait(RECEIVE_BYTES) or b""
+            tenant = claimed_tenant(opening.data)
+        return self.admission.sheds(_peer_of(opening.stream).rpartition(":")[0], tenant)
 
     async def _dispatch(self, stream: NodeStream, data: bytes) -> None:
         identity = stream.identity

@@ -175,7 +175,7 @@ class NodeParts:
         self.rpc.is_given_up = lambda node_id: node_id in self.directory.given_up
         self.peers.on_refusal = self.membership.hear_refusal
         self.dispatcher = ConnectionDispatcher(self.rpc, partial(serve_client, self.sessions), credentials, self.tasks)
-        self.dispatcher.log_ins.is_overloaded = lambda: self.sessions.admission.is_overloaded
+        self.dispatcher.admission = self.sessions.admission
         self.store.on_descriptor_applied(self._descriptor_applied)
         self.store.on_lease_changed(self._lease_changed)
 

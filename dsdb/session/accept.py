@@ -1,15 +1,17 @@
 """Takes a client's connection from its first bytes to its end, in either protocol: handshake ▸ `SessionServer.open` ▸ connection.run."""
 
 import logging
+from contextlib import suppress
 
 import trio
 from msgspec.structs import replace
 
 from dsdb.large_imports import deferrable_imports
 from dsdb.protocol.errors import ProtocolError
-from dsdb.protocol.frames import MAGIC_BYTES
-from dsdb.protocol.messages import SESSION_STREAM, encode_message
-from dsdb.protocol.postgres.messages import error_response, is_postgres
+from dsdb.protocol.frames import MAGIC_BYTES, FrameReader
+from dsdb.protocol.messages import SESSION_STREAM, Hello, decode_client_message, encode_message
+from dsdb.protocol.postgres.messages import Startup, decode_first, error_response, is_postgres
+from dsdb.session.admission import Tenant
 from dsdb.session.limits import SessionLimits
 from dsdb.session.link import read_some, send_last
 from dsdb.session.log_ins import ANYBODY, Client
@@ -52,6 +54,19 @@ def final_error(error: ProtocolError | SqlError, *, is_native: bool) -> bytes:
     """Encode the error that ends a connection."""
     shown = error if isinstance(error, SqlError) else ProtocolViolationError(str(error))
     return encode_message(error_message(SESSION_STREAM, shown)) if is_native else error_response(shown, is_fatal=True)
+
+
+def claimed_tenant(data: bytes) -> Tenant | None:
+    """Return the names in a client's first message, unchecked; None if that is incomplete or wrong."""
+    with suppress(ProtocolError, SqlError):
+        if not is_postgres(data):
+            frames = FrameReader(frame_bytes_max=len(data)).receive(data[MAGIC_BYTES:])
+            if frames and type(hello := decode_client_message(frames[0])) is Hello:
+                return Tenant(hello.database, hello.user, hello.options.get("application_name", ""))
+        elif type(first := decode_first(data[4 : int.from_bytes(data[:4], "big")])) is Startup:
+            user = first.parameters.get("user", "")
+            return Tenant(first.parameters.get("database") or user, user, first.parameters.get("application_name", ""))
+    return None
 
 
 async def _serve_admitted(server: SessionServer, stream: trio.abc.Stream, data: bytes, client: Client) -> None:

@@ -207,6 +207,10 @@ class Admission(TransactionSlots):
         """Whether that has lasted, so that it refuses transactions."""
         return self._overload.is_confirmed and bool(self.waiting)
 
+    def sheds(self, host: str, tenant: Tenant | None) -> bool:
+        """Tell whether a new client would add to the present overload.  tenant: None if only its host is known."""
+        return any(each.host == host for each in self.waiting) if tenant is None else tenant in self._overload.impatient
+
     async def wait(self, session: SessionState, text: str) -> None:
         """Admit the transaction of a statement that has found no free slot, unless the statement is cheap.  Raises OverloadedError."""
         if _CHEAP.match(text, 0, _CHARS_MAX) or session.status is TransactionStatus.FAILED:

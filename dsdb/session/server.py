@@ -6,7 +6,7 @@
     drain    ends idle sessions at once with 57P01, the others after their statement or at the end of the grace period
 
 Invariants:
-- There are at most `sessions_max` sessions.  Another client receives 53300 after its Hello, unless it is one of the first superusers.
+- There are at most `sessions_max` sessions.  Another client receives 53300 after its Hello, unless it gets a reserved session.
 - A session that a cut-off node has admitted runs nothing once the node learns that its role had changed.
 - A statement that follows another within one sweep costs the server nothing.
 """
@@ -45,7 +45,7 @@ OVERLOAD_SWEEP_TIMES = 3
 LATE_S = 0.005
 """If the sweep is later than this, the node has kept its statements waiting."""
 RESERVED_SESSIONS = 3
-"""Superusers can have so many sessions even if other roles fill the node."""
+"""Further sessions for superusers, unless they alone fill the node."""
 SESSION_ID_MS = 10
 """The first session id after a restart rises by one in this time, so it stays ahead of up to 100 new sessions a second."""
 
@@ -311,7 +311,7 @@ class SessionServer:
         return session
 
     def _has_reserve(self) -> bool:
-        return len(self._of_superusers) < min(RESERVED_SESSIONS, self.limits.sessions_max)
+        return max(len(self._of_superusers), len(self._sessions) - RESERVED_SESSIONS) < self.limits.sessions_max
 
     def refuse_new(self, reason: str | None) -> None:
         """Refuse new sessions with this reason, or accept them again (None).  Existing sessions continue."""

@@ -340,7 +340,7 @@ def test_untrusted_and_silent_connections_do_not_block_others(secure: ProcessClu
                 sock.sendall(b"\x16\x03\x01\x02\x00\x01\x00\x01")  # the beginning of a handshake
         for _ in range(3):
             open_session(secure.url_of([node]))
-        assert silent[0].recv(1) == b"E"  # the node closed the oldest to make room
+        assert b"53300" in silent[0].recv(1000)  # the node closed the oldest to make room
     finally:
         for sock in silent:
             sock.close()

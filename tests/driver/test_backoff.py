@@ -42,7 +42,7 @@ def test_a_refused_transaction_is_repeated_and_takes_effect_once(pauses: list[fl
         connection.run(work)
         assert (pauses, connection.execute("SELECT n FROM t").fetchall()) == ([0.05, 0.005, 0.1], [(1,)])
         engine = sqlalchemy.create_engine("dsdb://{}:{}/defaultdb".format(*connection._target.hosts[0]))
-        for text, expected in ((REFUSED, [0.05, 0.1]), (REFUSED.replace("53000", "40003"), [])):
+        for text, expected in ((REFUSED, [0.05, 0.1]), (REFUSED.replace("53000", "40003"), []), (REFUSED.replace("node", "pool"), [])):
             pauses.clear()
             with pytest.raises(sqlalchemy.exc.OperationalError):
                 dsdb.sqlalchemy.run(engine, lambda each, text=text: each.exec_driver_sql(text), attempts_max=3)
@@ -54,14 +54,14 @@ def test_a_pool_holds_its_borrowers_back_after_refusals_and_recovers(pauses: lis
     with Node() as node, dsdb.Pool(node.url) as pool:
         for _ in range(3):
             with pytest.raises(dsdb.OperationalError), pool.connection() as connection:
-                connection.execute("fail 53000")
+                connection.execute("overload")
         for _ in range(10):
             pool.run(lambda connection: connection.execute("rows 1"))
     assert pauses == [0.05, 0.1, 0.2, 0.1, 0.05]
 
 
 def test_an_async_pool_repeats_and_holds_back(pauses: list[float]) -> None:
-    texts = ["fail 53000", "rows 1", "rows 1"]
+    texts = ["overload", "rows 1", "rows 1"]
 
     async def main() -> None:
         async with dsdb.AsyncPool(node.url) as pool:

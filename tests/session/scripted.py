@@ -104,6 +104,8 @@ class ScriptedExecutor:
             case "fail":
                 kind = next(k for k in vars(errors).values() if isinstance(k, type) and getattr(k, "sqlstate", "") == words[0])
                 raise kind("it failed", detail="detail", hint="hint", position=3)
+            case "overload":
+                raise errors.InsufficientResourcesError("the node is overloaded")
             case "circle":
                 error = errors.DivisionByZeroError("its own cause")
                 raise error from error

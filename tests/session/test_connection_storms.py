@@ -27,6 +27,7 @@ from dsdb.rpc import Registry, RpcServer
 from dsdb.rpc.frames import RPC_MAGIC, FrameKind, FrameReader, encode_frame
 from dsdb.session import SessionServer
 from dsdb.session.accept import serve_client
+from dsdb.session.admission import Admission, Tenant
 from dsdb.session.server import RESERVED_SESSIONS
 from dsdb.tls.authority import Authority, Validity
 from dsdb.tls.channel import TlsChannel
@@ -154,9 +155,21 @@ async def test_in_an_overload_even_an_idle_loop_takes_few_log_ins_and_mostly_the
     assert len(port.users()) == 20
 
 
+@serving
+async def test_an_overload_delays_only_the_log_ins_of_its_own_clients(port, monkeypatch):
+    monkeypatch.setattr(Admission, "is_overloaded", True)
+    port.dispatcher.admission._overload.impatient[Tenant("d", "1", "")] = port.dispatcher.shed_log_ins._due_at = 1.0
+    for number in (1, 2):
+        fields = b"user\0%d\0database\0d\0\0" % number
+        port.connect(struct.pack(">ii", len(fields) + 8, 3 << 16) + fields)
+        port.connect(log_in(number))
+    await busy_until(lambda: port.server.statistics().sessions + len(port.dispatcher.shed_log_ins.waiters) == 4)
+    assert (port.users(), port.server.statistics().sessions) == ({2}, 2)
+
+
 @both_transports
 @serving
-async def test_nodes_and_requests_to_cancel_pass_the_queue(port):
+async def test_nodes_and_requests_to_cancel_pass_a_full_queue(port):
     passed = []
 
     async def cancel(pid, secret):
@@ -168,12 +181,15 @@ async def test_nodes_and_requests_to_cancel_pass_the_queue(port):
             passed.extend(frame.kind for frame in FrameReader().feed(await stream.receive_some()))
 
     port.server.cancel_elsewhere, port.dispatcher.log_ins._due_at = cancel, 1.0
-    port.connect(b"\x16\x03\x01\x02\x00" + bytes(20) if port.certs else log_in(0))
+    port.dispatcher._queued_max = 1
+    port.connect(first := b"\x16\x03\x01\x02\x00" + bytes(20) if port.certs else log_in(0))
     await busy_until(lambda: port.waiters)
+    surplus = port.connect(first)
     port.connect(POSTGRES_TLS * (not port.certs) + struct.pack(">4i", 16, CANCEL_CODE, 7, 8))
     port.nursery.start_soon(ping)
     await busy_until(lambda: len(passed) == 2)
     assert (set(passed), len(port.waiters)) == ({(7, 8), FrameKind.PONG}, 1)
+    assert (b"\x15\x03" if port.certs else b"53300") in await trio.to_thread.run_sync(surplus.recv, 1000)
 
 
 @both_transports
@@ -220,7 +236,7 @@ def test_superusers_get_into_a_node_that_other_roles_fill(monkeypatch):
     with dsdb.connect(autocommit=True) as owner, ExitStack() as stack:
         owner.execute("CREATE ROLE app LOGIN")
         address = Address(*owner._target.hosts[0])
-        for user, room in (("app", 3), ("root", RESERVED_SESSIONS - 1)):
+        for user, room in (("app", 3), ("root", RESERVED_SESSIONS)):
             for _ in range(room):
                 stack.enter_context(psycopg.connect(f"postgresql://{user}@{address}/defaultdb"))
             with pytest.raises(psycopg.OperationalError, match="its maximum"):
