@@ -250,7 +250,7 @@ class PlanContext:
         then the least busy; then the most reliable; then the emptiest.
         must_lead: choose only among stores that meet the lease preference;
         may_wait: choose none while a store with less misfit is busy or not yet reliable;
-        at_once: a store that receives so many replicas is busy; replaces_dead: a new store will do if no reliable one fits.
+        at_once: a store that receives so many replicas is busy; replaces_dead: a new or slow store will do if no reliable one fits.
         """
         hosts = {store.host for store in kept}
         members = {member.store_id for member in range_view.desc.voters}
@@ -260,7 +260,10 @@ class PlanContext:
         needs_reliable = len(members) >= REPLICAS and not replaces_dead
         mates = {store_id for mate in self.view.groups.get(range_view.desc.range_id, ()) for store_id in self.stores_of(mate)} - members
         fits: list[Misfit] = []
-        for store in self.takers:
+        slow = [one for one in self.keepers.values() if one.is_last_resort and not self.view.is_nearly_full(one)] if replaces_dead else []
+        for store in self.takers + slow:
+            if store.why_slow and fits:
+                break
             store_id = store.store_id
             if store_id in members or store.host in hosts or not placement.allows(store.locality):
                 continue

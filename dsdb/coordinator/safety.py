@@ -52,7 +52,7 @@ def refusal_of_change(
             return f"{_live(after)} of {count} replicas would be live"
     replaces_dead = any(store.state is StoreState.DEAD for store in before if store.store_id in remove)
     for store in add:
-        if not store.takes_replicas:
+        if not store.takes_replicas and not (replaces_dead and store.is_last_resort):
             return f"store {store.store_id} takes no replicas"
         if not store.is_reliable and len(voters) >= REPLICAS and not replaces_dead:
             return f"store {store.store_id} has not been there for long enough"

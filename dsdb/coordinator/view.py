@@ -106,6 +106,11 @@ class StoreView(msgspec.Struct, frozen=True, kw_only=True):
         return self.state is StoreState.LIVE and self.node_state is NodeState.ACTIVE and not self.why_slow
 
     @property
+    def is_last_resort(self) -> bool:
+        """Whether it is only too slow for replicas.  It may still replace a dead one."""
+        return self.state is StoreState.LIVE and self.node_state is NodeState.ACTIVE and bool(self.why_slow)
+
+    @property
     def keeps_replicas(self) -> bool:
         """Whether the store's replicas may stay."""
         return self.state is not StoreState.DEAD and self.node_state in (NodeState.ACTIVE, NodeState.DRAINING)

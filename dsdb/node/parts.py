@@ -630,7 +630,7 @@ class NodeParts:
         return self.store.leaseholder_hint(range_id) == self.identity.store_id
 
     def _why_slow(self) -> str | None:
-        return f"node {self.identity.node_id} is slow: {cause}" if (cause := self.store.slowness.cause) else None
+        return f"node {self.identity.node_id} is slow: {self.store.slowness.cause}" if self.store.slowness.is_stalling else None
 
     def _record_slowness(self) -> None:
         self.events.record("slow", RangeId(0), self._why_slow() or f"node {self.identity.node_id} is no longer slow")

@@ -88,7 +88,7 @@ def test_a_slow_node_has_no_leases_until_it_recovers(fault: Fault, cause: str) -
             await write(three, 10)
             changes = one.parts.lease_changes
             assert await write(three, 3) < 0.05
-            await trio.sleep(35)
+            await trio.sleep(60 if fault is slow_syncs else 20)
             assert (leases(one), one.parts.lease_changes, one.parts.store.leases_lost) == ([], changes, 0)
             with pytest.raises(KvError, match="store 1 is slow"):
                 await two.parts.store.serve(TransferLeaseRequest(TABLES, StoreId(1)))
@@ -136,6 +136,32 @@ def test_a_slow_node_has_no_read_lease_and_wins_no_election() -> None:
             hosts.kill(one)
             await trio.sleep(3)
             assert (two.parts.lease_changes, leases(three)) == (0, [SYSTEM_RANGE, TABLES])
+
+    simulate(body)
+
+
+@pytest.mark.long
+def test_a_slow_node_replaces_a_dead_one_if_no_other_can() -> None:
+    async def body(hosts: Hosts) -> None:
+        one, _, three = await start(hosts)
+        four = await hosts.start(Host("h4", Address("10.0.0.4", 7432), locality=(("zone", "4"),)), one)
+        slowness = four.parts.store.slowness
+        slowness.cause, slowness._stalled_at = "a test", float("inf")
+        await trio.sleep(10)
+        assert not four.parts.store.descriptors()
+        hosts.kill(three)
+        await until(lambda: has_replicas(one, {1, 2, 4}), timeout_s=30)
+
+    simulate(body)
+
+
+def test_a_supported_leader_without_replies_steps_down_after_three_seconds() -> None:
+    async def body(hosts: Hosts) -> None:
+        one, _, _ = await start(hosts)
+        await trio.sleep(1)
+        raft = one.parts.store._replicas[TABLES].raft
+        leaders = [raft.tick(is_supported=True) or raft.leader for _ in range(70)]
+        assert (leaders[45], leaders[-1]) == (raft.replica, 0)
 
     simulate(body)
 

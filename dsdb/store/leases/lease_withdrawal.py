@@ -22,6 +22,8 @@ Invariants:
 import logging
 from collections.abc import Callable
 
+from msgspec.structs import replace
+
 from dsdb.kv.ids import SYSTEM_RANGE, RangeId, StoreId
 from dsdb.raft.messages import ReplicaId, TimeoutNow
 from dsdb.storage.errors import DiskFullError, WriteStallError
@@ -31,7 +33,7 @@ from dsdb.store.replica.replica import Replica
 from dsdb.store.replica.write_admission import why_no_transfer
 from dsdb.store.shared.context import StoreContext
 from dsdb.store.shared.disk_health import PROBE_KEY, DiskState
-from dsdb.store.shared.messages import HealthReport, RaftEnvelope, StoreFrame
+from dsdb.store.shared.messages import RaftEnvelope, StoreFrame
 from dsdb.store.state.stored_state import META
 
 log = logging.getLogger("dsdb.store")
@@ -81,6 +83,8 @@ class LeaseWithdrawal:
         self._successions: dict[RangeId, _Succession] = {}
         self._commits: dict[RangeId, int] = {}
         """The commit index of each active range at the last sample."""
+        self._syncs = 0
+        """Those of the Raft loop until then."""
         self._transfer_at = 0.0
         """When a slow store next looks for leases to transfer."""
         self.processor_s: Callable[[], float] = lambda: 0.0
@@ -124,8 +128,9 @@ class LeaseWithdrawal:
         if not slowness.note_tick(now, late_s, self.processor_s()):
             return
         cause = slowness.cause
-        delays, disk.longest_sync_s = slowness.end_sample(now, disk.longest_sync_s), 0.0
-        self._outbox.health = HealthReport(delays, bool(slowness.cause), self._find_backlogs())
+        report = slowness.end_sample(now, disk.longest_sync_s if self._loop.syncs > self._syncs else None, self._context.stopping_peers)
+        self._syncs, disk.longest_sync_s = self._loop.syncs, 0.0
+        self._outbox.health = replace(report, backlogs=self._find_backlogs())
         if slowness.cause != cause:
             for callback in self.on_slowness:
                 callback()

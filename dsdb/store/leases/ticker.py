@@ -360,7 +360,8 @@ class Ticker:
                 heapq.heappop(queue)
 
     def _campaign(self, replica: Replica, now: float) -> None:
-        replica.campaign_at = now + (2 * self._context.config.campaign_jitter_s + self._jitter()) * _election_backoff(replica)
+        pause_s = (2 + self._context.chance.random()) * self._context.config.campaign_jitter_s
+        replica.campaign_at = now + self.campaign_delay_s + pause_s * _election_backoff(replica)
         if not self._loop.is_stalled:
             replica.raft.campaign()
 

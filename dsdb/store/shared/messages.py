@@ -157,6 +157,10 @@ class HealthReport(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """Whether the sender is fit for leases.  Released versions neither send nor read it."""
 
     delays: Delays
+    gross: Delays
+    """With the lag and the time of syncs that its own work may explain.  A crowded machine may be their cause too."""
+    is_writing: bool
+    """It has lately synced often enough to know its disk."""
     is_slow: bool = False
     backlogs: tuple[RangeId, ...] = ()
     """Ranges with entries that it has known to be committed for a second, and has not applied."""

@@ -14,6 +14,7 @@ Sans-I/O: times are arguments.  Not here: how a slow store gives its leases away
 
 import math
 from collections import deque
+from collections.abc import Collection
 
 from dsdb.kv.ids import RangeId, StoreId
 from dsdb.store.shared.messages import Delays, HealthReport
@@ -48,7 +49,12 @@ class Slowness:
     def __init__(self) -> None:
         self.cause = ""
         """Why this store is slow, as a clause; empty if it is not."""
+        self.is_stalling = False
+        """Its delays are recent.  After a relapse it stays slow for longer than that, unless no peer can take leases."""
         self._samples = deque([Delays()] * SAMPLES, maxlen=SAMPLES)
+        self._gross = self._samples.copy()
+        """As in `HealthReport`."""
+        self._has_synced: deque[bool] = deque(maxlen=OWN_RANK)
         self._reports: dict[StoreId, tuple[float, HealthReport]] = {}
         """The last report of each peer, and when it came."""
         self._began_at = -math.inf
@@ -58,7 +64,7 @@ class Slowness:
         """How late each tick of that sample was."""
         self._pause_s = 0.0
         self._hold_s = HOLD_MIN_S
-        self._slow_until = -math.inf
+        self._stalled_at = -math.inf
 
     def note_tick(self, now: float, late_s: float, used_s: float) -> bool:
         """Record a tick.  Return whether `end_sample` is due.  used_s: the processor time of all threads so far."""
@@ -68,38 +74,45 @@ class Slowness:
             self._pause_s = max(self._pause_s, late_s - worked_s)
         return now >= self._began_at + SAMPLE_S
 
-    def end_sample(self, now: float, longest_sync_s: float) -> Delays:
-        """Decide anew whether this store is slow.  Return the delays to report."""
+    def end_sample(self, now: float, sync_s: float | None, leaving: Collection[StoreId] = ()) -> HealthReport:
+        """Decide anew whether this store is slow.  sync_s: the longest, None without any.  leaving: the peers that want no leases."""
+        self._has_synced.append(sync_s is not None)
         *lags, worst_s = sorted(self._lags)
+        self._gross.append(gross := Delays(self._pause_s, sum(lags) / max(len(lags), 1), sync_s or 0.0))
         is_starved = self._used_s - self._began_used_s < STARVED_SHARE * (now - self._began_at)
-        lag_s = sum(lags) / len(lags) if lags and is_starved else 0.0
         # A loop that is late also starts a sync late, and notices its end late.
-        self._samples.append(Delays(self._pause_s, lag_s, max(longest_sync_s - 2 * worst_s, 0.0)))
+        self._samples.append(Delays(gross.pause_s, gross.lag_s if is_starved else 0.0, max(gross.sync_s - 2 * worst_s, 0.0)))
         self._began_at, self._began_used_s, self._lags, self._pause_s = now, self._used_s, [], 0.0
-        ranked = list(zip(*map(sorted, zip(*self._samples))))
-        self._judge(Delays(*ranked[-OWN_RANK]), now)
-        return Delays(*ranked[-PEER_RANK])
+        self._judge(now, leaving)
+        is_writing = sum(self._has_synced) >= PEER_RANK
+        return HealthReport(_ranked(self._samples, PEER_RANK), _ranked(self._gross, PEER_RANK), is_writing, bool(self.cause))
 
-    def _judge(self, own: Delays, now: float) -> None:
+    def _judge(self, now: float, leaving: Collection[StoreId]) -> None:
         self._reports = {store: heard for store, heard in self._reports.items() if now < heard[0] + REPORT_AGE_MAX_S}
-        if cause := self._find_cause(own):
+        own = _ranked(self._samples, OWN_RANK)
+        if (field := next((field for field, delay_s in enumerate(own) if self._stands_out(field, delay_s)), None)) is not None:
             if not self.cause:
-                is_relapse = now < self._slow_until + HOLD_MAX_S
-                self.cause, self._hold_s = cause, min(HOLD_GROWTH * self._hold_s, HOLD_MAX_S) if is_relapse else HOLD_MIN_S
-            self._slow_until = now + self._hold_s
-        elif now >= self._slow_until:
+                is_relapse = now < self._stalled_at + self._hold_s + HOLD_MAX_S
+                self._hold_s = min(HOLD_GROWTH * self._hold_s, HOLD_MAX_S) if is_relapse else HOLD_MIN_S
+                self.cause = _CAUSES[field].format(1000 * own[field])
+            self._stalled_at = now
+        self.is_stalling = now < self._stalled_at + HOLD_MIN_S
+        is_needed = all(store in leaving for store in self._reports)
+        if not self.is_stalling and (is_needed or now >= self._stalled_at + self._hold_s):
             self.cause = ""
 
-    def _find_cause(self, own: Delays) -> str:
-        """Describe the first delay that is over its limit, and far worse than that of most peers.  Half of it keeps a store slow."""
+    def _stands_out(self, field: int, delay_s: float) -> bool:
+        """Say whether a delay is over its limit, and far worse than that of most peers.  Half of it keeps a store slow."""
+        if (2 if self.cause else 1) * delay_s < LIMITS[field]:
+            return False
         peers = [report for _, report in self._reports.values()]
-        for field, delay_s in enumerate(own):
-            counted_s = 2 * delay_s if self.cause else delay_s
-            if counted_s >= LIMITS[field]:
-                better = [peer for peer in peers if TIMES_WORSE * peer.delays[field] <= counted_s]
-                if 2 * sum(bool(self.cause) or _is_healthy(peer, delay_s) for peer in better) > len(peers):
-                    return _CAUSES[field].format(1000 * delay_s)
-        return ""
+        if self.cause:
+            # The peers are busier now that they have its leases.
+            votes = [TIMES_WORSE * peer.delays[field] <= 2 * delay_s for peer in peers]
+        else:
+            peers = [peer for peer in peers if peer.is_writing or Delays._fields[field] != "sync_s"]
+            votes = [TIMES_WORSE * peer.gross[field] <= delay_s and _is_healthy(peer, delay_s) for peer in peers]
+        return 2 * sum(votes) > len(votes)
 
     def hear(self, store: StoreId, report: HealthReport, now: float) -> None:
         """Keep the report of a peer."""
@@ -112,6 +125,11 @@ class Slowness:
     def has_backlog(self, store: StoreId, range_id: RangeId) -> bool:
         """Say whether a peer has lately reported that it is late in applying the log of a range."""
         return store in self._reports and range_id in self._reports[store][1].backlogs
+
+
+def _ranked(samples: Collection[Delays], rank: int) -> Delays:
+    """Return the delay of each kind that so many samples reach."""
+    return Delays(*[sorted(kind)[-rank] for kind in zip(*samples)])
 
 
 def _is_healthy(peer: HealthReport, own_s: float) -> bool:

@@ -5,7 +5,6 @@ from typing import NamedTuple
 import pytest
 
 from dsdb.kv.ids import StoreId
-from dsdb.store.shared.messages import HealthReport
 from dsdb.store.shared.slowness import Slowness
 
 
@@ -14,7 +13,7 @@ class Second(NamedTuple):
 
     late_s: float = 0.001
     share: float = 0.02
-    sync_s: float = 0.001
+    sync_s: float | None = 0.001
 
 
 WELL, PAUSED, SLICED, SLOW_DISK = Second(), Second(0.35, 0.125), Second(0.015, 0.125), Second(sync_s=0.5)
@@ -24,7 +23,7 @@ class Stores:
     def __init__(self) -> None:
         self.all, self.used_s, self.now = [Slowness() for _ in range(3)], [0.0] * 3, 0
 
-    def run(self, seconds: int, *states: Second) -> list[str]:
+    def run(self, seconds: int, *states: Second, leaving: tuple[int, ...] = ()) -> list[str]:
         """Return the first store's cause after each second."""
         causes = []
         for _ in range(seconds):
@@ -34,7 +33,7 @@ class Stores:
                 for _ in range(ticks):
                     self.used_s[number] += state.share / ticks
                     store.note_tick(self.now, state.late_s, self.used_s[number])
-                report = HealthReport(store.end_sample(self.now, state.sync_s), bool(store.cause))
+                report = store.end_sample(self.now, state.sync_s, leaving)
                 for other in set(self.all) - {store}:
                     other.hear(StoreId(number), report, self.now)
             causes.append(self.all[0].cause)
@@ -52,6 +51,8 @@ def test_a_store_is_slow_after_five_bad_seconds_unless_its_peers_have_them_too(s
     [
         pytest.param([Second(0.3, 1.0, 0.6)], id="overloaded"),
         pytest.param([Second(0.2, 0.3, 0.3)], id="busy on a shared machine"),
+        pytest.param([SLOW_DISK, Second(sync_s=None), Second(sync_s=None)], id="the others write nothing"),
+        pytest.param([Second(0.01), Second(0.01, 0.3), Second(0.01, 0.3)], id="the idlest on a crowded machine"),
         pytest.param([PAUSED, SLICED, SLICED], id="the busiest of equally slow nodes"),
         pytest.param([Second(0.01), Second(0.004), Second(0.004)], id="a little worse than the others"),
     ],
@@ -77,3 +78,7 @@ def test_each_relapse_keeps_a_store_slow_for_longer() -> None:
         assert stores.run(5, SLICED)[-1]
         lasted.append(stores.run(340).index(""))
     assert lasted == [29, 89, 329]
+    stores.run(5, SLICED)
+    assert stores.run(40, leaving=(1,))[-1]
+    assert not stores.all[0].is_stalling
+    assert stores.run(1, leaving=(1, 2)) == [""]
