@@ -43,6 +43,11 @@ class ForegroundReport(msgspec.Struct, frozen=True, array_like=True):
     """The lag of the node's event loop if it is high, else 0.  Gateways that wait for the node then admit less."""
 
 
+def _flags(report: ForegroundReport) -> list[bool]:
+    """Return all that `Traffic.review` reads of a report."""
+    return list(map(bool, msgspec.structs.astuple(report)))
+
+
 class Traffic:
     """One for each node."""
 
@@ -61,6 +66,7 @@ class Traffic:
         self.heeds_backlogs = False
         """A long statement runs, and long work would rest for clients that are behind."""
         self._is_idle = True
+        self._reviewed_at = clock.now()
         self.active_at = clock.now()
         """When some gateway was last known to run statements."""
         self._limited_s = 0.0
@@ -80,8 +86,13 @@ class Traffic:
 
     def hear(self, node_id: int, report: ForegroundReport) -> None:
         """Take the report of this node or of another one."""
-        self._reports[node_id] = self.now() + VALID_S + report.stands_for * BEAT_S, report
-        self.review()
+        now, earlier = self.now(), self._reports.get(node_id)
+        self._reports[node_id] = now + VALID_S + report.stands_for * BEAT_S, report
+        # A review reads all reports, so one for each report would cost the square of the number of nodes.
+        if earlier is None or now >= self._reviewed_at + BEAT_S / 2 or _flags(report) != _flags(earlier[1]):
+            self.review()
+        elif not self._is_idle:
+            self.active_at = now
 
     def lags(self) -> dict[int, float]:
         """Return the lags of the nodes that have reported a high one."""
@@ -89,7 +100,7 @@ class Traffic:
 
     def review(self) -> None:
         """Forget old reports, and act on the others.  Call it once in each beat."""
-        now = self.now()
+        now = self._reviewed_at = self.now()
         self._reports = {node_id: heard for node_id, heard in self._reports.items() if heard[0] >= now}
         reports = [report for _, report in self._reports.values()]
         self._is_idle = not any(report.is_active for report in reports)
