@@ -24,7 +24,7 @@ from dsdb.rpc.frames import ANSWERS, ONEWAY, REPLY, REQUEST, Frame, FrameKind, F
 from dsdb.rpc.lock_notes import LockNote, decode_note
 from dsdb.rpc.method import Method, ReplyT, RequestT
 from dsdb.rpc.routes import Dialer, Route
-from dsdb.rpc.send_queue import RECEIPT, TOKEN_BYTES, AnswerCarrier, SendQueue
+from dsdb.rpc.send_queue import TOKEN_BYTES, AnswerCarrier, SendQueue
 from dsdb.rpc.server import NO_METHOD, UNTYPED_ERROR, ErrorReply
 from dsdb.timeline import REMOTE, TIMELINE, LockWatch, Timeline
 
@@ -184,8 +184,8 @@ class Connection:
     def _handle_control(self, kind: int, _: int, call_id: int, payload: bytes) -> None:
         if kind == FrameKind.CARRY:
             self.carrier.begin(payload)
-        elif kind == FrameKind.PONG and call_id == RECEIPT:
-            self.carrier.take_receipt()
+        elif kind == FrameKind.PONG:
+            self.carrier.take_pong(call_id)
 
     def take_answer(self, kind: int, method_id: int, call_id: int, payload: bytes) -> None:
         """Handle a frame that answers a call of this connection, whichever connection has brought it."""

@@ -27,8 +27,10 @@ SHARED_BYTES_MAX = 8 * 1024
 RECEIPT_LISTS, UNCONFIRMED_LISTS_MAX = 32, 128
 """Lists with carried answers for which one receipt is asked, and those that may lack one."""
 TOKEN_BYTES = 16
-RECEIPT = 1
-"""The call id of the PING that asks for a receipt, and of its PONG."""
+LARGE_SEND_BYTES = 64 * 1024
+"""A larger send may stay in the kernel for long, so no answers follow it until the peer has read it."""
+RECEIPT, DRAINED = 1, 2
+"""The call ids of the PINGs, and of their PONGs, that confirm carried answers and large sends."""
 
 
 class _TurnCounter(trio.abc.Instrument):
@@ -70,6 +72,7 @@ class SendQueue:
         self._is_pinned = False  # the buffer has bytes that no other connection may carry
         self._is_idle = True  # no flush is due, and the writer has nothing to do
         self._is_broken = False
+        self._may_lag = False  # a send was large or incomplete; the carrier resets it
         self.is_backed_up = False
         """The writer waits until the kernel takes earlier bytes."""
         self._has_work: Pending[None] = Pending()  # for the writer
@@ -88,7 +91,7 @@ class SendQueue:
             self._buffer += data
 
     def send_pinned(self, data: bytes) -> None:
-        """Send bytes on this very connection, because they show that it works."""
+        """Send bytes on this very connection, and only once."""
         self._is_pinned = True
         self.send(data)
 
@@ -109,7 +112,10 @@ class SendQueue:
             return
         if sent == len(data):
             self._is_idle = True
+            if sent > LARGE_SEND_BYTES:
+                self._may_lag = True
         else:
+            self._may_lag = True
             self._buffer += memoryview(data)[sent:]
             if self._poller is None:
                 self._wake_writer()
@@ -153,6 +159,7 @@ class AnswerCarrier:
         """The queue whose answers it carries, or has proposed to; without one, its own."""
         self._token = b""
         self._unconfirmed: list[tuple[SendQueue, bytearray]] = []
+        self._is_draining = False
 
     def propose(self, token: bytes, guest: SendQueue) -> None:
         """Ask whether the peer owns the connection with a token.  guest: has the answers on that connection."""
@@ -168,8 +175,12 @@ class AnswerCarrier:
     def _carry(self, guest: SendQueue) -> None:
         """End the turn of a queue with answers, before that of this node's own connection."""
         queue = self._queue
+        if queue._may_lag and not self._is_draining:
+            queue._may_lag, self._is_draining = False, True
+            queue.send(encode_frame(FrameKind.PING, 0, DRAINED, b""))
         if (
             not queue._buffer
+            or self._is_draining
             or guest is not self._guest
             or guest._is_pinned
             or queue.is_backed_up
@@ -185,9 +196,12 @@ class AnswerCarrier:
         if not count % RECEIPT_LISTS:
             queue.send(encode_frame(FrameKind.PING, 0, RECEIPT, b""))
 
-    def take_receipt(self) -> None:
-        """Forget the oldest answers, which the peer has read."""
-        del self._unconfirmed[:RECEIPT_LISTS]
+    def take_pong(self, call_id: int) -> None:
+        """Note that the peer has read all bytes before a PING."""
+        if call_id == RECEIPT:
+            del self._unconfirmed[:RECEIPT_LISTS]
+        elif call_id == DRAINED:
+            self._is_draining = False
 
     def end(self) -> None:
         """Stop carrying, and repeat the answers that may be lost."""

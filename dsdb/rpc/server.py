@@ -333,7 +333,7 @@ class _Connection:
             self._answer_error(handler, error, call_id)
 
     async def _work(self, worker: _Worker) -> None:
-        TIMELINE.set(timeline := CallTimeline(trio.lowlevel.current_clock().current_time, 0.0, NO_MARKS, send=self._send_queue.send))
+        TIMELINE.set(timeline := CallTimeline(trio.lowlevel.current_clock().current_time, 0.0, NO_MARKS, send=self._send_queue.send_pinned))
         task, context = trio.lowlevel.current_task(), copy_context()
         with worker.scope:
             while True:

@@ -47,7 +47,8 @@ def pipe_to(node_id: int, peers: Peers) -> Pipe:
 
 @pytest.mark.parametrize(("size", "lists"), [(10, 1), (send_queue.SHARED_BYTES_MAX, 2)])
 def test_a_peer_gets_one_list_unless_an_answer_is_large(size: int, lists: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    async def body(a: Peers, _: Peers) -> None:
+    async def body(a: Peers, b: Peers) -> None:
+        b.send(A, TELL, Ask("x" * send_queue.LARGE_SEND_BYTES))  # it stops the carrying only until it is read
         sends, put, calls = Counter[str](), Pipe.put, 3 * send_queue.UNCONFIRMED_LISTS_MAX
         monkeypatch.setattr(Pipe, "put", lambda pipe, data: sends.update([pipe.source]) or put(pipe, data))
         for _ in range(calls):
@@ -98,14 +99,18 @@ def test_the_simulation_finds_a_carrier_that_repeats_nothing(monkeypatch: pytest
     assert caught.group_contains(AssertionError, match="lost with another connection")
 
 
-def test_a_silent_carrier_holds_back_a_bounded_number_of_answers() -> None:
+@pytest.mark.parametrize(("size", "held"), [(1, send_queue.UNCONFIRMED_LISTS_MAX), (send_queue.LARGE_SEND_BYTES, 0)])
+def test_a_stuck_carrier_holds_few_answers_and_none_behind_a_large_message(size: int, held: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(simulated_poller, "PARTIAL_SENDS", 0)
+
     async def body(a: Peers, b: Peers) -> None:
         pipe_to(A, b).lose("")
+        b.send(A, TELL, Ask("x" * size))
         calls = []
         for _ in range(send_queue.UNCONFIRMED_LISTS_MAX + 20):
             calls.append(a.begin_call(B, ECHO, Ask("a"), deadline=trio.current_time() + 10))
             await trio.sleep(0.008)
-        assert sum(not call.is_settled for call in calls) == send_queue.UNCONFIRMED_LISTS_MAX
+        assert sum(not call.is_settled for call in calls) == held
         assert {await call.wait() for call in calls} == {Answer("a")}
 
     simulate(body)
