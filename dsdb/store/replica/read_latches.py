@@ -27,9 +27,10 @@ ROUND_PAUSE_S = 0.04
 """Least time between rounds that only read latches need.  Longer ones would let more writers meet a read latch."""
 KEYS_MAX, SPANS_MAX, LATCHES_MAX = 4_096, 128, 256
 """Keys and spans of a read latch, and read latches of a range.  Each write examines all spans."""
-CONTENDED_S, CONTENDED_ENTRIES = 0.5, 16
-"""If writers of an index wait for read latches twice within so many entries of the log, its reads take timestamps for so long.  These
-delay writers less.  A single wait says little: under random keys a few writers in a thousand meet a read latch."""
+CONTENDED_S = 0.5
+"""If writers of an index keep waiting for read latches, its reads take timestamps for so long.  These delay writers less."""
+WAITS_APART_ENTRIES, WAITS_APART_S = 16, 0.1
+"""Two waits count as that if so few log entries or seconds lie between them.  Even under random keys a few writers in a thousand wait."""
 WAITED_MAX = 4_096
 """Indexes whose last wait is remembered."""
 
@@ -47,8 +48,8 @@ class ReadLatches:
         """Unrecorded read latches, each with `_rounds` at its last read."""
         self._contended: dict[tuple[RangeId, bytes], float] = {}
         """Range and prefix of an index → until when it gets no read latches."""
-        self._waited_at: dict[tuple[RangeId, bytes], int] = {}
-        """The same → the applied index at the last wait of a writer."""
+        self._waited_at: dict[tuple[RangeId, bytes], tuple[int, float]] = {}
+        """The same → the applied index and the time of the last wait of a writer."""
         self.is_oracle_far: Callable[[], bool] = bool
         """Tells whether the oracle is in another region.  Then timestamps would cost the readers more than latches cost the writers."""
         self._wake: Pending[None] = Pending()
@@ -62,10 +63,10 @@ class ReadLatches:
             _note_read(replica, keys, spans, ts)
             return True
         if self._contended and (index := (replica.range_id, (keys[0] if keys else spans[0].start)[:INDEX_PREFIX_BYTES])) in self._contended:
-            if self._context.clock.now() < self._contended[index]:
+            if (now := self._context.clock.now()) < self._contended[index]:
                 return False
             del self._contended[index]
-            self._waited_at[index] = replica.machine.applied.index  # so one early wait renews it
+            self._waited_at[index] = replica.machine.applied.index, now  # so one early wait renews it
         if (read_latch := self._open.get(replica)) is None:
             if len(latches.read_latches) >= LATCHES_MAX:
                 return False
@@ -117,11 +118,12 @@ class ReadLatches:
     def _note_waits(self, replica: Replica, prefixes: set[bytes]) -> None:
         if len(self._waited_at) >= WAITED_MAX:
             self._waited_at, self._contended = {}, {}
+        applied, now = replica.machine.applied.index, self._context.clock.now()
         for prefix in sorted(prefixes):
-            index, applied = (replica.range_id, prefix), replica.machine.applied.index
-            if index in self._waited_at and applied <= self._waited_at[index] + CONTENDED_ENTRIES:
-                self._contended[index] = self._context.clock.now() + CONTENDED_S
-            self._waited_at[index] = applied
+            last = self._waited_at.get(index := (replica.range_id, prefix))
+            if last is not None and (applied <= last[0] + WAITS_APART_ENTRIES or now <= last[1] + WAITS_APART_S):
+                self._contended[index] = now + CONTENDED_S
+            self._waited_at[index] = applied, now
 
     async def run(self) -> NoReturn:
         """Send rounds for the read latches that no other round of this node records."""
