@@ -333,23 +333,23 @@ class RangeReads(msgspec.Struct, eq=False):
             if far and len(firsts) == far and (poller := current_poller()) is not None:
                 poller.send_now()
             firsts.append(sender.router.begin_at(entry, request, sender.budget_s))
-        for first in firsts if all(firsts) else ():
-            assert first is not None
-            reply: Any = first.answer
-            if isinstance(reply, Pending):
-                try:
+        try:
+            for first in firsts if all(firsts) else ():
+                assert first is not None
+                reply: Any = first.answer
+                if isinstance(reply, Pending):
                     await reply.wait_settled()
-                except trio.Cancelled:
-                    abandon(firsts)
-                    raise
-                if (reply := reply.peek()) is None or sender.now() - first.began >= BUDGET_MIN_S:
-                    sender.count_wait(first.began)
-                    break
-            replies.append(reply)
-        if len(replies) < len(reads):
-            replies = await self._finish_round(reads, firsts)
-        else:
-            self._cuts = 0
+                    if (reply := reply.peek()) is None or sender.now() - first.began >= BUDGET_MIN_S:
+                        sender.count_wait(first.began)
+                        break
+                replies.append(reply)
+            if len(replies) < len(reads):
+                replies = await self._finish_round(reads, firsts)
+            else:
+                self._cuts = 0
+        except trio.Cancelled:
+            abandon(firsts)
+            raise
         if self._known_ts:
             self._take_latched(replies)
         for reply in filter(None, replies):

@@ -6,11 +6,12 @@ from collections.abc import Awaitable, Callable
 import pytest
 import trio
 
+from bench.scale_out.by_hand import place, without_moves
 from bench.scale_out.counts import REQUESTS, counting, kinds_of
 from bench.scale_out.load import POSTGRES_MODE
 from dsdb.sql.errors import UniqueViolationError
 from tests.sim.slow_cluster import Session, SlowCluster
-from tests.sim.test_slow_links import on_cluster
+from tests.sim.test_slow_links import ROUND_TRIP_MS, on_cluster, round_trips
 
 TABLES = (
     "CREATE TABLE orders (id int PRIMARY KEY, total int)",
@@ -114,3 +115,28 @@ def test_an_update_waits_for_a_locked_row_with_one_request_and_not_for_an_absent
         assert await client.execute("SELECT total FROM orders WHERE id = 1") == [(2,)]
 
     run(POSTGRES_MODE, test)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("stores_of_index", [[3, 1, 2], [1, 2, 3]], ids=["elsewhere", "at the oracle"])
+def test_an_insert_locks_its_keys_in_two_ranges_without_a_trip_to_the_oracle(stores_of_index: list[int]) -> None:
+    async def scenario(cluster: SlowCluster) -> None:
+        await cluster.wait_replicated()
+        client, other = cluster.session(2), cluster.session(1)
+        await client.execute(POSTGRES_MODE, "CREATE TABLE far (id int PRIMARY KEY, code int)", "CREATE UNIQUE INDEX far_code ON far (code)")
+        await other.execute("ALTER TABLE far SPLIT AT VALUES (0), (100)")
+        *_, rows, index = sorted(desc.start_key for desc in cluster.parts[1].store.descriptors())
+        await place(cluster.parts[1], rows, [3, 1, 2])
+        await place(cluster.parts[1], index, stores_of_index)
+        await client.execute("INSERT INTO far VALUES (1, 1)")
+        cluster.lengthen(ROUND_TRIP_MS)
+        assert await round_trips(client, "BEGIN", "INSERT INTO far VALUES (2, 2)") == 2
+        await client.execute("COMMIT")
+        await other.execute("INSERT INTO far VALUES (3, 3)")
+        for duplicate in ("(3, 4)", "(4, 3)"):
+            with pytest.raises(UniqueViolationError):
+                await client.execute("BEGIN", f"INSERT INTO far VALUES {duplicate}")
+            await client.execute("ROLLBACK")
+
+    with without_moves():
+        on_cluster(scenario)
