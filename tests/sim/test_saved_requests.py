@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Awaitable, Callable
+from contextlib import ExitStack
 
 import pytest
 import trio
@@ -122,6 +123,7 @@ def test_an_update_waits_for_a_locked_row_with_one_request_and_not_for_an_absent
 def test_an_insert_locks_its_keys_in_two_ranges_without_a_trip_to_the_oracle(stores_of_index: list[int]) -> None:
     async def scenario(cluster: SlowCluster) -> None:
         await cluster.wait_replicated()
+        stack.enter_context(without_moves())
         client, other = cluster.session(2), cluster.session(1)
         await client.execute(POSTGRES_MODE, "CREATE TABLE far (id int PRIMARY KEY, code int)", "CREATE UNIQUE INDEX far_code ON far (code)")
         await other.execute("ALTER TABLE far SPLIT AT VALUES (0), (100)")
@@ -138,5 +140,5 @@ def test_an_insert_locks_its_keys_in_two_ranges_without_a_trip_to_the_oracle(sto
                 await client.execute("BEGIN", f"INSERT INTO far VALUES {duplicate}")
             await client.execute("ROLLBACK")
 
-    with without_moves():
+    with ExitStack() as stack:
         on_cluster(scenario)
