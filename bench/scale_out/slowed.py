@@ -3,7 +3,8 @@
     slowdown 10:   work for 1 ms ─▶ sleep until 10 ms have passed ─▶ send or poll          the node's clocks have advanced by 1 ms
 
 A wait for a core shortens the sleep, so nodes do not delay each other while the machine has time to spare.  They still share its caches.
-Links, clients and threads other than the event loop are not slowed, except for syncs.  Run as a program, this is such a node.
+Links, clients and threads other than the event loop are not slowed, but the loop pays for the disk thread.
+Run as a program, this is such a node.
 """
 
 import threading
@@ -103,20 +104,22 @@ class Brake:
     def install(self) -> None:
         """Replace the clocks, sends and syncs.  Call it before the node starts."""
         clock, epoch_s = self._clock, time.time() - time.monotonic()
-        send, sync = TcpStream.send_nowait, RocksEngine.sync
+        send, sync, thread = TcpStream.send_nowait, RocksEngine.sync, threading.local()
 
         def send_late(stream: TcpStream, data: bytes) -> int:
             self._catch_up()
             return send(stream, data)
 
         def sync_slowly(engine: RocksEngine) -> None:
-            ends_at, used_s = time.monotonic() + self._disk_s * clock.slowdown, time.thread_time()
+            ends_at = time.monotonic() + self._disk_s * clock.slowdown
             sync(engine)
             if threading.current_thread() is threading.main_thread():
                 self._charge(self._disk_s)
                 self.totals["blocked_s"] += self._disk_s
-            elif clock.slowdown > 1:
-                self._charge(time.thread_time() - used_s)
+            else:
+                before_s, thread.used_s = getattr(thread, "used_s", time.thread_time()), time.thread_time()
+                self._charge(thread.used_s - before_s if clock.slowdown > 1 else 0.0)
+            if clock.slowdown > 1:
                 time.sleep(max(ends_at - time.monotonic(), 0))
 
         SystemClock.now = LoopClock.current_time = staticmethod(clock.now)
