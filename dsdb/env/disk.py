@@ -205,7 +205,10 @@ class DiskThread:
 
 WAIT_PER_SOCKET_S, WAIT_MIN_S, WAIT_MAX_S = 0.0006, 0.0025, 0.01
 """A sync waits so long for each socket that had work in one iteration, within limits.  So a commit takes about as long as a few reads.
-The shortest wait is more than ten times the processor time of a sync in the thread."""
+The shortest wait is more than ten times the processor time of a sync in the thread.  It is also the limit for each written log,
+because the commits of a single writer, or of a hot row, cannot share a sync."""
+QUIET_S = 0.05
+"""For so long after the loop has run out of work, a single ready socket is taken for the writer's own, which saves a poll."""
 BUSY_S = 0.25
 """A loop counts as busy for so long after a wait in which it never ran out of work."""
 
@@ -226,7 +229,7 @@ class SyncPacing:
     def __init__(self) -> None:
         self.is_busy = False
         """Syncs belong in the thread."""
-        self._busy_until = self._synced_at = -math.inf
+        self._busy_until = self._quiet_until = self._synced_at = -math.inf
         self._waits_since = -math.inf
         """The beginning of the present wait, or the last sync if the loop was busy then."""
         self._wait_s = 0.0
@@ -234,21 +237,23 @@ class SyncPacing:
         self._is_due = False
         """The wait is over, and the sync has yet to be made."""
 
-    def should_wait(self, ready_sockets: int, now: float) -> bool:
-        """Return whether a sync waits for another iteration.  ready_sockets: those that had work in this one."""
+    def should_wait(self, ready_sockets: int, logs: int, now: float) -> bool:
+        """Return whether a sync waits for another iteration.  ready_sockets: those that had work in this one.  logs: unsynced ones."""
         if not self._wait_s:
             self.is_busy = now < self._busy_until
-            if ready_sockets < 2 and not self.is_busy:
-                return False  # the write has come from the only socket
+            if ready_sockets < 2 and now < self._quiet_until and not self.is_busy:
+                return False
             self._wait_s, self._waits_since = WAIT_MIN_S, self._synced_at if self.is_busy else now
         if self._is_due:
             return False
         if ready_sockets:
-            self._wait_s = min(max(self._wait_s, ready_sockets * WAIT_PER_SOCKET_S), WAIT_MAX_S)
+            self._wait_s = max(self._wait_s, min(ready_sockets * WAIT_PER_SOCKET_S, logs * WAIT_MIN_S, WAIT_MAX_S))
             if now - self._waits_since < self._wait_s:
                 return True
             if not self.is_busy:
                 self.is_busy, self._busy_until = True, now + BUSY_S
+        else:
+            self._quiet_until = now + QUIET_S
         self._is_due = True
         return False
 

@@ -52,8 +52,8 @@ class PolledSimulation(node_sim.Simulation):
     def _with_other_clients(self, chance: random.Random, should_wait: Callable[..., bool]) -> Callable[..., bool]:
         """Let further sockets have work at times, because simulated work takes too little time to keep a loop busy."""
 
-        def wrapped(pacing: disk.SyncPacing, ready_sockets: int, now: float) -> bool:
-            if waits := should_wait(pacing, ready_sockets + chance.choice((0, 0, 2)), now):
+        def wrapped(pacing: disk.SyncPacing, ready_sockets: int, logs: int, now: float) -> bool:
+            if waits := should_wait(pacing, ready_sockets + chance.choice((0, 0, 2)), logs, now):
                 event_heap().now += chance.choice((0.0, 0.0, disk.WAIT_MIN_S / 2))
             self.model.events[SYNC_WAITED if waits else BUSY_SYNC] += waits or pacing.is_busy
             return waits

@@ -314,7 +314,7 @@ class RaftLoop:
         """Return whether the sync waits for the next iteration of the event loop, whose turn asks again."""
         if self._poller is None or self._is_syncing or self.is_stalled or self._unsynced_bytes > PROMPT_BYTES_MAX:
             return False
-        if should_wait := self._sync_pacing.should_wait(self._poller.ready_sockets(), self._context.clock.now()):
+        if should_wait := self._sync_pacing.should_wait(self._poller.ready_sockets(), len(self._marks), self._context.clock.now()):
             self.schedule()
         return should_wait
 

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from dsdb.env.disk import BUSY_S, PROMPT_S, WAIT_MAX_S
+from dsdb.env.disk import BUSY_S, PROMPT_S, QUIET_S, WAIT_MAX_S, WAIT_MIN_S, SyncPacing
 from dsdb.env.poller import current_poller
 from dsdb.kv.ids import StoreId
 from tests.sim.simulated_poller import SimEpoll
@@ -63,13 +63,14 @@ def simulate(disk_s: float, body: Callable[[Machine], Awaitable[None]]) -> None:
     run_in_simulated_time(main, seed=1)
 
 
-@pytest.mark.parametrize(("disk_s", "readers"), [(0.0003, 2), (0.001, 2), (0.001, 12), (0.002, 100), (0.5, 100)])
+@pytest.mark.parametrize(("disk_s", "readers"), [(0.0003, 2), (0.001, 1), (0.001, 2), (0.001, 12), (0.002, 100), (0.5, 100)])
 def test_a_busy_loop_spends_a_tenth_of_its_time_in_syncs_at_most(disk_s: float, readers: int) -> None:
     async def body(machine: Machine) -> None:
         machine.readers = readers
+        await trio.sleep(QUIET_S)
         times = [await machine.commit_s() for _ in range(20)]
         assert 0 < machine.syncs_s <= sum(times) / 10
-        assert max(times) <= disk_s + WAIT_MAX_S + 8 * readers * READ_S
+        assert max(times) <= disk_s + WAIT_MIN_S + 8 * readers * READ_S
 
     simulate(disk_s, body)
 
@@ -78,7 +79,7 @@ def test_a_sync_waits_only_while_other_sockets_have_work() -> None:
     async def body(machine: Machine) -> None:
         assert await machine.commit_s() == pytest.approx(0.001, abs=READ_S)
         machine.readers = 20
-        assert await machine.commit_s() > WAIT_MAX_S
+        assert await machine.commit_s() > WAIT_MIN_S
         machine.readers = 0
         assert await machine.commit_s() == pytest.approx(0.001 + THREAD_S, abs=READ_S)
         await trio.sleep(BUSY_S)
@@ -90,10 +91,18 @@ def test_a_sync_waits_only_while_other_sockets_have_work() -> None:
 def test_a_commit_whose_sync_has_waited_survives_a_power_failure() -> None:
     async def body(machine: Machine) -> None:
         machine.readers, cluster = 12, machine.cluster
+        await trio.sleep(QUIET_S)
         for number in range(6):
             await cluster.put(b"a", b"%d" % number)
+            assert cluster.store(1)._loop._sync_pacing.is_busy
             cluster.kill(StoreId(1))
             await cluster.restart(StoreId(1))
             assert await cluster.get(b"a") == b"%d" % number
 
     simulate(0.001, body)
+
+
+@pytest.mark.parametrize(("sockets", "logs", "wait_s"), [(2, 50, WAIT_MIN_S), (50, 1, WAIT_MIN_S), (50, 50, WAIT_MAX_S)])
+def test_a_sync_waits_long_only_with_many_sockets_and_logs(sockets: int, logs: int, wait_s: float) -> None:
+    pacing = SyncPacing()
+    assert [pacing.should_wait(sockets, logs, part * wait_s) for part in (0, 0.9, 1)] == [True, True, False]
