@@ -42,6 +42,7 @@ STEPS = (
     Step("everyday", "bench.everyday", 12),
     Step("contention", "bench.contention", 4),
     Step("tpcc", "bench.tpcc", 1),
+    Step("overload", "bench.overload", 2, has_goals=True),
     Step("latency", "bench.latency", 12),
     Step("partitions", "bench.partitions", 2, has_goals=True),
     Step("large-values", "bench.large_values", 2, has_goals=True),

@@ -20,7 +20,7 @@ from typing import NamedTuple, TypeAlias
 from urllib.parse import urlsplit
 
 COMMITTED, TIMED_OUT, CLOSED = "committed", "timed out", "closed"
-ATTEMPTS_MAX, CONNECTS_PER_S = 3, 400
+ATTEMPTS_MAX, CONNECTS_PER_S = 3, 100
 WAYS = ("reconnect", "cancel", "statement_timeout", "never")
 """How a client gives up."""
 _READY, _KEY = b"Z\0\0\0\5", b"K\0\0\0\x0c"
